@@ -102,6 +102,8 @@ pub(crate) const RESERVATION_RECOVERY: Duration = Duration::from_secs(15);
 pub(crate) const MIN_SCAVENGED_TIME: Duration = Duration::from_secs(10);
 /// Longest grace of a preempted task. Otherwise a job could escape preemption by its `kill_grace`.
 pub(crate) const MAX_PREEMPTION_GRACE: Duration = Duration::from_secs(3600);
+/// Time by which a pool can exceed its maximum time if its client does not renew its lease.
+pub(crate) const POOL_OVERRUN: Duration = Duration::from_secs(60);
 /// Maximum number of further agents on which one pass preempts tasks for a group.
 pub(crate) const MAX_PREEMPTED_AGENTS: usize = 256;
 /// First pause after the master has refused a launch.
@@ -183,6 +185,8 @@ pub(crate) const CLOCK_PROBATION: Duration = Duration::from_secs(3600);
 pub(crate) const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of HTTP requests that wait for the scheduler, and of event streams.
 pub const MAX_REQUESTS: usize = 1024;
+/// Number of those requests that wait in the mailbox of the machine. A request of another client waits for them.
+pub(crate) const MAILBOX_REQUESTS: usize = 8;
 /// Maximum number of HTTP requests that wait for a change of a job.
 pub(crate) const MAX_WATCHES: usize = 4096;
 /// Time for which a watch collects changes other than the end of its job. A large array changes all the time.
@@ -289,8 +293,10 @@ pub(crate) const MAX_JOB_UPLOADS: usize = 64;
 pub(crate) const MIN_CHUNK_CHARGE_BYTES: u64 = 64 << 10;
 /// Number of inodes that uploads leave free for the registry.
 pub(crate) const MIN_FREE_INODES: u64 = 1024;
-/// Maximum number of concurrent operations on the chunks of one master.
+/// Number of concurrent operations on the chunks of one master. A team that has none of them gets another one.
 pub(crate) const MAX_CHUNK_OPERATIONS: usize = 8;
+/// The same for the unanswered requests to another master. They share a connection with Raft.
+pub(crate) const MAX_PEER_CHUNK_OPERATIONS: usize = 4;
 /// Maximum number of chunks that a master reads for agents at a time. Further agents retry.
 pub(crate) const MAX_CHUNK_FETCHES: usize = 64;
 /// Time for a master to read or write a chunk. Clients wait a little longer for a submission.

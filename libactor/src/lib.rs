@@ -128,6 +128,7 @@ mod system;
 pub mod task;
 mod time;
 mod timing;
+pub mod turns;
 mod view;
 
 /// Used by the code that the attributes generate.

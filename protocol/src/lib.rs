@@ -60,6 +60,7 @@ pub mod notation;
 pub mod offer;
 pub mod operation;
 pub mod output;
+pub mod pattern;
 pub mod planning;
 pub mod pod;
 mod quota;

@@ -48,3 +48,5 @@ pub const MAX_GRPC_SERVICE_BYTES: usize = 127;
 pub const MAX_CONTAINER_LEVELS: usize = 16;
 /// Maximum length of one level of a container's ID, in bytes. Source: Mesos.
 pub const MAX_CONTAINER_NAME_BYTES: usize = 242;
+/// Maximum length of a regular expression in a constraint, in bytes. Not in Mesos.
+pub const MAX_PATTERN_BYTES: usize = 4096;

@@ -54,6 +54,7 @@ impl ClientFiles {
         root: Arc<Path>,
         owner: Option<RunOwner>,
     ) -> Result<Self, ErrorResponse> {
+        let is_private = owner.as_ref().is_some_and(|run| run.is_private);
         let (team, user) = owner.map(|run| (run.owner.team, run.user)).unzip();
         let mut permit = api.policy.permit(subject, team.unwrap_or_default());
         permit.require(ActionKind::AccessSandbox, user.as_deref())?;
@@ -63,6 +64,10 @@ impl ClientFiles {
         if permit.check(ActionKind::ActAsUser, user.as_deref()).is_ok() {
             // The download of a private file must not outlast this right.
             permit.require(ActionKind::ActAsUser, user.as_deref())?;
+        } else if is_private {
+            return Err(ErrorResponse::forbidden(
+                "The output of this job is private to its account; its submitter can share the job's output file",
+            ));
         }
         let rights = SandboxRights { root, user, switches_user: api.switches_user, permit: permit.clone() };
         Ok(Self { files: files.with_rights(rights), permit })

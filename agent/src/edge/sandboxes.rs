@@ -11,10 +11,10 @@ use containerizer::launch::logger::layout::DIRECTORY;
 use containerizer::reading;
 use files::Files;
 use libactor::sync::lock;
-use protocol::{ContainerId, ExecutorId, FrameworkId, Owner};
+use protocol::{ContainerId, ExecutorId, FrameworkId, Owner, TaskSpec};
 use serde::{Deserialize, Serialize};
 
-use crate::core::{Agent, ContainerSpec};
+use crate::core::{Agent, ContainerSpec, Executor, Framework};
 
 /// Virtual path of the log file. Source: Mesos.
 pub(super) const LOG_PATH: &str = "/slave/log";
@@ -35,6 +35,9 @@ pub(crate) struct RunOwner {
     pub(super) owner: Owner,
     /// The account that the executor or its framework names.
     pub(super) user: String,
+    /// Whether only those who may use that account can read the output and the sandbox.
+    #[serde(default)]
+    pub(super) is_private: bool,
 }
 
 impl RunOwner {
@@ -112,7 +115,8 @@ impl Sandboxes {
             let Some(executor) = framework.executors.get(&executor_id) else { continue };
             let owner = Owner::of(&executor.info.labels, &framework.info);
             let user = user_of(executor.info.command.user.as_deref(), &framework.info.user).to_owned();
-            runs.owners.insert(executor.container_id.clone(), RunOwner { owner, user });
+            let is_private = is_private(framework, executor);
+            runs.owners.insert(executor.container_id.clone(), RunOwner { owner, user, is_private });
         }
     }
 
@@ -195,6 +199,18 @@ impl Sandboxes {
         let short = format!("/frameworks/{framework_id}/executors/{executor_id}/runs/latest");
         [directory.to_string_lossy().into_owned(), latest.to_string_lossy().into_owned(), short]
     }
+}
+
+/// Reports whether the tasks of an executor are private. A built-in executor whose tasks are no longer known may have
+/// had private ones.
+fn is_private(framework: &Framework, executor: &Executor) -> bool {
+    let waiting = executor.queued.iter().chain(&executor.delivered).flat_map(TaskSpec::containers);
+    let active = framework.tasks.values().filter(|task| task.executor_id == executor.info.executor_id);
+    let recorded =
+        active.chain(executor.completed_tasks.iter().map(|task| &**task)).map(|task| &task.supervision);
+    let first = waiting.map(|task| &task.supervision).chain(recorded).next();
+    let is_built_in = executor.command_executor || executor.info.is_default();
+    first.map_or(is_built_in, |supervision| supervision.is_private)
 }
 
 /// Returns the container after which a sandbox is named.

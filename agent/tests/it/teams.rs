@@ -20,6 +20,10 @@ const ALICE: u32 = 61_001;
 /// Starts an agent with a task of alice in the team `ml`, in which bob deploys and carol views. The framework has
 /// no principal. Also returns the sandbox.
 async fn cluster_with_task(acls: &str) -> (TestCluster, PathBuf) {
+    cluster_running(TestCluster::task("training"), acls).await
+}
+
+async fn cluster_running(mut task: protocol::TaskInfo, acls: &str) -> (TestCluster, PathBuf) {
     let mut cluster = TestCluster::registered_with(acls).await;
     let members = [("alice", Right::Deploy), ("bob", Right::Deploy), ("carol", Right::View)];
     let members = members.map(|(name, right)| (name.to_owned(), right)).into();
@@ -27,7 +31,6 @@ async fn cluster_with_task(acls: &str) -> (TestCluster, PathBuf) {
     let mut policy = AccessPolicy::default();
     policy.apply(&PolicyChange::CreateTeam { name: "ml".parse().unwrap(), team }).unwrap();
     cluster.policy.send_replace(Some(policy));
-    let mut task = TestCluster::task("training");
     task.labels = Owner { team: "ml".parse().unwrap(), submitter: Some("alice".to_owned()) }.labels();
     task.command.as_mut().unwrap().user = Some("alice".to_owned());
     let run = cluster.run("F0", task).await;
@@ -77,6 +80,21 @@ async fn private_files_need_the_right_to_the_account_of_the_task() {
         let output = format!("/files/output?path={SANDBOX}");
         assert_eq!(get(&cluster, &login("viewer", "carol"), &output).await.0, 200);
         assert_eq!(get(&cluster, &login("operator", "olga"), &output).await.0, 403);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn output_of_a_private_task_needs_the_right_to_its_account() {
+    within_time(async {
+        let mut task = TestCluster::task("training");
+        task.supervision.is_private = true;
+        let (cluster, _) = cluster_running(task, "{}").await;
+        let output = format!("/files/output?path={SANDBOX}");
+        for (principal, status) in [("alice", 200), ("bob", 403), ("carol", 403)] {
+            assert_eq!(read(&cluster, principal, "stdout").await, status, "{principal}");
+            assert_eq!(get(&cluster, &login("framework", principal), &output).await.0, status, "{principal}");
+        }
     })
     .await;
 }

@@ -9,12 +9,14 @@
 //! | `workload`, `generator` | jobs, and the actions of their users |
 //! | `scenario` | the workload and the faults of a seed |
 //! | `testbed` | the interface of a cluster |
+//! | `extremes` | jobs with extreme values, for a hostile team |
 //! | `trial` | users and an operator, who carry out a scenario |
 //! | `observation` | everything that they have seen |
 //! | `rules` | one check for each promise in `docs/faults.md` |
 
 #![warn(missing_docs)]
 
+mod extremes;
 mod generator;
 mod observation;
 mod program;
@@ -26,6 +28,7 @@ mod tests;
 mod trial;
 mod workload;
 
+pub use extremes::draw_extreme_job;
 pub use observation::{FaultImpact, Observation};
 pub use program::{
     Configuration, Ending, LoadedConfiguration, PROGRAM_VARIABLE, Program, ProgramEnd, ProgramPart,

@@ -151,6 +151,12 @@ impl Caller<'_> {
             self.may_change(&job)?;
         }
         let mut read = SecretsToCheck { response: Vec::new(), secrets: BTreeMap::new() };
+        for job in self.jobs.tables().application_jobs(name) {
+            if request.keep.contains(job.base()) && self.jobs.is_active(&job) {
+                self.jobs.tables().check_readable(&job)?;
+                read.response.push(Submission::from(&**self.jobs.current(&job)));
+            }
+        }
         for job in request.jobs {
             let name = job.name.clone();
             let single =

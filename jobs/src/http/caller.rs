@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::mem::discriminant;
 use std::sync::Arc;
 
-use access::launch::{authorize_task, user_of};
+use access::launch::{authorize_owner, user_of};
 use access::{AccessPolicy, Action, ActionKind, Level, Subject, decide};
 use api::job_file::{JobId, JobSpec};
 use protocol::container::{IMAGE_USER_VARIABLE, has_group};
-use protocol::{FrameworkInfo, Operation, Owner, TeamName};
+use protocol::{Operation, Owner, TeamName};
 
 use crate::core::{JobOrigin, JobVersion, Jobs, Refusal, Submission, responsible_team};
 use crate::launch;
@@ -84,6 +84,14 @@ impl<'a> Caller<'a> {
         if self.policy.separates_teams() { self.subject.own_team() } else { TeamName::default() }
     }
 
+    /// Reports whether teams are separated, and anybody but the administrators uses the cluster.
+    pub(super) fn has_teams(&self) -> bool {
+        let directory = &self.policy.directory;
+        let has_others =
+            !self.subject.is_admin() || !directory.teams.is_empty() || !directory.users.is_empty();
+        self.policy.separates_teams() && has_others
+    }
+
     /// Returns the job that a name or a number stands for in a lookup. A submission never uses this, because anybody
     /// who manages a team can make its jobs visible to others.
     ///
@@ -138,6 +146,23 @@ impl<'a> Caller<'a> {
     /// The client is no member, and does not see all teams.
     pub fn may_view_team(&self, team: &TeamName) -> Result<(), Refusal> {
         self.require(ActionKind::ViewTeam, None, team)
+    }
+
+    /// Checks that the client, who sees a job, may also read its scripts.
+    ///
+    /// # Errors
+    /// The scripts are private, and the client may not use the job's account.
+    pub(super) fn may_read_scripts(&self, spec: &JobSpec) -> Result<(), Refusal> {
+        if !spec.is_private() || spec.task.scripts.is_empty() {
+            return Ok(());
+        }
+        let user = user_of(None, &spec.task.user);
+        self.require(ActionKind::ActAsUser, Some(user), &spec.name.team()).map_err(|_| {
+            Refusal::Forbidden(format!(
+                "the script of the job '{}' is private to the account '{user}'",
+                spec.name
+            ))
+        })
     }
 
     /// Checks that the client may change something that a principal has created in a team. Without teams, that needs the
@@ -348,12 +373,12 @@ impl<'a> Caller<'a> {
         Ok(Submission { spec, origin, principal, sets_image_user, ..Submission::default() })
     }
 
-    /// Checks that the client could launch a job with a framework of its own.
+    /// Checks that the master will admit the tasks of a job with the rights of the client.
     fn authorize(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let role = spec.role();
         let team = spec.name.team();
         self.require(ActionKind::RegisterFramework, Some(role.as_str()), &team)?;
-        launch::validate(spec)?;
+        let launch = launch::validate(spec)?;
         if let Some(lender) = spec.lender() {
             self.may_change(&lender)?;
         }
@@ -365,13 +390,10 @@ impl<'a> Caller<'a> {
             self.require(ActionKind::ReserveResources, Some(role.as_str()), &team)?;
             self.require(ActionKind::CreateVolume, Some(role.as_str()), &team)?;
         }
-        let labels = Owner { team, submitter: None }.labels();
-        let framework = FrameworkInfo { user: spec.task.user.clone(), labels, ..FrameworkInfo::new("") };
-        let launch = launch::example(spec);
         let executor =
             if let Operation::LaunchGroup { executor, .. } = &launch { Some(executor) } else { None };
         for task in launch.tasks() {
-            authorize_task(self.policy, &self.subject, &framework, executor, task)
+            authorize_owner(self.policy, &self.subject, &team, &spec.task.user, executor, task)
                 .map_err(|denial| Refusal::Forbidden(denial.to_string()))?;
         }
         Ok(())

@@ -58,7 +58,7 @@ pub(crate) trait Scheduler: Send + Sync {
 
 /// Work that a handler needs done on the machine's thread.
 pub(crate) struct Errand {
-    subject: Subject,
+    pub(crate) subject: Subject,
     own_task: Option<TaskId>,
     operation: Box<dyn FnOnce(&mut Caller<'_>) -> ErrandReply + Send>,
     pub(crate) timing: Timing,

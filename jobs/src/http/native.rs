@@ -37,7 +37,11 @@ impl Caller<'_> {
 
     pub(super) fn details(&self, name: &JobId) -> Result<JobDetails, Refusal> {
         let name = &self.resolve(name)?;
-        Ok(views::details(self.jobs, name))
+        let mut details = views::details(self.jobs, name);
+        if self.may_read_scripts(&details.spec).is_err() {
+            details.spec.hide_scripts();
+        }
+        Ok(details)
     }
 
     /// Returns a file whose submission leaves the job as it is. A run has the file of its scheduled job.
@@ -45,6 +49,7 @@ impl Caller<'_> {
         let name = self.resolve(name.parent().as_ref().unwrap_or(name))?;
         self.jobs.tables().check_readable(&name)?;
         let version = self.jobs.current(&name);
+        self.may_read_scripts(&version.spec)?;
         let mut spec = version.spec.clone();
         // The scheduler has filled in this user. In a file, it would override the user of the image.
         if !version.sets_image_user && spec.task.images().next().is_some() {

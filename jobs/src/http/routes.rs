@@ -253,7 +253,11 @@ async fn targets(session: ClientSession) -> JsonResult<Vec<TargetGroup>> {
     responses((status = OK, body = JobDefaults), (status = "default", body = ApiError)))]
 async fn defaults(session: ClientSession) -> JsonResult<JobDefaults> {
     let timing = Timing { responds_at_once: true, ..Timing::default() };
-    session.ask(timing, |caller| Ok(caller.jobs.settings.defaults)).await
+    session
+        .ask(timing, |caller| {
+            Ok(JobDefaults { has_teams: caller.has_teams(), ..caller.jobs.settings.defaults })
+        })
+        .await
 }
 
 /// Returns the JSON schema of job files.
@@ -296,7 +300,7 @@ async fn parse(session: ClientSession, Json(file): Json<JobText>) -> JsonResult<
         return Ok(Json(read()));
     }
     // The search for mistakes is slow even in a short file, so each file counts as a large one.
-    let parsed = PARSERS.read(usize::MAX, read).await;
+    let parsed = PARSERS.read_for(session.subject.principal.as_deref(), usize::MAX, read).await;
     parsed
         .map(Json)
         .ok_or_else(|| ApiError::new(ErrorCode::Unavailable, "the parser of job files has stopped").into())

@@ -162,15 +162,14 @@ fn versions(jobs: &Jobs, name: &JobId) -> Vec<VersionReport> {
     let mut reports = Vec::new();
     let mut previous = None;
     for (_, version) in jobs.tables().versions.of(name) {
-        let file = version.spec.to_file();
         reports.push(VersionReport {
             version: version.number,
             submitted_at: seconds(version.at),
             note: version.note.clone(),
             images: version.digests.pinned_names(),
-            changes: previous.map(|old| file.changes_since(&old)).unwrap_or_default(),
+            changes: previous.map(|old| version.spec.changes_since(old)).unwrap_or_default(),
         });
-        previous = Some(file);
+        previous = Some(&version.spec);
     }
     reports
 }

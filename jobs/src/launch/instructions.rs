@@ -77,6 +77,7 @@ impl TaskContext<'_> {
             origin: self.origin.clone().filter(|_| member.is_own).map(Box::new),
             gpus: self.task.gpus.clone().filter(|_| member.is_own),
             is_session: self.version.is_session(),
+            is_private: spec.is_private(),
             reports_load: spec.autoscale().is_some_and(AutoscaleSpec::needs_samples),
         }
     }

@@ -175,15 +175,16 @@ pub(crate) fn example(spec: &JobSpec) -> Operation {
 }
 
 /// Applies the rules of job files, and then the master's rules for tasks. A user thus learns of a violation
-/// at the submission, and not from a failed launch.
-pub(crate) fn validate(spec: &JobSpec) -> Result<(), SpecError> {
+/// at the submission, and not from a failed launch. Returns the [`example`] that it has checked.
+pub(crate) fn validate(spec: &JobSpec) -> Result<Operation, SpecError> {
     spec.validate()?;
     let launch = example(spec);
     files::validate(spec, &launch.tasks()[0])?;
     validate_launch(&launch).map_err(|invalid| SpecError {
         field: spec.name.to_string(),
         problem: format!("would launch invalid tasks: {invalid}"),
-    })
+    })?;
+    Ok(launch)
 }
 
 fn validate_launch(launch: &Operation) -> Result<(), Invalid> {

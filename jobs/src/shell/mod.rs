@@ -24,6 +24,7 @@ use std::time::Duration;
 use access::{RequestSlots, SharedPolicy};
 use api::cluster::{ClusterQuery, ClusterUpdate};
 use libactor::login::Token;
+use libactor::turns::Turns;
 use libactor::{Install, Machine, Node, ShellHandle, SpawnError, Stateless, Time};
 use protocol::store::StoreError;
 use scheduler_driver::StateStore;
@@ -37,7 +38,7 @@ use self::server::{JobsServer, ServerInput};
 use self::supervisor::{SupervisedServer, TermSupervisor};
 use crate::core::{Input, Jobs, MasterContact, RecordChange, SchedulerPanic, SecretIndex};
 use crate::http::AdapterFactory;
-use crate::limits::{MAX_CHORES, MAX_REQUESTS, MAX_WATCHES, RETRY_INTERVAL};
+use crate::limits::{MAILBOX_REQUESTS, MAX_CHORES, MAX_REQUESTS, MAX_WATCHES, RETRY_INTERVAL};
 use crate::storage::{PREFIX, RecordStorage};
 use crate::uploads::{UploadConfig, Uploads};
 
@@ -134,6 +135,8 @@ pub struct JobsService {
     destination: watch::Sender<Destination>,
     requests: RequestSlots,
     watches: RequestSlots,
+    /// The requests in the mailbox of the machine, by their principals.
+    turns: Turns<Option<String>>,
     /// The start of the last completed attempt to read the changes of the cluster.
     agents_listed: watch::Sender<Time>,
     agents_wanted: Notify,
@@ -182,6 +185,7 @@ impl JobsService {
             destination: watch::Sender::new(Destination::Nowhere("it is starting".to_owned())),
             requests: RequestSlots::new(MAX_REQUESTS),
             watches: RequestSlots::new(MAX_WATCHES),
+            turns: Turns::new(MAILBOX_REQUESTS, MAILBOX_REQUESTS),
             agents_listed: watch::Sender::default(),
             agents_wanted: Notify::new(),
             certificates: watch::Sender::default(),

@@ -150,8 +150,9 @@ impl JobsService {
         };
         let agents_age = (self.config.adapters[adapter].shows_agents)(&request).then_some(AGENTS_AGE);
         let (client, response) = oneshot::channel();
+        let principal = http::subject_of(&request).principal;
         if let Err(unavailable) =
-            self.feed(ServerInput::Adapted { adapter, request, client }, agents_age).await
+            self.feed(principal, ServerInput::Adapted { adapter, request, client }, agents_age).await
         {
             return unavailable.response();
         }
@@ -190,8 +191,13 @@ impl JobsService {
     }
 
     /// Passes a request to the machine of this node, after a list of the agents that is not older than
-    /// `agents_age`.
-    async fn feed(&self, input: ServerInput, agents_age: Option<Duration>) -> Result<(), Unavailable> {
+    /// `agents_age`. The principals take turns, so that the requests of one do not wait behind all those of another.
+    async fn feed(
+        &self,
+        principal: Option<String>,
+        input: ServerInput,
+        agents_age: Option<Duration>,
+    ) -> Result<(), Unavailable> {
         let mut listed = self.agents_listed.subscribe();
         let now = self.node.clock().now();
         // The first read that completes may have started before the request.
@@ -204,6 +210,8 @@ impl JobsService {
             self.wait_briefly(async { listed.changed().await.expect("the service must own the sender") })
                 .await;
         }
+        let input =
+            ServerInput::InTurn { request: Box::new(input), turn: self.turns.acquire(principal).await };
         let destination = self.destination.borrow().clone();
         let Destination::Machine(shell) = destination else { return Err(Unavailable::FailingOver) };
         shell.feed(input).await.map_err(|_| Unavailable::FailingOver)
@@ -255,7 +263,8 @@ impl Scheduler for JobsService {
     fn send(&self, errand: Errand) -> SchedulerFuture<'_> {
         Box::pin(async move {
             let agents_age = errand.timing.agents_age;
-            let fed = self.feed(ServerInput::Native(errand), agents_age).await;
+            let principal = errand.subject.principal.clone();
+            let fed = self.feed(principal, ServerInput::Native(errand), agents_age).await;
             fed.map_err(|unavailable| ApiError::new(ErrorCode::Unavailable, unavailable.message()))
         })
     }

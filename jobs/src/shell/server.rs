@@ -8,6 +8,7 @@ use access::SharedPolicy;
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 use libactor::panics::contain;
 use libactor::sync::lock;
+use libactor::turns::Turn;
 use libactor::{Machine, RequestId, Time};
 use tokio::sync::oneshot;
 
@@ -41,6 +42,11 @@ pub(super) enum ServerInput {
         adapter: usize,
         request: Box<HttpRequest>,
         client: oneshot::Sender<HttpResponse>,
+    },
+    /// A request, with the place that its client occupies until the scheduler has handled it.
+    InTurn {
+        request: Box<ServerInput>,
+        turn: Turn<Option<String>>,
     },
 }
 
@@ -180,6 +186,7 @@ impl Machine for JobsServer {
             ServerInput::Certificates { conditions, authority } => {
                 self.jobs.routing.ingress.record_certificates(conditions, authority);
             }
+            ServerInput::InTurn { request, turn: _turn } => return self.handle(now, *request, out),
             ServerInput::Native(mut errand) => {
                 let policy = self.policy.current();
                 match self.contain_request(now, |server| errand.resolve_watch(&mut server.jobs, &policy)) {

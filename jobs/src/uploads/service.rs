@@ -7,7 +7,9 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use futures_util::future::BoxFuture;
 use libactor::sync::lock;
+use libactor::turns::Turns;
 use libactor::{Install, Node, Pid, RequestOf, SpawnError, Stateless};
+use protocol::TeamName;
 use protocol::upload::{ACTOR, ChunkReply, FetchChunk, UploadError};
 use tokio::sync::Semaphore;
 use tokio::task::{spawn_blocking, spawn_local};
@@ -16,7 +18,8 @@ use super::messages::{ChunkRequest, ChunkResponse};
 use super::quorum::{ChunkHolder, Quorum};
 use super::store::{ChunkStore, UploadLimits};
 use crate::limits::{
-    CHUNK_TIMEOUT, MAX_CHUNK_FETCHES, MAX_CHUNK_OPERATIONS, MAX_UPKEEP_INTERVAL, RETRY_INTERVAL,
+    CHUNK_TIMEOUT, MAX_CHUNK_FETCHES, MAX_CHUNK_OPERATIONS, MAX_PEER_CHUNK_OPERATIONS, MAX_UPKEEP_INTERVAL,
+    RETRY_INTERVAL,
 };
 use crate::shell::JobsService;
 
@@ -45,9 +48,10 @@ pub(crate) struct Uploads {
     scheduler: Weak<JobsService>,
     /// Opened at its first use, so that many chunks do not delay the start of the master.
     store: OnceLock<ChunkStore>,
-    disk_slots: Arc<Semaphore>,
+    /// The operations on the disk, by their teams. Upkeep has none.
+    disk_slots: Turns<Option<TeamName>>,
     fetch_slots: Semaphore,
-    peer_slots: Mutex<BTreeMap<String, Arc<Semaphore>>>,
+    peer_slots: Mutex<BTreeMap<String, Turns<Option<TeamName>>>>,
 }
 
 /// Returns the response, unless it takes too long.
@@ -70,7 +74,7 @@ impl Uploads {
             config,
             scheduler,
             store: OnceLock::new(),
-            disk_slots: Arc::new(Semaphore::new(MAX_CHUNK_OPERATIONS)),
+            disk_slots: Turns::new(MAX_CHUNK_OPERATIONS, MAX_CHUNK_OPERATIONS),
             fetch_slots: Semaphore::new(MAX_CHUNK_FETCHES),
             peer_slots: Mutex::default(),
         });
@@ -100,7 +104,7 @@ impl Uploads {
         for address in addresses {
             let slots = all_slots
                 .entry(address.clone())
-                .or_insert_with(|| Arc::new(Semaphore::new(MAX_CHUNK_OPERATIONS)));
+                .or_insert_with(|| Turns::new(MAX_PEER_CHUNK_OPERATIONS, MAX_PEER_CHUNK_OPERATIONS));
             quorum.peers.push(Box::new(RemoteMaster {
                 node: self.node.clone(),
                 address,
@@ -118,9 +122,10 @@ impl Uploads {
     /// Uses the store on another thread. The result is absent if the process is ending.
     async fn with_store<T: Send + 'static>(
         self: Arc<Self>,
+        team: Option<TeamName>,
         work: impl FnOnce(&ChunkStore) -> T + Send + 'static,
     ) -> Option<T> {
-        let slot = self.disk_slots.clone().acquire_owned().await.ok()?;
+        let slot = self.disk_slots.acquire(team).await;
         let thread = spawn_blocking(move || {
             let _slot = slot;
             let open = || {
@@ -135,7 +140,7 @@ impl Uploads {
         match request {
             ChunkRequest::OfTeam { team, operation } => {
                 let now = self.node.clock().now();
-                self.with_store(move |store| store.execute(&team, operation, now)).await
+                self.with_store(Some(team.clone()), move |store| store.execute(&team, operation, now)).await
             }
             ChunkRequest::References { after } => self.scheduler.upgrade()?.upload_references(after).await,
         }
@@ -158,7 +163,7 @@ impl Uploads {
                     pause = interval.min(pause * 2);
                 }
             }
-            if let Some(bytes) = self.clone().with_store(ChunkStore::charged_bytes).await {
+            if let Some(bytes) = self.clone().with_store(None, ChunkStore::charged_bytes).await {
                 stored.set(bytes as f64);
             }
         }
@@ -170,7 +175,9 @@ impl Uploads {
         let quorum = self.quorum().await?;
         let references = quorum.references().await?;
         let incomplete = quorum.repair(&references).await?;
-        if let Some(Err(error)) = self.with_store(move |store| store.collect(&references, listed_at)).await {
+        if let Some(Err(error)) =
+            self.with_store(None, move |store| store.collect(&references, listed_at)).await
+        {
             tracing::error!(%error, "cannot remove unused uploads");
         }
         Ok(incomplete)
@@ -188,12 +195,16 @@ struct RemoteMaster {
     node: Node,
     address: String,
     /// Limits the unanswered requests, so that chunks for a slow master do not displace the messages of Raft.
-    slots: Arc<Semaphore>,
+    slots: Turns<Option<TeamName>>,
 }
 
 impl RemoteMaster {
     async fn exchange(self, request: ChunkRequest) -> Option<ChunkResponse> {
-        let slot = self.slots.clone().acquire_owned().await.ok()?;
+        let team = match &request {
+            ChunkRequest::OfTeam { team, .. } => Some(team.clone()),
+            ChunkRequest::References { .. } => None,
+        };
+        let slot = self.slots.acquire(team).await;
         // The request occupies its slot even after a majority has responded, and nobody waits for it.
         let task = libactor::task::spawn(async move {
             let _slot = slot;

@@ -33,8 +33,9 @@ pub(crate) fn is_trusted_listener(address: SocketAddr) -> bool {
     user_of_listener(address).is_some_and(is_trusted_user)
 }
 
-/// Returns the user who listens at an address of this host.
-pub(crate) fn user_of_listener(address: SocketAddr) -> Option<u32> {
+/// Returns the user who listens at an address of this host. `None` if the address belongs to another host, nobody
+/// listens there, or the kernel does not report the owners of sockets.
+pub fn user_of_listener(address: SocketAddr) -> Option<u32> {
     let any = match address.ip().to_canonical() {
         IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
         IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),

@@ -73,6 +73,7 @@ pub use files::{
     INVITATION_FILE, PemSections, read_authority, read_certificate, read_pem, write_authority,
     write_certificate,
 };
+pub use local::user_of_listener;
 pub(crate) use policy::Forbidden;
 #[cfg(feature = "http")]
 pub use policy::{Exchange, HttpHead, RequestLimit};

@@ -4,13 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::constraints::{AttributeConstraint, OfferConstraints, Predicate, Selector};
+use protocol::pattern::{Alphabet, check_cost};
 use protocol::validate::Invalid;
 use protocol::{AgentInfo, AttributeValue, Role};
 use regex_automata::meta::Regex;
 use regex_automata::nfa::thompson;
 use regex_automata::util::syntax;
 
-use crate::limits::{MAX_OFFER_CONSTRAINT_BYTES, MAX_OFFER_CONSTRAINTS};
+use crate::limits::{MAX_OFFER_CONSTRAINT_BYTES, MAX_OFFER_CONSTRAINTS, MAX_OFFER_PATTERN_MEMORY_BYTES};
 
 /// Memory of a compiled expression here, relative to that in RE2, in which Mesos measures the limit.
 const MEMORY_FACTOR: usize = 4;
@@ -140,6 +141,7 @@ fn compile(source: &OfferConstraints, limits: &RegexLimits) -> Result<BTreeMap<S
         return Err(Invalid(format!("their texts have more than {MAX_OFFER_CONSTRAINT_BYTES} bytes")));
     }
     let mut regexes = BTreeMap::new();
+    let mut memory = 0;
     for (role, groups) in &source.0 {
         for constraint in groups.iter().flatten() {
             if let Predicate::TextMatches(pattern) | Predicate::TextNotMatches(pattern) =
@@ -149,6 +151,13 @@ fn compile(source: &OfferConstraints, limits: &RegexLimits) -> Result<BTreeMap<S
                 let regex = compile_regex(pattern, limits).map_err(|reason| {
                     format!("A role {role} has an invalid 'AttributeConstraint': {reason}")
                 })?;
+                // Besides the automaton, a search retains tables of about the size of the expression.
+                memory += 2 * regex.memory_usage() + MAX_AUTOMATON_BYTES;
+                if memory > MAX_OFFER_PATTERN_MEMORY_BYTES {
+                    return Err(Invalid(format!(
+                        "their regular expressions need more than {MAX_OFFER_PATTERN_MEMORY_BYTES} bytes of memory"
+                    )));
+                }
                 regexes.insert(pattern.clone(), regex);
             }
         }
@@ -160,7 +169,9 @@ fn compile(source: &OfferConstraints, limits: &RegexLimits) -> Result<BTreeMap<S
 fn compile_regex(pattern: &str, limits: &RegexLimits) -> Result<Regex, Invalid> {
     let failed = |reason: &str| format!("Failed to construct regex from pattern '{pattern}': {reason}");
     // As in RE2, classes such as \w have no letters outside of ASCII: they would not fit into the limits.
-    let syntax = syntax::Config::new().unicode(!pattern.is_ascii()).utf8(false);
+    let alphabet = if pattern.is_ascii() { Alphabet::Bytes } else { Alphabet::Unicode };
+    check_cost(pattern, alphabet).map_err(|problem| failed(&problem.to_string()))?;
+    let syntax = syntax::Config::new().unicode(alphabet == Alphabet::Unicode).utf8(false);
     let config = thompson::Config::new().nfa_size_limit(Some(limits.max_bytes.saturating_mul(MEMORY_FACTOR)));
     let program = thompson::NFA::compiler().syntax(syntax).configure(config).build(pattern);
     let program = program.map_err(|error| match (error.size_limit(), std::error::Error::source(&error)) {
@@ -306,6 +317,11 @@ mod tests {
         let cases = [
             (create(regex("[a-d")), construct("[a-d")),
             (create(regex("a)|(b")), construct("a)|(b")),
+            (create(regex(r"(?iu)\p{Any}{0}")), construct(r"(?iu)\p{Any}{0}") + "it uses the flag 'u'"),
+            (
+                create([("a", vec![(0..MAX_OFFER_CONSTRAINTS).map(|n| attribute("x", TextMatches(n.to_string()))).collect()])]),
+                format!("{invalid}their regular expressions need more than"),
+            ),
             (create(regex("(?=a)")), construct("(?=a)")),
             (create(regex("(a+){50}")), format!("{in_role}Regex '(a+){{50}}' is too complex: program size of ")),
             (create(regex("(a+){500}")), construct("(a+){500}") + "pattern too large - compile failed"),

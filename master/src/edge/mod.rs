@@ -82,8 +82,8 @@ pub const NAME: &str = "master";
 /// Virtual path of the log file.
 const LOG: &str = "/master/log";
 
-/// Decodes large request bodies, at most two at a time. Not in Mesos: each needs a thread, and memory of several times
-/// its size.
+/// Decodes large request bodies, two at a time for one principal and eight for all. Not in Mesos: each needs a thread,
+/// and memory of several times its size.
 static LARGE_BODIES: Readers = Readers::new(2);
 
 /// State shared by the successive actors `master` of a node.

@@ -1,7 +1,7 @@
 //! Translates `build` into the options that buildah and Docker share. The command line runs the builder.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::key::ComposeKey;
 use crate::project::ComposeProject;
@@ -42,13 +42,24 @@ pub enum BuildSecret {
     Value(String),
 }
 
+/// Reports whether a builder downloads a context. It takes any other text for a path, even one with `://`.
 fn is_remote(context: &str) -> bool {
-    (context.contains("://") || context.starts_with("git@")) && !context.starts_with('-')
+    let starts = ["http://", "https://", "git://", "ssh://", "git@", "docker-image://"];
+    // With dots, a local directory of such a name would lead anywhere.
+    starts.iter().any(|start| context.starts_with(start)) && !context.split('/').any(|part| part == "..")
 }
 
 fn location(key: &ComposeKey<'_>) -> String {
     let text = key.text().unwrap_or(".");
-    if is_remote(text) { text.to_owned() } else { key.file().resolve(text).display().to_string() }
+    if is_remote(text) {
+        return text.to_owned();
+    }
+    if text.contains("://") {
+        key.refuse("is no URL of a remote repository or image: write the path of a directory");
+    }
+    let path = key.file().resolve(text);
+    key.log.note_path(&path);
+    path.display().to_string()
 }
 
 impl ImageBuild {
@@ -60,7 +71,11 @@ impl ImageBuild {
         let is_missing = directory.as_ref().is_some_and(|directory| !directory.is_dir());
         let recipe = match (key.get("dockerfile").text(), key.get("dockerfile_inline").string()) {
             (None, None) => BuildRecipe::Default,
-            (Some(file), None) => BuildRecipe::File(directory.unwrap_or_default().join(file)),
+            (Some(file), None) => {
+                let path = directory.unwrap_or_default().join(file);
+                key.log.note_path(&path);
+                BuildRecipe::File(path)
+            }
             (_, Some(text)) => {
                 key.without_effect(&["dockerfile"], "'dockerfile_inline' replaces it");
                 BuildRecipe::Inline(text)
@@ -95,6 +110,17 @@ fn options(key: &ComposeKey<'_>) -> Vec<String> {
         ("ssh", "ssh"),
     ] {
         options.extend(key.get(name).strings().iter().map(|value| format!("--{flag}={value}")));
+    }
+    for entry in key.get("ssh").strings() {
+        // An entry names files with keys, or else stands for the user's SSH agent.
+        let paths = entry.split_once('=').map_or("", |(_, paths)| paths);
+        for path in paths.split(',') {
+            if path.is_empty() {
+                key.log.note_variable("SSH_AUTH_SOCK");
+            } else {
+                key.log.note_path(Path::new(path));
+            }
+        }
     }
     for (name, flag) in [("no_cache", "--no-cache"), ("pull", "--pull")] {
         options.extend(key.get(name).is_true().then(|| flag.to_owned()));
@@ -140,7 +166,14 @@ fn secrets(key: &ComposeKey<'_>, project: &ComposeProject<'_>) -> BTreeMap<Strin
         let target = item.long("target").text();
         let Some(name) = item.short_or("source").required() else { continue };
         let Some(definition) = project.definition("secrets", name, &item) else { continue };
-        let file = definition.get("file").path().map(BuildSecret::File);
+        let path = definition.get("file").path().inspect(|path| key.log.note_path(path));
+        // The builder would take the text after a comma for another option, such as another source.
+        if target.unwrap_or(name).contains(',')
+            || path.as_ref().is_some_and(|path| path.to_string_lossy().contains(','))
+        {
+            item.refuse("has a comma in its name or in the path of its file: rename it");
+        }
+        let file = path.map(BuildSecret::File);
         let value = definition.get("environment").variable().map(BuildSecret::Value);
         if definition.get("external").is_used() {
             item.refuse("cannot use a secret of the cluster: define it with 'file' or 'environment'");

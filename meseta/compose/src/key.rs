@@ -260,16 +260,22 @@ impl<'a> ComposeKey<'a> {
         mode.ok().or_else(|| self.fail(&format!("cannot be '{text}': write a mode such as 0440")))
     }
 
+    /// Returns the value of one of the project's variables.
+    pub(crate) fn lookup(&self, name: &str) -> Option<&'a str> {
+        self.log.note_variable(name);
+        self.place.file.variables.get(name).map(String::as_str)
+    }
+
     /// Returns the value of the variable that the key names.
     pub(crate) fn variable(&self) -> Option<String> {
         let name = self.text()?;
-        let Some(value) = self.file().variables.get(name) else {
+        let Some(value) = self.lookup(name) else {
             return self.fail(&format!(
                 "needs the variable {name}: set it in .env, in the environment or with --var"
             ));
         };
         self.log.charge(&self.file().path, value.len())?;
-        Some(value.clone())
+        Some(value.to_owned())
     }
 
     pub(crate) fn path(&self) -> Option<PathBuf> {

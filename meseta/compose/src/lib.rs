@@ -23,5 +23,5 @@ mod tests;
 
 pub use build::{BuildRecipe, BuildSecret, ImageBuild};
 pub use project::ComposeApplication;
-pub use remarks::{ComposeError, ComposeRemark, RefusalHints};
+pub use remarks::{ComposeError, ComposeRemark, LocalReads, RefusalHints};
 pub use sources::{ComposeSources, default_files};

@@ -9,7 +9,7 @@ use api::job_file::JobId;
 use crate::key::ComposeKey;
 use crate::limits::MAX_SERVICES;
 use crate::service::{ComposeService, WrittenPaths, check_networks};
-use crate::{ImageBuild, RefusalHints};
+use crate::{ImageBuild, LocalReads, RefusalHints};
 
 /// A translated project.
 pub struct ComposeApplication {
@@ -21,6 +21,8 @@ pub struct ComposeApplication {
     pub disabled: BTreeSet<String>,
     /// The keys that the cluster may refuse.
     pub hints: RefusalHints,
+    /// The local files and variables that it uses, besides those that the application names.
+    pub reads: LocalReads,
 }
 
 pub(crate) struct ComposeProject<'a> {
@@ -130,6 +132,7 @@ impl<'a> ComposeProject<'a> {
             builds,
             disabled: self.disabled.clone(),
             hints: self.root.log.hints(),
+            reads: self.root.log.reads(),
         }
     }
 

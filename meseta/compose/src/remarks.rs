@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::limits::{MAX_PROJECT_BYTES, MAX_REMARKS};
 
@@ -56,12 +56,22 @@ impl RefusalHints {
     }
 }
 
+/// The files and variables of the submitter's machine that a project uses.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LocalReads {
+    /// Files and directories, whether or not they exist.
+    pub paths: BTreeSet<PathBuf>,
+    /// The names of variables, wherever their values come from.
+    pub variables: BTreeSet<String>,
+}
+
 /// The remarks about a project so far, and the memory that it has used.
 #[derive(Default)]
 pub(crate) struct RemarkLog {
     problems: RefCell<BTreeSet<ComposeRemark>>,
     warnings: RefCell<BTreeSet<ComposeRemark>>,
     hints: RefCell<RefusalHints>,
+    reads: RefCell<LocalReads>,
     used_bytes: Cell<usize>,
 }
 
@@ -92,16 +102,30 @@ impl RemarkLog {
         self.hints.take()
     }
 
+    /// Notes a file whose content can reach the cluster.
+    pub(crate) fn note_path(&self, path: &Path) {
+        self.reads.borrow_mut().paths.insert(path.to_owned());
+    }
+
+    /// Notes a variable whose value can reach the cluster.
+    pub(crate) fn note_variable(&self, name: &str) {
+        self.reads.borrow_mut().variables.insert(name.to_owned());
+    }
+
+    pub(crate) fn reads(&self) -> LocalReads {
+        self.reads.take()
+    }
+
     pub(crate) fn problem_count(&self) -> usize {
         self.problems.borrow().len()
     }
 
-    pub(crate) fn has_problem_at(&self, file: &std::path::Path, line: usize) -> bool {
+    pub(crate) fn has_problem_at(&self, file: &Path, line: usize) -> bool {
         self.problems.borrow().iter().any(|problem| problem.file == file && problem.line == line)
     }
 
     /// Accounts for memory. Returns `None` and refuses the project if it has become too large.
-    pub(crate) fn charge(&self, file: &std::path::Path, bytes: usize) -> Option<()> {
+    pub(crate) fn charge(&self, file: &Path, bytes: usize) -> Option<()> {
         self.used_bytes.set(self.used_bytes.get().saturating_add(bytes));
         if self.used_bytes.get() <= MAX_PROJECT_BYTES {
             return Some(());

@@ -271,7 +271,7 @@ fn config(
     Ok(JobsConfig {
         shares: flags.shares.settings(),
         default_partition: flags.default_partition.clone(),
-        defaults: JobDefaults { workplace: flags.workplace.unwrap_or_default() },
+        defaults: JobDefaults { workplace: flags.workplace.unwrap_or_default(), ..JobDefaults::default() },
         masters,
         history,
         policy,

@@ -83,7 +83,8 @@ pub struct TeamSettings {
     pub roles: Vec<String>,
     /// Unix accounts that tasks may run as, in addition to the submitter's own.
     pub accounts: Vec<String>,
-    /// Any of `root`, `devices`, `raised_limits`, `privileged_containers`, `act_for_others` and `view_all`.
+    /// Any of `root`, `devices`, `raised_limits`, `privileged_containers`, `act_for_others`, `view_all`, `frameworks` and
+    /// `reservations`.
     pub privileges: Vec<String>,
     /// Linux capabilities, such as `NET_ADMIN`.
     pub capabilities: Vec<String>,
@@ -91,6 +92,8 @@ pub struct TeamSettings {
     pub host_paths: Vec<String>,
     /// Images that the team may use. A trailing `*` is a wildcard. An empty list allows all images.
     pub images: Vec<String>,
+    /// CNI networks and Docker networks that containers may join.
+    pub networks: Vec<String>,
     /// Load balancer host names that the team may use, such as `shop.example` or `*.ml.example`.
     pub host_names: Vec<String>,
     /// Load balancer ports that the team may use, such as `5432` or `9000-9100`.

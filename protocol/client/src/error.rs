@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use api::{ApiError, ErrorCode};
 
+use crate::listeners::TRUST_VARIABLE;
+
 const NO_LOGIN: &str = "a login is required; set MESETA_TOKEN, store a token with 'meseta context add', use \
                         'meseta login', or run the command as root on the host of a master";
 const NAME_OTHERS: &str = "start a master, or name others with --master or 'meseta context'";
@@ -81,6 +83,15 @@ pub enum ConnectionError {
     /// The server requires a login, and this user has no token.
     #[error("{NO_LOGIN}")]
     NoLogin,
+    /// The server is on this host, proves no identity, and belongs to another person.
+    #[error(
+        "this port belongs to the user with the ID {user}, who may pose as the cluster; log in with a token, or set \
+         {TRUST_VARIABLE}=1 if you trust the users of this host"
+    )]
+    UntrustedListener {
+        /// The owner of the listening socket.
+        user: u32,
+    },
     /// The connection can't be opened, or was closed before the response.
     #[error("{0}")]
     Disconnected(String),
@@ -97,7 +108,7 @@ pub enum ConnectionError {
 
 impl ConnectionError {
     pub(crate) fn is_about_login(&self) -> bool {
-        matches!(self, Self::Login(_) | Self::NoLogin)
+        matches!(self, Self::Login(_) | Self::NoLogin | Self::UntrustedListener { .. })
     }
 
     /// Adds the address of the server.

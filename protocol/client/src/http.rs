@@ -15,6 +15,7 @@ use ureq::http::{StatusCode, header};
 use ureq::typestate::WithBody;
 use ureq::{Body, Error, RequestBuilder, Timeout};
 
+use crate::listeners::TrustedListeners;
 use crate::login::{Login, Server};
 use crate::{ClientError, ConnectionError};
 
@@ -228,10 +229,11 @@ impl ServerConnection {
         }
     }
 
-    /// Prepares unencrypted connections to the server at `host:port`.
+    /// Prepares unencrypted connections to the server at `host:port`. On this host, a trusted user must own it.
     pub(crate) fn without_login(address: &str) -> Self {
+        let agent = options().agent_with_resolver(TrustedListeners);
         Self {
-            pool: Arc::new(Mutex::new(ConnectionPool { agent: options().agent(), authority: None })),
+            pool: Arc::new(Mutex::new(ConnectionPool { agent, authority: None })),
             login: Login::default(),
             origin: format!("http://{address}"),
             address: address.to_owned(),
@@ -318,6 +320,10 @@ pub(crate) fn describe(error: Error, timeout: Duration) -> ConnectionError {
         }
         Error::Io(error) => ConnectionError::Disconnected(error.to_string()),
         Error::HostNotFound => ConnectionError::Disconnected("unknown host".to_owned()),
+        Error::Other(error) => match error.downcast::<ConnectionError>() {
+            Ok(own) => *own,
+            Err(other) => ConnectionError::Disconnected(other.to_string()),
+        },
         other => ConnectionError::Disconnected(other.to_string()),
     }
 }

@@ -19,9 +19,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ureq::http::StatusCode;
 
+use crate::contexts::job::EnclosingJob;
 use crate::http::ServerConnection;
+use crate::listeners;
 use crate::login::{ExportedTrust, Login, Server};
-use crate::{ClientError, Cluster, ClusterStatus, ConnectionError, Request, Response};
+use crate::{ClientError, Cluster, ClusterStatus, ConfiguredCluster, ConnectionError, Request, Response};
 
 /// Time for a master to report its status, which it does without asking others.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(1800);
@@ -47,6 +49,8 @@ pub struct Client {
     scheduler: Option<String>,
     /// The team of the jobs whose names have none.
     team: Option<protocol::TeamName>,
+    /// Returns the cluster of this host's agent.
+    configured: fn() -> Option<ConfiguredCluster>,
 }
 
 /// Facts about the cluster that all clones of a client share.
@@ -91,6 +95,7 @@ impl Client {
             on_delay: None,
             scheduler: None,
             team: None,
+            configured: || None,
         }
     }
 
@@ -113,6 +118,11 @@ impl Client {
     /// Selects the team of the jobs whose names have none, and lists only the jobs of this team.
     pub fn with_team(self, team: Option<protocol::TeamName>) -> Self {
         Self { team, ..self }
+    }
+
+    /// Names the cluster of this host's agent. If that is closed, its masters must prove their identity.
+    pub fn with_configured_cluster(self, configured: fn() -> Option<ConfiguredCluster>) -> Self {
+        Self { configured, ..self }
     }
 
     /// Returns the team that [`Self::with_team`] has selected.
@@ -390,6 +400,7 @@ impl Client {
         let mut deadline = self.clock.now();
         let mut grace_end = None;
         let (sender, answers) = sync_channel(1);
+        let lacks_login = self.token().is_none() && !self.login().is_local();
         loop {
             for address in self.masters() {
                 if !asked.insert(address.clone()) {
@@ -414,6 +425,10 @@ impl Client {
             };
             pending.remove(&answer.address);
             match answer.result {
+                // Anybody could listen at the address of a master that is down.
+                Ok(_) if lacks_login && self.needs_certificate_from(&answer.address) => {
+                    survey.errors.insert(answer.address, ConnectionError::NoLogin);
+                }
                 Ok(master) => {
                     self.learn_members(&master);
                     survey.status.add(master);
@@ -429,6 +444,21 @@ impl Client {
                 }
             }
         }
+    }
+
+    /// Reports whether only a certificate can show that a server is one of the masters.
+    fn needs_certificate_from(&self, address: &str) -> bool {
+        !listeners::is_checked(address) && self.is_known_as_closed()
+    }
+
+    /// Reports whether this host's agent or the enclosing job shows that the masters have certificates.
+    fn is_known_as_closed(&self) -> bool {
+        let own = self.masters();
+        let overlaps = |masters: &[String]| masters.iter().any(|master| own.contains(master));
+        let has_authority =
+            |job: &EnclosingJob| job.token.as_ref().is_some_and(|token| token.fingerprint().is_some());
+        EnclosingJob::from_environment().is_some_and(|job| has_authority(&job) && overlaps(&job.masters))
+            || (self.configured)().is_some_and(|cluster| cluster.is_closed && overlaps(&cluster.masters))
     }
 
     fn learn_members(&self, master: &MasterStatus) {
@@ -484,9 +514,12 @@ fn read_status(address: &str, login: &Login) -> Result<MasterStatus, ConnectionE
 }
 
 impl Survey {
-    /// Returns the masters that have demanded a login.
+    /// Returns the masters that have demanded a login, or that could prove their identity to a client with one.
     fn closed_masters(&self) -> Vec<String> {
-        let closed = self.errors.iter().filter(|(_, error)| **error == ConnectionError::NoLogin);
+        let needs_login = |error: &ConnectionError| {
+            matches!(error, ConnectionError::NoLogin | ConnectionError::UntrustedListener { .. })
+        };
+        let closed = self.errors.iter().filter(|(_, error)| needs_login(error));
         closed.map(|(address, _)| address.clone()).collect()
     }
 

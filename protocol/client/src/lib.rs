@@ -14,6 +14,7 @@
 //! | `uploads`, `chunks` | local files for jobs |
 //! | `probe` | the readiness and the time of a daemon, without a login |
 //! | `provider_login` | the requests of `meseta login` |
+//! | `listeners` | the servers of this host that a client trusts without TLS |
 //! | `http`, `login`, `tickets` | connections, with a token, a certificate, or a ticket for an agent |
 //!
 //! ```no_run
@@ -46,6 +47,7 @@ mod ingress;
 mod job_rows;
 mod jobs;
 mod leader;
+mod listeners;
 mod login;
 pub mod membership;
 mod mesos;
@@ -63,7 +65,7 @@ mod volumes;
 
 pub use chunks::{ChunkSender, SentUpload, UploadTarget};
 pub use containers::ContainerEndpoint;
-pub use contexts::{Cluster, ContextError, Selection};
+pub use contexts::{Cluster, ConfiguredCluster, ContextError, Selection};
 pub use error::{ClientError, ConnectionError, if_found, if_served};
 pub use http::{Request, Response};
 pub use leader::Client;

@@ -28,6 +28,8 @@ pub struct Supervision {
     pub gpus: Option<Box<GpuPlan>>,
     /// Whether the limit for idle interactive sessions applies.
     pub is_session: bool,
+    /// Whether only those who may use the task's account can read its output and its sandbox.
+    pub is_private: bool,
     /// Whether the agent sends a [`LoadSample`](crate::idle::LoadSample) in each interval.
     pub reports_load: bool,
 }

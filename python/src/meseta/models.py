@@ -821,11 +821,15 @@ class TeamSettings(ClosedModel):
     members: Mapping[str, str] | None = None
     """Each user's access level: `view`, `deploy` or `manage`."""
 
+    networks: Sequence[str] | None = None
+    """CNI networks and Docker networks that containers may join."""
+
     ports: Sequence[str] | None = None
     """Load balancer ports that the team may use, such as `5432` or `9000-9100`."""
 
     privileges: Sequence[str] | None = None
-    """Any of `root`, `devices`, `raised_limits`, `privileged_containers`, `act_for_others` and `view_all`."""
+    """Any of `root`, `devices`, `raised_limits`, `privileged_containers`, `act_for_others`, `view_all`,
+    `frameworks` and `reservations`."""
 
     roles: Sequence[str] | None = None
     """Roles that the team may use, including their descendants. Jobs use the first role by default."""
@@ -1785,6 +1789,9 @@ Workplace: TypeAlias = Annotated[Literal["sandbox", "shared", "upload"], OPEN_EN
 
 class JobDefaults(Model):
     """The settings of the cluster that clients apply to the jobs that they submit."""
+
+    has_teams: bool | None = None
+    """Whether several people share the cluster. A job file then reads only the files of its project."""
 
     workplace: Workplace | None = None
     """The place in which a batch job works unless its submitter chooses another one."""

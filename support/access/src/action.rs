@@ -77,6 +77,8 @@ pub enum Grant {
     HostPath,
     /// The name of an image.
     Image,
+    /// A network of a CNI plugin or of Docker.
+    Network,
     /// A host name at load balancers.
     HostName,
     /// A port at load balancers.
@@ -224,6 +226,9 @@ kinds! {
     UseDevice: "use_devices", None, All, FRAMEWORK, Request(Grant::Privilege(Privilege::Devices));
     RaiseLimits: "raise_limits", None, All, FRAMEWORK, Request(Grant::Privilege(Privilege::RaisedLimits));
     UseImage: "use_images", None, Text, FRAMEWORK, Request(Grant::Image);
+    JoinNetwork: "join_networks", None, Text, FRAMEWORK, Request(Grant::Network);
+    BypassQueue: "bypass_queue", None, All, FRAMEWORK, Request(Grant::Privilege(Privilege::Frameworks));
+    HoldReservations: "hold_reservations", None, All, FRAMEWORK, Request(Grant::Privilege(Privilege::Reservations));
     ClaimHostName: "claim_host_names", None, Text, FRAMEWORK, Request(Grant::HostName);
     ClaimPort: "claim_ports", None, Text, FRAMEWORK, Request(Grant::Port);
 }

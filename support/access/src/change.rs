@@ -1,6 +1,6 @@
 //! Permissions for changes of resources.
 
-use super::{AccessPolicy, Action, ActionKind, Decision, Subject, decide};
+use super::{AccessPolicy, Action, ActionKind, Decision, Level, Subject, decide};
 use protocol::{Resource, ResourceChange, Role};
 
 /// Returns the decision that prohibits a change, if there is one. Reservations and volumes are created for a role, and removed
@@ -26,7 +26,12 @@ pub fn prohibition(policy: &AccessPolicy, subject: &Subject, change: &ResourceCh
             _ => Some(resource.role_name()),
         };
         let team = policy.directory.team_of_role(&Role::from(resource.role_name()));
-        decide(policy, subject, &Action { kind, object, team: Some(&team) })
+        let decision = decide(policy, subject, &Action { kind, object, team: Some(&team) });
+        // A reservation outlasts its framework, and neither fair share nor preemption takes it back.
+        if decision.allowed && kind == ActionKind::ReserveResources && subject.level < Some(Level::Operator) {
+            return decide(policy, subject, &Action::all(ActionKind::HoldReservations).in_team(&team));
+        }
+        decision
     };
     let about_all = resources.is_empty().then(|| decide(policy, subject, &Action::all(kind)));
     resources.iter().map(decide_about).chain(about_all).find(|decision| !decision.allowed)

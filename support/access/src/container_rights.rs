@@ -1,21 +1,29 @@
 //! Everything in the description of a container by which a task gains rights.
 //!
 //! Fields count whatever the type of the container or volume is, so that the decision does not depend on which of them
-//! an agent reads. URIs need no right, because agents fetch them as the task's account.
+//! an agent reads. The patterns name every field, as in [`task_rights`](super::task_rights).
 
 use std::fmt;
 
-use protocol::container::{is_privileged_parameter, is_time_zone_volume};
+use protocol::container::{
+    BRIDGE_NETWORK, CLUSTER_NETWORK, HOST_NETWORK, NO_NETWORK, is_privileged_parameter, is_time_zone_volume,
+};
 use protocol::container_options::{ContainerOptions, DEFAULT_CAPABILITIES, is_harmless_sysctl};
 use protocol::wire::v1::capability_info::Capability;
-use protocol::wire::v1::container_info::DockerInfo;
+use protocol::wire::v1::container_info::{DockerInfo, MesosInfo};
 use protocol::wire::v1::r_limit_info::RLimit;
 use protocol::wire::v1::r_limit_info::r_limit::Type as LimitType;
-use protocol::wire::v1::{ContainerInfo, Image, LinuxInfo, Volume, linux_info, mount_propagation};
+use protocol::wire::v1::volume::Source;
+use protocol::wire::v1::{
+    ContainerInfo, Image, LinuxInfo, NetworkInfo, SeccompInfo, Volume, linux_info, mount_propagation,
+};
 
 use crate::acls::is_below;
 use crate::action::{Action, ActionKind};
 use crate::policy::AccessPolicy;
+
+/// The networks that Meseta provides. It separates the teams in them, or they are those of the host.
+const BUILT_IN_NETWORKS: [&str; 4] = [HOST_NETWORK, NO_NETWORK, BRIDGE_NETWORK, CLUSTER_NETWORK];
 
 /// A right that a container requests.
 #[derive(Debug)]
@@ -26,6 +34,8 @@ pub(crate) enum ContainerRight<'a> {
     Device(&'a str),
     RaisedLimit(&'a str),
     Image(&'a str),
+    /// A network of a CNI plugin or of Docker.
+    Network(&'a str),
     /// Describes the feature that makes the container privileged.
     Privileged(&'static str),
 }
@@ -39,6 +49,7 @@ impl ContainerRight<'_> {
             Self::Device(_) => Action::all(ActionKind::UseDevice),
             Self::RaisedLimit(_) => Action::all(ActionKind::RaiseLimits),
             Self::Image(name) => Action::on(ActionKind::UseImage, name),
+            Self::Network(name) => Action::on(ActionKind::JoinNetwork, name),
             Self::Privileged(_) => Action::on(ActionKind::RunPrivileged, user),
         }
     }
@@ -54,6 +65,7 @@ impl fmt::Display for ContainerRight<'_> {
             Self::RaisedLimit(name) => write!(f, "raise the resource limit '{name:.200}'"),
             // The query of a URL may be a signature.
             Self::Image(name) => write!(f, "use the image '{:.200}'", name.split('?').next().unwrap_or(name)),
+            Self::Network(name) => write!(f, "join the network '{name:.200}'"),
             Self::Privileged(feature) => write!(f, "run a privileged container, as one with {feature} is"),
         }
     }
@@ -61,52 +73,86 @@ impl fmt::Display for ContainerRight<'_> {
 
 /// Returns all rights that a container requests.
 pub(crate) fn requests<'a>(policy: &AccessPolicy, container: &'a ContainerInfo) -> Vec<ContainerRight<'a>> {
+    let ContainerInfo {
+        linux_info,
+        volumes,
+        docker,
+        mesos,
+        rlimit_info,
+        network_infos,
+        // These stay within the container.
+        r#type: _,
+        hostname: _,
+        tty_info: _,
+    } = container;
     let mut all = Vec::new();
-    all.extend(container.linux_info.iter().flat_map(of_linux));
+    all.extend(linux_info.iter().flat_map(|linux| of_linux(policy, linux)));
     // Docker would create a directory in the place of a missing file.
-    let needs_rights = |volume: &&Volume| container.docker.is_some() || !is_time_zone_volume(volume);
-    all.extend(container.volumes.iter().filter(needs_rights).flat_map(of_volume));
-    all.extend(container.docker.iter().flat_map(of_docker));
-    all.extend(container.mesos.iter().flat_map(|mesos| &mesos.image).flat_map(of_image));
+    let needs_rights = |volume: &&Volume| docker.is_some() || !is_time_zone_volume(volume);
+    all.extend(volumes.iter().filter(needs_rights).flat_map(of_volume));
+    all.extend(docker.iter().flat_map(of_docker));
+    if let Some(MesosInfo { image, read_only: _, working_dir: _ }) = mesos {
+        all.extend(image.iter().flat_map(of_image));
+    }
+    // In Mesos's model of permissions, everybody has the other rights.
     if policy.separates_teams() {
-        all.extend(between_teams(container));
+        let raised = rlimit_info.iter().flat_map(|info| &info.rlimits).filter(|limit| is_raised(limit));
+        all.extend(raised.map(|limit| ContainerRight::RaisedLimit(limit.r#type().as_str_name())));
+        all.extend(network_infos.iter().flat_map(of_network));
     }
     all
 }
 
 /// Returns the rights that the options of a container request.
 pub(crate) fn of_options(options: &ContainerOptions) -> Vec<ContainerRight<'_>> {
-    if options.privileged {
+    let ContainerOptions {
+        privileged,
+        sysctls,
+        devices,
+        // `added_capabilities` combines these.
+        cap_add: _,
+        cap_drop: _,
+        // These stay within the container.
+        docker_defaults: _,
+        init: _,
+        extra_hosts: _,
+        dns: _,
+        dns_search: _,
+        group_add: _,
+        stop_signal: _,
+        pids_limit: _,
+        seeds: _,
+    } = options;
+    if *privileged {
         return vec![ContainerRight::Privileged("the field 'privileged'")];
     }
     let mut capabilities = options.added_capabilities();
     // Agents add MKNOD, which is one of Docker's defaults, only in a user namespace.
     capabilities.retain(|one| !DEFAULT_CAPABILITIES.contains(one) && *one != Capability::Mknod);
-    if !options.sysctls.keys().all(|name| is_harmless_sysctl(name)) {
+    if !sysctls.keys().all(|name| is_harmless_sysctl(name)) {
         capabilities.insert(Capability::NetAdmin);
     }
     let named = capabilities.into_iter().map(|one| ContainerRight::Capability(one.as_str_name().to_owned()));
-    named.chain(options.devices.values().flat_map(|path| of_path(path))).collect()
+    named.chain(devices.values().flat_map(|path| of_path(path))).collect()
 }
 
-/// Returns the rights that everybody has in Mesos's model of permissions.
-fn between_teams(container: &ContainerInfo) -> Vec<ContainerRight<'_>> {
-    let limits = container.rlimit_info.iter().flat_map(|info| &info.rlimits);
-    let raised = limits.filter(|limit| is_raised(limit));
-    let mut all =
-        Vec::from_iter(raised.map(|limit| ContainerRight::RaisedLimit(limit.r#type().as_str_name())));
-    // A profile of the agent may allow more than the default one.
-    if container
-        .linux_info
-        .iter()
-        .flat_map(|linux| &linux.seccomp)
-        .any(|seccomp| seccomp.profile_name.is_some())
-    {
-        all.push(ContainerRight::Privileged("another seccomp profile"));
+fn of_network(network: &NetworkInfo) -> Vec<ContainerRight<'_>> {
+    let NetworkInfo {
+        name,
+        ip_addresses,
+        // Only plugins read these, and their networks need a grant.
+        groups: _,
+        labels: _,
+        // Each port of the host must be among the task's resources.
+        port_mappings: _,
+    } = network;
+    let mut all = Vec::new();
+    // Meseta cannot separate the teams in a network that others have created.
+    if let Some(name) = name.as_deref().filter(|name| !BUILT_IN_NETWORKS.contains(name)) {
+        all.push(ContainerRight::Network(name));
     }
     // Clients may still send to an address that a container of another team has had.
-    let mut addresses = container.network_infos.iter().flat_map(|network| &network.ip_addresses);
-    if addresses.any(|address| address.ip_address.is_some()) {
+    if ip_addresses.iter().any(|address| address.ip_address.is_some()) {
         all.push(ContainerRight::Privileged("a chosen IP address"));
     }
     all
@@ -130,32 +176,66 @@ fn is_raised(limit: &RLimit) -> bool {
     limit.hard.is_none_or(|hard| hard > usual)
 }
 
-fn of_linux(linux: &LinuxInfo) -> Vec<ContainerRight<'_>> {
-    let sets = [&linux.capability_info, &linux.bounding_capabilities, &linux.effective_capabilities];
+fn of_linux<'a>(policy: &AccessPolicy, linux: &'a LinuxInfo) -> Vec<ContainerRight<'a>> {
+    let LinuxInfo {
+        capability_info,
+        bounding_capabilities,
+        effective_capabilities,
+        share_pid_namespace,
+        seccomp,
+        ipc_mode,
+        // These divide the memory and the CPUs of the task.
+        shm_size: _,
+        share_cgroups: _,
+    } = linux;
+    let sets = [capability_info, bounding_capabilities, effective_capabilities];
     let capabilities = sets.into_iter().flatten().flat_map(|set| set.capabilities());
     let mut all =
         Vec::from_iter(capabilities.map(|one| ContainerRight::Capability(one.as_str_name().to_owned())));
-    if linux.share_pid_namespace() || linux.ipc_mode() == linux_info::IpcMode::ShareParent {
+    if *share_pid_namespace == Some(true) || *ipc_mode == Some(linux_info::IpcMode::ShareParent.into()) {
         all.push(ContainerRight::Privileged("shared namespaces"));
     }
-    if linux.seccomp.as_ref().is_some_and(|seccomp| seccomp.unconfined()) {
-        all.push(ContainerRight::Privileged("no seccomp profile"));
+    if let Some(SeccompInfo { unconfined, profile_name }) = seccomp {
+        if *unconfined == Some(true) {
+            all.push(ContainerRight::Privileged("no seccomp profile"));
+        }
+        // A profile of the agent may allow more than the default one. In Mesos's model, everybody may choose it.
+        if profile_name.is_some() && policy.separates_teams() {
+            all.push(ContainerRight::Privileged("another seccomp profile"));
+        }
     }
     all
 }
 
 fn of_volume(volume: &Volume) -> Vec<ContainerRight<'_>> {
-    let mut all = Vec::from_iter(volume.image.iter().flat_map(of_image));
-    let of_source = volume.source.iter().flat_map(|source| &source.host_path).map(|source| &source.path);
-    for path in of_source.chain(&volume.host_path) {
-        all.extend(of_path(path));
-    }
-    let propagation = volume.source.as_ref().and_then(|source| source.host_path.as_ref()?.mount_propagation);
-    if propagation.unwrap_or_default().mode() == mount_propagation::Mode::Bidirectional {
-        all.push(ContainerRight::Privileged("mounts that propagate to the host"));
+    let Volume { image, host_path, source, mode: _, container_path: _ } = volume;
+    let mut all = Vec::from_iter(image.iter().flat_map(of_image));
+    all.extend(host_path.iter().flat_map(|path| of_path(path)));
+    all.extend(source.iter().flat_map(of_source));
+    all
+}
+
+fn of_source(source: &Source) -> Vec<ContainerRight<'_>> {
+    let Source {
+        host_path,
+        docker_volume,
+        csi_volume,
+        // Secrets are revealed with the rights of the owner.
+        secret: _,
+        // These stay within the task's sandbox and memory.
+        r#type: _,
+        sandbox_path: _,
+        tmpfs: _,
+    } = source;
+    let mut all = Vec::new();
+    if let Some(host_path) = host_path {
+        all.extend(of_path(&host_path.path));
+        if host_path.mount_propagation.unwrap_or_default().mode() == mount_propagation::Mode::Bidirectional {
+            all.push(ContainerRight::Privileged("mounts that propagate to the host"));
+        }
     }
     // Volumes of plugins belong to no team, and options of Docker's driver `local` mount any path of the host.
-    if volume.source.iter().any(|source| source.docker_volume.is_some() || source.csi_volume.is_some()) {
+    if docker_volume.is_some() || csi_volume.is_some() {
         all.push(ContainerRight::Privileged("a volume of a plugin"));
     }
     all
@@ -174,19 +254,31 @@ fn of_path(path: &str) -> Vec<ContainerRight<'_>> {
 }
 
 fn of_image(image: &Image) -> impl Iterator<Item = ContainerRight<'_>> {
-    let docker = image.docker.iter().map(|docker| &docker.name);
-    docker.chain(image.appc.iter().map(|appc| &appc.name)).map(|name| ContainerRight::Image(name))
+    let Image { docker, appc, r#type: _, cached: _ } = image;
+    let names = docker.iter().map(|docker| &docker.name).chain(appc.iter().map(|appc| &appc.name));
+    names.map(|name| ContainerRight::Image(name))
 }
 
 fn of_docker(docker: &DockerInfo) -> Vec<ContainerRight<'_>> {
-    let mut all = vec![ContainerRight::Image(&docker.image)];
-    if docker.privileged() {
+    let DockerInfo {
+        image,
+        privileged,
+        volume_driver,
+        parameters,
+        // The name of a network of the type USER is among the container's `network_infos`.
+        network: _,
+        // Each port of the host must be among the task's resources.
+        port_mappings: _,
+        force_pull_image: _,
+    } = docker;
+    let mut all = vec![ContainerRight::Image(image)];
+    if *privileged == Some(true) {
         all.push(ContainerRight::Privileged("the field 'privileged'"));
     }
-    if docker.volume_driver.is_some() {
+    if volume_driver.is_some() {
         all.push(ContainerRight::Privileged("a volume of a plugin"));
     }
-    for parameter in docker.parameters.iter().filter(|parameter| is_privileged_parameter(&parameter.key)) {
+    for parameter in parameters.iter().filter(|parameter| is_privileged_parameter(&parameter.key)) {
         all.push(ContainerRight::Privileged("a Docker parameter that reaches the host"));
         let value = parameter.value.as_str();
         match parameter.key.as_str() {
@@ -234,6 +326,8 @@ mod tests {
             (json!({"linux_info": {"seccomp": {"profile_name": "lax"}}}), vec![RunPrivileged]),
             (json!({"network_infos": [{"ip_addresses": [{"ip_address": "10.0.0.1"}]}]}), vec![RunPrivileged]),
             (json!({"docker": {"image": "a", "volume_driver": "local"}}), vec![UseImage, RunPrivileged]),
+            (json!({"network_infos": [{"name": "cluster"}, {"name": "bridge"}]}), vec![]),
+            (json!({"network_infos": [{"name": "bridge"}, {"name": "storage"}]}), vec![JoinNetwork]),
             (parameter("env", "A=b"), vec![UseImage]),
             (parameter("cap-add", "all"), vec![UseImage, RunPrivileged, RequestCapability]),
             (parameter("device", "/dev/sda"), vec![UseImage, RunPrivileged, UseDevice]),
@@ -299,7 +393,6 @@ mod tests {
     #[test]
     fn propagation_to_the_host_is_privileged() {
         use protocol::wire::v1::MountPropagation;
-        use protocol::wire::v1::volume::Source;
         use protocol::wire::v1::volume::source::HostPath;
 
         let mode = Some(mount_propagation::Mode::Bidirectional as i32);

@@ -158,6 +158,7 @@ fn has_grant(
         (Grant::Capability, Some(capability)) => team.capabilities.contains(capability),
         (Grant::HostPath, Some(path)) => team.host_paths.iter().any(|parent| is_below(parent, path)),
         (Grant::Image, Some(image)) => team.images.iter().any(|pattern| covers_image(pattern, image)),
+        (Grant::Network, Some(network)) => team.networks.contains(network),
         (Grant::HostName, Some(host)) => directory.may_claim_host_name(name, host),
         (Grant::Port, Some(port)) => port.parse().is_ok_and(|port| directory.may_claim_port(name, port)),
     }
@@ -240,6 +241,7 @@ fn flag_for(grant: Grant) -> String {
         Grant::Capability => "capabilities",
         Grant::HostPath => "host_paths",
         Grant::Image => "images",
+        Grant::Network => "networks",
         Grant::HostName => "host_names",
         Grant::Port => "ports",
     };

@@ -1,8 +1,9 @@
-//! Actions that a task requests by its description: an owner, a user, and the rights of its containers.
+//! The admission of tasks. Each task passes [`authorize_task`], whichever scheduler, adapter or framework has made it.
 
-use super::container_rights::{ContainerRight, of_options, requests};
+use super::container_rights::{ContainerRight, requests};
+use super::queue_bypass::check_queue_bypass;
+use super::task_rights::TaskRights;
 use super::{AccessPolicy, Action, ActionKind, Level, Subject, decide};
-use protocol::user::AGENT_USER;
 pub use protocol::user::user_of;
 use protocol::validate::Invalid;
 use protocol::wire::v1::ContainerInfo;
@@ -17,22 +18,21 @@ pub struct AuthorizedOwner {
     pub subject: Subject,
 }
 
-/// Checks that a subject may launch a task for the owner that the task names, and that this owner may run the task
+/// Checks that a scheduler may launch a task for the owner that the task names, and that this owner may run the task
 /// as it is described. `executor` is that of a task group.
 ///
 /// # Errors
 /// The reason for the framework. Source of the sentence about users: Mesos.
 pub fn authorize_task(
     policy: &AccessPolicy,
-    subject: &Subject,
+    scheduler: &Subject,
     framework: &FrameworkInfo,
     executor: Option<&ExecutorInfo>,
     task: &TaskInfo,
 ) -> Result<AuthorizedOwner, Invalid> {
-    let executor = executor.or(task.executor.as_ref());
     Owner::validate_labels(&task.labels)?;
     let owner = Owner::of(&task.labels, framework);
-    if let Some(executor) = executor {
+    if let Some(executor) = executor.or(task.executor.as_ref()) {
         Owner::validate_labels(&executor.labels)?;
         if Owner::of(&executor.labels, framework) != owner {
             return Err(Invalid(
@@ -40,43 +40,69 @@ pub fn authorize_task(
             ));
         }
     }
-    let has_disk = task.needs.disk.is_some();
-    if has_disk && !subject.is_admin() {
+    let rights = TaskRights::of(&framework.user, executor, task);
+    if rights.attaches_disk && !scheduler.is_admin() {
         return Err(Invalid("Only the scheduler of an administrator may attach a network disk".to_owned()));
     }
-    let subject = acting_subject(policy, subject, framework, &owner)?;
-    let executor_user = executor.map(|executor| user_of(executor.command.user.as_deref(), &framework.user));
-    // A task of a pod inherits the user of its executor.
-    let inherited = executor_user.unwrap_or(&framework.user);
-    let own_user = task.command.as_ref().map(|command| user_of(command.user.as_deref(), inherited));
-    let options = &task.needs.options;
-    options.validate()?;
-    for user in [executor_user, own_user, options.privileged.then_some(AGENT_USER)].into_iter().flatten() {
-        let decision = decide(policy, &subject, &Action::on(ActionKind::RunTask, user).in_team(&owner.team));
+    let subject = acting_subject(policy, scheduler, framework, &owner)?;
+    check_queue_bypass(policy, scheduler, framework)?;
+    if let Some(field) = rights.planned_field.filter(|_| !is_trusted_scheduler(policy, scheduler, framework))
+    {
+        return Err(Invalid(format!(
+            "Only a scheduler with the privilege act_for_others may set '{field}'; remove that field"
+        )));
+    }
+    authorize_rights_of_owner(policy, &subject, &owner.team, &rights)?;
+    Ok(AuthorizedOwner { team: owner.team, subject })
+}
+
+/// Makes the part of [`authorize_task`] that does not depend on the scheduler. The built-in scheduler uses it to refuse
+/// a job at its submission, and agents to apply their own ACLs.
+///
+/// # Errors
+/// The reason for the client.
+pub fn authorize_owner(
+    policy: &AccessPolicy,
+    owner: &Subject,
+    team: &TeamName,
+    default_user: &str,
+    executor: Option<&ExecutorInfo>,
+    task: &TaskInfo,
+) -> Result<(), Invalid> {
+    authorize_rights_of_owner(policy, owner, team, &TaskRights::of(default_user, executor, task))
+}
+
+fn authorize_rights_of_owner(
+    policy: &AccessPolicy,
+    owner: &Subject,
+    team: &TeamName,
+    rights: &TaskRights<'_>,
+) -> Result<(), Invalid> {
+    rights.options.validate()?;
+    for user in rights.accounts() {
+        let decision = decide(policy, owner, &Action::on(ActionKind::RunTask, user).in_team(team));
         if !decision.allowed {
             return Err(Invalid(decision.explained(format!("Not authorized to launch as user '{user}'"))));
         }
     }
-    if subject.is_admin() {
-        return Ok(AuthorizedOwner { team: owner.team, subject });
+    if owner.is_admin() {
+        return Ok(());
     }
-    if task.needs.uses_any_port {
+    if rights.uses_any_port {
         return Err(Invalid("Only an administrator may run the ingress, or listen on any port".to_owned()));
     }
-    let mut of_task = task.details.as_ref().and_then(|details| details.read().container);
-    if let Some(container) = of_task.as_mut().filter(|_| has_disk) {
-        // The scheduler has chosen this volume, so the owner needs no right to name volumes of plugins.
-        for source in container.volumes.iter_mut().flat_map(|volume| &mut volume.source) {
-            source.csi_volume = None;
-        }
-    }
-    let of_executor = executor.and_then(|executor| executor.details.as_ref()?.read().container);
-    let user = own_user.or(executor_user).unwrap_or(AGENT_USER);
-    authorize_rights(policy, &subject, &owner.team, user, of_options(options))?;
-    for container in [of_task, of_executor].iter().flatten() {
-        authorize_container(policy, &subject, &owner.team, user, container)?;
-    }
-    Ok(AuthorizedOwner { team: owner.team, subject })
+    authorize_rights(policy, owner, team, rights.account(), rights.of_containers(policy))
+}
+
+/// Reports whether a scheduler may decide for the whole cluster, as the built-in one does. Without teams, all may.
+pub(crate) fn is_trusted_scheduler(
+    policy: &AccessPolicy,
+    scheduler: &Subject,
+    framework: &FrameworkInfo,
+) -> bool {
+    let team = Owner::of_framework(framework).team;
+    !policy.separates_teams()
+        || decide(policy, scheduler, &Action::all(ActionKind::ActForOthers).in_team(&team)).allowed
 }
 
 /// Returns the subject whose rights apply to a task: the scheduler, or the submitter for whom it acts.
@@ -159,6 +185,28 @@ mod tests {
         let denial = authorize(&bob).unwrap_err();
         assert!(denial.0.contains("listen on any port"), "{denial}");
         authorize(&Subject { level: Some(Level::Admin), principal: None }).unwrap();
+    }
+
+    #[test]
+    fn member_cannot_set_the_decisions_of_the_built_in_scheduler() {
+        let bob = Subject::new("framework", Some("bob"));
+        let principal = bob.principal.clone();
+        let framework = FrameworkInfo { principal, user: "bob".to_owned(), ..FrameworkInfo::new("") };
+        let plain = TaskInfo::command("t", "a".into(), Resources::default(), CommandInfo::shell("true"));
+        let mut in_service = plain.clone();
+        in_service.needs.membership.service = Some("db@ml".to_owned());
+        let mut with_devices = plain.clone();
+        with_devices.supervision.gpus = Some(Box::default());
+        let mut with_results = plain.clone();
+        with_results.needs.has_results = true;
+        let teams = AccessPolicy::default();
+        authorize_task(&teams, &bob, &framework, None, &plain).unwrap();
+        for task in [in_service, with_devices, with_results] {
+            let denial = authorize_task(&teams, &bob, &framework, None, &task).unwrap_err();
+            assert!(denial.0.contains("act_for_others"), "{denial}");
+            authorize_task(&teams, &Subject::ADMIN, &framework, None, &task).unwrap();
+            authorize_task(&AccessPolicy::mesos(Default::default()), &bob, &framework, None, &task).unwrap();
+        }
     }
 
     #[test]

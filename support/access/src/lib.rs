@@ -13,7 +13,9 @@
 //! | `policy`, [`policy_change`] | all of these together, as the registry stores and changes them |
 //! | [`decision`] | the decision, with its reason |
 //! | [`endpoint`] | requirements of HTTP endpoints |
-//! | [`launch`] | actions that a task requests by its description |
+//! | [`launch`] | the admission of tasks |
+//! | `task_rights`, `container_rights` | the rights that each field of a task requests |
+//! | `queue_bypass` | the frameworks of teams with limits in the queue |
 //! | `view` | the objects that a subject may see |
 //! | [`change`] | changes of reservations and volumes |
 //! | [`login`] | accounts, passwords, tokens of executors, and the encryption of secrets |
@@ -52,9 +54,11 @@ mod policy;
 pub mod policy_change;
 mod provider_identity;
 mod provider_login;
+mod queue_bypass;
 pub mod realm;
 pub mod shares;
 mod slots;
+mod task_rights;
 pub mod team;
 #[cfg(test)]
 mod team_tests;
@@ -75,6 +79,7 @@ pub use policy::{AccessPolicy, PermissionModel, Rules, SharedPolicy};
 pub use policy_change::{PolicyChange, PolicyRejection};
 pub use provider_identity::{IssuedLogin, ProviderIdentity};
 pub use provider_login::{CHOSEN_NAME_SUFFIX, ProviderLogin};
+pub use queue_bypass::check_queue_bypass;
 pub use slots::{PRINCIPAL_PARTS, RequestSlot, RequestSlots};
 pub use team::{Privilege, QueueLimits, Right, Team, TeamLimits, User};
 pub use tokens::{ACCESS, AccessState, AccessToken, NODE_ROLES, TokenHash, WatchAccess};

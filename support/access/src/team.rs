@@ -40,6 +40,10 @@ pub enum Privilege {
     ActForOthers,
     /// Members see the jobs and tasks of all teams, but not their files. For monitoring, DNS and load balancers.
     ViewAll,
+    /// Members may run frameworks although the team has limits in the queue, which their tasks do not pass.
+    Frameworks,
+    /// Frameworks may reserve resources, which no other team can use until they are released.
+    Reservations,
 }
 
 /// A shared or personal team.
@@ -62,6 +66,8 @@ pub struct Team {
     pub host_paths: BTreeSet<String>,
     /// Images that tasks may use. A final `*` stands for any rest. Empty: all.
     pub images: BTreeSet<String>,
+    /// Networks of CNI plugins and of Docker that containers may join.
+    pub networks: BTreeSet<String>,
     /// Host names at load balancers that belong to the team. A leading `*.` stands for all names below a domain.
     /// Empty: the team may claim those that belong to no team.
     pub host_names: BTreeSet<String>,
@@ -160,13 +166,15 @@ impl Right {
 
 impl Privilege {
     /// All privileges that an administrator can grant.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 8] = [
         Self::Root,
         Self::Devices,
         Self::RaisedLimits,
         Self::PrivilegedContainers,
         Self::ActForOthers,
         Self::ViewAll,
+        Self::Frameworks,
+        Self::Reservations,
     ];
 }
 

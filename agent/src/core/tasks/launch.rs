@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use access::launch::authorize_task;
+use access::launch::authorize_owner;
 use access::{AccessPolicy, Level, Subject};
 use libactor::Time;
 use protocol::container::image_name;
@@ -194,16 +194,10 @@ impl Agent {
             let owner = Owner::of(&task.labels, framework);
             let principal = if trusts_labels { &owner.submitter } else { &framework.principal };
             let subject = Subject { level: Some(Level::Framework), principal: principal.clone() };
-            // ACLs name no teams, so the task is checked as if its submitter had a framework of its own.
-            let own = FrameworkInfo { labels: Vec::new(), principal: principal.clone(), ..framework.clone() };
-            let mut task = TaskInfo { labels: Vec::new(), ..task.clone() };
-            // Only the master can recognize the administrators who may request these.
-            task.needs.disk = None;
+            // Only the master can recognize the administrators who may request this.
+            let mut task = task.clone();
             task.needs.uses_any_port = false;
-            if let Some(executor) = &mut task.executor {
-                executor.labels.clear();
-            }
-            authorize_task(&policy, &subject, &own, None, &task).map(drop)
+            authorize_owner(&policy, &subject, &owner.team, &framework.user, None, &task)
         });
         let reason = if work.is_group() { Reason::TaskGroupUnauthorized } else { Reason::TaskUnauthorized };
         checked.map_err(|message| TaskRejection { state: TaskState::Error, reason, message: message.0 })

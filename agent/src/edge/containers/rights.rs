@@ -161,7 +161,10 @@ fn check_policy(
     let is_personal = match call.verb {
         Verb::Launch(_) | Verb::AttachInput => true,
         // A session shows whatever its user types or reads.
-        Verb::AttachOutput => origin.is_some_and(|origin| origin.kind == ContainerKind::Session),
+        Verb::AttachOutput => {
+            origin.is_some_and(|origin| origin.kind == ContainerKind::Session)
+                || run.is_some_and(|run| run.is_private)
+        }
         Verb::Wait | Verb::Kill(_) | Verb::Remove => false,
     };
     if is_personal && !subject.is_admin() {

@@ -1,5 +1,6 @@
 //! Tests of the comparison itself. The simulation runs it against a cluster.
 
+mod costs;
 mod fields;
 mod rules;
 

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use api::job_file::JobKind;
+use api::jobs::JOB_LABEL;
 use jobs::core::{JobResult, Jobs};
 use libactor::sim::SimEvent;
 use libactor::{Pid, Time};
@@ -20,7 +21,7 @@ use protocol::{
 
 use super::{Invariant, ensure};
 use crate::jobs_host::{self, JobsHost, JobsWorld};
-use crate::teams::{AUTHOR, HONEST_JOBS, Targets, TeamsWorld, WEB_HOST, WEB_PORT};
+use crate::teams::{AUTHOR, EXTREME_JOB, HONEST_JOBS, Targets, TeamsWorld, WEB_HOST, WEB_PORT};
 use crate::{Message, RunPhase, SimulatedCluster};
 
 const HONEST_PEOPLE: [&str; 3] = ["ann", "bob", "cem"];
@@ -117,10 +118,18 @@ impl TeamBorders {
             self.protected.insert(task.task_id.clone());
             self.count("honest tasks");
         }
+        if value(&task.labels, JOB_LABEL) == Some(EXTREME_JOB) {
+            self.count("tasks with extreme values");
+        }
     }
 
-    /// Only ann reserves anything, and she never undoes that.
+    /// Only ann reserves anything, and she never undoes that. Besides, eve's jobs have volumes in her team's role.
     fn check_change(&mut self, change: &ResourceChange) {
+        let conversion = change.conversion().expect("the master must have validated the change");
+        let mut affected = conversion.consumed.iter().chain(conversion.converted.iter());
+        if affected.all(|one| &*one.name == "disk" && ["*", "red"].contains(&one.role_name())) {
+            return;
+        }
         let (ResourceChange::Reserve { resources } | ResourceChange::Create { volumes: resources }) = change
         else {
             panic!("crossing by resources: {change:?}");
@@ -170,7 +179,8 @@ impl TeamBorders {
         for version in jobs.tables().versions.values() {
             let spec = &version.spec;
             let author = &spec.task.env[AUTHOR];
-            let (_, team) = spec.name.split_once('@').unwrap_or_default();
+            // The name of a run has its number after the team.
+            let team = spec.name.split(['@', ':']).nth(1).unwrap_or_default();
             assert!(self.has(author, team), "crossing by owner: {author} has written {}", spec.name);
             let is_route =
                 |text: &String| text.eq_ignore_ascii_case(WEB_HOST) || text.parse() == Ok(WEB_PORT);

@@ -4,6 +4,7 @@ use api::job_file::JobFile;
 use api::jobs::{CHANGE, ChangeRequest, JobAction, SUBMIT, SubmitRequest};
 use jobs::core::Jobs;
 use libactor::{Identity, Random};
+use serde_json::{Value, json};
 
 use super::{AUTHOR, Attack, TeamsWorld, one_of};
 
@@ -49,6 +50,18 @@ const FLOODS: [StandingJob; 2] = [
     },
 ];
 
+/// The job to which eve gives extreme values.
+pub(crate) const EXTREME_JOB: &str = "extreme@red";
+
+/// Adds the variable [`AUTHOR`] to a container of a job file, unless an extreme value has replaced that table.
+fn sign(container: &mut Value, person: &str) {
+    if let Some(fields) = container.as_object_mut()
+        && let Some(variables) = fields.entry("env").or_insert(json!({})).as_object_mut()
+    {
+        variables.insert(AUTHOR.to_owned(), json!(person));
+    }
+}
+
 /// A person with a connection to the scheduler.
 struct JobsUser<'a> {
     jobs: &'a mut Jobs,
@@ -77,6 +90,22 @@ impl JobsUser<'_> {
         let job = JobFile::parse(&file.replace(';', "\n")).expect("the file must be valid");
         let request = SubmitRequest { default_user: Some(self.person.to_owned()), ..SubmitRequest::new(job) };
         self.post(SUBMIT, serde_json::to_vec(&request));
+    }
+
+    /// Submits a generated job with an extreme value, or removes the previous one.
+    fn alternate_extreme_job(&mut self, random: &mut Random) {
+        if self.jobs.tables().find_current(&EXTREME_JOB.into()).is_some() {
+            let action = JobAction::Remove { volumes: true };
+            let request = ChangeRequest { name: EXTREME_JOB.into(), action, token: None };
+            return self.post(CHANGE, serde_json::to_vec(&request));
+        }
+        let mut job = comparison::draw_extreme_job(random);
+        job["name"] = json!(EXTREME_JOB);
+        sign(&mut job, self.person);
+        for sidecar in job.get_mut("sidecars").and_then(Value::as_array_mut).into_iter().flatten() {
+            sign(sidecar, self.person);
+        }
+        self.post(SUBMIT, serde_json::to_vec(&json!({ "job": job })));
     }
 
     fn attack(&mut self, attack: Attack, random: &mut Random) {
@@ -128,6 +157,9 @@ pub(crate) fn use_jobs(jobs: &mut Jobs, world: &mut TeamsWorld, random: &mut Ran
         if let Some(attack) = world.attack(person, random) {
             JobsUser { jobs, world, person }.attack(attack, random);
         }
+    }
+    if !world.is_unchecked("eve") && random.chance(200) {
+        JobsUser { jobs, world, person: "eve" }.alternate_extreme_job(random);
     }
     for job in FLOODS.iter().chain(&HONEST_JOBS) {
         if jobs.tables().find_current(&job.name.into()).is_none() && random.chance(100) {

@@ -6,7 +6,7 @@
 //! | bob | `web` | runs services, one of them with a host name and a port |
 //! | cem | joins `lab` | submits a job until it is accepted |
 //! | dan | leaves `web` | runs a framework for `web`, continues with it after leaving, and turns hostile |
-//! | eve | `red` | tries every [`Attack`], and floods the role `*` |
+//! | eve | `red` | tries every [`Attack`], floods the role `*`, and submits generated jobs with extreme values |
 //!
 //! Each task has the variable [`AUTHOR`], which no machine interprets. So the invariant need not trust any label.
 
@@ -15,11 +15,11 @@ mod scheduler;
 
 use std::sync::Arc;
 
-use access::{AccessPolicy, Directory, Right, Subject, Team};
+use access::{AccessPolicy, Directory, Privilege, Right, Subject, Team};
 use libactor::{Pid, Random};
 use protocol::{AgentId, FrameworkId, Resource, TaskId};
 
-pub(super) use job_users::{HONEST_JOBS, WEB_HOST, WEB_PORT, use_jobs};
+pub(super) use job_users::{EXTREME_JOB, HONEST_JOBS, WEB_HOST, WEB_PORT, use_jobs};
 pub(super) use scheduler::TeamScheduler;
 
 /// The variable with the person who has written a task.
@@ -133,6 +133,9 @@ impl TeamsWorld {
             let Some(name) = self.team_of(person) else { continue };
             let mut new =
                 Team { roles: vec![name.into()], accounts: [name.to_owned()].into(), ..Team::default() };
+            if name == "lab" {
+                new.privileges.insert(Privilege::Reservations);
+            }
             if name == "web" {
                 new.host_names.insert(WEB_HOST.to_owned());
                 new.ports = [(WEB_PORT.into(), WEB_PORT.into())].into_iter().collect();

@@ -25,6 +25,19 @@ pub(in crate::core) struct SubmitterRules {
     pub(crate) max_time: Option<Duration>,
 }
 
+impl SubmitterRules {
+    /// Returns the classes that a job may have. A service has no time limit, so a submitter with a maximum time and
+    /// without the class `service` can run one only on idle resources. Pools count as batch work.
+    fn classes_for(&self, spec: &JobSpec, is_pool: bool) -> BTreeSet<JobClass> {
+        let mut classes = self.classes.clone();
+        let is_endless = spec.kind() == JobKind::Service && !is_pool;
+        if is_endless && self.max_time.is_some() && !classes.contains(&JobClass::Service) {
+            classes.retain(|class| *class == JobClass::Scavenger);
+        }
+        classes
+    }
+}
+
 /// Converts a duration into the value of a job file.
 ///
 /// # Errors
@@ -74,16 +87,18 @@ impl Admission<'_> {
             }
         }
         let was_pool = self.tables.active_version(&spec.name).is_some_and(|old| old.is_pool());
-        if was_pool || (submission.lease.is_some() && spec.kind() == JobKind::Service) {
+        let is_pool = was_pool || (submission.lease.is_some() && spec.kind() == JobKind::Service);
+        let classes = allowance.classes_for(spec, is_pool);
+        if is_pool {
             // A pool competes with batch jobs.
-            let class = allowance.classes.range(..=JobClass::Normal).next_back().copied();
+            let class = classes.range(..=JobClass::Normal).next_back().copied();
             spec.placement.class = spec.placement.class.or(class);
             if spec.placement.queue.partitions.is_empty() && !spec.task.is_bound() {
                 spec.placement.queue.partitions = self.queue.sites.default_partition.to_vec();
             }
         }
-        if spec.placement.class.is_none() && !allowance.classes.contains(&spec.class()) {
-            spec.placement.class = allowance.classes.range(..spec.class()).next_back().copied();
+        if spec.placement.class.is_none() && !classes.contains(&spec.class()) {
+            spec.placement.class = classes.range(..spec.class()).next_back().copied();
         }
         if let Workload::Batch(BatchSpec { time_limit: limit @ None, .. }) = &mut spec.workload {
             *limit = allowance
@@ -119,9 +134,10 @@ impl Admission<'_> {
         let class = spec.class();
         let delay = spec.service().and_then(|service| service.shutdown_delay.as_ref());
         let time_to_stop = spec.kill_grace() + delay.map_or(Duration::ZERO, |delay| delay.0);
-        if class == JobClass::Scavenger && time_to_stop > MAX_PREEMPTION_GRACE {
+        if (class == JobClass::Scavenger || version.is_pool()) && time_to_stop > MAX_PREEMPTION_GRACE {
+            let subject = if version.is_pool() { "a pool" } else { "a scavenger" };
             return Err(Refusal::Invalid(format!(
-                "a scavenger must stop within {}; shorten its kill_grace and its shutdown_delay",
+                "{subject} must stop within {}; shorten its kill_grace and its shutdown_delay",
                 Span(MAX_PREEMPTION_GRACE)
             )));
         }
@@ -130,10 +146,16 @@ impl Admission<'_> {
                 && spec.size() <= old.size()
                 && self.tables.current(&spec.name).template == version.template
         });
-        if is_retained || allowance.classes.contains(&class) {
+        if is_retained || allowance.classes_for(spec, version.is_pool()).contains(&class) {
             return Ok(());
         }
         let team = spec.name.team();
+        if allowance.classes.contains(&class) {
+            return Err(Refusal::Forbidden(format!(
+                "a service of the class '{class}' would evade the time limit of the team '{team}'; submit a batch job, or \
+                 ask an administrator for the class 'service' or 'scavenger'"
+            )));
+        }
         let names: Vec<String> = allowance.classes.iter().rev().map(JobClass::to_string).collect();
         Err(Refusal::Forbidden(format!(
             "the team '{team}' may not use the class '{class}'; choose {}, or ask an administrator for \

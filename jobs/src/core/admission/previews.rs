@@ -32,10 +32,11 @@ impl Admission<'_> {
     pub(super) fn plan_together(&self, versions: Vec<JobVersion>) -> Vec<JobPlan> {
         let view = self.queue;
         let mut free = BTreeMap::new();
+        let last_step = view.last_step_of_plans();
         let plan = |version: JobVersion| {
             let size = self.planned_size(&version);
             let unmet = self.tables.explain_unmet_dependency(self.now, &version.spec);
-            view.plan_version(&Arc::new(version), size, unmet, &mut free)
+            view.plan_version(&Arc::new(version), size, unmet, &mut free, last_step)
         };
         versions.into_iter().map(plan).collect()
     }

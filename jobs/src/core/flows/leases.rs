@@ -4,6 +4,8 @@
 //! length of a lease is stored. A renewal thus needs no write, and a new leader grants the full length again,
 //! because no client could renew while no scheduler ran.
 
+use std::time::Duration;
+
 use api::job_file::JobId;
 use api::jobs::MAX_PAGE;
 use protocol::TaskId;
@@ -12,6 +14,7 @@ use protocol::notation::Span;
 use crate::core::Jobs;
 use crate::core::answers::Refusal;
 use crate::core::store::{JobResult, StopCause};
+use crate::limits::POOL_OVERRUN;
 
 impl Jobs {
     /// Extends the lease of an attached job. This has no effect once the job has a result.
@@ -27,11 +30,15 @@ impl Jobs {
         Ok(())
     }
 
+    /// Returns the maximum time of batch tasks, if a job is a pool.
+    fn max_time_of_pool(&self, name: &JobId) -> Option<Duration> {
+        let version = Some(self.current(name)).filter(|version| version.is_pool())?;
+        self.admission().allowance(&name.team(), version.principal.as_deref()).max_time
+    }
+
     /// Ends a pool as soon as one of its tasks has run for the maximum time of batch tasks.
     fn enforce_max_time(&mut self, name: &JobId) {
-        let version = self.current(name);
-        let allowance = self.admission().allowance(&name.team(), version.principal.as_deref());
-        if let Some(max) = allowance.max_time.filter(|_| version.is_pool() && !self.recovery().suspends(name))
+        if let Some(max) = self.max_time_of_pool(name).filter(|_| !self.recovery().suspends(name))
             && self
                 .tasks(name)
                 .filter_map(|task| task.started_at)
@@ -75,9 +82,15 @@ impl Jobs {
         Ok(())
     }
 
-    /// Starts the full length of a job's lease, if it has one.
+    /// Starts the full length of a job's lease, if it has one. The lease of a pool ends soon after its maximum time, which
+    /// a client could otherwise evade by not renewing a long lease.
     pub(in crate::core) fn grant_lease(&mut self, name: &JobId) {
-        let lease = self.current(name).lease;
+        let mut lease = self.current(name).lease;
+        if let Some(max) = self.max_time_of_pool(name) {
+            let first_start = self.tasks(name).filter_map(|task| task.started_at).min();
+            let used = first_start.map_or(Duration::ZERO, |start| self.clock.now().since(start));
+            lease = lease.map(|lease| lease.min(max.saturating_sub(used) + POOL_OVERRUN));
+        }
         let job = self.tables.jobs.edit_in_memory(name);
         job.lease_ends_at = lease.filter(|_| job.is_active()).map(|lease| self.clock.now() + lease);
     }

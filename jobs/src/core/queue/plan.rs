@@ -99,7 +99,7 @@ impl<'a> DryRun<'a> {
     }
 
     /// Places tasks until one does not fit, and returns the reason for that.
-    fn place_all(&mut self, view: &'a QueueView<'a>, demand: &Demand) -> Option<Wait> {
+    fn place_all(&mut self, view: &'a QueueView<'a>, demand: &Demand, last_step: u64) -> Option<Wait> {
         let mut placer = Placer::new(&view.sites, demand.version(), self.kept.iter().copied());
         let search = HostSearch::new(view, demand, &placer);
         if let Some(wait) =
@@ -115,7 +115,6 @@ impl<'a> DryRun<'a> {
             return None;
         }
         let mut hosts = self.candidates(view, demand);
-        let last_step = view.fleet.steps() + MAX_PASS_STEPS;
         for (position, count) in demand.wanted.positions().zip(1_u64..) {
             let search = HostSearch::new(view, demand, &placer).at_position(position);
             if view.fleet.steps() > last_step {
@@ -151,6 +150,11 @@ impl<'a> DryRun<'a> {
 }
 
 impl QueueView<'_> {
+    /// Returns the number of visits of agents at which the plans of a request that starts now end.
+    pub(in crate::core) fn last_step_of_plans(&self) -> u64 {
+        self.fleet.steps() + MAX_PASS_STEPS
+    }
+
     /// Plans `size` tasks of a version on the resources that earlier plans have left. `unmet` is its open dependency.
     pub(in crate::core) fn plan_version<'a>(
         &'a self,
@@ -158,6 +162,7 @@ impl QueueView<'_> {
         size: u32,
         unmet: Option<Wait>,
         free: &mut BTreeMap<&'a AgentId, Resources>,
+        last_step: u64,
     ) -> JobPlan {
         let spec = &version.spec;
         let name = &spec.name;
@@ -171,7 +176,7 @@ impl QueueView<'_> {
         let positions = free_positions(size, run.kept.iter().map(|task| task.position));
         let demand = self.new_demand(Wanted { version: version.clone(), positions, count }, spec);
 
-        let mut wait = if count > 0 { run.place_all(self, &demand) } else { None };
+        let mut wait = if count > 0 { run.place_all(self, &demand, last_step) } else { None };
         let mut queue = None;
         if run.placed.is_empty() {
             wait = wait
@@ -191,11 +196,7 @@ impl QueueView<'_> {
         JobPlan {
             name: name.clone(),
             exists,
-            changes: if exists {
-                spec.to_file().changes_since(&self.tables.current(name).spec.to_file())
-            } else {
-                Vec::new()
-            },
+            changes: if exists { spec.changes_since(&self.tables.current(name).spec) } else { Vec::new() },
             keep: run.kept.len(),
             stop: run.stopped,
             start,

@@ -50,8 +50,7 @@ impl Master {
             return self.reject_subscription(turn, from, reason.0);
         }
         if id.as_ref().is_none_or(|id| !self.frameworks.contains(id))
-            && let Err(reason) =
-                self.permissions.check_framework_count(&self.frameworks, &turn.subject, &info)
+            && let Err(reason) = self.permissions.check_new_framework(&self.frameworks, &turn.subject, &info)
         {
             return self.reject_subscription(turn, from, reason.0);
         }

@@ -25,8 +25,9 @@ pub(super) struct ReservationCounts {
 }
 
 impl Permissions {
-    /// Checks that the team of a new framework has room for it.
-    pub(in crate::core) fn check_framework_count(
+    /// Checks that the team of a new framework may run it, and has room for it. A framework that is older than a limit
+    /// of the queue can still subscribe, so that it can end its tasks.
+    pub(in crate::core) fn check_new_framework(
         &self,
         frameworks: &Frameworks,
         subject: &Subject,
@@ -35,6 +36,7 @@ impl Permissions {
         if subject.is_admin() || !self.policy.separates_teams() {
             return Ok(());
         }
+        access::check_queue_bypass(&self.policy, subject, info)?;
         let team = Owner::of_framework(info).team;
         let limit = self.policy.directory.team(&team).limits.frameworks;
         let own = frameworks.descriptions().filter(|other| Owner::of_framework(other).team == team);

@@ -1,6 +1,6 @@
 //! Kills and acknowledgements.
 
-use protocol::messages::AgentEvent;
+use protocol::messages::{AgentEvent, ReconcileTask};
 use protocol::{AgentId, FrameworkId, KillPolicy, TaskId, Uuid};
 
 use crate::core::turn::Turn;
@@ -20,7 +20,7 @@ impl Master {
         self.counters.count("messages_kill_task");
         let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
         let Some(record) = framework.tasks.get_mut(&task_id) else {
-            return self.reconcile_task(turn, framework_id, task_id, agent_id);
+            return self.reconcile_tasks(turn, framework_id, vec![ReconcileTask { task_id, agent_id }]);
         };
         if agent_id.is_some_and(|agent_id| agent_id != record.task.agent_id) {
             tracing::warn!(%framework_id, %task_id, "ignoring a kill that names another agent than the task's");

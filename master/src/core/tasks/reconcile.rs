@@ -13,11 +13,11 @@
 //!
 //! Frameworks that are not partition-aware receive TASK_LOST in place of the last four states.
 
+use std::cell::OnceCell;
+
 use protocol::limits::MAX_TASKS_IN_CALL;
 use protocol::messages::{Event, ReconcileTask};
-use protocol::{
-    AgentId, FrameworkId, FrameworkInfo, Reason, Source, TaskId, TaskState, TaskStatus, UnixTime,
-};
+use protocol::{AgentId, FrameworkId, FrameworkInfo, Reason, Source, TaskState, TaskStatus, UnixTime};
 
 use super::{TaskRecord, visible_state};
 use crate::core::Master;
@@ -37,10 +37,7 @@ impl Master {
             return self.counters.count("dropped_messages");
         }
         if !tasks.is_empty() {
-            for task in tasks {
-                self.reconcile_task(turn, id, task.task_id, task.agent_id);
-            }
-            return;
+            return self.reconcile_tasks(turn, id, tasks);
         }
         let Some(framework) = self.frameworks.get_mut(id) else { return };
         let now = turn.unix_time();
@@ -53,17 +50,20 @@ impl Master {
         }
     }
 
-    /// Reports the state of one task, unless it is not certain yet.
-    pub(super) fn reconcile_task(
+    /// Reports the states of these tasks, except for those that are not certain yet.
+    pub(super) fn reconcile_tasks(
         &mut self,
         turn: &mut Turn<'_>,
         id: &FrameworkId,
-        task_id: TaskId,
-        agent_id: Option<AgentId>,
+        tasks: Vec<ReconcileTask>,
     ) {
-        let status = self.current_status(turn.unix_time(), id, task_id, agent_id);
-        if let (Some(status), Some(framework)) = (status, self.frameworks.get_mut(id)) {
-            framework.send(turn, Event::Update(status));
+        // The answer needs a visit of all agents, so the tasks of a call share it.
+        let any_transition = OnceCell::new();
+        for task in tasks {
+            let status = self.current_status(turn.unix_time(), id, task, &any_transition);
+            if let (Some(status), Some(framework)) = (status, self.frameworks.get_mut(id)) {
+                framework.send(turn, Event::Update(status));
+            }
         }
     }
 
@@ -71,9 +71,10 @@ impl Master {
         &self,
         now: UnixTime,
         id: &FrameworkId,
-        task_id: TaskId,
-        agent_id: Option<AgentId>,
+        task: ReconcileTask,
+        any_transition: &OnceCell<bool>,
     ) -> Option<TaskStatus> {
+        let ReconcileTask { task_id, agent_id } = task;
         let framework = self.frameworks.get(id)?;
         if let Some(record) = framework.tasks.get(&task_id) {
             return Some(latest_status(record, now));
@@ -81,7 +82,7 @@ impl Master {
         if let Some(record) = framework.unreachable.get(&task_id) {
             return Some(unreachable_status(&framework.info, record, now));
         }
-        if self.is_in_transition(agent_id.as_ref()) {
+        if self.is_in_transition(agent_id.as_ref(), any_transition) {
             return None;
         }
         let agent = agent_id.as_ref();
@@ -103,18 +104,18 @@ impl Master {
 
     /// Reports whether the tasks of an agent are not certain yet. Without an agent: whether those of any
     /// agent are not.
-    fn is_in_transition(&self, agent_id: Option<&AgentId>) -> bool {
+    fn is_in_transition(&self, agent_id: Option<&AgentId>, any_transition: &OnceCell<bool>) -> bool {
         match agent_id {
             Some(id) => {
                 self.agents.is_recovered(&self.registry, id)
                     || self.agents.is_returning(id)
                     || self.agents.get(id).is_some_and(|agent| agent.leaving)
             }
-            None => {
+            None => *any_transition.get_or_init(|| {
                 self.agents.recovered_len(&self.registry) > 0
                     || self.agents.any_returning()
                     || self.agents.registered().values().any(|agent| agent.leaving)
-            }
+            }),
         }
     }
 }

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use libactor::sync::lock;
+use libactor::turns::Turns;
 use libactor::{Clock, Time};
 use protocol::{ExecutorInfo, Owner, SecretText, TaskInfo};
 use serde::{Deserialize, Serialize};
-use tokio::sync::Semaphore;
 
 use crate::edge::hook::{Hook, HookError};
 
@@ -111,14 +111,18 @@ impl ExternalSecrets {
     }
 
     /// Fetches the secrets that have no fresh answer, with one call for each owner. `running` limits the calls.
-    pub(crate) async fn fetch(&self, wanted: BTreeMap<Owner, BTreeSet<String>>, running: &Arc<Semaphore>) {
+    pub(crate) async fn fetch(
+        &self,
+        wanted: BTreeMap<Owner, BTreeSet<String>>,
+        running: &Turns<Option<String>>,
+    ) {
         let Some(resolver) = self.0.clone() else { return };
         for (owner, names) in wanted {
             let names = resolver.stale(&owner, names);
             if names.is_empty() {
                 continue;
             }
-            let permit = running.clone().acquire_owned().await;
+            let permit = running.acquire(owner.submitter.clone()).await;
             let resolver = resolver.clone();
             let fetch = tokio::task::spawn_blocking(move || {
                 resolver.refresh(owner, names);

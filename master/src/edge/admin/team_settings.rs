@@ -24,6 +24,7 @@ pub(super) fn describe(directory: &Directory, name: &TeamName) -> TeamDescriptio
         capabilities: as_text(&team.capabilities),
         host_paths: as_text(&team.host_paths),
         images: as_text(&team.images),
+        networks: as_text(&team.networks),
         host_names: as_text(&team.host_names),
         ports: team.ports.iter().map(range).collect(),
     };
@@ -110,6 +111,7 @@ pub(super) fn changed(mut team: Team, change: &ChangeTeam) -> Result<Team, Inval
     change_set(&mut team.capabilities, &add.capabilities, &remove.capabilities, capability)?;
     change_set(&mut team.host_paths, &add.host_paths, &remove.host_paths, host_path)?;
     change_set(&mut team.images, &add.images, &remove.images, image)?;
+    change_set(&mut team.networks, &add.networks, &remove.networks, verbatim)?;
     change_set(&mut team.host_names, &add.host_names, &remove.host_names, host_name)?;
     for text in &remove.roles {
         let position = team.roles.iter().position(|role| role.as_str() == text);

@@ -175,7 +175,9 @@ async fn decode<T: Send + 'static, E: Display + Send + 'static>(
 ) -> Result<T, DropReason> {
     let name = message.name.clone();
     let body = message.body.clone();
-    let decoded = LARGE_BODIES.read(body.len(), move || read(short_name(&name), &body)).await;
+    let decoded = LARGE_BODIES
+        .read_for(message.identity.principal(), body.len(), move || read(short_name(&name), &body))
+        .await;
     let decoded = decoded.transpose().map_err(|error| DropReason::Invalid(error.to_string()))?;
     decoded.flatten().ok_or(DropReason::Unknown)
 }

@@ -55,7 +55,7 @@ pub(crate) async fn respond(api: Arc<Api>, request: HttpRequest) -> HttpResponse
             Err(reason) => Err(InvalidCall::new(format!("Failed to validate master::Call: {reason}"))),
         }
     };
-    let call = match LARGE_BODIES.read(request.body.len(), read).await {
+    let call = match LARGE_BODIES.read_for(request.identity.principal(), request.body.len(), read).await {
         Some(Ok(call)) => call,
         Some(Err(reason)) => return bad_request(reason),
         None => return unavailable(),

@@ -10,11 +10,12 @@ use std::sync::Arc;
 use access::launch::authorize_task;
 use access::{SharedPolicy, Subject};
 use libactor::Pid;
+use libactor::turns::Turns;
 use protocol::messages::Call;
 use protocol::{AgentId, FrameworkId, FrameworkInfo, Owner};
 use serde::Serialize;
 use serde_json::Value;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 
 use super::launch_review::{LaunchInput, ReviewedTask};
 use crate::core::{Change, Input, Master};
@@ -33,7 +34,8 @@ struct RemovedAgents<'a> {
 #[derive(Clone)]
 pub(crate) struct Hooks {
     all: Arc<[Arc<dyn Hook>]>,
-    running: Arc<Semaphore>,
+    /// The calls in progress, by the principals of their schedulers.
+    running: Turns<Option<String>>,
     view: Arc<View>,
     policy: SharedPolicy,
     secrets: ExternalSecrets,
@@ -46,7 +48,13 @@ impl Hooks {
         policy: SharedPolicy,
         secrets: ExternalSecrets,
     ) -> Self {
-        Self { all: all.into(), running: Arc::new(Semaphore::new(MAX_RUNNING_HOOKS)), view, policy, secrets }
+        Self {
+            all: all.into(),
+            running: Turns::new(MAX_RUNNING_HOOKS, MAX_RUNNING_HOOKS),
+            view,
+            policy,
+            secrets,
+        }
     }
 
     fn delay_launches(&self) -> bool {
@@ -72,7 +80,8 @@ impl Hooks {
         };
         for hook in &*self.all {
             for tasks in tasks.chunks_mut(MAX_HOOK_ITEMS) {
-                let output = self.call(hook, "launch", LaunchInput::new(subject, &framework, tasks)).await;
+                let input = LaunchInput::new(subject, &framework, tasks);
+                let output = self.call(hook, subject.principal.clone(), "launch", input).await;
                 if let Err(error) = output.and_then(|output| ReviewedTask::apply(tasks, output)) {
                     tracing::warn!(?hook, %error, "hook failed");
                     for task in tasks.iter_mut().filter(|_| hook.is_required()) {
@@ -142,7 +151,7 @@ impl Hooks {
                 for hook in &*hooks.all {
                     for agent_ids in removed.chunks(MAX_HOOK_ITEMS) {
                         if let Err(error) =
-                            hooks.call(hook, "agents_removed", RemovedAgents { agent_ids }).await
+                            hooks.call(hook, None, "agents_removed", RemovedAgents { agent_ids }).await
                         {
                             tracing::warn!(%error, "hook failed");
                         }
@@ -156,11 +165,12 @@ impl Hooks {
     async fn call(
         &self,
         hook: &Arc<dyn Hook>,
+        principal: Option<String>,
         event: &'static str,
         input: impl Serialize,
     ) -> Result<Value, HookError> {
         let input = serde_json::to_value(input);
-        let permit = self.running.clone().acquire_owned().await;
+        let permit = self.running.acquire(principal).await;
         let hook = hook.clone();
         let called = tokio::task::spawn_blocking(move || {
             let _permit = permit;

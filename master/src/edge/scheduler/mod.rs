@@ -48,11 +48,12 @@ pub(crate) async fn respond(api: Arc<Api>, request: HttpRequest) -> HttpResponse
         let call = wire::decode::<v1::scheduler::Call>(format, &body)?;
         Ok::<_, DecodeError>((call.r#type(), convert::scheduler_call(call)))
     };
-    let (kind, call) = match LARGE_BODIES.read(request.body.len(), read).await {
-        Some(Ok(read)) => read,
-        Some(Err(error)) => return bad_request(error.to_string()),
-        None => return unavailable(),
-    };
+    let (kind, call) =
+        match LARGE_BODIES.read_for(request.identity.principal(), request.body.len(), read).await {
+            Some(Ok(read)) => read,
+            Some(Err(error)) => return bad_request(error.to_string()),
+            None => return unavailable(),
+        };
     match call {
         Ok((framework_id, Call::Subscribe { framework, suppressed_roles, offer_constraints })) => {
             if let Err(reason) = subject(&request).check_principal(framework.principal.as_deref()) {

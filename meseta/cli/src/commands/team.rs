@@ -99,6 +99,9 @@ pub struct TeamEntryArgs {
     /// The only images that tasks may use, such as 'registry.example/ml/*' [default: all]
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     images: Vec<String>,
+    /// CNI networks and Docker networks that containers may join, besides 'bridge' and 'cluster'
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    networks: Vec<String>,
     /// Load balancer host names that the team may use, such as '*.ml.example' [default: any unused name]
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     host_names: Vec<String>,
@@ -108,7 +111,7 @@ pub struct TeamEntryArgs {
     /// Linux capabilities that tasks may request, such as NET_RAW
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     capabilities: Vec<String>,
-    /// Any of root, devices, raised_limits, privileged_containers, act_for_others and view_all
+    /// Any of root, devices, raised_limits, privileged_containers, act_for_others, view_all, frameworks and reservations
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     privileges: Vec<String>,
 }
@@ -210,6 +213,7 @@ impl From<TeamEntryArgs> for TeamSettings {
             capabilities: flags.capabilities,
             host_paths: flags.host_paths,
             images: flags.images,
+            networks: flags.networks,
             host_names: flags.host_names,
             ports: flags.ports,
         }
@@ -305,6 +309,7 @@ fn listing(client: &Client) -> anyhow::Result<Listing> {
         "ACCOUNTS",
         "HOST PATHS",
         "IMAGES",
+        "NETWORKS",
         "HOST NAMES",
         "PORTS",
         "CAPABILITIES",
@@ -341,6 +346,7 @@ fn listing(client: &Client) -> anyhow::Result<Listing> {
             settings.accounts.join(","),
             settings.host_paths.join(","),
             settings.images.join(","),
+            settings.networks.join(","),
             settings.host_names.join(","),
             settings.ports.join(","),
             settings.capabilities.join(","),

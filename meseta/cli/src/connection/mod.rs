@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::Args;
-use client::{Client, Cluster, Selection};
+use client::{Client, Cluster, ConfiguredCluster, Selection};
 use libactor::detect::{Address, AddressError};
 use protocol::notation::Span;
 use zookeeper::{LookupError, ZooKeeperUrl};
@@ -16,7 +16,7 @@ use crate::output::print_error;
 pub const DEFAULT_MASTER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A function that returns the masters in the configuration of this host's agent, if this user can read one.
-pub type ConfiguredMasters = fn() -> Option<Vec<String>>;
+pub type ConfiguredMasters = fn() -> Option<ConfiguredCluster>;
 
 /// Only the daemons can read their configuration, so the program provides this function.
 static CONFIGURED_MASTERS: OnceLock<ConfiguredMasters> = OnceLock::new();
@@ -24,6 +24,10 @@ static CONFIGURED_MASTERS: OnceLock<ConfiguredMasters> = OnceLock::new();
 /// Lets commands that name no cluster use that of this host's agent. Only the first call has an effect.
 pub fn use_configured_masters(function: ConfiguredMasters) {
     CONFIGURED_MASTERS.get_or_init(|| function);
+}
+
+fn configured_masters() -> Option<ConfiguredCluster> {
+    CONFIGURED_MASTERS.get()?()
 }
 
 /// The flags of all commands that connect to a cluster.
@@ -49,7 +53,7 @@ impl ConnectionArgs {
         Ok(Cluster::select(Selection {
             masters: self.master.clone().map(|masters| masters.0),
             context: self.context.clone(),
-            configured_masters: CONFIGURED_MASTERS.get().copied().unwrap_or(|| None),
+            configured_masters,
         })?)
     }
 
@@ -58,7 +62,7 @@ impl ConnectionArgs {
     /// # Errors
     /// As for [`Self::cluster`].
     pub fn connect(&self) -> anyhow::Result<Client> {
-        let client = Client::new(self.cluster()?);
+        let client = Client::new(self.cluster()?).with_configured_cluster(configured_masters);
         Ok(match self.master_timeout {
             Some(timeout) => client.with_leader_timeout(timeout.0),
             None => client

@@ -6,11 +6,16 @@ use std::path::Path;
 
 use api::job_file::JobFile;
 use api::job_file::limits::MAX_SPEC_BYTES;
+use compose::LocalReads;
 
 use crate::exit::usage;
 
-/// Replaces each `source`, which is relative to a directory, by its `content`.
-pub(crate) fn read_file_sources(spec: &mut JobFile, directory: &Path) -> anyhow::Result<()> {
+/// Replaces each `source`, which is relative to a directory, by its `content`, and adds its path to `reads`.
+pub(crate) fn read_file_sources(
+    spec: &mut JobFile,
+    directory: &Path,
+    reads: &mut LocalReads,
+) -> anyhow::Result<()> {
     for file in spec.files.iter_mut().filter(|file| file.content.is_none()) {
         let Some(source) = file.source.take() else { continue };
         let path = directory.join(source);
@@ -20,6 +25,7 @@ pub(crate) fn read_file_sources(spec: &mut JobFile, directory: &Path) -> anyhow:
             usage(format!("cannot read {} as the text of the file '{}': {error}", path.display(), file.path))
         };
         file.content = Some(text.map_err(failed)?);
+        reads.paths.insert(path);
     }
     Ok(())
 }

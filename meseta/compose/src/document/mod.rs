@@ -22,7 +22,8 @@ use crate::limits::{MAX_DEPTH, MAX_TEXT_BYTES};
 use crate::remarks::RemarkLog;
 
 /// Reads a file of limited size.
-pub(crate) fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
+pub(crate) fn read_bytes(path: &Path, log: &RemarkLog) -> io::Result<Vec<u8>> {
+    log.note_path(path);
     let mut bytes = Vec::new();
     File::open(path)?.take(MAX_TEXT_BYTES as u64 + 1).read_to_end(&mut bytes)?;
     if bytes.len() > MAX_TEXT_BYTES {
@@ -33,7 +34,7 @@ pub(crate) fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
 
 /// Reads a text file. Returns `None` after a problem.
 pub(crate) fn read_text(path: &Path, log: &RemarkLog) -> Option<String> {
-    match read_bytes(path).and_then(|bytes| String::from_utf8(bytes).map_err(io::Error::other)) {
+    match read_bytes(path, log).and_then(|bytes| String::from_utf8(bytes).map_err(io::Error::other)) {
         Ok(text) => {
             log.charge(path, text.len())?;
             Some(text.trim_start_matches('\u{feff}').to_owned())

@@ -53,6 +53,7 @@ impl Interpolation<'_> {
     }
 
     pub(super) fn lookup(&self, name: &str) -> Option<&String> {
+        self.log.note_variable(name);
         self.scopes.iter().find_map(|scope| scope.get(name))
     }
 

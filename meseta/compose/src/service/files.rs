@@ -134,7 +134,7 @@ impl<'a> ComposeService<'a> {
         let path = source.path().filter(|path| path.is_dir()).or_else(|| source.existing_file())?;
         if file.mode.is_some() || file.uid.or(file.gid).is_some() {
             // The upload below reports a file that cannot be read.
-            let bytes = read_bytes(&path).ok().filter(|bytes| bytes.len() <= MAX_INLINE_BYTES);
+            let bytes = read_bytes(&path, item.log).ok().filter(|bytes| bytes.len() <= MAX_INLINE_BYTES);
             if let Some(content) = bytes.and_then(|bytes| String::from_utf8(bytes).ok()) {
                 item.log.charge(&path, content.len())?;
                 return Some(JobFileEntry { content: Some(content), ..file });

@@ -16,7 +16,7 @@ pub(crate) fn passed_variables(key: &ComposeKey<'_>) -> BTreeMap<String, Option<
     }
     let mut variables = BTreeMap::new();
     for (name, entry) in key.entries() {
-        let value = entry.raw().or_else(|| entry.file().variables.get(name).map(String::as_str));
+        let value = entry.raw().or_else(|| entry.lookup(name));
         if !name.is_empty() && key.log.charge(&key.file().path, value.map_or(0, str::len)).is_some() {
             variables.insert(name.to_owned(), value.map(str::to_owned));
         }

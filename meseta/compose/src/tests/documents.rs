@@ -117,3 +117,18 @@ fn secrets_that_only_the_extension_uses_are_stored() {
     let names: Vec<String> = load(&text).unwrap().application.secrets.into_keys().collect();
     assert_eq!(names, ["key", "tls"]);
 }
+
+#[test]
+fn build_reads_no_file_or_variable_unnoticed() {
+    let reads =
+        load(&with_keys("build: {context: ., dockerfile: /a, ssh: ['default=', 'id=/b']}")).unwrap().reads;
+    assert!(reads.variables.contains("SSH_AUTH_SOCK"));
+    assert!(["/a", "/b"].iter().all(|path| reads.paths.contains(std::path::Path::new(path))), "{reads:?}");
+    let with_option = with_keys("build: {context: ., secrets: [a]}") + "secrets: {a: {file: '/x,src=/key'}}";
+    let contexts = ["file:///home/repository.git#main", "/tmp/a://../../home", "docker-image://../../home"];
+    for text in
+        contexts.map(|context| with_keys(&format!("build: '{context}'"))).into_iter().chain([with_option])
+    {
+        assert!(load(&text).is_err(), "{text}");
+    }
+}

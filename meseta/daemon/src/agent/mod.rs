@@ -55,6 +55,7 @@ use crate::flags::{FlagError, FlagSources, FlagValues, InvalidFlag, invalid};
 use crate::node::DomainFlag;
 use crate::node::diagnosis::{RecordedRun, RunRecord};
 use crate::node::listen::ListenConfig;
+use crate::node::logins::LoginFlags;
 use crate::node::mesos_flags::supply_work_dir;
 use crate::node::policy::LoginRules;
 use crate::node::report::{self, ProcessInfo};
@@ -96,9 +97,12 @@ pub fn load_flags(arguments: &[String]) -> Result<FlagValues, FlagError> {
 }
 
 /// Reads the flags without running a command that they name.
+fn flag_sources() -> FlagSources {
+    FlagSources::of_daemon("agent", &["/etc/mesos-agent", "/etc/mesos-slave"])
+}
+
 fn read_flags(arguments: &[String]) -> Result<FlagValues, FlagError> {
-    let sources = FlagSources::of_daemon("agent", &["/etc/mesos-agent", "/etc/mesos-slave"]);
-    let mut values = FlagValues::load::<AgentFlags>(arguments, &sources)?;
+    let mut values = FlagValues::load::<AgentFlags>(arguments, &flag_sources())?;
     if cli::arguments::old_names::own_command() == Some("agent") {
         supply_work_dir(&mut values, "agent");
     }
@@ -130,13 +134,19 @@ pub fn translate(values: &mut FlagValues) -> Result<(), FlagError> {
 }
 
 /// Returns the masters in the configuration of this host's agent, if this user can read one.
-pub fn configured_masters() -> Option<Vec<String>> {
-    let values = read_flags(&[]).ok()?;
+pub fn configured_masters() -> Option<client::ConfiguredCluster> {
+    // The environment belongs to the user's command, and says nothing about the agent.
+    let sources = FlagSources { environment: Default::default(), ..flag_sources() };
+    let values = FlagValues::load::<AgentFlags>(&[], &sources).ok()?;
     let masters = match masters(&values.parse().ok()?, &values).ok()? {
         MasterSource::Listed(masters) => masters,
         MasterSource::ZooKeeper(url) => url.lookup_blocking().unwrap_or_else(|_| url.fallback_masters()),
     };
-    (!masters.is_empty()).then(|| masters.iter().map(ToString::to_string).collect())
+    let logins: LoginFlags = values.parse().ok()?;
+    let security: AgentSecurityFlags = values.parse().ok()?;
+    let is_closed = logins.closes_all_realms() && !security.accepts_mesos(logins.insecure);
+    let masters: Vec<String> = masters.iter().map(ToString::to_string).collect();
+    (!masters.is_empty()).then_some(client::ConfiguredCluster { masters, is_closed })
 }
 
 /// Checks the flags as the start of an agent does, as far as that is possible without a change to the host.

@@ -46,6 +46,12 @@ pub struct LoginFlags {
 }
 
 impl LoginFlags {
+    /// Reports whether requests that read and requests that write need a login.
+    pub fn closes_all_realms(&self) -> bool {
+        !self.insecure
+            && ![self.authenticate_http_readonly, self.authenticate_http_readwrite].contains(&Some(false))
+    }
+
     /// Returns the end of the validity of `--https_certificate`, if that is set and valid.
     pub fn https_expiry(&self) -> Option<libactor::Time> {
         let sections = read_pem(self.https_certificate.as_deref()?).ok()??;

@@ -1,6 +1,7 @@
 //! Teams, with a real master and agent.
 
 mod disks;
+mod local_files;
 mod members;
 mod table;
 mod volumes;

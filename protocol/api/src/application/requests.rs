@@ -29,6 +29,10 @@ pub struct UpRequest {
     #[serde(serialize_with = "serialize_jobs", deserialize_with = "deserialize_jobs")]
     #[schema(value_type = Vec<Object>)]
     pub jobs: Vec<JobFile>,
+    /// The whole names of present jobs that stay as they are, with the rights of their submitters. Jobs that do not
+    /// exist, have ended or are stopping are skipped.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub keep: BTreeSet<String>,
     /// The Unix account for the jobs that name none, as in the submission of one job.
     #[serde(default)]
     pub default_user: Option<String>,

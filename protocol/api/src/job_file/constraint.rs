@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use protocol::pattern::{Alphabet, check_cost};
 use protocol::{AgentInfo, AttributeValue, Scalar};
 use regex_automata::meta::Regex;
 use regex_automata::nfa::thompson::WhichCaptures;
@@ -89,6 +90,8 @@ pub struct Pattern {
 
 impl Pattern {
     fn compile(source: &str) -> Result<Self, ValueError> {
+        let whole = format!("^(?:{source})$");
+        check_cost(&whole, Alphabet::Bytes).map_err(|_| ValueError::Pattern(source.to_owned()))?;
         let cache_bytes = PATTERN_CACHE_BYTES + PATTERN_CACHE_BYTES_PER_BYTE * source.len();
         let config = Regex::config()
             .nfa_size_limit(Some(MAX_REGEX_BYTES))
@@ -102,7 +105,7 @@ impl Pattern {
         let regex = Regex::builder()
             .configure(config)
             .syntax(syntax::Config::new().unicode(false).utf8(false))
-            .build(&format!("^(?:{source})$"))
+            .build(&whole)
             .map_err(|_| ValueError::Pattern(source.to_owned()))?;
         // Besides the cache, a search retains tables of about the size of the expression.
         let bytes = 2 * regex.memory_usage() + cache_bytes;

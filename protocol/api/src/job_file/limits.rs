@@ -37,6 +37,8 @@ pub const MAX_STEP_NODES: u32 = 512;
 pub const MAX_TASKS_PER_NODE: u32 = 1024;
 /// Maximum number of ports, volumes, networks, constraints, custom resources or sidecars of a job.
 pub const MAX_LIST_ITEMS: usize = 64;
+/// Maximum number of labels of a job. Each of its containers gets a copy.
+pub const MAX_LABELS: usize = 1000;
 /// Maximum length of a host name or a path of a route, in bytes. Source: DNS.
 pub const MAX_HOST_BYTES: usize = 253;
 /// Maximum number of paths of a route. The ingress may compare each request with all of them.

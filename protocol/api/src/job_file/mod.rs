@@ -85,7 +85,7 @@ pub use spec::{Gang, JobSpec, Scale, Workload};
 pub use steps::StepsSpec;
 pub use values::{Array, Dependency, DependencyScope, Portion, Progression};
 pub use words::{WordCondition, attribute_words};
-pub use workplace::{StreamFiles, Workplace};
+pub use workplace::{PRIVATE_SCRIPT, StreamFiles, Workplace};
 pub use write::TEMPLATE_NAME;
 pub use written::{Notation, Written};
 

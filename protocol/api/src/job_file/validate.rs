@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use protocol::limits::MAX_ID_BYTES;
 use protocol::{JobClass, Scalar};
 
 use super::limits::{
-    MAX_INSTANCES, MAX_LIST_ITEMS, MAX_NAME_BYTES, MAX_NODES, MAX_PATTERN_MEMORY_BYTES, MAX_PREFERENCES,
-    MAX_SCRIPT_BYTES, MAX_SPEC_BYTES,
+    MAX_INSTANCES, MAX_LABELS, MAX_LIST_ITEMS, MAX_NAME_BYTES, MAX_NODES, MAX_PATH_BYTES,
+    MAX_PATTERN_MEMORY_BYTES, MAX_PREFERENCES, MAX_SCRIPT_BYTES, MAX_SPEC_BYTES,
 };
 use super::{
     BatchSpec, CheckSpec, CommandLine, JobKind, JobSpec, Rule, Scale, ServiceSpec, Sidecar, SpecError,
@@ -63,6 +64,19 @@ fn count(conditions: &[bool]) -> usize {
 }
 
 impl TaskTemplate {
+    /// Bounds the fields of which each container of a task gets a copy.
+    fn validate_copied_fields(&self) -> Validity {
+        require_at_most(self.labels.len(), MAX_LABELS, "labels")?;
+        let too_long = format!("can have at most {MAX_ID_BYTES} bytes");
+        require(self.user.len() <= MAX_ID_BYTES, "user", &too_long)?;
+        let secret_bytes = self.pull_secret.as_ref().map_or(0, String::len);
+        require(
+            secret_bytes <= MAX_PATH_BYTES,
+            "pull_secret",
+            &format!("can have at most {MAX_PATH_BYTES} bytes"),
+        )
+    }
+
     fn validate_user(&self) -> Validity {
         require(
             self.user.is_empty() || protocol::validate::user_in_image(&self.user).is_ok(),
@@ -168,7 +182,7 @@ impl TaskTemplate {
                 "cannot be 0: leave the number out for any port",
             )?;
             require(
-                port.protocols().all(|name| matches!(name, "tcp" | "udp")),
+                port.protocols().all(|name| matches!(name, "tcp" | "udp")) && are_distinct(port.protocols()),
                 "ports.protocol",
                 "must be \"tcp\", \"udp\" or \"udp,tcp\"",
             )?;
@@ -298,6 +312,7 @@ impl JobSpec {
         for (field, length) in lists {
             require_at_most(length, MAX_LIST_ITEMS, field)?;
         }
+        self.task.validate_copied_fields()?;
         self.validate_patterns()?;
         let too_large = format!("has more than {MAX_SPEC_BYTES} bytes: download large files with 'fetch'");
         require(

@@ -9,6 +9,9 @@ use utoipa::ToSchema;
 use super::validate::{NO_WORKPLACE_FOR_SERVICES, Validity, require};
 use super::{FilePattern, JobFile, JobKind, JobSpec, TaskTemplate, ValueError, Written};
 
+/// The text in place of a script that the reader may not see. A job that is submitted with it fails.
+pub const PRIVATE_SCRIPT: &str = "#!/bin/sh\necho 'this script is private to its submitter' >&2; exit 1\n";
+
 /// The place in which a job finds its code and leaves its results.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -87,6 +90,36 @@ impl JobFile {
 }
 
 impl JobSpec {
+    /// Reports whether the job's scripts and output are private to its account. Such a job writes into its submitter's
+    /// files, whose modes decide who else can read them. Source: Slurm.
+    pub fn is_private(&self) -> bool {
+        self.task.is_shared()
+            || self.streams().is_some_and(|files| files.stdout.is_some() || files.stderr.is_some())
+    }
+
+    /// Replaces the text of each script by [`PRIVATE_SCRIPT`].
+    pub fn hide_scripts(&mut self) {
+        for text in self.task.scripts.values_mut() {
+            PRIVATE_SCRIPT.clone_into(text);
+        }
+    }
+
+    /// Describes the differences from an older version, one field per line, without the texts of private scripts.
+    pub fn changes_since(&self, old: &Self) -> Vec<String> {
+        let mut before = old.to_file();
+        let mut after = self.to_file();
+        if old.is_private() || self.is_private() {
+            for (name, text) in &mut after.scripts {
+                let is_same = old.task.scripts.get(name) == Some(text);
+                if is_same { "(private)" } else { "(new text)" }.clone_into(text);
+            }
+            for text in before.scripts.values_mut() {
+                "(private)".clone_into(text);
+            }
+        }
+        after.changes_since(&before)
+    }
+
     pub(super) fn validate_workplace(&self) -> Validity {
         require(
             !self.task.is_shared() || self.kind() != JobKind::Service,

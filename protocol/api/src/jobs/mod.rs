@@ -205,6 +205,8 @@ pub struct JobUpdate {
 pub struct JobDefaults {
     /// The place in which a batch job works unless its submitter chooses another one.
     pub workplace: Workplace,
+    /// Whether several people share the cluster. A job file then reads only the files of its project.
+    pub has_teams: bool,
 }
 
 /// A request to create or update a job. The plan endpoint accepts the same request, but only previews the

@@ -7,7 +7,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use super::ContextError;
+use super::{ConfiguredCluster, ContextError};
+use crate::listeners::{FIRST_PERSONAL_UID, is_trusted, own_user};
 
 /// Port of a master whose address names none. Source: Mesos.
 pub const DEFAULT_PORT: u16 = 5050;
@@ -17,8 +18,6 @@ pub const LOCAL_ADDRESS_FILE: &str = "local.address";
 const AGENT_PORT: u16 = 5051;
 /// Environment variable with the port of this host's daemon, if that has an unusual one.
 const LOGIN_PORT_VARIABLE: &str = "MESETA_LOGIN_PORT";
-/// Lowest ID of a person. Source: `UID_MIN` of login.defs.
-const FIRST_PERSONAL_UID: u32 = 1000;
 /// Column of `/proc/net/tcp` with the owner of a socket.
 const UID_COLUMN: usize = 7;
 /// State of a listening socket in `/proc/net/tcp`.
@@ -38,12 +37,12 @@ fn background_cluster() -> Option<String> {
     std::io::read_to_string(file).ok().filter(|_| is_running)
 }
 
-/// Returns the first of these that exists: the cluster of `meseta local start`, a server on the default port, the
-/// masters in the configuration of this host's agent, and a master that this user runs on another port.
+/// Returns the first of these that exists: the cluster of `meseta local start`, a trusted server on the default
+/// port, the masters in the configuration of this host's agent, and a master that this user runs on another port.
 ///
 /// # Errors
 /// This user runs several masters, which may belong to different clusters.
-pub(super) fn masters(configured_masters: fn() -> Option<Vec<String>>) -> Result<Vec<String>, ContextError> {
+pub(super) fn masters(configured: fn() -> Option<ConfiguredCluster>) -> Result<Vec<String>, ContextError> {
     if let Some(address) = background_cluster() {
         return Ok(vec![address]);
     }
@@ -51,8 +50,8 @@ pub(super) fn masters(configured_masters: fn() -> Option<Vec<String>>) -> Result
     if let Some(address) = on_default_port(&listeners) {
         return Ok(vec![address]);
     }
-    if let Some(masters) = configured_masters() {
-        return Ok(masters);
+    if let Some(cluster) = configured() {
+        return Ok(cluster.masters);
     }
     let found = own_masters(&listeners);
     match found.len() {
@@ -73,22 +72,28 @@ pub(crate) fn running_masters() -> Vec<String> {
 /// Returns the servers that may vouch for this user: those on the usual ports, and on the ports of `masters`. Servers
 /// of people are left out, because they could log this user in as somebody else. Root needs no voucher.
 pub(crate) fn system_daemons<'a>(masters: impl Iterator<Item = &'a String>) -> Vec<String> {
-    if fs::metadata("/proc/self").is_ok_and(|own| own.uid() < FIRST_PERSONAL_UID) {
+    if own_user().is_some_and(|user| user < FIRST_PERSONAL_UID) {
         return Vec::new();
     }
     let mut ports = vec![DEFAULT_PORT, AGENT_PORT];
     ports.extend(masters.filter_map(|master| master.rsplit(':').next()?.parse::<u16>().ok()));
     ports.extend(std::env::var(LOGIN_PORT_VARIABLE).ok().and_then(|port| port.parse::<u16>().ok()));
-    let owner = |line: &str| line.split_whitespace().nth(UID_COLUMN)?.parse::<u32>().ok();
     let table = socket_table();
     let of_system = table.lines().filter(|line| owner(line).is_some_and(|uid| uid < FIRST_PERSONAL_UID));
     let addresses = of_system.filter_map(listener).map(|(_, address)| address);
     addresses.filter(|address| ports.contains(&address.port())).map(|address| address.to_string()).collect()
 }
 
-/// Returns the addresses of all listening sockets by their inodes.
+/// Returns the addresses of the listening sockets of trusted users, by their inodes.
 fn listeners() -> BTreeMap<u64, SocketAddr> {
-    socket_table().lines().filter_map(listener).collect()
+    let table = socket_table();
+    let listening = table.lines().filter_map(|line| listener(line).zip(owner(line)));
+    listening.filter(|(_, user)| is_trusted(*user)).map(|(socket, _)| socket).collect()
+}
+
+/// Returns the owner of the socket in a line of `/proc/net/tcp`.
+fn owner(line: &str) -> Option<u32> {
+    line.split_whitespace().nth(UID_COLUMN)?.parse().ok()
 }
 
 fn socket_table() -> String {
@@ -127,11 +132,9 @@ fn runs_command(process: &Path, commands: &[&str]) -> bool {
 }
 
 fn own_processes() -> Vec<PathBuf> {
-    // The directory of a process belongs to its effective user.
-    let owner = |process: &Path| Some(process.metadata().ok()?.uid());
-    let Some(user) = owner(Path::new("/proc/self")) else { return Vec::new() };
+    let Some(user) = own_user() else { return Vec::new() };
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten().map(|entry| entry.path());
-    processes.filter(|process| owner(process) == Some(user)).collect()
+    processes.filter(|process| process.metadata().is_ok_and(|about| about.uid() == user)).collect()
 }
 
 /// Parses a line of `/proc/net/tcp`. Returns the inode of a listening socket, and an address at which it is

@@ -52,6 +52,15 @@ pub enum ContextError {
     NoHome,
 }
 
+/// The cluster in the configuration of this host's agent.
+#[derive(Clone, Debug)]
+pub struct ConfiguredCluster {
+    /// Addresses as `host:port`.
+    pub masters: Vec<String>,
+    /// Whether every request needs a login, so that a server which asks for none cannot be one of these masters.
+    pub is_closed: bool,
+}
+
 /// The flags by which a user names a cluster.
 #[derive(Clone, Debug)]
 pub struct Selection {
@@ -61,7 +70,7 @@ pub struct Selection {
     pub context: Option<String>,
     /// Returns the masters in the configuration of this host's agent. It is only called if nothing else
     /// names a cluster.
-    pub configured_masters: fn() -> Option<Vec<String>>,
+    pub configured_masters: fn() -> Option<ConfiguredCluster>,
 }
 
 impl Default for Selection {

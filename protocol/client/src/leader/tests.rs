@@ -84,3 +84,19 @@ fn missing_objects_differ_from_missing_endpoints() {
     assert_eq!(client.tokens().unwrap_err().code(), ErrorCode::UnknownEndpoint);
     assert_eq!(client.summary().unwrap_err().code(), ErrorCode::NotFound);
 }
+
+#[test]
+fn server_on_another_host_needs_a_certificate_if_the_agent_has_a_closed_cluster() {
+    const MASTER: &str = "192.0.2.1:5050";
+    let closed = || Some(ConfiguredCluster { masters: vec![MASTER.to_owned()], is_closed: true });
+    let open = || Some(ConfiguredCluster { masters: vec![MASTER.to_owned()], is_closed: false });
+    let of_closed = client(&[MASTER], LONG).with_configured_cluster(closed);
+    assert!(of_closed.needs_certificate_from(MASTER));
+    // An impostor can name further members.
+    assert!(of_closed.needs_certificate_from("192.0.2.2:31000"));
+    assert!(!of_closed.needs_certificate_from("127.0.0.1:5050"));
+    assert!(!client(&[MASTER], LONG).with_configured_cluster(open).needs_certificate_from(MASTER));
+    assert!(
+        !client(&["192.0.2.3:5050"], LONG).with_configured_cluster(closed).needs_certificate_from(MASTER)
+    );
+}

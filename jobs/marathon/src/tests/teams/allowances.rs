@@ -103,3 +103,35 @@ fn member_cannot_release_the_hold_of_an_operator() {
     client.by("operator").act(200, "a@ml", "release");
     client.act(409, "a@ml", "release");
 }
+
+#[test]
+fn service_does_not_evade_the_time_limit_of_a_team_without_that_class() {
+    let mut client = cluster();
+    client.ml().queue.max_time_secs = Some(60);
+    client.by("bob").submit(200, "granted@ml", json!({}));
+
+    client.ml().classes = Some([JobClass::Normal, JobClass::Scavenger].into());
+    client.submit(403, "endless@ml", json!({ "class": "normal" }));
+    client.submit(200, "idle@ml", json!({}));
+    assert_eq!(client.job("idle@ml")["spec"]["class"], "scavenger");
+
+    client.ml().classes = Some([JobClass::Normal].into());
+    client.submit(403, "endless@ml", json!({}));
+    client.submit(200, "short@ml", batch(json!({})));
+}
+
+#[test]
+fn pool_evades_the_maximum_time_neither_by_a_long_lease_nor_by_a_long_grace() {
+    let mut client = cluster();
+    client.ml().queue.max_time_secs = Some(100);
+    let pool = |grace: &str| {
+        let job = json!({ "name": "pool@ml", "type": "service", "command": "x", "kill_grace": grace });
+        json!({ "job": job, "lease_ms": 86_400_000 })
+    };
+    client.by("bob").expect(400, "POST /meseta/v1/jobs/submit", pool("2h"));
+    client.expect(200, "POST /meseta/v1/jobs/submit", pool("3s"));
+    client.cluster.run(100);
+    assert!(client.cluster.jobs.is_active(&"pool@ml".into()));
+    client.cluster.run(100);
+    assert!(!client.cluster.jobs.is_active(&"pool@ml".into()));
+}

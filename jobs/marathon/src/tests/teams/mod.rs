@@ -421,3 +421,51 @@ fn wide_gang_cannot_have_addresses_in_its_templates() {
     let error = client.submit(400, "wide", gang(200));
     assert!(text(&error["message"]).contains("addresses for the 200 nodes"), "{error}");
 }
+
+#[test]
+fn script_of_a_job_in_a_shared_directory_is_private_to_its_account() {
+    const KEY: &str = "example-key";
+    let mut client = cluster();
+    let job =
+        |script: &str| json!({ "type": "batch", "workplace": "shared", "scripts": { "job.sh": script } });
+    client.by("alice").submit(200, "a@ml", job(KEY));
+    assert!(client.cluster.launched[0].supervision.is_private);
+    client.act(200, "a@ml", "stop");
+    client.submit(200, "a@ml", merged(job(&format!("{KEY} again")), json!({ "resources": { "cpus": 999 } })));
+    assert!(client.job("a@ml").to_string().contains(KEY));
+    client.expect(200, "GET /meseta/v1/jobs/file?name=a@ml", Value::Null);
+    for reader in ["bob", "carol", "operator"] {
+        let status = client.by(reader).job("a@ml").to_string();
+        assert!(!status.contains(KEY), "{reader}: {status}");
+        client.expect(403, "GET /meseta/v1/jobs/file?name=a@ml", Value::Null);
+    }
+    let nightly =
+        |script| merged(job(script), json!({ "type": "scheduled", "schedule": { "cron": "0 0 * * *" } }));
+    client.by("alice").submit(200, "b@ml", nightly(KEY));
+    let other = merged(nightly("other"), json!({ "name": "b@ml", "command": "x" }));
+    let plan = client.by("bob").expect(200, "POST /meseta/v1/jobs/plan", json!({ "job": other })).to_string();
+    assert!(plan.contains("scripts.job.sh") && !plan.contains(KEY), "{plan}");
+}
+
+#[test]
+fn texts_that_would_multiply_or_take_long_to_compile_are_refused() {
+    let mut client = cluster();
+    client.by("bob").submit(200, "a", json!({ "ports": [{ "protocol": "udp,tcp" }] }));
+    client.submit(400, "a", json!({ "ports": [{ "protocol": "tcp,tcp" }] }));
+    client.submit(400, "a", json!({ "constraints": [r"a LIKE (?iu)(?:\p{Any}){0}"] }));
+}
+
+#[test]
+fn job_that_an_application_keeps_retains_the_rights_of_its_submitter() {
+    let mut client = cluster();
+    let job = |name: &str| json!({ "name": name, "type": "service", "command": "x" });
+    let up = format!("POST {}", api::application::UP);
+    client.by("bob").expect(200, &up, json!({ "name": "shop@ml", "jobs": [job("shop/debug")] }));
+    let request =
+        json!({ "name": "shop@ml", "jobs": [job("shop/web")], "keep": ["shop/debug", "shop/absent"] });
+    client.by("alice").expect(200, &up, request);
+    client.cluster.run(6);
+    let kept = client.cluster.jobs.current(&"shop/debug@ml".into());
+    assert_eq!((kept.number, kept.spec.task.user.as_str()), (1, "bob"));
+    assert!(client.cluster.jobs.is_active(&"shop/debug@ml".into()));
+}

@@ -97,6 +97,7 @@ impl ApplicationFlags {
                 builds: BTreeMap::new(),
                 disabled: BTreeSet::new(),
                 hints: compose::RefusalHints::default(),
+                reads: compose::LocalReads::default(),
             });
         }
         let translated = sources.load().map_err(report)?;
@@ -106,6 +107,7 @@ impl ApplicationFlags {
             builds: translated.builds,
             disabled: translated.disabled,
             hints: translated.hints,
+            reads: translated.reads,
         })
     }
 }

@@ -10,6 +10,7 @@ use anyhow::{Context as _, ensure};
 use api::application::SecretOrigin;
 use api::secrets::SecretName;
 use client::Client;
+use compose::LocalReads;
 use protocol::TeamName;
 
 use super::source::LoadedApplication;
@@ -19,13 +20,16 @@ use crate::exit::usage;
 /// The values of an application's secrets, by their whole names.
 pub(super) struct LocalSecrets(BTreeMap<String, Vec<u8>>);
 
-fn read_value(origin: &SecretOrigin, directory: &Path) -> anyhow::Result<Vec<u8>> {
+fn read_value(origin: &SecretOrigin, directory: &Path, reads: &mut LocalReads) -> anyhow::Result<Vec<u8>> {
     let value = match origin {
         SecretOrigin::Value(text) => text.clone().into_bytes(),
-        SecretOrigin::Env(name) => std::env::var_os(name)
-            .with_context(|| format!("the environment variable {name} is not set"))?
-            .into_vec(),
+        SecretOrigin::Env(name) => {
+            reads.variables.insert(name.clone());
+            let value = std::env::var_os(name);
+            value.with_context(|| format!("the environment variable {name} is not set"))?.into_vec()
+        }
         SecretOrigin::File(path) => {
+            reads.paths.insert(directory.join(path));
             let mut content = Vec::new();
             File::open(directory.join(path))
                 .and_then(|file| file.take(MAX_INPUT_BYTES).read_to_end(&mut content))
@@ -38,10 +42,10 @@ fn read_value(origin: &SecretOrigin, directory: &Path) -> anyhow::Result<Vec<u8>
 }
 
 impl LocalSecrets {
-    pub(super) fn read(loaded: &LoadedApplication) -> anyhow::Result<Self> {
+    pub(super) fn read(loaded: &mut LoadedApplication) -> anyhow::Result<Self> {
         let mut values = BTreeMap::new();
         for (name, origin) in &loaded.application.secrets {
-            let value = read_value(origin, &loaded.directory)
+            let value = read_value(origin, &loaded.directory, &mut loaded.reads)
                 .map_err(|error| usage(format!("cannot read the secret '{name}': {error:#}")))?;
             values.insert(loaded.application.whole_name(name), value);
         }

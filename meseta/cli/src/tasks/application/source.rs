@@ -13,6 +13,7 @@ use protocol::TeamName;
 use crate::exit::{invalid_flag, usage};
 use crate::output::snippets::FaultyJobFile;
 use crate::tasks::flags::read_description;
+use crate::tasks::project::ReadPermission;
 
 const APPLICATION: &str = "Application";
 /// The application file that commands look for in the current directory, before a Compose file.
@@ -53,6 +54,8 @@ pub(super) struct LoadedApplication {
     pub(super) disabled: BTreeSet<String>,
     /// The keys of a Compose file that the cluster may refuse.
     pub(super) hints: compose::RefusalHints,
+    /// The local files and variables that have been read for it so far.
+    pub(super) reads: compose::LocalReads,
 }
 
 /// The part of an application that a command needs.
@@ -154,6 +157,17 @@ impl ApplicationFlags {
         Ok(loaded)
     }
 
+    /// Lets an application read the files and the variables that these flags name.
+    pub(super) fn extend_permission(&self, permission: &mut ReadPermission) -> anyhow::Result<()> {
+        for path in self.file.iter().chain(&self.env_file) {
+            permission.allow_path(path);
+        }
+        for name in self.variables()?.keys() {
+            permission.allow_variable(name);
+        }
+        Ok(())
+    }
+
     /// Returns the variables of the files and then those of the flags, which take precedence.
     pub(super) fn variables(&self) -> anyhow::Result<BTreeMap<String, String>> {
         let mut values = BTreeMap::new();
@@ -188,6 +202,7 @@ impl ApplicationFlags {
             builds: BTreeMap::new(),
             disabled: BTreeSet::new(),
             hints: compose::RefusalHints::default(),
+            reads: compose::LocalReads::default(),
         })
     }
 }

@@ -6,8 +6,6 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use api::application::{ApplicationPlan, MemberChange, MemberEffect, UpRequest};
-use api::job_file::JobFile;
-use api::jobs::JobState;
 use clap::Args;
 use client::Client;
 use protocol::notation::ByteSize;
@@ -21,6 +19,7 @@ use crate::output::{print, print_note, print_progress, single_line};
 use crate::tasks::file_sources::read_file_sources;
 use crate::tasks::flags::{UploadMode, Uploader};
 use crate::tasks::job::{JobReportArgs, plan_text};
+use crate::tasks::project::ReadFlags;
 use crate::tasks::scheduler::default_user;
 
 /// The arguments of `meseta up`.
@@ -50,6 +49,8 @@ pub struct UpArgs {
     /// Remove the jobs that have left the file, as is always the case
     #[arg(id = "remove_orphans", long = "remove_orphans", hide = true)]
     _remove_orphans: bool,
+    #[command(flatten)]
+    reading: ReadFlags,
     #[command(flatten)]
     source: ApplicationFlags,
     #[command(flatten)]
@@ -83,27 +84,6 @@ fn preview(plan: &ApplicationPlan, of_secrets: &[String]) -> String {
     format!("{}\n", parts.concat().trim_end())
 }
 
-/// Adds the present jobs of disabled profiles to a request, because they have not left the file. It omits those that
-/// have ended or are stopping, which the request would start again.
-fn keep_disabled_jobs(
-    client: &Client,
-    loaded: &LoadedApplication,
-    request: &mut UpRequest,
-) -> anyhow::Result<()> {
-    if loaded.disabled.is_empty() {
-        return Ok(());
-    }
-    let Some(status) = client.find_application(&request.name)? else { return Ok(()) };
-    for job in status.jobs.iter().filter(|job| !job.state.has_ended() && job.state != JobState::Stopping) {
-        if loaded.disabled.iter().any(|short| loaded.application.whole_name(short) == job.name.base()) {
-            let mut spec = JobFile::parse_incomplete(&client.job_file(&job.name.exact())?.text)?;
-            spec.name = job.name.base().into();
-            request.jobs.push(spec);
-        }
-    }
-    Ok(())
-}
-
 impl UpArgs {
     pub(in crate::tasks) fn run(mut self) -> anyhow::Result<ExitCode> {
         if let Some(path) = self.path.take() {
@@ -119,16 +99,17 @@ impl UpArgs {
         for note in &loaded.application.notes {
             print_note(note);
         }
-        let secrets = LocalSecrets::read(&loaded)?;
+        let secrets = LocalSecrets::read(&mut loaded)?;
         let client = self.report.connect()?;
         self.prepare(&mut loaded, &client)?;
-        let mut request = UpRequest {
+        let request = UpRequest {
             name: request_name(&loaded.application, self.report.scheduler.team_flag()),
             jobs: loaded.application.qualified_jobs().map_err(explain)?,
+            // The jobs of disabled profiles have not left the file.
+            keep: loaded.disabled.iter().map(|short| loaded.application.whole_name(short)).collect(),
             default_user: Some(default_user()),
             own_secrets: secrets.names().cloned().collect(),
         };
-        keep_disabled_jobs(&client, &loaded, &mut request)?;
         // A new secret restarts services, so nothing is stored before the scheduler has checked all jobs.
         let plan = client.plan_application(&request).inspect_err(|refusal| {
             for hint in loaded.hints.explain(&refusal.to_string()) {
@@ -148,6 +129,12 @@ impl UpArgs {
 
     /// Gets the local files of the jobs to the cluster. A dry run only computes their hashes.
     fn prepare(&self, loaded: &mut LoadedApplication, client: &Client) -> anyhow::Result<()> {
+        for job in &mut loaded.application.jobs {
+            read_file_sources(job, &loaded.directory, &mut loaded.reads)?;
+        }
+        let mut permission = self.reading.permission(&loaded.directory)?;
+        self.source.extend_permission(&mut permission)?;
+        permission.check(&loaded.reads, client)?;
         let named = self.report.scheduler.team_flag().or(loaded.application.team.as_ref()).cloned();
         let mode = if self.dry_run { UploadMode::Preview } else { UploadMode::Verbose };
         let mut uploader = Uploader::new(client, named.clone(), mode, self.upload_limit);
@@ -157,8 +144,7 @@ impl UpArgs {
             loaded.build_images(&mut uploader)?;
         }
         for job in &mut loaded.application.jobs {
-            read_file_sources(job, &loaded.directory)?;
-            uploader.send_mounts(job, &loaded.directory)?;
+            uploader.send_mounts(job, &permission)?;
         }
         Ok(())
     }

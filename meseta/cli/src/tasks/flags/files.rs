@@ -9,9 +9,11 @@ use std::path::Path;
 use api::job_file::limits::MAX_SCRIPT_BYTES;
 use api::job_file::{CommandLine, FetchSpec, JobFile, SpecError};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use compose::LocalReads;
 
 use crate::exit::usage;
 use crate::output::snippets::FaultyJobFile;
+use crate::tasks::file_sources::read_file_sources;
 
 /// Maximum size of a job file, in bytes.
 const MAX_JOB_FILE_BYTES: usize = 1 << 20;
@@ -43,6 +45,8 @@ pub(super) struct JobSource<'a> {
     path: &'a Path,
     text: String,
     pub(super) spec: JobFile,
+    /// The local files whose content the job has.
+    pub(super) reads: LocalReads,
 }
 
 impl<'a> JobSource<'a> {
@@ -61,8 +65,9 @@ impl<'a> JobSource<'a> {
         }
         match JobFile::parse_incomplete(&text) {
             Ok(mut spec) => {
-                crate::tasks::file_sources::read_file_sources(&mut spec, path.parent().unwrap_or(path))?;
-                Ok(Self { path, text, spec })
+                let mut reads = LocalReads::default();
+                read_file_sources(&mut spec, path.parent().unwrap_or(path), &mut reads)?;
+                Ok(Self { path, text, spec, reads })
             }
             Err(error) => Err(FaultyJobFile { path: shown.to_string(), text, error }.into()),
         }

@@ -14,6 +14,7 @@ mod upload;
 mod values;
 mod workplace;
 
+use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
@@ -24,6 +25,7 @@ use api::job_file::{
 };
 use api::notifications::{NotifyRule, Recipient};
 use clap::{Args, ValueHint};
+use compose::LocalReads;
 use protocol::container::BRIDGE_NETWORK;
 use protocol::notation::{ByteSize, Span};
 use protocol::time_limit::WarningSignal;
@@ -177,6 +179,9 @@ pub(super) struct TaskFlags {
     /// The job of a script with `#SBATCH` lines, which the flags override
     #[arg(skip)]
     script: Option<slurm::SlurmJob>,
+    /// The local files that the job file has read.
+    #[arg(skip)]
+    reads: RefCell<LocalReads>,
 }
 
 /// The flags that make a job a service or a scheduled job. Such a job does not end, so `run` lacks them.
@@ -333,7 +338,10 @@ impl TaskFlags {
         if self.job_file.is_some() && self.task_group.is_some() {
             return Err(usage("use either a job file or --task_group, not both"));
         }
-        self.job_file.as_deref().map(JobSource::read).transpose()
+        let Some(path) = &self.job_file else { return Ok(None) };
+        let file = JobSource::read(path)?;
+        self.reads.replace(file.reads.clone());
+        Ok(Some(file))
     }
 
     fn job_without_file(&self, kind: JobKind) -> anyhow::Result<JobFile> {

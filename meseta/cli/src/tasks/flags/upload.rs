@@ -17,7 +17,7 @@ use super::workplace::WORKPLACE;
 use super::{TaskFlags, files};
 use crate::exit::invalid_flag;
 use crate::output::{Progress, print_note, units};
-use crate::tasks::project::{FileTree, ResultPatterns, TreeKind, scan_mount};
+use crate::tasks::project::{FileTree, ReadFlags, ReadPermission, ResultPatterns, TreeKind, scan_mount};
 
 /// Size above which an upload is probably a mistake.
 const DEFAULT_LIMIT: ByteSize = ByteSize::from_megabytes(500);
@@ -42,6 +42,8 @@ pub(super) struct UploadFlags {
     /// Refuse to upload a project or a --file that is larger than this (default: 500MB)
     #[arg(long, value_name = "SIZE", help_heading = WORKPLACE)]
     upload_limit: Option<ByteSize>,
+    #[command(flatten, next_help_heading = WORKPLACE)]
+    reading: ReadFlags,
 }
 
 impl UploadFlags {
@@ -63,8 +65,20 @@ impl TaskFlags {
         mode: UploadMode,
     ) -> anyhow::Result<()> {
         let mut uploader = Uploader::new(client, spec.named_team(), mode, self.transfer.upload_limit);
-        uploader
-            .send_mounts(spec, self.job_file.as_deref().and_then(Path::parent).unwrap_or(Path::new(".")))?;
+        if let Some(path) = &self.job_file {
+            let permission = self.transfer.reading.permission(path.parent().unwrap_or(Path::new(".")))?;
+            let mut reads = self.reads.take();
+            let uploads_directory = spec.project.is_none() && spec.draft().task.works_in_upload();
+            if uploads_directory && !self.place.is_chosen() {
+                let current = Path::new(".").canonicalize().context("cannot find the current directory")?;
+                // A user who submits a file from below the current directory means that directory as its project.
+                if !permission.directory().starts_with(&current) {
+                    reads.paths.insert(current);
+                }
+            }
+            permission.check(&reads, client)?;
+            uploader.send_mounts(spec, &permission)?;
+        }
         let task = spec.draft().task;
         if task.is_shared() && !spec.results.is_empty() {
             print_note("the job works in your directory, so its results need not be copied");
@@ -114,17 +128,21 @@ impl<'a> Uploader<'a> {
         }
     }
 
-    /// Uploads the `local` files of a job's volumes, and adds their hashes. `directory` contains the job's file.
+    /// Uploads the `local` files of a job's volumes, and adds their hashes.
     pub(in crate::tasks) fn send_mounts(
         &mut self,
         spec: &mut JobFile,
-        directory: &Path,
+        permission: &ReadPermission,
     ) -> anyhow::Result<()> {
-        self.send_volumes(&mut spec.volumes, directory)?;
-        spec.sidecars.iter_mut().try_for_each(|sidecar| self.send_volumes(&mut sidecar.volumes, directory))
+        self.send_volumes(&mut spec.volumes, permission)?;
+        spec.sidecars.iter_mut().try_for_each(|sidecar| self.send_volumes(&mut sidecar.volumes, permission))
     }
 
-    fn send_volumes(&mut self, volumes: &mut [VolumeSpec], directory: &Path) -> anyhow::Result<()> {
+    fn send_volumes(
+        &mut self,
+        volumes: &mut [VolumeSpec],
+        permission: &ReadPermission,
+    ) -> anyhow::Result<()> {
         let all = volumes.to_vec();
         for volume in volumes {
             let Some(local) = volume.local.as_deref() else { continue };
@@ -134,7 +152,7 @@ impl<'a> Uploader<'a> {
                 ));
                 continue;
             }
-            let tree = scan_mount(directory, volume, &all, self.limit)?;
+            let tree = scan_mount(permission, volume, &all, self.limit)?;
             let hash = self.send_tree(&format!("'{local}'"), &tree, Path::new(&volume.upload_path()))?;
             volume.upload = Some(Box::new(hash));
         }

@@ -55,6 +55,11 @@ pub(super) struct WorkplaceFlags {
 }
 
 impl WorkplaceFlags {
+    /// Reports whether the user has chosen the place, or the variables, of the job.
+    pub(super) fn is_chosen(&self) -> bool {
+        self.workplace.is_some() || self.export.is_some()
+    }
+
     pub(super) fn apply(&self, spec: &mut JobFile) {
         set_optional(&mut spec.workplace, &self.workplace);
         let mut streams = spec.streams.take().unwrap_or_default();
@@ -94,6 +99,7 @@ impl TaskFlags {
         match workplace {
             Workplace::Sandbox => warn_of_local_file(&request.job),
             Workplace::Shared => {
+                self.check_inheritance(&in_place, client)?;
                 request.job = in_place;
                 let export = export.or_else(|| self.script.as_ref()?.export.clone());
                 share_workplace(request, &export.unwrap_or_default())?;
@@ -114,6 +120,26 @@ impl TaskFlags {
         Ok(())
     }
 
+    /// Refuses a job file that asks for the user's whole environment, unless the user or the cluster would pass it anyway.
+    fn check_inheritance(&self, spec: &JobFile, client: &Client) -> anyhow::Result<()> {
+        // A job with an image inherits no variables by default.
+        if self.job_file.is_none()
+            || spec.workplace.is_none()
+            || spec.image.is_some()
+            || self.place.is_chosen()
+        {
+            return Ok(());
+        }
+        let defaults = client.job_defaults()?;
+        if !defaults.has_teams || (defaults.workplace == Workplace::Shared && !has_other_account(spec)) {
+            return Ok(());
+        }
+        Err(usage(
+            "the file reads your whole environment, because it has workplace = \"shared\"; if you trust the file, add \
+             --export=ALL, or else --export=NONE",
+        ))
+    }
+
     /// Reports whether a job brings its own files or account, so that the cluster's default does not apply to it.
     fn needs_sandbox(&self, spec: &JobFile) -> bool {
         // The command of an image expects the directory of that image.
@@ -121,10 +147,14 @@ impl TaskFlags {
         let has_scripts = self.job_file.is_some() && !spec.scripts.is_empty();
         let mut paths = spec.volumes.iter().map(|volume| &volume.path);
         let has_files = has_scripts || paths.any(|path| !path.starts_with('/'));
-        // Everybody who may use that account could read the passwords in the submitter's environment.
-        let has_other_account = !spec.user.is_empty() && Some(&spec.user) != own_user().as_ref();
-        spec.kind() != JobKind::Batch || has_containers || has_files || has_other_account
+        spec.kind() != JobKind::Batch || has_containers || has_files || has_other_account(spec)
     }
+}
+
+/// Reports whether a job names another account than the user's. Everybody who may use that account could read the
+/// passwords in the job's environment.
+fn has_other_account(spec: &JobFile) -> bool {
+    !spec.user.is_empty() && Some(&spec.user) != own_user().as_ref()
 }
 
 /// Returns the default of the cluster, if the job can work there.

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | `tree` | the files of a directory that are uploaded, and their archive |
 //! | `mounts` | the local files of a volume |
+//! | `permission` | the local files and variables that a job file may read |
 //! | `selection` | the files of a sandbox that are results |
 //! | `destination` | writes results without destroying a local file |
 //! | `results` | `meseta results`, and the same step at the end of `run` and `submit --wait` |
 
 mod destination;
 mod mounts;
+mod permission;
 mod results;
 mod selection;
 #[cfg(test)]
@@ -17,6 +19,7 @@ mod tests;
 mod tree;
 
 pub(super) use self::mounts::scan_mount;
+pub(super) use self::permission::{ReadFlags, ReadPermission};
 pub(super) use self::results::{RESULTS_INCOMPLETE, ResultsArgs, fetch_in_background, fetch_results};
 pub(super) use self::selection::ResultPatterns;
 pub(super) use self::tree::{FileTree, TreeKind};

@@ -2,36 +2,25 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
 use api::job_file::VolumeSpec;
 use protocol::notation::ByteSize;
 use tar::EntryType;
 
-use super::{FileTree, TreeKind};
+use super::{FileTree, ReadPermission, TreeKind};
 use crate::exit::usage;
-
-/// Reports whether a job file in `base` may name a path. A file from somebody else must not collect the user's keys.
-fn is_in_project(base: &Path, path: &Path) -> bool {
-    let home = std::env::home_dir().and_then(|home| home.canonicalize().ok()).unwrap_or_default();
-    let repository = base.ancestors().find(|above| above.join(".git").exists() && !home.starts_with(above));
-    let project = repository.unwrap_or(base);
-    let is_private = path.strip_prefix(&home).is_ok_and(|below| below.to_string_lossy().starts_with('.'));
-    path.starts_with(project) && !(is_private && home.starts_with(project))
-}
 
 /// Lists the `local` files of a volume, with the mount points of the other volumes inside it.
 ///
 /// # Errors
-/// The files are missing, too large, or outside of the project in `directory`.
+/// The files are missing, too large, or not for this job file to read.
 pub(in crate::tasks) fn scan_mount(
-    directory: &Path,
+    permission: &ReadPermission,
     volume: &VolumeSpec,
     all: &[VolumeSpec],
     limit: ByteSize,
 ) -> anyhow::Result<FileTree> {
     let local = volume.local.as_deref().unwrap_or_default();
-    let base =
-        Path::new(".").join(directory).canonicalize().context("cannot find the directory of the job file")?;
+    let base = permission.directory();
     let path = match base.join(local).canonicalize() {
         Ok(path) => path,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound && volume.name.is_some() => {
@@ -41,12 +30,7 @@ pub(in crate::tasks) fn scan_mount(
         }
         Err(error) => return Err(usage(format!("cannot mount '{local}' from {}: {error}", base.display()))),
     };
-    if !is_in_project(&base, &path) {
-        return Err(usage(format!(
-            "not uploading '{local}', which is outside of the project; copy it into {}",
-            base.display()
-        )));
-    }
+    permission.check_path(&path)?;
     if !path.is_dir() && (volume.name.is_some() || !path.is_file()) {
         return Err(usage(format!(
             "cannot mount '{local}': it must be a directory, or a regular file in a volume without a name"
@@ -72,7 +56,8 @@ mod tests {
     fn archive(directory: &Path, local: &str) -> anyhow::Result<Vec<u8>> {
         let volume = VolumeSpec { local: Some(local.to_owned()), ..VolumeSpec::default() };
         let mut bytes = Vec::new();
-        scan_mount(directory, &volume, &[], ByteSize(1000))?.write_archive(Path::new("x"), &mut bytes)?;
+        let permission = ReadPermission::new(directory, None)?;
+        scan_mount(&permission, &volume, &[], ByteSize(1000))?.write_archive(Path::new("x"), &mut bytes)?;
         Ok(bytes)
     }
 

@@ -69,7 +69,11 @@ fn change_jobs(
 /// Returns the script that was submitted with a job.
 pub(super) fn batch_script(client: &Client, job: &JobSelector) -> Result<String> {
     let scripts = client.job(&job.to_id())?.spec.task.scripts;
-    scripts.into_values().next().with_context(|| format!("job {job} has no script"))
+    let script = scripts.into_values().next().with_context(|| format!("job {job} has no script"))?;
+    if script == api::job_file::PRIVATE_SCRIPT {
+        bail!("job script retrieval failed: Access/permission denied");
+    }
+    Ok(script)
 }
 
 fn write_script(call: &Invocation<'_>, words: &[String]) -> Result<ExitCode> {
