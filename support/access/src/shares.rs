@@ -6,20 +6,52 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use libactor::Identity;
 use libactor::security::RequestLimit;
+use libactor::sync::lock;
 
 use crate::Level;
 use crate::login::network;
-use crate::messages::{AGENT, LOCAL_USER, MASTER};
+use crate::messages::{AGENT, EXECUTOR, LOCAL_USER, MASTER};
 use crate::realm::without_delegate;
 
 /// Time for which a request waits for earlier ones that end by themselves.
 const WAIT_FOR_RESPONSES: Duration = Duration::from_secs(30);
 /// Time for which a request waits for streams. A client that reconnects may just have closed one.
 const WAIT_FOR_STREAMS: Duration = Duration::from_secs(1);
+
+/// Maximum number of executors whose team is remembered. Each request adds its executor again.
+const MAX_KNOWN_EXECUTORS: usize = 16_384;
+
+/// The claim of an executor's token that names its team, unless that is `default`.
+pub const TEAM_CLAIM: &str = "team";
+
+/// Gives all executors of a team one share, so that further executors bring a team no further connections.
+#[derive(Debug, Default)]
+pub struct ExecutorShares {
+    /// Teams by the principals of their executors.
+    teams: Mutex<BTreeMap<String, String>>,
+}
+
+impl ExecutorShares {
+    /// Records the team of an executor that has just logged in.
+    pub fn add(&self, principal: &str, team: &str) {
+        let mut teams = lock(&self.teams);
+        if teams.len() >= MAX_KNOWN_EXECUTORS {
+            teams.clear();
+        }
+        teams.insert(principal.to_owned(), team.to_owned());
+    }
+
+    /// Returns the share of a client that is an executor of a team.
+    pub fn share_of(&self, identity: &Identity) -> Option<String> {
+        let principal = identity.principal().filter(|_| identity.role() == EXECUTOR)?;
+        lock(&self.teams).get(principal).map(|team| format!("executors of {team}"))
+    }
+}
 
 /// Returns the share of a client: its principal, or else its network. Administrators and daemons have none.
 pub fn share_of(identity: &Identity, source: IpAddr) -> Option<String> {

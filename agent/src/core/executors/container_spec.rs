@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::PathBuf;
 
+use access::shares::TEAM_CLAIM;
 use protocol::notation::Span;
 use protocol::resources::Scalar;
 use protocol::{
@@ -130,8 +131,11 @@ impl Agent {
                 ("eid", info.executor_id.as_str()),
                 ("cid", container_id.as_str()),
             ];
-            let claims = claims.map(|(name, value)| (name.to_owned(), value.to_owned()));
-            set("MESOS_EXECUTOR_AUTHENTICATION_TOKEN", key.sign(&claims.into()));
+            let team = Owner::of(&info.labels, &self.frameworks()[framework_id].info).team;
+            let of_team = (!team.is_default()).then_some((TEAM_CLAIM, team.as_str()));
+            let claims =
+                claims.into_iter().chain(of_team).map(|(name, value)| (name.to_owned(), value.to_owned()));
+            set("MESOS_EXECUTOR_AUTHENTICATION_TOKEN", key.sign(&claims.collect()));
         }
         set("MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD", Span(grace).to_string());
         if reconnects {

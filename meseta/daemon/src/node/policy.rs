@@ -9,6 +9,7 @@ use access::credentials::Credential;
 use access::login::{Accounts, JwtKey};
 use access::messages::{self, EXECUTOR, LOCAL_USER};
 use access::realm::Realm;
+use access::shares::{ExecutorShares, TEAM_CLAIM};
 use jobs::shell::{JobLoginError, JobLogins};
 use libactor::http::{HttpResponse, Method, StatusCode};
 use libactor::login::LoginError;
@@ -91,6 +92,7 @@ pub struct DaemonPolicy {
     authenticators: Option<Arc<Authenticators>>,
     /// Verifies the tokens of executors.
     executors: Option<JwtKey>,
+    executor_shares: ExecutorShares,
     clock: Clock,
     /// Opened when the work directory is known.
     audit: OnceLock<Arc<AuditLog>>,
@@ -114,6 +116,7 @@ impl DaemonPolicy {
             vouchers: Vouchers::default(),
             authenticators: rules.authenticators,
             executors: rules.executor_key,
+            executor_shares: ExecutorShares::default(),
             clock: Clock::real(),
             audit: OnceLock::new(),
             job_logins: OnceLock::new(),
@@ -291,7 +294,11 @@ impl DaemonPolicy {
         let claims = self.executors.as_ref()?.verify(token)?;
         let run: Option<Vec<&str>> =
             ["fid", "eid", "cid"].into_iter().map(|name| claims.get(name).map(String::as_str)).collect();
-        Some(Identity::verified(EXECUTOR, Some(run?.join("/"))))
+        let principal = run?.join("/");
+        if let Some(team) = claims.get(TEAM_CLAIM).filter(|_| self.accounts.policy().separates_teams()) {
+            self.executor_shares.add(&principal, team);
+        }
+        Some(Identity::verified(EXECUTOR, Some(principal)))
     }
 }
 
@@ -354,7 +361,7 @@ impl Policy for DaemonPolicy {
     }
 
     fn share_of(&self, identity: &Identity, source: std::net::IpAddr) -> Option<String> {
-        access::shares::share_of(identity, source)
+        self.executor_shares.share_of(identity).or_else(|| access::shares::share_of(identity, source))
     }
 
     fn limit_of(&self, request: &HttpHead<'_>) -> Option<RequestLimit> {
@@ -410,6 +417,21 @@ mod tests {
         let head = HttpHead { method: &Method::GET, path: &["state".into()], headers: &headers };
         let identity = policy.authenticate(&head, &client).map_err(|response| response.status.as_u16())?;
         Ok(identity.role().to_owned())
+    }
+
+    #[test]
+    fn executors_of_one_team_have_one_share_of_the_connections() {
+        let key = JwtKey::new(b"secret");
+        let policy =
+            DaemonPolicy::new(LoginRules { executor_key: Some(key.clone()), ..LoginRules::new("agent") });
+        policy.accounts.set_own_rules(Arc::default());
+        let share = |run: &str, team: &str| {
+            let claims = [("fid", "jobs"), ("eid", run), ("cid", run), (TEAM_CLAIM, team)];
+            let token = key.sign(&claims.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
+            policy.share_of(&policy.log_in(&token).unwrap(), [127, 0, 0, 1].into())
+        };
+        assert_eq!(share("first", "ml"), share("second", "ml"));
+        assert_ne!(share("first", "ml"), share("third", "web"));
     }
 
     #[test]

@@ -10,6 +10,8 @@ use libactor::sync::{read, write};
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 
+use crate::shares::TEAM_CLAIM;
+
 const HEADER: &str = r#"{"alg":"HS256","typ":"JWT"}"#;
 
 /// Key that signs and verifies tokens. Clones share it, also after it is replaced.
@@ -63,7 +65,8 @@ impl JwtKey {
             return claims();
         }
         let retired = secrets.retired.iter().find(|retired| has_signed(&retired.secret))?;
-        let claims = claims().filter(|claims| claims.keys().eq(["cid", "eid", "fid"]))?;
+        let claims = claims()
+            .filter(|claims| claims.keys().filter(|name| *name != TEAM_CLAIM).eq(["cid", "eid", "fid"]))?;
         retired.containers.as_ref().is_none_or(|ids| ids.contains(&claims["cid"])).then_some(claims)
     }
 }
@@ -89,7 +92,7 @@ mod tests {
             key.sign(&names.iter().map(|name| (name.to_string(), id.to_owned())).collect())
         };
         let tokens = [
-            sign(&["cid", "eid", "fid"], "running"),
+            sign(&["cid", "eid", "fid", TEAM_CLAIM], "running"),
             sign(&["cid", "eid", "fid"], "later"),
             sign(&["cid", "eid", "fid", "ticket"], "running"),
         ];
