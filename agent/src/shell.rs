@@ -352,7 +352,7 @@ impl<C: Containerizer> Edge<Agent> for AgentEdge<C> {
                 spec.team = self.api.policy.isolated_as(spec.team);
                 crash_points::reached("launch-requested");
                 self.sandboxes.launch(&spec);
-                self.sandbox_gc.run_started(&spec.container_id, &spec.sandbox);
+                self.sandbox_gc.run_started(&spec.container_id, &spec.team, &spec.sandbox);
                 if spec.needs.has_results {
                     self.sandbox_gc.retain_results(&spec.container_id);
                 }

@@ -13,6 +13,7 @@
 //!
 //! Three services work beside them. The [`fetcher`] downloads the URIs of a command into its sandbox, and [`sandbox_gc`]
 //! removes the sandboxes of completed runs. [`volume_transfer`] exports and imports persistent volumes.
+//! When the disk runs out, `disk_ledger` finds the team that must pay.
 //! All of them reach the operating system through [`host`].
 //!
 //! Four parts are actors, as in Mesos: the containerizer itself, the fetcher, the store of images and the collector
@@ -22,6 +23,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests create their own files"))]
 
 mod containers;
+mod disk_ledger;
 mod event;
 pub mod fetcher;
 mod formats;

@@ -54,7 +54,8 @@ impl PermittedVolume {
             _ => sender.subject,
         };
         let policy = api.policy.current(&subject)?;
-        let mut permit = api.policy.permit(&subject, policy.directory.team_of_role(role));
+        let team = policy.directory.team_of_role(role);
+        let mut permit = api.policy.permit(&subject, team.clone());
         permit.require(ActionKind::ViewTeam, None)?;
         permit.require(ActionKind::ViewRole, Some(role.as_str()))?;
         if access == VolumeAccess::Files {
@@ -93,6 +94,7 @@ impl PermittedVolume {
         let is_unlimited = resource.is_unlimited_volume();
         let work_dir = api.work_dir.clone();
         let mut transfer = on_thread(move || VolumeTransfer::open(&work_dir, &resource, first_id)).await?;
+        transfer.charge_to(api.policy.isolated_as(team));
         if access == VolumeAccess::Files && transfer.belongs_to_root() {
             let reason = "The volume belongs to root, and its team may not run tasks as root";
             permit

@@ -309,6 +309,7 @@ fn request(uris: Vec<Uri>, sandbox: PathBuf) -> FetchRequest {
         sandbox,
         user: None,
         disk_limit: None,
+        confinement: Default::default(),
     }
 }
 

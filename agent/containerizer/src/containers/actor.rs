@@ -72,9 +72,6 @@ impl Service for ContainerActor {
             ContainerMessage::IsSupervised { container_id, responder } => {
                 respond(responder, self.containers.contains_key(&container_id));
             }
-            ContainerMessage::ListSupervised(responder) => {
-                respond(responder, self.containers.keys().cloned().collect());
-            }
         }
     }
 }

@@ -22,6 +22,14 @@ pub(super) enum StartError {
         "this agent has --no-switch_user, and would run the task of a team as root; remove that flag, or give the masters --permissions=mesos"
     )]
     TeamAsRoot,
+    #[error(
+        "the team '{0}' has filled the disk of this agent with data beyond its requests; remove a volume that has no size, or ask an operator to make room"
+    )]
+    Overdrawn(protocol::TeamName),
+    #[error(transparent)]
+    Step(#[from] StepError),
+    #[error("the container has exceeded a limit while its files were fetched: {0}")]
+    FetchLimit(String),
     #[error(transparent)]
     Sandbox(#[from] SandboxError),
     #[error("cannot create the container's cgroup: {0}")]

@@ -1,9 +1,12 @@
-//! Ends containers that fill the disk of the work directory: see [`disk_space`].
+//! Makes the team with the largest excess pay when the disk of the work directory runs out: see
+//! [`disk_ledger`](crate::disk_ledger) and [`disk_space`].
 //!
-//! Old sandboxes and unused images go first. Containers that stay within the `disk` that they requested are safe: a request for a
-//! share of the disk's bytes also covers that share of its inodes. Of the others, the one that exceeds its request the most is
-//! killed, one at a time, as long as the disk is full. The same thread removes old nested sandboxes.
+//! Unused images and old sandboxes go first. Then the container of that team which exceeds its request the most is killed, one
+//! at a time. The end of a container frees nothing in a volume, so a team is stopped before the disk is full: a team whose
+//! excess has made the disk *tight* is *overdrawn*, and cannot start containers. The same thread removes old nested sandboxes.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
@@ -11,28 +14,26 @@ use std::time::Duration;
 
 use libactor::sync::lock;
 use libactor::{Clock, Time};
-use protocol::{ContainerId, Reason};
+use protocol::{Reason, TeamName};
 
 use super::family::retention;
 use super::message::ContainerMessage;
-use super::records::{self, ContainerRecord};
 use super::shared::ContainerParts;
+use super::{disk_users, records};
+use crate::disk_ledger::balance::DiskBalance;
+use crate::disk_ledger::survey::{Culprit, DiskSurvey};
 use crate::host::context::StepError;
 use crate::host::disk_space::{self, Shortage};
 use crate::host::os::DiskSpace;
 use crate::host::owner::Owner;
 use crate::host::process_tree::orphans;
 use crate::host::watcher::Watcher;
-use crate::isolation::disk;
 use crate::plan::Limitation;
-use crate::plan::layout::directories;
 
 /// Interval between two looks at the free space. Not in Mesos.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Containers that exceed their request by less are not killed, in bytes. Not in Mesos.
-const MIN_EXCESS_BYTES: u64 = 1 << 20;
-/// The same for inodes: a hundredth of those of the disk, but at least this number. Not in Mesos.
-const MIN_EXCESS_INODES: u64 = 64;
+/// Maximum part of `--gc_disk_headroom` that teams must leave to each other, in millionths of the disk. Not in Mesos.
+const MAX_HEADROOM_MILLIONTHS: u64 = 100_000;
 
 /// The disk and the containers that may fill it.
 pub(super) struct DiskGuard {
@@ -56,6 +57,9 @@ impl DiskGuard {
     fn check(&self) {
         let Some(parts) = self.parts.upgrade() else { return };
         let work_dir = &parts.config.work_dir;
+        if let Err(error) = stop_overdrawn_teams(&parts) {
+            tracing::warn!(%error, "cannot determine the disk usage of the teams");
+        }
         parts.reclaimer.restore_headroom();
         let is_low = !remove_sandboxes(&parts);
         let now = Clock::real().now();
@@ -68,7 +72,11 @@ impl DiskGuard {
         let was_full = self.full.swap(shortage.is_some(), Ordering::Relaxed);
         match shortage {
             None => disk_space::create_reserve(work_dir),
-            Some(shortage) if was_full => kill_largest(&parts, shortage),
+            Some(shortage) if was_full => {
+                if let Err(error) = kill_largest(&parts, shortage) {
+                    tracing::warn!(%error, "cannot determine who has filled the disk");
+                }
+            }
             Some(shortage) => {
                 tracing::warn!(work_dir = %work_dir.display(), ?shortage, "the disk is full");
                 if let Err(error) = parts.provisioner.store.make_room() {
@@ -90,77 +98,127 @@ pub(super) fn remove_sandboxes(parts: &ContainerParts) -> bool {
     parts.reclaimer.make_room(move || !is_low(&work_dir))
 }
 
-fn kill_largest(parts: &ContainerParts, shortage: Shortage) {
-    let Ok(supervised) = parts.actor.ask_blocking(ContainerMessage::ListSupervised) else { return };
-    let running = parts.records.all().into_iter().filter(|record| supervised.contains(&record.container_id));
-    let Some(Culprit { container_id, used, .. }) = largest(&parts.config.work_dir, shortage, running) else {
-        return tracing::error!(
+/// The share of the disk that should stay free, in millionths.
+#[derive(Clone, Copy)]
+struct Headroom(u64);
+
+impl Headroom {
+    fn is_lacking(self, space: DiskSpace) -> bool {
+        space.used_millionths() + self.0 > 1_000_000
+    }
+
+    /// Reports whether less than half of the headroom is left.
+    fn is_tight(self, space: DiskSpace) -> bool {
+        Self(self.0 / 2).is_lacking(space)
+    }
+
+    /// Returns the paying teams without whose excess a tight disk would have all of its headroom.
+    fn overdrawn_teams(self, space: DiskSpace, balance: &DiskBalance) -> BTreeSet<TeamName> {
+        let missing = (space.used_millionths() + self.0).saturating_sub(1_000_000);
+        let is_cause = |team: &TeamName| {
+            u128::from(balance.excess_of(team)) * 1_000_000
+                >= u128::from(missing) * u128::from(balance.capacity)
+        };
+        let payers = balance.payers().into_iter().filter(|_| self.is_tight(space));
+        payers.filter(|team| !team.is_default() && is_cause(team)).cloned().collect()
+    }
+}
+
+/// Finds the overdrawn teams, frees what they no longer use, and kills one of their containers if that is not enough.
+fn stop_overdrawn_teams(parts: &ContainerParts) -> io::Result<()> {
+    let ledger = &parts.reclaimer.ledger;
+    if !ledger.has_teams() {
+        return Ok(());
+    }
+    let work_dir = &parts.config.work_dir;
+    let headroom = Headroom(parts.config.sandbox_gc.headroom_millionths.min(MAX_HEADROOM_MILLIONTHS));
+    // Abandoned pulls belong to no team, so the teams' sandboxes would pay for them.
+    if headroom.is_lacking(DiskSpace::at(work_dir)?)
+        && let Err(error) = parts.provisioner.store.remove_abandoned_pulls()
+    {
+        tracing::warn!(%error, "cannot remove the files of cancelled pulls");
+    }
+    let space = DiskSpace::at(work_dir)?;
+    if !headroom.is_tight(space) {
+        ledger.stop_counting_growth();
+        lock(&parts.overdrawn_teams).clear();
+        return Ok(());
+    }
+    let balance = ledger.balance(work_dir)?;
+    ledger.start_counting_growth();
+    if headroom.overdrawn_teams(space, &balance).is_empty() {
+        lock(&parts.overdrawn_teams).clear();
+        return Ok(());
+    }
+    match parts.provisioner.store.restore_headroom() {
+        Ok(true) => ledger.outdate(),
+        Ok(false) => {}
+        Err(error) => tracing::warn!(%error, "cannot remove unused images"),
+    }
+    let path = work_dir.clone();
+    parts.reclaimer.make_room(move || !DiskSpace::at(&path).is_ok_and(|space| headroom.is_tight(space)));
+    let space = DiskSpace::at(work_dir)?;
+    let (balance, culprits) = ledger.assess(space, space.scarcer())?;
+    let overdrawn = headroom.overdrawn_teams(space, &balance);
+    let earlier = std::mem::replace(&mut *lock(&parts.overdrawn_teams), overdrawn.clone());
+    for team in overdrawn.difference(&earlier) {
+        tracing::warn!(%team, shortage = ?space.scarcer(), excess = balance.excess_of(team), "a team has filled the disk; its containers cannot start");
+    }
+    let culprits = culprits.into_iter().filter(|culprit| overdrawn.contains(&culprit.team));
+    if let Some(culprit) = first_to_pay(&balance, culprits) {
+        kill(parts, culprit, space.scarcer());
+    }
+    Ok(())
+}
+
+fn kill_largest(parts: &ContainerParts, shortage: Shortage) -> io::Result<()> {
+    let (balance, culprits) =
+        parts.reclaimer.ledger.assess(DiskSpace::at(&parts.config.work_dir)?, shortage)?;
+    match first_to_pay(&balance, culprits) {
+        // The survey may have taken long.
+        Some(_) if disk_space::shortage(&parts.config.work_dir)?.is_none() => {}
+        Some(culprit) => kill(parts, culprit, shortage),
+        None => tracing::error!(
             ?shortage,
-            "the disk is full, and no container uses more of it than it requested: make room"
-        );
-    };
-    tracing::warn!(%container_id, ?shortage, used, "the disk is full: killing the container that exceeds its request the most");
+            largest_team = balance.payers().first().map(|team| team.as_str()),
+            "the disk is full, and no container is to blame: make room, for example by removing a volume"
+        ),
+    }
+    Ok(())
+}
+
+/// Returns the first culprit of the largest paying team that has one.
+fn first_to_pay(balance: &DiskBalance, culprits: impl IntoIterator<Item = Culprit>) -> Option<Culprit> {
+    let payers = balance.payers();
+    let rank = |culprit: &Culprit| payers.iter().position(|team| **team == culprit.team);
+    culprits.into_iter().filter(|culprit| rank(culprit).is_some()).min_by_key(rank)
+}
+
+fn kill(parts: &ContainerParts, culprit: Culprit, shortage: Shortage) {
+    let Culprit { container_id, team, used, .. } = culprit;
+    tracing::warn!(%container_id, %team, ?shortage, used, "the disk is full: killing the container that exceeds its request the most");
     let usage = match shortage {
         Shortage::Bytes => format!("it used {} MB", used >> 20),
         Shortage::Inodes => format!("it had {used} files, and the disk had run out of inodes"),
     };
     let message = format!(
         "The disk of the agent was full, and this container exceeded its 'disk' the most: {usage}. Request \
-         more of the resource 'disk', or write less to the sandbox"
+         more of the resource 'disk', give its volumes a size, or write less"
     );
     let limitation = Limitation::new(Reason::ContainerLimitationDisk, message);
     parts.actor.tell(ContainerMessage::Limit { container_id, limitation });
-}
-
-/// A container that uses more of the disk than it has requested. The amounts are bytes or inodes, whichever the disk lacks.
-struct Culprit {
-    container_id: ContainerId,
-    used: u64,
-    excess: u64,
-}
-
-/// Returns the container that exceeds its request the most.
-fn largest(
-    work_dir: &Path,
-    shortage: Shortage,
-    records: impl Iterator<Item = ContainerRecord>,
-) -> Option<Culprit> {
-    let space = DiskSpace::at(work_dir).ok()?;
-    let measure = |path: &Path| {
-        disk::measure(path).map(|used| match shortage {
-            Shortage::Bytes => used.bytes,
-            Shortage::Inodes => used.inodes,
-        })
-    };
-    let allowed = |requested_bytes: u64| match shortage {
-        Shortage::Bytes => requested_bytes,
-        Shortage::Inodes => {
-            let inodes = u128::from(requested_bytes) * u128::from(space.inodes.total);
-            u64::try_from(inodes / u128::from(space.bytes.total.max(1))).unwrap_or(u64::MAX)
-        }
-    };
-    let min_excess = match shortage {
-        Shortage::Bytes => MIN_EXCESS_BYTES,
-        Shortage::Inodes => MIN_EXCESS_INODES.max(space.inodes.total / 100),
-    };
-    // The sandbox of a container includes those of its children.
-    let records = records.filter(|record| record.container_id.parent().is_none() && record.result.is_none());
-    let culprits = records.filter_map(|record| {
-        let directories = directories(work_dir, &record.container_id);
-        let in_image: u64 = directories.iter().map(|path| measure(path).unwrap_or(0)).sum();
-        let used = measure(&record.sandbox).ok()? + in_image;
-        let excess = used.checked_sub(allowed(disk::limit(&record.resources).unwrap_or(0)))?;
-        (excess >= min_excess).then_some(Culprit { container_id: record.container_id, used, excess })
-    });
-    culprits.max_by_key(|culprit| culprit.excess)
+    parts.reclaimer.ledger.outdate();
 }
 
 /// Makes room for the agent before it starts, if the disk is full: releases the reserve, and kills the container
 /// that exceeds its request the most, so that it does not take that space too.
 pub fn make_room_to_start(work_dir: &Path, runtime_dir: &Path) {
     let Ok(Some(shortage)) = disk_space::shortage(work_dir) else { return };
-    let culprit = largest(work_dir, shortage, records::read(runtime_dir).into_values());
-    if let Some(Culprit { container_id, used, .. }) = culprit
+    let users = disk_users::list_recorded(work_dir, records::read(runtime_dir).into_values());
+    let survey = DiskSpace::at(work_dir).map(|space| DiskSurvey::take(&users, space, &mut BTreeMap::new()));
+    if let Ok(survey) = survey
+        && let Some(Culprit { container_id, used, .. }) =
+            first_to_pay(&survey.balance(shortage), survey.culprits(shortage))
         && let Ok(owner) = Owner::of(work_dir)
     {
         let processes = orphans::kill(owner, |id| id.root() == container_id).killed.len();
@@ -168,4 +226,21 @@ pub fn make_room_to_start(work_dir: &Path, runtime_dir: &Path) {
     }
     let released = disk_space::release_reserve(work_dir);
     tracing::warn!(work_dir = %work_dir.display(), ?shortage, released, "the disk is full: starting with the reserved space");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::os::Capacity;
+
+    #[test]
+    fn team_is_overdrawn_only_if_its_own_excess_has_made_the_disk_tight() {
+        let is_overdrawn = |free, excess| {
+            let space =
+                DiskSpace { bytes: Capacity { free, total: 100 }, inodes: Capacity { free: 0, total: 0 } };
+            !Headroom(100_000).overdrawn_teams(space, &DiskBalance::of(&[("a", excess)])).is_empty()
+        };
+        assert!(is_overdrawn(4, 6) && is_overdrawn(0, 90));
+        assert!(!is_overdrawn(5, 90) && !is_overdrawn(4, 5));
+    }
 }

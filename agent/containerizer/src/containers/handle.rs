@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use libactor::{Node, SpawnError};
 use protocol::{ContainerId, Resources};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 
 use super::actor::ContainerActor;
 use super::config::ProcessConfig;
+use super::disk_users;
 use super::error::ContainerizerError;
 use super::family::api::ContainerApi;
 use super::family::lifecycle;
@@ -21,9 +22,10 @@ use super::shared::ContainerParts;
 use super::steps::PendingSteps;
 use crate::event::ContainerEvent;
 use crate::fetcher::actor::FetcherActor;
-use crate::host::actor::Address;
+use crate::host::actor::{ActorStopped, Address};
 use crate::host::owner::Owner;
 use crate::host::process_tree::ProcessTree;
+use crate::host::turns::Turns;
 use crate::host::watcher::Watcher;
 use crate::interface::{Containerizer, Meter};
 use crate::isolation::devices::DeviceAccess;
@@ -122,19 +124,22 @@ impl ProcessContainerizer {
             isolators,
             records,
             reclaimer,
+            overdrawn_teams: Default::default(),
             family: Family::default(),
             ledger: UsageLedger::default(),
             steps: PendingSteps::default(),
             zygote,
             fetcher: actors.fetcher.fetcher(),
-            starting: Semaphore::new(concurrent_starts),
-            starting_nested: Semaphore::new(concurrent_starts),
-            stopping: Arc::new(Semaphore::new(MAX_CONCURRENT_TEARDOWNS)),
+            starting: Turns::new(concurrent_starts, concurrent_starts),
+            starting_nested: Turns::new(concurrent_starts, concurrent_starts),
+            stopping: Turns::new(MAX_CONCURRENT_TEARDOWNS, MAX_CONCURRENT_TEARDOWNS),
             actor: Address::new(),
             events,
         });
         libactor::task::spawn(forward_limitations(parts.actor.clone(), exceeded));
         libactor::task::spawn(forward_resources(parts.events.downgrade(), totals));
+        let weak = Arc::downgrade(&parts);
+        parts.reclaimer.ledger.connect(move || disk_users::list(&*weak.upgrade().ok_or(ActorStopped)?));
         let disk_guard = DiskGuard::start(Arc::downgrade(&parts)).map_err(ContainerizerError::DiskGuard)?;
         let sampler = meter::start_sampling(Arc::downgrade(&parts)).map_err(ContainerizerError::Sampler)?;
         Ok((Self { parts, unspawned: Some(actors), _disk_guard: disk_guard, _sampler: sampler }, receiver))

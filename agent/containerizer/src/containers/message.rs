@@ -1,6 +1,5 @@
 //! The messages of the containerizer's actor.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use protocol::{ContainerId, Resources};
@@ -45,6 +44,4 @@ pub(super) enum ContainerMessage {
         container_id: ContainerId,
         responder: Responder<bool>,
     },
-    /// Lists the containers that are starting or running.
-    ListSupervised(Responder<BTreeSet<ContainerId>>),
 }

@@ -15,6 +15,7 @@
 mod actor;
 pub(crate) mod config;
 mod control;
+mod disk_users;
 pub(crate) mod domain_socket;
 pub(crate) mod error;
 pub(crate) mod family;

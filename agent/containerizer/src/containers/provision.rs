@@ -1,5 +1,6 @@
 //! The steps of a launch that may take long: the fetcher's and the provisioner's.
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,15 +9,20 @@ use tokio::sync::watch;
 
 use super::control::Control;
 use super::error::StartError;
+use super::family::inherit::share_cgroups;
 use super::family::lifecycle;
 use super::family::origin::ContainerKind;
 use super::shared::{ContainerParts, run_blocking};
 use super::steps::ContainerStep;
 use crate::event::ContainerEvent;
+use crate::fetcher::FetchConfinement;
 use crate::fetcher::message::{FetchError, FetchRequest};
-use crate::host::rootless;
+use crate::host::threads::on_thread;
+use crate::host::{os, rootless};
 use crate::isolation::disk;
-use crate::plan::{ContainerReport, ContainerSpec};
+use crate::isolation::filesystem::SHARED_DIRECTORIES;
+use crate::isolation::isolator::NewContainer;
+use crate::plan::{ContainerReport, ContainerSpec, LaunchPlan};
 use crate::provisioner::admit::Provision;
 use crate::provisioner::provide::PullReport;
 use crate::provisioner::release::RunningContainers;
@@ -41,6 +47,12 @@ pub(super) async fn provision(
     let admit = move || provisioner.admit(&mut spec).map(|provision| (provision, spec));
     let (mut provision, spec) = if may_block { run_blocking(admit).await? } else { admit()? };
 
+    if is_confined(&spec) && provision.has_own_network() && !spec.executor.command.uris.is_empty() {
+        parts.steps.enter(&spec.container_id, ContainerStep::AddNetworksAndVolumes);
+        let provisioner = parts.provisioner.clone();
+        let spec = spec.clone();
+        provision = on_thread(move || provisioner.connect(&mut provision, &spec).map(|()| provision)).await?;
+    }
     fetch(parts, &spec, control).await?;
     parts.steps.enter(&spec.container_id, ContainerStep::PullImages);
     let (progress, reports) = watch::channel(PullReport::default());
@@ -116,10 +128,7 @@ pub(super) async fn recover(parts: &ContainerParts, running: RunningContainers) 
     }
 }
 
-async fn create_sandbox(
-    parts: &Arc<ContainerParts>,
-    spec: &ContainerSpec,
-) -> Result<std::path::PathBuf, StartError> {
+async fn create_sandbox(parts: &Arc<ContainerParts>, spec: &ContainerSpec) -> Result<PathBuf, StartError> {
     let parts = parts.clone();
     let spec = spec.clone();
     Ok(run_blocking(move || lifecycle::create_sandbox(&parts, &spec)).await?)
@@ -151,13 +160,58 @@ pub(super) async fn fetch(
             .map_err(|missing| FetchError::new(&uris[0], missing))?
             .into_iter()
             .collect(),
+        confinement: confine(parts, spec, &sandbox).await?,
         sandbox,
         // Without root, the launch rejects all users but the agent's own.
         user: spec.user.clone().filter(|_| !rootless::is_active()),
         disk_limit,
     };
-    tokio::select! {
-        fetched = parts.fetcher.fetch(request) => Ok(fetched?),
-        () = control.must_kill() => Err(StartError::Killed),
+    let error = tokio::select! {
+        fetched = parts.fetcher.fetch(request) => match fetched {
+            Ok(()) => return Ok(()),
+            Err(error) => error.into(),
+        },
+        () = control.must_kill() => StartError::Killed,
+    };
+    let parts = parts.clone();
+    let container_id = spec.container_id.clone();
+    let exceeded = run_blocking(move || parts.isolators.limitation(&container_id)).await;
+    let exceeded = control.take().limitation.or(exceeded);
+    Err(exceeded.map_or(error, |limitation| StartError::FetchLimit(limitation.message)))
+}
+
+/// Reports whether the downloads of a container get no more than the container. Those of the team `default` run on the host,
+/// as in Mesos. Without root, the agent has no more than its tasks.
+fn is_confined(spec: &ContainerSpec) -> bool {
+    !spec.team.is_default() && os::is_root() && !rootless::is_active()
+}
+
+/// Creates the cgroups of a container for its downloads.
+async fn confine(
+    parts: &Arc<ContainerParts>,
+    spec: &ContainerSpec,
+    sandbox: &Path,
+) -> Result<FetchConfinement, StartError> {
+    if !is_confined(spec) {
+        return Ok(FetchConfinement::default());
     }
+    let parts = parts.clone();
+    let spec = spec.clone();
+    let sandbox = sandbox.to_owned();
+    run_blocking(move || {
+        let container = NewContainer { spec: &spec, sandbox: &sandbox };
+        let of_launcher = parts.tree.prepare(&spec.container_id).map_err(StartError::Cgroup)?;
+        let mut plan =
+            LaunchPlan { cgroups: parts.isolators.prepare_limits(&container)?, ..LaunchPlan::default() };
+        share_cgroups(&parts, &spec, &mut plan);
+        let has_private_tmp = parts.config.settings.filesystem.private_tmp;
+        let temporary = SHARED_DIRECTORIES.into_iter().filter(|_| has_private_tmp).map(|(shared, _)| shared);
+        Ok(FetchConfinement {
+            cgroups: of_launcher.into_iter().chain(plan.cgroups).collect(),
+            network: parts.provisioner.network_around(&spec.container_id),
+            has_image: container.has_image(),
+            hidden: temporary.chain(["/proc"]).map(PathBuf::from).collect(),
+        })
+    })
+    .await
 }

@@ -1,8 +1,10 @@
 //! The parts of the containerizer that the tasks and threads of all containers share.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
 
-use tokio::sync::{Semaphore, mpsc};
+use protocol::TeamName;
+use tokio::sync::mpsc;
 
 use super::config::ProcessConfig;
 use super::family::table::Family;
@@ -15,6 +17,7 @@ use crate::fetcher::actor::Fetcher;
 use crate::host::actor::Address;
 use crate::host::owner::Owner;
 use crate::host::process_tree::ProcessTree;
+use crate::host::turns::Turns;
 use crate::isolation::isolators::Isolators;
 use crate::launch::zygote::Zygote;
 use crate::provisioner::state::Provisioner;
@@ -29,17 +32,19 @@ pub(crate) struct ContainerParts {
     pub(super) records: ContainerRecords,
     pub(super) provisioner: Arc<Provisioner>,
     pub(super) reclaimer: Reclaimer,
+    /// Teams whose excess has made the disk tight. Their containers cannot start.
+    pub(super) overdrawn_teams: Mutex<BTreeSet<TeamName>>,
     pub(super) family: Family,
     pub(super) ledger: UsageLedger,
     pub(super) steps: PendingSteps,
     pub(super) zygote: Arc<Zygote>,
     pub(super) fetcher: Fetcher,
     /// Limits the number of concurrent starts.
-    pub(super) starting: Semaphore,
+    pub(super) starting: Turns<TeamName>,
     /// For containers within others, so that pods and sessions need not wait for a burst of new executors.
-    pub(super) starting_nested: Semaphore,
+    pub(super) starting_nested: Turns<TeamName>,
     /// Limits the number of concurrent teardowns.
-    pub(super) stopping: Arc<Semaphore>,
+    pub(super) stopping: Turns<TeamName>,
     /// The actor through which all requests reach the containers.
     pub(super) actor: Address<ContainerMessage>,
     pub(super) events: mpsc::Sender<ContainerEvent>,

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use libactor::pipe;
+use libactor::sync::lock;
 use protocol::ContainerId;
 use protocol::container::TaskRuntime;
 use protocol::interactive::SessionStart;
@@ -17,7 +18,6 @@ use super::error::StartError;
 use super::family::inherit::{inherit, share_cgroups};
 use super::family::lifecycle;
 use super::family::origin::ContainerKind;
-use super::full_disk;
 use super::logger_process::{self, ForkedLogger, LoggerProcess, encode};
 use super::main_process::MainProcess;
 use super::provision::provision;
@@ -26,6 +26,7 @@ use super::sandbox::{self, SandboxError};
 use super::shared::{ContainerParts, run_blocking};
 use super::steps::ContainerStep;
 use super::teardown::{MainState, tear_down};
+use super::{disk_users, full_disk};
 use crate::host::process_tree::{identity, session};
 use crate::host::threads::on_thread;
 use crate::host::{crash_points, os, sandbox_mounts};
@@ -77,6 +78,10 @@ async fn try_start(
     if !parts.config.switches_user && !spec.team.is_default() && os::is_root() {
         return Err(StartError::TeamAsRoot);
     }
+    parts.reclaimer.ledger.note_team(&spec.team);
+    if spec.container_id.parent().is_none() && lock(&parts.overdrawn_teams).contains(&spec.team) {
+        return Err(StartError::Overdrawn(spec.team));
+    }
     if full_disk::is_low(&parts.config.work_dir) {
         let parts = parts.clone();
         // Many launches may wait here, so they must not occupy the threads that fork containers.
@@ -85,12 +90,12 @@ async fn try_start(
     let (spec, provision) = Box::pin(provision(parts, spec, control)).await?;
     parts.steps.enter(&spec.container_id, ContainerStep::PrepareIsolators);
     let queue = if spec.container_id.parent().is_some() { &parts.starting_nested } else { &parts.starting };
-    let permit = queue.acquire().await.expect("the semaphore is never closed");
+    let turn = queue.acquire(spec.team.clone()).await;
     let ForkedContainer { record, registered, launch_spec, stream, logger } = {
         let parts = parts.clone();
         run_blocking(move || fork(&parts, spec, provision)).await?
     };
-    drop(permit);
+    drop(turn);
     parts.steps.enter(&record.container_id, ContainerStep::StartExecutor);
     let pid = record.pid;
     match MainProcess::open(record) {
@@ -149,6 +154,7 @@ fn fork(
     }
     let sandbox = lifecycle::create_sandbox(parts, &spec)?;
     crash_points::reached("sandbox-created");
+    disk_users::label_volumes(parts, &spec.container_id, &spec.resources)?;
     let cgroup = parts.tree.prepare(&spec.container_id).map_err(StartError::Cgroup)?;
     let container = NewContainer { spec: &spec, sandbox: &sandbox };
     if parts.config.must_enforce_limits {

@@ -156,6 +156,9 @@ async fn update(
             tracing::error!(%container_id, %error, "failed to record the new resources of a container");
         }
         let container_id = &record.container_id;
+        if let Err(error) = super::disk_users::label_volumes(&parts, container_id, &record.resources) {
+            tracing::warn!(%container_id, %error, "failed to record the new size of a volume");
+        }
         if has_only_volumes {
             return parts.isolators.update_disks(container_id, &record.resources);
         }

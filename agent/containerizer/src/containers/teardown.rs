@@ -110,7 +110,7 @@ async fn remove(parts: &Arc<ContainerParts>, container_id: &ContainerId, main: O
             parts.provisioner.clone().release(container_id.clone()).await.map(|error| error.to_string()),
         );
     }
-    let permit = parts.stopping.clone().acquire_owned().await.expect("the semaphore is never closed");
+    let turn = parts.stopping.acquire(parts.family.team(container_id)).await;
     let (exceeded, removed, failures) = {
         let parts = parts.clone();
         let container_id = container_id.clone();
@@ -125,7 +125,7 @@ async fn remove(parts: &Arc<ContainerParts>, container_id: &ContainerId, main: O
             if parts.family.kind(&container_id) == ContainerKind::Executor {
                 parts.records.remove(&container_id);
             }
-            drop(permit);
+            drop(turn);
             parts.provisioner.release_unchanged(&container_id);
             (exceeded, removed, failures)
         })

@@ -7,12 +7,18 @@ use std::sync::Arc;
 use libactor::{Gauge, Node, SpawnError};
 
 use super::cache::Cache;
-use super::fetch::{Fetch, unused_files};
+use super::fetch::{Fetch, FetchClient, unused_files};
 use super::message::{FetchError, FetchRequest, FetcherMessage};
 use super::settings::FetcherSettings;
-use super::slots::Slots;
 use crate::host::actor::{Address, Responder, Service, respond};
 use crate::host::disk_space::OtherCache;
+use crate::host::turns::Turns;
+
+/// Maximum number of concurrent fetcher processes of one [`FetchClient`]. More would share the same network card and
+/// disk. Not in Mesos.
+const MAX_PROCESSES_PER_CLIENT: usize = 8;
+/// Number of concurrent fetcher processes that all clients share. Not in Mesos.
+const SHARED_PROCESSES: usize = 4 * MAX_PROCESSES_PER_CLIENT;
 
 /// Fetches URIs into sandboxes, through the fetcher's actor. Clones refer to the same actor.
 #[derive(Clone, Debug)]
@@ -47,7 +53,7 @@ pub struct FetcherActor {
     address: Address<FetcherMessage>,
     settings: Arc<FetcherSettings>,
     cache: Cache,
-    slots: Slots,
+    turns: Turns<FetchClient>,
     other_cache: Option<OtherCache>,
     used_bytes: Gauge,
     succeeded: Gauge,
@@ -62,12 +68,12 @@ impl FetcherActor {
     /// The directory of the cache cannot be created or emptied.
     pub fn new(settings: FetcherSettings, work_dir: &Path) -> io::Result<Self> {
         let address = Address::new();
-        let cache_dir = settings.cache_dir.clone().unwrap_or_else(|| work_dir.join("fetch"));
+        let cache_dir = settings.cache_dir_for(work_dir);
         Ok(Self {
             cache: Cache::open(address.clone(), cache_dir, settings.cache_bytes)?,
             address,
             settings: Arc::new(settings),
-            slots: Slots::new(),
+            turns: Turns::new(MAX_PROCESSES_PER_CLIENT, SHARED_PROCESSES),
             other_cache: None,
             used_bytes: Gauge::default(),
             succeeded: Gauge::default(),
@@ -100,7 +106,7 @@ impl FetcherActor {
 
     fn start_fetch(&mut self, request: FetchRequest, mut responder: Responder<Result<(), FetchError>>) {
         let fetch = Fetch {
-            slots: self.slots.of_client(&request.team, &request.framework_id),
+            turns: self.turns.clone(),
             request,
             settings: self.settings.clone(),
             address: self.address.clone(),

@@ -45,7 +45,7 @@ impl Cache {
         Ok(Self {
             address,
             directory,
-            index: Index::new(capacity),
+            index: Index::new(capacity, |key: &CacheKey| key.team.clone()),
             downloads: BTreeMap::new(),
             next_number: 0,
         })

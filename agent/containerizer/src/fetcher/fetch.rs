@@ -7,6 +7,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
+use protocol::{FrameworkId, TeamName};
 use tokio::sync::oneshot;
 
 use super::job::{Content, Job, JobError, Limits, Target};
@@ -14,18 +15,27 @@ use super::message::{
     CacheAnswer, CacheKey, CachedFile, Download, DownloadOutcome, FetchError, FetchRequest, FetcherMessage,
 };
 use super::settings::FetcherSettings;
-use super::slots::ClientSlots;
 use super::upload::UploadReader;
-use super::uri::FetchItem;
+use super::uri::{FetchItem, Source, UriError};
 use crate::host::actor::{ActorStopped, Address};
+use crate::host::disk_label::DiskLabel;
 use crate::host::disk_space::OtherCache;
 use crate::host::threads::on_thread;
+use crate::host::turns::Turns;
+
+/// The party to which fetcher processes are charged.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum FetchClient {
+    Team(TeamName),
+    /// A framework of the team `default`.
+    Framework(FrameworkId),
+}
 
 /// A request to fetch URIs, with the settings and addresses that its task needs.
 pub(super) struct Fetch {
     pub(super) request: FetchRequest,
     pub(super) settings: Arc<FetcherSettings>,
-    pub(super) slots: ClientSlots,
+    pub(super) turns: Turns<FetchClient>,
     pub(super) address: Address<FetcherMessage>,
     /// Frees space that other parts of the agent use as a cache.
     pub(super) other_cache: Option<OtherCache>,
@@ -38,6 +48,11 @@ impl Fetch {
         for uri in &self.request.uris {
             let item = FetchItem::parse(uri, &self.settings, &self.request.variables);
             let item = item.map_err(|error| FetchError::new(uri, error))?;
+            if let Source::File(path) = &item.source
+                && !self.request.confinement.permits(path, self.settings.frameworks_home.as_deref())
+            {
+                return Err(FetchError::new(uri, UriError::HostFile));
+            }
             let bytes = self.fetch_with_room(&item, remaining).await;
             let bytes = bytes.map_err(|error| FetchError::of_download(uri, error.into()))?;
             remaining = remaining.saturating_sub(bytes);
@@ -137,9 +152,18 @@ impl Fetch {
     /// Downloads into a new file, and returns its size in bytes.
     async fn write_file(&self, key: &CacheKey, path: &Path, max_bytes: u64) -> Result<u64, JobError> {
         let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+        DiskLabel::of_team(&key.team).write(path)?;
         let content = Content::FetchedInto(&key.source, file.try_clone()?);
         self.run_job(content, Target::Output, key.sha256.clone(), max_bytes).await?;
         Ok(file.metadata()?.len())
+    }
+
+    fn client(&self) -> FetchClient {
+        if self.request.team.is_default() {
+            FetchClient::Framework(self.request.framework_id.clone())
+        } else {
+            FetchClient::Team(self.request.team.clone())
+        }
     }
 
     async fn run_job(
@@ -151,8 +175,15 @@ impl Fetch {
     ) -> Result<u64, JobError> {
         let FetcherSettings { stall_timeout, retry_time, .. } = *self.settings;
         let limits = Limits { max_bytes, stall_timeout, retry_time };
-        let job = Job { user: self.request.user.clone(), source: None, target, sha256, limits };
-        let _slot = self.slots.acquire().await;
+        let job = Job {
+            user: self.request.user.clone(),
+            source: None,
+            target,
+            sha256,
+            limits,
+            confinement: self.request.confinement.clone(),
+        };
+        let _turn = self.turns.acquire(self.client()).await;
         let uploads = UploadReader { source: &self.settings.uploads, team: &self.request.team };
         job.run(&self.settings.program, content, uploads).await
     }

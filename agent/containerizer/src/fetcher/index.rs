@@ -1,8 +1,11 @@
 //! Index of the cached files. Decides which files to evict; performs no I/O.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// Sizes and users of the cached files, by key. Evicts the least recently used ones.
+use protocol::TeamName;
+
+/// Sizes and users of the cached files, by key. Evicts the least recently used ones of the team that has the most.
 #[derive(Debug)]
 pub(super) struct Index<K> {
     capacity: u64,
@@ -10,6 +13,7 @@ pub(super) struct Index<K> {
     /// Incremented with each use, to order the entries by their last use.
     clock: u64,
     entries: BTreeMap<K, Entry>,
+    team_of: fn(&K) -> TeamName,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -22,8 +26,8 @@ struct Entry {
 }
 
 impl<K: Ord + Clone> Index<K> {
-    pub(super) fn new(capacity: u64) -> Self {
-        Self { capacity, used: 0, clock: 0, entries: BTreeMap::new() }
+    pub(super) fn new(capacity: u64, team_of: fn(&K) -> TeamName) -> Self {
+        Self { capacity, used: 0, clock: 0, entries: BTreeMap::new(), team_of }
     }
 
     /// Returns the total size of all files, in bytes.
@@ -54,16 +58,15 @@ impl<K: Ord + Clone> Index<K> {
         }
     }
 
-    /// Adds an unused file. Returns the numbers of the files that it replaces, starting with the least
-    /// recently used one. Returns `None` if the file is too large or the key exists.
+    /// Adds an unused file. Returns the numbers of the files that it replaces, in the order of their
+    /// eviction. Returns `None` if the file is too large or the key exists.
     pub(super) fn insert(&mut self, key: K, number: u64, bytes: u64) -> Option<Vec<u64>> {
         if bytes > self.available() || self.entries.contains_key(&key) {
             return None;
         }
         let mut evicted = Vec::new();
         while self.used + bytes > self.capacity {
-            let idle = self.entries.iter().filter(|(_, entry)| entry.users == 0);
-            let oldest = idle.min_by_key(|(_, entry)| entry.used_at).map(|(key, _)| key.clone())?;
+            let oldest = self.next_to_evict((self.team_of)(&key), bytes)?;
             let entry = self.entries.remove(&oldest)?;
             self.used -= entry.bytes;
             evicted.push(entry.number);
@@ -72,6 +75,17 @@ impl<K: Ord + Clone> Index<K> {
         self.used += bytes;
         self.entries.insert(key, Entry { number, bytes, users: 0, used_at: self.clock });
         Some(evicted)
+    }
+
+    /// Returns the unused file that makes room for a team's new file of this size.
+    fn next_to_evict(&self, team: TeamName, bytes: u64) -> Option<K> {
+        let mut totals = BTreeMap::from([(team, bytes)]);
+        for (key, entry) in &self.entries {
+            *totals.entry((self.team_of)(key)).or_default() += entry.bytes;
+        }
+        let idle = self.entries.iter().filter(|(_, entry)| entry.users == 0);
+        let first = idle.min_by_key(|(key, entry)| (Reverse(totals[&(self.team_of)(key)]), entry.used_at));
+        first.map(|(key, _)| key.clone())
     }
 
     /// Removes all unused files, and returns their numbers.
@@ -103,7 +117,7 @@ mod tests {
 
     #[test]
     fn least_recently_used_files_are_evicted_unless_in_use() {
-        let mut index = Index::new(10);
+        let mut index = Index::new(10, |_| TeamName::default());
         assert_eq!(index.insert("a", 1, 4), Some(vec![]));
         assert_eq!(index.insert("b", 2, 4), Some(vec![]));
         assert_eq!(index.acquire(&"a"), Some(1));
@@ -117,10 +131,18 @@ mod tests {
         assert_eq!((index.used(), index.acquire(&"d")), (0, None));
     }
 
+    #[test]
+    fn team_with_the_most_bytes_makes_room() {
+        let mut index = Index::new(10, |key: &&str| TeamName::personal(&key[..1]));
+        index.insert("a1", 1, 2).unwrap();
+        index.insert("b1", 2, 7).unwrap();
+        assert_eq!(index.insert("b2", 3, 7), Some(vec![2]));
+    }
+
     proptest! {
         #[test]
         fn capacity_is_never_exceeded(steps in prop::collection::vec((0..6u8, 0..4u8, 0..12u64), 0..60)) {
-            let mut index = Index::new(20);
+            let mut index = Index::new(20, |key: &u8| TeamName::personal(&(key % 2).to_string()));
             let mut held: Vec<u8> = Vec::new();
             for (number, (key, step, bytes)) in steps.into_iter().enumerate() {
                 match step {

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, Command};
 
+use super::confinement::FetchConfinement;
 use super::external;
 use super::upload::{OUTAGE_TIMEOUT, UploadReader};
 use super::uri::{Handling, Source};
@@ -46,6 +47,7 @@ pub(crate) struct Job {
     /// Expected SHA-256 checksum, in lower case.
     pub(super) sha256: Option<String>,
     pub(super) limits: Limits,
+    pub(super) confinement: FetchConfinement,
 }
 
 /// Destination of the fetched content.

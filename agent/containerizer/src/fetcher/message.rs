@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use protocol::{FrameworkId, TeamName, Uri};
 
+use super::confinement::FetchConfinement;
 use super::uri::{Source, redact};
 use super::variables::TaskVariables;
 use crate::host::actor::{DropNotice, Responder};
@@ -52,6 +53,7 @@ pub struct FetchRequest {
     pub user: Option<String>,
     /// Disk limit of the container in bytes, if it is enforced.
     pub disk_limit: Option<u64>,
+    pub confinement: FetchConfinement,
 }
 
 /// Requests to the fetcher, and the reports of its tasks.

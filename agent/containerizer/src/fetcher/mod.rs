@@ -4,8 +4,8 @@
 //! |---|---|
 //! | `actor`, `message` | the fetcher's actor, which starts a task for each request, and its messages |
 //! | `cache`, `index` | files that several containers use; concurrent downloads of the same URI are combined |
-//! | `slots` | limits the number of concurrent fetcher processes |
 //! | `fetch` | the task that fetches the URIs of one container |
+//! | `confinement` | the cgroups and the network that the fetcher process shares with a team's container |
 //! | `uri` | parses a URI: its source, file name, archive format and checksum |
 //! | `s3`, `external`, `variables` | objects in S3, URIs that other programs download, and the task's credentials for both |
 //! | `upload` | projects and files that users have uploaded to the masters |
@@ -19,6 +19,7 @@
 
 pub(crate) mod actor;
 mod cache;
+mod confinement;
 mod external;
 mod fetch;
 mod index;
@@ -27,12 +28,12 @@ pub(crate) mod message;
 pub mod process;
 mod s3;
 pub(crate) mod settings;
-mod slots;
 mod upload;
 mod uri;
 mod variables;
 
 pub use actor::{Fetcher, FetcherActor};
+pub use confinement::FetchConfinement;
 pub use message::{FetchError, FetchRequest};
 pub use settings::FetcherSettings;
 pub(crate) use upload::UploadReader;

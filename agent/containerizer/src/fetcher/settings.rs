@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Programs, directories and limits of the fetcher.
@@ -31,6 +31,11 @@ pub struct FetcherSettings {
 }
 
 impl FetcherSettings {
+    /// Returns the directory of the cache for an agent with this work directory.
+    pub(crate) fn cache_dir_for(&self, work_dir: &Path) -> PathBuf {
+        self.cache_dir.clone().unwrap_or_else(|| work_dir.join("fetch"))
+    }
+
     /// Returns the defaults, with the given command line.
     pub fn new(program: Vec<OsString>) -> Self {
         Self {

@@ -114,6 +114,10 @@ pub(super) enum UriError {
     NoHome,
     #[error("a relative path must be below --frameworks_home, without '..'")]
     OutsideHome,
+    #[error(
+        "a task with an image cannot see the files of the agent's host; use a volume or a URL, or ask an operator to put the file into --frameworks_home"
+    )]
+    HostFile,
     #[error(transparent)]
     S3(#[from] S3Error),
 }

@@ -5,8 +5,8 @@
 //!
 //! ```text
 //! free bytes and inodes    enough    the reserve exists
-//!                          low       old sandboxes are removed, however young they are
-//!                          full      the container that exceeds its 'disk' the most is killed
+//!                          low       old sandboxes of the largest team are removed, however young they are
+//!                          full      its container that exceeds its 'disk' the most is killed
 //!                          none      the store releases the reserve, and waits until it can write
 //! ```
 #![expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
@@ -35,6 +35,17 @@ const LOW_FACTOR: u64 = 4;
 pub enum Shortage {
     Bytes,
     Inodes,
+}
+
+impl DiskSpace {
+    /// Returns the resource of which the larger share is in use.
+    pub(crate) fn scarcer(self) -> Shortage {
+        if self.inodes.used_millionths() > self.bytes.used_millionths() {
+            Shortage::Inodes
+        } else {
+            Shortage::Bytes
+        }
+    }
 }
 
 fn reserved_bytes(work_dir: &Path) -> PathBuf {

@@ -12,10 +12,12 @@ use nix::unistd::setfsuid;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use ureq::unversioned::resolver::Resolver;
 use ureq::unversioned::transport::{
     Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, Transport,
 };
 
+use super::min_rate::MinRate;
 use super::namespace::NOBODY;
 use super::retry::Trouble;
 
@@ -68,7 +70,7 @@ impl Reply {
 
     /// Decodes the body as JSON. An empty body gives the default value.
     pub(crate) fn decode<T: DeserializeOwned + Default>(self) -> io::Result<T> {
-        let bytes = read_document(self.into_reader())?;
+        let bytes = read_document(MinRate::new(self.into_reader()))?;
         Ok(if bytes.is_empty() { T::default() } else { serde_json::from_slice(&bytes)? })
     }
 
@@ -121,14 +123,14 @@ pub(crate) struct WebClient(ureq::Agent);
 
 impl WebClient {
     /// Creates a client that uses the proxies of the agent's environment, unless it is `direct`.
-    pub(crate) fn new(stall_timeout: Duration, direct: bool) -> io::Result<Self> {
+    pub(crate) fn new(stall_timeout: Duration, direct: bool, resolver: impl Resolver) -> io::Result<Self> {
         let options = HttpOptions {
             max_redirects: MAX_REDIRECTS,
             uses_proxies: !direct,
             tls: Some(system_tls().map_err(io::Error::other)?),
             ..HttpOptions::new(Timeouts::Stall(stall_timeout))
         };
-        Ok(Self(options.agent()))
+        Ok(Self(options.agent_with_resolver(resolver)))
     }
 
     /// Sends a request and follows redirects, which get no `Authorization`.

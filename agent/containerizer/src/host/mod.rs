@@ -8,11 +8,12 @@
 //! | `namespace`, `overlay`, `terminal` | namespaces without a process, mounts of image layers, and pseudo-terminals |
 //! | [`rootless`] | the user namespace in which an ordinary user can run images |
 //! | `files` | the agent's own records; for paths that a task controls, see [`linux::task_dir`] |
-//! | [`sandbox_mounts`], `sandbox_end` | extended attributes of sandboxes |
+//! | [`sandbox_mounts`], `sandbox_end`, `disk_label` | extended attributes of sandboxes and volumes |
 //! | [`volumes`], `volume_watch` | directories of persistent volumes, and their exports and imports in progress |
 //! | `acl`, `quota`, `walk` | access control lists and project quotas of directory trees |
 //! | [`disk_space`], `descriptors` | free space and free file descriptors |
-//! | `http`, `retry` | HTTP clients, and the repetition of failed downloads |
+//! | `http`, `retry`, `min_rate` | HTTP clients, the repetition of failed downloads, and the end of trickling ones |
+//! | `turns` | limits of concurrent work that take the teams in turn |
 //! | `download_program` | programs that write a download to their output |
 //! | [`extension`], `child` | plug-ins that are programs, and the start and end of such programs |
 //! | `actor`, `threads` | the mailboxes of actors, and threads for their blocking work |
@@ -27,12 +28,14 @@ pub(crate) mod context;
 pub mod crash_points;
 pub(crate) mod descriptors;
 pub(crate) mod devices;
+pub(crate) mod disk_label;
 pub mod disk_space;
 pub(crate) mod download_program;
 pub mod extension;
 pub(crate) mod files;
 pub mod health_program;
 pub(crate) mod http;
+pub(crate) mod min_rate;
 pub(crate) mod namespace;
 pub mod os;
 mod overlay;
@@ -46,6 +49,7 @@ pub mod sandbox_mounts;
 pub(crate) mod syscalls;
 pub mod terminal;
 pub(crate) mod threads;
+pub(crate) mod turns;
 pub(crate) mod usage;
 pub(crate) mod volume_watch;
 pub mod volumes;

@@ -131,7 +131,7 @@ pub struct Capacity {
 }
 
 impl Capacity {
-    fn used_millionths(self) -> u64 {
+    pub(super) fn used_millionths(self) -> u64 {
         let used = u128::from(self.total.saturating_sub(self.free)) * 1_000_000;
         used.checked_div(self.total.into()).map_or(0, |share| share as u64)
     }

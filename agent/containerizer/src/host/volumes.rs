@@ -20,10 +20,10 @@ use linux::task_dir::{Create, FileStatus, TaskDir};
 use protocol::resources::{DiskSource, PersistentVolume, Resource, Resources};
 
 use super::account::Account;
-use super::acl;
 use super::context::{During, StepError};
 use super::namespace::ID_COUNT;
 use super::volume_watch::{self, VolumeEvent};
+use super::{acl, files};
 use crate::plan::UserIds;
 
 /// Access mode of a volume: its user and that user's group can read it, users of other tasks cannot. Mesos lets everybody
@@ -50,7 +50,7 @@ pub(crate) const UNASSIGNED: u32 = 65533;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct VolumeDirectory {
     /// Root of the disk, or the work directory. The agent does not create it: it may be an unmounted disk.
-    root: PathBuf,
+    pub(crate) root: PathBuf,
     /// Relative to `root`. Empty for the root itself.
     pub(crate) below: PathBuf,
 }
@@ -289,6 +289,21 @@ pub(crate) fn all<'a>(
         Some((volume, VolumeDirectory::of(work_dir, one, volume)))
     };
     resources.iter().filter_map(directory)
+}
+
+/// Returns the directories of the volumes and of the imports in progress in a work directory. May block.
+pub(crate) fn directories_in(work_dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let volumes = files::directories(&work_dir.join(VOLUMES)).flat_map(|role| files::directories(&role));
+    volumes.chain(files::directories(&work_dir.join(IMPORTS)))
+}
+
+/// Returns the size of a volume in bytes, or zero if it has none.
+pub(crate) fn requested_bytes(volume: &Resource) -> u64 {
+    if volume.is_unlimited_volume() {
+        return 0;
+    }
+    let millis = Resources::from_iter([volume.clone()]).disk().millis();
+    u64::try_from(u128::from(millis) * (1 << 20) / 1000).unwrap_or(u64::MAX)
 }
 
 /// Returns the paths at which a container has the persistent volumes in these resources.

@@ -16,7 +16,8 @@ pub(crate) struct Watcher {
 pub(crate) enum Pacer {
     /// The pacer of a thread, which stops when the other end of the channel is dropped.
     Thread(Receiver<()>),
-    /// For an urgent scan, which does not pause.
+    /// Does not pause.
+    #[cfg(test)]
     Urgent,
 }
 
@@ -25,6 +26,7 @@ impl Pacer {
     pub(crate) fn pause(&self, duration: Duration) -> bool {
         match self {
             Self::Thread(stopped) => matches!(stopped.recv_timeout(duration), Err(RecvTimeoutError::Timeout)),
+            #[cfg(test)]
             Self::Urgent => true,
         }
     }

@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 use super::error::{IsolationError, UnsupportedError};
 use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
 use crate::host::sandbox_end;
-use crate::host::volumes::VolumeDirectory;
+use crate::host::volumes::{VolumeDirectory, requested_bytes};
 use crate::host::watcher::{Pacer, Watcher};
 use crate::plan::layout::directories;
 use crate::plan::{LaunchPlan, Limitation, Usage, VolumeSpace};
@@ -67,7 +67,7 @@ impl SizedVolume {
         let sized = |resource: &Resource| {
             let volume = resource.volume().filter(|_| !resource.is_unlimited_volume())?;
             let directory = VolumeDirectory::of(work_dir, resource, volume);
-            let limit_bytes = disk_bytes(&Resources::from_iter([resource.clone()]));
+            let limit_bytes = requested_bytes(resource);
             let space = VolumeSpace { id: volume.id.clone(), limit_bytes, used_bytes: None };
             Some(Self { directory, space, read_only: volume.read_only })
         };
@@ -260,11 +260,6 @@ fn exceeded(used: u64, incomplete: bool, limit: u64, place: &str, remedy: &str) 
     Some(Limitation { reason, cause: None, message, resources: Resources::from_iter([disk]) })
 }
 
-/// Returns the disk usage of a directory tree, without pauses.
-pub(crate) fn measure(path: &Path) -> io::Result<TreeUsage> {
-    usage(path, &Pacer::Urgent)
-}
-
 /// Measures the disk usage of a directory tree. Fails if the agent is shutting down.
 fn usage(path: &Path, pacer: &Pacer) -> io::Result<TreeUsage> {
     let has_ended = |directory: &TaskDir| sandbox_end::read(directory).is_some();
@@ -281,7 +276,7 @@ mod tests {
     use crate::isolation::testing::{isolator_context, spec};
 
     fn used(path: &Path) -> u64 {
-        measure(path).unwrap().bytes
+        usage(path, &Pacer::Urgent).unwrap().bytes
     }
 
     #[test]

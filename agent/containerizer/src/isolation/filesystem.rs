@@ -32,7 +32,8 @@ use crate::plan::{LaunchPlan, Mount, SecretContent};
 pub use super::settings::FilesystemSettings;
 
 /// Directories that all users can write to, and their private replacements in the sandbox.
-const SHARED_DIRECTORIES: [(&str, &str); 2] = [("/tmp", ".private/tmp"), ("/var/tmp", ".private/var_tmp")];
+pub(crate) const SHARED_DIRECTORIES: [(&str, &str); 2] =
+    [("/tmp", ".private/tmp"), ("/var/tmp", ".private/var_tmp")];
 /// Directories in which root creates the host paths of a team with Docker's defaults. Elsewhere, as in /etc, a
 /// directory of a user could control programs of root.
 const DATA_DIRECTORIES: [&str; 4] = ["/data", "/media", "/mnt", "/srv"];

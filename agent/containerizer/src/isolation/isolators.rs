@@ -1,6 +1,7 @@
 //! All isolators by name, and which of them `--isolation` enables.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use libactor::sync::lock;
@@ -263,6 +264,22 @@ impl Isolators {
             }
         }
         Ok((plan, states))
+    }
+
+    /// Creates the cgroups that limit the CPU time, the memory, the processes and the I/O of a container, ahead of
+    /// [`Self::prepare`]. Returns those that a process must join besides the launcher's.
+    pub(crate) fn prepare_limits(
+        &self,
+        container: &NewContainer<'_>,
+    ) -> Result<Vec<PathBuf>, IsolationError> {
+        let mut plan = LaunchPlan::default();
+        let limits = |named: &&NamedIsolator| {
+            matches!(named.name, "cgroups/cpu" | "cgroups/mem" | "cgroups/pids" | "cgroups/blkio")
+        };
+        for named in self.of(&container.spec.container_id).filter(limits) {
+            named.isolator.prepare(container, &mut plan)?;
+        }
+        Ok(plan.cgroups)
     }
 
     /// See [`Isolator::started`].

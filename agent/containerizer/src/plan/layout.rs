@@ -4,9 +4,18 @@ use std::path::{Path, PathBuf};
 
 use protocol::ContainerId;
 
+use crate::host::files;
+
 /// Returns the directory of a container, and that with the changes to its root file system. Both count as its disk usage.
 pub(crate) fn directories(work_dir: &Path, container_id: &ContainerId) -> [PathBuf; 2] {
     [records(work_dir), work_dir.join("changes")].map(|parent| parent.join(container_id.as_str()))
+}
+
+/// Scans a work directory for `slaves/*/frameworks/*/executors/*`, which have the sandboxes in `runs`. May block.
+pub(crate) fn executor_directories(work_dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let agents = files::directories(&work_dir.join("slaves"));
+    let frameworks = agents.flat_map(|agent| files::directories(&agent.join("frameworks")));
+    frameworks.flat_map(|framework| files::directories(&framework.join("executors")))
 }
 
 /// Returns the directory that names everything which the containers of an agent hold outside its work directory.

@@ -48,9 +48,16 @@ pub(crate) struct Provision {
     pub(super) images: Vec<ImageLease>,
     /// Whether it needs nothing of other programs, which may hang: no Docker, no network and no volume.
     pub(crate) is_local: bool,
+    /// Whether its network exists, because its downloads have needed that.
+    pub(super) is_connected: bool,
 }
 
 impl Provision {
+    /// Reports whether the agent creates a network namespace for the container.
+    pub(crate) fn has_own_network(&self) -> bool {
+        self.docker.is_none() && is_requested(&self.info)
+    }
+
     pub(super) fn needs_directory(&self) -> bool {
         image_name(&self.info).is_some()
             || is_requested(&self.info)
@@ -138,6 +145,7 @@ impl Provisioner {
             plan,
             images: Vec::new(),
             is_local,
+            is_connected: false,
         };
         if provision.needs_directory() && !os::is_root() {
             return Err(ProvisionError::NeedsRoot);

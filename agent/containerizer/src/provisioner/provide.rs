@@ -17,6 +17,7 @@ use super::image::copy::copy_layers;
 use super::image::digest::Digest;
 use super::image::manifest::RuntimeDefaults;
 use super::image::progress::PullProgress;
+use super::image::reach::check_registry_of;
 use super::image::settings::ImageBackend;
 use super::image::store::catalog::ImageLease;
 use super::image::store::directory::EMPTY_LAYER;
@@ -34,7 +35,7 @@ use crate::host::{files, rootless, volumes};
 use crate::isolation::filesystem::mount_point;
 use crate::isolation::isolator::NewContainer;
 use crate::plan::layout::{NAME_FILES, directories};
-use crate::plan::{ContainerSpec, Mount, Overlay, RootFilesystem, UserIds};
+use crate::plan::{ContainerSpec, LaunchPlan, Mount, Overlay, RootFilesystem, UserIds};
 
 /// The state of the pulls of a container.
 #[derive(Clone, Debug, Default)]
@@ -80,9 +81,11 @@ impl Provisioner {
             let name = docker.image.clone();
             let report = reporter(&name);
             let policy = pull_policy(docker.force_pull_image(), spec);
+            let settings = self.settings().images.clone();
+            let team = spec.team.clone();
             let pull = move || {
-                daemon
-                    .pull(&docker.image, policy, &logins, report)
+                check_registry_of(&docker.image, &team, &settings)
+                    .and_then(|()| daemon.pull(&docker.image, policy, &logins, report))
                     .during(format_args!("Docker cannot pull the image '{}'", docker.image))
             };
             let image = on_thread(pull).await?;
@@ -105,15 +108,8 @@ impl Provisioner {
                 report(pull.describe());
                 resolve(name, pull.digest());
             };
-            let lease = self
-                .store
-                .get(
-                    &image,
-                    provision.stored_first_id,
-                    UploadedImage::named(name, &spec.team, uploads),
-                    follow,
-                )
-                .await;
+            let upload = UploadedImage::named(name, &spec.team, uploads);
+            let lease = self.store.get(&image, &spec.team, provision.stored_first_id, upload, follow).await;
             let lease = lease.map_err(|cause| ProvisionError::Pull { name: name.to_owned(), cause })?;
             resolve(name, lease.image.digest.clone());
             // A copy takes too long for the threads that fork containers.
@@ -147,6 +143,36 @@ impl Provisioner {
         on_thread(move || self.provide(&mut provision, &mut spec).map(|()| (provision, spec))).await
     }
 
+    /// Creates the network of a container ahead of [`Self::provide`]. May block, and hang.
+    pub(crate) fn connect(
+        &self,
+        provision: &mut Provision,
+        spec: &ContainerSpec,
+    ) -> Result<(), ProvisionError> {
+        self.record(provision, spec)?;
+        provision.is_connected = true;
+        self.add_network(provision, spec, &self.host_id(spec), &self.directory(&spec.container_id))
+    }
+
+    /// Returns the network namespace of a container, or else that of the nearest container around it. May block.
+    pub(crate) fn network_around(&self, container_id: &ContainerId) -> Option<PathBuf> {
+        std::iter::successors(Some(container_id.clone()), ContainerId::parent).find_map(|id| {
+            let network = ContainerNetwork { container_id: &id, directory: &self.directory(&id) };
+            network.mounted_namespace().map(|_| network.namespace())
+        })
+    }
+
+    /// Creates the directory of a container, so that it will be released.
+    fn record(&self, provision: &Provision, spec: &ContainerSpec) -> Result<(), ProvisionError> {
+        let docker = self.daemon.clone().filter(|_| provision.docker.is_some());
+        let held = Holdings { is_local: provision.is_local, docker: docker.clone(), ..Holdings::default() };
+        self.containers().insert(spec.container_id.clone(), held);
+        let host_id = self.host_id(spec);
+        let other_id = Some(&host_id).filter(|id| **id != spec.container_id);
+        let directory = self.directory(&spec.container_id);
+        Ok(create_directory(&directory, other_id, docker.as_ref()).during("cannot record the container")?)
+    }
+
     /// Creates everything that [`Self::release`] removes. May block, and hang unless the container is local.
     pub(crate) fn provide(
         &self,
@@ -156,16 +182,13 @@ impl Provisioner {
         if !provision.needs_directory() {
             return Ok(());
         }
-        let docker = self.daemon.clone().filter(|_| provision.docker.is_some());
         let images = std::mem::take(&mut provision.images);
-        let is_local = provision.is_local;
-        let held =
-            Holdings { images: images.clone(), is_local, docker: docker.clone(), ..Holdings::default() };
-        self.containers().insert(spec.container_id.clone(), held);
         let directory = self.directory(&spec.container_id);
         let host_id = self.host_id(spec);
-        let other_id = Some(&host_id).filter(|id| **id != spec.container_id);
-        create_directory(&directory, other_id, docker.as_ref()).during("cannot record the container")?;
+        if !provision.is_connected {
+            self.record(provision, spec)?;
+        }
+        self.containers().entry(spec.container_id.clone()).or_default().images.clone_from(&images);
         let mut images = images.iter();
         for volume in std::mem::take(&mut provision.volumes) {
             let image = volume.image.as_ref().and_then(|_| images.next());
@@ -186,8 +209,12 @@ impl Provisioner {
         if image_name(&provision.info).is_some() {
             self.set_environment(spec, &provision.defaults, home);
         }
-        if docker.is_none() {
-            return self.add_network(provision, spec, &host_id, &directory);
+        if provision.docker.is_none() {
+            if !provision.is_connected {
+                self.add_network(provision, spec, &host_id, &directory)?;
+            }
+            mount_name_files(&mut provision.plan, &directory);
+            return Ok(());
         }
         if let Some(container) = provision.docker.as_mut().filter(|_| !spec.team.is_default()) {
             container.separate_network(&provision.info)?;
@@ -419,21 +446,25 @@ impl Provisioner {
         } else if let Some(hostname) = &plan.hostname {
             own.rename(hostname)?;
         }
-        // Other containers have the files of the host, or copies in the top layer of their image.
-        if plan.hostname.is_none() {
-            return Ok(());
-        }
-        if options.changes_name_files() {
+        if plan.hostname.is_some() && options.changes_name_files() {
             edit_name_files(options, spec, pod.as_ref().unwrap_or(&own), directory)
                 .during("cannot add host names and name servers")?;
         }
-        for (source, target) in NAME_FILES.map(|name| (directory.join(name), Path::new("/etc").join(name))) {
-            if source.exists() && (plan.root.is_some() || target.exists()) {
-                plan.mounts
-                    .insert(0, Mount { source: Some(source), target, read_only: true, ..Mount::default() });
-            }
-        }
         Ok(())
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
+fn mount_name_files(plan: &mut LaunchPlan, directory: &Path) {
+    // Other containers have the files of the host, or copies in the top layer of their image.
+    if plan.hostname.is_none() {
+        return;
+    }
+    for (source, target) in NAME_FILES.map(|name| (directory.join(name), Path::new("/etc").join(name))) {
+        if source.exists() && (plan.root.is_some() || target.exists()) {
+            plan.mounts
+                .insert(0, Mount { source: Some(source), target, read_only: true, ..Mount::default() });
+        }
     }
 }
 

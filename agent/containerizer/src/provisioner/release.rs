@@ -121,7 +121,8 @@ impl Provisioner {
         tokio::task::JoinSet::from_iter(ended.into_iter().map(|id| self.clone().release(id)))
             .join_all()
             .await;
-        let collect = |this: &Self| this.store.restore_headroom().during("cannot remove unused images");
+        let collect =
+            |this: &Self| this.store.restore_headroom().map(drop).during("cannot remove unused images");
         libactor::task::spawn(repeat(Arc::downgrade(self), self.settings().images.watch_interval, collect));
         if self.daemon.is_some() {
             let expire = |this: &Self| this.remove_expired().during("cannot remove exited Docker containers");

@@ -7,11 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use libactor::{Clock, Gauge, Node, Time};
-use protocol::ContainerId;
+use protocol::{ContainerId, TeamName};
 
 use super::policy::{COPYING_TIME, Millionths, Policy, Removal};
 use super::settings::SandboxGcSettings;
 use super::work_dir::{self, FoundSandbox, ParentsLock};
+use crate::disk_ledger::DiskLedger;
+use crate::disk_ledger::balance::DiskBalance;
 use crate::host::actor::{Address, Responder, Service, respond};
 
 /// Minimum age of a sandbox that is removed only to restore the headroom: clients may still be reading its
@@ -35,9 +37,11 @@ pub(super) enum GcMessage {
     Recovered {
         running: Vec<ContainerId>,
         parents: ParentsLock,
+        ledger: Arc<DiskLedger>,
     },
     RunStarted {
         container_id: ContainerId,
+        team: TeamName,
         sandbox: PathBuf,
     },
     RetainResults(ContainerId),
@@ -51,13 +55,20 @@ pub(super) enum GcMessage {
         done: Responder<()>,
     },
     Scanned(io::Result<Vec<FoundSandbox>>),
-    /// The used share of the disk for the current collection, or `None` if that has enough room.
-    Measured(io::Result<Option<Millionths>>),
+    /// The state of the disk for the current collection, or `None` if that has enough room.
+    Measured(io::Result<Option<DiskState>>),
     Removed {
         removal: Removal,
         outcome: io::Result<()>,
     },
     EndsRecorded(io::Result<()>),
+}
+
+/// A measurement for a collection.
+pub(super) struct DiskState {
+    usage: Millionths,
+    /// Measured only if there are teams, and a sandbox is about to be removed.
+    balance: Option<DiskBalance>,
 }
 
 /// A request to remove sandboxes.
@@ -83,6 +94,7 @@ pub(super) struct GcActor {
     usage: fn(&Path) -> Millionths,
     policy: Policy,
     parents: ParentsLock,
+    ledger: Arc<DiskLedger>,
     /// Whether the work directory must be scanned for sandboxes that are missing in the policy.
     rescan: bool,
     /// The collections take turns, one sandbox at a time. A thread works for the first one.
@@ -100,13 +112,15 @@ impl Service for GcActor {
 
     fn handle(&mut self, message: GcMessage) {
         match message {
-            GcMessage::Recovered { running, parents } => {
+            GcMessage::Recovered { running, parents, ledger } => {
+                self.ledger = ledger;
                 self.parents = parents;
                 for container_id in running {
                     self.policy.run_started(container_id, None);
                 }
             }
-            GcMessage::RunStarted { container_id, sandbox } => {
+            GcMessage::RunStarted { container_id, team, sandbox } => {
+                self.policy.assign(container_id.clone(), team);
                 self.policy.run_started(container_id, Some(self.work_dir.join(sandbox)));
             }
             GcMessage::RetainResults(container_id) => self.policy.retain_results(container_id),
@@ -118,7 +132,7 @@ impl Service for GcActor {
                 }
             }
             GcMessage::Scanned(found) => self.scanned(found),
-            GcMessage::Measured(usage) => self.measured(usage),
+            GcMessage::Measured(state) => self.measured(state),
             GcMessage::Removed { removal, outcome } => self.removed(removal, outcome),
             GcMessage::EndsRecorded(outcome) => {
                 if let Err(error) = outcome {
@@ -152,6 +166,7 @@ impl GcActor {
             usage,
             policy,
             parents: ParentsLock::default(),
+            ledger: Arc::default(),
             rescan: true,
             collections: VecDeque::new(),
             unrecorded: None,
@@ -191,7 +206,9 @@ impl GcActor {
 
     /// Starts the next step of the first collection, if there is one.
     fn start_turn(&mut self) {
-        let Some(collection) = self.collections.front() else { return };
+        if self.collections.is_empty() {
+            return;
+        }
         let work_dir = self.work_dir.clone();
         if std::mem::take(&mut self.rescan) {
             let parents = self.parents.clone();
@@ -199,11 +216,24 @@ impl GcActor {
                 .address
                 .delegate(move || Ok(work_dir::scan(&work_dir, &parents)), GcMessage::Scanned);
         }
-        let goal = collection.goal.clone();
+        self.measure(false);
+    }
+
+    /// Measures the disk for the first collection.
+    fn measure(&self, needs_balance: bool) {
+        let Some(goal) = self.collections.front().map(|collection| collection.goal.clone()) else { return };
+        let work_dir = self.work_dir.clone();
+        let ledger = self.ledger.clone();
         let usage = self.usage;
-        let measure = move || match goal {
-            Goal::Room(is_enough) if is_enough() => Ok(None),
-            Goal::Room(_) | Goal::MaxAge | Goal::Headroom => Ok(Some(usage(&work_dir))),
+        let measure = move || {
+            // First, because it may take long, and the largest team may free its space meanwhile.
+            let balance = needs_balance.then(|| ledger.balance(&work_dir)).transpose()?;
+            Ok(match goal {
+                Goal::Room(is_enough) if is_enough() => None,
+                Goal::Room(_) | Goal::MaxAge | Goal::Headroom => {
+                    Some(DiskState { usage: usage(&work_dir), balance })
+                }
+            })
         };
         self.address.delegate(measure, GcMessage::Measured);
     }
@@ -219,7 +249,9 @@ impl GcActor {
         match found {
             Ok(found) => {
                 let now = self.clock.now();
-                for FoundSandbox { container_id, path, modified, has_results } in found {
+                for FoundSandbox { container_id, path, modified, team, has_results } in found {
+                    self.ledger.note_team(&team);
+                    self.policy.assign(container_id.clone(), team);
                     if has_results {
                         self.policy.retain_results(container_id.clone());
                     }
@@ -235,20 +267,28 @@ impl GcActor {
         }
     }
 
-    fn measured(&mut self, usage: io::Result<Option<Millionths>>) {
-        let usage = usage.unwrap_or_else(|error| {
+    fn measured(&mut self, state: io::Result<Option<DiskState>>) {
+        let state = state.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot determine the disk usage");
             None
         });
-        let Some(removal) = usage.and_then(|usage| self.next_removal(usage)) else {
+        let Some(DiskState { usage, balance }) = state else { return self.finish_collection() };
+        let lacks_balance = balance.is_none() && self.ledger.has_teams();
+        let Some(removal) = self.next_removal(usage, &balance.unwrap_or_default()) else {
             return self.finish_collection();
         };
+        if lacks_balance && !self.policy.has_expired(&removal.container_id, self.clock.now()) {
+            return self.measure(true);
+        }
         let address = self.address.clone();
         let work_dir = self.work_dir.clone();
         let parents = self.parents.clone();
         let sandbox = removal.sandbox.clone();
+        let team = self.policy.team(&removal.container_id);
+        let ledger = self.ledger.clone();
         let work = move || {
             linux::task_dir::remove_tree(&sandbox, &mut || !address.is_stopped())?;
+            ledger.credit(&team, &sandbox);
             if let Some(runs) = sandbox.parent() {
                 work_dir::prune(&work_dir, runs, &parents);
             }
@@ -258,19 +298,19 @@ impl GcActor {
     }
 
     /// Returns the sandbox that the first collection removes at this disk usage.
-    fn next_removal(&self, usage: Millionths) -> Option<Removal> {
+    fn next_removal(&self, usage: Millionths, balance: &DiskBalance) -> Option<Removal> {
         let collection = self.collections.front()?;
         let now = self.clock.now();
         let next = match collection.goal {
             Goal::MaxAge => {
                 self.max_age.set(self.policy.max_age(usage).as_secs() as f64);
-                self.policy.due(now, usage)
+                self.policy.due(now, usage, balance)
             }
             Goal::Headroom => self
                 .policy
-                .oldest(now, READING_TIME, COPYING_TIME)
+                .oldest(now, READING_TIME, COPYING_TIME, balance)
                 .filter(|_| self.policy.lacks_headroom(usage)),
-            Goal::Room(_) => self.policy.oldest(now, Duration::ZERO, Duration::ZERO),
+            Goal::Room(_) => self.policy.oldest(now, Duration::ZERO, Duration::ZERO, balance),
         };
         next.filter(|next| !collection.failed.contains(&next.container_id))
     }

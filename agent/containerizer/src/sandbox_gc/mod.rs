@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use libactor::{Clock, Node, SpawnError};
-use protocol::ContainerId;
+use protocol::{ContainerId, TeamName};
 
 use crate::host::actor::Address;
 use actor::{GcActor, GcMessage, Goal};
@@ -70,17 +70,23 @@ impl Collector {
     /// sandboxes belong to completed runs. From now on, the `reclaimer` can remove them too. Must be called on a
     /// tokio runtime.
     pub fn start(&self, running: &[ContainerId], reclaimer: &Reclaimer) {
-        self.address
-            .tell(GcMessage::Recovered { running: running.to_vec(), parents: reclaimer.parents.clone() });
+        self.address.tell(GcMessage::Recovered {
+            running: running.to_vec(),
+            parents: reclaimer.parents.clone(),
+            ledger: reclaimer.ledger.clone(),
+        });
         reclaimer.connect(self.address.clone(), self.work_dir.clone());
         libactor::task::spawn(collect_periodically(self.address.clone(), self.clock.clone(), self.interval));
     }
 
     /// Marks a run as running. Must be called before its sandbox is created. `sandbox` is relative to the work
     /// directory.
-    pub fn run_started(&self, container_id: &ContainerId, sandbox: &Path) {
-        self.address
-            .tell(GcMessage::RunStarted { container_id: container_id.clone(), sandbox: sandbox.to_owned() });
+    pub fn run_started(&self, container_id: &ContainerId, team: &TeamName, sandbox: &Path) {
+        self.address.tell(GcMessage::RunStarted {
+            container_id: container_id.clone(),
+            team: team.clone(),
+            sandbox: sandbox.to_owned(),
+        });
     }
 
     /// Lets the sandbox of a started run outlast all sandboxes without results.

@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use libactor::Time;
-use protocol::ContainerId;
+use protocol::{ContainerId, TeamName};
+
+use crate::disk_ledger::balance::DiskBalance;
 
 /// A share in millionths.
 pub(super) type Millionths = u64;
@@ -23,6 +25,8 @@ pub(super) struct Policy {
     by_end: BTreeSet<(Time, ContainerId)>,
     /// The running and completed runs whose sandboxes have results.
     with_results: BTreeSet<ContainerId>,
+    /// The teams of the running and completed runs, unless that is `default`.
+    teams: BTreeMap<ContainerId, TeamName>,
 }
 
 /// A sandbox that is to be removed.
@@ -65,6 +69,16 @@ impl Policy {
     pub(super) fn run_started(&mut self, container_id: ContainerId, sandbox: Option<PathBuf>) {
         self.take_completed(&container_id);
         self.running.insert(container_id, sandbox);
+    }
+
+    pub(super) fn assign(&mut self, container_id: ContainerId, team: TeamName) {
+        if !team.is_default() {
+            self.teams.insert(container_id, team);
+        }
+    }
+
+    pub(super) fn team(&self, container_id: &ContainerId) -> TeamName {
+        self.teams.get(container_id).cloned().unwrap_or_default()
     }
 
     pub(super) fn retain_results(&mut self, container_id: ContainerId) {
@@ -115,19 +129,50 @@ impl Policy {
     }
 
     /// Returns the next sandbox that exceeds its maximum age. Results stay for the whole delay while the disk has headroom.
-    pub(super) fn due(&self, now: Time, usage: Millionths) -> Option<Removal> {
-        let max_age = self.max_age(usage);
-        let of_results = if self.lacks_headroom(usage) { COPYING_TIME.min(self.delay) } else { self.delay };
-        self.removable(now, max_age, of_results)
-            .find(|container_id| {
-                now.since(self.completed[*container_id].known_since) >= max_age.min(MIN_RETENTION)
-            })
-            .map(|container_id| self.removal(container_id))
+    /// For a team that is spared, the excess of the larger teams does not count as usage.
+    pub(super) fn due(&self, now: Time, usage: Millionths, balance: &DiskBalance) -> Option<Removal> {
+        let mut usages = BTreeMap::new();
+        let mut is_due = |container_id: &ContainerId| {
+            let own_usage = |team: &TeamName| usage.saturating_sub(balance.relief_millionths(team));
+            let usage = *usages.entry(self.team(container_id)).or_insert_with_key(own_usage);
+            let max_age = self.max_age(usage);
+            let min_age = if self.with_results.contains(container_id) {
+                self.max_age_of_results(usage)
+            } else {
+                max_age
+            };
+            let run = &self.completed[container_id];
+            now.since(run.ended_at) >= min_age && now.since(run.known_since) >= max_age.min(MIN_RETENTION)
+        };
+        let mut candidates = self.removable(now, self.max_age(usage), self.max_age_of_results(usage));
+        candidates.find(|container_id| is_due(container_id)).map(|container_id| self.removal(container_id))
     }
 
-    /// Returns the oldest sandbox without results, or else the oldest one with results. Each kind has a minimum age.
-    pub(super) fn oldest(&self, now: Time, min_age: Duration, of_results: Duration) -> Option<Removal> {
-        self.removable(now, min_age, of_results).next().map(|container_id| self.removal(container_id))
+    fn max_age_of_results(&self, usage: Millionths) -> Duration {
+        if self.lacks_headroom(usage) { COPYING_TIME.min(self.delay) } else { self.delay }
+    }
+
+    /// Reports whether a completed run has outlasted `--gc_delay`, so that no other team is the cause of its removal.
+    pub(super) fn has_expired(&self, container_id: &ContainerId, now: Time) -> bool {
+        now.since(self.completed[container_id].ended_at) >= self.delay
+    }
+
+    /// Returns the oldest sandbox without results, or else the oldest one with results, of the largest paying team that has
+    /// one. Each kind has a minimum age.
+    pub(super) fn oldest(
+        &self,
+        now: Time,
+        min_age: Duration,
+        of_results: Duration,
+        balance: &DiskBalance,
+    ) -> Option<Removal> {
+        let removable = || self.removable(now, min_age, of_results);
+        let oldest = if balance.excess.is_empty() {
+            removable().next()
+        } else {
+            balance.payers().into_iter().find_map(|team| removable().find(|id| self.team(id) == *team))
+        };
+        oldest.map(|container_id| self.removal(container_id))
     }
 
     fn removable(
@@ -157,6 +202,7 @@ impl Policy {
     /// Forgets a sandbox that was removed.
     pub(super) fn removed(&mut self, container_id: &ContainerId) {
         self.with_results.remove(container_id);
+        self.teams.remove(container_id);
         self.take_completed(container_id);
     }
 
@@ -173,6 +219,10 @@ mod tests {
     use super::*;
 
     const HOUR: Duration = Duration::from_secs(3600);
+
+    fn no_teams() -> DiskBalance {
+        DiskBalance::default()
+    }
 
     fn removal(container_id: &str, sandbox: &str) -> Option<Removal> {
         Some(Removal { container_id: container_id.into(), sandbox: sandbox.into() })
@@ -198,15 +248,19 @@ mod tests {
         assert_eq!(policy.run_ended("a".into(), start + 2 * HOUR), Some("x/a".into()));
         assert_eq!(policy.run_ended("unknown".into(), start), None);
         assert_eq!(policy.pending(), 2);
-        assert_eq!(policy.due(start + 10 * HOUR, 0), None);
-        assert_eq!(policy.due(start + 12 * HOUR, 0), removal("found", "f"));
+        assert_eq!(policy.due(start + 10 * HOUR, 0, &no_teams()), None);
+        assert_eq!(policy.due(start + 12 * HOUR, 0, &no_teams()), removal("found", "f"));
         policy.removed(&"found".into());
-        assert_eq!(policy.due(start + 12 * HOUR, 0), removal("a", "x/a"));
+        assert_eq!(policy.due(start + 12 * HOUR, 0, &no_teams()), removal("a", "x/a"));
         policy.removal_failed(&"a".into(), start + 12 * HOUR);
-        assert_eq!(policy.due(start + 12 * HOUR, 0), None);
-        assert_eq!(policy.due(start + 12 * HOUR, 1_000_000), removal("a", "x/a"));
+        assert_eq!(policy.due(start + 12 * HOUR, 0, &no_teams()), None);
+        assert_eq!(policy.due(start + 12 * HOUR, 1_000_000, &no_teams()), removal("a", "x/a"));
         policy.run_started("a".into(), None);
-        assert_eq!(policy.due(start + 99 * HOUR, 1_000_000), None, "running sandboxes are never removed");
+        assert_eq!(
+            policy.due(start + 99 * HOUR, 1_000_000, &no_teams()),
+            None,
+            "running sandboxes are never removed"
+        );
     }
 
     #[test]
@@ -215,12 +269,36 @@ mod tests {
         let start = Time::default();
         policy.retain_results("a".into());
         policy.sandbox_found("a".into(), "a".into(), start, start);
-        assert_eq!(policy.due(start + 9 * HOUR, 800_000), None);
-        assert_eq!(policy.due(start + 10 * HOUR, 800_000), removal("a", "a"));
-        assert_eq!(policy.due(start + HOUR / 2, 950_000), None);
-        assert_eq!(policy.due(start + HOUR, 950_000), removal("a", "a"));
+        assert_eq!(policy.due(start + 9 * HOUR, 800_000, &no_teams()), None);
+        assert_eq!(policy.due(start + 10 * HOUR, 800_000, &no_teams()), removal("a", "a"));
+        assert_eq!(policy.due(start + HOUR / 2, 950_000, &no_teams()), None);
+        assert_eq!(policy.due(start + HOUR, 950_000, &no_teams()), removal("a", "a"));
         policy.sandbox_found("b".into(), "b".into(), start + HOUR, start + HOUR);
-        assert_eq!(policy.oldest(start + HOUR, Duration::ZERO, Duration::ZERO), removal("b", "b"));
+        assert_eq!(
+            policy.oldest(start + HOUR, Duration::ZERO, Duration::ZERO, &no_teams()),
+            removal("b", "b")
+        );
+    }
+
+    #[test]
+    fn sandboxes_of_a_small_team_outlast_a_disk_that_another_has_filled() {
+        let mut policy = Policy::new(100 * HOUR, 100_000);
+        let start = Time::default();
+        for (team, end) in [("small", start), ("large", start + HOUR)] {
+            policy.assign(team.into(), TeamName::personal(team));
+            policy.sandbox_found(team.into(), team.into(), end, end);
+        }
+        let balance = DiskBalance::of(&[("small", 1), ("large", 80)]);
+        let next = |policy: &Policy, now| {
+            [
+                policy.due(now, 1_000_000, &balance),
+                policy.oldest(now, Duration::ZERO, Duration::ZERO, &balance),
+            ]
+        };
+        assert_eq!(next(&policy, start + 2 * HOUR), [removal("large", "large"), removal("large", "large")]);
+        policy.removed(&"large".into());
+        assert_eq!(next(&policy, start + 69 * HOUR), [None, None]);
+        assert_eq!(next(&policy, start + 70 * HOUR), [removal("small", "small"), None]);
     }
 
     #[test]
@@ -229,12 +307,15 @@ mod tests {
         // The agent starts with a clock that is a thousand hours ahead.
         let start = Time::default() + 1000 * HOUR;
         policy.sandbox_found("a".into(), "a".into(), Time::default(), start);
-        assert_eq!(policy.due(start + HOUR / 2, 0), None);
-        assert!(policy.due(start + HOUR / 2, 1_000_000).is_some(), "the disk is full");
-        assert!(policy.due(start + HOUR, 0).is_some());
+        assert_eq!(policy.due(start + HOUR / 2, 0, &no_teams()), None);
+        assert!(policy.due(start + HOUR / 2, 1_000_000, &no_teams()).is_some(), "the disk is full");
+        assert!(policy.due(start + HOUR, 0, &no_teams()).is_some());
         // The clock was ahead when the run ended, and is right now.
         policy.removed(&"a".into());
         policy.sandbox_found("b".into(), "b".into(), start + 1000 * HOUR, start);
-        assert!(policy.due(start + 10 * HOUR, 0).is_some(), "it is not kept for a thousand hours");
+        assert!(
+            policy.due(start + 10 * HOUR, 0, &no_teams()).is_some(),
+            "it is not kept for a thousand hours"
+        );
     }
 }

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use super::actor::{GcMessage, Goal};
 use super::work_dir::ParentsLock;
+use crate::disk_ledger::DiskLedger;
 use crate::host::actor::Address;
 
 /// Lets the containerizer remove the sandboxes of completed runs. Clones refer to the same collector, and remove
@@ -14,6 +15,8 @@ use crate::host::actor::Address;
 pub struct Reclaimer {
     collector: Arc<OnceLock<CollectorLink>>,
     pub(super) parents: ParentsLock,
+    /// Decides whose sandboxes are removed.
+    pub(crate) ledger: Arc<DiskLedger>,
 }
 
 #[derive(Debug)]
@@ -41,7 +44,7 @@ impl Reclaimer {
         self.collector.get().is_some_and(|collector| device(&collector.work_dir) == device(path))
     }
 
-    /// Removes sandboxes of any age, the oldest first, until `is_enough` holds or none is left. Returns whether it
+    /// Removes the paying teams' sandboxes of any age, the oldest first, until `is_enough` holds or none is left. Returns whether it
     /// holds then. May block.
     pub(crate) fn make_room(&self, is_enough: impl Fn() -> bool + Send + Sync + 'static) -> bool {
         if is_enough() {

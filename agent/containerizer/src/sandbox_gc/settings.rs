@@ -20,9 +20,10 @@ pub struct SandboxGcSettings {
 }
 
 impl SandboxGcSettings {
-    /// Returns how long a sandbox is kept at the current usage of the disk.
-    pub(crate) fn max_age(&self, work_dir: &Path) -> Duration {
-        Policy::new(self.delay, self.headroom_millionths).max_age(usage(work_dir))
+    /// Returns how long a sandbox is kept at the current usage of the disk, of which a share does not count.
+    pub(crate) fn max_age(&self, work_dir: &Path, relief_millionths: u64) -> Duration {
+        Policy::new(self.delay, self.headroom_millionths)
+            .max_age(usage(work_dir).saturating_sub(relief_millionths))
     }
 }
 

@@ -86,7 +86,7 @@ async fn sandboxes_of_completed_runs_are_removed() {
     dir.clock.advance(5 * HOUR);
     let running = dir.run("new", "c");
     record_end(&dir.directory.path().join(&running), long_ago);
-    dir.collector.run_started(&"c".into(), &running);
+    dir.collector.run_started(&"c".into(), &TeamName::default(), &running);
     let recovered = dir.run("new", "d");
     record_end(&dir.directory.path().join(&recovered), long_ago);
     dir.collector.start(&["d".into()], &Reclaimer::default());
@@ -107,7 +107,7 @@ async fn end_time_of_a_run_is_recorded_in_its_sandbox() {
     let run = dir.run("e", "a");
     let sandbox = dir.directory.path().join(&run);
     dir.clock.advance(9 * HOUR);
-    dir.collector.run_started(&"a".into(), &run);
+    dir.collector.run_started(&"a".into(), &TeamName::default(), &run);
     dir.collector.run_ended(&"a".into());
     let ended = UNIX_EPOCH + Duration::from_nanos(dir.clock.now().as_nanos());
     dir.wait_until(|| fs::metadata(&sandbox).unwrap().modified().unwrap() == ended).await;
@@ -147,7 +147,7 @@ fn directories_of_a_starting_run_are_not_removed() {
 /// Completes a run of each of these executors, with a minute after each.
 fn complete_runs(dir: &TestDir, executors: &[&str]) {
     for executor in executors {
-        dir.collector.run_started(&(*executor).into(), &dir.run(executor, executor));
+        dir.collector.run_started(&(*executor).into(), &TeamName::default(), &dir.run(executor, executor));
         dir.collector.run_ended(&(*executor).into());
         dir.clock.advance(HOUR / 60);
     }
@@ -174,7 +174,7 @@ async fn headroom_is_restored_before_the_next_interval_but_new_output_stays_read
     let reclaimer = Reclaimer::default();
     reclaimer.connect(dir.collector.address.clone(), dir.directory.path().to_owned());
     complete_runs(&dir, &["old"]);
-    dir.collector.run_started(&"new".into(), &dir.run("new", "new"));
+    dir.collector.run_started(&"new".into(), &TeamName::default(), &dir.run("new", "new"));
     dir.collector.run_ended(&"new".into());
     tokio::task::spawn_blocking(move || reclaimer.restore_headroom()).await.unwrap();
     assert!(!dir.exists("old") && dir.exists("new"));

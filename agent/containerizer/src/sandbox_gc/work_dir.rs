@@ -9,11 +9,13 @@ use std::time::{Duration, UNIX_EPOCH};
 use libactor::Time;
 use linux::if_present;
 use linux::task_dir::TaskDir;
-use protocol::ContainerId;
+use protocol::{ContainerId, TeamName};
 
 use super::policy::Millionths;
+use crate::host::disk_label::DiskLabel;
 use crate::host::files::directories;
 use crate::host::os::DiskSpace;
+use crate::plan::layout::executor_directories;
 
 /// The file beside a sandbox from which a restarted agent learns that the sandbox has results.
 const RESULTS_MARK: &str = ".has-results";
@@ -43,6 +45,7 @@ pub(super) struct FoundSandbox {
     pub(super) container_id: ContainerId,
     pub(super) path: PathBuf,
     pub(super) modified: Time,
+    pub(super) team: TeamName,
     pub(super) has_results: bool,
 }
 
@@ -51,11 +54,8 @@ pub(super) type ParentsLock = Arc<RwLock<()>>;
 
 /// Scans the work directory for sandboxes: `slaves/*/frameworks/*/executors/*/runs/*`.
 pub(super) fn scan(work_dir: &Path, parents: &ParentsLock) -> Vec<FoundSandbox> {
-    let agents = directories(&work_dir.join("slaves"));
-    let frameworks = agents.flat_map(|agent| directories(&agent.join("frameworks")));
-    let executors = frameworks.flat_map(|framework| directories(&framework.join("executors")));
     let mut found = Vec::new();
-    for executor in executors {
+    for executor in executor_directories(work_dir) {
         let runs = executor.join("runs");
         let before = found.len();
         let has_results = runs.join(RESULTS_MARK).exists();
@@ -67,6 +67,7 @@ pub(super) fn scan(work_dir: &Path, parents: &ParentsLock) -> Vec<FoundSandbox> 
             let container_id = name.into();
             found.push(FoundSandbox {
                 container_id,
+                team: DiskLabel::read(&run).unwrap_or_default().team,
                 path: run,
                 modified: Time::default() + since_epoch,
                 has_results,

@@ -86,13 +86,14 @@ impl VolumeTransfer {
         let root = self.place.open_root()?;
         root.resolve(IMPORTS, Create::Directories)?.into_directory()?.set_mode(0o700)?;
         let staged = Path::new(IMPORTS).join(&self.watch.name);
-        let imported =
-            self.unpack(archive, root.create_directory(&staged, 0o700)?, max_bytes).and_then(|usage| {
-                nix::unistd::syncfs(root.reopen()?).map_err(io::Error::from)?;
-                self.watch.replace(|| root.exchange(&staged, &self.place.below))??;
-                self.place.sync_parents(&root)?;
-                Ok(usage)
-            });
+        let directory = root.create_directory(&staged, 0o700)?;
+        let labeled = self.label.write(&self.place.root.join(&staged)).map_err(TransferError::from);
+        let imported = labeled.and_then(|()| self.unpack(archive, directory, max_bytes)).and_then(|usage| {
+            nix::unistd::syncfs(root.reopen()?).map_err(io::Error::from)?;
+            self.watch.replace(|| root.exchange(&staged, &self.place.below))??;
+            self.place.sync_parents(&root)?;
+            Ok(usage)
+        });
         // The directory has the previous files now, or a part of the archive.
         if let Err(error) = root.remove_tree(&staged) {
             tracing::warn!(path = %staged.display(), %error, "failed to clean up after an import; the next start of the agent tries again");

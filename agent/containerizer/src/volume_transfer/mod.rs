@@ -17,11 +17,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use linux::task_dir::{TaskDir, TreeUsage};
-use protocol::Resource;
+use protocol::{Resource, TeamName};
 
+use crate::host::disk_label::DiskLabel;
 use crate::host::os;
 use crate::host::volume_watch::{VolumeEvent, VolumeWatch};
-use crate::host::volumes::{UNASSIGNED, VolumeDirectory};
+use crate::host::volumes::{UNASSIGNED, VolumeDirectory, requested_bytes};
 pub use export::ExportTerms;
 use owners::VolumeOwners;
 
@@ -65,6 +66,8 @@ pub struct VolumeTransfer {
     directory: TaskDir,
     owners: VolumeOwners,
     watch: VolumeWatch,
+    /// For imported files.
+    label: DiskLabel,
 }
 
 impl VolumeTransfer {
@@ -79,7 +82,13 @@ impl VolumeTransfer {
         let watch = VolumeWatch::start(place.path());
         let directory = place.open_root()?.directory(&place.below)?;
         let owners = VolumeOwners::of(&directory, first_id)?;
-        Ok(Self { place, directory, owners, watch })
+        let label = DiskLabel { team: TeamName::default(), requested_bytes: requested_bytes(resource) };
+        Ok(Self { place, directory, owners, watch, label })
+    }
+
+    /// Charges the files of an import to a team.
+    pub fn charge_to(&mut self, team: TeamName) {
+        self.label.team = team;
     }
 
     /// Reports whether the volume belongs to root, so that a transfer needs the right to run tasks as root.

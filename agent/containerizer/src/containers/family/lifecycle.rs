@@ -20,11 +20,12 @@ use super::directories;
 use super::inherit::{namespace_process, shares_ipc};
 use super::origin::ContainerKind;
 use super::relative::{Relative, Stage};
-use super::table::descendants;
+use super::table::{EndedContainers, descendants};
 use crate::containers::message::ContainerMessage;
 use crate::containers::records::ContainerRecord;
 use crate::containers::sandbox::{self, SandboxError};
 use crate::containers::shared::ContainerParts;
+use crate::host::disk_label::DiskLabel;
 use crate::host::process_tree::identity;
 use crate::host::syscalls::CLONE_PARENT;
 use crate::host::terminal;
@@ -37,7 +38,7 @@ use crate::plan::{ContainerEnd, ContainerSpec, LaunchSpec, Limitation, Preparati
 pub(super) const MONITORS: &str = "monitors";
 /// Timeout for the reply of a new monitor, which runs within the limits of its parent container. Not in Mesos.
 const MONITOR_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum number of results of ended sessions, and of other containers. The oldest are removed. Not in Mesos.
+/// Maximum number of results of a team's ended sessions, and of its other containers. The oldest are removed. Not in Mesos.
 const MAX_RESULTS: usize = 2048;
 
 /// Creates the directory for the files of monitors.
@@ -88,6 +89,9 @@ pub(crate) fn create_sandbox(parts: &ContainerParts, spec: &ContainerSpec) -> Re
     let Some(new) = parts.family.find(id).filter(|new| new.origin.kind != ContainerKind::Executor) else {
         let path =
             parts.reclaimer.while_creating(|| sandbox::create(&parts.config.work_dir, &spec.sandbox))?;
+        DiskLabel::of_team(&spec.team)
+            .write(&path)
+            .map_err(|source| SandboxError::Create { path: path.clone(), source })?;
         if spec.needs.has_results {
             crate::sandbox_gc::mark_results(&path)
                 .map_err(|source| SandboxError::Create { path: path.clone(), source })?;
@@ -215,19 +219,18 @@ pub(super) fn forget(parts: &ContainerParts, relative: &Relative) {
         parts.records.remove(&relative.id);
         all.remove(&relative.id);
         if relative.origin.kind != ContainerKind::Executor {
-            let mut results = lock(results_like(parts, relative));
+            let mut of_teams = lock(results_like(parts, relative));
+            let results = of_teams.entry(relative.origin.team.clone()).or_default();
             // Most results are removed soon.
             if let Some(index) = results.iter().rposition(|id| *id == relative.id) {
                 results.remove(index);
             }
+            of_teams.retain(|_, results| !results.is_empty());
         }
     }
 }
 
-fn results_like<'a>(
-    parts: &'a ContainerParts,
-    relative: &Relative,
-) -> &'a std::sync::Mutex<std::collections::VecDeque<ContainerId>> {
+fn results_like<'a>(parts: &'a ContainerParts, relative: &Relative) -> &'a std::sync::Mutex<EndedContainers> {
     match relative.origin.kind {
         ContainerKind::Session => &parts.family.ended_sessions,
         _ => &parts.family.ended,
@@ -299,7 +302,8 @@ fn shared_limitation(parts: &ContainerParts, relative: &Relative) -> Option<Limi
 
 pub(super) fn retain_result(parts: &ContainerParts, relative: &Relative) {
     let oldest = {
-        let mut ended = lock(results_like(parts, relative));
+        let mut of_teams = lock(results_like(parts, relative));
+        let ended = of_teams.entry(relative.origin.team.clone()).or_default();
         ended.push_back(relative.id.clone());
         if ended.len() > MAX_RESULTS { ended.pop_front() } else { None }
     };

@@ -1,5 +1,6 @@
 //! Garbage collection of nested sandboxes while their parents run. See [`sandbox_end`].
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,6 +15,7 @@ use super::directories::{self, open_containers};
 use super::origin::ContainerKind;
 use super::relative::Relative;
 use crate::containers::shared::ContainerParts;
+use crate::disk_ledger::balance::DiskBalance;
 use crate::host::sandbox_end;
 use crate::host::sandbox_mounts::CONTAINERS;
 
@@ -41,11 +43,23 @@ pub(crate) fn collect(parts: &ContainerParts) {
     if !settings.includes_nested {
         return;
     }
-    let max_age = settings.max_age(&parts.config.work_dir);
+    let work_dir = &parts.config.work_dir;
+    let shortest = settings.max_age(work_dir, 0);
+    let balance = LazyCell::new(|| {
+        parts
+            .reclaimer
+            .ledger
+            .balance(work_dir)
+            .inspect_err(|error| tracing::warn!(%error, "cannot determine the disk usage of the teams"))
+    });
     let can_nest = |one: &Relative| one.origin.kind != ContainerKind::Session && one.pid().is_some();
     let parents = Vec::from_iter(lock(&parts.family.relatives).values().filter(|one| can_nest(one)).cloned());
     for parent in parents.iter().filter(|parent| has_nested_sandboxes(parent)) {
-        if let Err(error) = collect_in(parent, max_age) {
+        let of_team = |balance: &DiskBalance| {
+            settings.max_age(work_dir, balance.relief_millionths(&parent.origin.team))
+        };
+        let is_due = |age| age >= shortest && age >= balance.as_ref().map_or(settings.delay, of_team);
+        if let Err(error) = collect_in(parent, is_due) {
             tracing::warn!(container_id = %parent.id, %error, "cannot remove the sandbox of a nested container");
         }
     }
@@ -59,7 +73,7 @@ fn has_nested_sandboxes(parent: &Relative) -> bool {
         && status.is_ok_and(|status| status.uid == nix::unistd::geteuid().as_raw())
 }
 
-fn collect_in(parent: &Relative, max_age: Duration) -> io::Result<()> {
+fn collect_in(parent: &Relative, is_due: impl Fn(Duration) -> bool) -> io::Result<()> {
     let containers = open_containers(&parent.sandbox.join(CONTAINERS))?;
     let now = Clock::real().now().time_of_day();
     let mut removed = BTreeSet::new();
@@ -67,10 +81,11 @@ fn collect_in(parent: &Relative, max_age: Duration) -> io::Result<()> {
     containers.remove_tree(REMOVED)?;
     for name in containers.names()? {
         let name = name?;
+        let read_end = || containers.directory(&name).ok().and_then(|sandbox| sandbox_end::read(&sandbox));
+        let Some(end) = read_end().filter(|end| is_due(now.since(*end))) else { continue };
         // A new container with the same ID must not get the sandbox in between.
         let exclusive = lock(&parent.updating);
-        let end = containers.directory(&name).ok().and_then(|sandbox| sandbox_end::read(&sandbox));
-        if end.is_some_and(|end| now.since(end) >= max_age) {
+        if read_end() == Some(end) {
             containers.rename(&name, REMOVED)?;
             drop(exclusive);
             containers.remove_tree(REMOVED)?;

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use libactor::sync::lock;
-use protocol::{ContainerId, Resources};
+use protocol::{ContainerId, Resources, TeamName};
 
 use super::origin::{ContainerKind, ContainerOrigin};
 use super::relative::{Relative, Stage};
@@ -15,14 +15,16 @@ use crate::plan::ContainerSpec;
 
 pub(super) type Relatives = BTreeMap<ContainerId, Arc<Relative>>;
 
+/// The ended containers of each team whose results are available, oldest first.
+pub(super) type EndedContainers = BTreeMap<TeamName, VecDeque<ContainerId>>;
+
 /// All containers of the agent.
 #[derive(Default)]
 pub(crate) struct Family {
     pub(super) relatives: Mutex<Relatives>,
-    /// Ended containers whose results are available, oldest first.
-    pub(super) ended: Mutex<VecDeque<ContainerId>>,
+    pub(super) ended: Mutex<EndedContainers>,
     /// The same for sessions, which are many, and must not displace the others.
-    pub(super) ended_sessions: Mutex<VecDeque<ContainerId>>,
+    pub(super) ended_sessions: Mutex<EndedContainers>,
     /// Containers of default executors, by their first processes.
     pub(super) default_executors: Mutex<BTreeMap<i32, ContainerId>>,
     pub(super) recovered: AtomicBool,
@@ -57,6 +59,20 @@ impl Family {
 
     pub(crate) fn kind(&self, id: &ContainerId) -> ContainerKind {
         self.find(id).map_or(ContainerKind::Executor, |relative| relative.origin.kind)
+    }
+
+    /// Reports whether the containers of the previous agent process are listed.
+    pub(crate) fn is_recovered(&self) -> bool {
+        self.recovered.load(Ordering::Acquire)
+    }
+
+    /// Returns the containers that have not ended, parents before their children.
+    pub(crate) fn live(&self) -> Vec<Arc<Relative>> {
+        lock(&self.relatives).values().filter(|one| !one.has_ended()).cloned().collect()
+    }
+
+    pub(crate) fn team(&self, id: &ContainerId) -> TeamName {
+        self.find(id).map(|relative| relative.origin.team.clone()).unwrap_or_default()
     }
 
     pub(crate) fn running_record(&self, id: &ContainerId) -> Option<Arc<ContainerRecord>> {

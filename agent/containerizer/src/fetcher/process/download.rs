@@ -9,6 +9,7 @@ use ring::digest;
 use super::{BUFFER_BYTES, ProcessError, count_progress};
 use crate::fetcher::job::Limits;
 use crate::fetcher::s3::S3Object;
+use crate::host::min_rate::MinRate;
 use crate::host::retry::{Retries, Trouble};
 
 /// Maximum number of redirects. Not in Mesos.
@@ -106,7 +107,8 @@ impl Download {
             return Err(Trouble::Interrupted.error("the server has sent another part than the requested one"));
         }
         let expected = response.body().content_length();
-        let mut body = CompleteBody { body: response.into_body().into_reader(), expected, read: 0 };
+        let mut body =
+            CompleteBody { body: MinRate::new(response.into_body().into_reader()), expected, read: 0 };
         if !is_part {
             self.skip_delivered(&mut body)?;
             self.version = etag;

@@ -36,7 +36,7 @@ use ring::digest;
 use super::job::{CACHE_FULL, DISK_FULL, JOB_VARIABLE, Job, TEMPORARY_FAILURE, Target};
 use super::uri::{Handling, Source};
 use crate::host::account::{Account, AccountError};
-use crate::host::{os, retry};
+use crate::host::{StepError, os, retry};
 use budget::{Budget, Exceeded};
 use sandbox::{Sandbox, SandboxPath};
 
@@ -62,6 +62,8 @@ pub(super) enum ProcessError {
     Sandbox { path: PathBuf, source: io::Error },
     #[error(transparent)]
     Account(#[from] AccountError),
+    #[error(transparent)]
+    Confinement(#[from] StepError),
     #[error("cannot set resource limits for the fetcher process: {0}")]
     Limit(io::Error),
     #[error("cannot read {path}: {source}")]
@@ -132,6 +134,7 @@ pub fn main() -> ExitCode {
 fn run() -> Result<Option<u64>, ProcessError> {
     let text = std::env::var(JOB_VARIABLE).map_err(|_| ProcessError::NoJob)?;
     let job: Job = serde_json::from_str(&text)?;
+    job.confinement.join_cgroups()?;
     exit_without_progress(job.limits.stall_timeout);
     let account = job.user.as_deref().map(Account::find).transpose()?.flatten();
     match &job.target {
@@ -162,6 +165,11 @@ fn run() -> Result<Option<u64>, ProcessError> {
 /// Drops all privileges that the user does not have, opens the source, and limits the memory of the parsers.
 fn open_as_user(job: &Job, account: Option<Account>) -> Result<Box<dyn Read>, ProcessError> {
     umask(Mode::from_bits_truncate(0o022));
+    match job.source {
+        Some(Source::File(_)) => job.confinement.hide_directories()?,
+        Some(Source::Http(_) | Source::S3(_) | Source::External(_)) => job.confinement.enter_network()?,
+        Some(Source::Inline(_) | Source::Upload(_)) | None => {}
+    }
     if let Some(account) = account {
         account.switch_to()?;
     }

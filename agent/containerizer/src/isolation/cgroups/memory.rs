@@ -104,8 +104,11 @@ impl MemoryIsolator {
         // and be lost.
         let mut containers = lock(&self.inner.containers);
         let watcher = self.runtime.spawn(watching).abort_handle();
-        containers
-            .insert(container_id.clone(), WatchedContainer { watcher, limitation: None, pressure: None });
+        let watched = WatchedContainer { watcher, limitation: None, pressure: None };
+        // The cgroup was prepared before, for the container's downloads.
+        if let Some(earlier) = containers.insert(container_id.clone(), watched) {
+            earlier.watcher.abort();
+        }
     }
 }
 

@@ -5,6 +5,8 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use protocol::TeamName;
+
 use super::archive::ImageArchive;
 use super::digest::Digest;
 use super::login::Logins;
@@ -28,6 +30,8 @@ pub fn unpack(bytes: &[u8], work_dir: &Path) -> io::Result<()> {
         store: &store,
         keeper: &SoleUser,
         name: "image",
+        team: &TeamName::default(),
+        is_public: false,
         logins: &Logins::default(),
         first_id: FIRST_ID,
         progress: &PullProgress::default(),
@@ -49,6 +53,12 @@ impl LayerKeeper for SoleUser {
     fn claim(&self, _: BTreeSet<String>) -> io::Result<Box<dyn Send>> {
         Ok(Box::new(()))
     }
+
+    fn known_layers(&self, _: &TeamName) -> io::Result<BTreeSet<String>> {
+        Ok(BTreeSet::new())
+    }
+
+    fn add_known_layers(&self, _: &ImageLease) {}
 
     fn make_room(&self) -> io::Result<()> {
         Err(io::ErrorKind::StorageFull.into())

@@ -188,6 +188,7 @@ impl NewLayer<'_> {
 
     fn record(&mut self, path: &Path) -> io::Result<()> {
         self.written.insert(path.into());
+        self.puller.progress.count_file();
         self.name_bytes += path.as_os_str().len() + NAME_OVERHEAD_BYTES;
         if self.name_bytes > MAX_NAME_BYTES {
             Err(io::Error::other("the layer has too many files"))

@@ -3,7 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `reference`, `digest`, `manifest` | names of images, and the documents that describe them |
-//! | `login`, `registry`, `archive` | sources of images |
+//! | `login`, `registry`, `archive`, `reach` | sources of images, and those that a team may use |
 //! | `pull`, `puller`, `progress` | downloads and unpacks the layers that are missing |
 //! | `layer`, `overlay` | unpacks a layer, and stacks layers |
 //! | `copy` | copies an image for a container, where overlayfs is missing |
@@ -23,6 +23,7 @@ pub(super) mod manifest;
 pub(super) mod progress;
 pub(super) mod pull;
 mod puller;
+pub(super) mod reach;
 pub(super) mod reference;
 mod registry;
 pub(super) mod room;

@@ -1,6 +1,6 @@
 //! The progress of a pull.
 
-use std::io;
+use std::io::{self, Read};
 use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
@@ -9,13 +9,21 @@ use std::time::Duration;
 use libactor::sync::lock;
 
 use super::digest::Digest;
+use crate::disk_ledger::survey::DiskAmount;
+use crate::host::min_rate::MinRate;
 use crate::host::retry::Retries;
+
+/// The space that a file or a directory may take besides its content, in bytes: one block.
+const FILE_OVERHEAD_BYTES: u64 = 4096;
 
 /// Progress of a pull, shared with the launches that wait for it.
 #[derive(Debug, Default)]
 pub(crate) struct PullProgress {
     pub(super) received_bytes: AtomicU64,
     pub(super) total_bytes: AtomicU64,
+    /// The size and the number of all files that the pull has written, including those that it has removed again.
+    pub(super) written_bytes: AtomicU64,
+    written_files: AtomicU64,
     /// Number of the layer that is being unpacked, from 1.
     pub(super) unpacking: AtomicUsize,
     pub(super) layers: AtomicUsize,
@@ -26,9 +34,36 @@ pub(crate) struct PullProgress {
     cancelled: AtomicBool,
 }
 
+/// A response that ends when its pull is cancelled, even if it yields no files.
+struct CancellableBody<'a, R> {
+    body: R,
+    progress: &'a PullProgress,
+}
+
+impl<R: Read> Read for CancellableBody<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.progress.check()?;
+        self.body.read(buffer)
+    }
+}
+
 impl PullProgress {
+    /// Returns a reader of a response, which fails if the server trickles or the pull is cancelled.
+    pub(super) fn watch(&self, body: impl Read + Send) -> impl Read + Send {
+        CancellableBody { body: MinRate::new(body), progress: self }
+    }
+
     pub(super) fn add(&self, bytes: u64) {
         self.received_bytes.fetch_add(bytes, Relaxed);
+    }
+
+    pub(super) fn count_file(&self) {
+        self.written_files.fetch_add(1, Relaxed);
+        self.written_bytes.fetch_add(FILE_OVERHEAD_BYTES, Relaxed);
+    }
+
+    pub(super) fn written(&self) -> DiskAmount {
+        DiskAmount { bytes: self.written_bytes.load(Relaxed), inodes: self.written_files.load(Relaxed) }
     }
 
     pub(super) fn cancel(&self) {

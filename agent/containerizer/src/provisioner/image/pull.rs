@@ -17,14 +17,13 @@ use super::error::PullError;
 use super::manifest::{self, Descriptor};
 use super::puller::Puller;
 use super::reference::{DOCKER_HUB, ImageName, is_url};
-use super::registry::{Repository, Resolution, is_loopback};
+use super::registry::{Repository, Resolution, web_client};
 use super::settings::ImageBackend;
 use super::store::catalog::{ImageLease, MERGED_PREFIX, StoredImage};
 use super::store::directory::EMPTY_LAYER;
 use super::upload::UploadedImage;
 use super::{layer, login};
 use crate::host::files;
-use crate::host::http::WebClient;
 use crate::host::os::DiskSpace;
 use crate::host::retry::{RETRY_TIME, Retries, Trouble, is_temporary};
 use crate::plan::Overlay;
@@ -82,10 +81,11 @@ impl Puller<'_> {
     }
 
     fn pull_url(&self) -> io::Result<ImageLease> {
-        let client = WebClient::new(self.store.settings.stall_timeout, is_loopback(self.name))?;
+        let client = web_client(self.name, self)?;
         let receive = || {
             self.progress.received_bytes.store(0, Relaxed);
-            ImageArchive::receive(client.get(self.name, &[])?.unless_busy()?.success()?.into_reader(), self)
+            let reply = client.get(self.name, &[])?.unless_busy()?.success()?;
+            ImageArchive::receive(self.progress.watch(reply.into_reader()), self)
         };
         self.load(self.progress.retry(RETRY_TIME, receive)?)
     }
@@ -104,7 +104,7 @@ impl Puller<'_> {
             return self.load(ImageArchive::from_hdfs(source, image, self)?);
         }
         let resolve = |name: String| {
-            let repository = Repository::new(source, name, &self.store.settings, self.logins)?;
+            let repository = Repository::new(source, name, self)?;
             repository.resolve(image, self.progress, retry_time).map(|resolved| (repository, resolved))
         };
         // Mirrors of Docker Hub have official images in `library`. Other default registries need no prefix, as in Mesos.
@@ -153,44 +153,58 @@ impl Puller<'_> {
         // The query of a URL may be a signature.
         let name = self.name.split('?').next().unwrap_or_default().to_owned();
         lock(&self.progress.digest).clone_from(&digest);
-        let image = StoredImage { name, id: Digest::of(config), digest, layers: chain.collect(), defaults };
+        let image = StoredImage {
+            name,
+            id: Digest::of(config),
+            digest,
+            layers: chain.collect(),
+            defaults,
+            team: self.team.clone(),
+            is_public: self.is_public,
+        };
         let lease = self.keeper.lease(image)?;
         let layers = &lease.image.layers;
-        let missing = || {
-            Vec::from_iter(
-                (0..count).filter(|index| !self.store.path("layers").join(&layers[*index]).exists()),
-            )
+        // A team that only knows the digest of another team's private layer must download the layer like a new one.
+        let missing = || -> io::Result<Vec<usize>> {
+            let known = self.keeper.known_layers(self.team)?;
+            let is_usable = |layer: &String| {
+                (self.team.is_default() || known.contains(layer))
+                    && self.store.path("layers").join(layer).exists()
+            };
+            Ok((0..count).filter(|index| !is_usable(&layers[*index])).collect())
         };
-        let _claim = self.keeper.claim(missing().iter().map(|index| layers[*index].clone()).collect())?;
-        let missing = missing();
+        let _claim =
+            self.keeper.claim(missing()?.iter().map(|index| self.own_name(&layers[*index])).collect())?;
+        let missing = missing()?;
         let added = match lease.image.backend() {
             ImageBackend::Overlay => self.add_layers(source, layers, &missing, |archive, index| {
                 self.unpack(archive, &contents[index], &layers[..=index])
             }),
+            ImageBackend::Copy if missing.is_empty() => Ok(()),
             ImageBackend::Copy => self.add_merged(source, layers, &contents),
         };
         // The next pull continues the downloads of a cancelled one.
         if added.is_err() && self.progress.check().is_ok() {
             for index in missing {
-                files::remove(&self.store.path("downloads").join(&layers[index]))?;
+                files::remove(&self.store.path("downloads").join(self.own_name(&layers[index])))?;
             }
         }
-        added.map(|()| lease)
+        added?;
+        self.keeper.add_known_layers(&lease);
+        Ok(lease)
     }
 
-    /// Unpacks all layers into the highest one, unless it exists. `contents` are the digests of the uncompressed layers.
+    /// Unpacks all layers into the highest one. `contents` are the digests of the uncompressed layers.
     fn add_merged(&self, source: &LayerSource, layers: &[String], contents: &[Digest]) -> io::Result<()> {
         let Some((name, below)) = layers.split_last() else { return Ok(()) };
-        if !self.store.path("layers").join(name).exists() {
-            self.stage(name, Vec::new(), |overlay| {
-                let mut bytes = 0;
-                self.add_layers(source, layers, &Vec::from_iter(0..layers.len()), |archive, index| {
-                    bytes += layer::unpack(archive, &contents[index], overlay, self)?;
-                    Ok(())
-                })?;
-                Ok(bytes)
+        self.stage(name, Vec::new(), |overlay| {
+            let mut bytes = 0;
+            self.add_layers(source, layers, &Vec::from_iter(0..layers.len()), |archive, index| {
+                bytes += layer::unpack(archive, &contents[index], overlay, self)?;
+                Ok(())
             })?;
-        }
+            Ok(bytes)
+        })?;
         below.iter().try_for_each(|name| files::create_private(&self.store.path("layers").join(name)))
     }
 
@@ -202,7 +216,7 @@ impl Puller<'_> {
         missing: &[usize],
         mut unpack: impl FnMut(&mut (dyn Read + Send), usize) -> io::Result<()>,
     ) -> io::Result<()> {
-        let download = |index: usize| self.store.path("downloads").join(&layers[index]);
+        let download = |index: usize| self.store.path("downloads").join(self.own_name(&layers[index]));
         if let LayerSource::Registry(repository, all) = source {
             self.download(
                 repository,
@@ -274,7 +288,7 @@ impl Puller<'_> {
             changes: None,
             store: self.store.path("layers"),
             layers: below,
-            directory: self.store.path("staging").join(name),
+            directory: self.store.path("staging").join(self.own_name(name)),
             first_id: self.first_id,
             stored_first_id: None,
         };
@@ -282,7 +296,7 @@ impl Puller<'_> {
         self.ensure_room(DiskSpace::at(&overlay.store)?)?;
         let unpacked = fill(&overlay).and_then(|bytes| {
             fs::write(self.store.path("sizes").join(name), bytes.to_string())?;
-            fs::rename(overlay.directory.join("upper"), overlay.store.join(name))
+            self.store.add_layer(&overlay.directory.join("upper"), name)
         });
         unpacked.and(files::remove(&overlay.directory))
     }

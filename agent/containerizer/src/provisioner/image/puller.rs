@@ -3,12 +3,16 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read, Write};
+use std::sync::atomic::Ordering::Relaxed;
 
+use protocol::TeamName;
+
+use super::digest::Digest;
 use super::login::Logins;
 use super::progress::PullProgress;
 use super::room;
 use super::store::catalog::{ImageLease, StoredImage};
-use super::store::directory::StoreDirectory;
+use super::store::directory::{StoreDirectory, TEAM_SEPARATOR};
 use crate::host::os::DiskSpace;
 
 /// The services that a pull needs from its store. All methods may block.
@@ -16,8 +20,14 @@ pub(super) trait LayerKeeper: Sync {
     /// Protects the layers of an image from garbage collection, including those that do not exist yet.
     fn lease(&self, image: StoredImage) -> io::Result<ImageLease>;
 
-    /// Waits until no other pull works on one of these layers. Excludes others until the result is dropped.
-    fn claim(&self, layers: BTreeSet<String>) -> io::Result<Box<dyn Send>>;
+    /// Waits until no other pull has claimed one of these [names](Puller::own_name). Excludes others until the result is dropped.
+    fn claim(&self, names: BTreeSet<String>) -> io::Result<Box<dyn Send>>;
+
+    /// Returns the layers that a team may use without downloading them: those of its own images, and of public ones.
+    fn known_layers(&self, team: &TeamName) -> io::Result<BTreeSet<String>>;
+
+    /// Adds the layers of a complete image to those that are known, as long as the image has a lease.
+    fn add_known_layers(&self, lease: &ImageLease);
 
     /// Removes unused files until a pull can continue. Works on another thread, because the thread that unpacks a
     /// layer has that layer as its root directory.
@@ -30,6 +40,9 @@ pub(super) struct Puller<'a> {
     pub(super) keeper: &'a dyn LayerKeeper,
     /// Normalized name of the image.
     pub(super) name: &'a str,
+    pub(super) team: &'a TeamName,
+    /// See [`StoredImage::is_public`].
+    pub(super) is_public: bool,
     pub(super) logins: &'a Logins,
     /// ID on the host of the image's user 0.
     pub(super) first_id: u32,
@@ -37,6 +50,12 @@ pub(super) struct Puller<'a> {
 }
 
 impl Puller<'_> {
+    /// Returns the name under which this pull downloads and unpacks a layer. Each team has its own, so that it cannot
+    /// delay or continue the download of another one.
+    pub(super) fn own_name(&self, layer: &str) -> String {
+        format!("{layer}{TEAM_SEPARATOR}{}", Digest::of(self.team.as_str()).short())
+    }
+
     /// Returns when the pull may write to a disk in this state.
     ///
     /// # Errors
@@ -63,6 +82,7 @@ impl Puller<'_> {
             self.ensure_room(DiskSpace::of(file)?)?;
             file.write_all(&buffer[..count])?;
             total += count as u64;
+            self.progress.written_bytes.fetch_add(count as u64, Relaxed);
             copied(count as u64);
             self.progress.check()?;
         }

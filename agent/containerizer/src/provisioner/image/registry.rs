@@ -11,12 +11,12 @@ use libactor::sync::lock;
 use serde::Deserialize;
 
 use super::digest::{Digest, Hashing};
-use super::login::{self, Logins};
+use super::login;
 use super::manifest::{self, Descriptor};
 use super::progress::PullProgress;
 use super::puller::Puller;
+use super::reach::PullReach;
 use super::reference::ImageName;
-use super::settings::ImageSettings;
 use crate::host::http::{Reply, WebClient, escape, read_document};
 use crate::host::retry::{RETRY_TIME, Retries, Trouble};
 
@@ -50,22 +50,24 @@ pub(super) struct Repository {
 }
 
 /// Returns whether a registry or URL is on this host.
-pub(super) fn is_loopback(url: &str) -> bool {
+fn is_loopback(url: &str) -> bool {
     let host = login::host(url);
     let name =
         host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(host, |(name, _)| name);
     name == "localhost" || name.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
+/// Returns a client for a registry or URL, with the reach of the pull's team.
+pub(super) fn web_client(source: &str, puller: &Puller<'_>) -> io::Result<WebClient> {
+    let settings = &puller.store.settings;
+    WebClient::new(settings.stall_timeout, is_loopback(source), PullReach::of(puller.team, source, settings))
+}
+
 impl Repository {
     /// Prepares requests to a registry, which is a URL or a host.
-    pub(super) fn new(
-        registry: &str,
-        name: String,
-        settings: &ImageSettings,
-        logins: &Logins,
-    ) -> io::Result<Self> {
-        let client = WebClient::new(settings.stall_timeout, is_loopback(registry))?;
+    pub(super) fn new(registry: &str, name: String, puller: &Puller<'_>) -> io::Result<Self> {
+        let settings = &puller.store.settings;
+        let client = web_client(registry, puller)?;
         let may_be_plain =
             is_loopback(registry) || settings.insecure_registries.iter().any(|host| host == registry);
         let origin = if registry.contains("://") {
@@ -75,7 +77,13 @@ impl Repository {
         } else {
             format!("https://{registry}")
         };
-        Ok(Self { client, origin, name, basic: logins.basic(registry)?, authorization: Mutex::default() })
+        Ok(Self {
+            client,
+            origin,
+            name,
+            basic: puller.logins.basic(registry)?,
+            authorization: Mutex::default(),
+        })
     }
 
     /// Reads the documents of an image. Each one is requested again after passing errors, for up to `retry_time`.
@@ -87,7 +95,7 @@ impl Repository {
     ) -> io::Result<Resolution> {
         let document = |path: String| {
             progress.retry(retry_time, || {
-                read_document(self.get(&path, ("accept", MANIFEST_TYPES))?.into_reader())
+                read_document(progress.watch(self.get(&path, ("accept", MANIFEST_TYPES))?.into_reader()))
             })
         };
         let first = document(format!("manifests/{}", image.version()))?;
@@ -168,7 +176,7 @@ impl Repository {
             if reply.status() != 206 {
                 file.set_len(0)?;
             }
-            let rest = reply.into_reader().take(layer.size - present()?);
+            let rest = puller.progress.watch(reply.into_reader()).take(layer.size - present()?);
             puller.copy(rest, file, |count| puller.progress.add(count))?;
         }
         if present()? < layer.size {

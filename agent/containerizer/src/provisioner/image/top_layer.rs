@@ -75,6 +75,8 @@ impl TopLayers {
             digest: None,
             layers: vec![name],
             defaults: Default::default(),
+            team: Default::default(),
+            is_public: false,
         })?;
         if !layer.exists() {
             write(&staged, &contents, first_id)?;

@@ -13,7 +13,7 @@ use crate::fetcher::{UploadReader, UploadSource};
 #[derive(Clone)]
 pub(crate) struct UploadedImage {
     source: UploadSource,
-    pub(crate) team: TeamName,
+    team: TeamName,
     hash: ChunkHash,
     /// Drives the requests, because a pull has a thread without a runtime.
     runtime: Handle,

@@ -319,7 +319,7 @@ impl ContainerNetwork<'_> {
 
     /// Opens the namespace, if it exists. After a reboot, only the mount point is left.
     #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
-    pub(super) fn mounted_namespace(&self) -> Option<File> {
+    pub(crate) fn mounted_namespace(&self) -> Option<File> {
         File::open(self.namespace())
             .ok()
             .filter(|file| fstatfs(file).is_ok_and(|found| found.filesystem_type() == NSFS_MAGIC))

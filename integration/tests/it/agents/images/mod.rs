@@ -4,6 +4,7 @@ mod bandwidth;
 mod boundary;
 mod bridge;
 mod copies;
+mod costs;
 mod docker;
 mod flags;
 mod gvisor;

@@ -58,6 +58,12 @@ pub(super) fn cluster_with_volume() -> (ImageCluster, Resources) {
 
 fn cluster_with_changed_volume(change: fn(Value) -> Value) -> (ImageCluster, Resources) {
     let mut test = ImageCluster::start("", &["--resources=cpus:4;mem:1024;disk(db):100"]);
+    let resources = add_volume(&mut test, change);
+    (test, resources)
+}
+
+/// Creates a volume of 10 MB for the role `db`, and replaces the framework by one in that role.
+pub(super) fn add_volume(test: &mut ImageCluster, change: fn(Value) -> Value) -> Resources {
     let disk = json!({"persistence": {"id": "v"}, "volume": {"mode": "RW", "container_path": "/data"}});
     let scalar = |name: &str, value: u32| json!({"name": name, "type": "SCALAR", "scalar": {"value": value}});
     let volume = change(scalar("disk", 10).with("role", "db").with("disk", disk));
@@ -70,7 +76,7 @@ fn cluster_with_changed_volume(change: fn(Value) -> Value) -> (ImageCluster, Res
     let resources = json!([scalar("cpus", 1), scalar("mem", 32), volume]);
     let resources = Resources::from_json(&resources.to_string()).unwrap();
     test.framework = TestFramework::start_in_role(&test.cluster, "db", true, "db".into());
-    (test, resources)
+    resources
 }
 
 #[test]

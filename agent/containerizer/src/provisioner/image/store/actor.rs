@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, Weak};
 
 use libactor::{Clock, Counter, Node, SpawnError, Timing};
+use protocol::TeamName;
 use tokio::sync::watch;
 
 use super::catalog::{Catalog, ImageLease, ImageRecord, ImageRequest, StoredImage};
@@ -13,27 +14,23 @@ use super::directory::StoreDirectory;
 use super::garbage;
 use super::handle::ImageStore;
 use super::message::{Availability, GarbageScope, SharedPull, StoreMessage, Sweep};
+use crate::disk_ledger::survey::DiskUsers;
 use crate::host::actor::{Address, DropNotice, Responder, Service, respond};
 use crate::host::context::During;
 use crate::host::disk_space::OtherCache;
 use crate::host::threads::on_thread;
+use crate::host::turns::Turns;
 use crate::provisioner::image::error::PullError;
 use crate::provisioner::image::login::Logins;
 use crate::provisioner::image::progress::PullProgress;
 use crate::provisioner::image::puller::Puller;
 use crate::provisioner::image::settings::ImageSettings;
-use crate::provisioner::image::upload::UploadedImage;
 use crate::sandbox_gc::reclaim::Reclaimer;
 
-/// Maximum number of images that are pulled at once. Not in Mesos.
-const MAX_PULLS: usize = 8;
-
-/// A pull that waits until fewer than [`MAX_PULLS`] are running.
-struct QueuedPull {
-    request: ImageRequest,
-    logins: Logins,
-    pull: Weak<SharedPull>,
-}
+/// Maximum number of images that one team pulls at once. Not in Mesos.
+const MAX_PULLS_PER_TEAM: usize = 8;
+/// Number of concurrent pulls that all teams share. Not in Mesos.
+const SHARED_PULLS: usize = 2 * MAX_PULLS_PER_TEAM;
 
 /// A pull that waits until no other works on one of its layers.
 struct WaitingClaim {
@@ -50,17 +47,21 @@ struct WaitingLease {
 /// A change of the records or a removal of layers. Changes run one at a time.
 enum StoreChange {
     Persist(ImageRecord),
-    Collect { scope: GarbageScope, responder: Responder<io::Result<bool>> },
+    /// Removes a record that has left the catalog.
+    Remove(ImageRecord),
+    Collect {
+        scope: GarbageScope,
+        responder: Responder<io::Result<bool>>,
+    },
 }
 
 /// The state of the image store, which serves requests once it is spawned.
 pub(crate) struct StoreActor {
     store: ImageStore,
     catalog: Catalog,
-    /// Queued and running pulls by the name of their record.
-    pulls: BTreeMap<String, Weak<SharedPull>>,
-    queued_pulls: VecDeque<QueuedPull>,
-    running_pulls: usize,
+    /// Queued and running pulls by their team and the name of their record.
+    pulls: BTreeMap<(TeamName, String), Weak<SharedPull>>,
+    turns: Turns<TeamName>,
     /// Layers that a pull is working on.
     claimed: BTreeSet<String>,
     waiting_claims: Vec<WaitingClaim>,
@@ -101,6 +102,11 @@ impl Service for StoreActor {
                     self.claim(claim);
                 }
             }
+            StoreMessage::KnownLayers { team, responder } => {
+                respond(responder, self.catalog.known_layers(&team))
+            }
+            StoreMessage::Complete(lease) => self.catalog.complete(&lease),
+            StoreMessage::DiskUsers(responder) => respond(responder, self.disk_users()),
             StoreMessage::List(responder) => respond(responder, self.catalog.list()),
             StoreMessage::Recovered => self.is_recovered = true,
             StoreMessage::Collect { scope, responder } => {
@@ -120,7 +126,6 @@ impl Service for StoreActor {
             StoreMessage::Evict { excluded, responder } => respond(responder, self.catalog.evict(&excluded)),
             StoreMessage::Changed => self.is_changing = false,
         }
-        self.start_pulls();
         self.start_change();
     }
 }
@@ -133,8 +138,7 @@ impl StoreActor {
             catalog: Catalog::new(directory.read_records()?),
             store: ImageStore { address: Address::new(), directory: Arc::new(directory) },
             pulls: BTreeMap::new(),
-            queued_pulls: VecDeque::new(),
-            running_pulls: 0,
+            turns: Turns::new(MAX_PULLS_PER_TEAM, SHARED_PULLS),
             claimed: BTreeSet::new(),
             waiting_claims: Vec::new(),
             waiting_leases: None,
@@ -172,8 +176,8 @@ impl StoreActor {
             return Ok(Availability::Stored(lease));
         }
         self.pulls.retain(|_, pull| pull.upgrade().is_some_and(|pull| pull.outcome.borrow().is_none()));
-        self.queued_pulls.retain(|queued| queued.pull.strong_count() > 0);
-        let key = request.key(&request.name);
+        // A team never waits for the pull of another one, which may be far back in that team's queue.
+        let key = (request.team.clone(), request.key(&request.name));
         if let Some(pull) = self.pulls.get(&key).and_then(Weak::upgrade) {
             return Ok(Availability::Pulling(pull));
         }
@@ -181,33 +185,34 @@ impl StoreActor {
         let logins = of_agent.with(request.login.as_deref()).during("its login is invalid")?;
         let pull = Arc::new(SharedPull { progress: Arc::default(), outcome: watch::Sender::new(None) });
         self.pulls.insert(key, Arc::downgrade(&pull));
-        self.queued_pulls.push_back(QueuedPull { request, logins, pull: Arc::downgrade(&pull) });
+        self.start_pull(request, logins, &pull);
         Ok(Availability::Pulling(pull))
     }
 
-    fn start_pulls(&mut self) {
-        while self.running_pulls < MAX_PULLS
-            && let Some(QueuedPull { request, logins, pull }) = self.queued_pulls.pop_front()
-        {
-            let Some(progress) = pull.upgrade().map(|pull| pull.progress.clone()) else { continue };
-            self.running_pulls += 1;
-            let store = self.store.clone();
-            let name = request.name.clone();
-            let first_id = request.first_id;
-            let upload = request.upload.clone();
-            let work = move || run_pull(&store, &name, first_id, upload.as_ref(), &logins, &progress);
-            let address = self.store.address.clone();
-            let pull_time = self.pull_time.clone();
-            libactor::task::spawn(async move {
-                let clock = Clock::real();
-                let start = clock.now();
-                let outcome = on_thread(work).await;
-                if outcome.is_ok() {
-                    pull_time.record(clock.now().since(start));
-                }
-                address.tell(StoreMessage::Pulled { request, pull, outcome });
-            });
-        }
+    /// Starts a task that pulls an image when its team has a turn, unless the pull is cancelled before.
+    fn start_pull(&self, request: ImageRequest, logins: Logins, pull: &Arc<SharedPull>) {
+        let store = self.store.clone();
+        let turns = self.turns.clone();
+        let pull_time = self.pull_time.clone();
+        let progress = pull.progress.clone();
+        let mut ended = pull.outcome.subscribe();
+        let pull = Arc::downgrade(pull);
+        libactor::task::spawn(async move {
+            let _turn = tokio::select! {
+                biased;
+                _ = ended.changed() => return,
+                turn = turns.acquire(request.team.clone()) => turn,
+            };
+            let address = store.address.clone();
+            let clock = Clock::real();
+            let start = clock.now();
+            let own = request.clone();
+            let outcome = on_thread(move || run_pull(&store, &own, &logins, &progress)).await;
+            if outcome.is_ok() {
+                pull_time.record(clock.now().since(start));
+            }
+            address.tell(StoreMessage::Pulled { request, pull, outcome });
+        });
     }
 
     fn pulled(
@@ -216,10 +221,10 @@ impl StoreActor {
         pull: &Weak<SharedPull>,
         outcome: Result<ImageLease, PullError>,
     ) {
-        self.running_pulls -= 1;
         if let Ok(ImageLease { image }) = &outcome {
             tracing::info!(image = image.name, id = %image.id, "image pulled");
             let records = self.catalog.insert(request, image);
+            self.changes.extend(self.catalog.trim(&request.team).into_iter().map(StoreChange::Remove));
             // The records are written when the layers are durable. Containers need not wait for that.
             let directory = self.store.directory.clone();
             self.store.address.delegate(move || directory.sync().map(|()| records), StoreMessage::Synced);
@@ -230,6 +235,19 @@ impl StoreActor {
             }
             pull.outcome.send_replace(Some(outcome.map_err(Arc::new)));
         }
+    }
+
+    fn disk_users(&self) -> DiskUsers {
+        let paths = |layers: BTreeSet<String>| {
+            layers.iter().map(|name| self.store.path("layers").join(name)).collect()
+        };
+        let layers = self.catalog.layers_of_teams().into_iter().map(|(team, layers)| (team, paths(layers)));
+        let pulls = self.pulls.iter().filter_map(|((team, _), pull)| {
+            let running =
+                pull.upgrade().filter(|pull| pull.outcome.borrow().is_none() && !team.is_default())?;
+            Some((team.clone(), running.progress.written()))
+        });
+        DiskUsers { layers: layers.collect(), pulls: pulls.collect(), ..DiskUsers::default() }
     }
 
     fn claim(&mut self, claim: WaitingClaim) {
@@ -271,6 +289,18 @@ impl StoreActor {
                         },
                     );
                 }
+                StoreChange::Remove(record) if self.catalog.contains(&record.key) => continue,
+                StoreChange::Remove(record) => {
+                    self.store.address.delegate(
+                        move || store.directory.remove_record(&record),
+                        |removed| {
+                            if let Err(error) = removed {
+                                tracing::warn!(%error, "cannot remove the record of an image");
+                            }
+                            StoreMessage::Changed
+                        },
+                    );
+                }
                 StoreChange::Collect { scope, responder } => {
                     let is_recovered = self.is_recovered;
                     self.store.address.delegate(
@@ -294,15 +324,22 @@ fn warn_unrecorded(error: &io::Error) {
 /// Pulls an image. May block for a long time.
 fn run_pull(
     store: &ImageStore,
-    name: &str,
-    first_id: u32,
-    upload: Option<&UploadedImage>,
+    request: &ImageRequest,
     logins: &Logins,
     progress: &PullProgress,
 ) -> Result<ImageLease, PullError> {
     store.directory.create().during("cannot create the store")?;
-    let outcome =
-        Puller { store: &store.directory, keeper: store, name, logins, first_id, progress }.pull(upload);
+    let puller = Puller {
+        store: &store.directory,
+        keeper: store,
+        name: &request.name,
+        team: &request.team,
+        is_public: request.is_public(),
+        logins,
+        first_id: request.first_id,
+        progress,
+    };
+    let outcome = puller.pull(request.upload.as_ref());
     // The layers of a cancelled pull stay until the next collection, because its task is often launched again.
     if outcome.is_err()
         && progress.check().is_ok()

@@ -20,6 +20,9 @@ pub(crate) const EMPTY_LAYER: &str = "_empty";
 /// Start of the names of top layers.
 pub(crate) const TOP_LAYER_PREFIX: &str = "_top";
 
+/// Separates the name of a layer from its team in the names of downloads.
+pub(crate) const TEAM_SEPARATOR: char = '.';
+
 /// The directory of the store, which the first pull creates.
 #[derive(Debug)]
 pub(crate) struct StoreDirectory {
@@ -143,6 +146,14 @@ impl StoreDirectory {
         Ok(records)
     }
 
+    /// Moves an unpacked layer into the store, unless another team's pull has already added it.
+    pub(crate) fn add_layer(&self, unpacked: &Path, name: &str) -> io::Result<()> {
+        // A rename would replace an empty layer that containers have mounted.
+        let _exclusive = lock(&self.lock);
+        let layer = self.path("layers").join(name);
+        if layer.exists() { Ok(()) } else { fs::rename(unpacked, layer) }
+    }
+
     /// Waits until all layers are durable.
     pub(super) fn sync(&self) -> io::Result<()> {
         linux::durable::sync_file_system(&self.root)
@@ -175,7 +186,8 @@ impl StoreDirectory {
     ) -> io::Result<()> {
         for kind in ["layers", "sizes", "downloads"] {
             for name in files::names(&self.path(kind))? {
-                if name == EMPTY_LAYER || needed.contains(&name) {
+                let layer = name.split(TEAM_SEPARATOR).next().unwrap_or_default();
+                if name == EMPTY_LAYER || needed.contains(layer) {
                     continue;
                 }
                 let path = self.path(kind).join(&name);

@@ -25,11 +25,14 @@ pub(super) fn collect(store: &ImageStore, scope: &GarbageScope, is_recovered: bo
         return Ok(false);
     }
     if !is_recovered {
+        if matches!(scope, GarbageScope::Abandoned) {
+            return Ok(false);
+        }
         return Err(io::Error::other("the agent is still recovering its containers"));
     }
     let download_lifetime = match scope {
         GarbageScope::Remains | GarbageScope::Headroom => DOWNLOAD_LIFETIME,
-        GarbageScope::Shortage | GarbageScope::All { .. } => Duration::ZERO,
+        GarbageScope::Abandoned | GarbageScope::Shortage | GarbageScope::All { .. } => Duration::ZERO,
     };
     let mut excluded = directory.settings.excluded_images.clone();
     if let GarbageScope::All { excluded: of_request } = scope {
@@ -56,7 +59,7 @@ pub(super) fn collect(store: &ImageStore, scope: &GarbageScope, is_recovered: bo
 
 fn needs_room(directory: &StoreDirectory, scope: &GarbageScope) -> io::Result<bool> {
     Ok(match scope {
-        GarbageScope::Remains => false,
+        GarbageScope::Remains | GarbageScope::Abandoned => false,
         GarbageScope::Headroom => {
             let used = DiskSpace::at(&directory.root)?.used_millionths() as f64 / 1e6;
             1.0 - used < directory.settings.disk_headroom

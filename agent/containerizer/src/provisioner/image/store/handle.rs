@@ -6,12 +6,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use protocol::TeamName;
 use protocol::wire::v1;
 use serde::Serialize;
 
 use super::catalog::{ImageLease, ImageRequest, ListedImage, StoredImage};
 use super::directory::StoreDirectory;
 use super::message::{Availability, GarbageScope, StoreMessage};
+use crate::disk_ledger::survey::DiskUsers;
 use crate::host::actor::{ActorStopped, Address};
 use crate::host::disk_space::OtherCache;
 use crate::host::threads::on_thread;
@@ -51,12 +53,14 @@ impl ImageStore {
     pub(crate) async fn get(
         &self,
         image: &v1::Image,
+        team: &TeamName,
         first_id: u32,
         upload: Option<UploadedImage>,
         report: impl Fn(&PullProgress),
     ) -> Result<ImageLease, PullError> {
         let docker = image.docker.as_ref().ok_or(PullError::Unnamed)?;
         let request = ImageRequest {
+            team: team.clone(),
             given_name: docker.name.clone(),
             name: normalize(&docker.name)?,
             first_id,
@@ -111,9 +115,19 @@ impl ImageStore {
         self.address.ask_blocking(|responder| StoreMessage::Collect { scope, responder })?
     }
 
-    /// Removes unused images while the disk has too little room. May block.
-    pub(crate) fn restore_headroom(&self) -> io::Result<()> {
-        self.collect(GarbageScope::Headroom).map(drop)
+    /// Removes unused images while the disk has too little room. Returns whether it has removed one. May block.
+    pub(crate) fn restore_headroom(&self) -> io::Result<bool> {
+        self.collect(GarbageScope::Headroom)
+    }
+
+    /// Removes the downloads and layers of cancelled pulls. May block.
+    pub(crate) fn remove_abandoned_pulls(&self) -> io::Result<()> {
+        self.collect(GarbageScope::Abandoned).map(drop)
+    }
+
+    /// Returns the layers and the pulls of the teams. May block.
+    pub(crate) fn disk_users(&self) -> io::Result<DiskUsers> {
+        Ok(self.address.ask_blocking(StoreMessage::DiskUsers)?)
     }
 
     /// Removes the remains of interrupted pulls, whose layers a power failure may have damaged. Must be called
@@ -164,6 +178,15 @@ impl LayerKeeper for ImageStore {
 
     fn claim(&self, layers: BTreeSet<String>) -> io::Result<Box<dyn Send>> {
         Ok(Box::new(self.address.ask_blocking(|responder| StoreMessage::Claim { layers, responder })?))
+    }
+
+    fn known_layers(&self, team: &TeamName) -> io::Result<BTreeSet<String>> {
+        let team = team.clone();
+        Ok(self.address.ask_blocking(|responder| StoreMessage::KnownLayers { team, responder })?)
+    }
+
+    fn add_known_layers(&self, lease: &ImageLease) {
+        self.address.tell(StoreMessage::Complete(lease.clone()));
     }
 
     fn make_room(&self) -> io::Result<()> {

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Weak};
 
+use protocol::TeamName;
 use tokio::sync::watch;
 
 use super::catalog::{ImageLease, ImageRecord, ImageRequest, ListedImage, StoredImage};
+use crate::disk_ledger::survey::DiskUsers;
 use crate::host::actor::{DropNotice, Responder};
 use crate::provisioner::image::error::PullError;
 use crate::provisioner::image::progress::PullProgress;
@@ -31,13 +33,22 @@ pub(crate) enum StoreMessage {
         image: StoredImage,
         responder: Responder<ImageLease>,
     },
-    /// Requests the exclusive right to download and unpack these layers.
+    /// Requests the exclusive right to download and unpack layers under these names.
     Claim {
         layers: BTreeSet<String>,
         responder: Responder<DropNotice<StoreMessage>>,
     },
     Unclaim(BTreeSet<String>),
+    /// Requests the layers that a team may use without downloading them.
+    KnownLayers {
+        team: TeamName,
+        responder: Responder<BTreeSet<String>>,
+    },
+    /// A pull has all its layers, and is about to release its claim.
+    Complete(ImageLease),
     List(Responder<Vec<ListedImage>>),
+    /// Requests the layers and the pulls of the teams.
+    DiskUsers(Responder<DiskUsers>),
     /// All recovered containers have their leases, so garbage can be collected.
     Recovered,
     /// Collects garbage. The response tells whether an image was removed.
@@ -81,6 +92,8 @@ impl Drop for SharedPull {
 pub(crate) enum GarbageScope {
     /// Only what belongs to no image.
     Remains,
+    /// Abandoned downloads too, however young they are.
+    Abandoned,
     /// Unused images, while less of the disk is free than its headroom.
     Headroom,
     /// Abandoned downloads, and unused images while the disk is too full for a pull.

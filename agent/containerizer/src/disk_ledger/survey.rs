@@ -1,0 +1,279 @@
+//! Measures what each team has on the disk of the work directory.
+#![expect(
+    clippy::disallowed_methods,
+    reason = "only the agent and the kernel write above the measured trees"
+)]
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use linux::task_dir::TaskDir;
+use protocol::{ContainerId, TeamName};
+
+use super::balance::DiskBalance;
+use crate::host::disk_label::DiskLabel;
+use crate::host::disk_space::Shortage;
+use crate::host::os::DiskSpace;
+use crate::host::{files, volumes};
+use crate::plan::layout::executor_directories;
+
+/// Containers that exceed their request by less are no culprits, in bytes. Not in Mesos.
+const MIN_EXCESS_BYTES: u64 = 1 << 20;
+/// The same for inodes: a hundredth of those of the disk, but at least this number. Not in Mesos.
+const MIN_EXCESS_INODES: u64 = 64;
+
+/// An amount of both resources of a disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct DiskAmount {
+    pub(crate) bytes: u64,
+    pub(crate) inodes: u64,
+}
+
+impl DiskAmount {
+    pub(crate) fn of(self, shortage: Shortage) -> u64 {
+        match shortage {
+            Shortage::Bytes => self.bytes,
+            Shortage::Inodes => self.inodes,
+        }
+    }
+
+    pub(super) fn plus(self, other: Self) -> Self {
+        Self {
+            bytes: self.bytes.saturating_add(other.bytes),
+            inodes: self.inodes.saturating_add(other.inodes),
+        }
+    }
+
+    pub(super) fn beyond(self, other: Self) -> Self {
+        Self {
+            bytes: self.bytes.saturating_sub(other.bytes),
+            inodes: self.inodes.saturating_sub(other.inodes),
+        }
+    }
+}
+
+/// The size of a directory that no longer changes.
+pub(crate) struct FixedSize {
+    pub(super) amount: DiskAmount,
+    /// A run that starts during a survey looks completed. Its real end sets this time of its sandbox.
+    modified: SystemTime,
+}
+
+/// The users of the disk that its files do not name.
+#[derive(Debug, Default)]
+pub(crate) struct DiskUsers {
+    pub(crate) work_dir: PathBuf,
+    /// The directory of the fetcher's cache.
+    pub(crate) cache_dir: Option<PathBuf>,
+    pub(crate) containers: Vec<ContainerFiles>,
+    /// The layers of the images that each team has pulled or uses.
+    pub(crate) layers: BTreeMap<TeamName, BTreeSet<PathBuf>>,
+    /// The amounts that the running pulls have written.
+    pub(crate) pulls: Vec<(TeamName, DiskAmount)>,
+}
+
+/// An outermost container that is starting or running, together with the containers in it.
+#[derive(Debug)]
+pub(crate) struct ContainerFiles {
+    pub(crate) container_id: ContainerId,
+    pub(crate) team: TeamName,
+    pub(crate) requested_bytes: u64,
+    pub(crate) sandbox: PathBuf,
+    /// The directories with the changes to its images.
+    pub(crate) changes: Vec<PathBuf>,
+    pub(crate) layers: Vec<PathBuf>,
+    /// The volumes to which it can write.
+    pub(crate) volumes: Vec<PathBuf>,
+    pub(crate) processes: Vec<i32>,
+}
+
+/// A container that uses more of the disk than it has requested. The amounts are bytes or inodes.
+#[derive(Debug)]
+pub(crate) struct Culprit {
+    pub(crate) container_id: ContainerId,
+    pub(crate) team: TeamName,
+    pub(crate) used: u64,
+    excess: u64,
+}
+
+struct MeasuredContainer {
+    container_id: ContainerId,
+    team: TeamName,
+    used: DiskAmount,
+    excess: DiskAmount,
+}
+
+/// The result of one measurement.
+pub(crate) struct DiskSurvey {
+    capacity: DiskAmount,
+    pub(super) excess: BTreeMap<TeamName, DiskAmount>,
+    containers: Vec<MeasuredContainer>,
+}
+
+impl DiskSurvey {
+    /// Measures the disk. `fixed_sizes` spares later surveys the directories that no longer change. May take long.
+    pub(crate) fn take(
+        users: &DiskUsers,
+        space: DiskSpace,
+        fixed_sizes: &mut BTreeMap<PathBuf, FixedSize>,
+    ) -> Self {
+        let capacity = DiskAmount { bytes: space.bytes.total, inodes: space.inodes.total };
+        let device = fs::metadata(&users.work_dir).map(|about| about.dev()).ok();
+        let mut scale = Scale { capacity, device, earlier: std::mem::take(fixed_sizes), fixed_sizes };
+        let mut survey = Self { capacity, excess: BTreeMap::new(), containers: Vec::new() };
+        let mut excess_of_volumes = BTreeMap::new();
+        for path in volumes::directories_in(&users.work_dir).chain(cached_files(users)) {
+            let Some(DiskLabel { team, requested_bytes }) = DiskLabel::read(&path) else { continue };
+            let excess = scale.weigh(&path).beyond(scale.allowance(requested_bytes));
+            survey.charge(&team, excess);
+            excess_of_volumes.insert(path, excess);
+        }
+        let mut charged_layers = BTreeSet::new();
+        for container in &users.containers {
+            let ContainerFiles { container_id, team, .. } = container;
+            let mut used =
+                scale.weigh(&container.sandbox).plus(scale.weigh_deleted_files(&container.processes));
+            used = container.changes.iter().fold(used, |sum, path| sum.plus(scale.weigh(path)));
+            let new_layers = container.layers.iter().filter(|layer| charged_layers.insert((team, *layer)));
+            used = new_layers.fold(used, |sum, layer| sum.plus(scale.weigh_fixed(layer)));
+            let excess = used.beyond(scale.allowance(container.requested_bytes));
+            survey.charge(team, excess);
+            let volumes = container.volumes.iter().filter_map(|path| excess_of_volumes.get(path).copied());
+            let in_volumes = volumes.fold(DiskAmount::default(), DiskAmount::plus);
+            survey.containers.push(MeasuredContainer {
+                container_id: container_id.clone(),
+                team: team.clone(),
+                used: used.plus(in_volumes),
+                excess: excess.plus(in_volumes),
+            });
+        }
+        for (team, layers) in &users.layers {
+            for layer in layers.iter().filter(|layer| !charged_layers.contains(&(team, *layer))) {
+                survey.charge(team, scale.weigh_fixed(layer));
+            }
+        }
+        for (team, written) in &users.pulls {
+            survey.charge(team, *written);
+        }
+        let running = BTreeSet::from_iter(users.containers.iter().map(|container| &container.sandbox));
+        let runs =
+            executor_directories(&users.work_dir).flat_map(|one| files::directories(&one.join("runs")));
+        for sandbox in runs.filter(|sandbox| !running.contains(sandbox)) {
+            survey.charge(&DiskLabel::read(&sandbox).unwrap_or_default().team, scale.weigh_fixed(&sandbox));
+        }
+        survey
+    }
+
+    fn charge(&mut self, team: &TeamName, amount: DiskAmount) {
+        let excess = self.excess.entry(team.clone()).or_default();
+        *excess = excess.plus(amount);
+    }
+
+    pub(crate) fn balance(&self, shortage: Shortage) -> DiskBalance {
+        let excess = self.excess.iter().map(|(team, excess)| (team.clone(), excess.of(shortage))).collect();
+        DiskBalance { excess, growing: BTreeSet::new(), capacity: self.capacity.of(shortage) }
+    }
+
+    /// Returns the containers that exceed their requests, the largest first.
+    pub(crate) fn culprits(&self, shortage: Shortage) -> Vec<Culprit> {
+        let least =
+            DiskAmount { bytes: MIN_EXCESS_BYTES, inodes: MIN_EXCESS_INODES.max(self.capacity.inodes / 100) };
+        let exceeding = self.containers.iter().filter(|one| one.excess.of(shortage) >= least.of(shortage));
+        let mut culprits = Vec::from_iter(exceeding.map(|one| Culprit {
+            container_id: one.container_id.clone(),
+            team: one.team.clone(),
+            used: one.used.of(shortage),
+            excess: one.excess.of(shortage),
+        }));
+        culprits.sort_by_key(|culprit| Reverse(culprit.excess));
+        culprits
+    }
+}
+
+fn cached_files(users: &DiskUsers) -> impl Iterator<Item = PathBuf> {
+    let entries = users.cache_dir.iter().flat_map(fs::read_dir).flatten();
+    entries.flatten().map(|entry| entry.path())
+}
+
+/// Measures files on one disk.
+struct Scale<'a> {
+    capacity: DiskAmount,
+    device: Option<u64>,
+    /// The fixed sizes of the previous survey. Those that this survey does not need are dropped with it.
+    earlier: BTreeMap<PathBuf, FixedSize>,
+    fixed_sizes: &'a mut BTreeMap<PathBuf, FixedSize>,
+}
+
+impl Scale<'_> {
+    fn allowance(&self, requested_bytes: u64) -> DiskAmount {
+        let inodes = u128::from(requested_bytes) * u128::from(self.capacity.inodes);
+        let inodes = inodes / u128::from(self.capacity.bytes.max(1));
+        DiskAmount { bytes: requested_bytes, inodes: u64::try_from(inodes).unwrap_or(u64::MAX) }
+    }
+
+    /// Measures a file or a tree. One that is missing or on another disk has no size.
+    fn weigh(&self, path: &Path) -> DiskAmount {
+        let about = fs::symlink_metadata(path).ok().filter(|about| Some(about.dev()) == self.device);
+        let Some(about) = about else { return DiskAmount::default() };
+        if !about.is_dir() {
+            return size_of_file(&about);
+        }
+        match TaskDir::open(path).and_then(|tree| tree.measure(&|_| false, &mut || true)) {
+            // Otherwise a task could hide its files in deep directories.
+            Ok(used) if used.incomplete => self.capacity,
+            Ok(used) => DiskAmount { bytes: used.bytes, inodes: used.inodes },
+            Err(error) => {
+                if error.kind() != io::ErrorKind::NotFound {
+                    tracing::warn!(path = %path.display(), %error, "cannot measure the disk usage of a directory");
+                }
+                DiskAmount::default()
+            }
+        }
+    }
+
+    fn weigh_fixed(&mut self, path: &Path) -> DiskAmount {
+        let Ok(modified) = fs::symlink_metadata(path).and_then(|about| about.modified()) else {
+            return DiskAmount::default();
+        };
+        let known =
+            self.fixed_sizes.get(path).or(self.earlier.get(path)).filter(|size| size.modified == modified);
+        let amount = known.map_or_else(|| self.weigh(path), |size| size.amount);
+        self.fixed_sizes.insert(path.to_owned(), FixedSize { amount, modified });
+        amount
+    }
+
+    /// Measures the files that processes have deleted, but still have open or mapped. No directory lists them.
+    fn weigh_deleted_files(&self, processes: &[i32]) -> DiskAmount {
+        let lists =
+            processes.iter().flat_map(|pid| ["fd", "map_files"].map(|list| format!("/proc/{pid}/{list}")));
+        // Processes exit, and close their files, at any moment.
+        let links = lists.flat_map(fs::read_dir).flatten().flatten().map(|entry| entry.path());
+        let mut sizes = BTreeMap::new();
+        for link in links.filter(|link| is_deleted(link)) {
+            let Ok(about) = fs::metadata(&link) else { continue };
+            // An overlay has a device of its own, but reports the capacity of the disk with its changes.
+            let is_in_overlay =
+                || DiskSpace::at(&link).is_ok_and(|disk| disk.bytes.total == self.capacity.bytes);
+            if about.is_file() && (Some(about.dev()) == self.device || is_in_overlay()) {
+                sizes.insert((about.dev(), about.ino()), size_of_file(&about));
+            }
+        }
+        sizes.into_values().fold(DiskAmount::default(), DiskAmount::plus)
+    }
+}
+
+fn is_deleted(link: &Path) -> bool {
+    // The path of a very deep file cannot be read.
+    let is_marked =
+        fs::read_link(link).map_or(true, |path| path.as_os_str().as_encoded_bytes().ends_with(b" (deleted)"));
+    is_marked && fs::metadata(link).is_ok_and(|about| about.nlink() == 0)
+}
+
+fn size_of_file(about: &fs::Metadata) -> DiskAmount {
+    DiskAmount { bytes: about.blocks().saturating_mul(512), inodes: 1 }
+}
