@@ -32,7 +32,7 @@ pub(crate) async fn handle(api: Arc<Api>, request: HttpRequest) -> Result<HttpRe
             CallError::NotYet(_) => ErrorResponse::not_implemented(),
         })
     };
-    let decoded = LARGE_BODIES.read(request.body.len(), decode).await;
+    let decoded = LARGE_BODIES.read_for(request.identity.principal(), request.body.len(), decode).await;
     let (framework_id, executor_id, call) = decoded.ok_or_else(ErrorResponse::unavailable)??;
     executor_identity::check(&api, &request.identity, &framework_id, &executor_id).await?;
     let mut opened = None;

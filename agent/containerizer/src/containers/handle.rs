@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use libactor::turns::Turns;
 use libactor::{Node, SpawnError};
 use protocol::{ContainerId, Resources};
 use tokio::sync::mpsc;
@@ -25,7 +26,6 @@ use crate::fetcher::actor::FetcherActor;
 use crate::host::actor::{ActorStopped, Address};
 use crate::host::owner::Owner;
 use crate::host::process_tree::ProcessTree;
-use crate::host::turns::Turns;
 use crate::host::watcher::Watcher;
 use crate::interface::{Containerizer, Meter};
 use crate::isolation::devices::DeviceAccess;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
+use libactor::turns::Turns;
 use protocol::TeamName;
 use tokio::sync::mpsc;
 
@@ -17,7 +18,6 @@ use crate::fetcher::actor::Fetcher;
 use crate::host::actor::Address;
 use crate::host::owner::Owner;
 use crate::host::process_tree::ProcessTree;
-use crate::host::turns::Turns;
 use crate::isolation::isolators::Isolators;
 use crate::launch::zygote::Zygote;
 use crate::provisioner::state::Provisioner;

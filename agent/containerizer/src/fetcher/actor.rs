@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use libactor::turns::Turns;
 use libactor::{Gauge, Node, SpawnError};
 
 use super::cache::Cache;
@@ -12,7 +13,6 @@ use super::message::{FetchError, FetchRequest, FetcherMessage};
 use super::settings::FetcherSettings;
 use crate::host::actor::{Address, Responder, Service, respond};
 use crate::host::disk_space::OtherCache;
-use crate::host::turns::Turns;
 
 /// Maximum number of concurrent fetcher processes of one [`FetchClient`]. More would share the same network card and
 /// disk. Not in Mesos.

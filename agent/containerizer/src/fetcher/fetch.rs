@@ -7,6 +7,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
+use libactor::turns::Turns;
 use protocol::{FrameworkId, TeamName};
 use tokio::sync::oneshot;
 
@@ -21,7 +22,6 @@ use crate::host::actor::{ActorStopped, Address};
 use crate::host::disk_label::DiskLabel;
 use crate::host::disk_space::OtherCache;
 use crate::host::threads::on_thread;
-use crate::host::turns::Turns;
 
 /// The party to which fetcher processes are charged.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]

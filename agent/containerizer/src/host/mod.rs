@@ -13,7 +13,6 @@
 //! | `acl`, `quota`, `walk` | access control lists and project quotas of directory trees |
 //! | [`disk_space`], `descriptors` | free space and free file descriptors |
 //! | `http`, `retry`, `min_rate` | HTTP clients, the repetition of failed downloads, and the end of trickling ones |
-//! | `turns` | limits of concurrent work that take the teams in turn |
 //! | `download_program` | programs that write a download to their output |
 //! | [`extension`], `child` | plug-ins that are programs, and the start and end of such programs |
 //! | `actor`, `threads` | the mailboxes of actors, and threads for their blocking work |
@@ -49,7 +48,6 @@ pub mod sandbox_mounts;
 pub(crate) mod syscalls;
 pub mod terminal;
 pub(crate) mod threads;
-pub(crate) mod turns;
 pub(crate) mod usage;
 pub(crate) mod volume_watch;
 pub mod volumes;

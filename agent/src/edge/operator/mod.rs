@@ -69,7 +69,11 @@ async fn decode_call(
         return Ok((first.map_err(late)??.ok_or_else(CallStream::truncated)?, Some(calls)));
     }
     let body = request.body.clone();
-    let decoded = LARGE_BODIES.read(body.len(), move || wire::decode::<Call>(content.format(), &body)).await;
+    let decoded = LARGE_BODIES
+        .read_for(request.identity.principal(), body.len(), move || {
+            wire::decode::<Call>(content.format(), &body)
+        })
+        .await;
     let decoded = decoded.ok_or_else(ErrorResponse::unavailable)?;
     Ok((decoded.map_err(|error| ErrorResponse::bad_request(error.on_agent()))?, None))
 }

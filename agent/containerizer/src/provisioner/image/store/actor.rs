@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
+use libactor::turns::Turns;
 use libactor::{Clock, Counter, Node, SpawnError, Timing};
 use protocol::TeamName;
 use tokio::sync::watch;
@@ -19,7 +20,6 @@ use crate::host::actor::{Address, DropNotice, Responder, Service, respond};
 use crate::host::context::During;
 use crate::host::disk_space::OtherCache;
 use crate::host::threads::on_thread;
-use crate::host::turns::Turns;
 use crate::provisioner::image::error::PullError;
 use crate::provisioner::image::login::Logins;
 use crate::provisioner::image::progress::PullProgress;
