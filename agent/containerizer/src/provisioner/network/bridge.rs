@@ -20,7 +20,7 @@ use protocol::wire::v1::NetworkInfo;
 use protocol::wire::v1::network_info::Protocol;
 use protocol::{ContainerId, Resources, TeamName};
 
-use super::cluster::layout::{FROM_VXLAN, TO_VXLAN};
+use super::cluster::layout::{FROM_VXLAN, TO_VXLAN, VXLAN_PORT, guard_port};
 use super::conntrack;
 use super::error::NetworkError;
 use super::nftables::{Chain, IpVersion, TCP, Term, UDP, replace_table};
@@ -94,6 +94,7 @@ fn set_rules(table: &str, subnet: AddressRange, of_default_team: &str) -> io::Re
             (Chain::FORWARD, vec![from_other_hosts]),
             (Chain::LOCAL, from_tasks),
             (Chain::POSTROUTING, masqueraded),
+            (Chain::TRANSLATED, vec![guard_port(VXLAN_PORT).to_vec()]),
         ],
     )
 }

@@ -75,6 +75,7 @@ pub(super) enum Term<'a> {
     /// Number of the protocol, and the first and the last destination port.
     ToPorts(u8, u16, u16),
     Protocol(u8),
+    FromPort(u16),
     FromPortBelow(u16),
     /// The UDP datagram starts with a VXLAN header for this network.
     VxlanIdentifier(u32),
@@ -87,6 +88,8 @@ pub(super) enum Term<'a> {
     OutputInterface(&'a str, bool),
     /// The destination of the connection has been translated.
     Redirected(bool),
+    /// The source of the connection has been translated.
+    Masqueraded,
     /// The packet belongs to no established or related connection.
     Unsolicited,
     /// The packet belongs to an established or related connection.
@@ -220,6 +223,7 @@ impl Term<'_> {
             |relation, port: u16| expression("cmp", &[REGISTER, relation], &[data(3, &port.to_be_bytes())]);
         let invalid = 0b1;
         let established_or_related = 0b110;
+        let source_translated = 1 << 4;
         let destination_translated = 1 << 5;
         let address_type = 3;
         let of_destination = 2;
@@ -252,6 +256,7 @@ impl Term<'_> {
                 port(libc::NFT_CMP_LTE, last),
             ],
             Self::Protocol(protocol) => meta(libc::NFT_META_L4PROTO, true, &[protocol]),
+            Self::FromPort(number) => vec![transport(0, 2), port(libc::NFT_CMP_EQ, number)],
             Self::FromPortBelow(end) => vec![transport(0, 2), port(libc::NFT_CMP_LT, end)],
             Self::VxlanIdentifier(id) => vec![transport(12, 3), compare(true, &id.to_be_bytes()[1..])],
             Self::LacksPriority(priority) => meta(libc::NFT_META_PRIORITY, false, &priority.to_ne_bytes()),
@@ -262,6 +267,7 @@ impl Term<'_> {
             Self::InputInterface(name, equal) => meta(libc::NFT_META_IIFNAME, equal, name.as_bytes()),
             Self::OutputInterface(name, equal) => meta(libc::NFT_META_OIFNAME, equal, name.as_bytes()),
             Self::Redirected(is) => connection(libc::NFT_CT_STATUS, destination_translated, is),
+            Self::Masqueraded => connection(libc::NFT_CT_STATUS, source_translated, true),
             Self::Unsolicited => connection(libc::NFT_CT_STATE, established_or_related, false),
             Self::Established => connection(libc::NFT_CT_STATE, established_or_related, true),
             Self::Invalid => connection(libc::NFT_CT_STATE, invalid, true),
@@ -309,6 +315,12 @@ impl Chain {
     pub(super) const INPUT: Self = Self("input", "filter", libc::NF_INET_LOCAL_IN, libc::NF_IP_PRI_FILTER);
     pub(super) const LEAVING: Self =
         Self("leaving", "filter", libc::NF_INET_POST_ROUTING, libc::NF_IP_PRI_FILTER);
+    /// Precedes [`Self::INPUT`] of all tables.
+    pub(super) const ARRIVING: Self =
+        Self("arriving", "filter", libc::NF_INET_LOCAL_IN, libc::NF_IP_PRI_FILTER - 1);
+    /// Sees the packets after all translations, also those of other programs.
+    pub(super) const TRANSLATED: Self =
+        Self("translated", "filter", libc::NF_INET_POST_ROUTING, libc::NF_IP_PRI_SELINUX_LAST);
     /// Yields to mapped ports, also to those of other programs.
     pub(super) const LATE_PREROUTING: Self = Self::PREROUTING.later();
     pub(super) const LATE_OUTPUT: Self = Self::OUTPUT.later();

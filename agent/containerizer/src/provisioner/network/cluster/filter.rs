@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use protocol::TeamName;
 
-use super::layout::{self, FROM_VXLAN, INTERFACE_PREFIX, TO_VXLAN};
+use super::layout::{self, FROM_VXLAN, INTERFACE_PREFIX, TO_VXLAN, VXLAN_PORT};
 use super::state::{Audience, HostNetwork};
 use super::surroundings::Surroundings;
 use crate::network::bridge::{BRIDGE_PREFIX, LOOPBACK};
@@ -35,8 +35,10 @@ const PUBLIC_MEMBERS: &str = "public_members";
 const SUBNETS: &str = "subnets";
 const LOST_SUBNETS: &str = "lost_subnets";
 const VXLAN_HOSTS: &str = "vxlan_hosts";
-/// Marks the packets that the kernel encapsulates. They keep the socket of their sender, who cannot set such a priority.
-const TUNNEL_PRIORITY: u32 = 0x6d65_0000;
+const HOST_ADDRESSES: &str = "host_addresses";
+/// Marks the datagrams of VXLAN that the kernel has encapsulated, or has received from a peer. No process can set such a
+/// priority without a capability, and no packet retains its priority between hosts or network namespaces.
+pub(super) const TUNNEL_PRIORITY: u32 = 0x6d65_0000;
 /// The multicast addresses and the broadcast address.
 const GROUPS: AddressRange = AddressRange { address: IpAddr::V4(Ipv4Addr::new(224, 0, 0, 0)), prefix: 3 };
 const FROM_NETWORK: Term<'static> = Term::InputInterface(INTERFACE_PREFIX, true);
@@ -49,14 +51,15 @@ pub(super) fn add_rules(rules: &mut Ruleset, network: &HostNetwork, host: &Surro
     let exclusive =
         of_teams.filter(|address| network.virtual_addresses.get(address).is_none_or(Vec::is_empty));
     rules.set(ENTRANCES, exclusive.chain(host.addresses.iter().copied()));
-    reject_forgeries(rules, network, host);
+    reject_forgeries(rules, network);
+    guard_tunnels(rules, network, host);
     refuse_lost_hosts(rules, network);
     check_forwarded(rules, network, host);
     check_outsiders(rules, network);
     add_teams(rules, network);
 }
 
-fn reject_forgeries(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundings) {
+fn reject_forgeries(rules: &mut Ruleset, network: &HostNetwork) {
     let tunnels = layout::tunnel_prefix(network.subnet);
     rules.hook(
         Chain::RAW,
@@ -68,38 +71,50 @@ fn reject_forgeries(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundi
             &[Term::InputInterface(&tunnels, true), Term::NotTo(network.subnet.range()), Term::Drop],
         ],
     );
+}
+
+/// Lets only the kernels of the peers send into the tunnels.
+///
+/// The payload admits no datagram: with `UDP_SEGMENT`, the rules see only the first of several. The tables of all agents
+/// on this host see each datagram, so each table marks those of its own peers, and drops those that none has marked.
+fn guard_tunnels(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundings) {
     let unencrypted = host.remote_peers(network).into_iter().filter(|peer| peer.public_key.is_none());
     rules.set(VXLAN_HOSTS, unencrypted.map(|peer| *peer.address.ip()));
-    let from_peer = Term::InSet(Source, VXLAN_HOSTS);
+    rules.set(HOST_ADDRESSES, host.addresses.iter().copied());
+    let mark = Term::SetPriority(TUNNEL_PRIORITY);
+    let unmarked = Term::LacksPriority(TUNNEL_PRIORITY);
+    let from_container = Term::InputInterface(BRIDGE_PREFIX, true);
+    let from_stranger = Term::NotInSet(Source, VXLAN_HOSTS);
+    rules.hook(Chain::ARRIVING, &[&[TO_VXLAN, FROM_VXLAN, Term::InSet(Source, VXLAN_HOSTS), mark]]);
     rules.hook(
         Chain::INPUT,
         &[
-            &[TO_VXLAN, FROM_VXLAN, from_peer, Term::Accept],
-            &[TO_VXLAN, Term::VxlanIdentifier(layout::identifier(network.subnet)), Term::Drop],
+            &[TO_VXLAN, unmarked, Term::Drop],
+            &[TO_VXLAN, from_container, Term::Drop],
+            &[TO_VXLAN, Term::InputInterface("lo\0", true), Term::Drop],
+            // The sender is the peer of another cluster on this host.
+            &[TO_VXLAN, from_stranger, Term::VxlanIdentifier(layout::identifier(network.subnet)), Term::Drop],
         ],
     );
-    // The peers trust this host's address, which containers get by masquerading.
     rules.hook(
         Chain::FORWARD,
         &[
-            &[TO_VXLAN, FROM_VXLAN, Term::InputInterface(BRIDGE_PREFIX, true), Term::Drop],
-            &[
-                TO_VXLAN,
-                FROM_VXLAN,
-                Term::InSet(Destination, VXLAN_HOSTS),
-                Term::NotInSet(Source, VXLAN_HOSTS),
-                Term::Drop,
-            ],
+            &[TO_VXLAN, FROM_VXLAN, from_container, Term::Drop],
+            &[TO_VXLAN, FROM_VXLAN, Term::InSet(Destination, VXLAN_HOSTS), from_stranger, Term::Drop],
         ],
     );
-    // Some hosts let all users bind low ports.
+    let tunnels = layout::tunnel_prefix(network.subnet);
+    rules.hook(Chain::LEAVING, &[&[Term::OutputInterface(&tunnels, true), mark]]);
+    let agent_port = network.address.port();
     rules.hook(
-        Chain::LOCAL,
-        &[&[TO_VXLAN, FROM_VXLAN, Term::FromOrdinaryUser, Term::LacksPriority(TUNNEL_PRIORITY), Term::Drop]],
-    );
-    rules.hook(
-        Chain::LEAVING,
-        &[&[Term::OutputInterface(&tunnels, true), Term::SetPriority(TUNNEL_PRIORITY)]],
+        Chain::TRANSLATED,
+        &[
+            // The peers trust this host's address and its low ports, which a process or a translation may use too.
+            &[TO_VXLAN, FROM_VXLAN, Term::InSet(Source, HOST_ADDRESSES), unmarked, Term::Drop],
+            &layout::guard_port(VXLAN_PORT),
+            &layout::guard_port(agent_port),
+            &layout::guard_port(layout::wireguard_port(agent_port)),
+        ],
     );
 }
 

@@ -18,7 +18,7 @@ use crate::provisioner::image::digest::Digest;
 /// Start of the names of all interfaces. It extends that of the bridges, so one rule of a firewall can allow both.
 pub(super) const INTERFACE_PREFIX: &str = "meseta.";
 /// The UDP port of VXLAN. It is not the standard port, so that the rules leave the networks of other programs alone.
-pub(super) const VXLAN_PORT: u16 = 4799;
+pub(in crate::provisioner::network) const VXLAN_PORT: u16 = 4799;
 /// The lowest port that ordinary users can bind.
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 /// The source ports of VXLAN. Some kernels also send from the end of the range, so that port must be privileged too.
@@ -34,6 +34,12 @@ const WIREGUARD_PORT_OFFSET: u16 = 10_000;
 /// Size of the headers of WireGuard over IPv4, in bytes. Those of VXLAN have 50.
 const TUNNEL_OVERHEAD: u32 = 60;
 const IPV4_SETTINGS: &str = "/proc/sys/net/ipv4/conf";
+
+/// Drops the datagrams to which masquerading has given a port of the network. The kernel would take the datagrams of
+/// other hosts for replies, and deliver them to that container.
+pub(in crate::provisioner::network) fn guard_port(port: u16) -> [Term<'static>; 4] {
+    [Term::Protocol(UDP), Term::FromPort(port), Term::Masqueraded, Term::Drop]
+}
 
 pub(super) fn table(subnet: Subnet) -> String {
     format!("meseta_cluster_{:08x}", subnet.address.to_bits())

@@ -4,13 +4,16 @@ use std::io::{self, ErrorKind};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use nix::libc;
+use nix::sys::socket::setsockopt;
+use nix::sys::socket::sockopt::SetStruct;
 use protocol::TeamName;
 use protocol::container::CLUSTER_NETWORK;
 use protocol::wire::v1::NetworkInfo;
 
 use super::hosts::{PORT, TestNetwork, TestSwitch, VIRTUAL, host_address};
 use crate::host::namespace::unshare_mounts;
-use crate::network::cluster::{Audience, ClusterHost, attachment, layout};
+use crate::network::cluster::{Audience, ClusterHost, attachment, filter, layout};
 use crate::network::container::{ContainerNetwork, NetworkIdentity};
 use crate::network::{NetworkSettings, Subnet};
 
@@ -73,6 +76,14 @@ fn reused_address_gets_nothing_from_a_host_with_old_rules() {
     assert_eq!(server.receive(), "end");
 }
 
+#[derive(Clone)]
+struct SegmentSize;
+nix::setsockopt_impl!(SegmentSize, libc::SOL_UDP, libc::UDP_SEGMENT, i32, SetStruct<'_, i32>);
+
+#[derive(Clone)]
+struct SocketPriority;
+nix::setsockopt_impl!(SocketPriority, libc::SOL_SOCKET, libc::SO_PRIORITY, i32, SetStruct<'_, i32>);
+
 /// Returns the content of a VXLAN datagram that carries a text from the gateway of one subnet into another subnet.
 fn encapsulated(text: &str, from: Subnet, to: Subnet, receiver: Ipv4Addr) -> Vec<u8> {
     let length = text.len() as u8;
@@ -89,27 +100,52 @@ fn encapsulated(text: &str, from: Subnet, to: Subnet, receiver: Ipv4Addr) -> Vec
 
 #[test]
 #[ignore = "system test: needs root, ip, nft and iptables"]
-fn only_root_on_a_peer_can_send_into_a_tunnel() {
+fn only_the_kernel_of_a_peer_can_send_into_a_tunnel() {
     let mut site = TestSwitch::new(&[0, 1]);
     let victim = site.start(1, "shop", "victim");
     let attackers = [0, 1].map(|agent| site.start(agent, "guest", "attacker"));
     site.apply();
-    let send = |name: &str, sender: &TestNetwork, port| {
-        let datagram =
-            encapsulated(name, site.agents[0].entry.subnet, site.agents[1].entry.subnet, victim.address);
-        sender.socket(Ipv4Addr::UNSPECIFIED, port).send_to(&datagram, (host_address(1), layout::VXLAN_PORT))
+    let [near, far] = [0, 1].map(|agent| site.agents[agent].entry.subnet);
+    let datagram = |name: &str| encapsulated(name, near, far, victim.address);
+    let send_to = |host: Ipv4Addr, sender: &TestNetwork, port| {
+        // The kernel splits this packet after the rules have seen it. Its first part is for no tunnel of that host.
+        let decoy = encapsulated("forged", far, near, victim.address);
+        let socket = sender.socket(Ipv4Addr::UNSPECIFIED, port);
+        setsockopt(&socket, SegmentSize, &(decoy.len() as i32)).unwrap();
+        socket.send_to(&datagram("forged"), (host, layout::VXLAN_PORT))?;
+        socket.send_to(&[decoy, datagram("forged")].concat(), (host, layout::VXLAN_PORT))
     };
     for port in [600, 0] {
-        send("remote container", &attackers[0].network, port).unwrap();
-        send("local container", &attackers[1].network, port).unwrap();
-        send("no peer", &site.hosts[2], port).unwrap();
+        for host in [host_address(1), far.gateway()] {
+            send_to(host, &attackers[0].network, port).unwrap();
+            send_to(host, &attackers[1].network, port).unwrap();
+        }
+        send_to(host_address(1), &site.hosts[2], port).unwrap();
     }
+    send_to(Ipv4Addr::LOCALHOST, &site.hosts[1].as_user(), 0).unwrap();
     for host in &site.hosts[..2] {
-        send("user", &host.as_user(), 0).unwrap();
-        assert_eq!(send("user", &host.as_user(), 601).unwrap_err().kind(), ErrorKind::PermissionDenied);
+        send_to(host_address(1), &host.as_user(), 0).unwrap();
+        let error = send_to(host_address(1), &host.as_user(), 601).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::PermissionDenied);
     }
-    send("root", &site.hosts[0], 602).unwrap();
-    assert_eq!(victim.receive(), "root");
+    let like_kernel = site.hosts[0].socket(Ipv4Addr::UNSPECIFIED, 602);
+    setsockopt(&like_kernel, SocketPriority, &filter::TUNNEL_PRIORITY.cast_signed()).unwrap();
+    like_kernel.send_to(&datagram("marked"), (host_address(1), layout::VXLAN_PORT)).unwrap();
+    assert_eq!(victim.receive(), "marked");
+}
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
+fn container_cannot_divert_the_datagrams_for_its_host() {
+    let mut site = TestSwitch::new(&[0, 1]);
+    let attacker = site.start(0, "guest", "attacker");
+    site.apply();
+    let peer = site.hosts[1].socket(host_address(1), 700);
+    for port in [layout::VXLAN_PORT, 5051, layout::wireguard_port(5051), 6000] {
+        let socket = attacker.network.socket(Ipv4Addr::UNSPECIFIED, port);
+        socket.send_to(b"opener", peer.local_addr().unwrap()).unwrap();
+    }
+    assert_eq!(peer.recv_from(&mut [0; 8]).unwrap().1, (host_address(0), 6000).into());
 }
 
 #[test]
