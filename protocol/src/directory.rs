@@ -18,6 +18,10 @@ pub const SERVICE_DOMAIN: &str = "meseta.internal";
 /// The domain of the names in Marathon's `VIP_n` labels. Source: DC/OS.
 pub const VIP_DOMAIN: &str = "marathon.l4lb.thisdcos.directory";
 
+/// The user and group of the ingress's HAProxy on an agent with root. Like root, it may reach all containers.
+/// Distributions assign this ID to no account, whereas tasks may run as `nobody`, and could then read its keys.
+pub const PROXY_USER: u32 = 65_533;
+
 /// The facts with which an agent applies for the network.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostIdentity {
@@ -25,6 +29,8 @@ pub struct HostIdentity {
     pub public_key: [u8; 32],
     /// Whether the host can encrypt its traffic with WireGuard.
     pub wireguard: bool,
+    /// Whether the agent runs without root. The programs of its host then reach its containers only by mapped ports.
+    pub is_rootless: bool,
 }
 
 /// The report of an agent that can join the network.

@@ -208,9 +208,12 @@ fn address(jobs: &Jobs, name: &JobId, task: &Attempt, mut position: usize) -> Op
         let own = &jobs.tables().version(name, task.version).service_ports;
         position = own.iter().position(|own| *own == current.service_ports[position])?;
     }
-    // In the network of the cluster, a task that has started without a route has no port on its host.
-    let port = task.ports.get(position).filter(|port| **port != 0)?;
-    Some(SocketAddr::new(task.ip.parse().ok()?, *port))
+    let host_port = *task.ports.get(position)?;
+    if host_port != 0 {
+        return Some(SocketAddr::new(task.ip.parse().ok()?, host_port));
+    }
+    let port = jobs.tables().version(name, task.version).spec.task.ports.get(position)?;
+    Some(SocketAddr::new(task.container_ip?.into(), port.inner_number()?))
 }
 
 pub(crate) fn endpoints(jobs: &Jobs, name: &JobId) -> ServiceEndpoints {

@@ -42,6 +42,8 @@ const HTTP_BACKEND: &str = "  mode http
   option abortonclose
   retry-on conn-failure empty-response
   http-request disable-l7-retry unless METH_GET";
+/// Rejects `/public/../private` in all its spellings, with which a client would leave the paths of a route.
+const NO_PARENT_PATHS: &str = r"  http-request deny deny_status 400 if { path -m reg -i '(/|\\|%2f|%5c)([.]|%2e){2}(/|\\|;|%2f|%5c|%3b|$)' }";
 const UNKNOWN_SITE: &str = "
 backend unknown
   mode http
@@ -174,6 +176,9 @@ fn add_http_rules(lines: &mut Vec<String>, pool: &BackendPool<'_>, frontends: &P
     let rules = &pool.rules;
     let route = &rules.route;
     lines.push(HTTP_BACKEND.to_owned());
+    if !route.paths.is_empty() {
+        lines.push(NO_PARENT_PATHS.to_owned());
+    }
     // A request on a reused connection can race with the server's idle timeout, and a POST cannot be repeated.
     lines.push(
         if route.http2 { "  default-server proto h2" } else { "  option http-server-close" }.to_owned(),

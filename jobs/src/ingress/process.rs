@@ -19,6 +19,7 @@ use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
 use nix::unistd::{Pid, Uid, setgid, setgroups, setuid};
+use protocol::directory::PROXY_USER;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::haproxy::slot_count;
@@ -31,9 +32,6 @@ use super::sockets::make_inheritable;
 const OPTIONS: [&str; 3] = ["-db", "-f", "/dev/stdin"];
 /// Directories in which packages install HAProxy, and which the `PATH` of an ordinary user often lacks.
 const SYSTEM_DIRECTORIES: [&str; 3] = ["/usr/local/sbin", "/usr/sbin", "/sbin"];
-/// The user and group of HAProxy if this process is root. Distributions assign this ID to no account, whereas
-/// tasks may run as `nobody`, and could then read the keys.
-const PROXY_USER: u32 = 65_533;
 /// The end of each response of the runtime API.
 const PROMPT: &[u8] = b"\n> ";
 

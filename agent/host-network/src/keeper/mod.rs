@@ -90,7 +90,8 @@ impl NetworkKeeper {
 
     /// Returns the facts with which the agent applies for the network.
     pub fn identity(&self) -> HostIdentity {
-        HostIdentity { public_key: self.public_key, wireguard: supports_wireguard() }
+        let is_rootless = self.supervisor.settings.hub.is_some();
+        HostIdentity { public_key: self.public_key, wireguard: supports_wireguard(), is_rootless }
     }
 
     /// Passes on the directory of a registered agent. It does not block, and is cheap if nothing has changed.

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::PathBuf;
 
+use protocol::container::CLUSTER_NETWORK;
 use protocol::notation::Span;
 use protocol::resources::Scalar;
 use protocol::{
@@ -169,7 +170,9 @@ pub(in crate::core) fn add_container_status(
         let value = executor.container_id.to_string();
         container.container_id = Some(wire::v1::ContainerId { value, parent: None });
     }
-    if container.network_infos.is_empty() {
+    // The ingress connects to the address in the network `cluster`, and may reach the containers of all teams.
+    let names_cluster = container.network_infos.iter().any(|network| network.name() == CLUSTER_NETWORK);
+    if container.network_infos.is_empty() || names_cluster {
         container.network_infos.clone_from(&executor.networks);
     }
     if container.network_infos.is_empty() {
@@ -289,6 +292,22 @@ mod tests {
             let reported = status.details.unwrap().read().container_status.unwrap().container_id.unwrap();
             assert_eq!(ContainerId::from(reported).as_str(), expected);
         }
+    }
+
+    #[test]
+    fn an_executor_cannot_choose_its_address_in_the_cluster_network() {
+        let at = |address: &str| {
+            let ip_addresses = vec![IpAddress { ip_address: Some(address.into()), ..Default::default() }];
+            vec![NetworkInfo { name: Some(CLUSTER_NETWORK.into()), ip_addresses, ..Default::default() }]
+        };
+        let container_status =
+            Some(wire::v1::ContainerStatus { network_infos: at("10.200.0.9"), ..Default::default() });
+        let mut status =
+            TaskStatus::new("t".into(), protocol::TaskState::Running, protocol::Source::Executor);
+        status.details = Carried::new(&wire::v1::TaskStatus { container_status, ..Default::default() });
+        let executor = Executor { networks: at("10.200.0.2"), ..executor() };
+        add_container_status(&mut status, &executor, "::1".parse().unwrap(), None);
+        assert_eq!(status.details.unwrap().read().container_status.unwrap().network_infos, executor.networks);
     }
 
     fn executor() -> Executor {

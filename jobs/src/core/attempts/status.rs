@@ -1,8 +1,11 @@
 //! The effect of a status update on the record of an attempt.
 
+use std::net::Ipv4Addr;
+
 use api::job_file::JobSpec;
 use api::jobs::exit_status::TIMED_OUT;
 use libactor::Time;
+use protocol::container::CLUSTER_NETWORK;
 use protocol::{Reason, TaskState, TaskStatus};
 
 use crate::core::store::Attempt;
@@ -28,6 +31,12 @@ pub(in crate::core) fn message_of(status: &TaskStatus) -> String {
     status.message.as_deref().unwrap_or_default().chars().take(MAX_MESSAGE_CHARS).collect()
 }
 
+fn address_in_cluster(status: &TaskStatus) -> Option<Ipv4Addr> {
+    let networks = status.details.as_ref()?.read().container_status?.network_infos;
+    let network = networks.iter().find(|network| network.name() == CLUSTER_NETWORK)?;
+    network.ip_addresses.first()?.ip_address().parse().ok()
+}
+
 impl Attempt {
     pub(in crate::core) fn update(&mut self, spec: &JobSpec, status: &TaskStatus, now: Time) {
         let is_reconciled = status.reason == Some(Reason::Reconciliation);
@@ -40,6 +49,9 @@ impl Attempt {
             .is_none_or(|check| status.passes_check(&check.statuses).unwrap_or(self.passes_check));
         if is_running && self.started_at.is_none() {
             self.started_at = Some(if is_reconciled { self.launched_at } else { now });
+        }
+        if self.container_ip.is_none() && spec.service().is_some() && spec.task.joins_cluster_network() {
+            self.container_ip = address_in_cluster(status);
         }
         let is_healthy = spec.task.health.is_none() || self.healthy == Some(true);
         let is_ready = is_running && self.passes_check && is_healthy;

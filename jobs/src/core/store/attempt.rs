@@ -1,6 +1,7 @@
 //! The record of an attempt, which is one run of a task on one agent.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use api::job_file::{JobKind, Sparse};
@@ -31,6 +32,9 @@ pub struct Attempt {
     pub ip: String,
     /// The host port for each port of the job; 0 for a port that exists only in the network `cluster`.
     pub ports: Vec<u16>,
+    /// Services: the address in the network `cluster`, once the agent has reported it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container_ip: Option<Ipv4Addr>,
     /// The number of the instance, the position in the array, or the rank.
     pub position: u32,
     /// The number of the version that the task runs.
@@ -200,6 +204,7 @@ impl Attempt {
             confirmed_limit: 0,
             reason: None,
             agent_address: String::new(),
+            container_ip: None,
             final_report: None,
             element: Sparse::default(),
             sidecars: tracked.iter().map(|sidecar| SidecarTask::new(&sidecar.name)).collect(),

@@ -3,6 +3,9 @@
 use std::net::SocketAddr;
 
 use api::ingress::{IngressCopy, IngressReport, ServedPort, ServedService};
+use protocol::wire::v1::network_info::IpAddress;
+use protocol::wire::v1::{self, ContainerStatus, NetworkInfo};
+use protocol::{Carried, TaskState};
 
 use super::*;
 
@@ -158,4 +161,32 @@ fn address_at_a_load_balancer_without_reports_is_not_called_broken() {
     assert_eq!(cluster.jobs.addresses(&id("web")), []);
     cluster.run(11);
     assert_eq!(cluster.jobs.at(cluster.now).addresses(&id("web")).len(), 1);
+}
+
+#[test]
+fn route_in_the_cluster_network_takes_a_host_port_only_without_root() {
+    for is_rootless in [false, true] {
+        let cluster = &mut ModelCluster::new(1);
+        cluster.network_ability.identity.is_rootless = is_rootless;
+        cluster.run(2);
+        let file = "command='x';network='cluster';ports=[{container_port=8000,route.hosts=['a.example']}]";
+        cluster.submit("web", "service", file, 2);
+        let network = cluster.launched[0].details().container.unwrap().network_infos.remove(0);
+        assert_eq!(network.port_mappings.len(), usize::from(is_rootless));
+        let address = IpAddress { ip_address: Some("10.200.0.2".into()), ..IpAddress::default() };
+        let network_infos = vec![NetworkInfo { ip_addresses: vec![address], ..network }];
+        let container_status = Some(ContainerStatus { network_infos, ..ContainerStatus::default() });
+        let details = Carried::new(&v1::TaskStatus { container_status, ..v1::TaskStatus::default() });
+        cluster.report(&cluster.first_task(), TaskState::Running, |status| status.details = details);
+        cluster.run(1);
+        cluster.fail_over();
+        cluster.run(2);
+        let addresses = crate::http::views::endpoints(&cluster.jobs, &id("web")).ports.remove(0).addresses;
+        assert_eq!(addresses.len(), 1);
+        assert_eq!(addresses[0].to_string() == "10.200.0.2:8000", !is_rootless);
+        let report = IngressReport { in_use: [addresses[0]].into(), ..IngressReport::default() };
+        cluster.jobs.at(cluster.now).ingress_reported(report).unwrap();
+        let (_, task) = cluster.jobs.tables.task(&cluster.first_task()).unwrap();
+        assert!(cluster.jobs.ingress_view().is_used_by_ingress(task));
+    }
 }

@@ -545,7 +545,7 @@ impl JobSpec {
             Workload::Batch(batch) | Workload::Scheduled { run: batch, .. } => batch.clear_live_fields(),
         }
         for (index, port) in spec.task.ports.iter_mut().enumerate() {
-            // In the network of the cluster, only a routed port takes a port of its host.
+            // In the network of the cluster, a routed port takes a port of its host if the agent has no root.
             let is_mapped = self.task.joins_cluster_network() && self.task.is_routed(index);
             port.route = is_mapped.then(Box::default);
             port.service_port = None;

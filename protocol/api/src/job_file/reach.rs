@@ -98,14 +98,14 @@ impl TaskTemplate {
         self.network.as_deref() == Some(CLUSTER_NETWORK)
     }
 
-    /// Reports whether the port at an index takes a port of its agent. The task's host port is 0 otherwise.
+    /// Reports whether the port at an index takes a port of any agent. A route alone takes none in the network
+    /// `cluster`, because the ingress connects to the container.
     pub fn needs_host_port(&self, index: usize) -> bool {
         let port = &self.ports[index];
         !self.joins_cluster_network()
             || port.host_port.is_some()
             || port.on_host
             || port.metrics_path().is_some()
-            || self.is_routed(index)
     }
 }
 

@@ -72,6 +72,8 @@ pub(super) enum Term<'a> {
     ToOtherLink,
     /// The sender is a process of this host whose user is not root.
     FromOrdinaryUser,
+    /// The sender is a process of this host with this user.
+    FromUser(u32),
     /// Number of the protocol, and the first and the last destination port.
     ToPorts(u8, u16, u16),
     Protocol(u8),
@@ -245,6 +247,7 @@ impl Term<'_> {
             Self::FromOtherLink => other_link(of_source),
             Self::ToOtherLink => other_link(of_destination),
             Self::FromOrdinaryUser => meta(libc::NFT_META_SKUID, false, &[0; 4]),
+            Self::FromUser(id) => meta(libc::NFT_META_SKUID, true, &id.to_ne_bytes()),
             Self::ToThisHost(is) => vec![
                 expression("fib", &[REGISTER, address_type, of_destination], &[]),
                 compare(is, &u32::from(libc::RTN_LOCAL).to_ne_bytes()),

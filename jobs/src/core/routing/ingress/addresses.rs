@@ -173,10 +173,15 @@ impl IngressView<'_> {
         if is_reachable {
             return Ok(());
         }
-        let reason = format!(
+        let mut reason = format!(
             "the ingress on {host} cannot connect to any instance; make sure that the program listens on \
              all addresses (0.0.0.0), and on the route's container_port or else on $PORT"
         );
+        if self.tables.current(entrance.job).spec.task.joins_cluster_network() {
+            reason.push_str(
+                "; a load balancer that does not run as root on an agent's host needs on_host = true",
+            );
+        }
         Err(if self.now < since + REPORT_LIFETIME { Pending(reason) } else { Broken(reason) })
     }
 

@@ -196,8 +196,12 @@ impl<'v> IngressView<'v> {
     pub(in crate::core) fn is_used_by_ingress(&self, task: &Attempt) -> bool {
         let Ok(ip) = task.ip.parse() else { return false };
         task.ports.iter().any(|port| {
-            let address = SocketAddr::new(ip, *port);
-            self.awaits_ingress() || self.ingress_reports().any(|report| report.in_use.contains(&address))
+            let addresses = match task.container_ip.filter(|_| *port == 0) {
+                Some(own) => SocketAddr::from((own, 0))..=SocketAddr::from((own, u16::MAX)),
+                None => SocketAddr::new(ip, *port)..=SocketAddr::new(ip, *port),
+            };
+            let uses_port = |report: &IngressReport| report.in_use.range(addresses.clone()).next().is_some();
+            self.awaits_ingress() || self.ingress_reports().any(uses_port)
         })
     }
 

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use protocol::TeamName;
+use protocol::directory::PROXY_USER;
 
 use super::layout::{self, FROM_VXLAN, INTERFACE_PREFIX, TO_VXLAN, VXLAN_PORT};
 use super::state::{Audience, HostNetwork};
@@ -171,7 +172,7 @@ fn check_forwarded(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundin
     );
 }
 
-/// Tasks of all teams run in the network of the host, so only root may reach every container from there.
+/// Tasks of all teams run in the network of the host, so only root and the ingress may reach every container from there.
 fn check_outsiders(rules: &mut Ruleset, network: &HostNetwork) {
     let to_any = Term::InSubnets(Destination, SUBNETS, network.subnet.prefix);
     rules.hook(
@@ -190,6 +191,7 @@ fn check_outsiders(rules: &mut Ruleset, network: &HostNetwork) {
     rules.append(
         FROM_OUTSIDER,
         &[
+            &[Term::FromUser(PROXY_USER), Term::Accept],
             &[Term::Redirected(true), Term::InSet(OriginalDestination, ENTRANCES), Term::Accept],
             &[Term::Redirected(true), Term::OriginallyTo(LOOPBACK), Term::Accept],
             &[Term::Jump(UNLESS_PUBLIC)],

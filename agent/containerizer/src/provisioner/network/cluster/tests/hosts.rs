@@ -45,7 +45,11 @@ impl TestNetwork {
 
     /// Returns the view of an ordinary user, who may bind all ports.
     pub(super) fn as_user(&self) -> Self {
-        Self { user: NOBODY, ..self.clone() }
+        self.as_user_id(NOBODY)
+    }
+
+    pub(super) fn as_user_id(&self, user: u32) -> Self {
+        Self { user, ..self.clone() }
     }
 
     pub(super) fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {

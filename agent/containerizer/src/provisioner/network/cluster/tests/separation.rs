@@ -9,6 +9,7 @@ use nix::sys::socket::setsockopt;
 use nix::sys::socket::sockopt::SetStruct;
 use protocol::TeamName;
 use protocol::container::CLUSTER_NETWORK;
+use protocol::directory::PROXY_USER;
 use protocol::wire::v1::NetworkInfo;
 
 use super::hosts::{PORT, TestNetwork, TestSwitch, VIRTUAL, host_address};
@@ -37,6 +38,7 @@ fn teams_are_separated_until_they_open_a_container() {
             assert_eq!(guests.each_ref().map(|guest| guest.call(address)), [of_guests; 3]);
             assert_eq!(others.each_ref().map(|other| other.call(address, PORT)), [of_others; 3]);
             assert_eq!(site.hosts[1].call(address, PORT), "db");
+            assert_eq!(site.hosts[1].as_user_id(PROXY_USER).call(address, PORT), "db");
         }
         assert_eq!(db.call(guests[2].address), "refused");
     }
