@@ -18,6 +18,10 @@ pub const SERVICE_DOMAIN: &str = "meseta.internal";
 /// The domain of the names in Marathon's `VIP_n` labels. Source: DC/OS.
 pub const VIP_DOMAIN: &str = "marathon.l4lb.thisdcos.directory";
 
+/// The segment of a team's containers that belong to no application.
+pub const COMMON_SEGMENT: &str = "/default";
+/// Maximum number of segments of a container.
+pub const MAX_SEGMENTS: usize = 16;
 /// The user and group of the ingress's HAProxy on an agent with root. Like root, it may reach all containers.
 /// Distributions assign this ID to no account, whereas tasks may run as `nobody`, and could then read its keys.
 pub const PROXY_USER: u32 = 65_533;
@@ -80,7 +84,9 @@ pub struct ListedService {
     pub full_name: String,
     /// The virtual address, which leads to all ports of the ready instances.
     pub address: Ipv4Addr,
-    /// The further teams that may reach the service.
+    /// The segments from which the containers of its own team may reach the service.
+    pub segments: BTreeSet<String>,
+    /// The teams whose containers may all reach the service.
     pub open_to: BTreeSet<TeamName>,
     /// Whether all teams may reach the service.
     pub is_public: bool,
@@ -91,9 +97,10 @@ pub struct ListedService {
 }
 
 impl ListedService {
-    /// Reports whether the containers of a team may reach the service.
-    pub fn admits(&self, team: &TeamName) -> bool {
-        self.is_public || self.team == *team || self.open_to.contains(team)
+    /// Reports whether a container of a team may reach the service.
+    pub fn admits(&self, team: &TeamName, client: &ServiceMembership) -> bool {
+        let is_neighbor = self.team == *team && client.segments().any(|name| self.segments.contains(name));
+        self.is_public || is_neighbor || self.open_to.contains(team)
     }
 }
 
@@ -160,6 +167,18 @@ pub struct ServiceMembership {
     pub service: Option<String>,
     /// The number of the instance.
     pub index: u32,
+    /// The container reaches those of its team with which it shares a segment. Empty for only [`COMMON_SEGMENT`].
+    pub segments: BTreeSet<String>,
+    /// Whether the container may connect only to the network and to its own host.
+    pub is_internal: bool,
+}
+
+impl ServiceMembership {
+    /// Returns the segments in which the container is.
+    pub fn segments(&self) -> impl Iterator<Item = &str> {
+        let named = self.segments.iter().map(String::as_str).take(MAX_SEGMENTS);
+        named.chain(self.segments.is_empty().then_some(COMMON_SEGMENT))
+    }
 }
 
 /// The differences between two directories.

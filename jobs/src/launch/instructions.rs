@@ -129,6 +129,8 @@ impl TaskContext<'_> {
             group: crate::core::group_of(&spec.name).to_owned(),
             service: (spec.kind() == JobKind::Service).then(|| spec.name.to_string()),
             index: self.task.position,
+            segments: spec.segments(),
+            is_internal: spec.task.network_access.internal,
         })
     }
 }

@@ -1214,7 +1214,8 @@ class DiscoverySpec(ClosedModel):
     """Further names under which the jobs of the same application reach the service."""
 
     open_to: Sequence[str] | None = None
-    """Other teams whose containers may connect to the service, or "*" for all teams."""
+    """Teams whose containers may all connect to the service, or "*" for all teams. Name your own team to
+    admit its other applications."""
 
 
 class DockerSpec(ClosedModel):
@@ -2193,6 +2194,18 @@ class TaskLimits(ClosedModel):
     """Memory limit. The container is killed if it exceeds this."""
 
 
+class NetworkAccess(ClosedModel):
+    """The connections that a job's containers can make and accept in the network "cluster"."""
+
+    internal: bool | None = None
+    """Refuse connections to addresses outside the network, and do not resolve their names."""
+
+    segments: Sequence[str] | None = None
+    """Containers of a team reach each other only if they share a segment. A name such as "back" belongs to
+    the job's application, and one such as "/shared" to the whole team. Default: "default" in an application,
+    and otherwise also "/default"."""
+
+
 class NotifyRule(ClosedModel):
     """A notification rule: which events to send, and where to send them."""
 
@@ -2734,6 +2747,9 @@ class JobSpec(ClosedModel):
     network: str | None = None
     """Network to join: "cluster" (which spans all agents, and has names for services), "bridge", or a CNI
     network. Default: the host network."""
+
+    network_access: NetworkAccess | None = None
+    """In the network "cluster": the other containers of the team with which the job can communicate."""
 
     nodes: int | None = None
     """Batch jobs: run on this many agents at once, with one task per agent. The tasks start together, and if

@@ -1,12 +1,14 @@
 //! The message that hosts exchange.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
+use containerizer::network::cluster::SegmentTag;
 use protocol::TeamName;
 use protocol::serving::Serving;
 use serde::{Deserialize, Serialize};
 
-use super::limits::{ENTRY_BYTES, PAGE_BYTES};
+use super::limits::{ENTRY_BYTES, PAGE_BYTES, SEGMENT_BYTES};
 
 /// The short form of a service's key in the directory. It has a meaning only together with a team.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -29,6 +31,8 @@ pub(crate) struct AnnouncedContainer {
     /// The number of the instance.
     pub(crate) index: u32,
     pub(crate) serving: Serving,
+    pub(crate) segments: BTreeSet<SegmentTag>,
+    pub(crate) is_internal: bool,
 }
 
 /// A time on the steady clock of one process. Only that process compares it with the present.
@@ -55,7 +59,7 @@ impl ContainerPage {
         let mut part = Vec::new();
         let mut bytes = 0;
         for container in containers {
-            let size = ENTRY_BYTES + container.team.as_str().len();
+            let size = ENTRY_BYTES + container.team.as_str().len() + SEGMENT_BYTES * container.segments.len();
             if bytes + size > PAGE_BYTES {
                 parts.push(std::mem::take(&mut part));
                 bytes = 0;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use protocol::directory::{ListedHost, ListedService, NetworkDirectory};
+use protocol::directory::{COMMON_SEGMENT, ListedHost, ListedService, NetworkDirectory};
 use protocol::{AgentId, TeamName};
 
 use super::announcement::{AnnouncedContainer, ServiceTag};
@@ -14,6 +14,8 @@ use super::local::LocalContainer;
 struct TeamNames {
     /// The keys of services, by their group and then by their short names.
     groups: BTreeMap<String, BTreeMap<String, String>>,
+    /// The same by the segments that the team's applications share, such as `/proxy`.
+    shared: BTreeMap<String, BTreeMap<String, String>>,
     /// The keys of services by their tags.
     tags: BTreeMap<ServiceTag, String>,
     /// The addresses of the names in `VIP_n` labels.
@@ -45,6 +47,13 @@ impl NameCatalog {
             let Some((name, aliases)) = service.names.split_first() else { continue };
             team.tags.insert(ServiceTag::of(key), key.clone());
             full_names.insert(service.full_name.clone(), key.clone());
+            let segments = service.segments.iter();
+            for segment in segments.filter(|name| name.starts_with('/') && *name != COMMON_SEGMENT) {
+                let shared = team.shared.entry(segment.clone()).or_default();
+                for name in &service.names {
+                    shared.entry(name.clone()).or_insert_with(|| key.clone());
+                }
+            }
             let group = team.groups.entry(service.group.clone()).or_default();
             group.insert(name.clone(), key.clone());
             for alias in aliases {
@@ -66,11 +75,12 @@ impl NameCatalog {
 
     /// Returns the service that a name means for a container, if the container may reach it.
     pub(super) fn find(&self, asker: &LocalContainer, name: &str) -> Option<&ListedService> {
-        let by_full_name = self.full_names.get(name).map(|key| &self.directory.services[key]);
-        by_full_name.filter(|service| service.admits(&asker.team)).or_else(|| {
-            let key = self.teams.get(&asker.team)?.groups.get(&asker.membership.group)?.get(name)?;
-            self.directory.services.get(key)
-        })
+        let team = self.teams.get(&asker.team);
+        let of_group = team.and_then(|team| team.groups.get(&asker.membership.group));
+        let of_segments = asker.membership.segments().filter_map(|segment| team?.shared.get(segment));
+        let scopes = [&self.full_names].into_iter().chain(of_group).chain(of_segments);
+        let mut services = scopes.filter_map(|names| self.directory.services.get(names.get(name)?));
+        services.find(|service| service.admits(&asker.team, &asker.membership))
     }
 
     /// Returns the address of a name from a team's `VIP_n` labels.

@@ -74,7 +74,12 @@ impl NetworkView {
             Some(service) => Audience::Teams(service.open_to.clone()),
             None => Audience::Teams(BTreeSet::new()),
         };
-        NetworkMember { team: container.team.clone(), open_to }
+        NetworkMember {
+            team: container.team.clone(),
+            segments: container.segments.clone(),
+            is_internal: container.is_internal,
+            open_to,
+        }
     }
 
     fn virtual_addresses(&self) -> BTreeMap<Ipv4Addr, Vec<Ipv4Addr>> {

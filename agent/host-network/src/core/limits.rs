@@ -29,8 +29,10 @@ pub(crate) const SETTLING: Duration = Duration::from_secs(1);
 
 /// Maximum size of the containers in one datagram, in bytes, so that it is not fragmented.
 pub(crate) const PAGE_BYTES: usize = 1100;
-/// Maximum size of an encoded container without the name of its team, in bytes.
-pub(crate) const ENTRY_BYTES: usize = 28;
+/// Maximum size of an encoded container without its segments and the name of its team, in bytes.
+pub(crate) const ENTRY_BYTES: usize = 30;
+/// Maximum size of an encoded segment, in bytes.
+pub(crate) const SEGMENT_BYTES: usize = 9;
 /// Maximum number of datagrams with the containers of one host.
 pub(crate) const MAX_PAGES: usize = 256;
 

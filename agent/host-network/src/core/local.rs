@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
+use containerizer::network::cluster::SegmentTag;
 use protocol::directory::ServiceMembership;
 use protocol::serving::Serving;
 use protocol::{ContainerId, TeamName};
@@ -48,6 +49,8 @@ impl LocalHost {
                 team: container.team.clone(),
                 service: service.map(ServiceTag::of),
                 index: container.membership.index,
+                segments: container.membership.segments().map(SegmentTag::of).collect(),
+                is_internal: container.membership.is_internal,
                 serving: match report {
                     Some(ServingReport::State(serving)) => serving,
                     Some(ServingReport::Ended) | None => Serving::NotReady,

@@ -141,7 +141,10 @@ impl NetworkView {
 
     fn name_of(&self, asker: &LocalContainer, address: Ipv4Addr) -> Option<String> {
         let container = self.containers.get(&address)?;
-        let service = self.catalog.service_of(container).filter(|service| service.admits(&asker.team))?;
+        let service = self
+            .catalog
+            .service_of(container)
+            .filter(|service| service.admits(&asker.team, &asker.membership))?;
         Some(instance_name(&service.full_name, container.index)).filter(|name| Name::new(name).is_ok())
     }
 }

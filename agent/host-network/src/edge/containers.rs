@@ -165,6 +165,10 @@ impl Responder for ContainerResponder {
 
     fn resolvers(&self) -> Arc<[SocketAddr]> {
         let Self(asker) = self;
+        // The names in queries could carry data out of the network.
+        if asker.container.membership.is_internal {
+            return Arc::default();
+        }
         // After a failure, the container asks its further servers itself. From the host, a query for an address of the
         // user's choice would bypass the separation of teams.
         if *asker.has_own_resolvers.get_or_init(|| resolvers::read(&asker.resolv_conf).len() > 1) {

@@ -28,7 +28,8 @@ const OMISSIONS: &[Omission] = &[
     },
     Omission {
         reason: "it shapes the inside of a container, in the same way for each attempt",
-        fields: "args cwd extra_networks hostname limits read_only ready runtime scripts share_cgroups streams user \
+        fields: "args cwd extra_networks hostname limits network_access read_only ready runtime scripts share_cgroups \
+                 streams user \
                  CheckSpec.from_image CheckSpec.grpc CheckSpec.http CheckSpec.https CheckSpec.port \
                  CheckSpec.program CheckSpec.statuses \
                  JobFileEntry.gid JobFileEntry.mode JobFileEntry.uid JobFileEntry.variables \

@@ -161,3 +161,20 @@ fn subnet_of_a_dead_host_is_lost_until_its_agent_returns() {
     cluster.run(5);
     assert_eq!(agents.exchange(cluster).lost_subnets, [].into());
 }
+
+#[test]
+fn applications_have_segments_of_their_own() {
+    for (name, more, expected) in [
+        ("db", "", "/default"),
+        ("shop/debug", "", "/default shop/default"),
+        ("shop/db", "application='shop'", "shop/default"),
+        ("shop/db", "application='shop';network_access.segments=['back','/proxy']", "/proxy shop/back"),
+    ] {
+        let cluster = &mut ModelCluster::new(1);
+        cluster.submit(name, "service", &format!("{DB};before_update.command='exit 0';{more}"), 8);
+        let listed = AgentDirectories::default().exchange(cluster).services.remove(name).unwrap().segments;
+        assert_eq!(Vec::from_iter(listed.clone()).join(" "), expected);
+        let of_tasks: Vec<_> = cluster.launched.iter().map(|task| &task.needs.membership.segments).collect();
+        assert_eq!(of_tasks, [&listed, &listed]);
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api::job_file::{Scale, Workload};
+use api::job_file::{DEFAULT_SEGMENT, NetworkAccess, Scale, Workload};
 use protocol::container::{CLUSTER_NETWORK, NO_NETWORK};
 
 use super::ComposeService;
@@ -11,17 +11,12 @@ use crate::key::ComposeKey;
 
 const MANAGED: &str = "the cluster manages its network";
 
-/// Reports the parts of the top-level `networks` that the cluster's one network does not have.
+/// Reports the parts of the top-level `networks` that the segments of the cluster's network do not have.
 pub(crate) fn check_networks(networks: &ComposeKey<'_>) {
-    let all = networks.entries();
-    if all.len() > 1 {
-        networks.warn("do not separate the services: all containers of a team can reach each other");
-    }
-    for network in all.values() {
-        network.get("name");
+    for (name, network) in networks.entries() {
+        segment(name, &network);
         network.get("attachable");
-        network.without_effect(&["external"], "reach the services of other applications by their full names");
-        network.without_effect(&["internal"], "containers can connect to addresses outside the cluster");
+        network.get("internal");
         network.without_effect(&["ipam", "driver_opts", "enable_ipv4", "enable_ipv6", "labels"], MANAGED);
         if !matches!(network.get("driver").text(), None | Some("bridge" | "overlay" | "default")) {
             network.unsupported(
@@ -29,6 +24,17 @@ pub(crate) fn check_networks(networks: &ComposeKey<'_>) {
                 "remove it, and use 'network_mode: host' or a CNI network in 'x-meseta'",
             );
         }
+    }
+}
+
+/// Returns the segment for a network. As in Docker, an external or a named network does not belong to the project.
+fn segment(name: &str, network: &ComposeKey<'_>) -> String {
+    let external = network.get("external");
+    let is_external = external.is_map() || external.is_true();
+    match network.get("name").text().or(external.long("name").text()) {
+        Some(shared) => format!("/{shared}"),
+        None if is_external => format!("/{name}"),
+        None => name.to_owned(),
     }
 }
 
@@ -81,16 +87,40 @@ impl ComposeService<'_> {
         self.job.task.runtime.dns_search = self.key.get("dns_search").strings();
         self.job.task.runtime.dns_search.retain(|domain| domain != ".");
         self.key.without_effect(&["dns_opt", "mac_address"], MANAGED);
-        self.key.unsupported(
-            &["external_links"],
-            "remove it, and use the full name of the other application's service",
-        );
+        self.key
+            .unsupported(&["external_links"], "remove it, and give both services the same external network");
         let deploy = self.key.get("deploy");
         if deploy.get("endpoint_mode").text() != Some("vip") {
             deploy.without_effect(&["endpoint_mode"], "the name of a service leads to its virtual address");
         }
         self.read_hostname();
         self.read_aliases();
+        if self.job.task.joins_cluster_network() && !self.overrides("network") {
+            self.read_segments();
+        }
+    }
+
+    fn read_segments(&mut self) {
+        let key = self.key.get("networks");
+        let mut names: Vec<&str> = key.entries().into_keys().collect();
+        if names.is_empty() {
+            names.push(DEFAULT_SEGMENT);
+        }
+        let mut access = NetworkAccess { segments: Vec::new(), internal: true };
+        for name in names {
+            let network = self.project.root.get("networks").entry(name);
+            if network.is_none() && name != DEFAULT_SEGMENT {
+                key.refuse(&format!(
+                    "uses '{name}', which is not defined: add it to 'networks' at the top level"
+                ));
+            }
+            access.internal &= network.as_ref().is_some_and(|network| network.get("internal").is_true());
+            access.segments.push(network.map_or_else(|| name.to_owned(), |network| segment(name, &network)));
+        }
+        if access.segments == [DEFAULT_SEGMENT] {
+            access.segments.clear();
+        }
+        *self.job.task.network_access = access;
     }
 
     fn read_hostname(&mut self) {

@@ -174,3 +174,20 @@ fn a_high_limit_of_processes_needs_no_grant() {
 fn global_mode_of_a_batch_job_is_refused() {
     assert_refused(&with_keys("deploy: {mode: global}, x-meseta: {type: batch}"), "cannot be 'global'");
 }
+
+#[test]
+fn networks_become_segments() {
+    let definitions =
+        "networks: {front: , back: {internal: true}, proxy: {external: true}, bus: {name: events}}";
+    for (networks, fields) in [
+        ("[default]", ""),
+        ("[back]", "segments = ['back'], internal = true"),
+        ("[back, front]", "segments = ['back', 'front']"),
+        ("[bus, default, proxy]", "segments = ['/events', 'default', '/proxy']"),
+    ] {
+        let job = jobs(&(with_keys(&format!("networks: {networks}")) + definitions)).remove(0);
+        assert_eq!(job.network_access, expected(&format!("network_access = {{ {fields} }}")).network_access);
+    }
+    assert!(jobs(&(with_keys("") + "networks: {default: {internal: true}}"))[0].network_access.internal);
+    assert_refused(&with_keys("networks: [typo]"), "uses 'typo', which is not defined");
+}

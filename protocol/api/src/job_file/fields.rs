@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Array, AutoscaleSpec, BeforeUpdate, ChangeReaction, CheckSpec, CommandLine, Constraint, Dependency,
-    DiscoverySpec, DockerSpec, FetchSpec, Gang, IngressSpec, JobFileEntry, JobId, JobKind, PortSpec,
-    QueueOptions, RestartPolicy, RuntimeSpec, Scale, Schedule, SessionSpec, Sidecar, Sparse, StepsSpec,
-    StreamFiles, TaskLimits, TaskSize, UpdatePolicy, VolumeSpec, Workplace, Written, constraint, is_default,
-    parse,
+    DiscoverySpec, DockerSpec, FetchSpec, Gang, IngressSpec, JobFileEntry, JobId, JobKind, NetworkAccess,
+    PortSpec, QueueOptions, RestartPolicy, RuntimeSpec, Scale, Schedule, SessionSpec, Sidecar, Sparse,
+    StepsSpec, StreamFiles, TaskLimits, TaskSize, UpdatePolicy, VolumeSpec, Workplace, Written, constraint,
+    is_default, parse,
 };
 use crate::notifications::NotifyRule;
 
@@ -143,6 +143,10 @@ job_fields! {
         /// Network to join: "cluster" (which spans all agents, and has names for services), "bridge", or a CNI
         /// network. Default: the host network.
         network: Option<String>,
+        /// In the network "cluster": the other containers of the team with which the job can communicate.
+        #[serde(skip_serializing_if = "is_default")]
+        #[cfg_attr(test, schemars(with = "NetworkAccess"))]
+        network_access: Sparse<NetworkAccess>,
         /// Additional CNI networks to join. Port mappings apply only to the first network.
         #[serde(skip_serializing_if = "is_default")]
         extra_networks: Vec<String>,

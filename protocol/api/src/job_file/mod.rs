@@ -76,7 +76,7 @@ pub use id::JobId;
 pub use lifecycle::{BeforeUpdate, RestartCondition};
 pub use policies::{CheckSpec, Missed, Overlap, RestartPolicy, Schedule, UpdatePolicy};
 pub use queue::{ALL_AGENTS, FEATURES_ATTRIBUTE, PARTITION_ATTRIBUTE, QueueOptions};
-pub use reach::{ALL_TEAMS, DiscoverySpec, VipHost, VipLabel};
+pub use reach::{ALL_TEAMS, DEFAULT_SEGMENT, DiscoverySpec, NetworkAccess, VipHost, VipLabel};
 pub use route::{AcmeSpec, CertificateSource, IngressSpec, RouteSpec, canonical_host};
 pub use runtime::{RuntimeSpec, UlimitBounds, ulimit_type};
 pub use session::SessionSpec;

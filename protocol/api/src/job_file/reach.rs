@@ -1,18 +1,21 @@
 //! The names and ports of a job in the network `cluster`, and Marathon's `VIP_n` labels.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use protocol::TeamName;
 use protocol::container::CLUSTER_NETWORK;
-use protocol::directory::VIP_DOMAIN;
+use protocol::directory::{COMMON_SEGMENT, MAX_SEGMENTS, VIP_DOMAIN};
 use serde::{Deserialize, Serialize};
 
 use super::limits::{MAX_LIST_ITEMS, MAX_NAME_BYTES};
 use super::validate::{ONLY_IN_CLUSTER_NETWORK, Validity, require};
-use super::{JobKind, JobSpec, PortSpec, TaskTemplate};
+use super::{JobKind, JobSpec, PortSpec, TaskTemplate, is_default};
 
 /// The entry of [`DiscoverySpec::open_to`] that stands for all teams.
 pub const ALL_TEAMS: &str = "*";
+/// The segment of a job that names none.
+pub const DEFAULT_SEGMENT: &str = "default";
 /// Maximum length of one part of a name in DNS, in bytes.
 const MAX_LABEL_BYTES: usize = 63;
 
@@ -23,11 +26,25 @@ const MAX_LABEL_BYTES: usize = 63;
 pub struct DiscoverySpec {
     /// Further names under which the jobs of the same application reach the service.
     pub aliases: Vec<String>,
-    /// Other teams whose containers may connect to the service, or "*" for all teams.
+    /// Teams whose containers may all connect to the service, or "*" for all teams. Name your own team to admit its
+    /// other applications.
     pub open_to: Vec<String>,
 }
 
-crate::share_defaults!(DiscoverySpec);
+/// The connections that a job's containers can make and accept in the network "cluster".
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct NetworkAccess {
+    /// Containers of a team reach each other only if they share a segment. A name such as "back" belongs to the job's
+    /// application, and one such as "/shared" to the whole team. Default: "default" in an application, and otherwise
+    /// also "/default".
+    pub segments: Vec<String>,
+    /// Refuse connections to addresses outside the network, and do not resolve their names.
+    pub internal: bool,
+}
+
+crate::share_defaults!(DiscoverySpec, NetworkAccess);
 
 /// The value of a `VIP_n` label.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,6 +126,24 @@ impl TaskTemplate {
     }
 }
 
+impl NetworkAccess {
+    fn validate(&self, is_member: bool) -> Validity {
+        require(is_default(self) || is_member, "network_access", "needs network = \"cluster\"")?;
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+        let is_segment = |text: &String| {
+            let name = text.strip_prefix('/').unwrap_or(text);
+            (1..=MAX_LABEL_BYTES).contains(&name.len()) && name.bytes().all(is_allowed)
+        };
+        require(
+            self.segments.len() <= MAX_SEGMENTS && self.segments.iter().all(is_segment),
+            "network_access.segments",
+            &format!(
+                "must be at most {MAX_SEGMENTS} names, each of up to {MAX_LABEL_BYTES} letters, digits, '-', '_' and '.'"
+            ),
+        )
+    }
+}
+
 impl DiscoverySpec {
     fn validate(&self, is_member: bool) -> Validity {
         let DiscoverySpec { aliases, open_to } = self;
@@ -132,6 +167,23 @@ impl DiscoverySpec {
 }
 
 impl JobSpec {
+    /// Returns the whole names of the job's segments in the network `cluster`, such as `shop/back`.
+    pub fn segments(&self) -> BTreeSet<String> {
+        let application = self.name.base().split_once('/').map_or("", |(first, _)| first);
+        let whole = |name: &str| {
+            if name.starts_with('/') { name.to_owned() } else { format!("{application}/{name}") }
+        };
+        let named = &self.task.network_access.segments;
+        if !named.is_empty() {
+            return named.iter().map(|name| whole(name)).collect();
+        }
+        let mut segments = BTreeSet::from([whole(DEFAULT_SEGMENT)]);
+        if self.application.is_none() {
+            segments.insert(COMMON_SEGMENT.to_owned());
+        }
+        segments
+    }
+
     /// Checks the `VIP_n` labels of a new job.
     ///
     /// # Errors
@@ -154,6 +206,7 @@ impl JobSpec {
     pub(super) fn validate_reach(&self) -> Validity {
         let is_member = self.task.joins_cluster_network();
         self.service().map_or(Ok(()), |service| service.discovery.validate(is_member))?;
+        self.task.network_access.validate(is_member)?;
         require(
             !self.task.extra_networks.iter().any(|name| name == CLUSTER_NETWORK),
             "extra_networks",

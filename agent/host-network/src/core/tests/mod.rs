@@ -11,7 +11,9 @@ use std::sync::Arc;
 
 use ipnet::Ipv4Net;
 use protocol::AgentId;
-use protocol::directory::{HostIdentity, ListedHost, ListedService, NetworkDirectory, ServiceMembership};
+use protocol::directory::{
+    COMMON_SEGMENT, HostIdentity, ListedHost, ListedService, NetworkDirectory, ServiceMembership,
+};
 
 use super::{LocalContainer, NameCatalog};
 
@@ -43,6 +45,7 @@ fn directory(hosts: usize) -> NetworkDirectory {
         names: vec!["db".into(), "shop_db".into(), "db.example.com".into()],
         full_name: "db.shop.alice.meseta.internal".into(),
         address: DB_ADDRESS,
+        segments: [COMMON_SEGMENT.into(), "shop/back".into(), "/shared".into()].into(),
         open_to: ["carol".parse().unwrap()].into(),
         is_public: false,
         published_ports: Vec::new(),
@@ -61,7 +64,11 @@ fn catalog(host: usize, directory: NetworkDirectory) -> Arc<NameCatalog> {
 }
 
 fn instance(host: usize, index: u8) -> LocalContainer {
-    let membership =
-        ServiceMembership { group: "shop".into(), service: Some(DB.into()), index: index.into() };
+    let membership = ServiceMembership {
+        group: "shop".into(),
+        service: Some(DB.into()),
+        index: index.into(),
+        ..ServiceMembership::default()
+    };
     LocalContainer { address: address(host, index), team: "alice".parse().unwrap(), membership }
 }

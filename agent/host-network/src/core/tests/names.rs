@@ -55,6 +55,23 @@ fn other_applications_and_admitted_teams_need_the_full_name() {
 }
 
 #[test]
+fn names_resolve_only_in_a_common_segment() {
+    let full_name = "db.shop.alice.meseta.internal";
+    for (group, segment, is_found) in [
+        ("shop", "shop/back", true),
+        ("shop", "shop/front", false),
+        ("staging", "staging/back", false),
+        ("proxy", "/shared", true),
+    ] {
+        let mut asker = client("alice", group);
+        asker.membership.segments.insert(segment.into());
+        for name in ["db", full_name] {
+            assert_eq!(view().resolve(&asker, name) == Addresses(vec![DB_ADDRESS]), is_found, "{segment}");
+        }
+    }
+}
+
+#[test]
 fn names_of_other_teams_are_invisible() {
     let bob = client("bob", "shop");
     for start in ["db", "db-0", "tasks.db"] {

@@ -1,5 +1,7 @@
 //! Announcements as datagrams.
 
+use containerizer::network::cluster::SegmentTag;
+use protocol::directory::MAX_SEGMENTS;
 use protocol::serving::Serving;
 
 use super::{DB, address, catalog, directory, subnet};
@@ -24,6 +26,8 @@ fn largest_announcement() -> HostAnnouncement {
         service: Some(ServiceTag::of(DB)),
         index: u32::MAX,
         serving: Serving::Ready,
+        segments: (0..MAX_SEGMENTS).map(|number| SegmentTag::of(&number.to_string())).collect(),
+        is_internal: true,
     };
     let sent = ClockReading { run: u64::MAX, nanos: u64::MAX };
     let page = ContainerPage::split(&vec![container; 250]).into_iter().next();

@@ -128,6 +128,7 @@ impl ClusterNetwork {
             names: short_names(spec),
             full_name: full_name(name),
             address: self.lease_address(tables, masters, name)?,
+            segments: spec.segments(),
             open_to: open_to.iter().filter_map(|team| team.parse().ok()).collect(),
             is_public: open_to.iter().any(|team| team == ALL_TEAMS),
             // Only the current version of an active service holds the claims to its ports.

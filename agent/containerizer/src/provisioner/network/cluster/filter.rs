@@ -1,4 +1,4 @@
-//! The rules that separate teams and reject forged packets.
+//! The rules that separate teams and their segments, and reject forged packets.
 //!
 //! The sender's host checks each new connection, because it knows the sender before its first packet. The receiver's host
 //! checks again if it knows the sender, because only that host is never mistaken about the owner of a reused address.
@@ -10,13 +10,14 @@ use protocol::TeamName;
 use protocol::directory::PROXY_USER;
 
 use super::layout::{self, FROM_VXLAN, INTERFACE_PREFIX, TO_VXLAN, VXLAN_PORT};
-use super::state::{Audience, HostNetwork};
+use super::state::{Audience, HostNetwork, SegmentTag};
 use super::surroundings::Surroundings;
 use crate::network::bridge::{BRIDGE_PREFIX, LOOPBACK};
 use crate::network::nftables::AddressField::{Destination, OriginalDestination, Source};
 use crate::network::nftables::{Chain, TCP, Term};
 use crate::network::ruleset::Ruleset;
 use crate::network::subnet::AddressRange;
+use crate::provisioner::image::digest::Digest;
 
 /// The chain that tells the client at once that its connection has failed.
 pub(super) const REFUSE: &str = "refuse";
@@ -29,8 +30,9 @@ const TO_MEMBER: &str = "to_member";
 const FROM_OUTSIDER: &str = "from_outsider";
 /// The chain for connections that the sender's team does not justify.
 const UNLESS_PUBLIC: &str = "unless_public";
-/// The map from containers to the chains of their teams.
-const TEAMS: &str = "teams";
+/// The map from containers to the chains with their permissions.
+const CLIENTS: &str = "clients";
+const INTERNAL_MEMBERS: &str = "internal_members";
 const MEMBERS: &str = "members";
 const PUBLIC_MEMBERS: &str = "public_members";
 const SUBNETS: &str = "subnets";
@@ -55,9 +57,10 @@ pub(super) fn add_rules(rules: &mut Ruleset, network: &HostNetwork, host: &Surro
     reject_forgeries(rules, network);
     guard_tunnels(rules, network, host);
     refuse_lost_hosts(rules, network);
+    confine_internal_members(rules, network, host);
     check_forwarded(rules, network, host);
     check_outsiders(rules, network);
-    add_teams(rules, network);
+    add_permissions(rules, network);
 }
 
 fn reject_forgeries(rules: &mut Ruleset, network: &HostNetwork) {
@@ -128,6 +131,23 @@ fn refuse_lost_hosts(rules: &mut Ruleset, network: &HostNetwork) {
     }
 }
 
+fn confine_internal_members(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundings) {
+    let internal = network.members.iter().filter(|(_, member)| member.is_internal);
+    rules.set(
+        INTERNAL_MEMBERS,
+        internal.map(|(address, _)| *address).filter(|own| network.subnet.contains(*own)),
+    );
+    let mut rule = vec![
+        Term::InSet(Source, INTERNAL_MEMBERS),
+        Term::OutputInterface(INTERFACE_PREFIX, false),
+        Term::Unsolicited,
+    ];
+    // The executor must reach its agent.
+    rule.extend(host.outer_host.map(|address| Term::NotTo(address.into())));
+    rule.push(Term::Jump(REFUSE));
+    rules.hook(Chain::FORWARD, &[&rule]);
+}
+
 fn check_forwarded(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundings) {
     let from_own = Term::From(network.subnet.range());
     let from_any = Term::InSubnets(Source, SUBNETS, network.subnet.prefix);
@@ -162,7 +182,7 @@ fn check_forwarded(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundin
             &[Term::OutputInterface(INTERFACE_PREFIX, false), Term::Jump(REFUSE)],
             &[Term::Established, Term::Accept],
             &[Term::Redirected(true), Term::InSet(OriginalDestination, ENTRANCES), Term::Accept],
-            &[FROM_NETWORK, Term::Dispatch(Source, TEAMS)],
+            &[FROM_NETWORK, Term::Dispatch(Source, CLIENTS)],
             &[from_own, Term::Drop],
             // The sender is another host or a new container, and that host has checked the connection.
             &[from_any, Term::Accept],
@@ -199,31 +219,60 @@ fn check_outsiders(rules: &mut Ruleset, network: &HostNetwork) {
     );
 }
 
-fn add_teams(rules: &mut Ruleset, network: &HostNetwork) {
-    let name_of = |team: &TeamName| format!("team_{}", layout::team_label(team));
-    let mut reachable: BTreeMap<&TeamName, BTreeSet<Ipv4Addr>> = BTreeMap::new();
+/// Returns the name of the set with the containers in a segment.
+fn segment_set(team: &TeamName, segment: SegmentTag) -> String {
+    format!("segment_{:016x}_{}", segment.0, layout::team_label(team))
+}
+
+/// Returns the name of the set with the containers that are open to a team.
+fn opened_set(team: &TeamName) -> String {
+    format!("open_to_{}", layout::team_label(team))
+}
+
+/// Gives each container a chain that accepts the destinations in its segments, and those that are open to its team.
+///
+/// One end of each checked connection is a container of this agent, so only the segments of these need sets.
+fn add_permissions(rules: &mut Ruleset, network: &HostNetwork) {
+    let mut sets: BTreeMap<String, BTreeSet<Ipv4Addr>> = BTreeMap::new();
+    let mut local_segments = BTreeSet::new();
     let mut public = Vec::new();
     for (address, member) in &network.members {
-        reachable.entry(&member.team).or_default().insert(*address);
+        if network.subnet.contains(*address) {
+            local_segments.extend(member.segments.iter().map(|segment| (&member.team, *segment)));
+        }
         match &member.open_to {
             Audience::All => public.push(*address),
             Audience::Teams(teams) => {
                 for team in teams {
-                    reachable.entry(team).or_default().insert(*address);
+                    sets.entry(opened_set(team)).or_default().insert(*address);
                 }
             }
         }
     }
-    for (team, addresses) in reachable {
-        let name = name_of(team);
-        rules.set(&name, addresses);
-        rules
-            .append(&name, &[&[Term::InSet(Destination, &name), Term::Accept], &[Term::Jump(UNLESS_PUBLIC)]]);
+    let mut clients: BTreeMap<Vec<String>, Vec<Ipv4Addr>> = BTreeMap::new();
+    for (address, member) in &network.members {
+        let mut reachable =
+            Vec::from_iter(Some(opened_set(&member.team)).filter(|name| sets.contains_key(name)));
+        for segment in member.segments.iter().filter(|own| local_segments.contains(&(&member.team, **own))) {
+            let name = segment_set(&member.team, *segment);
+            sets.entry(name.clone()).or_default().insert(*address);
+            reachable.push(name);
+        }
+        clients.entry(reachable).or_default().push(*address);
     }
-    rules.map(
-        TEAMS,
-        network.members.iter().map(|(address, member)| (*address, name_of(&member.team))).collect(),
-    );
+    for (name, addresses) in sets {
+        rules.set(&name, addresses);
+    }
+    let mut chains = BTreeMap::new();
+    for (reachable, addresses) in clients {
+        let chain = format!("client_{}", Digest::of(reachable.join(" ")).hex());
+        for set in &reachable {
+            rules.append(&chain, &[&[Term::InSet(Destination, set), Term::Accept]]);
+        }
+        rules.append(&chain, &[&[Term::Jump(UNLESS_PUBLIC)]]);
+        chains.extend(addresses.into_iter().map(|address| (address, chain.clone())));
+    }
+    rules.map(CLIENTS, chains);
     rules.set(MEMBERS, network.members.keys().copied());
     rules.set(PUBLIC_MEMBERS, public);
     rules.append(

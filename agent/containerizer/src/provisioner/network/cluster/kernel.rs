@@ -26,7 +26,7 @@ use crate::host::files;
 use crate::network::Subnet;
 use crate::network::nftables::{IpVersion, read_objects, replace_table};
 use crate::network::ruleset::Ruleset;
-use crate::network::slirp::ForwardedPort;
+use crate::network::slirp::{ForwardedPort, HOST_LOOPBACK};
 
 /// Maximum number of descriptions in that file.
 const MAX_PROBLEMS: usize = 20;
@@ -116,7 +116,9 @@ impl ClusterKernel {
     }
 
     fn change(&mut self, desired: &HostNetwork) -> Result<Vec<NetworkConflict>, StepError> {
-        let host = Surroundings::read(desired).during("cannot read the addresses and ports of this host")?;
+        let outer_host = self.hub.as_ref().map(|_| HOST_LOOPBACK);
+        let host = Surroundings::read(desired, outer_host)
+            .during("cannot read the addresses and ports of this host")?;
         let mut conflicts = Vec::new();
         let mut network = host.admit(desired, &mut conflicts).during("cannot use this agent's subnet")?;
         mapped::resolve(&mut network.team_ports, &host).during("cannot read the mapped ports")?;

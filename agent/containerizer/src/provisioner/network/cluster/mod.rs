@@ -38,4 +38,6 @@ pub use diagnosis::{probe_tunnels, recorded_problems};
 pub use hub::RootlessHub;
 pub use kernel::ClusterKernel;
 pub use linux::netlink::wireguard::is_supported as supports_wireguard;
-pub use state::{Audience, HostNetwork, NetworkMember, PeerHost, PortTargets, PublishedPort, TeamPort};
+pub use state::{
+    Audience, HostNetwork, NetworkMember, PeerHost, PortTargets, PublishedPort, SegmentTag, TeamPort,
+};

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::network::Subnet;
 use crate::network::nftables::{TCP, UDP};
+use crate::provisioner::image::digest::Digest;
 
 /// Everything that the kernel needs to carry the traffic of one agent's containers.
 #[derive(Clone, PartialEq, Eq)]
@@ -46,16 +47,31 @@ pub struct PeerHost {
     pub public_key: Option<[u8; 32]>,
 }
 
+/// The short form of a segment's name. It has a meaning only together with a team.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct SegmentTag(pub(super) u64);
+
+impl SegmentTag {
+    /// Returns the tag for the whole name of a segment.
+    pub fn of(name: &str) -> Self {
+        Self(Digest::of(name).number())
+    }
+}
+
 /// A container in the network.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NetworkMember {
     /// The team that owns the container.
     pub team: TeamName,
+    /// The container can connect to those of its team with which it shares a segment.
+    pub segments: BTreeSet<SegmentTag>,
+    /// Whether the container may connect only to the network and to its own host.
+    pub is_internal: bool,
     /// The others that may connect to the container.
     pub open_to: Audience,
 }
 
-/// The clients that a container accepts besides its own team.
+/// The clients that a container accepts besides those in its segments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Audience {
     /// The containers of these teams.

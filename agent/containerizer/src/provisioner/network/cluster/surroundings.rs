@@ -28,15 +28,17 @@ pub(super) struct Surroundings {
     pub(super) addresses: BTreeSet<Ipv4Addr>,
     /// The names of Docker's bridges.
     pub(super) docker_bridges: Vec<String>,
+    /// Present in a hub: the address at which containers reach their real host.
+    pub(super) outer_host: Option<Ipv4Addr>,
     sockets: BTreeSet<HostSocket>,
 }
 
 impl Surroundings {
-    pub(super) fn read(network: &HostNetwork) -> io::Result<Self> {
+    pub(super) fn read(network: &HostNetwork, outer_host: Option<Ipv4Addr>) -> io::Result<Self> {
         let mut sockets = listening_sockets(network, PortTransport::Tcp, [Table::Tcp4, Table::Tcp6])?;
         sockets.extend(listening_sockets(network, PortTransport::Udp, [Table::Udp4, Table::Udp6])?);
         let addresses = route::addresses()?.iter().map(|address| address.ip).collect();
-        Ok(Self { addresses, docker_bridges: firewall::docker_bridges()?, sockets })
+        Ok(Self { addresses, docker_bridges: firewall::docker_bridges()?, outer_host, sockets })
     }
 
     pub(super) fn is_local(&self, address: Ipv4Addr) -> bool {

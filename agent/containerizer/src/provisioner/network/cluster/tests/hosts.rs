@@ -17,7 +17,7 @@ use crate::host::namespace::{NOBODY, in_namespace, on_own_thread};
 use crate::network::Subnet;
 use crate::network::cluster::{
     Audience, ClusterKernel, HostNetwork, NetworkConflict, NetworkMember, PeerHost, PortTargets,
-    PublishedPort, attachment, layout,
+    PublishedPort, SegmentTag, attachment, layout,
 };
 
 pub(super) const VIRTUAL: Ipv4Addr = Ipv4Addr::new(10, 192, 0, 1);
@@ -234,7 +234,12 @@ impl TestSwitch {
         });
         self.desired.members.insert(
             address,
-            NetworkMember { team: team.parse().unwrap(), open_to: Audience::Teams([].into()) },
+            NetworkMember {
+                team: team.parse().unwrap(),
+                segments: [SegmentTag::of("")].into(),
+                is_internal: false,
+                open_to: Audience::Teams([].into()),
+            },
         );
         network.serve(address, PORT, name);
         TestMember { datagrams: network.socket(address, PORT), network, address }

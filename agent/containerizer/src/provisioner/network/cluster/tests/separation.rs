@@ -12,9 +12,9 @@ use protocol::container::CLUSTER_NETWORK;
 use protocol::directory::PROXY_USER;
 use protocol::wire::v1::NetworkInfo;
 
-use super::hosts::{PORT, TestNetwork, TestSwitch, VIRTUAL, host_address};
+use super::hosts::{PORT, ROUTER, TestNetwork, TestSwitch, VIRTUAL, host_address};
 use crate::host::namespace::unshare_mounts;
-use crate::network::cluster::{Audience, ClusterHost, attachment, filter, layout};
+use crate::network::cluster::{Audience, ClusterHost, SegmentTag, attachment, filter, layout};
 use crate::network::container::{ContainerNetwork, NetworkIdentity};
 use crate::network::{NetworkSettings, Subnet};
 
@@ -41,6 +41,47 @@ fn teams_are_separated_until_they_open_a_container() {
             assert_eq!(site.hosts[1].as_user_id(PROXY_USER).call(address, PORT), "db");
         }
         assert_eq!(db.call(guests[2].address), "refused");
+    }
+}
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
+fn containers_of_a_team_need_a_common_segment() {
+    let mut site = TestSwitch::new(&[0, 0, 1]);
+    let mut start = |agent, team, name, segments: &[&str]| {
+        let container = site.start(agent, team, name);
+        site.member(&container).segments = segments.iter().copied().map(SegmentTag::of).collect();
+        container
+    };
+    let db = start(0, "shop", "db", &["back"]);
+    let apis = [0, 1, 2].map(|agent| start(agent, "shop", "api", &["front", "back"]));
+    let proxies = [0, 1, 2].map(|agent| start(agent, "shop", "proxy", &["front"]));
+    let guest = start(2, "guest", "guest", &["back"]);
+    site.balance(&[&db]);
+    for address in [db.address, VIRTUAL] {
+        assert_eq!(apis.each_ref().map(|api| api.call(address)), ["db"; 3]);
+        assert_eq!(proxies.each_ref().map(|proxy| proxy.call(address)), ["refused"; 3]);
+        assert_eq!(guest.call(address), "refused");
+    }
+    assert_eq!(proxies[2].call(apis[0].address), "api");
+    site.member(&db).open_to = Audience::Teams(["shop".parse().unwrap()].into());
+    site.apply();
+    assert_eq!(proxies.each_ref().map(|proxy| proxy.call(VIRTUAL)), ["db"; 3]);
+}
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
+fn internal_container_reaches_only_the_network_and_its_host() {
+    let mut site = TestSwitch::new(&[0, 1]);
+    let db = site.start(0, "shop", "db");
+    let apis = [0, 1].map(|agent| site.start(agent, "shop", "api"));
+    site.member(&db).is_internal = true;
+    site.apply();
+    site.router.serve(ROUTER, PORT, "outside");
+    site.hosts[0].serve(host_address(0), PORT, "agent");
+    assert_eq!([db.call(ROUTER), db.call(host_address(0))], ["refused", "agent"]);
+    for api in &apis {
+        assert_eq!([api.call(ROUTER), api.call(db.address), db.call(api.address)], ["outside", "db", "api"]);
     }
 }
 
