@@ -120,6 +120,8 @@ pub(crate) const MAX_AGE_STEPS: u64 = 3;
 pub(crate) const FLOOD_JOBS: usize = 16;
 /// Time after the end of such an owner's promoted task in which fair share gives its resources to the next job.
 pub(crate) const PROMOTION_PAUSE: Duration = Duration::from_secs(10);
+/// Default of `--service_ports`. It ends below the ports of PyTorch, those that agents offer, and the ephemeral ones.
+pub(crate) const TEAM_SERVICE_PORTS: RangeInclusive<u16> = 1024..=29_000;
 /// Service ports that are assigned automatically. Source: Marathon.
 pub const SERVICE_PORTS: RangeInclusive<u16> = 10_000..=20_000;
 /// Minimum delay after a failed launch.

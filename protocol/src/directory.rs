@@ -26,6 +26,20 @@ pub const MAX_SEGMENTS: usize = 16;
 /// Distributions assign this ID to no account, whereas tasks may run as `nobody`, and could then read its keys.
 pub const PROXY_USER: u32 = 65_533;
 
+/// The UDP port of VXLAN. It is not the standard port, so that the rules leave the networks of other programs alone.
+pub const VXLAN_PORT: u16 = 4799;
+/// The default ports of masters and agents. Commands try them, whichever ports the cluster uses.
+pub const NODE_PORTS: [u16; 2] = [5050, 5051];
+/// The default ports of `meseta dns`, for DNS and for HTTP.
+pub const DNS_PORTS: [u16; 2] = [53, 8123];
+/// Distance between the port of an agent and its port for WireGuard.
+const WIREGUARD_PORT_OFFSET: u16 = 10_000;
+
+/// Returns the UDP port on which the host of an agent receives the packets of WireGuard.
+pub fn wireguard_port(agent_port: u16) -> u16 {
+    agent_port.checked_add(WIREGUARD_PORT_OFFSET).unwrap_or_else(|| agent_port - WIREGUARD_PORT_OFFSET)
+}
+
 /// The facts with which an agent applies for the network.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostIdentity {
@@ -57,6 +71,8 @@ pub struct NetworkDirectory {
     pub lost_subnets: BTreeSet<Ipv4Net>,
     /// The services by the names of their jobs, such as `shop/db@alice`.
     pub services: BTreeMap<String, ListedService>,
+    /// The ports of daemons, of the ingress and of services, on which the tasks of teams cannot listen.
+    pub reserved_ports: BTreeSet<u16>,
 }
 
 /// An agent in the network.
@@ -190,6 +206,8 @@ pub struct DirectoryUpdate {
     pub digest: u64,
     range: Ipv4Net,
     lost_subnets: BTreeSet<Ipv4Net>,
+    /// Absent if the base has the same ports.
+    reserved_ports: Option<BTreeSet<u16>>,
     hosts: BTreeMap<AgentId, Option<ListedHost>>,
     services: BTreeMap<String, Option<ListedService>>,
 }
@@ -210,6 +228,7 @@ impl DirectoryUpdate {
             digest,
             range: new.range,
             lost_subnets: new.lost_subnets.clone(),
+            reserved_ports: (old.reserved_ports != new.reserved_ports).then(|| new.reserved_ports.clone()),
             hosts,
             services: differences(&old.services, &new.services),
         }
@@ -222,6 +241,9 @@ impl DirectoryUpdate {
         }
         directory.range = self.range;
         directory.lost_subnets = self.lost_subnets;
+        if let Some(ports) = self.reserved_ports {
+            directory.reserved_ports = ports;
+        }
         patch(&mut directory.hosts, self.hosts);
         patch(&mut directory.services, self.services);
     }

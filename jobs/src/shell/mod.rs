@@ -56,6 +56,8 @@ pub struct JobsConfig {
     pub default_partition: Option<String>,
     /// The addresses of the network `cluster`.
     pub cluster_range: crate::core::ClusterRange,
+    /// The ports of services and of daemons.
+    pub ports: crate::core::PortSettings,
     /// Permissions of HTTP clients.
     pub policy: SharedPolicy,
     /// The APIs to serve besides Meseta's own.
@@ -77,6 +79,7 @@ impl JobsConfig {
             defaults: Default::default(),
             default_partition: None,
             cluster_range: Default::default(),
+            ports: Default::default(),
             adapters: Vec::new(),
             courier: Arc::default(),
             disk_profiles: BTreeMap::new(),
@@ -293,6 +296,7 @@ impl JobsService {
             let mut jobs = Jobs::recover_with(tables, config.history, driver::seed(), now, focus);
             jobs.set_share_settings(config.shares);
             jobs.set_cluster_range(config.cluster_range);
+            jobs.set_port_settings(config.ports);
             jobs.set_secrets(secrets);
             jobs.set_default_partition(config.default_partition);
             jobs.set_disk_profiles(config.disk_profiles);

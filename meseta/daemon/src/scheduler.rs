@@ -19,7 +19,7 @@ use cli::connection::ConnectionArgs;
 use cli::exit::usage;
 use cli::output::print;
 use client::Client;
-use jobs::core::{ClusterRange, MasterContact, ShareSettings};
+use jobs::core::{ClusterRange, MasterContact, PortSettings, ShareSettings};
 use jobs::delivery::Courier;
 use jobs::discovery::prometheus::{self, DaemonDirectory as _};
 use jobs::shell::{JobsConfig, JobsService};
@@ -27,12 +27,12 @@ use libactor::http::{HttpResponse, StatusCode};
 use libactor::security::NodeRole;
 use libactor::{Install, Node, Stateless};
 use master::GroupHandle;
-use protocol::Scalar;
 use protocol::notation::ByteSize;
+use protocol::{Ranges, Scalar};
 use registry::replication::Leadership;
 
 use crate::disks::{self, DiskFlags};
-use crate::flags::parsers::{SecretFile, duration, ip_address, port};
+use crate::flags::parsers::{SecretFile, duration, ip_address, port, port_ranges};
 use crate::flags::{InvalidFlag, invalid};
 use crate::monitoring::{NotificationFlags, OwnMaster};
 use crate::node::listen::{AddressFlags, ListenConfig};
@@ -98,6 +98,12 @@ pub struct CommonSchedulerFlags {
     /// Addresses for containers and services in the network 'cluster'; no host may use them (default: 10.192.0.0/12).
     #[arg(long, value_name = "CIDR")]
     cluster_network: Option<ClusterRange>,
+    /// Service ports that teams can choose without a grant (default: [1024-29000]).
+    #[arg(long, value_name = "RANGES", value_parser = port_ranges)]
+    service_ports: Option<Ranges>,
+    /// Further ports that the tasks and services of teams cannot take, such as those of 'meseta dns' and 'meseta lb'.
+    #[arg(long, value_name = "PORT,...", value_delimiter = ',', value_parser = port)]
+    daemon_ports: Vec<u16>,
     #[command(flatten)]
     disks: DiskFlags,
 }
@@ -144,6 +150,8 @@ impl EmbeddedSchedulerFlags {
         for (flag, is_set, duty) in [
             ("default_partition", self.common.default_partition.is_some(), "places the jobs"),
             ("cluster_network", self.common.cluster_network.is_some(), "assigns the addresses"),
+            ("service_ports", self.common.service_ports.is_some(), "assigns the ports"),
+            ("daemon_ports", !self.common.daemon_ports.is_empty(), "assigns the ports"),
             ("disk_profiles", !self.common.disks.profiles()?.is_empty(), "manages the disks"),
             ("workplace", self.common.workplace.is_some(), "publishes the default"),
         ] {
@@ -165,6 +173,7 @@ impl EmbeddedSchedulerFlags {
         logins: Option<&DaemonPolicy>,
         work_dir: &Path,
         backups: Option<BackupConfig>,
+        zk_port: Option<u16>,
     ) -> Result<()> {
         if let Some(port) = self.marathon_port {
             if !self.jobs {
@@ -195,8 +204,9 @@ impl EmbeddedSchedulerFlags {
             node.spawn_with(router::ACTOR, |_| Stateless, routes)?;
             return Ok(());
         }
-        let config =
+        let mut config =
             config(node.address().to_string(), self.jobs_history, &self.common, master.policy(), courier)?;
+        config.ports.of_daemons.extend(self.marathon_port.into_iter().chain(zk_port));
         let service = install(node, config, routes)?;
         if let Some(backups) = volume_backups {
             backups.start(&service)?;
@@ -278,6 +288,10 @@ fn config(
         courier,
         disk_profiles: flags.disks.profiles()?,
         cluster_range: flags.cluster_network.unwrap_or_default(),
+        ports: PortSettings {
+            of_services: flags.service_ports.clone().unwrap_or_else(|| PortSettings::default().of_services),
+            of_daemons: flags.daemon_ports.iter().copied().collect(),
+        },
         adapters: marathon::adapters(),
     })
 }
@@ -373,6 +387,8 @@ impl SchedulerFlags {
             || self.jobs_history.is_some()
             || self.common.default_partition.is_some()
             || self.common.cluster_network.is_some()
+            || self.common.service_ports.is_some()
+            || !self.common.daemon_ports.is_empty()
             || self.common.shares.settings() != ShareSettings::default()
             || self.notifications.are_set()
             || self.common.disks.disk_profiles.is_some()

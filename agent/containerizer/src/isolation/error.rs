@@ -37,6 +37,8 @@ pub enum UnsupportedError {
         "the kernel has no CFS bandwidth control (CONFIG_CFS_BANDWIDTH), which --cgroups_enable_cfs needs"
     )]
     NoCpuQuota,
+    #[error("containers have no cgroups of version 2, which needs root, Linux 5.14 and --launcher=linux")]
+    NoProcessCgroups,
     #[error("cannot read which CPUs are available")]
     UnknownCpus,
     #[error("--cgroups_cpuset_cpus='{text}' is not a list of available CPUs, which are {available}")]

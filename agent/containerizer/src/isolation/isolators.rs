@@ -15,6 +15,7 @@ use super::cgroups::devices::DevicesIsolator;
 use super::cgroups::membership::MembershipIsolator;
 use super::cgroups::memory::MemoryIsolator;
 use super::cgroups::pids::PidsIsolator;
+use super::cgroups::reserved_ports::ReservedPortsIsolator;
 use super::disk::DiskIsolator;
 use super::error::{IsolationError, UnsupportedError};
 use super::filesystem::FilesystemIsolator;
@@ -29,7 +30,7 @@ use super::privileges::{CapabilitiesIsolator, NoNewPrivileges};
 use super::quotas::QuotaIsolator;
 use super::rlimits::RlimitsIsolator;
 use super::settings::CgroupSettings;
-use crate::host::os;
+use crate::host::{os, rootless};
 use crate::plan::{LaunchPlan, Limitation, Usage};
 
 /// An isolator that `--isolation` can name.
@@ -82,6 +83,7 @@ const KINDS: &[IsolatorKind] = &[
     // After `disk/du`, whose statistics it replaces.
     kind("disk/xfs", &[], QuotaIsolator::is_wanted, QuotaIsolator::create),
     kind("network/ports", &[], always, PortsIsolator::create),
+    kind("network/reserved_ports", &[], as_root_of_host, ReservedPortsIsolator::create),
 ];
 
 const fn kind(
@@ -114,6 +116,10 @@ fn never(_context: &IsolatorContext) -> bool {
 
 fn without_root(_context: &IsolatorContext) -> bool {
     !os::is_root()
+}
+
+fn as_root_of_host(_context: &IsolatorContext) -> bool {
+    os::is_root() && !rootless::is_active()
 }
 
 /// Without `cgroups/devices` every container could use every GPU.

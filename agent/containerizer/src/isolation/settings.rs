@@ -7,6 +7,7 @@ use std::time::Duration;
 use protocol::Ranges;
 
 use super::capability_set::CapabilitySet;
+use super::cgroups::reserved_ports::ReservedPorts;
 use super::gpu;
 use crate::host::extension::Plugin;
 use crate::plan::DeviceRule;
@@ -151,12 +152,21 @@ pub struct PortsSettings {
     pub offered_only: bool,
     /// The ports that the agent offers.
     pub offered: Ranges,
+    /// The ports that `network/reserved_ports` denies to the tasks of teams.
+    pub reserved: ReservedPorts,
 }
 
 impl Default for PortsSettings {
     fn default() -> Self {
         let interval = Duration::from_secs(30);
-        Self { interval, enforce: false, isolated: None, offered_only: false, offered: Ranges::default() }
+        Self {
+            interval,
+            enforce: false,
+            isolated: None,
+            offered_only: false,
+            offered: Ranges::default(),
+            reserved: ReservedPorts::default(),
+        }
     }
 }
 

@@ -6,6 +6,7 @@ use std::io;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
 use containerizer::ProcessConfig;
+use containerizer::isolation::cgroups::reserved_ports::ReservedPorts;
 use containerizer::network::Subnet;
 use containerizer::network::cluster::{ClusterHost, supports_wireguard};
 use libactor::sync::lock;
@@ -60,6 +61,9 @@ pub struct NetworkKeeper {
     /// The subnet in the leader's directory. That in a stored directory may belong to another host by now.
     subnet: AwaitedValue<Option<Subnet>>,
     supervisor: Arc<ProcessSupervisor>,
+    reserved_ports: ReservedPorts,
+    /// The directory from which these ports are.
+    followed: Mutex<Arc<NetworkDirectory>>,
 }
 
 impl NetworkKeeper {
@@ -82,6 +86,8 @@ impl NetworkKeeper {
             public_key: public_key(files.private_key()?),
             goal: watch::Sender::new(KeeperGoal { directory, is_from_disk: true, serial: 0 }),
             subnet: AwaitedValue::default(),
+            reserved_ports: config.settings.ports.reserved.clone(),
+            followed: Mutex::default(),
             supervisor: Arc::new(ProcessSupervisor { files, settings, progress: AwaitedValue::default() }),
         };
         keeper.start_supervisor();
@@ -96,6 +102,9 @@ impl NetworkKeeper {
 
     /// Passes on the directory of a registered agent. It does not block, and is cheap if nothing has changed.
     pub fn follow(&self, agent_id: &AgentId, directory: Option<&Arc<NetworkDirectory>>) {
+        if let Some(directory) = directory {
+            self.reserve_ports(directory);
+        }
         let has_changed = self.goal.send_if_modified(|goal| {
             let Some(directory) = directory.filter(|directory| directory.hosts.contains_key(agent_id)) else {
                 return goal.directory.take_if(|stored| stored.agent_id != *agent_id).is_some();
@@ -111,6 +120,15 @@ impl NetworkKeeper {
         if has_changed {
             self.start_supervisor();
             self.subnet.set(directory.and_then(|directory| kernel_subnet(directory.hosts.get(agent_id)?)));
+        }
+    }
+
+    fn reserve_ports(&self, directory: &Arc<NetworkDirectory>) {
+        let previous = std::mem::replace(&mut *lock(&self.followed), directory.clone());
+        if !Arc::ptr_eq(&previous, directory)
+            && let Err(error) = self.reserved_ports.follow(&directory.reserved_ports)
+        {
+            tracing::error!(%error, "cannot update the reserved ports");
         }
     }
 

@@ -134,9 +134,12 @@ fn label_values<'a>(spec: &'a JobSpec, suffix: &'a str) -> impl Iterator<Item = 
     labels.flat_map(|(_, list)| list.split(',')).flat_map(str::split_whitespace)
 }
 
-fn requested_ports(spec: &JobSpec) -> impl Iterator<Item = u16> {
-    let labeled = label_values(spec, "_PORT").filter_map(|port| port.parse().ok());
-    labeled.chain(spec.task.ports.iter().filter_map(|port| port.service_port))
+pub(super) fn labeled_ports(spec: &JobSpec) -> impl Iterator<Item = u16> {
+    label_values(spec, "_PORT").filter_map(|port| port.parse().ok())
+}
+
+pub(super) fn requested_ports(spec: &JobSpec) -> impl Iterator<Item = u16> {
+    labeled_ports(spec).chain(spec.task.ports.iter().filter_map(|port| port.service_port))
 }
 
 impl Tables {
@@ -297,21 +300,26 @@ impl Admission<'_> {
     /// Returns the ports that were granted to a team, or else the common ones.
     fn automatic_ports(&self, team: &TeamName) -> impl Iterator<Item = u16> + use<> {
         let granted = &self.policy.directory.team(team).ports;
+        let port = |number: u64| u16::try_from(number.max(1)).unwrap_or(u16::MAX);
+        let span = |(first, last)| port(first)..=port(last);
         let mut ranges = vec![SERVICE_PORTS];
-        if !team.is_default() && !granted.is_empty() {
-            let port = |number: u64| u16::try_from(number.max(1)).unwrap_or(u16::MAX);
-            ranges = granted.iter().map(|(first, last)| port(first)..=port(last)).collect();
+        if !team.is_default() && granted.is_empty() {
+            ranges.extend(self.queue.sites.network.port_settings().of_services.iter().map(span));
+        } else if !team.is_default() {
+            ranges = granted.iter().map(span).collect();
         }
         ranges.into_iter().flatten()
     }
 
-    /// Reports whether no job has a port, and it was not granted to another team.
+    /// Reports whether no job or daemon has a port, and it was not granted to another team.
     fn is_free_port(&self, team: &TeamName, port: u16) -> bool {
         let directory = &self.policy.directory;
         // The ports that all personal teams get must not restrict the administrators.
         let is_exempt = team.is_default() && !directory.team(team).ports.is_empty();
         self.claims.holders_of_port(port).next().is_none()
             && (is_exempt || directory.may_claim_port(team, port))
+            && self.is_service_port_of(team, port)
+            && (team.is_default() || self.use_of_host_port(port).is_none())
     }
 
     /// Reports whether a job still has a port of its current version. While it stops, another job may get the port.

@@ -3,22 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::job_file::{JobId, JobSpec, PortSpec, VipHost};
+use protocol::directory::{VXLAN_PORT, wireguard_port};
 use protocol::{Ranges, TeamName};
 
 use super::Admission;
 use crate::core::answers::Refusal;
-use crate::core::routing::{full_name, is_listed};
+use crate::core::routing::{full_name, is_listed, ports_of};
 use crate::core::store::JobVersion;
 use crate::limits::MAX_TEAM_NETWORK_ENTRIES;
 
 /// The ports of hosts that no service may take over, with their uses.
-const PROTECTED_PORTS: [(u16, &str); 2] = [(22, "SSH"), (4799, "VXLAN")];
-/// Distance between the port of an agent and that of its WireGuard device.
-const WIREGUARD_OFFSET: u16 = 10_000;
-
-fn wireguard_port(agent: u16) -> u16 {
-    agent.checked_add(WIREGUARD_OFFSET).unwrap_or_else(|| agent - WIREGUARD_OFFSET)
-}
+const PROTECTED_PORTS: [(u16, &str); 2] = [(22, "SSH"), (VXLAN_PORT, "VXLAN")];
 
 fn address_count(spec: &JobSpec) -> usize {
     1 + spec.task.ports.iter().flat_map(PortSpec::vips).count()
@@ -118,9 +113,11 @@ impl Admission<'_> {
         if let Some((_, purpose)) = PROTECTED_PORTS.iter().find(|(number, _)| *number == port) {
             return Some((*purpose).to_owned());
         }
-        let suffix = format!(":{port}");
-        if self.masters.split(',').any(|master| master.ends_with(&suffix)) {
+        if ports_of(self.masters).any(|own| own == port) {
             return Some("the masters".to_owned());
+        }
+        if self.queue.sites.network.port_settings().of_daemons.contains(&port) {
+            return Some("a daemon of the cluster".to_owned());
         }
         let wanted = Ranges::from_iter([(u64::from(port), u64::from(port))]);
         let mut agents = self.queue.sites.fleet.all().map(|host| &host.capacity);

@@ -4,8 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::ingress::{HTTP_PORT, HTTPS_PORT};
 use api::job_file::{CertificateSource, IngressSpec, JobId, JobSpec, PortBalancing};
+use protocol::directory::{DNS_PORTS, NODE_PORTS};
+use protocol::{Ranges, TeamName};
 
 use super::Admission;
+use super::claims::{labeled_ports, requested_ports};
 use crate::core::answers::Refusal;
 use crate::core::store::JobVersion;
 use crate::ingress::is_served_by_agents;
@@ -111,6 +114,8 @@ impl Admission<'_> {
             let is_new = !self.keeps_routes(spec);
             if is_new {
                 self.check_against_ingress(spec)?;
+                self.check_opened_ports(spec)?;
+                self.check_port_range(spec)?;
             }
             routes.extend(RoutedPort::all_of(spec, is_new));
         }
@@ -176,22 +181,52 @@ impl Admission<'_> {
                 crate::ingress::NO_ACME
             )));
         }
-        check_ports(spec, settings)?;
-        self.check_opened_ports(spec)
+        check_ports(spec, settings)
     }
 
-    /// Rejects a team's port that the ingress would take from a daemon or a task. The team would get their traffic,
+    /// Reports whether the operator lets a team's services have a port.
+    pub(super) fn is_service_port_of(&self, team: &TeamName, number: u16) -> bool {
+        let port = Ranges::from_iter([(u64::from(number), u64::from(number))]);
+        let is_granted = self.policy.directory.team(team).ports.contains(&port);
+        let is_in_range = self.queue.sites.network.port_settings().of_services.contains(&port);
+        let is_common = is_in_range && !DNS_PORTS.contains(&number);
+        team.is_default() || (!NODE_PORTS.contains(&number) && (is_granted || is_common))
+    }
+
+    fn check_port_range(&self, spec: &JobSpec) -> Result<(), Refusal> {
+        if self.serves_admin {
+            return Ok(());
+        }
+        let team = spec.name.team();
+        let Some(number) = requested_ports(spec).find(|number| !self.is_service_port_of(&team, *number))
+        else {
+            return Ok(());
+        };
+        let name = &spec.name;
+        let range = &self.queue.sites.network.port_settings().of_services;
+        Err(Refusal::Forbidden(if NODE_PORTS.contains(&number) || DNS_PORTS.contains(&number) {
+            format!(
+                "the service port {number} of '{name}' is the default port of a daemon; choose another one"
+            )
+        } else {
+            format!(
+                "the service port {number} of '{name}' is outside of --service_ports; choose one in {range}, or ask an \
+                 administrator for 'meseta team add {team} --ports={number}'"
+            )
+        }))
+    }
+
+    /// Rejects a team's port that a load balancer would take from a daemon or a task. The team would get their traffic,
     /// even on the agents where it may run nothing.
     fn check_opened_ports(&self, spec: &JobSpec) -> Result<(), Refusal> {
         if spec.name.team().is_default() {
             return Ok(());
         }
         let opened = spec.task.ports.iter().filter(|port| port.has_tcp() && !is_served_by_agents(spec, port));
-        let labeled = spec.task.balanced_ports().filter_map(|port| port.port);
-        for number in opened.filter_map(|port| port.service_port).chain(labeled) {
+        for number in opened.filter_map(|port| port.service_port).chain(labeled_ports(spec)) {
             if let Some(holder) = self.use_of_host_port(number) {
                 return Err(Refusal::Conflict(format!(
-                    "the ingress would open the port {number} of '{}' on its hosts, but that port is needed for \
+                    "load balancers would open the service port {number} of '{}' on their hosts, but that port is needed for \
                      {holder}; give the service another one",
                     spec.name
                 )));

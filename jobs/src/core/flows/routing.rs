@@ -5,7 +5,7 @@ use api::job_file::JobId;
 use api::jobs::ServiceReach;
 
 use crate::core::answers::Refusal;
-use crate::core::routing::{CertificateNeeds, ClusterRange};
+use crate::core::routing::{CertificateNeeds, ClusterRange, PortSettings};
 use crate::core::store::{Attempt, TaskKey};
 use crate::core::{Jobs, Output};
 
@@ -20,7 +20,7 @@ impl Jobs {
             self.reconsider_agents();
         }
         if self.subscription.is_connected() {
-            let calls = self.routing.network.send_directory(&self.tables, &self.fleet, &mut self.timers, now);
+            let calls = self.routing.network.send_directory(&self.fleet, &mut self.timers, now);
             self.held.extend(calls.into_iter().map(Output::Call));
         }
     }
@@ -78,6 +78,11 @@ impl Jobs {
     /// Sets the range of the network. It replaces a stored one as soon as no job uses the network.
     pub fn set_cluster_range(&mut self, range: ClusterRange) {
         self.routing.network.set_cluster_range(&self.tables, range);
+    }
+
+    /// Sets the ports that services can have, and those of further daemons.
+    pub fn set_port_settings(&mut self, settings: PortSettings) {
+        self.routing.network.set_port_settings(settings);
     }
 
     /// Returns the names and addresses under which containers reach a service.

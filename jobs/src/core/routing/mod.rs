@@ -11,7 +11,8 @@
 //! # Invariants
 //! - No two agents have the same subnet. A released subnet stays unused for `SUBNET_REST`.
 //! - An absent agent retains its subnet while it has tasks, unless another agent has its address or its WireGuard key.
-//! - A cluster in which no job has used the network `cluster` stores and sends nothing for that network.
+//! - A cluster in which no job has used the network `cluster` stores nothing for that network. Its agents
+//!   receive a directory only for its reserved ports.
 //!
 //! | module | content |
 //! |---|---|
@@ -26,8 +27,8 @@ mod tests;
 pub(crate) use ingress::{CertificateCondition, CertificateNeed, CertificateNeeds};
 pub(super) use ingress::{IngressMemory, IngressView};
 pub(crate) use network::group_of;
-pub(super) use network::{ClusterNetwork, full_name, is_listed};
-pub use network::{ClusterRange, InvalidClusterRange};
+pub(super) use network::{ClusterNetwork, full_name, is_listed, ports_of};
+pub use network::{ClusterRange, InvalidClusterRange, PortSettings};
 
 /// The state of this part that a failover discards.
 #[derive(Debug)]

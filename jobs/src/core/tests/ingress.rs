@@ -8,6 +8,7 @@ use protocol::wire::v1::{self, ContainerStatus, NetworkInfo};
 use protocol::{Carried, TaskState};
 
 use super::*;
+use crate::core::PortSettings;
 
 fn routed(command: &str, route: &str) -> String {
     format!("command='{command}';ports=[{{route={{hosts=['a.example'],{route}}}}}]")
@@ -135,20 +136,36 @@ fn task_without_a_port_on_its_host_is_no_endpoint() {
 }
 
 #[test]
-fn team_cannot_capture_the_ports_of_agents_and_tasks_through_the_ingress() {
-    let ingress = "command='x';ingress={}";
-    for ports in ["ports=[{service_port=31005}]", "ports=[{}];labels.HAPROXY_0_PORT='5051'"] {
-        let thief = format!("command='x';{ports}");
-        let cluster = &mut ModelCluster::new(1);
-        cluster.submit("ingress", "service", ingress, 1);
-        let late = cluster.try_submit("thief@ml", "service", &thief);
-        let cluster = &mut ModelCluster::new(1);
-        cluster.submit("thief@ml", "service", &thief, 1);
-        let early = cluster.try_submit("ingress", "service", ingress);
-        for refusal in [late, early].map(|result| result.unwrap_err().to_string()) {
-            assert!(refusal.contains("is needed for the agent"), "{refusal}");
+fn team_cannot_capture_ports_through_a_load_balancer() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.jobs.set_port_settings(PortSettings { of_daemons: [2181].into(), ..PortSettings::default() });
+    for (port, expected) in [
+        (31005, "is needed for the agent"),
+        (5051, "is needed for the agent"),
+        (5050, "port 5050"),
+        (2181, "is needed for a daemon"),
+        (8123, "default port of a daemon"),
+        (29500, "outside of --service_ports"),
+    ] {
+        for lines in [
+            format!("ports=[{{service_port={port}}}]"),
+            format!("ports=[{{}}];labels.HAPROXY_0_PORT='{port}'"),
+        ] {
+            let refusal =
+                cluster.try_submit("thief@ml", "service", &format!("command='x';{lines}")).unwrap_err();
+            assert!(refusal.to_string().contains(expected), "{refusal}");
         }
     }
+    cluster.submit("web@ml", "service", "command='x';ports=[{service_port=8080}]", 1);
+}
+
+#[test]
+fn automatic_service_ports_of_teams_are_in_the_range_of_the_operator() {
+    let cluster = &mut ModelCluster::new(1);
+    let of_services = [(5050, 5060)].into_iter().collect();
+    cluster.jobs.set_port_settings(PortSettings { of_services, of_daemons: [5052].into() });
+    cluster.submit("web@ml", "service", "command='x';ports=[{}]", 1);
+    assert_eq!(cluster.jobs.current(&id("web@ml")).service_ports, [5053]);
 }
 
 #[test]

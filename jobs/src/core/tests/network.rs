@@ -178,3 +178,19 @@ fn applications_have_segments_of_their_own() {
         assert_eq!(of_tasks, [&listed, &listed]);
     }
 }
+
+#[test]
+fn agents_receive_the_ports_of_services_and_of_a_stopped_ingress() {
+    let cluster = &mut ModelCluster::new(1);
+    let mut agents = AgentDirectories::default();
+    cluster.submit("ingress", "service", "command='x';ingress.http_port=8000", 1);
+    cluster.submit("web@ml", "service", "command='x';ports=[{service_port=9000},{}]", 1);
+    assert_eq!(agents.exchange(cluster).reserved_ports, [443, 8000, 9000].into());
+    for name in ["ingress", "web@ml"] {
+        cluster.jobs.at(cluster.now).stop(&id(name));
+    }
+    cluster.run(10);
+    let directory = agents.exchange(cluster);
+    assert_eq!(directory.reserved_ports, [443, 8000].into());
+    assert!(directory.hosts.is_empty() && cluster.jobs.tables.subnets.is_empty());
+}

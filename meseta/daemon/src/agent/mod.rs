@@ -27,6 +27,7 @@ use std::sync::Arc;
 
 use agent::checkpoint::OpenCheckpoint;
 use agent::containerizer::fetcher::UploadSource;
+use agent::containerizer::isolation::cgroups::reserved_ports::ReservedPorts;
 use agent::containerizer::isolation::gpu::GpuSettings;
 use agent::containerizer::{
     ContainerEvent, ContainerizerError, DomainSocket, ProcessConfig, ProcessContainerizer, make_room_to_start,
@@ -217,7 +218,7 @@ async fn serve(
     gpus.recover(&containers.runtime_dir)?;
     let mut config = agent_config(&flags, &node, work_dir, gpus)?;
     gpus.total = config.info.resources.clone();
-    containers.settings.ports.offered = config.info.resources.ranges("ports");
+    divide_ports(&mut containers, &config.info, &node, &source.route_targets(&masters));
     config.containers = Some(recovery::settings_to_record(&containers));
     config.executor_key = signing_keys.as_ref().map(signing::SigningKeys::key);
     return_large_allocations();
@@ -248,6 +249,14 @@ async fn serve(
     // Raised after the launcher has started: containers get the limit with which the agent was started.
     process::raise_open_file_limit();
     wait_for_exit(&node, &handle, signals).await
+}
+
+/// Informs the isolators of the ports that the agent offers, and of those that it and its masters need.
+fn divide_ports(containers: &mut ProcessConfig, info: &AgentInfo, node: &Node, masters: &[Address]) {
+    let ports = &mut containers.settings.ports;
+    ports.offered = info.resources.ranges("ports");
+    ports.reserved =
+        ReservedPorts::new(node.bound_address().port(), masters.iter().map(|master| master.port));
 }
 
 /// Handles signals until the agent terminates.

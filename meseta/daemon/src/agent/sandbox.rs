@@ -9,9 +9,9 @@ use agent::containerizer::ProcessConfig;
 use anyhow::{Context as _, ensure};
 use clap::{Args, ValueEnum};
 use protocol::notation::ByteSize;
-use protocol::{Ranges, Resources, Scalar};
+use protocol::{Ranges, Scalar};
 
-use crate::flags::parsers::{duration, fraction, optional_path};
+use crate::flags::parsers::{duration, fraction, optional_path, port_ranges};
 use crate::flags::{InvalidFlag, invalid};
 
 /// Flags for the downloads into sandboxes.
@@ -200,10 +200,4 @@ fn project_range(text: &str) -> anyhow::Result<RangeInclusive<u32>> {
     let is_valid =
         |range: &RangeInclusive<u32>| !range.is_empty() && *range.start() > 0 && *range.end() < u32::MAX;
     range.filter(is_valid).context("expected one range of positive numbers, such as [5000-10000]")
-}
-
-fn port_ranges(text: &str) -> anyhow::Result<Ranges> {
-    let resources = format!("ports:{text}").parse::<Resources>().ok();
-    let ranges = resources.map(|resources| resources.ranges("ports")).filter(|ranges| !ranges.is_empty());
-    ranges.context("expected a range of ports such as [1000-2000]")
 }

@@ -12,11 +12,18 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use protocol::notation::{ByteSize, Span};
-use protocol::{Resources, Role, Scalar};
+use protocol::{Ranges, Resources, Role, Scalar};
 
 /// Parses a duration such as `15secs`.
 pub fn duration(text: &str) -> Result<Duration> {
     Ok(text.parse::<Span>()?.0)
+}
+
+/// Parses ranges of ports such as `[1000-2000]`.
+pub fn port_ranges(text: &str) -> Result<Ranges> {
+    let resources = format!("ports:{text}").parse::<Resources>().ok();
+    let ranges = resources.map(|resources| resources.ranges("ports")).filter(|ranges| !ranges.is_empty());
+    ranges.context("expected a range of ports such as [1000-2000]")
 }
 
 /// Parses a duration above zero.

@@ -177,7 +177,7 @@ impl LocalCluster {
         let kept = keeps_state.then_some(master_dir.as_path());
         let handle = start_single(&master, start, kept)?;
         handle.set_secrets_key(secrets_key(kept)?);
-        flags.scheduler.embed(&master, &handle, listen.policy.as_deref(), master_dir, None).await?;
+        flags.scheduler.embed(&master, &handle, listen.policy.as_deref(), master_dir, None, None).await?;
         handle.leads().await;
         tracing::info!(directory = %directory.display(), "listening on {}", handle.pid());
 

@@ -241,7 +241,8 @@ async fn serve(
     if let Some(publisher) = publisher {
         libactor::task::spawn_local(publisher.follow(handle.clone(), node.clock().clone()));
     }
-    flags.scheduler.embed(&node, &handle, policy.as_deref(), work_dir.path(), Some(backups)).await?;
+    let zk_port = flags.zookeeper_clients.zk_port;
+    flags.scheduler.embed(&node, &handle, policy.as_deref(), work_dir.path(), Some(backups), zk_port).await?;
     node.readiness().set_starting(false);
 
     let failure = wait_for_end(&node, &handle, &flags, &membership, signals).await;

@@ -29,7 +29,7 @@ const FILE_LIMIT_PARTS: u64 = 4;
 pub struct ZooKeeperFlags {
     /// Port on which this master tells ZooKeeper clients who the leader is, usually 2181 (default: off).
     #[arg(long, value_name = "PORT")]
-    zk_port: Option<u16>,
+    pub(super) zk_port: Option<u16>,
     /// Path in the zk:// address that clients use with --zk_port.
     #[arg(long, value_name = "ZNODE", default_value = "/mesos")]
     zk_path: ZnodePath,

@@ -2,4 +2,5 @@
 
 mod kernel;
 mod names;
+mod ports;
 mod site;

@@ -2,24 +2,43 @@
 #![allow(unsafe_code, reason = "bpf(2) has no safe wrapper; all memory that a call refers to outlives it")]
 
 use std::io;
-use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
+use std::os::unix::net::UnixDatagram;
 
 use nix::libc;
 
 /// `enum bpf_cmd` of `linux/bpf.h`.
+const MAP_CREATE: libc::c_int = 0;
+const MAP_UPDATE_ELEM: libc::c_int = 2;
 const PROG_LOAD: libc::c_int = 5;
 const PROG_ATTACH: libc::c_int = 8;
 const PROG_DETACH: libc::c_int = 9;
 const PROG_GET_FD_BY_ID: libc::c_int = 13;
 const PROG_QUERY: libc::c_int = 16;
-/// `BPF_PROG_TYPE_CGROUP_DEVICE` of `linux/bpf.h`.
-const CGROUP_DEVICE: u32 = 15;
-/// `BPF_CGROUP_DEVICE` of `linux/bpf.h`.
-const ATTACH_DEVICE: u32 = 6;
+/// `BPF_MAP_TYPE_ARRAY` of `linux/bpf.h`.
+const ARRAY: u32 = 2;
 /// `BPF_F_ALLOW_MULTI`: child cgroups can attach more programs, which can only restrict access further.
 const ALLOW_MULTI: u32 = 2;
 /// Maximum number of attached programs that are listed.
 const MAX_PROGRAMS: usize = 64;
+
+/// The operation that a program permits or denies, with its `enum bpf_attach_type` of `linux/bpf.h`.
+#[derive(Clone, Copy)]
+pub(super) enum Hook {
+    Device = 6,
+    BindIpv4 = 8,
+    BindIpv6 = 9,
+}
+
+impl Hook {
+    /// Returns the `enum bpf_prog_type` of `linux/bpf.h`.
+    fn program_type(self) -> u32 {
+        match self {
+            Self::Device => 15,
+            Self::BindIpv4 | Self::BindIpv6 => 18,
+        }
+    }
+}
 
 /// An eBPF instruction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +63,26 @@ struct Load {
     log: u64,
     kernel_version: u32,
     flags: u32,
+    name: [u8; 16],
+    interface: u32,
+    hook: u32,
+}
+
+#[repr(C)]
+struct CreateMap {
+    kind: u32,
+    key_size: u32,
+    value_size: u32,
+    entries: u32,
+}
+
+#[repr(C)]
+struct UpdateMap {
+    map: u32,
+    padding: u32,
+    key: u64,
+    value: u64,
+    flags: u64,
 }
 
 #[derive(Default)]
@@ -91,10 +130,53 @@ fn descriptor(number: libc::c_int) -> OwnedFd {
     unsafe { OwnedFd::from_raw_fd(number) }
 }
 
-/// Loads a program that controls access to devices.
-pub(super) fn load(program: &[Instruction]) -> io::Result<OwnedFd> {
+/// Memory that programs can read, and that lasts as long as they do.
+#[derive(Debug)]
+pub(super) struct SharedBytes<const LENGTH: usize>(OwnedFd);
+
+impl<const LENGTH: usize> SharedBytes<LENGTH> {
+    pub(super) fn new() -> io::Result<Self> {
+        let mut attributes = CreateMap { kind: ARRAY, key_size: 4, value_size: LENGTH as u32, entries: 1 };
+        call(MAP_CREATE, &mut attributes).map(descriptor).map(Self)
+    }
+
+    /// Returns the number by which an instruction refers to the memory.
+    pub(super) fn handle(&self) -> i32 {
+        self.0.as_raw_fd()
+    }
+
+    pub(super) fn write(&self, bytes: &[u8; LENGTH]) -> io::Result<()> {
+        let index = 0_u32;
+        let mut attributes = UpdateMap {
+            map: self.handle() as u32,
+            padding: 0,
+            key: std::ptr::from_ref(&index) as u64,
+            value: bytes.as_ptr() as u64,
+            flags: 0,
+        };
+        call(MAP_UPDATE_ELEM, &mut attributes).map(drop)
+    }
+}
+
+/// Returns the number by which programs identify the network namespace of this thread. Needs Linux 5.14.
+pub(super) fn network_cookie() -> io::Result<u64> {
+    /// Source: `asm-generic/socket.h`.
+    const SO_NETNS_COOKIE: libc::c_int = 71;
+    let socket = UnixDatagram::unbound()?;
+    let mut cookie = 0_u64;
+    let mut length = size_of::<u64>() as libc::socklen_t;
+    let value = std::ptr::from_mut(&mut cookie).cast();
+    // SAFETY: `value` points to `length` writable bytes.
+    let done = unsafe {
+        libc::getsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, SO_NETNS_COOKIE, value, &mut length)
+    };
+    if done == 0 { Ok(cookie) } else { Err(io::Error::last_os_error()) }
+}
+
+pub(super) fn load(hook: Hook, program: &[Instruction]) -> io::Result<OwnedFd> {
     let mut attributes = Load {
-        kind: CGROUP_DEVICE,
+        kind: hook.program_type(),
+        hook: hook as u32,
         count: u32::try_from(program.len()).map_err(io::Error::other)?,
         instructions: program.as_ptr() as u64,
         license: c"GPL".as_ptr() as u64,
@@ -103,34 +185,24 @@ pub(super) fn load(program: &[Instruction]) -> io::Result<OwnedFd> {
     call(PROG_LOAD, &mut attributes).map(descriptor)
 }
 
-/// Attaches a program to a cgroup, given by its directory.
-pub(super) fn attach(cgroup: BorrowedFd<'_>, program: BorrowedFd<'_>) -> io::Result<()> {
-    let mut attributes = Attach {
-        target: cgroup.as_raw_fd() as u32,
-        program: program.as_raw_fd() as u32,
-        kind: ATTACH_DEVICE,
-        flags: ALLOW_MULTI,
+/// Replaces the programs of a cgroup, given by its directory. While both are attached, both must permit an operation.
+pub(super) fn replace(cgroup: BorrowedFd<'_>, hook: Hook, program: BorrowedFd<'_>) -> io::Result<()> {
+    let change = |command, program: BorrowedFd<'_>, flags| {
+        let target = cgroup.as_raw_fd() as u32;
+        let program = program.as_raw_fd() as u32;
+        call(command, &mut Attach { target, program, kind: hook as u32, flags }).map(drop)
     };
-    call(PROG_ATTACH, &mut attributes).map(drop)
-}
-
-/// Detaches a program from a cgroup.
-pub(super) fn detach(cgroup: BorrowedFd<'_>, program: BorrowedFd<'_>) -> io::Result<()> {
-    let mut attributes = Attach {
-        target: cgroup.as_raw_fd() as u32,
-        program: program.as_raw_fd() as u32,
-        kind: ATTACH_DEVICE,
-        flags: 0,
-    };
-    call(PROG_DETACH, &mut attributes).map(drop)
+    let previous = attached(cgroup, hook)?;
+    change(PROG_ATTACH, program, ALLOW_MULTI)?;
+    previous.iter().try_for_each(|old| change(PROG_DETACH, old.as_fd(), 0))
 }
 
 /// Returns the programs that are attached to a cgroup itself, not to its ancestors.
-pub(super) fn attached(cgroup: BorrowedFd<'_>) -> io::Result<Vec<OwnedFd>> {
+pub(super) fn attached(cgroup: BorrowedFd<'_>, hook: Hook) -> io::Result<Vec<OwnedFd>> {
     let mut ids = [0_u32; MAX_PROGRAMS];
     let mut query = Query {
         target: cgroup.as_raw_fd() as u32,
-        kind: ATTACH_DEVICE,
+        kind: hook as u32,
         ids: ids.as_mut_ptr() as u64,
         count: MAX_PROGRAMS as u32,
         ..Query::default()

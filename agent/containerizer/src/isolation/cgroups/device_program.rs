@@ -5,17 +5,13 @@ use std::io;
 use std::os::fd::AsFd;
 use std::path::Path;
 
-use super::bpf::{self, Instruction};
+use super::bpf::{self, Hook, Instruction};
 use crate::plan::DeviceRule;
 
 /// Replaces the programs that control the devices of a cgroup.
 pub(super) fn attach(cgroup: &Path, rules: &[DeviceRule]) -> io::Result<()> {
-    let directory = File::open(cgroup)?;
-    let previous = bpf::attached(directory.as_fd())?;
-    let program = bpf::load(&program(rules))?;
-    // While both are attached, the cgroup can only use devices that both permit.
-    bpf::attach(directory.as_fd(), program.as_fd())?;
-    previous.iter().try_for_each(|old| bpf::detach(directory.as_fd(), old.as_fd()))
+    let program = bpf::load(Hook::Device, &program(rules))?;
+    bpf::replace(File::open(cgroup)?.as_fd(), Hook::Device, program.as_fd())
 }
 
 /// Returns an eBPF program that permits these devices. The words of its context are: type and access, major

@@ -91,7 +91,7 @@ fn check_bpf(cgroups: &ControllerCgroups, allowed: &[DeviceRule]) -> Result<(), 
     if cgroups.driver.version() == crate::isolation::cgroups::hierarchy::Version::V1 {
         return Ok(());
     }
-    bpf::load(&program(allowed)).during("the kernel rejects eBPF programs for devices")?;
+    bpf::load(bpf::Hook::Device, &program(allowed)).during("the kernel rejects eBPF programs for devices")?;
     Ok(())
 }
 

@@ -62,7 +62,7 @@ fn device_program_replaces_the_previous_one() {
     v2::V2.set_devices(&cgroup.0, &[null, full]).unwrap();
     let output = cgroup.run(script);
     assert!(output.contains("full\n") && output.matches("Operation not permitted").count() == 2, "{output}");
-    assert_eq!(bpf::attached(File::open(&cgroup.0).unwrap().as_fd()).unwrap().len(), 1);
+    assert_eq!(bpf::attached(File::open(&cgroup.0).unwrap().as_fd(), bpf::Hook::Device).unwrap().len(), 1);
 }
 
 #[test]

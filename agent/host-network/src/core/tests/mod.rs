@@ -53,6 +53,7 @@ fn directory(hosts: usize) -> NetworkDirectory {
     };
     NetworkDirectory {
         lost_subnets: [].into(),
+        reserved_ports: [].into(),
         range: "10.192.0.0/12".parse().unwrap(),
         hosts: (0..hosts).map(|host| (agent_id(host), listed(host))).collect(),
         services: [(DB.to_owned(), service)].into(),

@@ -1,12 +1,14 @@
-//! The leader's part of the network `cluster`. A cluster in which no job has used the network stores and sends nothing.
+//! The leader's part of the network `cluster`. A cluster in which no job has used the network stores nothing.
 //!
 //! | module | content |
 //! |---|---|
 //! | `range` | the division of the addresses |
 //! | `subnets` | the agents in the network |
 //! | `services` | names and virtual addresses |
+//! | `ports` | the ports that the tasks of teams cannot bind |
 //! | `publication` | the delivery of the directory |
 
+mod ports;
 mod publication;
 mod range;
 mod services;
@@ -20,6 +22,8 @@ use libactor::{Time, Timers};
 use protocol::AgentId;
 use protocol::directory::NetworkDirectory;
 
+pub use ports::PortSettings;
+pub(in crate::core) use ports::ports_of;
 pub use range::{ClusterRange, InvalidClusterRange};
 pub(crate) use services::group_of;
 pub(in crate::core) use services::{full_name, is_listed};
@@ -40,6 +44,8 @@ pub(in crate::core) struct ClusterNetwork {
     taken: BTreeSet<Ipv4Addr>,
     /// Since when each agent with a subnet has not been registered.
     absent: BTreeMap<AgentId, Time>,
+    ports: PortSettings,
+    opened: ports::OpenedPorts,
     directory: NetworkDirectory,
     /// Whether the agents or the services have changed since the last publication.
     is_outdated: bool,
@@ -80,14 +86,20 @@ impl ClusterNetwork {
         if self.users.is_empty() && self.cluster_range(tables) != self.configured {
             tables.subnets.retain(|_| false);
         }
+        self.directory.reserved_ports = self.reserved_ports(tables);
         if self.users.is_empty() && tables.subnets.is_empty() {
+            if self.publication.has_started() || !self.directory.reserved_ports.is_empty() {
+                let reserved_ports = self.directory.reserved_ports.clone();
+                self.publication
+                    .set(&NetworkDirectory { reserved_ports, ..NetworkDirectory::default() }, fleet);
+            }
             return false;
         }
         let has_joined = self.update_subnets(tables, fleet, now);
         if !self.absent.is_empty() {
             timers.set(Alarm::Subnets, now + SUBNET_GRACE);
         }
-        self.publication.set(&self.directory);
+        self.publication.set(&self.directory, fleet);
         has_joined
     }
 

@@ -14,7 +14,6 @@ use protocol::messages::Call;
 use super::ClusterNetwork;
 use crate::core::alarms::Alarm;
 use crate::core::fleet::Fleet;
-use crate::core::store::Tables;
 use crate::launch::json_hash;
 use crate::limits::{DIRECTORY_BYTES_PER_ROUND, DIRECTORY_ROUND};
 
@@ -42,7 +41,11 @@ struct AgentCopy {
 }
 
 impl Publication {
-    pub(super) fn set(&mut self, directory: &NetworkDirectory) {
+    pub(super) fn has_started(&self) -> bool {
+        self.digest.is_some()
+    }
+
+    pub(super) fn set(&mut self, directory: &NetworkDirectory, fleet: &Fleet) {
         self.is_due = true;
         if self.directory == *directory {
             return;
@@ -56,7 +59,7 @@ impl Publication {
         self.updates = [encode(&self.directory, self.digest), encode(directory, Some(digest)), whole].into();
         self.directory = directory.clone();
         self.digest = Some(digest);
-        self.copies.retain(|id, _| directory.hosts.contains_key(id));
+        self.copies.retain(|id, _| directory.hosts.contains_key(id) || fleet.get(id).is_some());
     }
 
     /// Returns the update that an agent needs now.
@@ -82,7 +85,6 @@ impl Publication {
 impl ClusterNetwork {
     pub(crate) fn send_directory(
         &mut self,
-        tables: &Tables,
         fleet: &Fleet,
         timers: &mut Timers<Alarm>,
         now: Time,
@@ -92,12 +94,17 @@ impl ClusterNetwork {
             return calls;
         }
         let is_new_round = self.publication.sent_bytes == 0;
-        for agent_id in tables.subnets.keys_where(|lease| lease.released_at.is_none()) {
-            let ability =
-                fleet.agent(&agent_id).filter(|agent| agent.connected).and_then(|agent| agent.network);
+        // An agent without a subnet needs the reserved ports.
+        for host in fleet.all().filter(|host| host.capacity.connected) {
             let publication = &mut self.publication;
-            if let Some(data) = ability.and_then(|own| publication.next_update(&agent_id, own.incarnation)) {
-                calls.push(Call::Message { agent_id, executor_id: DIRECTORY_EXECUTOR.into(), data });
+            if let Some(data) =
+                host.capacity.network.and_then(|own| publication.next_update(&host.id, own.incarnation))
+            {
+                calls.push(Call::Message {
+                    agent_id: host.id.clone(),
+                    executor_id: DIRECTORY_EXECUTOR.into(),
+                    data,
+                });
             }
         }
         if is_new_round && self.publication.sent_bytes > 0 {

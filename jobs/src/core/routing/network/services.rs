@@ -95,6 +95,7 @@ impl ClusterNetwork {
 
     /// Updates the entry of a job. Its instances stay reachable during an update that leaves the network.
     pub(crate) fn update_listing(&mut self, tables: &mut Tables, masters: &str, name: &JobId) {
+        self.update_ports(tables, name);
         let is_live = tables.jobs[name].ended_at.is_none();
         let mut versions =
             std::iter::once(tables.current(name)).chain(tables.fallback(name)).filter(|_| is_live);

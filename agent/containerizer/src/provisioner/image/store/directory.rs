@@ -63,7 +63,8 @@ impl StoreDirectory {
             files::create_private(&self.path(name))?;
         }
         files::create_private(&self.path("layers").join(EMPTY_LAYER))?;
-        let root = File::open(&self.root)?;
+        // Any user who can read a directory can lock it, so this is a private one.
+        let root = File::open(self.path("records"))?;
         // The work directory has a lock of its own.
         if self.settings.store_dir.is_some() {
             root.try_lock().map_err(|_| io::Error::other("another agent uses --docker_store_dir"))?;

@@ -66,6 +66,11 @@ impl RootlessHub {
             .during("cannot enter the network of the local cluster")?
     }
 
+    /// Returns the file in which the agents of the hub lock their subnets.
+    pub(super) fn subnet_locks(&self) -> PathBuf {
+        self.directory.join("subnets.lock")
+    }
+
     /// Starts slirp4netns, unless it runs.
     pub(crate) fn connect(&self) -> Result<(), StepError> {
         let mut uplink = lock(&UPLINK);

@@ -4,12 +4,13 @@
 //! killed one has left. If the disk is full, the tunnels change all the same, and their record follows later.
 
 use std::collections::BTreeSet;
+use std::fs::{self, File};
 use std::io;
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use linux::netlink::route;
+use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
 
 use super::conflict::NetworkConflict;
@@ -28,6 +29,8 @@ use crate::network::nftables::{IpVersion, read_objects, replace_table};
 use crate::network::ruleset::Ruleset;
 use crate::network::slirp::{ForwardedPort, HOST_LOOPBACK};
 
+/// The file in which the agents of a host lock their subnets. Only root can create or open it.
+const SUBNET_LOCKS: &str = "/run/meseta-subnets.lock";
 /// Maximum number of descriptions in that file.
 const MAX_PROBLEMS: usize = 20;
 
@@ -44,7 +47,7 @@ pub struct ClusterKernel {
 
 /// A subnet that this process maintains.
 struct ClaimedSubnet {
-    _claim: UnixDatagram,
+    _claim: File,
     plan: TunnelPlan,
     /// Whether the record has that plan.
     is_recorded: bool,
@@ -155,9 +158,9 @@ impl ClusterKernel {
         if let Some(claimed) = self.claimed.take() {
             dismantle(&claimed.plan).during("cannot remove the network")?;
         } else if let Some(plan) = self.recorded()? {
-            match claim(plan.subnet) {
+            match self.claim(plan.subnet) {
                 // Another agent has taken the subnet over.
-                Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 claimed => claimed.and_then(|_claim| dismantle(&plan)).during("cannot remove the network")?,
             }
         }
@@ -171,8 +174,26 @@ impl ClusterKernel {
         files::read_optional(&self.record).during(format_args!("cannot read {}", self.record.display()))
     }
 
+    /// Locks the byte that stands for a subnet in this network namespace. The kernel releases it with the process.
+    #[expect(clippy::disallowed_methods, reason = "only agents and the kernel control these paths")]
+    fn claim(&self, subnet: Subnet) -> io::Result<File> {
+        let path = self.hub.as_ref().map_or_else(|| SUBNET_LOCKS.into(), RootlessHub::subnet_locks);
+        let file = File::options().create(true).append(true).mode(0o600).open(path)?;
+        let namespace = fs::metadata("/proc/thread-self/ns/net")?.ino();
+        let position = (namespace << 32 | u64::from(subnet.address.to_bits())) >> 1;
+        let byte = libc::flock {
+            l_type: libc::F_WRLCK as libc::c_short,
+            l_whence: libc::SEEK_SET as libc::c_short,
+            l_start: position.cast_signed(),
+            l_len: 1,
+            l_pid: 0,
+        };
+        fcntl(&file, FcntlArg::F_OFD_SETLK(&byte))?;
+        Ok(file)
+    }
+
     fn take_over(&mut self, subnet: Subnet) -> Result<ClaimedSubnet, StepError> {
-        let claim = claim(subnet).during(format_args!(
+        let claim = self.claim(subnet).during(format_args!(
             "cannot claim the subnet {subnet} (if another cluster on this host uses it, give one of them another --cluster_network)"
         ))?;
         let plan = if let Some(plan) = self.recorded()?.filter(|plan| plan.subnet == subnet) {
@@ -250,11 +271,6 @@ impl ClaimedSubnet {
         self.turn = (self.turn + 1) % self.connected.len().max(1);
         self.connected.iter().nth(self.turn).map_or(Ok(()), |peer| self.plan.add_peer(peer))
     }
-}
-
-/// Takes a name that only one process in the host's network can have, and that the kernel releases with the process.
-fn claim(subnet: Subnet) -> io::Result<UnixDatagram> {
-    UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(layout::table(subnet))?)
 }
 
 fn dismantle(plan: &TunnelPlan) -> io::Result<()> {

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use linux::netlink::route;
 use protocol::TeamName;
+pub(in crate::provisioner::network) use protocol::directory::{VXLAN_PORT, wireguard_port};
 
 use crate::host::files;
 use crate::network::Subnet;
@@ -17,8 +18,6 @@ use crate::provisioner::image::digest::Digest;
 
 /// Start of the names of all interfaces. It extends that of the bridges, so one rule of a firewall can allow both.
 pub(super) const INTERFACE_PREFIX: &str = "meseta.";
-/// The UDP port of VXLAN. It is not the standard port, so that the rules leave the networks of other programs alone.
-pub(in crate::provisioner::network) const VXLAN_PORT: u16 = 4799;
 /// The lowest port that ordinary users can bind.
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 /// The source ports of VXLAN. Some kernels also send from the end of the range, so that port must be privileged too.
@@ -29,8 +28,6 @@ pub(in crate::provisioner::network) const TO_VXLAN: Term<'static> =
 /// Matches the source ports that a host accepts for VXLAN.
 pub(in crate::provisioner::network) const FROM_VXLAN: Term<'static> =
     Term::FromPortBelow(FIRST_UNPRIVILEGED_PORT);
-/// Distance between the port of an agent and its port for WireGuard.
-const WIREGUARD_PORT_OFFSET: u16 = 10_000;
 /// Size of the headers of WireGuard over IPv4, in bytes. Those of VXLAN have 50.
 const TUNNEL_OVERHEAD: u32 = 60;
 const IPV4_SETTINGS: &str = "/proc/sys/net/ipv4/conf";
@@ -63,10 +60,6 @@ pub(super) fn identifier(subnet: Subnet) -> u32 {
 /// Returns the start of the names of an agent's tunnels.
 pub(super) fn tunnel_prefix(subnet: Subnet) -> String {
     format!("{INTERFACE_PREFIX}t{:06x}", identifier(subnet))
-}
-
-pub(super) fn wireguard_port(agent_port: u16) -> u16 {
-    agent_port.checked_add(WIREGUARD_PORT_OFFSET).unwrap_or_else(|| agent_port - WIREGUARD_PORT_OFFSET)
 }
 
 /// Returns the MTU of containers and tunnels, given the operator's setting for the network between the hosts.

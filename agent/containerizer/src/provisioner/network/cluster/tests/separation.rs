@@ -2,6 +2,8 @@
 
 use std::io::{self, ErrorKind};
 use std::net::Ipv4Addr;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;
 
 use nix::libc;
@@ -239,6 +241,15 @@ fn clusters_on_the_same_hosts_neither_meet_nor_harm_each_other() {
     second.remove(0);
     own[0].send("own", own[1].address);
     assert_eq!(own[1].receive(), "own");
+}
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
+fn abstract_socket_of_a_user_does_not_block_the_network() {
+    let mut site = TestSwitch::new(&[0]);
+    let name = SocketAddr::from_abstract_name(layout::table(site.agents[0].entry.subnet)).unwrap();
+    let _socket = site.hosts[0].as_user().run(|| UnixDatagram::bind_addr(&name)).unwrap();
+    site.apply();
 }
 
 /// A host whose subnet has room for one container.

@@ -1,0 +1,89 @@
+//! The ports that the tasks of teams cannot take, and the ways to a published service.
+
+use super::site::ThreeHosts;
+use crate::support::wait_until;
+
+/// Prints those of its arguments that any socket can bind: with TCP, UDP or MPTCP, over IPv4 or IPv6.
+const BIND: &str = r#"
+import socket, sys
+def binds(port, *kind):
+    try: socket.socket(*kind).bind(("", int(port))); return True
+    except OSError: return False
+kinds = [(family, *rest) for family in (2, 10) for rest in ((1, 0), (2, 0), (1, 262))]
+print(*[port for port in sys.argv[1:] if any(binds(port, *kind) for kind in kinds)])
+"#;
+const AS_GUEST: &str = "--team=guests --user=nobody";
+
+#[test]
+#[ignore = "system test: needs root, ip and Python"]
+fn task_of_a_team_cannot_bind_the_ports_of_daemons_and_services() {
+    let mut site = ThreeHosts::start();
+    site.router.shell("meseta team create guests --accounts=nobody");
+    let on_first = "--constraint='hostname == n0'";
+    let free = |flags: &str| {
+        site.router
+            .shell(&format!("meseta run -q {on_first} {flags} -- python3 -c '{BIND}' 5050 4799 15051 8888"))
+    };
+    assert_eq!(free(AS_GUEST), "8888");
+    assert_eq!(free(""), "5050 4799 15051 8888");
+    assert_eq!(free(&format!("{AS_GUEST} --network=bridge")), "5050 4799 15051 8888");
+
+    let shared = tempfile::tempdir().unwrap();
+    let directory = shared.path().display();
+    site.router.shell(&format!(
+        "chmod 777 {directory}; cat >{directory}/bind.py <<'END'{BIND}END
+        meseta submit --wait --name=prober --instances=1 {on_first} {AS_GUEST} --command='cd {directory}
+            while :; do python3 bind.py 5051 9000 9001 >new; mv new free; sleep 0.1; done'"
+    ));
+    let await_free = |expected: &str| {
+        let read = || std::fs::read_to_string(shared.path().join("free"));
+        wait_until(&format!("the free ports must be {expected}"), || {
+            read().is_ok_and(|free| free.trim() == expected)
+        });
+    };
+    let publish = |site: &ThreeHosts, port: u16| {
+        let job = format!(
+            "name='web'\ntype='service'\ninstances=0\ncommand='true'\nports=[{{service_port={port}}}]"
+        );
+        site.submit("", &job);
+    };
+    await_free("9000 9001");
+    publish(&site, 9000);
+    await_free("9001");
+    site.agents[0] = None;
+    // The second result is from a probe that has started after the end of the agent.
+    for _ in 0..2 {
+        std::fs::remove_file(shared.path().join("free")).unwrap();
+        await_free("9001");
+    }
+    site.start_agent(0).wait_for("registered agent_id=");
+    publish(&site, 9001);
+    await_free("9000");
+}
+
+#[test]
+#[ignore = "system test: needs root, BusyBox, curl, HAProxy, ip and nft"]
+fn routed_port_is_reachable_only_by_its_paths() {
+    let site = ThreeHosts::start();
+    site.router.shell("meseta ingress start --constraint='hostname == n1'");
+    let job = r#"
+        name = "web"
+        type = "service"
+        network = "cluster"
+        constraints = ["hostname == n0"]
+        command = "mkdir public; echo hello | tee public/page private; exec busybox httpd -f -p 80"
+        ports = [{ container_port = 80, route = { hosts = ["web.test"], paths = ["/public"], certificate = "none" } }]
+        readiness = { http = "/private", interval = "200ms" }
+    "#;
+    site.submit("--wait", job);
+    for (path, status) in [
+        ("/public/page", "200"),
+        ("/private", "404"),
+        ("/public/../private", "400"),
+        ("/public/%2E%2e%2fprivate", "400"),
+    ] {
+        let options = "-s --path-as-is -o /dev/null -w '%{http_code}' -H 'Host: web.test'";
+        assert_eq!(site.router.shell(&format!("curl {options} http://192.0.2.2{path}")), status, "{path}");
+    }
+    assert!(!site.hosts[0].shell("nft list tables").contains("meseta-"), "the host must map no port");
+}
