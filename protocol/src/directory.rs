@@ -35,6 +35,13 @@ pub const DNS_PORTS: [u16; 2] = [53, 8123];
 /// Distance between the port of an agent and its port for WireGuard.
 const WIREGUARD_PORT_OFFSET: u16 = 10_000;
 
+/// Reports whether a team that has `held` addresses of a host may take another one.
+///
+/// A team gets at most three quarters of the addresses that the others have left, so the next team always finds some.
+pub fn may_take_address(team: &TeamName, held: usize, free: usize) -> bool {
+    team.is_default() || held < 3 * free
+}
+
 /// Returns the UDP port on which the host of an agent receives the packets of WireGuard.
 pub fn wireguard_port(agent_port: u16) -> u16 {
     agent_port.checked_add(WIREGUARD_PORT_OFFSET).unwrap_or_else(|| agent_port - WIREGUARD_PORT_OFFSET)

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use libactor::sync::lock;
+use protocol::TeamName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::Semaphore;
@@ -20,6 +21,7 @@ use super::limits::{
     BACKLOG, MAX_EARLY_BYTES, MAX_ROOM_CONNECTIONS, MAX_WAITING, MAX_WAITING_PER_PORT, ROOM_RETRY,
     ROOM_TIMEOUT,
 };
+use super::places::SharedPlaces;
 use super::routing::{BackendPool, Routing};
 
 const UNAVAILABLE: &[u8] =
@@ -43,7 +45,8 @@ struct RoomState {
 struct WaitingRoom {
     state: Mutex<RoomState>,
     own_places: Semaphore,
-    shared_places: Arc<Semaphore>,
+    shared_places: Arc<SharedPlaces>,
+    team: TeamName,
 }
 
 /// A connection to an instance, which keeps that instance from being killed.
@@ -89,11 +92,12 @@ impl WaitingRoom {
     /// Waits for an instance, unless the room is full, the time is up, or the client leaves.
     async fn hold(&self, client: &mut TcpStream, early: &mut Vec<u8>) -> Option<InstanceLink> {
         let _own_place = self.own_places.try_acquire().ok()?;
-        let _shared_place = self.shared_places.try_acquire().ok()?;
+        let mut shared_place = self.shared_places.take(&self.team)?;
         let start_timeout = lock(&self.state).start_timeout;
         tokio::select! {
             link = timeout(start_timeout, self.connect()) => link.ok(),
             () = self.await_departure(client, early) => None,
+            () = shared_place.displaced() => None,
         }
     }
 
@@ -154,12 +158,12 @@ struct OpenRoom {
 }
 
 impl OpenRoom {
-    fn new(shared_places: Arc<Semaphore>) -> io::Result<Self> {
+    fn new(shared_places: Arc<SharedPlaces>, team: TeamName) -> io::Result<Self> {
         let socket = TcpSocket::new_v4()?;
         socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
         let address = socket.local_addr()?;
         let own_places = Semaphore::new(MAX_WAITING_PER_PORT);
-        let room = Arc::new(WaitingRoom { state: Mutex::default(), own_places, shared_places });
+        let room = Arc::new(WaitingRoom { state: Mutex::default(), own_places, shared_places, team });
         let listener = libactor::task::spawn(room.clone().accept(socket.listen(BACKLOG)?));
         Ok(Self { room, address, listener })
     }
@@ -184,12 +188,12 @@ impl Drop for OpenRoom {
 #[derive(Debug)]
 pub(super) struct WaitingRooms {
     rooms: BTreeMap<String, OpenRoom>,
-    places: Arc<Semaphore>,
+    places: Arc<SharedPlaces>,
 }
 
 impl WaitingRooms {
     pub(super) fn new() -> Self {
-        Self { rooms: BTreeMap::new(), places: Arc::new(Semaphore::new(MAX_WAITING)) }
+        Self { rooms: BTreeMap::new(), places: Arc::new(SharedPlaces::new(MAX_WAITING)) }
     }
 
     /// Gives each pool that may sleep its room. A room stays as long as its pool, for previous processes of HAProxy.
@@ -197,7 +201,9 @@ impl WaitingRooms {
         let mut previous = std::mem::take(&mut self.rooms);
         for pool in &mut routing.pools {
             let known = previous.remove(&pool.name).map(Ok);
-            match known.or_else(|| pool.start_timeout().map(|_| OpenRoom::new(self.places.clone()))) {
+            match known.or_else(|| {
+                pool.start_timeout().map(|_| OpenRoom::new(self.places.clone(), pool.service.name.team()))
+            }) {
                 Some(Ok(open)) => {
                     open.follow(pool);
                     pool.waiting_room = Some(open.address);
@@ -235,7 +241,7 @@ mod tests {
     use super::*;
 
     fn room_with_one_place(start_timeout: Duration) -> OpenRoom {
-        let open = OpenRoom::new(Arc::new(Semaphore::new(1))).unwrap();
+        let open = OpenRoom::new(Arc::new(SharedPlaces::new(1)), TeamName::default()).unwrap();
         *lock(&open.room.state) = RoomState { start_timeout, is_http: true, ..RoomState::default() };
         open
     }
@@ -277,6 +283,6 @@ mod tests {
         let mut client = request(&open).await;
         client.shutdown().await.unwrap();
         timeout(Duration::from_secs(60), client.read_to_end(&mut Vec::new())).await.unwrap().unwrap();
-        assert_eq!(open.room.shared_places.available_permits(), 1);
+        assert!(open.room.shared_places.take(&open.room.team).is_some());
     }
 }

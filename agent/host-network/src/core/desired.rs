@@ -7,9 +7,11 @@ use containerizer::network::Subnet;
 use containerizer::network::cluster::{
     Audience, HostNetwork, NetworkMember, PeerHost, PortTargets, PublishedPort, TeamPort,
 };
+use protocol::TeamName;
 use protocol::directory::{LabeledTarget, ListedHost, ListedService};
 
 use super::announcement::AnnouncedContainer;
+use super::limits::MAX_TEAM_RULES;
 use super::view::NetworkView;
 
 /// Returns the subnet of a host, unless the kernel cannot use it.
@@ -27,6 +29,30 @@ fn ipv4(address: SocketAddr) -> Option<SocketAddrV4> {
 fn peer(host: &ListedHost) -> Option<PeerHost> {
     let public_key = host.identity.wireguard.then_some(host.identity.public_key);
     Some(PeerHost { subnet: kernel_subnet(host)?, address: ipv4(host.address)?, public_key })
+}
+
+/// Bounds the rules of each team, so that no team delays the changes of the others.
+struct RuleBudget<'a> {
+    /// The number of service ports and VIPs of each team.
+    ports: BTreeMap<&'a TeamName, usize>,
+    /// Differs between hosts and ports, so that all instances get connections.
+    offset: usize,
+}
+
+impl RuleBudget<'_> {
+    /// Returns the backends for one port of a team.
+    fn choose<T: Copy>(&self, team: &TeamName, port: u16, all: &[T]) -> Vec<T> {
+        let share = (MAX_TEAM_RULES / self.ports[team]).max(1);
+        if team.is_default() || all.len() <= share {
+            return all.to_vec();
+        }
+        let start = (self.offset + usize::from(port)) * share;
+        (start..start + share).map(|index| all[index % all.len()]).collect()
+    }
+
+    fn choose_at(&self, team: &TeamName, port: u16, all: &[Ipv4Addr], inner: u16) -> Vec<SocketAddrV4> {
+        self.choose(team, port, all).into_iter().map(|address| SocketAddrV4::new(address, inner)).collect()
+    }
 }
 
 impl NetworkView {
@@ -90,14 +116,23 @@ impl NetworkView {
         named.chain(members.map(|service| (service.address, self.backends(service)))).collect()
     }
 
-    fn backends_at(&self, service: &ListedService, port: u16) -> Vec<SocketAddrV4> {
-        self.backends(service).into_iter().map(|address| SocketAddrV4::new(address, port)).collect()
+    fn rule_budget(&self) -> RuleBudget<'_> {
+        let mut ports = BTreeMap::new();
+        for service in self.services() {
+            *ports.entry(&service.team).or_default() +=
+                service.published_ports.len() + service.virtual_ports.len();
+        }
+        let subnet = self.catalog.own.subnet;
+        let offset = subnet.network().to_bits().unbounded_shr(u32::from(32 - subnet.prefix_len()));
+        RuleBudget { ports, offset: offset as usize }
     }
 
     /// Returns the ports of `VIP_n` labels. The services of a team that have the same label share its connections.
     fn team_ports(&self) -> Vec<TeamPort> {
+        let budget = self.rule_budget();
         let mut ports = BTreeMap::new();
-        for service in self.services() {
+        for service in self.services().filter(|service| !service.virtual_ports.is_empty()) {
+            let instances = self.backends(service);
             for label in &service.virtual_ports {
                 let key = (&service.team, label.address, label.transport, label.port);
                 let shared = ports.entry(key).or_insert_with(|| TeamPort {
@@ -110,8 +145,12 @@ impl NetworkView {
                     },
                 });
                 shared.targets.backends.extend(match &label.target {
-                    LabeledTarget::ContainerPort(port) => self.backends_at(service, *port),
-                    LabeledTarget::HostPorts(all) => all.iter().copied().filter_map(ipv4).collect(),
+                    LabeledTarget::ContainerPort(port) => {
+                        budget.choose_at(&service.team, label.port, &instances, *port)
+                    }
+                    LabeledTarget::HostPorts(all) => {
+                        budget.choose(&service.team, label.port, all).into_iter().filter_map(ipv4).collect()
+                    }
                 });
             }
         }
@@ -119,10 +158,12 @@ impl NetworkView {
     }
 
     fn service_ports(&self) -> Vec<PublishedPort> {
+        let budget = self.rule_budget();
         let mut ports = Vec::new();
-        for service in self.services() {
+        for service in self.services().filter(|service| !service.published_ports.is_empty()) {
+            let instances = self.backends(service);
             for port in &service.published_ports {
-                let backends = self.backends_at(service, port.container_port);
+                let backends = budget.choose_at(&service.team, port.port, &instances, port.container_port);
                 let targets = PortTargets { transport: port.transport, port: port.port, backends };
                 ports.push(PublishedPort { targets, is_loopback_only: port.loopback });
             }

@@ -42,3 +42,5 @@ pub(crate) const TTL_SECONDS: u32 = 1;
 pub(crate) const MAX_ADDRESSES: usize = 1024;
 /// Time without a sign of life after which a host agrees with the scheduler that another host has died.
 pub(super) const DEADLY_SILENCE: Duration = Duration::from_secs(10);
+/// Number of rules on a host for the instances behind a team's service ports and VIPs. Each port has at least one.
+pub(crate) const MAX_TEAM_RULES: usize = 8192;

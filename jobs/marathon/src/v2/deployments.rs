@@ -337,6 +337,7 @@ impl ApiCall<'_> {
             | Obstacle::NoClusterNetwork
             | Obstacle::InClusterRange
             | Obstacle::NoSubnet
+            | Obstacle::AddressShare
             | Obstacle::VolumeNeighbor(_)
             | Obstacle::MesosAgent
             | Obstacle::OlderRelease => "UnfulfilledConstraint",

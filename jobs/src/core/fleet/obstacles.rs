@@ -23,6 +23,8 @@ pub enum Obstacle {
     InClusterRange,
     /// Other agents have all subnets of that network.
     NoSubnet,
+    /// The team has its share of the agent's addresses in that network.
+    AddressShare,
     /// The instance's volumes are on this host, or are in use.
     Volume(String),
     /// The agent lacks the volumes that the task borrows from this job.

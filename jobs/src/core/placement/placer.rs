@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use api::job_file::{JobKind, JobSpec, PARTITION_ATTRIBUTE, Rule};
+use protocol::directory::may_take_address;
 use protocol::gpus::GpuPlan;
 use protocol::{AgentId, Ranges, Resources, Role};
 
 use super::Sites;
 use super::gpus::GpuNeed;
 use crate::core::fleet::{Host, Obstacle};
+use crate::core::routing::CONTAINER_ADDRESSES;
 use crate::core::store::{Attempt, JobVersion, VolumeClaim, VolumeKey};
 use crate::core::volumes::{VolumeGroup, VolumePlan, is_ordinary, plan_volumes};
 use crate::launch::{port_resources, sizes};
@@ -218,7 +220,38 @@ impl Placer {
             || !spec.task.sidecars.is_empty();
         let size = &spec.task.resources;
         let has_simple_gpus = size.gpus.is_zero() || (host.has_plain_gpus && !size.has_gpu_details());
-        host.is_plain && !has_extras && has_simple_gpus && spec.task.resources.custom.is_empty()
+        host.is_plain
+            && !has_extras
+            && has_simple_gpus
+            && spec.task.resources.custom.is_empty()
+            && !self.may_lack_address(host)
+    }
+
+    /// Reports whether an agent has so many tasks that the job's team may have its share of the addresses.
+    fn may_lack_address(&self, host: &Host) -> bool {
+        let spec = &self.version.spec;
+        let tasks = host.bookings.len();
+        spec.task.joins_cluster_network()
+            && !may_take_address(&spec.name.team(), tasks, CONTAINER_ADDRESSES.saturating_sub(tasks))
+    }
+
+    /// Applies the agent's rule for addresses, so that the task goes to another agent instead of failing on this one.
+    fn check_address(&self, sites: &Sites<'_>, host: &Host, free: &Resources) -> Result<(), Obstacle> {
+        // With more resources than are free now, the caller counts on the end of tasks, which frees addresses too.
+        if !self.may_lack_address(host) || free.cpus().millis() > host.free_load.cpus {
+            return Ok(());
+        }
+        let team = self.version.spec.name.team();
+        let mut held = 0;
+        let mut left = CONTAINER_ADDRESSES;
+        for job in host.bookings.iter().map(|booking| booking.key.job()) {
+            if sites.tables.find_current(job).is_some_and(|version| version.spec.task.joins_cluster_network())
+            {
+                held += usize::from(job.team() == team);
+                left = left.saturating_sub(1);
+            }
+        }
+        if may_take_address(&team, held, left) { Ok(()) } else { Err(Obstacle::AddressShare) }
     }
 
     /// Returns the resources for an instance on an agent that has `free` resources.
@@ -242,6 +275,7 @@ impl Placer {
         position: u32,
     ) -> Result<Fit, Obstacle> {
         let spec = &self.version.spec;
+        self.check_address(sites, host, free)?;
         let role: Role = spec.role();
         // The ports vary, so that a new task does not get the requests for a previous one. Agents on one host may
         // have the same ports, so each position starts its search at another one.

@@ -61,6 +61,9 @@ impl<'a> HostSearch<'a> {
             }
             Obstacle::InClusterRange => "the agent's address is in the range of --cluster_network".to_owned(),
             Obstacle::NoSubnet => "all subnets of --cluster_network are used".to_owned(),
+            Obstacle::AddressShare => {
+                "the team has its share of the addresses in the network 'cluster'".to_owned()
+            }
             Obstacle::FailedLaunches => "its launches keep failing there".to_owned(),
             Obstacle::Volume(host) => format!("the volume on {host} is not available"),
             Obstacle::DiskProfile(name) => format!("the profile '{name}' is not in --disk_profiles"),

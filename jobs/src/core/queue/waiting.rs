@@ -39,7 +39,8 @@ pub(super) struct Shape {
     /// The protocol version that an agent needs.
     protocol: u32,
     needs_meseta_agent: bool,
-    joins_cluster_network: bool,
+    /// The team, if the job needs one of its addresses in the network `cluster`.
+    network_team: Option<TeamName>,
     /// The job, if its own tasks or volumes decide where it fits.
     pub(super) job: Option<JobId>,
 }
@@ -71,7 +72,7 @@ impl Shape {
             shunned: Vec::new(),
             protocol: spec.required_protocol(),
             needs_meseta_agent: spec.needs_meseta_agent(),
-            joins_cluster_network: spec.task.joins_cluster_network(),
+            network_team: spec.task.joins_cluster_network().then(|| spec.name.team()),
             job: is_unique.then(|| spec.name.clone()),
         }
     }

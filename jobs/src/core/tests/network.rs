@@ -194,3 +194,14 @@ fn agents_receive_the_ports_of_services_and_of_a_stopped_ingress() {
     assert_eq!(directory.reserved_ports, [443, 8000].into());
     assert!(directory.hosts.is_empty() && cluster.jobs.tables.subnets.is_empty());
 }
+
+#[test]
+fn team_gets_only_its_share_of_the_addresses_of_an_agent() {
+    let cluster = &mut ModelCluster::new(1);
+    let tiny = "command='x';network='cluster';resources={cpus=0.01,mem='1MB'}";
+    cluster.submit("many@ml", "service", &format!("{tiny};instances=253"), 10);
+    assert_eq!(cluster.running.len(), 190);
+    cluster.assert_explains("many@ml", "share of the addresses");
+    cluster.submit("one@web", "service", tiny, 5);
+    assert_eq!(cluster.running.len(), 191);
+}

@@ -128,6 +128,11 @@ impl SiteCertificate {
         self.expires_at.since(now) <= self.expires_at.since(self.valid_from) / 3
     }
 
+    /// Returns the length of [`Self::to_pem`].
+    pub(super) fn size(&self) -> usize {
+        self.chain.len() + self.key.len()
+    }
+
     pub(super) fn to_pem(&self) -> String {
         format!("{}{}", self.chain, self.key)
     }

@@ -18,7 +18,7 @@ use tokio::task::{JoinSet, yield_now};
 
 pub(crate) use material::SiteCertificate;
 
-use super::limits::{MAX_TEAM_ORDERS, STORE_PAUSE, SWEEP_INTERVAL};
+use super::limits::{MAX_TEAM_CERTIFICATE_BYTES, MAX_TEAM_ORDERS, STORE_PAUSE, SWEEP_INTERVAL};
 use crate::core::{CertificateCondition, CertificateNeed, CertificateNeeds};
 use crate::limits::MAX_MESSAGE_CHARS;
 use crate::secrets::{SecretReader, VaultEntry};
@@ -57,6 +57,11 @@ impl ManagedCertificate {
             announced_in: None,
             unstored: None,
         }
+    }
+
+    /// Returns the number of bytes that each review reads, or that the copies receive.
+    fn cost(&self) -> usize {
+        self.parsed.as_ref().map_or(0, Vec::len).max(self.current.as_ref().map_or(0, SiteCertificate::size))
     }
 
     fn is_due(&self, now: Time) -> bool {
@@ -130,7 +135,19 @@ impl<'a> CertificateManager<'a> {
         self.repeat_stores(now).await;
         self.collect_orders(now).await;
         let mut previous = std::mem::take(&mut self.names);
+        let mut costs = BTreeMap::new();
         for (host, need) in &needs.names {
+            let team = &need.owner.team;
+            let cost = costs.entry(team).or_insert(0);
+            if *cost >= MAX_TEAM_CERTIFICATE_BYTES && !team.is_default() {
+                let problem = Some(format!(
+                    "the certificates of the team exceed {} MB for all its host names; use shorter chains or fewer names",
+                    MAX_TEAM_CERTIFICATE_BYTES >> 20
+                ));
+                self.names
+                    .insert(host.clone(), ManagedCertificate { problem, ..ManagedCertificate::new(need) });
+                continue;
+            }
             let known = previous
                 .remove(host)
                 .filter(|known| known.need.source == need.source && known.need.owner.team == need.owner.team);
@@ -149,6 +166,7 @@ impl<'a> CertificateManager<'a> {
                 },
                 CertificateSource::Cluster | CertificateSource::Disabled => {}
             }
+            *cost += managed.cost();
             self.names.insert(host.clone(), managed);
             // This thread also passes the messages of Raft.
             yield_now().await;

@@ -170,3 +170,23 @@ async fn failed_store_of_a_certificate_is_repeated() {
     assert_eq!(manager.conditions()[HOST].problem, None);
     assert_eq!(vault.list(&entry.name), [entry]);
 }
+
+#[tokio::test]
+async fn large_certificates_of_one_team_do_not_inflate_the_bundle() {
+    let vault = FakeVault::default();
+    let padding = pem::encode(&pem::Pem::new("CERTIFICATE", vec![0; 45_000]));
+    vault.set("site", &(issued("*.example", NOW) + &padding));
+    let need = |team: &str| CertificateNeed {
+        source: CertificateSource::Secret("site".to_owned()),
+        owner: Owner { team: team.parse().unwrap(), submitter: None },
+    };
+    let mut needs = CertificateNeeds::default();
+    needs.names.extend((100..250).map(|number| (format!("a{number}.example"), need("greedy"))));
+    needs.names.insert(HOST.to_owned(), need("modest"));
+    let mut manager = CertificateManager::new(Some(&vault), NOW);
+    manager.review(&needs, NOW).await;
+    let size: usize = manager.bundle.entries.values().flatten().map(String::len).sum();
+    assert!(size < MAX_TEAM_CERTIFICATE_BYTES + 3 * padding.len(), "{size}");
+    assert!(manager.bundle.entries[HOST].is_some());
+    assert!(manager.conditions()["a249.example"].problem.as_ref().unwrap().contains("exceed 4 MB"));
+}

@@ -14,6 +14,10 @@ pub(crate) enum NetworkError {
         "this agent has no such network; use cluster, bridge, none, host, or one in --network_cni_config_dir"
     )]
     Unknown,
+    #[error(
+        "the team has {held} addresses on this agent, and the rest is for other teams; use further agents"
+    )]
+    AddressShare { held: usize },
     #[error("the bridge has no IPv6 addresses; start the agent with --bridge_subnet6")]
     NoIpv6,
     #[error("this agent is no member of it; that needs root, and an IPv4 address in --ip")]

@@ -2,6 +2,7 @@
 
 mod exchange;
 mod names;
+mod rules;
 mod seals;
 mod simulation;
 mod world;

@@ -24,6 +24,7 @@ use protocol::directory::NetworkDirectory;
 
 pub use ports::PortSettings;
 pub(in crate::core) use ports::ports_of;
+pub(in crate::core) use range::CONTAINER_ADDRESSES;
 pub use range::{ClusterRange, InvalidClusterRange};
 pub(crate) use services::group_of;
 pub(in crate::core) use services::{full_name, is_listed};

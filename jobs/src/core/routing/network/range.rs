@@ -15,6 +15,8 @@ use crate::launch::stable_hash;
 const SUBNET_PREFIX: u8 = 24;
 /// Number of addresses in a subnet.
 const SUBNET_SIZE: u32 = 1 << (32 - SUBNET_PREFIX);
+/// Number of addresses in a subnet that containers can have.
+pub(in crate::core) const CONTAINER_ADDRESSES: usize = SUBNET_SIZE as usize - 3;
 /// The first of this many equal parts of the range has the virtual addresses.
 const PARTS: u32 = 16;
 

@@ -14,7 +14,7 @@ use std::sync::Mutex;
 
 use libactor::sync::lock;
 use linux::netlink::route::{self, InterfacePair, PairOwner};
-use protocol::directory::ServiceMembership;
+use protocol::directory::{ServiceMembership, may_take_address};
 use protocol::wire::v1::NetworkInfo;
 use protocol::wire::v1::network_info::Protocol;
 use protocol::{ContainerId, TeamName};
@@ -114,6 +114,11 @@ pub(crate) fn attach(
     let others =
         attachments_in(&container.directory.with_file_name("")).during("cannot read the addresses in use")?;
     let taken: Vec<_> = others.iter().map(|other| other.address).collect();
+    let held = others.iter().filter(|other| other.team == *identity.team).count();
+    let free = subnet.candidates().count().saturating_sub(taken.len());
+    if held > 0 && !may_take_address(identity.team, held, free) {
+        return Err(NetworkError::AddressShare { held });
+    }
     let address = connect(subnet, &taken, namespace, mtu)?;
     let attachment = ClusterAttachment {
         container_id: container.container_id.clone(),

@@ -252,13 +252,13 @@ fn abstract_socket_of_a_user_does_not_block_the_network() {
     site.apply();
 }
 
-/// A host whose subnet has room for one container.
+/// A host with a small subnet.
 #[derive(Debug)]
-struct SingleAddress;
+struct FewAddresses(&'static str);
 
-impl ClusterHost for SingleAddress {
+impl ClusterHost for FewAddresses {
     fn subnet(&self) -> io::Result<Subnet> {
-        Ok("10.200.0.0/30".parse().unwrap())
+        Ok(self.0.parse().unwrap())
     }
 
     fn refresh(&self) -> io::Result<()> {
@@ -274,7 +274,10 @@ fn container_that_deletes_its_link_keeps_its_address_until_it_ends() {
     let container_id = &"container".into();
     let [first, second, third] =
         directories.each_ref().map(|one| ContainerNetwork { container_id, directory: one.path() });
-    let settings = NetworkSettings { cluster: Some(Arc::new(SingleAddress)), ..NetworkSettings::default() };
+    let settings = NetworkSettings {
+        cluster: Some(Arc::new(FewAddresses("10.200.0.0/30"))),
+        ..NetworkSettings::default()
+    };
     let requests = [NetworkInfo { name: Some(CLUSTER_NETWORK.into()), ..NetworkInfo::default() }];
     let join = |container: &ContainerNetwork<'_>| {
         let identity = NetworkIdentity { team: &TeamName::default(), membership: &Default::default() };
@@ -287,5 +290,26 @@ fn container_that_deletes_its_link_keeps_its_address_until_it_ends() {
         assert!(join(&second).unwrap_err().to_string().contains("no address is free"));
         first.remove(&settings).unwrap();
         join(&third).unwrap();
+    });
+}
+
+#[test]
+#[ignore = "system test: needs root"]
+fn team_leaves_addresses_for_other_teams() {
+    let parent = tempfile::tempdir().unwrap();
+    let cluster = Arc::new(FewAddresses("10.200.0.0/29"));
+    let settings = NetworkSettings { cluster: Some(cluster), ..NetworkSettings::default() };
+    let requests = [NetworkInfo { name: Some(CLUSTER_NETWORK.into()), ..NetworkInfo::default() }];
+    let join = |team: &str| {
+        let directory = &tempfile::tempdir_in(parent.path()).unwrap().keep();
+        let identity = NetworkIdentity { team: &team.parse().unwrap(), membership: &Default::default() };
+        ContainerNetwork { container_id: &"container".into(), directory }
+            .create(&settings, identity, &requests, "name")
+    };
+    TestNetwork::new().run(|| {
+        unshare_mounts().unwrap();
+        (0..4).for_each(|_| join("greedy").unwrap());
+        assert!(join("greedy").unwrap_err().to_string().contains("the team has 4 addresses"));
+        join("modest").unwrap();
     });
 }
