@@ -18,6 +18,35 @@ pub const SERVICE_DOMAIN: &str = "meseta.internal";
 /// The domain of the names in Marathon's `VIP_n` labels. Source: DC/OS.
 pub const VIP_DOMAIN: &str = "marathon.l4lb.thisdcos.directory";
 
+/// The segment of a team's containers that belong to no application.
+pub const COMMON_SEGMENT: &str = "/default";
+/// Maximum number of segments of a container.
+pub const MAX_SEGMENTS: usize = 16;
+/// The user and group of the ingress's HAProxy on an agent with root. Like root, it may reach all containers.
+/// Distributions assign this ID to no account, whereas tasks may run as `nobody`, and could then read its keys.
+pub const PROXY_USER: u32 = 65_533;
+
+/// The UDP port of VXLAN. It is not the standard port, so that the rules leave the networks of other programs alone.
+pub const VXLAN_PORT: u16 = 4799;
+/// The default ports of masters and agents. Commands try them, whichever ports the cluster uses.
+pub const NODE_PORTS: [u16; 2] = [5050, 5051];
+/// The default ports of `meseta dns`, for DNS and for HTTP.
+pub const DNS_PORTS: [u16; 2] = [53, 8123];
+/// Distance between the port of an agent and its port for WireGuard.
+const WIREGUARD_PORT_OFFSET: u16 = 10_000;
+
+/// Reports whether a team that has `held` addresses of a host may take another one.
+///
+/// A team gets at most three quarters of the addresses that the others have left, so the next team always finds some.
+pub fn may_take_address(team: &TeamName, held: usize, free: usize) -> bool {
+    team.is_default() || held < 3 * free
+}
+
+/// Returns the UDP port on which the host of an agent receives the packets of WireGuard.
+pub fn wireguard_port(agent_port: u16) -> u16 {
+    agent_port.checked_add(WIREGUARD_PORT_OFFSET).unwrap_or_else(|| agent_port - WIREGUARD_PORT_OFFSET)
+}
+
 /// The facts with which an agent applies for the network.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostIdentity {
@@ -25,6 +54,8 @@ pub struct HostIdentity {
     pub public_key: [u8; 32],
     /// Whether the host can encrypt its traffic with WireGuard.
     pub wireguard: bool,
+    /// Whether the agent runs without root. The programs of its host then reach its containers only by mapped ports.
+    pub is_rootless: bool,
 }
 
 /// The report of an agent that can join the network.
@@ -47,6 +78,8 @@ pub struct NetworkDirectory {
     pub lost_subnets: BTreeSet<Ipv4Net>,
     /// The services by the names of their jobs, such as `shop/db@alice`.
     pub services: BTreeMap<String, ListedService>,
+    /// The ports of daemons, of the ingress and of services, on which the tasks of teams cannot listen.
+    pub reserved_ports: BTreeSet<u16>,
 }
 
 /// An agent in the network.
@@ -74,7 +107,9 @@ pub struct ListedService {
     pub full_name: String,
     /// The virtual address, which leads to all ports of the ready instances.
     pub address: Ipv4Addr,
-    /// The further teams that may reach the service.
+    /// The segments from which the containers of its own team may reach the service.
+    pub segments: BTreeSet<String>,
+    /// The teams whose containers may all reach the service.
     pub open_to: BTreeSet<TeamName>,
     /// Whether all teams may reach the service.
     pub is_public: bool,
@@ -85,9 +120,10 @@ pub struct ListedService {
 }
 
 impl ListedService {
-    /// Reports whether the containers of a team may reach the service.
-    pub fn admits(&self, team: &TeamName) -> bool {
-        self.is_public || self.team == *team || self.open_to.contains(team)
+    /// Reports whether a container of a team may reach the service.
+    pub fn admits(&self, team: &TeamName, client: &ServiceMembership) -> bool {
+        let is_neighbor = self.team == *team && client.segments().any(|name| self.segments.contains(name));
+        self.is_public || is_neighbor || self.open_to.contains(team)
     }
 }
 
@@ -154,6 +190,18 @@ pub struct ServiceMembership {
     pub service: Option<String>,
     /// The number of the instance.
     pub index: u32,
+    /// The container reaches those of its team with which it shares a segment. Empty for only [`COMMON_SEGMENT`].
+    pub segments: BTreeSet<String>,
+    /// Whether the container may connect only to the network and to its own host.
+    pub is_internal: bool,
+}
+
+impl ServiceMembership {
+    /// Returns the segments in which the container is.
+    pub fn segments(&self) -> impl Iterator<Item = &str> {
+        let named = self.segments.iter().map(String::as_str).take(MAX_SEGMENTS);
+        named.chain(self.segments.is_empty().then_some(COMMON_SEGMENT))
+    }
 }
 
 /// The differences between two directories.
@@ -165,6 +213,8 @@ pub struct DirectoryUpdate {
     pub digest: u64,
     range: Ipv4Net,
     lost_subnets: BTreeSet<Ipv4Net>,
+    /// Absent if the base has the same ports.
+    reserved_ports: Option<BTreeSet<u16>>,
     hosts: BTreeMap<AgentId, Option<ListedHost>>,
     services: BTreeMap<String, Option<ListedService>>,
 }
@@ -185,6 +235,7 @@ impl DirectoryUpdate {
             digest,
             range: new.range,
             lost_subnets: new.lost_subnets.clone(),
+            reserved_ports: (old.reserved_ports != new.reserved_ports).then(|| new.reserved_ports.clone()),
             hosts,
             services: differences(&old.services, &new.services),
         }
@@ -197,6 +248,9 @@ impl DirectoryUpdate {
         }
         directory.range = self.range;
         directory.lost_subnets = self.lost_subnets;
+        if let Some(ports) = self.reserved_ports {
+            directory.reserved_ports = ports;
+        }
         patch(&mut directory.hosts, self.hosts);
         patch(&mut directory.services, self.services);
     }

@@ -29,8 +29,10 @@ pub(crate) const SETTLING: Duration = Duration::from_secs(1);
 
 /// Maximum size of the containers in one datagram, in bytes, so that it is not fragmented.
 pub(crate) const PAGE_BYTES: usize = 1100;
-/// Maximum size of an encoded container without the name of its team, in bytes.
-pub(crate) const ENTRY_BYTES: usize = 28;
+/// Maximum size of an encoded container without its segments and the name of its team, in bytes.
+pub(crate) const ENTRY_BYTES: usize = 30;
+/// Maximum size of an encoded segment, in bytes.
+pub(crate) const SEGMENT_BYTES: usize = 9;
 /// Maximum number of datagrams with the containers of one host.
 pub(crate) const MAX_PAGES: usize = 256;
 
@@ -40,3 +42,5 @@ pub(crate) const TTL_SECONDS: u32 = 1;
 pub(crate) const MAX_ADDRESSES: usize = 1024;
 /// Time without a sign of life after which a host agrees with the scheduler that another host has died.
 pub(super) const DEADLY_SILENCE: Duration = Duration::from_secs(10);
+/// Number of rules on a host for the instances behind a team's service ports and VIPs. Each port has at least one.
+pub(crate) const MAX_TEAM_RULES: usize = 8192;

@@ -161,3 +161,47 @@ fn subnet_of_a_dead_host_is_lost_until_its_agent_returns() {
     cluster.run(5);
     assert_eq!(agents.exchange(cluster).lost_subnets, [].into());
 }
+
+#[test]
+fn applications_have_segments_of_their_own() {
+    for (name, more, expected) in [
+        ("db", "", "/default"),
+        ("shop/debug", "", "/default shop/default"),
+        ("shop/db", "application='shop'", "shop/default"),
+        ("shop/db", "application='shop';network_access.segments=['back','/proxy']", "/proxy shop/back"),
+    ] {
+        let cluster = &mut ModelCluster::new(1);
+        cluster.submit(name, "service", &format!("{DB};before_update.command='exit 0';{more}"), 8);
+        let listed = AgentDirectories::default().exchange(cluster).services.remove(name).unwrap().segments;
+        assert_eq!(Vec::from_iter(listed.clone()).join(" "), expected);
+        let of_tasks: Vec<_> = cluster.launched.iter().map(|task| &task.needs.membership.segments).collect();
+        assert_eq!(of_tasks, [&listed, &listed]);
+    }
+}
+
+#[test]
+fn agents_receive_the_ports_of_services_and_of_a_stopped_ingress() {
+    let cluster = &mut ModelCluster::new(1);
+    let mut agents = AgentDirectories::default();
+    cluster.submit("ingress", "service", "command='x';ingress.http_port=8000", 1);
+    cluster.submit("web@ml", "service", "command='x';ports=[{service_port=9000},{}]", 1);
+    assert_eq!(agents.exchange(cluster).reserved_ports, [443, 8000, 9000].into());
+    for name in ["ingress", "web@ml"] {
+        cluster.jobs.at(cluster.now).stop(&id(name));
+    }
+    cluster.run(10);
+    let directory = agents.exchange(cluster);
+    assert_eq!(directory.reserved_ports, [443, 8000].into());
+    assert!(directory.hosts.is_empty() && cluster.jobs.tables.subnets.is_empty());
+}
+
+#[test]
+fn team_gets_only_its_share_of_the_addresses_of_an_agent() {
+    let cluster = &mut ModelCluster::new(1);
+    let tiny = "command='x';network='cluster';resources={cpus=0.01,mem='1MB'}";
+    cluster.submit("many@ml", "service", &format!("{tiny};instances=253"), 10);
+    assert_eq!(cluster.running.len(), 190);
+    cluster.assert_explains("many@ml", "share of the addresses");
+    cluster.submit("one@web", "service", tiny, 5);
+    assert_eq!(cluster.running.len(), 191);
+}

@@ -72,9 +72,12 @@ pub(super) enum Term<'a> {
     ToOtherLink,
     /// The sender is a process of this host whose user is not root.
     FromOrdinaryUser,
+    /// The sender is a process of this host with this user.
+    FromUser(u32),
     /// Number of the protocol, and the first and the last destination port.
     ToPorts(u8, u16, u16),
     Protocol(u8),
+    FromPort(u16),
     FromPortBelow(u16),
     /// The UDP datagram starts with a VXLAN header for this network.
     VxlanIdentifier(u32),
@@ -87,6 +90,8 @@ pub(super) enum Term<'a> {
     OutputInterface(&'a str, bool),
     /// The destination of the connection has been translated.
     Redirected(bool),
+    /// The source of the connection has been translated.
+    Masqueraded,
     /// The packet belongs to no established or related connection.
     Unsolicited,
     /// The packet belongs to an established or related connection.
@@ -220,6 +225,7 @@ impl Term<'_> {
             |relation, port: u16| expression("cmp", &[REGISTER, relation], &[data(3, &port.to_be_bytes())]);
         let invalid = 0b1;
         let established_or_related = 0b110;
+        let source_translated = 1 << 4;
         let destination_translated = 1 << 5;
         let address_type = 3;
         let of_destination = 2;
@@ -241,6 +247,7 @@ impl Term<'_> {
             Self::FromOtherLink => other_link(of_source),
             Self::ToOtherLink => other_link(of_destination),
             Self::FromOrdinaryUser => meta(libc::NFT_META_SKUID, false, &[0; 4]),
+            Self::FromUser(id) => meta(libc::NFT_META_SKUID, true, &id.to_ne_bytes()),
             Self::ToThisHost(is) => vec![
                 expression("fib", &[REGISTER, address_type, of_destination], &[]),
                 compare(is, &u32::from(libc::RTN_LOCAL).to_ne_bytes()),
@@ -252,6 +259,7 @@ impl Term<'_> {
                 port(libc::NFT_CMP_LTE, last),
             ],
             Self::Protocol(protocol) => meta(libc::NFT_META_L4PROTO, true, &[protocol]),
+            Self::FromPort(number) => vec![transport(0, 2), port(libc::NFT_CMP_EQ, number)],
             Self::FromPortBelow(end) => vec![transport(0, 2), port(libc::NFT_CMP_LT, end)],
             Self::VxlanIdentifier(id) => vec![transport(12, 3), compare(true, &id.to_be_bytes()[1..])],
             Self::LacksPriority(priority) => meta(libc::NFT_META_PRIORITY, false, &priority.to_ne_bytes()),
@@ -262,6 +270,7 @@ impl Term<'_> {
             Self::InputInterface(name, equal) => meta(libc::NFT_META_IIFNAME, equal, name.as_bytes()),
             Self::OutputInterface(name, equal) => meta(libc::NFT_META_OIFNAME, equal, name.as_bytes()),
             Self::Redirected(is) => connection(libc::NFT_CT_STATUS, destination_translated, is),
+            Self::Masqueraded => connection(libc::NFT_CT_STATUS, source_translated, true),
             Self::Unsolicited => connection(libc::NFT_CT_STATE, established_or_related, false),
             Self::Established => connection(libc::NFT_CT_STATE, established_or_related, true),
             Self::Invalid => connection(libc::NFT_CT_STATE, invalid, true),
@@ -309,6 +318,12 @@ impl Chain {
     pub(super) const INPUT: Self = Self("input", "filter", libc::NF_INET_LOCAL_IN, libc::NF_IP_PRI_FILTER);
     pub(super) const LEAVING: Self =
         Self("leaving", "filter", libc::NF_INET_POST_ROUTING, libc::NF_IP_PRI_FILTER);
+    /// Precedes [`Self::INPUT`] of all tables.
+    pub(super) const ARRIVING: Self =
+        Self("arriving", "filter", libc::NF_INET_LOCAL_IN, libc::NF_IP_PRI_FILTER - 1);
+    /// Sees the packets after all translations, also those of other programs.
+    pub(super) const TRANSLATED: Self =
+        Self("translated", "filter", libc::NF_INET_POST_ROUTING, libc::NF_IP_PRI_SELINUX_LAST);
     /// Yields to mapped ports, also to those of other programs.
     pub(super) const LATE_PREROUTING: Self = Self::PREROUTING.later();
     pub(super) const LATE_OUTPUT: Self = Self::OUTPUT.later();

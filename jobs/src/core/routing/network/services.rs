@@ -95,6 +95,7 @@ impl ClusterNetwork {
 
     /// Updates the entry of a job. Its instances stay reachable during an update that leaves the network.
     pub(crate) fn update_listing(&mut self, tables: &mut Tables, masters: &str, name: &JobId) {
+        self.update_ports(tables, name);
         let is_live = tables.jobs[name].ended_at.is_none();
         let mut versions =
             std::iter::once(tables.current(name)).chain(tables.fallback(name)).filter(|_| is_live);
@@ -128,6 +129,7 @@ impl ClusterNetwork {
             names: short_names(spec),
             full_name: full_name(name),
             address: self.lease_address(tables, masters, name)?,
+            segments: spec.segments(),
             open_to: open_to.iter().filter_map(|team| team.parse().ok()).collect(),
             is_public: open_to.iter().any(|team| team == ALL_TEAMS),
             // Only the current version of an active service holds the claims to its ports.

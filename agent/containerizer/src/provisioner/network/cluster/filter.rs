@@ -1,4 +1,4 @@
-//! The rules that separate teams and reject forged packets.
+//! The rules that separate teams and their segments, and reject forged packets.
 //!
 //! The sender's host checks each new connection, because it knows the sender before its first packet. The receiver's host
 //! checks again if it knows the sender, because only that host is never mistaken about the owner of a reused address.
@@ -7,15 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use protocol::TeamName;
+use protocol::directory::PROXY_USER;
 
-use super::layout::{self, FROM_VXLAN, INTERFACE_PREFIX, TO_VXLAN};
-use super::state::{Audience, HostNetwork};
+use super::layout::{self, FROM_VXLAN, INTERFACE_PREFIX, TO_VXLAN, VXLAN_PORT};
+use super::state::{Audience, HostNetwork, SegmentTag};
 use super::surroundings::Surroundings;
 use crate::network::bridge::{BRIDGE_PREFIX, LOOPBACK};
 use crate::network::nftables::AddressField::{Destination, OriginalDestination, Source};
 use crate::network::nftables::{Chain, TCP, Term};
 use crate::network::ruleset::Ruleset;
 use crate::network::subnet::AddressRange;
+use crate::provisioner::image::digest::Digest;
 
 /// The chain that tells the client at once that its connection has failed.
 pub(super) const REFUSE: &str = "refuse";
@@ -28,15 +30,18 @@ const TO_MEMBER: &str = "to_member";
 const FROM_OUTSIDER: &str = "from_outsider";
 /// The chain for connections that the sender's team does not justify.
 const UNLESS_PUBLIC: &str = "unless_public";
-/// The map from containers to the chains of their teams.
-const TEAMS: &str = "teams";
+/// The map from containers to the chains with their permissions.
+const CLIENTS: &str = "clients";
+const INTERNAL_MEMBERS: &str = "internal_members";
 const MEMBERS: &str = "members";
 const PUBLIC_MEMBERS: &str = "public_members";
 const SUBNETS: &str = "subnets";
 const LOST_SUBNETS: &str = "lost_subnets";
 const VXLAN_HOSTS: &str = "vxlan_hosts";
-/// Marks the packets that the kernel encapsulates. They keep the socket of their sender, who cannot set such a priority.
-const TUNNEL_PRIORITY: u32 = 0x6d65_0000;
+const HOST_ADDRESSES: &str = "host_addresses";
+/// Marks the datagrams of VXLAN that the kernel has encapsulated, or has received from a peer. No process can set such a
+/// priority without a capability, and no packet retains its priority between hosts or network namespaces.
+pub(super) const TUNNEL_PRIORITY: u32 = 0x6d65_0000;
 /// The multicast addresses and the broadcast address.
 const GROUPS: AddressRange = AddressRange { address: IpAddr::V4(Ipv4Addr::new(224, 0, 0, 0)), prefix: 3 };
 const FROM_NETWORK: Term<'static> = Term::InputInterface(INTERFACE_PREFIX, true);
@@ -49,14 +54,16 @@ pub(super) fn add_rules(rules: &mut Ruleset, network: &HostNetwork, host: &Surro
     let exclusive =
         of_teams.filter(|address| network.virtual_addresses.get(address).is_none_or(Vec::is_empty));
     rules.set(ENTRANCES, exclusive.chain(host.addresses.iter().copied()));
-    reject_forgeries(rules, network, host);
+    reject_forgeries(rules, network);
+    guard_tunnels(rules, network, host);
     refuse_lost_hosts(rules, network);
+    confine_internal_members(rules, network, host);
     check_forwarded(rules, network, host);
     check_outsiders(rules, network);
-    add_teams(rules, network);
+    add_permissions(rules, network);
 }
 
-fn reject_forgeries(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundings) {
+fn reject_forgeries(rules: &mut Ruleset, network: &HostNetwork) {
     let tunnels = layout::tunnel_prefix(network.subnet);
     rules.hook(
         Chain::RAW,
@@ -68,38 +75,50 @@ fn reject_forgeries(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundi
             &[Term::InputInterface(&tunnels, true), Term::NotTo(network.subnet.range()), Term::Drop],
         ],
     );
+}
+
+/// Lets only the kernels of the peers send into the tunnels.
+///
+/// The payload admits no datagram: with `UDP_SEGMENT`, the rules see only the first of several. The tables of all agents
+/// on this host see each datagram, so each table marks those of its own peers, and drops those that none has marked.
+fn guard_tunnels(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundings) {
     let unencrypted = host.remote_peers(network).into_iter().filter(|peer| peer.public_key.is_none());
     rules.set(VXLAN_HOSTS, unencrypted.map(|peer| *peer.address.ip()));
-    let from_peer = Term::InSet(Source, VXLAN_HOSTS);
+    rules.set(HOST_ADDRESSES, host.addresses.iter().copied());
+    let mark = Term::SetPriority(TUNNEL_PRIORITY);
+    let unmarked = Term::LacksPriority(TUNNEL_PRIORITY);
+    let from_container = Term::InputInterface(BRIDGE_PREFIX, true);
+    let from_stranger = Term::NotInSet(Source, VXLAN_HOSTS);
+    rules.hook(Chain::ARRIVING, &[&[TO_VXLAN, FROM_VXLAN, Term::InSet(Source, VXLAN_HOSTS), mark]]);
     rules.hook(
         Chain::INPUT,
         &[
-            &[TO_VXLAN, FROM_VXLAN, from_peer, Term::Accept],
-            &[TO_VXLAN, Term::VxlanIdentifier(layout::identifier(network.subnet)), Term::Drop],
+            &[TO_VXLAN, unmarked, Term::Drop],
+            &[TO_VXLAN, from_container, Term::Drop],
+            &[TO_VXLAN, Term::InputInterface("lo\0", true), Term::Drop],
+            // The sender is the peer of another cluster on this host.
+            &[TO_VXLAN, from_stranger, Term::VxlanIdentifier(layout::identifier(network.subnet)), Term::Drop],
         ],
     );
-    // The peers trust this host's address, which containers get by masquerading.
     rules.hook(
         Chain::FORWARD,
         &[
-            &[TO_VXLAN, FROM_VXLAN, Term::InputInterface(BRIDGE_PREFIX, true), Term::Drop],
-            &[
-                TO_VXLAN,
-                FROM_VXLAN,
-                Term::InSet(Destination, VXLAN_HOSTS),
-                Term::NotInSet(Source, VXLAN_HOSTS),
-                Term::Drop,
-            ],
+            &[TO_VXLAN, FROM_VXLAN, from_container, Term::Drop],
+            &[TO_VXLAN, FROM_VXLAN, Term::InSet(Destination, VXLAN_HOSTS), from_stranger, Term::Drop],
         ],
     );
-    // Some hosts let all users bind low ports.
+    let tunnels = layout::tunnel_prefix(network.subnet);
+    rules.hook(Chain::LEAVING, &[&[Term::OutputInterface(&tunnels, true), mark]]);
+    let agent_port = network.address.port();
     rules.hook(
-        Chain::LOCAL,
-        &[&[TO_VXLAN, FROM_VXLAN, Term::FromOrdinaryUser, Term::LacksPriority(TUNNEL_PRIORITY), Term::Drop]],
-    );
-    rules.hook(
-        Chain::LEAVING,
-        &[&[Term::OutputInterface(&tunnels, true), Term::SetPriority(TUNNEL_PRIORITY)]],
+        Chain::TRANSLATED,
+        &[
+            // The peers trust this host's address and its low ports, which a process or a translation may use too.
+            &[TO_VXLAN, FROM_VXLAN, Term::InSet(Source, HOST_ADDRESSES), unmarked, Term::Drop],
+            &layout::guard_port(VXLAN_PORT),
+            &layout::guard_port(agent_port),
+            &layout::guard_port(layout::wireguard_port(agent_port)),
+        ],
     );
 }
 
@@ -110,6 +129,23 @@ fn refuse_lost_hosts(rules: &mut Ruleset, network: &HostNetwork) {
     for chain in [Chain::FORWARD, Chain::LOCAL] {
         rules.hook(chain, &[&[to_lost, Term::Jump(REFUSE)]]);
     }
+}
+
+fn confine_internal_members(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundings) {
+    let internal = network.members.iter().filter(|(_, member)| member.is_internal);
+    rules.set(
+        INTERNAL_MEMBERS,
+        internal.map(|(address, _)| *address).filter(|own| network.subnet.contains(*own)),
+    );
+    let mut rule = vec![
+        Term::InSet(Source, INTERNAL_MEMBERS),
+        Term::OutputInterface(INTERFACE_PREFIX, false),
+        Term::Unsolicited,
+    ];
+    // The executor must reach its agent.
+    rule.extend(host.outer_host.map(|address| Term::NotTo(address.into())));
+    rule.push(Term::Jump(REFUSE));
+    rules.hook(Chain::FORWARD, &[&rule]);
 }
 
 fn check_forwarded(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundings) {
@@ -146,7 +182,7 @@ fn check_forwarded(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundin
             &[Term::OutputInterface(INTERFACE_PREFIX, false), Term::Jump(REFUSE)],
             &[Term::Established, Term::Accept],
             &[Term::Redirected(true), Term::InSet(OriginalDestination, ENTRANCES), Term::Accept],
-            &[FROM_NETWORK, Term::Dispatch(Source, TEAMS)],
+            &[FROM_NETWORK, Term::Dispatch(Source, CLIENTS)],
             &[from_own, Term::Drop],
             // The sender is another host or a new container, and that host has checked the connection.
             &[from_any, Term::Accept],
@@ -156,7 +192,7 @@ fn check_forwarded(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundin
     );
 }
 
-/// Tasks of all teams run in the network of the host, so only root may reach every container from there.
+/// Tasks of all teams run in the network of the host, so only root and the ingress may reach every container from there.
 fn check_outsiders(rules: &mut Ruleset, network: &HostNetwork) {
     let to_any = Term::InSubnets(Destination, SUBNETS, network.subnet.prefix);
     rules.hook(
@@ -175,6 +211,7 @@ fn check_outsiders(rules: &mut Ruleset, network: &HostNetwork) {
     rules.append(
         FROM_OUTSIDER,
         &[
+            &[Term::FromUser(PROXY_USER), Term::Accept],
             &[Term::Redirected(true), Term::InSet(OriginalDestination, ENTRANCES), Term::Accept],
             &[Term::Redirected(true), Term::OriginallyTo(LOOPBACK), Term::Accept],
             &[Term::Jump(UNLESS_PUBLIC)],
@@ -182,31 +219,60 @@ fn check_outsiders(rules: &mut Ruleset, network: &HostNetwork) {
     );
 }
 
-fn add_teams(rules: &mut Ruleset, network: &HostNetwork) {
-    let name_of = |team: &TeamName| format!("team_{}", layout::team_label(team));
-    let mut reachable: BTreeMap<&TeamName, BTreeSet<Ipv4Addr>> = BTreeMap::new();
+/// Returns the name of the set with the containers in a segment.
+fn segment_set(team: &TeamName, segment: SegmentTag) -> String {
+    format!("segment_{:016x}_{}", segment.0, layout::team_label(team))
+}
+
+/// Returns the name of the set with the containers that are open to a team.
+fn opened_set(team: &TeamName) -> String {
+    format!("open_to_{}", layout::team_label(team))
+}
+
+/// Gives each container a chain that accepts the destinations in its segments, and those that are open to its team.
+///
+/// One end of each checked connection is a container of this agent, so only the segments of these need sets.
+fn add_permissions(rules: &mut Ruleset, network: &HostNetwork) {
+    let mut sets: BTreeMap<String, BTreeSet<Ipv4Addr>> = BTreeMap::new();
+    let mut local_segments = BTreeSet::new();
     let mut public = Vec::new();
     for (address, member) in &network.members {
-        reachable.entry(&member.team).or_default().insert(*address);
+        if network.subnet.contains(*address) {
+            local_segments.extend(member.segments.iter().map(|segment| (&member.team, *segment)));
+        }
         match &member.open_to {
             Audience::All => public.push(*address),
             Audience::Teams(teams) => {
                 for team in teams {
-                    reachable.entry(team).or_default().insert(*address);
+                    sets.entry(opened_set(team)).or_default().insert(*address);
                 }
             }
         }
     }
-    for (team, addresses) in reachable {
-        let name = name_of(team);
-        rules.set(&name, addresses);
-        rules
-            .append(&name, &[&[Term::InSet(Destination, &name), Term::Accept], &[Term::Jump(UNLESS_PUBLIC)]]);
+    let mut clients: BTreeMap<Vec<String>, Vec<Ipv4Addr>> = BTreeMap::new();
+    for (address, member) in &network.members {
+        let mut reachable =
+            Vec::from_iter(Some(opened_set(&member.team)).filter(|name| sets.contains_key(name)));
+        for segment in member.segments.iter().filter(|own| local_segments.contains(&(&member.team, **own))) {
+            let name = segment_set(&member.team, *segment);
+            sets.entry(name.clone()).or_default().insert(*address);
+            reachable.push(name);
+        }
+        clients.entry(reachable).or_default().push(*address);
     }
-    rules.map(
-        TEAMS,
-        network.members.iter().map(|(address, member)| (*address, name_of(&member.team))).collect(),
-    );
+    for (name, addresses) in sets {
+        rules.set(&name, addresses);
+    }
+    let mut chains = BTreeMap::new();
+    for (reachable, addresses) in clients {
+        let chain = format!("client_{}", Digest::of(reachable.join(" ")).hex());
+        for set in &reachable {
+            rules.append(&chain, &[&[Term::InSet(Destination, set), Term::Accept]]);
+        }
+        rules.append(&chain, &[&[Term::Jump(UNLESS_PUBLIC)]]);
+        chains.extend(addresses.into_iter().map(|address| (address, chain.clone())));
+    }
+    rules.map(CLIENTS, chains);
     rules.set(MEMBERS, network.members.keys().copied());
     rules.set(PUBLIC_MEMBERS, public);
     rules.append(

@@ -17,7 +17,7 @@ use crate::host::namespace::{NOBODY, in_namespace, on_own_thread};
 use crate::network::Subnet;
 use crate::network::cluster::{
     Audience, ClusterKernel, HostNetwork, NetworkConflict, NetworkMember, PeerHost, PortTargets,
-    PublishedPort, attachment, layout,
+    PublishedPort, SegmentTag, attachment, layout,
 };
 
 pub(super) const VIRTUAL: Ipv4Addr = Ipv4Addr::new(10, 192, 0, 1);
@@ -45,7 +45,11 @@ impl TestNetwork {
 
     /// Returns the view of an ordinary user, who may bind all ports.
     pub(super) fn as_user(&self) -> Self {
-        Self { user: NOBODY, ..self.clone() }
+        self.as_user_id(NOBODY)
+    }
+
+    pub(super) fn as_user_id(&self, user: u32) -> Self {
+        Self { user, ..self.clone() }
     }
 
     pub(super) fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
@@ -230,7 +234,12 @@ impl TestSwitch {
         });
         self.desired.members.insert(
             address,
-            NetworkMember { team: team.parse().unwrap(), open_to: Audience::Teams([].into()) },
+            NetworkMember {
+                team: team.parse().unwrap(),
+                segments: [SegmentTag::of("")].into(),
+                is_internal: false,
+                open_to: Audience::Teams([].into()),
+            },
         );
         network.serve(address, PORT, name);
         TestMember { datagrams: network.socket(address, PORT), network, address }
