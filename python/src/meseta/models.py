@@ -3800,6 +3800,10 @@ class UpRequest(ClosedModel):
     jobs: Sequence[Mapping[str, Any]]
     """The job files, with whole names such as `shop/db`."""
 
+    keep: Sequence[str] | None = None
+    """The whole names of present jobs that stay as they are, with the rights of their submitters. Jobs that
+    do not exist, have ended or are stopping are skipped."""
+
     name: JobId
     """The name of the application, such as `shop` or `shop@web`."""
 
