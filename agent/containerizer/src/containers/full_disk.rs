@@ -74,7 +74,7 @@ impl DiskGuard {
             None => disk_space::create_reserve(work_dir),
             Some(shortage) if was_full => {
                 if let Err(error) = kill_largest(&parts, shortage) {
-                    tracing::warn!(%error, "cannot determine who has filled the disk");
+                    tracing::warn!(%error, "cannot determine the disk usage of the teams");
                 }
             }
             Some(shortage) => {
@@ -132,7 +132,7 @@ fn stop_overdrawn_teams(parts: &ContainerParts) -> io::Result<()> {
     }
     let work_dir = &parts.config.work_dir;
     let headroom = Headroom(parts.config.sandbox_gc.headroom_millionths.min(MAX_HEADROOM_MILLIONTHS));
-    // Abandoned pulls belong to no team, so the teams' sandboxes would pay for them.
+    // The layers of abandoned pulls belong to no team, so the teams' sandboxes would pay for them.
     if headroom.is_lacking(DiskSpace::at(work_dir)?)
         && let Err(error) = parts.provisioner.store.remove_abandoned_pulls()
     {
@@ -155,26 +155,33 @@ fn stop_overdrawn_teams(parts: &ContainerParts) -> io::Result<()> {
         Ok(false) => {}
         Err(error) => tracing::warn!(%error, "cannot remove unused images"),
     }
+    // The removed images may have been all of a team's excess.
+    let overdrawn = headroom.overdrawn_teams(DiskSpace::at(work_dir)?, &ledger.balance(work_dir)?);
     let path = work_dir.clone();
-    parts.reclaimer.make_room(move || !DiskSpace::at(&path).is_ok_and(|space| headroom.is_tight(space)));
+    let is_enough = move || !DiskSpace::at(&path).is_ok_and(|space| headroom.is_tight(space));
+    parts.reclaimer.make_room_from(overdrawn, is_enough);
     let space = DiskSpace::at(work_dir)?;
-    let (balance, culprits) = ledger.assess(space, space.scarcer())?;
-    let overdrawn = headroom.overdrawn_teams(space, &balance);
+    let (balance, culprit) = ledger.find_culprit(space, space.scarcer(), |balance, mut culprits| {
+        let overdrawn = headroom.overdrawn_teams(space, balance);
+        culprits.retain(|culprit| overdrawn.contains(&culprit.team));
+        first_to_pay(balance, culprits)
+    })?;
+    // The survey may have taken long.
+    let overdrawn = headroom.overdrawn_teams(DiskSpace::at(work_dir)?, &balance);
     let earlier = std::mem::replace(&mut *lock(&parts.overdrawn_teams), overdrawn.clone());
     for team in overdrawn.difference(&earlier) {
         tracing::warn!(%team, shortage = ?space.scarcer(), excess = balance.excess_of(team), "a team has filled the disk; its containers cannot start");
     }
-    let culprits = culprits.into_iter().filter(|culprit| overdrawn.contains(&culprit.team));
-    if let Some(culprit) = first_to_pay(&balance, culprits) {
+    if let Some(culprit) = culprit.filter(|culprit| overdrawn.contains(&culprit.team)) {
         kill(parts, culprit, space.scarcer());
     }
     Ok(())
 }
 
 fn kill_largest(parts: &ContainerParts, shortage: Shortage) -> io::Result<()> {
-    let (balance, culprits) =
-        parts.reclaimer.ledger.assess(DiskSpace::at(&parts.config.work_dir)?, shortage)?;
-    match first_to_pay(&balance, culprits) {
+    let space = DiskSpace::at(&parts.config.work_dir)?;
+    let (balance, culprit) = parts.reclaimer.ledger.find_culprit(space, shortage, first_to_pay)?;
+    match culprit {
         // The survey may have taken long.
         Some(_) if disk_space::shortage(&parts.config.work_dir)?.is_none() => {}
         Some(culprit) => kill(parts, culprit, shortage),
@@ -188,7 +195,7 @@ fn kill_largest(parts: &ContainerParts, shortage: Shortage) -> io::Result<()> {
 }
 
 /// Returns the first culprit of the largest paying team that has one.
-fn first_to_pay(balance: &DiskBalance, culprits: impl IntoIterator<Item = Culprit>) -> Option<Culprit> {
+fn first_to_pay(balance: &DiskBalance, culprits: Vec<Culprit>) -> Option<Culprit> {
     let payers = balance.payers();
     let rank = |culprit: &Culprit| payers.iter().position(|team| **team == culprit.team);
     culprits.into_iter().filter(|culprit| rank(culprit).is_some()).min_by_key(rank)

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | sandbox of a container, its changes to its image, deleted files that it has open | its team | its `disk` |
 //! | layers of images, and pulls in progress | each team that has pulled or uses them | the `disk` of a container that uses them |
-//! | sandbox of a completed run, cached download | its team | nothing |
+//! | sandbox of a completed run or of an ended nested container, cached download | its team | nothing |
 //! | volume | the team that has used it last | its size |
 //!
 //! The rest is a team's *excess*. A request for a share of the disk's bytes also covers that share of its inodes. The
@@ -62,8 +62,23 @@ struct Books {
     fixed_sizes: BTreeMap<PathBuf, FixedSize>,
     /// The surveys within [`PEAK_RETENTION`].
     recent: Vec<RecentExcess>,
-    /// The excess of each team when the disk became tight.
-    baseline: Option<BTreeMap<TeamName, DiskAmount>>,
+    baseline: Option<Baseline>,
+}
+
+/// The use of each team when the disk became tight.
+struct Baseline {
+    excess: BTreeMap<TeamName, DiskAmount>,
+    covered: BTreeMap<TeamName, DiskAmount>,
+}
+
+impl Baseline {
+    /// Returns the new excess of a team. Files that only lose their cover, because their task ends, take no further space.
+    fn growth(&self, team: &TeamName, survey: &DiskSurvey) -> DiskAmount {
+        let of_team =
+            |amounts: &BTreeMap<TeamName, DiskAmount>| amounts.get(team).copied().unwrap_or_default();
+        let uncovered = of_team(&self.covered).beyond(of_team(&survey.covered));
+        of_team(&survey.excess).beyond(of_team(&self.excess)).beyond(uncovered)
+    }
 }
 
 struct RecentExcess {
@@ -102,12 +117,26 @@ impl DiskLedger {
         Ok(self.assess(space, space.scarcer())?.0)
     }
 
-    /// Returns the balance of a resource, and the containers that exceed their requests, the largest first.
-    pub(crate) fn assess(
+    /// Returns the balance of a resource, and the container that `choose` picks from those that exceed their requests.
+    /// Only a new survey names a container, because it may have deleted its files since the latest one.
+    pub(crate) fn find_culprit(
         &self,
         space: DiskSpace,
         shortage: Shortage,
-    ) -> io::Result<(DiskBalance, Vec<Culprit>)> {
+        choose: impl Fn(&DiskBalance, Vec<Culprit>) -> Option<Culprit>,
+    ) -> io::Result<(DiskBalance, Option<Culprit>)> {
+        let (balance, culprits) = self.assess(space, shortage)?;
+        if choose(&balance, culprits).is_none() {
+            return Ok((balance, None));
+        }
+        self.outdate();
+        let (balance, culprits) = self.assess(space, shortage)?;
+        let culprit = choose(&balance, culprits);
+        Ok((balance, culprit))
+    }
+
+    /// Returns the balance of a resource, and the containers that exceed their requests, the largest first.
+    fn assess(&self, space: DiskSpace, shortage: Shortage) -> io::Result<(DiskBalance, Vec<Culprit>)> {
         let mut books = lock(&self.books);
         let Books { latest, fixed_sizes, recent, baseline } = &mut *books;
         let clock = Clock::real();
@@ -128,11 +157,7 @@ impl DiskLedger {
         };
         let mut balance = dated.survey.balance(shortage);
         if let Some(baseline) = baseline {
-            let growth = |team: &TeamName| {
-                balance
-                    .excess_of(team)
-                    .saturating_sub(baseline.get(team).map_or(0, |before| before.of(shortage)))
-            };
+            let growth = |team: &TeamName| baseline.growth(team, &dated.survey).of(shortage);
             let growing =
                 balance.excess.keys().filter(|team| growth(team) > balance.capacity / GROWTH_DIVISOR);
             balance.growing = growing.cloned().collect();
@@ -144,7 +169,10 @@ impl DiskLedger {
     pub(crate) fn start_counting_growth(&self) {
         let mut books = lock(&self.books);
         if books.baseline.is_none() {
-            books.baseline = books.latest.as_ref().map(|dated| dated.survey.excess.clone());
+            books.baseline = books.latest.as_ref().map(|DatedSurvey { survey, .. }| Baseline {
+                excess: survey.excess.clone(),
+                covered: survey.covered.clone(),
+            });
         }
     }
 
@@ -198,7 +226,124 @@ impl fmt::Debug for DiskLedger {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+    use std::sync::Arc;
+
+    use linux::task_dir::{MAX_OPEN_DEPTH, MAX_QUEUED_DIRECTORIES, TaskDir};
+    use tempfile::TempDir;
+
+    use super::survey::ContainerFiles;
     use super::*;
+    use crate::host::disk_label::DiskLabel;
+    use crate::host::os::Capacity;
+    use crate::host::sandbox_end;
+
+    const MB: u64 = 1 << 20;
+    const SPACE: DiskSpace = DiskSpace {
+        bytes: Capacity { free: 60 * MB, total: 100 * MB },
+        inodes: Capacity { free: 0, total: 0 },
+    };
+
+    /// A work directory on which the teams `a` and `b` each run a container with a `disk` of 4 MB.
+    struct TestDisk {
+        work_dir: TempDir,
+        running: Arc<Mutex<Vec<&'static str>>>,
+        ledger: DiskLedger,
+    }
+
+    fn sandbox(work_dir: &Path, team: &str) -> PathBuf {
+        work_dir.join("slaves/s/frameworks/f/executors/e/runs").join(team)
+    }
+
+    impl TestDisk {
+        fn new() -> Self {
+            let work_dir = tempfile::tempdir().unwrap();
+            let running = Arc::new(Mutex::new(vec!["a", "b"]));
+            for team in ["a", "b"] {
+                fs::create_dir_all(sandbox(work_dir.path(), team)).unwrap();
+                DiskLabel::of_team(&TeamName::personal(team)).write(&sandbox(work_dir.path(), team)).unwrap();
+            }
+            let ledger = DiskLedger::default();
+            let path = work_dir.path().to_owned();
+            let teams = running.clone();
+            ledger.connect(move || {
+                let describe = |team: &&str| ContainerFiles {
+                    container_id: (*team).into(),
+                    team: TeamName::personal(team),
+                    requested_bytes: 4 * MB,
+                    sandbox: sandbox(&path, team),
+                    changes: Vec::new(),
+                    layers: Vec::new(),
+                    volumes: Vec::new(),
+                    processes: Vec::new(),
+                };
+                let containers = lock(&teams).iter().map(describe).collect();
+                Ok(DiskUsers { work_dir: path.clone(), containers, ..DiskUsers::default() })
+            });
+            Self { work_dir, running, ledger }
+        }
+
+        fn write(&self, name: &str, megabytes: usize) {
+            let path = sandbox(self.work_dir.path(), name);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, vec![1; megabytes << 20]).unwrap();
+        }
+
+        fn measure(&self) -> (DiskBalance, Vec<Culprit>) {
+            self.ledger.outdate();
+            self.ledger.assess(SPACE, Shortage::Bytes).unwrap()
+        }
+    }
+
+    #[test]
+    fn end_of_a_task_is_no_growth_of_its_team() {
+        let disk = TestDisk::new();
+        disk.write("a/result", 3);
+        disk.measure();
+        disk.ledger.start_counting_growth();
+        lock(&disk.running).retain(|team| *team != "a");
+        disk.write("b/zeros", 8);
+        let (balance, _) = disk.measure();
+        assert_eq!(Vec::from_iter(balance.growing), [TeamName::personal("b")]);
+    }
+
+    #[test]
+    fn ended_nested_sandbox_counts_for_its_team_but_not_for_its_parent() {
+        let disk = TestDisk::new();
+        disk.write("a/containers/child/result", 8);
+        assert_eq!(disk.measure().1.len(), 1);
+        let child = TaskDir::open(&sandbox(disk.work_dir.path(), "a/containers/child")).unwrap();
+        sandbox_end::record(&child, Some(Time::default())).unwrap();
+        let (balance, culprits) = disk.measure();
+        assert!(culprits.is_empty(), "{culprits:?}");
+        assert_eq!(balance.excess_of(&TeamName::personal("a")) / MB, 8);
+    }
+
+    #[test]
+    fn container_that_has_deleted_its_files_since_the_latest_survey_is_no_culprit() {
+        let disk = TestDisk::new();
+        disk.write("a/zeros", 8);
+        disk.measure();
+        lock(&disk.ledger.books).latest.as_mut().unwrap().expires =
+            Clock::real().now() + Duration::from_secs(3600);
+        disk.write("a/zeros", 0);
+        disk.write("b/zeros", 8);
+        let found =
+            disk.ledger.find_culprit(SPACE, Shortage::Bytes, |_, culprits| culprits.into_iter().next());
+        assert_eq!(found.unwrap().1.unwrap().team, TeamName::personal("b"));
+    }
+
+    #[test]
+    fn tree_that_cannot_be_measured_is_charged_with_the_unexplained_space() {
+        let disk = TestDisk::new();
+        disk.write("a/zeros", 10);
+        for number in 0..=MAX_QUEUED_DIRECTORIES {
+            disk.write(&format!("b/{}{number}/below/empty", "d/".repeat(MAX_OPEN_DEPTH - 1)), 0);
+        }
+        // Of the 40 MB in use, `a` has 10, and the request of `b` covers 4.
+        let excess = disk.measure().0.excess_of(&TeamName::personal("b"));
+        assert!((25 * MB..=26 * MB).contains(&excess), "{excess}");
+    }
 
     #[test]
     fn team_is_charged_for_a_while_with_files_that_have_just_disappeared() {

@@ -4,22 +4,24 @@
     reason = "only the agent and the kernel write above the measured trees"
 )]
 
+use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
+use std::num::NonZeroU64;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use linux::task_dir::TaskDir;
+use linux::task_dir::{TaskDir, TreeUsage};
 use protocol::{ContainerId, TeamName};
 
 use super::balance::DiskBalance;
 use crate::host::disk_label::DiskLabel;
 use crate::host::disk_space::Shortage;
 use crate::host::os::DiskSpace;
-use crate::host::{files, volumes};
+use crate::host::{files, sandbox_end, volumes};
 use crate::plan::layout::executor_directories;
 
 /// Containers that exceed their request by less are no culprits, in bytes. Not in Mesos.
@@ -73,7 +75,9 @@ pub(crate) struct DiskUsers {
     pub(crate) containers: Vec<ContainerFiles>,
     /// The layers of the images that each team has pulled or uses.
     pub(crate) layers: BTreeMap<TeamName, BTreeSet<PathBuf>>,
-    /// The amounts that the running pulls have written.
+    /// The files with the downloads of layers, including those that an earlier pull has left.
+    pub(crate) downloads: Vec<(TeamName, PathBuf)>,
+    /// The amounts that the running pulls have written besides those files.
     pub(crate) pulls: Vec<(TeamName, DiskAmount)>,
 }
 
@@ -112,6 +116,8 @@ struct MeasuredContainer {
 pub(crate) struct DiskSurvey {
     capacity: DiskAmount,
     pub(super) excess: BTreeMap<TeamName, DiskAmount>,
+    /// The use of each team that the requests of its containers cover.
+    pub(super) covered: BTreeMap<TeamName, DiskAmount>,
     containers: Vec<MeasuredContainer>,
 }
 
@@ -124,8 +130,31 @@ impl DiskSurvey {
     ) -> Self {
         let capacity = DiskAmount { bytes: space.bytes.total, inodes: space.inodes.total };
         let device = fs::metadata(&users.work_dir).map(|about| about.dev()).ok();
-        let mut scale = Scale { capacity, device, earlier: std::mem::take(fixed_sizes), fixed_sizes };
-        let mut survey = Self { capacity, excess: BTreeMap::new(), containers: Vec::new() };
+        let mut scale = Scale {
+            capacity,
+            device,
+            earlier: std::mem::take(fixed_sizes),
+            fixed_sizes,
+            measured: DiskAmount::default(),
+            incomplete_trees: 0,
+            surcharge: DiskAmount::default(),
+        };
+        let survey = Self::take_with(users, &mut scale);
+        let Some(trees) = NonZeroU64::new(scale.incomplete_trees) else { return survey };
+        // A task could hide its files in deep directories, so such trees share the space that nothing else explains.
+        let free = DiskAmount { bytes: space.bytes.free, inodes: space.inodes.free };
+        let unexplained = capacity.beyond(free).beyond(scale.measured);
+        scale.surcharge = DiskAmount { bytes: unexplained.bytes / trees, inodes: unexplained.inodes / trees };
+        Self::take_with(users, &mut scale)
+    }
+
+    fn take_with(users: &DiskUsers, scale: &mut Scale<'_>) -> Self {
+        let mut survey = Self {
+            capacity: scale.capacity,
+            excess: BTreeMap::new(),
+            covered: BTreeMap::new(),
+            containers: Vec::new(),
+        };
         let mut excess_of_volumes = BTreeMap::new();
         for path in volumes::directories_in(&users.work_dir).chain(cached_files(users)) {
             let Some(DiskLabel { team, requested_bytes }) = DiskLabel::read(&path) else { continue };
@@ -136,13 +165,16 @@ impl DiskSurvey {
         let mut charged_layers = BTreeSet::new();
         for container in &users.containers {
             let ContainerFiles { container_id, team, .. } = container;
-            let mut used =
-                scale.weigh(&container.sandbox).plus(scale.weigh_deleted_files(&container.processes));
+            let SandboxSize { own, of_ended } = scale.weigh_sandbox(&container.sandbox);
+            survey.charge(team, of_ended);
+            let mut used = own.plus(scale.weigh_deleted_files(&container.processes));
             used = container.changes.iter().fold(used, |sum, path| sum.plus(scale.weigh(path)));
             let new_layers = container.layers.iter().filter(|layer| charged_layers.insert((team, *layer)));
             used = new_layers.fold(used, |sum, layer| sum.plus(scale.weigh_fixed(layer)));
             let excess = used.beyond(scale.allowance(container.requested_bytes));
             survey.charge(team, excess);
+            let covered = survey.covered.entry(team.clone()).or_default();
+            *covered = covered.plus(used.beyond(excess));
             let volumes = container.volumes.iter().filter_map(|path| excess_of_volumes.get(path).copied());
             let in_volumes = volumes.fold(DiskAmount::default(), DiskAmount::plus);
             survey.containers.push(MeasuredContainer {
@@ -157,8 +189,11 @@ impl DiskSurvey {
                 survey.charge(team, scale.weigh_fixed(layer));
             }
         }
+        for (team, download) in &users.downloads {
+            survey.charge(team, scale.weigh(download));
+        }
         for (team, written) in &users.pulls {
-            survey.charge(team, *written);
+            survey.charge(team, scale.count(*written));
         }
         let running = BTreeSet::from_iter(users.containers.iter().map(|container| &container.sandbox));
         let runs =
@@ -200,6 +235,14 @@ fn cached_files(users: &DiskUsers) -> impl Iterator<Item = PathBuf> {
     entries.flatten().map(|entry| entry.path())
 }
 
+/// The size of the sandbox of a running container.
+#[derive(Default)]
+struct SandboxSize {
+    own: DiskAmount,
+    /// The sandboxes of its nested containers that have ended.
+    of_ended: DiskAmount,
+}
+
 /// Measures files on one disk.
 struct Scale<'a> {
     capacity: DiskAmount,
@@ -207,6 +250,12 @@ struct Scale<'a> {
     /// The fixed sizes of the previous survey. Those that this survey does not need are dropped with it.
     earlier: BTreeMap<PathBuf, FixedSize>,
     fixed_sizes: &'a mut BTreeMap<PathBuf, FixedSize>,
+    /// The sum of all measurements.
+    measured: DiskAmount,
+    /// Number of the trees that were too deep to be measured completely.
+    incomplete_trees: u64,
+    /// The amount that is added to each such tree.
+    surcharge: DiskAmount,
 }
 
 impl Scale<'_> {
@@ -216,17 +265,52 @@ impl Scale<'_> {
         DiskAmount { bytes: requested_bytes, inodes: u64::try_from(inodes).unwrap_or(u64::MAX) }
     }
 
+    fn count(&mut self, amount: DiskAmount) -> DiskAmount {
+        self.measured = self.measured.plus(amount);
+        amount
+    }
+
+    /// Returns the status of a file, unless it is missing or on another disk.
+    fn status(&self, path: &Path) -> Option<fs::Metadata> {
+        fs::symlink_metadata(path).ok().filter(|about| Some(about.dev()) == self.device)
+    }
+
     /// Measures a file or a tree. One that is missing or on another disk has no size.
-    fn weigh(&self, path: &Path) -> DiskAmount {
-        let about = fs::symlink_metadata(path).ok().filter(|about| Some(about.dev()) == self.device);
-        let Some(about) = about else { return DiskAmount::default() };
-        if !about.is_dir() {
-            return size_of_file(&about);
+    fn weigh(&mut self, path: &Path) -> DiskAmount {
+        match self.status(path) {
+            None => DiskAmount::default(),
+            Some(about) if about.is_dir() => {
+                self.count_tree(path, TaskDir::open(path).and_then(|tree| measure_all(&tree)))
+            }
+            Some(about) => self.count(size_of_file(&about)),
         }
-        match TaskDir::open(path).and_then(|tree| tree.measure(&|_| false, &mut || true)) {
-            // Otherwise a task could hide its files in deep directories.
-            Ok(used) if used.incomplete => self.capacity,
-            Ok(used) => DiskAmount { bytes: used.bytes, inodes: used.inodes },
+    }
+
+    fn weigh_sandbox(&mut self, path: &Path) -> SandboxSize {
+        if self.status(path).is_none() {
+            return SandboxSize::default();
+        }
+        let ended = RefCell::new(Vec::new());
+        let set_aside = |directory: &TaskDir| {
+            let has_ended = sandbox_end::read(directory).is_some();
+            if has_ended {
+                ended.borrow_mut().push(measure_all(directory));
+            }
+            has_ended
+        };
+        let own = TaskDir::open(path).and_then(|tree| tree.measure(&set_aside, &mut || true));
+        let ended = ended.into_inner().into_iter().map(|usage| self.count_tree(path, usage));
+        let of_ended = ended.fold(DiskAmount::default(), DiskAmount::plus);
+        SandboxSize { own: self.count_tree(path, own), of_ended }
+    }
+
+    fn count_tree(&mut self, path: &Path, usage: io::Result<TreeUsage>) -> DiskAmount {
+        match usage {
+            Ok(TreeUsage { bytes, inodes, incomplete }) => {
+                let amount = self.count(DiskAmount { bytes, inodes });
+                self.incomplete_trees += u64::from(incomplete);
+                if incomplete { amount.plus(self.surcharge) } else { amount }
+            }
             Err(error) => {
                 if error.kind() != io::ErrorKind::NotFound {
                     tracing::warn!(path = %path.display(), %error, "cannot measure the disk usage of a directory");
@@ -240,15 +324,25 @@ impl Scale<'_> {
         let Ok(modified) = fs::symlink_metadata(path).and_then(|about| about.modified()) else {
             return DiskAmount::default();
         };
-        let known =
-            self.fixed_sizes.get(path).or(self.earlier.get(path)).filter(|size| size.modified == modified);
-        let amount = known.map_or_else(|| self.weigh(path), |size| size.amount);
-        self.fixed_sizes.insert(path.to_owned(), FixedSize { amount, modified });
+        let is_current = |size: &&FixedSize| size.modified == modified;
+        // Teams share layers, which take their space only once.
+        if let Some(size) = self.fixed_sizes.get(path).filter(is_current) {
+            return size.amount;
+        }
+        let incomplete_trees = self.incomplete_trees;
+        let amount = match self.earlier.get(path).filter(is_current) {
+            Some(size) => self.count(size.amount),
+            None => self.weigh(path),
+        };
+        // The surcharge differs between surveys.
+        if self.incomplete_trees == incomplete_trees {
+            self.fixed_sizes.insert(path.to_owned(), FixedSize { amount, modified });
+        }
         amount
     }
 
     /// Measures the files that processes have deleted, but still have open or mapped. No directory lists them.
-    fn weigh_deleted_files(&self, processes: &[i32]) -> DiskAmount {
+    fn weigh_deleted_files(&mut self, processes: &[i32]) -> DiskAmount {
         let lists =
             processes.iter().flat_map(|pid| ["fd", "map_files"].map(|list| format!("/proc/{pid}/{list}")));
         // Processes exit, and close their files, at any moment.
@@ -263,8 +357,12 @@ impl Scale<'_> {
                 sizes.insert((about.dev(), about.ino()), size_of_file(&about));
             }
         }
-        sizes.into_values().fold(DiskAmount::default(), DiskAmount::plus)
+        self.count(sizes.into_values().fold(DiskAmount::default(), DiskAmount::plus))
     }
+}
+
+fn measure_all(tree: &TaskDir) -> io::Result<TreeUsage> {
+    tree.measure(&|_| false, &mut || true)
 }
 
 fn is_deleted(link: &Path) -> bool {

@@ -11,6 +11,7 @@ use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, setns};
 use serde::{Deserialize, Serialize};
 
+use super::uri::Source;
 use crate::host::context::{During, StepError};
 use crate::host::namespace::unshare_mounts;
 use crate::plan::layout::NAME_FILES;
@@ -31,10 +32,18 @@ pub struct FetchConfinement {
 impl FetchConfinement {
     /// Reports whether a file of the host may be fetched. The operator offers those in `--frameworks_home` to all tasks.
     pub(super) fn permits(&self, file: &Path, frameworks_home: Option<&Path>) -> bool {
-        let below_home = frameworks_home.and_then(|home| file.strip_prefix(home).ok());
-        !self.has_image
-            || below_home
-                .is_some_and(|path| path.components().all(|part| matches!(part, Component::Normal(_))))
+        !self.has_image || frameworks_home.is_some_and(|home| is_below(file, home))
+    }
+
+    /// Returns the surroundings for one source. A file in `--frameworks_home` is not hidden with a directory above that.
+    pub(super) fn for_source(&self, source: Option<&Source>, frameworks_home: Option<&Path>) -> Self {
+        let mut confinement = self.clone();
+        if let Some(Source::File(file)) = source
+            && let Some(home) = frameworks_home.filter(|home| is_below(file, home))
+        {
+            confinement.hidden.retain(|directory| !home.starts_with(directory));
+        }
+        confinement
     }
 
     /// Moves this process into the cgroups.
@@ -75,5 +84,27 @@ impl FetchConfinement {
                 .during(format_args!("cannot hide {}", path.display()))?;
         }
         Ok(())
+    }
+}
+
+fn is_below(file: &Path, directory: &Path) -> bool {
+    file.strip_prefix(directory)
+        .is_ok_and(|path| path.components().all(|part| matches!(part, Component::Normal(_))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn private_tmp_does_not_hide_the_frameworks_home() {
+        let confinement =
+            FetchConfinement { hidden: vec!["/tmp".into(), "/proc".into()], ..FetchConfinement::default() };
+        let hidden = |file: &str| {
+            confinement.for_source(Some(&Source::File(file.into())), Some(Path::new("/tmp/home"))).hidden
+        };
+        assert_eq!(hidden("/tmp/home/file"), [Path::new("/proc")]);
+        assert_eq!(hidden("/tmp/home/../file"), confinement.hidden);
+        assert_eq!(hidden("/tmp/file"), confinement.hidden);
     }
 }

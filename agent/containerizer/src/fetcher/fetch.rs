@@ -175,13 +175,20 @@ impl Fetch {
     ) -> Result<u64, JobError> {
         let FetcherSettings { stall_timeout, retry_time, .. } = *self.settings;
         let limits = Limits { max_bytes, stall_timeout, retry_time };
+        let source = match &content {
+            Content::Fetched(source) | Content::FetchedInto(source, _) => Some(*source),
+            Content::Cached(_) => None,
+        };
         let job = Job {
             user: self.request.user.clone(),
             source: None,
             target,
             sha256,
             limits,
-            confinement: self.request.confinement.clone(),
+            confinement: self
+                .request
+                .confinement
+                .for_source(source, self.settings.frameworks_home.as_deref()),
         };
         let _turn = self.turns.acquire(self.client()).await;
         let uploads = UploadReader { source: &self.settings.uploads, team: &self.request.team };

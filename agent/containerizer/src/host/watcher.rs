@@ -13,22 +13,15 @@ pub(crate) struct Watcher {
 }
 
 /// Lets a long scan pause, to limit its CPU usage, and notice that it must stop.
-pub(crate) enum Pacer {
-    /// The pacer of a thread, which stops when the other end of the channel is dropped.
-    Thread(Receiver<()>),
-    /// Does not pause.
-    #[cfg(test)]
-    Urgent,
+pub(crate) struct Pacer {
+    /// The scan must stop when the other end is dropped.
+    pub(crate) stopped: Receiver<()>,
 }
 
 impl Pacer {
     /// Pauses the scan. Returns whether to continue.
     pub(crate) fn pause(&self, duration: Duration) -> bool {
-        match self {
-            Self::Thread(stopped) => matches!(stopped.recv_timeout(duration), Err(RecvTimeoutError::Timeout)),
-            #[cfg(test)]
-            Self::Urgent => true,
-        }
+        matches!(self.stopped.recv_timeout(duration), Err(RecvTimeoutError::Timeout))
     }
 }
 
@@ -44,7 +37,7 @@ impl Watcher {
         scan: impl Fn(&T, &Pacer) + Send + 'static,
     ) -> Result<Self, StepError> {
         let (stop, stopped) = sync_channel(0);
-        let pacer = Pacer::Thread(stopped);
+        let pacer = Pacer { stopped };
         let run = move || {
             while pacer.pause(interval) {
                 scan(&state, &pacer);

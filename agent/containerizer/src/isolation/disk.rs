@@ -275,8 +275,13 @@ mod tests {
     use crate::isolation::settings::IsolationSettings;
     use crate::isolation::testing::{isolator_context, spec};
 
+    fn measure(path: &Path) -> TreeUsage {
+        let (_stop, stopped) = std::sync::mpsc::channel();
+        usage(path, &Pacer { stopped }).unwrap()
+    }
+
     fn used(path: &Path) -> u64 {
-        usage(path, &Pacer::Urgent).unwrap().bytes
+        measure(path).bytes
     }
 
     #[test]
@@ -355,9 +360,9 @@ mod tests {
         for number in 0..=MAX_QUEUED_DIRECTORIES {
             fs::create_dir_all(directory.join(format!("{number}/below"))).unwrap();
         }
-        assert!(usage(temp.path(), &Pacer::Urgent).unwrap().incomplete);
+        assert!(measure(temp.path()).incomplete);
         fs::remove_dir_all(directory.join("0")).unwrap();
-        assert!(!usage(temp.path(), &Pacer::Urgent).unwrap().incomplete);
+        assert!(!measure(temp.path()).incomplete);
         let exceeded = limitation(0, true, 1 << 20).unwrap();
         assert!(exceeded.message.contains("Cannot enforce the disk quota (1.0 MB)"), "{}", exceeded.message);
         assert!(limitation(1 << 20, false, 1 << 20).is_none());

@@ -29,6 +29,8 @@ pub(super) enum Goal {
     Headroom,
     /// The function, which may block, finds that there is not enough room yet.
     Room(Arc<dyn Fn() -> bool + Send + Sync>),
+    /// The same, but only the sandboxes of these teams are removed.
+    RoomFrom(BTreeSet<TeamName>, Arc<dyn Fn() -> bool + Send + Sync>),
 }
 
 /// Requests to the collector, and the results of its threads.
@@ -229,8 +231,8 @@ impl GcActor {
             // First, because it may take long, and the largest team may free its space meanwhile.
             let balance = needs_balance.then(|| ledger.balance(&work_dir)).transpose()?;
             Ok(match goal {
-                Goal::Room(is_enough) if is_enough() => None,
-                Goal::Room(_) | Goal::MaxAge | Goal::Headroom => {
+                Goal::Room(is_enough) | Goal::RoomFrom(_, is_enough) if is_enough() => None,
+                Goal::Room(_) | Goal::RoomFrom(..) | Goal::MaxAge | Goal::Headroom => {
                     Some(DiskState { usage: usage(&work_dir), balance })
                 }
             })
@@ -301,7 +303,7 @@ impl GcActor {
     fn next_removal(&self, usage: Millionths, balance: &DiskBalance) -> Option<Removal> {
         let collection = self.collections.front()?;
         let now = self.clock.now();
-        let next = match collection.goal {
+        let next = match &collection.goal {
             Goal::MaxAge => {
                 self.max_age.set(self.policy.max_age(usage).as_secs() as f64);
                 self.policy.due(now, usage, balance)
@@ -311,6 +313,7 @@ impl GcActor {
                 .oldest(now, READING_TIME, COPYING_TIME, balance)
                 .filter(|_| self.policy.lacks_headroom(usage)),
             Goal::Room(_) => self.policy.oldest(now, Duration::ZERO, Duration::ZERO, balance),
+            Goal::RoomFrom(teams, _) => self.policy.oldest_of(now, teams, balance),
         };
         next.filter(|next| !collection.failed.contains(&next.container_id))
     }

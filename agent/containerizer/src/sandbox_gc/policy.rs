@@ -1,5 +1,6 @@
 //! Decides which sandboxes are removed, and when.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -175,6 +176,20 @@ impl Policy {
         oldest.map(|container_id| self.removal(container_id))
     }
 
+    /// Like [`Self::oldest`] without minimum ages, but considers only these teams.
+    pub(super) fn oldest_of(
+        &self,
+        now: Time,
+        teams: &BTreeSet<TeamName>,
+        balance: &DiskBalance,
+    ) -> Option<Removal> {
+        let mut teams = Vec::from_iter(teams.iter().filter(|team| !balance.spares(team)));
+        teams.sort_by_key(|team| Reverse(balance.excess_of(team)));
+        let removable = || self.removable(now, Duration::ZERO, Duration::ZERO);
+        let oldest = teams.into_iter().find_map(|team| removable().find(|id| self.team(id) == *team));
+        oldest.map(|container_id| self.removal(container_id))
+    }
+
     fn removable(
         &self,
         now: Time,
@@ -299,6 +314,22 @@ mod tests {
         policy.removed(&"large".into());
         assert_eq!(next(&policy, start + 69 * HOUR), [None, None]);
         assert_eq!(next(&policy, start + 70 * HOUR), [removal("small", "small"), None]);
+    }
+
+    #[test]
+    fn overdrawn_team_costs_another_paying_team_no_sandbox() {
+        let mut policy = Policy::new(HOUR, 100_000);
+        let now = Time::default();
+        for team in ["a", "b"] {
+            policy.assign(team.into(), TeamName::personal(team));
+            policy.sandbox_found(team.into(), team.into(), now, now);
+        }
+        let mut balance = DiskBalance::of(&[("a", 3), ("b", 90)]);
+        balance.growing.insert(TeamName::personal("a"));
+        let overdrawn = BTreeSet::from([TeamName::personal("b")]);
+        assert_eq!(policy.oldest_of(now, &overdrawn, &balance), removal("b", "b"));
+        policy.removed(&"b".into());
+        assert_eq!(policy.oldest_of(now, &overdrawn, &balance), None);
     }
 
     #[test]

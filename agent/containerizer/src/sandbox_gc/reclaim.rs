@@ -1,8 +1,11 @@
 //! Removes sandboxes at once, for work that needs their space.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
+
+use protocol::TeamName;
 
 use super::actor::{GcMessage, Goal};
 use super::work_dir::ParentsLock;
@@ -53,6 +56,15 @@ impl Reclaimer {
         let is_enough = Arc::new(is_enough);
         self.collect(Goal::Room(is_enough.clone()));
         is_enough()
+    }
+
+    /// Like [`Self::make_room`], but removes only the sandboxes of these teams. May block.
+    pub(crate) fn make_room_from(
+        &self,
+        teams: BTreeSet<TeamName>,
+        is_enough: impl Fn() -> bool + Send + Sync + 'static,
+    ) {
+        self.collect(Goal::RoomFrom(teams, Arc::new(is_enough)));
     }
 
     /// Removes the oldest sandboxes while less of the disk is free than `--gc_disk_headroom`. May block.

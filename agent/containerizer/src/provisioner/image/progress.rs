@@ -22,6 +22,7 @@ pub(crate) struct PullProgress {
     pub(super) received_bytes: AtomicU64,
     pub(super) total_bytes: AtomicU64,
     /// The size and the number of all files that the pull has written, including those that it has removed again.
+    /// The downloads of layers do not count.
     pub(super) written_bytes: AtomicU64,
     written_files: AtomicU64,
     /// Number of the layer that is being unpacked, from 1.

@@ -7,12 +7,11 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use protocol::TeamName;
 
-use super::digest::Digest;
 use super::login::Logins;
 use super::progress::PullProgress;
 use super::room;
 use super::store::catalog::{ImageLease, StoredImage};
-use super::store::directory::{StoreDirectory, TEAM_SEPARATOR};
+use super::store::directory::{StoreDirectory, team_suffix};
 use crate::host::os::DiskSpace;
 
 /// The services that a pull needs from its store. All methods may block.
@@ -53,7 +52,7 @@ impl Puller<'_> {
     /// Returns the name under which this pull downloads and unpacks a layer. Each team has its own, so that it cannot
     /// delay or continue the download of another one.
     pub(super) fn own_name(&self, layer: &str) -> String {
-        format!("{layer}{TEAM_SEPARATOR}{}", Digest::of(self.team.as_str()).short())
+        format!("{layer}{}", team_suffix(self.team))
     }
 
     /// Returns when the pull may write to a disk in this state.
@@ -65,7 +64,15 @@ impl Puller<'_> {
     }
 
     /// Copies into a file, makes room on the disk as needed, and reports the size of each part. Returns the number of bytes.
-    pub(super) fn copy(
+    pub(super) fn copy(&self, reader: impl Read, file: &File, copied: impl Fn(u64)) -> io::Result<u64> {
+        self.copy_download(reader, file, |count| {
+            self.progress.written_bytes.fetch_add(count, Relaxed);
+            copied(count);
+        })
+    }
+
+    /// Like [`Self::copy`], for the download of a layer. Its team is charged with the file, which can outlast this pull.
+    pub(super) fn copy_download(
         &self,
         mut reader: impl Read,
         mut file: &File,
@@ -82,7 +89,6 @@ impl Puller<'_> {
             self.ensure_room(DiskSpace::of(file)?)?;
             file.write_all(&buffer[..count])?;
             total += count as u64;
-            self.progress.written_bytes.fetch_add(count as u64, Relaxed);
             copied(count as u64);
             self.progress.check()?;
         }

@@ -177,7 +177,7 @@ impl Repository {
                 file.set_len(0)?;
             }
             let rest = puller.progress.watch(reply.into_reader()).take(layer.size - present()?);
-            puller.copy(rest, file, |count| puller.progress.add(count))?;
+            puller.copy_download(rest, file, |count| puller.progress.add(count))?;
         }
         if present()? < layer.size {
             return Err(Trouble::Interrupted.error(format!(

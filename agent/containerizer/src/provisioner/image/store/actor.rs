@@ -71,6 +71,8 @@ pub(crate) struct StoreActor {
     is_changing: bool,
     /// Whether recovered containers have their leases.
     is_recovered: bool,
+    /// Whether the files of abandoned pulls have been removed since the last pull ended.
+    is_swept: bool,
     other_cache: Option<OtherCache>,
     sandboxes: Reclaimer,
     /// Held while room is made. A second request would otherwise find nothing left to remove while the first one is
@@ -109,7 +111,13 @@ impl Service for StoreActor {
             StoreMessage::DiskUsers(responder) => respond(responder, self.disk_users()),
             StoreMessage::List(responder) => respond(responder, self.catalog.list()),
             StoreMessage::Recovered => self.is_recovered = true,
+            StoreMessage::Collect { scope: GarbageScope::Abandoned, responder }
+                if self.is_swept || !self.is_recovered =>
+            {
+                respond(responder, Ok(false))
+            }
             StoreMessage::Collect { scope, responder } => {
+                self.is_swept |= matches!(scope, GarbageScope::Abandoned);
                 self.changes.push_back(StoreChange::Collect { scope, responder })
             }
             StoreMessage::MakeRoom(responder) => self.make_room(responder),
@@ -145,6 +153,7 @@ impl StoreActor {
             changes: VecDeque::new(),
             is_changing: false,
             is_recovered: false,
+            is_swept: false,
             other_cache: None,
             room_turn: Arc::default(),
             pull_time: Timing::default(),
@@ -221,6 +230,7 @@ impl StoreActor {
         pull: &Weak<SharedPull>,
         outcome: Result<ImageLease, PullError>,
     ) {
+        self.is_swept = false;
         if let Ok(ImageLease { image }) = &outcome {
             tracing::info!(image = image.name, id = %image.id, "image pulled");
             let records = self.catalog.insert(request, image);

@@ -9,10 +9,12 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use libactor::sync::lock;
+use protocol::TeamName;
 
 use super::catalog::{ImageRecord, StoredImage};
 use crate::host::{files, namespace};
 use crate::plan::Overlay;
+use crate::provisioner::image::digest::Digest;
 use crate::provisioner::image::settings::{ImageBackend, ImageSettings};
 
 /// A layer without files, because an overlay needs at least one.
@@ -21,7 +23,12 @@ pub(crate) const EMPTY_LAYER: &str = "_empty";
 pub(crate) const TOP_LAYER_PREFIX: &str = "_top";
 
 /// Separates the name of a layer from its team in the names of downloads.
-pub(crate) const TEAM_SEPARATOR: char = '.';
+const TEAM_SEPARATOR: char = '.';
+
+/// Returns the end of the names of a team's downloads.
+pub(crate) fn team_suffix(team: &TeamName) -> String {
+    format!("{TEAM_SEPARATOR}{}", Digest::of(team.as_str()).short())
+}
 
 /// The directory of the store, which the first pull creates.
 #[derive(Debug)]

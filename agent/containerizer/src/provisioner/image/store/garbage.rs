@@ -25,9 +25,6 @@ pub(super) fn collect(store: &ImageStore, scope: &GarbageScope, is_recovered: bo
         return Ok(false);
     }
     if !is_recovered {
-        if matches!(scope, GarbageScope::Abandoned) {
-            return Ok(false);
-        }
         return Err(io::Error::other("the agent is still recovering its containers"));
     }
     let download_lifetime = match scope {

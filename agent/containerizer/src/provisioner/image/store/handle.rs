@@ -11,11 +11,12 @@ use protocol::wire::v1;
 use serde::Serialize;
 
 use super::catalog::{ImageLease, ImageRequest, ListedImage, StoredImage};
-use super::directory::StoreDirectory;
+use super::directory::{StoreDirectory, team_suffix};
 use super::message::{Availability, GarbageScope, StoreMessage};
 use crate::disk_ledger::survey::DiskUsers;
 use crate::host::actor::{ActorStopped, Address};
 use crate::host::disk_space::OtherCache;
+use crate::host::files;
 use crate::host::threads::on_thread;
 use crate::provisioner::image::error::PullError;
 use crate::provisioner::image::progress::PullProgress;
@@ -120,14 +121,22 @@ impl ImageStore {
         self.collect(GarbageScope::Headroom)
     }
 
-    /// Removes the downloads and layers of cancelled pulls. May block.
+    /// Removes the downloads and layers of cancelled pulls, if a pull has ended since the last call. May block.
     pub(crate) fn remove_abandoned_pulls(&self) -> io::Result<()> {
         self.collect(GarbageScope::Abandoned).map(drop)
     }
 
-    /// Returns the layers and the pulls of the teams. May block.
+    /// Returns the layers, the downloads and the pulls of the teams. May block.
     pub(crate) fn disk_users(&self) -> io::Result<DiskUsers> {
-        Ok(self.address.ask_blocking(StoreMessage::DiskUsers)?)
+        let mut users = self.address.ask_blocking(StoreMessage::DiskUsers)?;
+        let directory = self.path("downloads");
+        let names = files::names(&directory)?;
+        for team in BTreeSet::from_iter(users.layers.keys().chain(users.pulls.iter().map(|(team, _)| team))) {
+            let suffix = team_suffix(team);
+            let own = names.iter().filter(|name| name.ends_with(&suffix));
+            users.downloads.extend(own.map(|name| (team.clone(), directory.join(name))));
+        }
+        Ok(users)
     }
 
     /// Removes the remains of interrupted pulls, whose layers a power failure may have damaged. Must be called
