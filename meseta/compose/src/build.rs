@@ -54,6 +54,16 @@ fn location(key: &ComposeKey<'_>) -> String {
     if is_remote(text) {
         return text.to_owned();
     }
+    if let Some(image) = text.strip_prefix("oci-layout://") {
+        // A tag or a digest follows the directory.
+        let version = &image[image.find([':', '@']).unwrap_or(image.len())..];
+        let directory = key.file().resolve(&image[..image.len() - version.len()]);
+        if version.contains('/') || directory.to_string_lossy().contains([':', '@']) {
+            key.refuse("has ':' or '@' in the name of a directory: rename that directory");
+        }
+        key.log.note_path(&directory);
+        return format!("oci-layout://{}{version}", directory.display());
+    }
     if text.contains("://") {
         key.refuse("is no URL of a remote repository or image: write the path of a directory");
     }

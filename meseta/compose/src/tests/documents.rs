@@ -124,6 +124,9 @@ fn build_reads_no_file_or_variable_unnoticed() {
         load(&with_keys("build: {context: ., dockerfile: /a, ssh: ['default=', 'id=/b']}")).unwrap().reads;
     assert!(reads.variables.contains("SSH_AUTH_SOCK"));
     assert!(["/a", "/b"].iter().all(|path| reads.paths.contains(std::path::Path::new(path))), "{reads:?}");
+    let of_image =
+        load(&with_keys("build: {context: ., additional_contexts: {a: 'oci-layout:///c:1'}}")).unwrap();
+    assert!(of_image.reads.paths.contains(std::path::Path::new("/c")));
     let with_option = with_keys("build: {context: ., secrets: [a]}") + "secrets: {a: {file: '/x,src=/key'}}";
     let contexts = ["file:///home/repository.git#main", "/tmp/a://../../home", "docker-image://../../home"];
     for text in

@@ -72,7 +72,7 @@ impl TaskFlags {
             if uploads_directory && !self.place.is_chosen() {
                 let current = Path::new(".").canonicalize().context("cannot find the current directory")?;
                 // A user who submits a file from below the current directory means that directory as its project.
-                if !permission.directory().starts_with(&current) {
+                if !permission.is_enclosed_by(&current) {
                     reads.paths.insert(current);
                 }
             }

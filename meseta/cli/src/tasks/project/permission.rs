@@ -11,6 +11,7 @@ use anyhow::Context as _;
 use clap::Args;
 use client::Client;
 use compose::LocalReads;
+use nix::unistd::geteuid;
 
 use crate::exit::usage;
 
@@ -24,9 +25,14 @@ const VARIABLES_FILE: &str = ".env";
 /// Bits of a mode that permit all users to read, and to write.
 const ALL_READ: u32 = 0o004;
 const ALL_WRITE: u32 = 0o002;
+const STICKY: u32 = 0o1000;
 
-fn is_open_to_all(path: &Path, bits: u32) -> bool {
-    path.metadata().is_ok_and(|about| about.mode() & bits != 0)
+/// Reports whether several people store their files in a directory, as in `/tmp`. A user's own directory does not count,
+/// because some file systems show every mode as open to all.
+fn is_common(directory: &Path) -> bool {
+    directory.metadata().is_ok_and(|about| {
+        about.mode() & ALL_WRITE != 0 && (about.mode() & STICKY != 0 || about.uid() != geteuid().as_raw())
+    })
 }
 
 /// The flag that lets a job file read more than its project.
@@ -77,7 +83,7 @@ impl ReadPermission {
         let is_repository = |above: &&Path| {
             let has_same_owner =
                 [above.join(".git"), above.to_path_buf()].iter().all(|path| owner(path) == owner(&directory));
-            has_same_owner && !contains_home(above) && !is_open_to_all(above, ALL_WRITE)
+            has_same_owner && !contains_home(above) && !is_common(above)
         };
         let repository = directory.ancestors().find(is_repository);
         let project = repository.unwrap_or(&directory).to_owned();
@@ -87,6 +93,11 @@ impl ReadPermission {
     /// Returns the directory at which the relative paths of the job file start.
     pub(in crate::tasks) fn directory(&self) -> &Path {
         &self.directory
+    }
+
+    /// Reports whether a directory without links encloses the job file, and is no common one.
+    pub(in crate::tasks) fn is_enclosed_by(&self, directory: &Path) -> bool {
+        self.directory.starts_with(directory) && !is_common(directory)
     }
 
     /// Allows a path that the user has named, with everything below it.
@@ -107,11 +118,11 @@ impl ReadPermission {
                 && !self.is_private_in_common_place(path))
     }
 
-    /// Reports whether the project is a directory such as `/tmp`, and a path in it is not readable for all users.
+    /// Reports whether the project is a common directory, and a path in it is no file that all users can read.
     fn is_private_in_common_place(&self, path: &Path) -> bool {
+        let is_public = |part: &Path| part.metadata().is_ok_and(|about| about.mode() & ALL_READ != 0);
         let mut inner = path.ancestors().take_while(|above| *above != self.project);
-        is_open_to_all(&self.project, ALL_WRITE)
-            && (path == self.project || inner.any(|part| !is_open_to_all(part, ALL_READ)))
+        is_common(&self.project) && (path.is_dir() || !inner.all(is_public))
     }
 
     /// Reports whether a path in a project around the home directory is that directory, or one of its hidden entries.
@@ -228,11 +239,15 @@ mod tests {
             ("", "ticket", false),
             ("", "alice/notes", false),
             ("", "loop", false),
+            ("", "bob", false),
             ("bob", "app.conf", false),
         ] {
             let permission = ReadPermission::new(&common.join(place), None).unwrap();
             let reads = LocalReads { paths: [common.join(path)].into(), ..LocalReads::default() };
             assert_eq!(permission.denied(&reads).is_empty(), is_allowed, "{place}: {path}");
         }
+        assert!(!ReadPermission::new(&common, None).unwrap().is_enclosed_by(&common));
+        fs::set_permissions(&common, fs::Permissions::from_mode(0o777)).unwrap();
+        ReadPermission::new(&common.join("bob"), None).unwrap().check_path(&common).unwrap();
     }
 }
