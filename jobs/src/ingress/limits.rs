@@ -12,7 +12,7 @@ pub(crate) const REPORT_LIFETIME: Duration = Duration::from_secs(10);
 pub(crate) const MAX_COPIES: usize = 1000;
 /// Maximum number of a team's addresses. HAProxy compares the requests for other teams with them too.
 pub(crate) const MAX_TEAM_ADDRESSES: usize = 2000;
-/// Number of a job's addresses after which its further host names are not listed.
+/// Number of a job's addresses after which its other host names are not listed.
 pub(crate) const MAX_ADDRESSES: usize = 1024;
 /// Interval in which the scheduler checks whether a stopping instance has finished its streams.
 pub(crate) const STREAM_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -38,7 +38,8 @@ pub(crate) const RELOAD_PAUSE: Duration = Duration::from_secs(2);
 
 /// Time over which a copy averages the requests of a service.
 pub(crate) const TRAFFIC_WINDOW: Duration = Duration::from_secs(10);
-/// Maximum number of connections that wait for sleeping services at one copy. The team with the most yields them.
+/// Maximum number of connections that wait for sleeping services at one copy.
+/// When all slots are in use, the team with the most connections loses its newest one.
 pub(crate) const MAX_WAITING: usize = 1024;
 /// Maximum number of these connections for one port.
 pub(crate) const MAX_WAITING_PER_PORT: usize = 256;
@@ -61,7 +62,7 @@ pub(crate) const STORE_PAUSE: Duration = Duration::from_secs(30);
 pub(crate) const SITE_LIFETIME: Duration = Duration::from_secs(90 * 86_400);
 /// Validity of the cluster's authority for routes.
 pub(crate) const AUTHORITY_LIFETIME: Duration = Duration::from_secs(30 * 365 * 86_400);
-/// Size of a team's certificates from which its further host names get none, in bytes. Each name counts its own copy.
+/// Size of a team's certificates from which its other host names get none, in bytes. Each name counts its own copy.
 pub(crate) const MAX_TEAM_CERTIFICATE_BYTES: usize = 4 << 20;
 /// Maximum number of concurrent ACME orders. Each team has at most one.
 pub(crate) const MAX_ORDERS: usize = 8;

@@ -6,7 +6,7 @@
 //! | `routing`, `haproxy` | each copy | the served ports and HAProxy's configuration, as plain functions |
 //! | `proxy`, `sockets`, `key_files` | each copy | reloads, and the descriptors that HAProxy inherits |
 //! | [`process`] | each copy | one HAProxy with its runtime API |
-//! | `traffic`, `waiting_room`, `places` | each copy | the load for the autoscaler, and the requests for sleeping services |
+//! | `traffic`, `waiting_room`, `slots` | each copy | the load for the autoscaler, and the requests for sleeping services |
 //! | [`certificates`] | the leader | ACME, the authority for routes, and certificates from secrets |
 
 pub mod balancer;
@@ -14,11 +14,11 @@ pub mod certificates;
 mod haproxy;
 mod key_files;
 pub(crate) mod limits;
-mod places;
 pub mod process;
 mod proxy;
 mod routing;
 pub mod settings;
+mod slots;
 mod sockets;
 #[cfg(test)]
 mod tests;

@@ -21,8 +21,8 @@ use super::limits::{
     BACKLOG, MAX_EARLY_BYTES, MAX_ROOM_CONNECTIONS, MAX_WAITING, MAX_WAITING_PER_PORT, ROOM_RETRY,
     ROOM_TIMEOUT,
 };
-use super::places::SharedPlaces;
 use super::routing::{BackendPool, Routing};
+use super::slots::SharedSlots;
 
 const UNAVAILABLE: &[u8] =
     b"HTTP/1.1 503 Service Unavailable\r\nContent-Type: text/plain\r\nContent-Length: 42\r\n\
@@ -44,8 +44,8 @@ struct RoomState {
 #[derive(Debug)]
 struct WaitingRoom {
     state: Mutex<RoomState>,
-    own_places: Semaphore,
-    shared_places: Arc<SharedPlaces>,
+    own_slots: Semaphore,
+    shared_slots: Arc<SharedSlots>,
     team: TeamName,
 }
 
@@ -91,13 +91,13 @@ impl WaitingRoom {
 
     /// Waits for an instance, unless the room is full, the time is up, or the client leaves.
     async fn hold(&self, client: &mut TcpStream, early: &mut Vec<u8>) -> Option<InstanceLink> {
-        let _own_place = self.own_places.try_acquire().ok()?;
-        let mut shared_place = self.shared_places.take(&self.team)?;
+        let _own_slot = self.own_slots.try_acquire().ok()?;
+        let mut shared_slot = self.shared_slots.take(&self.team)?;
         let start_timeout = lock(&self.state).start_timeout;
         tokio::select! {
             link = timeout(start_timeout, self.connect()) => link.ok(),
             () = self.await_departure(client, early) => None,
-            () = shared_place.displaced() => None,
+            () = shared_slot.displaced() => None,
         }
     }
 
@@ -158,12 +158,12 @@ struct OpenRoom {
 }
 
 impl OpenRoom {
-    fn new(shared_places: Arc<SharedPlaces>, team: TeamName) -> io::Result<Self> {
+    fn new(shared_slots: Arc<SharedSlots>, team: TeamName) -> io::Result<Self> {
         let socket = TcpSocket::new_v4()?;
         socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
         let address = socket.local_addr()?;
-        let own_places = Semaphore::new(MAX_WAITING_PER_PORT);
-        let room = Arc::new(WaitingRoom { state: Mutex::default(), own_places, shared_places, team });
+        let own_slots = Semaphore::new(MAX_WAITING_PER_PORT);
+        let room = Arc::new(WaitingRoom { state: Mutex::default(), own_slots, shared_slots, team });
         let listener = libactor::task::spawn(room.clone().accept(socket.listen(BACKLOG)?));
         Ok(Self { room, address, listener })
     }
@@ -188,12 +188,12 @@ impl Drop for OpenRoom {
 #[derive(Debug)]
 pub(super) struct WaitingRooms {
     rooms: BTreeMap<String, OpenRoom>,
-    places: Arc<SharedPlaces>,
+    slots: Arc<SharedSlots>,
 }
 
 impl WaitingRooms {
     pub(super) fn new() -> Self {
-        Self { rooms: BTreeMap::new(), places: Arc::new(SharedPlaces::new(MAX_WAITING)) }
+        Self { rooms: BTreeMap::new(), slots: Arc::new(SharedSlots::new(MAX_WAITING)) }
     }
 
     /// Gives each pool that may sleep its room. A room stays as long as its pool, for previous processes of HAProxy.
@@ -202,7 +202,7 @@ impl WaitingRooms {
         for pool in &mut routing.pools {
             let known = previous.remove(&pool.name).map(Ok);
             match known.or_else(|| {
-                pool.start_timeout().map(|_| OpenRoom::new(self.places.clone(), pool.service.name.team()))
+                pool.start_timeout().map(|_| OpenRoom::new(self.slots.clone(), pool.service.name.team()))
             }) {
                 Some(Ok(open)) => {
                     open.follow(pool);
@@ -222,7 +222,7 @@ impl WaitingRooms {
 
     /// Returns the number of connections that wait for an instance of a backend.
     pub(super) fn waiting(&self, backend: &str) -> u32 {
-        let taken = |open: &OpenRoom| MAX_WAITING_PER_PORT - open.room.own_places.available_permits();
+        let taken = |open: &OpenRoom| MAX_WAITING_PER_PORT - open.room.own_slots.available_permits();
         self.rooms.get(backend).map_or(0, taken) as u32
     }
 
@@ -240,8 +240,8 @@ impl WaitingRooms {
 mod tests {
     use super::*;
 
-    fn room_with_one_place(start_timeout: Duration) -> OpenRoom {
-        let open = OpenRoom::new(Arc::new(SharedPlaces::new(1)), TeamName::default()).unwrap();
+    fn room_with_one_slot(start_timeout: Duration) -> OpenRoom {
+        let open = OpenRoom::new(Arc::new(SharedSlots::new(1)), TeamName::default()).unwrap();
         *lock(&open.room.state) = RoomState { start_timeout, is_http: true, ..RoomState::default() };
         open
     }
@@ -259,8 +259,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn request_waits_for_an_instance_while_further_ones_find_no_place() {
-        let open = room_with_one_place(Duration::from_secs(600));
+    async fn request_waits_for_an_instance_while_further_ones_find_no_slot() {
+        let open = room_with_one_slot(Duration::from_secs(600));
         let mut client = request(&open).await;
         assert_refused(&open).await;
         let instance = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -274,15 +274,15 @@ mod tests {
 
     #[tokio::test]
     async fn request_fails_after_the_start_timeout() {
-        assert_refused(&room_with_one_place(Duration::from_millis(1))).await;
+        assert_refused(&room_with_one_slot(Duration::from_millis(1))).await;
     }
 
     #[tokio::test]
-    async fn client_that_leaves_frees_its_place() {
-        let open = room_with_one_place(Duration::from_secs(600));
+    async fn client_that_leaves_frees_its_slot() {
+        let open = room_with_one_slot(Duration::from_secs(600));
         let mut client = request(&open).await;
         client.shutdown().await.unwrap();
         timeout(Duration::from_secs(60), client.read_to_end(&mut Vec::new())).await.unwrap().unwrap();
-        assert!(open.room.shared_places.take(&open.room.team).is_some());
+        assert!(open.room.shared_slots.take(&open.room.team).is_some());
     }
 }

@@ -101,7 +101,7 @@ pub struct CommonSchedulerFlags {
     /// Service ports that teams can choose without a grant (default: [1024-29000]).
     #[arg(long, value_name = "RANGES", value_parser = port_ranges)]
     service_ports: Option<Ranges>,
-    /// Further ports that the tasks and services of teams cannot take, such as those of 'meseta dns' and 'meseta lb'.
+    /// Other ports that the tasks and services of teams cannot take, such as those of 'meseta dns' and 'meseta lb'.
     #[arg(long, value_name = "PORT,...", value_delimiter = ',', value_parser = port)]
     daemon_ports: Vec<u16>,
     #[command(flatten)]

@@ -14,7 +14,7 @@ use super::local::LocalContainer;
 struct TeamNames {
     /// The keys of services, by their group and then by their short names.
     groups: BTreeMap<String, BTreeMap<String, String>>,
-    /// The same by the segments that the team's applications share, such as `/proxy`.
+    /// The keys of services, by a segment of the whole team, such as `/proxy`, and then by their short names.
     shared: BTreeMap<String, BTreeMap<String, String>>,
     /// The keys of services by their tags.
     tags: BTreeMap<ServiceTag, String>,

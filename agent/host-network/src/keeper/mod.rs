@@ -62,7 +62,7 @@ pub struct NetworkKeeper {
     subnet: AwaitedValue<Option<Subnet>>,
     supervisor: Arc<ProcessSupervisor>,
     reserved_ports: ReservedPorts,
-    /// The directory from which these ports are.
+    /// The last directory that was applied to `reserved_ports`.
     followed: Mutex<Arc<NetworkDirectory>>,
 }
 

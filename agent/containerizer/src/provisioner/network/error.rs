@@ -14,9 +14,7 @@ pub(crate) enum NetworkError {
         "this agent has no such network; use cluster, bridge, none, host, or one in --network_cni_config_dir"
     )]
     Unknown,
-    #[error(
-        "the team has {held} addresses on this agent, and the rest is for other teams; use further agents"
-    )]
+    #[error("the team has {held} addresses on this agent, and the rest is for other teams; use other agents")]
     AddressShare { held: usize },
     #[error("the bridge has no IPv6 addresses; start the agent with --bridge_subnet6")]
     NoIpv6,
