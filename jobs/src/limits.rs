@@ -313,6 +313,9 @@ pub(crate) const DIRECTORY_ROUND: Duration = Duration::from_secs(1);
 pub(crate) const DIRECTORY_BYTES_PER_ROUND: usize = 8 << 20;
 /// Maximum number of a team's services, aliases, VIPs and permitted teams in the directory.
 pub(crate) const MAX_TEAM_NETWORK_ENTRIES: usize = 2000;
+/// Maximum total size of the different combinations of segments that a team's jobs name. Each entry can be a rule and
+/// a set on every host.
+pub(crate) const MAX_TEAM_SEGMENT_RULES: usize = 1024;
 /// Maximum number of instances outside of the network `cluster` to which one VIP leads.
 pub(crate) const MAX_VIP_BACKENDS: usize = 256;
 /// Minimum time between a version and an update for new addresses, and between two attempts to deliver files.

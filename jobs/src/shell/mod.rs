@@ -316,7 +316,7 @@ impl JobsService {
             .map_err(|error| TermError::Masters(error.into()))?;
         let (storage, mut jobs) = self.recover(&store, supervisor).await?;
         let mut contacts = self.contact.subscribe();
-        jobs.inputs.issuer.contact = contacts.borrow().clone();
+        jobs.set_contact(contacts.borrow().clone());
         jobs.inputs.issuer.secret = Some(Token::generate().ok_or(TermError::NoRandomness)?);
         // The first decisions need the master's --roles: it would reject the framework of all jobs for a single other role.
         let query = ClusterQuery { framework_id: jobs.own_framework().cloned(), after: None };

@@ -171,7 +171,7 @@ impl Machine for JobsServer {
         match input {
             ServerInput::Core(input) => self.jobs.handle(now, input, out),
             ServerInput::PolicyChanged => self.jobs.at(now).set_policy(&self.policy.current()),
-            ServerInput::Contact(contact) => self.jobs.inputs.issuer.contact = contact,
+            ServerInput::Contact(contact) => self.jobs.at(now).set_contact(contact),
             ServerInput::Secrets(secrets) => self.jobs.at(now).set_secrets(secrets),
             // An error means that the term is ending.
             ServerInput::ListCertificates(manager) => {

@@ -10,7 +10,7 @@ use super::Admission;
 use crate::core::answers::Refusal;
 use crate::core::routing::{full_name, is_listed, ports_of};
 use crate::core::store::JobVersion;
-use crate::limits::MAX_TEAM_NETWORK_ENTRIES;
+use crate::limits::{MAX_TEAM_NETWORK_ENTRIES, MAX_TEAM_SEGMENT_RULES};
 
 /// The ports of hosts that no service may take over, with their uses.
 const PROTECTED_PORTS: [(u16, &str); 2] = [(22, "SSH"), (VXLAN_PORT, "VXLAN")];
@@ -24,7 +24,43 @@ fn entry_count(spec: &JobSpec) -> usize {
     address_count(spec) + discovery.map_or(0, |names| names.aliases.len() + names.open_to.len())
 }
 
+/// Returns the segments of a job that names some. A host has rules for default segments only while it runs one of their
+/// containers, so its addresses bound those rules.
+fn named_segments(version: &JobVersion) -> Option<BTreeSet<String>> {
+    (!version.spec.task.network_access.segments.is_empty()).then(|| version.spec.segments())
+}
+
 impl Admission<'_> {
+    /// Bounds the chains that hosts create for each combination of a team's segments.
+    pub(super) fn check_segments(&self, team: &TeamName, versions: &[JobVersion]) -> Result<(), Refusal> {
+        let growing = versions.iter().filter(|version| !team.is_default() && !self.is_shrinking(version));
+        let mut added: BTreeSet<_> = growing.filter_map(named_segments).collect();
+        let mut used = BTreeSet::new();
+        let mut names = self.tables.jobs.keys_in(team);
+        while !added.is_empty()
+            && let Some(name) = names.next()
+        {
+            if self.tables.jobs[name].ended_at.is_some() {
+                continue;
+            }
+            for number in self.tables.used_versions(name) {
+                let version = self.tables.find_version(name, number);
+                if let Some(segments) = version.and_then(|version| named_segments(version)) {
+                    added.remove(&segments);
+                    used.insert(segments);
+                }
+            }
+        }
+        if added.is_empty() || used.union(&added).map(BTreeSet::len).sum::<usize>() <= MAX_TEAM_SEGMENT_RULES
+        {
+            return Ok(());
+        }
+        Err(Refusal::Conflict(format!(
+            "the different combinations of segments in the jobs of the team '{team}' can have at most \
+             {MAX_TEAM_SEGMENT_RULES} entries in all; use the segments of another job, or stop some jobs"
+        )))
+    }
+
     pub(super) fn check_listings(&self, team: &TeamName, versions: &[JobVersion]) -> Result<(), Refusal> {
         let growing =
             versions.iter().filter(|version| is_listed(&version.spec) && !self.is_shrinking(version));

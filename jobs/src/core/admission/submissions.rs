@@ -113,7 +113,7 @@ impl Admission<'_> {
             self.check_dependencies(spec, &specs)?;
         }
         self.check_cycles(&specs)?;
-        self.tables.check_template_services(&specs)?;
+        self.tables.check_template_services(&specs, self.policy)?;
         let mut versions = Vec::new();
         for submission in submissions {
             let version = self.queue.sites.with_fair_size(self.next_version(submission));
@@ -159,6 +159,7 @@ impl Admission<'_> {
         self.check_allowances(&team, &versions)?;
         self.check_room(&team, &versions, [])?;
         self.check_listings(&team, &versions)?;
+        self.check_segments(&team, &versions)?;
         self.settle_claims(&team, &mut versions)?;
         Ok(AdmittedVersions(versions))
     }

@@ -7,7 +7,7 @@ use api::jobs::ServiceReach;
 use crate::core::answers::Refusal;
 use crate::core::routing::{CertificateNeeds, ClusterRange, PortSettings};
 use crate::core::store::{Attempt, TaskKey};
-use crate::core::{Jobs, Output};
+use crate::core::{Jobs, MasterContact, Output};
 
 impl Jobs {
     /// Brings the directory up to date, and sends it. After a restore, the agents have a newer one than the records.
@@ -16,7 +16,16 @@ impl Jobs {
             return;
         }
         let now = self.clock.now();
-        if self.routing.network.update_directory(&mut self.tables, &self.fleet, &mut self.timers, now) {
+        let masters = &self.inputs.issuer.contact.masters;
+        let network = &mut self.routing.network;
+        if network.update_directory(
+            &mut self.tables,
+            &self.fleet,
+            &self.policy,
+            masters,
+            &mut self.timers,
+            now,
+        ) {
             self.reconsider_agents();
         }
         if self.subscription.is_connected() {
@@ -80,9 +89,15 @@ impl Jobs {
         self.routing.network.set_cluster_range(&self.tables, range);
     }
 
-    /// Sets the ports that services can have, and those of further daemons.
+    /// Sets the ports that services can have, and those of daemons.
     pub fn set_port_settings(&mut self, settings: PortSettings) {
         self.routing.network.set_port_settings(settings);
+    }
+
+    /// Replaces the addresses of the masters, and the other facts with which tasks contact them.
+    pub(crate) fn set_contact(&mut self, contact: MasterContact) {
+        self.inputs.issuer.contact = contact;
+        self.routing.network.reconsider_ports();
     }
 
     /// Returns the names and addresses under which containers reach a service.

@@ -290,7 +290,7 @@ impl Placer {
         }
         rest -= &new_space;
         let mut ordinary = rest.filtered(|resource| resource.allocatable_to(&role) && is_ordinary(resource));
-        let ports = choose_ports(spec, host, ordinary.ranges("ports"), salt)?;
+        let ports = choose_ports(spec, maps_routes(sites, host), ordinary.ranges("ports"), salt)?;
         let mut parts = sizes(spec);
         parts[0] += port_resources(&ports);
         for part in &mut parts {
@@ -359,8 +359,16 @@ impl<'a> GangDraft<'a> {
     }
 }
 
+/// Reports whether routed ports in the network `cluster` take ports of an agent.
+///
+/// No load balancer reaches the containers of an agent without root. Without teams, load balancers may run on any host.
+fn maps_routes(sites: &Sites<'_>, host: &Host) -> bool {
+    !sites.volumes.policy.separates_teams()
+        || host.capacity.network.is_some_and(|network| network.identity.is_rootless)
+}
+
 /// Chooses the host ports of an instance. A member of a gang gets a further one for its rendezvous.
-fn choose_ports(spec: &JobSpec, host: &Host, offered: Ranges, salt: u64) -> Result<Vec<u16>, Obstacle> {
+fn choose_ports(spec: &JobSpec, maps_routes: bool, offered: Ranges, salt: u64) -> Result<Vec<u16>, Obstacle> {
     let range = |first: u16, last: u16| [(u64::from(first), u64::from(last))].into_iter().collect::<Ranges>();
     let mut free = offered.intersection(&range(1, u16::MAX));
     for port in spec.task.ports.iter().filter_map(|port| port.host_port) {
@@ -375,8 +383,7 @@ fn choose_ports(spec: &JobSpec, host: &Host, offered: Ranges, salt: u64) -> Resu
         free.subtract(&range(port, port));
         Some(port)
     };
-    let is_rootless = host.capacity.network.is_some_and(|network| network.identity.is_rootless);
-    let is_mapped = |index| spec.task.needs_host_port(index) || (is_rootless && spec.task.is_routed(index));
+    let is_mapped = |index| spec.task.needs_host_port(index) || (maps_routes && spec.task.is_routed(index));
     let ports = spec.task.ports.iter().enumerate();
     let own = ports.map(|(index, port)| if is_mapped(index) { port.host_port } else { Some(0) });
     let wanted = own.chain(std::iter::repeat_n(None, spec.gang_ports()));

@@ -12,7 +12,7 @@
 //! - No two agents have the same subnet. A released subnet stays unused for `SUBNET_REST`.
 //! - An absent agent retains its subnet while it has tasks, unless another agent has its address or its WireGuard key.
 //! - A cluster in which no job has used the network `cluster` stores nothing for that network. Its agents
-//!   receive a directory only for its reserved ports.
+//!   receive a directory only if teams are separated, for the reserved ports.
 //!
 //! | module | content |
 //! |---|---|

@@ -20,7 +20,14 @@ fn virtual_address_survives_a_failover_and_ends_with_its_service() {
     assert_eq!(network.reach_of(&name).unwrap().virtual_address, Some(address));
     tables.jobs.edit(&name).ended_at = Some(Time::default());
     network.update_listing(&mut tables, "second:5050", &name);
-    network.update_directory(&mut tables, &Fleet::default(), &mut Timers::default(), Time::default());
+    network.update_directory(
+        &mut tables,
+        &Fleet::default(),
+        &access::AccessPolicy::default(),
+        "",
+        &mut Timers::default(),
+        Time::default(),
+    );
     assert!(tables.addresses.is_empty());
 }
 

@@ -181,15 +181,24 @@ fn address_at_a_load_balancer_without_reports_is_not_called_broken() {
 }
 
 #[test]
-fn route_in_the_cluster_network_takes_a_host_port_only_without_root() {
-    for is_rootless in [false, true] {
+fn route_in_the_cluster_network_takes_a_host_port_only_without_root_or_teams_or_by_labels() {
+    let route = "ports=[{container_port=8000,route.hosts=['a.example']}]";
+    let labels = "ports=[{container_port=8000}];labels.HAPROXY_0_VHOST='a.example'";
+    let teams = access::AccessPolicy::default();
+    let mesos = access::AccessPolicy::mesos(access::Acls::default());
+    for (policy, ports, is_rootless, is_mapped) in [
+        (&teams, route, false, false),
+        (&teams, route, true, true),
+        (&teams, labels, false, true),
+        (&mesos, route, false, true),
+    ] {
         let cluster = &mut ModelCluster::new(1);
+        cluster.jobs.set_policy(policy);
         cluster.network_ability.identity.is_rootless = is_rootless;
         cluster.run(2);
-        let file = "command='x';network='cluster';ports=[{container_port=8000,route.hosts=['a.example']}]";
-        cluster.submit("web", "service", file, 2);
+        cluster.submit("web", "service", &format!("command='x';network='cluster';{ports}"), 2);
         let network = cluster.launched[0].details().container.unwrap().network_infos.remove(0);
-        assert_eq!(network.port_mappings.len(), usize::from(is_rootless));
+        assert_eq!(network.port_mappings.len(), usize::from(is_mapped));
         let address = IpAddress { ip_address: Some("10.200.0.2".into()), ..IpAddress::default() };
         let network_infos = vec![NetworkInfo { ip_addresses: vec![address], ..network }];
         let container_status = Some(ContainerStatus { network_infos, ..ContainerStatus::default() });
@@ -200,7 +209,7 @@ fn route_in_the_cluster_network_takes_a_host_port_only_without_root() {
         cluster.run(2);
         let addresses = crate::http::views::endpoints(&cluster.jobs, &id("web")).ports.remove(0).addresses;
         assert_eq!(addresses.len(), 1);
-        assert_eq!(addresses[0].to_string() == "10.200.0.2:8000", !is_rootless);
+        assert_eq!(addresses[0].to_string() == "10.200.0.2:8000", !is_mapped);
         let report = IngressReport { in_use: [addresses[0]].into(), ..IngressReport::default() };
         cluster.jobs.at(cluster.now).ingress_reported(report).unwrap();
         let (_, task) = cluster.jobs.tables.task(&cluster.first_task()).unwrap();

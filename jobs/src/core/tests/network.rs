@@ -1,14 +1,18 @@
 //! The directory of the network `cluster`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use access::AccessPolicy;
 use protocol::AgentId;
 use protocol::directory::{
-    DIRECTORY_EXECUTOR, DirectoryReceipt, DirectoryUpdate, LabeledTarget, NetworkDirectory,
+    DIRECTORY_EXECUTOR, DirectoryReceipt, DirectoryUpdate, LabeledTarget, MAX_SEGMENTS, NetworkDirectory,
 };
 use protocol::messages::Call;
 
 use super::*;
+use crate::core::{MasterContact, PortSettings};
+use crate::limits::MAX_TEAM_SEGMENT_RULES;
 
 const DB: &str = "command='x';network='cluster';ports=[{container_port=5432}]";
 
@@ -49,7 +53,7 @@ impl AgentDirectories {
 #[test]
 fn cluster_without_users_of_the_network_stores_and_sends_nothing() {
     let cluster = &mut ModelCluster::new(2);
-    cluster.submit("web", "service", "command='x';ports=[{}]", 5);
+    cluster.submit("web", "service", "command='x';ports=[{},{service_port=9000}]", 5);
     assert!(cluster.messages.is_empty() && cluster.jobs.tables.subnets.is_empty());
 }
 
@@ -182,10 +186,11 @@ fn applications_have_segments_of_their_own() {
 #[test]
 fn agents_receive_the_ports_of_services_and_of_a_stopped_ingress() {
     let cluster = &mut ModelCluster::new(1);
+    cluster.jobs.set_policy(&AccessPolicy::default());
     let mut agents = AgentDirectories::default();
     cluster.submit("ingress", "service", "command='x';ingress.http_port=8000", 1);
-    cluster.submit("web@ml", "service", "command='x';ports=[{service_port=9000},{}]", 1);
-    assert_eq!(agents.exchange(cluster).reserved_ports, [443, 8000, 9000].into());
+    cluster.submit("web@ml", "service", "command='x';ports=[{service_port=19000},{}]", 1);
+    assert_eq!(agents.exchange(cluster).reserved_ports, [443, 8000, 19000].into());
     for name in ["ingress", "web@ml"] {
         cluster.jobs.at(cluster.now).stop(&id(name));
     }
@@ -204,4 +209,89 @@ fn team_gets_only_its_share_of_the_addresses_of_an_agent() {
     cluster.assert_explains("many@ml", "share of the addresses");
     cluster.submit("one@web", "service", tiny, 5);
     assert_eq!(cluster.running.len(), 191);
+}
+
+#[test]
+fn team_reserves_only_granted_ports_and_those_in_the_automatic_range() {
+    let cluster = &mut ModelCluster::new(1);
+    let mut policy = AccessPolicy::default();
+    cluster.jobs.set_policy(&policy);
+    let mut agents = AgentDirectories::default();
+    let ports = "ports=[{service_port=8888},{service_port=12000},{}];labels.HAPROXY_2_PORT='6379'";
+    cluster.submit("web@ml", "service", &format!("command='x';instances=0;{ports}"), 1);
+    assert_eq!(agents.exchange(cluster).reserved_ports, [12000].into());
+    let team = Arc::make_mut(&mut policy.directory).teams.entry("ml".parse().unwrap()).or_default();
+    team.ports = [(8888, 8888)].into_iter().collect();
+    cluster.jobs.at(cluster.now).set_policy(&policy);
+    cluster.settle();
+    assert_eq!(agents.exchange(cluster).reserved_ports, [8888, 12000].into());
+}
+
+#[test]
+fn new_leader_without_reserved_ports_releases_those_of_the_previous_one() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.jobs.set_policy(&AccessPolicy::default());
+    cluster.jobs.set_port_settings(PortSettings { of_daemons: [2181].into(), ..PortSettings::default() });
+    let mut agents = AgentDirectories::default();
+    cluster.submit("web", "service", "command='x'", 2);
+    assert_eq!(agents.exchange(cluster).reserved_ports, [2181].into());
+    cluster.fail_over();
+    cluster.run(2);
+    assert_eq!(agents.exchange(cluster).reserved_ports, [].into());
+}
+
+#[test]
+fn port_of_a_new_master_is_reserved() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.jobs.set_policy(&AccessPolicy::default());
+    let mut agents = AgentDirectories::default();
+    cluster.submit("web", "service", "command='x'", 2);
+    assert_eq!(agents.exchange(cluster).reserved_ports, [].into());
+    let contact = MasterContact { masters: "m0:6060,m1:7070".to_owned(), ..MasterContact::default() };
+    cluster.jobs.at(cluster.now).set_contact(contact);
+    cluster.settle();
+    assert_eq!(agents.exchange(cluster).reserved_ports, [6060, 7070].into());
+}
+
+#[test]
+fn template_cannot_name_a_service_that_refuses_its_job() {
+    for (of_service, is_admitted) in [
+        ("network_access.segments=['back']", false),
+        ("network_access.segments=['back','/default']", true),
+        ("network_access.segments=['back'];discovery.open_to=['web']", false),
+        ("network_access.segments=['back'];discovery.open_to=['ml']", true),
+        ("network_access.segments=['back'];discovery.open_to=['*']", true),
+    ] {
+        for call in ["service('shop/db').host", "instances('shop/db')"] {
+            let cluster = &mut ModelCluster::new(1);
+            cluster.submit("shop/db@ml", "service", &format!("{DB};{of_service}"), 1);
+            let reader = format!("{DB};files=[{{path='f',template=true,content=\"{{{{ {call} }}}}\"}}]");
+            match cluster.try_submit("reader@ml", "service", &reader) {
+                Ok(_) => assert!(is_admitted, "{of_service}"),
+                Err(refusal) => {
+                    assert!(!is_admitted && refusal.to_string().contains("no segment"), "{refusal}")
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn combinations_of_segments_are_limited_for_each_team() {
+    let in_segments = |number: usize| {
+        let names: Vec<_> = (number..number + MAX_SEGMENTS).map(|name| format!("/s{name}")).collect();
+        format!("command='x';network='cluster';network_access.segments={names:?}")
+    };
+    let cluster = &mut ModelCluster::new(1);
+    let count = MAX_TEAM_SEGMENT_RULES / MAX_SEGMENTS;
+    for number in 0..count {
+        cluster.try_submit(&format!("j{number}@ml"), "batch", &in_segments(number)).unwrap();
+    }
+    let refusal = cluster.try_submit("more@ml", "batch", &in_segments(count)).unwrap_err();
+    assert!(refusal.to_string().contains("combinations of segments"), "{refusal}");
+    cluster.try_submit("same@ml", "batch", &in_segments(1)).unwrap();
+    cluster.try_submit("more@web", "batch", &in_segments(count)).unwrap();
+    cluster.jobs.at(cluster.now).stop(&id("j0@ml"));
+    cluster.run(2);
+    cluster.try_submit("more@ml", "batch", &in_segments(count)).unwrap();
 }

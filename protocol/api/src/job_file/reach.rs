@@ -116,13 +116,14 @@ impl TaskTemplate {
     }
 
     /// Reports whether the port at an index takes a port of any agent. A route alone takes none in the network
-    /// `cluster`, because the ingress connects to the container.
+    /// `cluster`, because the ingress connects to the container. Labels take one, because marathon-lb may run anywhere.
     pub fn needs_host_port(&self, index: usize) -> bool {
         let port = &self.ports[index];
         !self.joins_cluster_network()
             || port.host_port.is_some()
             || port.on_host
             || port.metrics_path().is_some()
+            || self.balanced_ports().any(|port| port.index == index && port.is_labeled)
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::job_file::{ChangeReaction, JobFileEntry, JobId, JobKind, JobSpec, PortSpec};
+use access::AccessPolicy;
+use api::job_file::{ALL_TEAMS, ChangeReaction, JobFileEntry, JobId, JobKind, JobSpec, PortSpec};
 use protocol::AgentId;
 use protocol::directory::instance_name;
 use protocol::features::HostFeature;
@@ -165,6 +166,7 @@ impl Tables {
     pub(in crate::core) fn check_template_services(
         &self,
         submitted: &BTreeMap<&JobId, &JobSpec>,
+        policy: &AccessPolicy,
     ) -> Result<(), Refusal> {
         let find =
             |name: &JobId| submitted.get(name).copied().or_else(|| Some(&self.find_current(name)?.spec));
@@ -182,7 +184,7 @@ impl Tables {
                 self.find_current(&spec.name).is_some_and(|old| old.spec.task.files == spec.task.files);
             for written in needs.services.union(&needs.instances).filter(|_| !has_same_files) {
                 let other = find(&resolve(&spec.name, written)).filter(|_| !written.contains('@'));
-                if let Some(problem) = problem_with(spec, other, needs.services.contains(written)) {
+                if let Some(problem) = problem_with(spec, other, needs.services.contains(written), policy) {
                     return invalid(written, problem);
                 }
             }
@@ -205,15 +207,37 @@ impl Tables {
     }
 }
 
-fn problem_with(reader: &JobSpec, other: Option<&JobSpec>, needs_address: bool) -> Option<&'static str> {
+/// Reports whether a service in the network `cluster` accepts the containers of a job of its own team.
+fn admits(service: &JobSpec, reader: &JobSpec) -> bool {
+    let team = reader.name.team();
+    let mut open_to = service.service().into_iter().flat_map(|own| &own.discovery.open_to);
+    open_to.any(|name| name == ALL_TEAMS || name == team.as_str())
+        || !service.segments().is_disjoint(&reader.segments())
+}
+
+fn problem_with(
+    reader: &JobSpec,
+    other: Option<&JobSpec>,
+    needs_address: bool,
+    policy: &AccessPolicy,
+) -> Option<&'static str> {
     let Some(other) = other.filter(|other| other.kind() == JobKind::Service) else {
         return Some("which its team does not have; submit that service first");
     };
-    let has_host_port = (0..other.task.ports.len()).any(|index| other.task.needs_host_port(index));
+    let has_host_port = (0..other.task.ports.len()).any(|index| {
+        other.task.needs_host_port(index) || (!policy.separates_teams() && other.task.is_routed(index))
+    });
     if needs_address && !other.task.joins_cluster_network() {
         Some("which is not in the network 'cluster'; use instances() instead of service()")
     } else if other.task.joins_cluster_network() && !reader.task.joins_cluster_network() && !has_host_port {
         Some("which is reachable only in the network 'cluster'; add network = \"cluster\"")
+    } else if other.task.joins_cluster_network()
+        && reader.task.joins_cluster_network()
+        && !admits(other, reader)
+    {
+        Some(
+            "which shares no segment with it; give both a segment such as \"/shared\" in network_access.segments",
+        )
     } else {
         None
     }

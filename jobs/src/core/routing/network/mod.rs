@@ -17,6 +17,7 @@ mod subnets;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
+use access::AccessPolicy;
 use api::job_file::JobId;
 use libactor::{Time, Timers};
 use protocol::AgentId;
@@ -48,7 +49,7 @@ pub(in crate::core) struct ClusterNetwork {
     ports: PortSettings,
     opened: ports::OpenedPorts,
     directory: NetworkDirectory,
-    /// Whether the agents or the services have changed since the last publication.
+    /// Whether the inputs of the directory have changed since the last publication.
     is_outdated: bool,
     publication: publication::Publication,
 }
@@ -77,6 +78,8 @@ impl ClusterNetwork {
         &mut self,
         tables: &mut Tables,
         fleet: &Fleet,
+        policy: &AccessPolicy,
+        masters: &str,
         timers: &mut Timers<Alarm>,
         now: Time,
     ) -> bool {
@@ -87,9 +90,10 @@ impl ClusterNetwork {
         if self.users.is_empty() && self.cluster_range(tables) != self.configured {
             tables.subnets.retain(|_| false);
         }
-        self.directory.reserved_ports = self.reserved_ports(tables);
+        self.directory.reserved_ports = self.reserved_ports(tables, policy, masters);
         if self.users.is_empty() && tables.subnets.is_empty() {
-            if self.publication.has_started() || !self.directory.reserved_ports.is_empty() {
+            // Even an empty directory is necessary, because the agents may have the ports of a previous leader.
+            if self.publication.has_started() || policy.separates_teams() {
                 let reserved_ports = self.directory.reserved_ports.clone();
                 self.publication
                     .set(&NetworkDirectory { reserved_ports, ..NetworkDirectory::default() }, fleet);
@@ -108,6 +112,11 @@ impl ClusterNetwork {
         assert_eq!(self.taken.len(), tables.addresses.len(), "virtual addresses must be unique");
         let subnets: BTreeSet<_> = tables.subnets.values().map(|lease| lease.host.subnet).collect();
         assert_eq!(subnets.len(), tables.subnets.len(), "subnets must be unique");
+    }
+
+    /// Lets the next update apply a new policy, or new addresses of the masters, to the reserved ports.
+    pub(crate) fn reconsider_ports(&mut self) {
+        self.is_outdated = true;
     }
 
     /// Lets the next update compare the agents with their subnets.

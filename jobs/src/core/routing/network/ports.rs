@@ -2,20 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use access::AccessPolicy;
 use api::ingress::{HTTP_PORT, HTTPS_PORT, JOB_NAME};
 use api::job_file::JobId;
-use protocol::Ranges;
+use protocol::{Ranges, TeamName};
 
 use super::ClusterNetwork;
 use crate::core::store::{JobVersion, Tables};
-use crate::limits::TEAM_SERVICE_PORTS;
+use crate::limits::{SERVICE_PORTS, TEAM_SERVICE_PORTS};
 
 /// The operator's division of the ports of hosts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PortSettings {
     /// `--service_ports`: the service ports that teams can choose without a grant.
     pub of_services: Ranges,
-    /// The further ports of the masters, and those of `--daemon_ports`.
+    /// The ports in `--zk_port`, `--marathon_port` and `--daemon_ports`.
     pub of_daemons: BTreeSet<u16>,
 }
 
@@ -47,6 +48,14 @@ fn opened_ports(version: &JobVersion) -> BTreeSet<u16> {
     ports
 }
 
+/// Reports whether a team's service makes its port unavailable to the tasks of all teams.
+///
+/// A claim costs nothing, so a member could otherwise deny the usual ports of Jupyter or Redis on every host.
+fn may_reserve(policy: &AccessPolicy, team: &TeamName, port: u16) -> bool {
+    let wanted = Ranges::from_iter([(u64::from(port), u64::from(port))]);
+    team.is_default() || SERVICE_PORTS.contains(&port) || policy.directory.team(team).ports.contains(&wanted)
+}
+
 impl ClusterNetwork {
     pub(crate) fn set_port_settings(&mut self, settings: PortSettings) {
         self.ports = settings;
@@ -71,8 +80,22 @@ impl ClusterNetwork {
     }
 
     /// Returns the reserved ports, apart from those that each agent finds in its own flags.
-    pub(super) fn reserved_ports(&mut self, tables: &Tables) -> BTreeSet<u16> {
+    pub(super) fn reserved_ports(
+        &mut self,
+        tables: &Tables,
+        policy: &AccessPolicy,
+        masters: &str,
+    ) -> BTreeSet<u16> {
         self.opened.retain(|name, _| tables.jobs.contains_key(name));
-        self.opened.values().flatten().chain(&self.ports.of_daemons).copied().collect()
+        if !policy.separates_teams() {
+            return BTreeSet::new();
+        }
+        let mut reserved: BTreeSet<u16> = ports_of(masters).collect();
+        reserved.extend(&self.ports.of_daemons);
+        for (name, ports) in &self.opened {
+            let team = name.team();
+            reserved.extend(ports.iter().filter(|port| may_reserve(policy, &team, **port)));
+        }
+        reserved
     }
 }

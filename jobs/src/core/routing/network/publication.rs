@@ -47,7 +47,8 @@ impl Publication {
 
     pub(super) fn set(&mut self, directory: &NetworkDirectory, fleet: &Fleet) {
         self.is_due = true;
-        if self.directory == *directory {
+        self.copies.retain(|id, _| directory.hosts.contains_key(id) || fleet.get(id).is_some());
+        if self.has_started() && self.directory == *directory {
             return;
         }
         let digest = json_hash(directory);
@@ -59,7 +60,6 @@ impl Publication {
         self.updates = [encode(&self.directory, self.digest), encode(directory, Some(digest)), whole].into();
         self.directory = directory.clone();
         self.digest = Some(digest);
-        self.copies.retain(|id, _| directory.hosts.contains_key(id) || fleet.get(id).is_some());
     }
 
     /// Returns the update that an agent needs now.
