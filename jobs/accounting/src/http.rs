@@ -171,7 +171,7 @@ impl Accounting {
     ) -> Result<Json<T>, ApiError> {
         let problem = self.refresh().await;
         let permit = tokio::select! {
-            permit = self.readers.clone().acquire_owned() => permit.expect("the semaphore is never closed"),
+            turn = self.readers.acquire(request.identity.principal().map(str::to_owned)) => turn,
             () = self.node.clock().sleep(READER_WAIT) => {
                 return Err(ApiError::new(ErrorCode::TooManyRequests, "too many reports are running; try again later"));
             }

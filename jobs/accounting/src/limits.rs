@@ -22,7 +22,7 @@ pub(crate) const MAX_EXPIRY_STEP: Duration = Duration::from_secs(86_400);
 pub(crate) const MAX_GROUPS: usize = 100_000;
 /// Number of oversized jobs in a report.
 pub(crate) const MAX_OVERSIZED: usize = 20;
-/// Maximum number of clients that read the database at once.
+/// Number of reports that run at once. A principal that has none of them gets another one.
 pub(crate) const MAX_READERS: usize = 4;
 /// Time that a client waits for its turn to read.
 pub(crate) const READER_WAIT: Duration = Duration::from_secs(30);

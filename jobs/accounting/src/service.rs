@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::SharedPolicy;
+use libactor::turns::Turns;
 use libactor::{Install, Node, Pid, RequestOf, SpawnError, Stateless};
 use protocol::UnixTime;
 use serde::{Deserialize, Serialize};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use crate::archivist::{ArchiveError, Archivist, PeerDatabases, ReplicatedStore};
 use crate::database::{Database, DatabaseError, RecordBatch};
@@ -52,7 +53,7 @@ struct ArchiveStatus {
 pub struct Accounting {
     pub(crate) node: Node,
     pub(crate) config: AccountingConfig,
-    pub(crate) readers: Arc<Semaphore>,
+    pub(crate) readers: Turns<Option<String>>,
     refreshes: watch::Sender<u64>,
     status: watch::Sender<ArchiveStatus>,
 }
@@ -70,7 +71,7 @@ impl Accounting {
         let accounting = Arc::new(Self {
             node: node.clone(),
             config,
-            readers: Arc::new(Semaphore::new(MAX_READERS)),
+            readers: Turns::new(MAX_READERS, MAX_READERS),
             refreshes: watch::Sender::default(),
             status: watch::Sender::default(),
         });

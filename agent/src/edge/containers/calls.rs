@@ -1,10 +1,11 @@
 //! Converts and validates the calls on containers.
 
 use containerizer::{ContainerKind, ContainerRequest};
+use protocol::limits::MAX_TASK_BYTES;
 use protocol::validate::Invalid;
 use protocol::wire::v1::agent::Call;
 use protocol::wire::v1::agent::call::{LaunchContainer, Type, attach_container_input};
-use protocol::wire::{convert, v1};
+use protocol::wire::{self, Format, convert, v1};
 use protocol::{CommandInfo, ContainerId, ResourceLimits, Scalar, validate};
 
 use crate::edge::error_response::ErrorResponse;
@@ -90,6 +91,12 @@ fn parts(kind: Type, call: &mut Call) -> Option<Result<(v1::ContainerId, Verb), 
 }
 
 fn launch(call_type: Type, call: LaunchContainer) -> Result<(v1::ContainerId, Verb), Invalid> {
+    // The agent retains the description outside the container's limits, as it does that of a task.
+    if wire::encode(Format::Protobuf, &call).len() > MAX_TASK_BYTES {
+        return Err(Invalid(format!(
+            "The description of a container can have at most {MAX_TASK_BYTES} bytes"
+        )));
+    }
     let LaunchContainer { container_id, command, resources, container: info, limits } = call;
     let is_nested = container_id.parent.is_some();
     info.iter().try_for_each(|info| validate::api_container(info, is_nested))?;
@@ -156,4 +163,24 @@ fn check(request: &ContainerRequest) -> Result<(), Invalid> {
         _ => return Ok(()),
     };
     Err(Invalid(problem.to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nested_container_cannot_be_larger_than_a_task() {
+        let is_accepted = |bytes: usize| {
+            let parent = Some(Box::new(v1::ContainerId { value: "a".into(), parent: None }));
+            let call = LaunchContainer {
+                container_id: v1::ContainerId { value: "b".into(), parent },
+                command: Some(convert::command_to_wire(&CommandInfo::shell("x".repeat(bytes)))),
+                ..LaunchContainer::default()
+            };
+            launch(Type::LaunchNestedContainer, call).is_ok()
+        };
+        assert!(is_accepted(1000));
+        assert!(!is_accepted(MAX_TASK_BYTES));
+    }
 }

@@ -18,7 +18,12 @@ impl Jobs {
     /// The first policy of a new leader may be older than the return of a team. So the jobs of a team that was removed
     /// before that policy are left to the next sweep.
     pub fn set_policy(&mut self, policy: &AccessPolicy) {
-        self.routing.network.reconsider_ports();
+        // Each request sets the policy, which has rarely changed.
+        if !std::sync::Arc::ptr_eq(&self.policy.directory, &policy.directory)
+            || self.policy.separates_teams() != policy.separates_teams()
+        {
+            self.routing.network.reconsider_ports();
+        }
         let old = std::mem::replace(&mut self.policy, policy.clone()).directory;
         let new = &policy.directory;
         if std::sync::Arc::ptr_eq(&old, new) {

@@ -10,7 +10,8 @@ use compose::LocalReads;
 
 use crate::exit::usage;
 
-/// Replaces each `source`, which is relative to a directory, by its `content`, and adds its path to `reads`.
+/// Replaces each `source`, which is relative to a directory, by its `content`, and adds its path to `reads`. Also adds the
+/// `local` paths of the volumes that are still to be uploaded.
 pub(crate) fn read_file_sources(
     spec: &mut JobFile,
     directory: &Path,
@@ -27,5 +28,8 @@ pub(crate) fn read_file_sources(
         file.content = Some(text.map_err(failed)?);
         reads.paths.insert(path);
     }
+    let volumes = spec.volumes.iter().chain(spec.sidecars.iter().flat_map(|sidecar| &sidecar.volumes));
+    let mounted = volumes.filter(|volume| volume.upload.is_none()).filter_map(|volume| volume.local.as_ref());
+    reads.paths.extend(mounted.map(|local| directory.join(local)));
     Ok(())
 }

@@ -548,6 +548,8 @@ impl JobSpec {
             // In the network of the cluster, a routed port takes a port of its host if the agent has no root.
             let is_mapped = self.task.joins_cluster_network() && self.task.is_routed(index);
             port.route = is_mapped.then(Box::default);
+            // Labels take a port of the host and a route does not, so a change between them needs new tasks.
+            port.on_host |= is_mapped && self.task.needs_host_port(index);
             port.service_port = None;
             port.loopback = false;
         }

@@ -344,3 +344,19 @@ fn conversion_retains_every_field_of_each_kind() {
         assert_eq!(serde_json::from_value::<JobSpec>(file.to_json()).unwrap(), spec);
     }
 }
+
+#[test]
+fn change_between_labels_and_a_route_needs_new_tasks_in_the_cluster_network() {
+    let task_fields = |lines: &str| {
+        let text =
+            format!("name='a';type='service';command='x';network='cluster';{lines}").replace(';', "\n");
+        JobFile::parse(&text).unwrap().to_spec().unwrap().task_fields()
+    };
+    let route =
+        |host: &str| task_fields(&format!("ports=[{{container_port=80,route={{hosts=['{host}']}}}}]"));
+    assert_eq!(route("a.example"), route("b.example"));
+    assert_ne!(
+        route("a.example"),
+        task_fields("ports=[{container_port=80}];labels.HAPROXY_0_VHOST='a.example'")
+    );
+}

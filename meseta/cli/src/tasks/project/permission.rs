@@ -110,12 +110,17 @@ impl ReadPermission {
         self.allowed_variables.push(name.to_owned());
     }
 
+    fn is_allowed(&self, path: &Path) -> bool {
+        self.allowed_paths.iter().any(|allowed| path.starts_with(allowed))
+    }
+
+    fn is_in_project(&self, path: &Path) -> bool {
+        path.starts_with(&self.project) && !self.has_keys(path)
+    }
+
     /// Reports whether the job file may read a path without links.
     fn covers(&self, path: &Path) -> bool {
-        self.allowed_paths.iter().any(|allowed| path.starts_with(allowed))
-            || (path.starts_with(&self.project)
-                && !self.has_keys(path)
-                && !self.is_private_in_common_place(path))
+        self.is_allowed(path) || (self.is_in_project(path) && !self.is_private_in_common_place(path))
     }
 
     /// Reports whether the project is a common directory, and a path in it is no file that all users can read.
@@ -141,12 +146,16 @@ impl ReadPermission {
             || self.allowed_variables.iter().any(|allowed| allowed == name)
     }
 
-    /// Checks a path without links, on any cluster.
+    /// Checks that a path without links is in the project or allowed. Mounts need that on any cluster.
     ///
     /// # Errors
     /// The job file may not read it.
     pub(super) fn check_path(&self, path: &Path) -> anyhow::Result<()> {
-        if self.covers(path) { Ok(()) } else { Err(self.refusal(&[path.display().to_string()])) }
+        if self.is_allowed(path) || self.is_in_project(path) {
+            Ok(())
+        } else {
+            Err(self.refusal(&[path.display().to_string()]))
+        }
     }
 
     /// Returns the existing paths and the set variables that the job file may not read.
