@@ -28,6 +28,7 @@
 //!     policy: Default::default(),
 //!     courier: Default::default(),
 //!     disk_profiles: Default::default(),
+//!     ports: Default::default(),
 //!     adapters: marathon::adapters(),
 //! };
 //! ```

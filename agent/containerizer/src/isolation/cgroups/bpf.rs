@@ -160,7 +160,7 @@ impl<const LENGTH: usize> SharedBytes<LENGTH> {
 
 /// Returns the number by which programs identify the network namespace of this thread. Needs Linux 5.14.
 pub(super) fn network_cookie() -> io::Result<u64> {
-    /// Source: `asm-generic/socket.h`.
+    /// The option that reads the number. Source: `asm-generic/socket.h`.
     const SO_NETNS_COOKIE: libc::c_int = 71;
     let socket = UnixDatagram::unbound()?;
     let mut cookie = 0_u64;

@@ -40,7 +40,7 @@ pub(super) struct Puller<'a> {
     /// Normalized name of the image.
     pub(super) name: &'a str,
     pub(super) team: &'a TeamName,
-    /// See [`StoredImage::is_public`].
+    /// Whether all teams may use the image, as in [`StoredImage::is_public`].
     pub(super) is_public: bool,
     pub(super) logins: &'a Logins,
     /// ID on the host of the image's user 0.
