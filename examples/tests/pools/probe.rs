@@ -107,8 +107,11 @@ impl ProbedPool {
     /// Sends a signal to a task, and waits for the next reply of its actor.
     async fn signal(&self, index: usize, signal: &str) -> Result<(), Error> {
         let actor = &self.actors[index];
+        // A stop begins only when the main thread runs. Until then, the actor's thread could still reply.
+        let command =
+            format!("kill -{signal} $PPID; while grep -q '^State:.[RSD]' /proc/$PPID/status; do :; done");
         timed(&format!("reply after SIG{signal}"), 1, async || {
-            println!("{}", actor.ask(RunShell(format!("kill -{signal} $PPID")), TIMEOUT).await.unwrap_err());
+            println!("{}", actor.ask(RunShell(command.clone()), TIMEOUT).await.unwrap_err());
             Ok(actor.ask_retrying(Add(0), TIMEOUT).await.map(drop)?)
         })
         .await
