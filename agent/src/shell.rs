@@ -37,7 +37,7 @@ use crate::edge::view::{Feeder, View};
 use crate::edge::volumes::Volumes;
 use crate::edge::{access, containers, executor_identity, routes, streams};
 use readiness::AgentReadiness;
-use reports::{report_checkpoints, report_masters};
+use reports::{report_checkpoints, report_masters, report_policy};
 
 /// Name of the actor that detects the leading master.
 pub(crate) const DETECTOR: &str = "detector";
@@ -184,19 +184,15 @@ pub fn start<C: Containerizer>(node: &Node, mut options: AgentOptions<C>) -> Res
     let collector_name = format!("{name}-sandbox-gc");
     let sandbox_gc = Arc::new(Collector::spawn(node, &collector_name, options.sandbox_gc, options.work_dir)?);
     options.containerizer.spawn(node, &name)?;
+    let sources = Sources { events: options.events, checkpoint: status, master: options.master, recovery };
     let edge = AgentEdge {
-        readiness: AgentReadiness::install(node, status.clone(), api.work_dir.clone()),
+        readiness: AgentReadiness::install(node, sources.checkpoint.clone(), api.work_dir.clone()),
         wire: AgentWire::new(&api, &sandboxes, &machine),
         sandbox_gc,
         containerizer: options.containerizer,
         network: options.network,
         store,
-        sources: Some(Sources {
-            events: options.events,
-            checkpoint: status,
-            master: options.master,
-            recovery,
-        }),
+        sources: Some(sources),
         metrics: AgentMetrics::new(node.metrics()),
         destroy_errors: node.metrics().counter("containerizer/mesos/container_destroy_errors"),
         sandboxes,
@@ -314,6 +310,7 @@ impl<C: Containerizer> Edge<Agent> for AgentEdge<C> {
         libactor::task::spawn(reporter.run(events));
         libactor::task::spawn(report_checkpoints(checkpoint, shell.clone(), self.exit.clone()));
         libactor::task::spawn(report_masters(master, shell.clone()));
+        self.tasks.spawn(report_policy(self.api.policy.clone(), shell.clone()));
     }
 
     fn execute(&mut self, output: Output, me: &Me) {

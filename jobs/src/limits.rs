@@ -173,6 +173,11 @@ pub(crate) const ROOM_DELAY: Duration = Duration::from_secs(5);
 pub(crate) const DIGEST_WAIT: Duration = Duration::from_secs(60);
 /// Delay after which a scheduled time counts as missed. A failover takes much less.
 pub(crate) const MISSED_AFTER: Duration = Duration::from_secs(60);
+/// Maximum number of runs that a team's intervals below a minute start in a minute. Its schedules with parents have
+/// the same rate once more.
+pub(crate) const MAX_TEAM_RUNS_PER_MINUTE: u64 = 600;
+/// Time by which the schedules with parents of a team may be ahead of their rate.
+pub(crate) const DEPENDENT_RUNS_BURST: Duration = Duration::from_secs(600);
 /// Difference between the clocks of two leaders up to which a schedule waits instead of repeating runs. The
 /// new leader cannot know which clock is right.
 pub(crate) const MAX_CLOCK_SKEW: Duration = Duration::from_secs(15 * 60);
@@ -317,7 +322,8 @@ pub(crate) const SUBNET_REST: Duration = Duration::from_secs(3600);
 pub(crate) const DIRECTORY_ROUND: Duration = Duration::from_secs(1);
 /// Size of the updates of the directory in one round, in bytes. Further agents wait for the next round.
 pub(crate) const DIRECTORY_BYTES_PER_ROUND: usize = 8 << 20;
-/// Maximum number of a team's services, aliases, VIPs and permitted teams in the directory.
+/// Maximum number of a team's services, aliases, VIPs and permitted teams in the directory. A VIP that lists the
+/// addresses of many instances counts several times.
 pub(crate) const MAX_TEAM_NETWORK_ENTRIES: usize = 2000;
 /// Maximum total size of the different combinations of segments that a team's jobs name. Each entry can be a rule and
 /// a set on every host.

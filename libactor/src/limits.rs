@@ -176,6 +176,8 @@ pub const MAX_JSONP_BYTES: usize = 128;
 pub const LIBPROCESS_UNLINKED_PEERS: usize = 1024;
 /// Maximum number of these connections to one host, so that it cannot exclude others.
 pub const LIBPROCESS_UNLINKED_PEERS_OF_HOST: usize = 128;
+/// Size of the queue to a libprocess peer from which on replies, and all messages to a peer without a link, are rejected, in bytes.
+pub const LIBPROCESS_REPLY_QUEUE_BYTES: usize = 64 << 10;
 /// Time after which a connection to a libprocess peer without a link is closed, if nothing is sent.
 pub const LIBPROCESS_IDLE: Duration = Duration::from_secs(15);
 /// Maximum duration of a change of the log level.
@@ -196,6 +198,9 @@ pub const GROUP_REFRESH: Duration = Duration::from_secs(5);
 /// Maximum duration of a test with the attribute `test`. Longer ones fail, so that a lost message does not block them forever.
 pub const TEST_TIMEOUT: Duration = Duration::from_secs(90);
 
+/// Maximum size of the large responses that the clients of one [share](crate::security::Policy::share_of) have not read
+/// yet, as a multiple of the maximum size of a request's body. A single response can be larger.
+pub const SHARE_RESPONSES_FACTOR: usize = 4;
 /// Maximum number of open requests, streams and connections of nodes in one [share](crate::security::Policy::share_of).
 pub const SHARE_CONNECTIONS: usize = 512;
 /// Maximum number of requests of nodes that wait for their replies, in one share. Further ones are not read yet.

@@ -225,7 +225,9 @@ async def secrets():
     with load("web.test", "ca.pem"):
         shell(store("other"))
         until(lambda: "cannot be renewed" in status())
-        broken = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
+        # Only HAProxy objects to a weak key in the chain.
+        shell("openssl req -x509 -newkey rsa:512 -nodes -subj /CN=weak -keyout weak.key -out weak.crt")
+        broken = Path("weak.crt").read_text()
         Path("broken.crt").write_text(broken)
         shell("cat second.crt broken.crt second.key | meseta secret set site.pem")
         until(lambda: "HAProxy rejects" in status())

@@ -14,6 +14,8 @@ use tokio::task::JoinHandle;
 
 use crate::core::{Change, Input, Master, MasterConfig, Output};
 use crate::edge::NAME;
+use crate::edge::admin::secret_budgets::SecretBudgets;
+use crate::edge::admin::secret_values::RevealError;
 use crate::edge::admin::whitelist;
 use crate::edge::libprocess::MasterWire;
 use crate::edge::metrics::allocation_meter::AllocationMeter;
@@ -93,6 +95,7 @@ pub(crate) fn start(begin: MachineStart<'_>) -> Result<RunningMachine, SpawnErro
         mirror: Mirror::new(&machine, now),
         changes: Vec::new(),
         drivers: DriverQueues::default(),
+        secret_budgets: SecretBudgets::default(),
         api: api.clone(),
         shell: None,
         whitelist,
@@ -154,6 +157,7 @@ struct MasterEdge {
     /// Changes of the current turn, for event subscribers.
     changes: Vec<Change>,
     drivers: DriverQueues,
+    secret_budgets: SecretBudgets,
     api: Arc<Api>,
     /// Set when the actor starts.
     shell: Option<ShellHandle<Input>>,
@@ -178,6 +182,14 @@ impl MasterEdge {
         tracing::info!(reason, "task rejected");
         let end =
             |tasks: Substitute| tasks.end_tasks(agent, TaskState::Error, Reason::TaskUnauthorized, reason);
+        tasks.map(end).into_iter().flatten().for_each(|input| self.report(input));
+    }
+
+    /// Drops tasks that their framework can launch again. The scheduler repeats its orders for files by itself.
+    fn drop_tasks(&self, agent: &Pid, tasks: Option<Substitute>, reason: &str) {
+        tracing::debug!(%agent, reason, "message dropped");
+        let end =
+            |tasks: Substitute| tasks.end_tasks(agent, TaskState::Dropped, Reason::AgentDisconnected, reason);
         tasks.map(end).into_iter().flatten().for_each(|input| self.report(input));
     }
 
@@ -250,8 +262,14 @@ impl Edge<Master> for MasterEdge {
                 if let Some(reason) = MasterWire::refusal(&to, &event) {
                     return self.reject_tasks(&to, substitute, reason);
                 }
-                if let Err(reason) = self.api.secrets.add_to(&mut event) {
-                    return self.reject_tasks(&to, substitute, &reason.to_string());
+                let budget = self.secret_budgets.of_agent(&to, self.api.node.clock().now());
+                let budget = self.api.policy.current().separates_teams().then_some(budget);
+                match self.api.secrets.add_to(&mut event, budget) {
+                    Ok(()) => {}
+                    Err(reason @ RevealError::OverBudget) => {
+                        return self.drop_tasks(&to, substitute, &reason.to_string());
+                    }
+                    Err(reason) => return self.reject_tasks(&to, substitute, &reason.to_string()),
                 }
                 let sent = if to.is_libprocess() {
                     self.wire.send_to_agent(&to, &event)

@@ -64,6 +64,7 @@ pub mod pattern;
 pub mod planning;
 pub mod pod;
 mod quota;
+pub mod rate_budget;
 mod reason;
 pub mod recovery;
 mod resource_limits;

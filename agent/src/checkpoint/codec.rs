@@ -2,12 +2,12 @@
 //! and older versions skip fields that they don't know. They retain records of unknown kinds without reading them.
 //!
 //! ```text
-//! group  = version u8, MessagePack of { first, changes: [{ key, record }] }
+//! group  = version u8, MessagePack of { first, changes: [{ key, record }], continued, earlier_parts }
 //! record = MessagePack of a Record, nested as bytes, so that an unreadable record does not affect the others
 //! ```
 
 use bytes::Bytes;
-use journal::Fault;
+use journal::{Fault, StoredRecord};
 use libactor::codec::{CustomCodec, FormatList};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
 use serde_json::Value;
@@ -17,7 +17,7 @@ use crate::core::checkpoint::{Record, RecordKey};
 /// The version that is written, and the newest one that can be read.
 const VERSION: u8 = 1;
 
-/// Changes that are written together, as one record of the journal.
+/// Changes that are written together. A large group is split into parts; each part is one record of the journal.
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub(super) struct Group {
     /// Sequence number of the first journal record that is still valid. All earlier ones are obsolete.
@@ -25,6 +25,30 @@ pub(super) struct Group {
     pub(super) first: Option<u64>,
     /// Applied in this order.
     pub(super) changes: Vec<Entry>,
+    /// Set on all parts but the last. Their changes count only if the last part was written too.
+    #[serde(default)]
+    pub(super) continued: bool,
+    /// Number of directly preceding journal records that this last part completes.
+    #[serde(default)]
+    pub(super) earlier_parts: u64,
+}
+
+impl Group {
+    pub(super) fn new(changes: Vec<Entry>) -> Self {
+        Self { changes, ..Self::default() }
+    }
+}
+
+/// Removes the changes of the groups whose last part is missing, because a crash has interrupted the write.
+pub(super) fn clear_incomplete(records: &mut [StoredRecord<Group>]) {
+    let mut complete_from = u64::MAX;
+    for StoredRecord { sequence, record, .. } in records.iter_mut().rev() {
+        if !record.continued {
+            complete_from = sequence.saturating_sub(record.earlier_parts);
+        } else if *sequence < complete_from {
+            record.changes.clear();
+        }
+    }
 }
 
 #[derive(Debug, Deserialize, Serialize)]

@@ -33,7 +33,7 @@ struct LiveRecord {
     bytes: Bytes,
 }
 
-/// A record of the journal, which holds one group.
+/// A record of the journal, which holds one group or a part of one.
 #[derive(Debug)]
 struct JournalRecord {
     sequence: u64,
@@ -78,6 +78,7 @@ impl RecordIndex {
     /// Returns the values to remove once the group is durable.
     pub(super) fn compact(&mut self, group: &mut Group) -> Vec<journal::Key> {
         let mut obsolete = Vec::new();
+        let mut moved = Vec::new();
         let mut moved_bytes = 0;
         while self.bytes > 2 * self.live_bytes + MAX_GARBAGE_BYTES && moved_bytes < MAX_MOVED_BYTES {
             let Some(oldest) = self.journal.pop_front() else { break };
@@ -88,12 +89,13 @@ impl RecordIndex {
                 let Some(live) = self.live.get(&key).filter(|live| live.sequence == oldest.sequence) else {
                     continue;
                 };
-                // Inserted at the front, so that a change of the same key in this group wins.
                 moved_bytes += live.bytes.len();
-                group.changes.insert(0, Entry { key, record: Some(live.bytes.clone()) });
+                moved.push(Entry { key, record: Some(live.bytes.clone()) });
             }
             group.first = Some(oldest.sequence + 1);
         }
+        // Inserted at the front, so that a change of the same key in this group wins.
+        group.changes.splice(..0, moved);
         obsolete
     }
 }
@@ -106,7 +108,7 @@ mod tests {
     fn key_that_a_group_changes_repeatedly_is_moved_once() {
         let entry =
             |bytes: usize| Entry { key: RecordKey::Drain, record: Some(Bytes::from(vec![0_u8; bytes])) };
-        let record = Group { first: None, changes: vec![entry(MAX_GARBAGE_BYTES), entry(1)] };
+        let record = Group::new(vec![entry(MAX_GARBAGE_BYTES), entry(1)]);
         let mut index = RecordIndex::default();
         index.add(StoredRecord { sequence: 1, values: 1, record });
         let mut group = Group::default();

@@ -45,7 +45,8 @@ pub(super) fn open(directory: &Path, strict: bool, verify: Verify<'_>) -> Result
         Ok(None) => initialize(directory, journal, RecordIndex::default()),
         Err(Fault::Damaged(reason)) if !strict => {
             drop(journal);
-            let (readable, damaged) = salvage_records(&contents, codec::decode_group);
+            let (mut readable, damaged) = salvage_records(&contents, codec::decode_group);
+            codec::clear_incomplete(&mut readable);
             let mut index = RecordIndex::default();
             readable.into_iter().for_each(|record| index.add(record));
             replace_damaged(directory, &reason, (index, damaged.max(1)))
@@ -82,7 +83,7 @@ fn initialize(directory: &Path, journal: Journal, index: RecordIndex) -> Result<
         .records()
         .filter(|(key, _)| records.0.contains_key(key) || matches!(key, RecordKey::Unknown(_)));
     let changes = readable.map(|(key, bytes)| Entry { key: key.clone(), record: Some(bytes.clone()) });
-    let group = Group { first: None, changes: changes.collect() };
+    let group = Group::new(changes.collect());
     let mut writer = Writer::new(directory, journal, RecordIndex::default());
     writer.initialize(group).map_err(|error| CheckpointError::io("write to", directory, error))?;
     Ok(Opened { writer, records, errors: unreadable.len() as u64 })
@@ -92,7 +93,7 @@ fn initialize(directory: &Path, journal: Journal, index: RecordIndex) -> Result<
 fn resume(
     directory: &Path,
     mut journal: Journal,
-    numbered: Numbered<Group>,
+    mut numbered: Numbered<Group>,
     strict: bool,
 ) -> Result<Opened, CheckpointError> {
     journal.resume(numbered.next_sequence, numbered.obsolete);
@@ -109,6 +110,7 @@ fn resume(
         journal.sync().map_err(|error| CheckpointError::io("sync", directory, error))?;
     }
     let mut index = RecordIndex::default();
+    codec::clear_incomplete(&mut numbered.records);
     numbered.records.into_iter().for_each(|record| index.add(record));
     let (records, unreadable) = decode_records(&index);
     let errors = unreadable.len() as u64;
@@ -120,7 +122,7 @@ fn resume(
     if !unreadable.is_empty() {
         set_aside(directory, writer.index(), &unreadable)?;
         let changes = unreadable.into_iter().map(|(key, _)| Entry { key, record: None }).collect();
-        let removed = writer.write(Group { first: None, changes }).and_then(|()| writer.sync());
+        let removed = writer.write(Group::new(changes)).and_then(|()| writer.sync());
         removed.map_err(|error| CheckpointError::io("write to", directory, error))?;
     }
     Ok(Opened { writer, records, errors })

@@ -1,4 +1,4 @@
-//! The writer thread. It writes the waiting batches as one record of the journal, with one sync and one report.
+//! The writer thread. It writes the waiting batches as one group, with one sync and one report.
 
 use std::io;
 use std::panic::AssertUnwindSafe;
@@ -8,6 +8,7 @@ use std::sync::mpsc::Receiver;
 use bytes::Bytes;
 use containerizer::host::{crash_points, disk_space};
 use journal::{GiveUp, Journal, StoredRecord, catch_panic};
+use libactor::message_size;
 use tokio::sync::watch;
 
 use super::StoreStatus;
@@ -19,6 +20,9 @@ use crate::core::limits::FULL_CHECKPOINT_WRITE_BYTES;
 
 /// Maximum number of obsolete journal values that are removed after each group.
 const MAX_REMOVED_VALUES: usize = 256;
+
+/// Size from which a group continues in another record of the journal, in bytes. Far below the limit of a record.
+pub(super) const FULL_PART_BYTES: usize = 4 << 20;
 
 /// An open checkpoint.
 #[derive(Debug)]
@@ -82,17 +86,22 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes a group and removes what it makes obsolete. Durable after [`Writer::sync`].
+    /// Writes a group of any size and removes what it makes obsolete. Durable after [`Writer::sync`].
     pub(super) fn write(&mut self, mut group: Group) -> io::Result<()> {
-        let own = group.changes.len();
         let obsolete = self.index.compact(&mut group);
-        let moved = group.changes.len() - own;
-        if entries_bytes(&group.changes[..moved]) > FULL_CHECKPOINT_WRITE_BYTES {
-            // Together with the new changes, the moved records could exceed the limit of the journal.
-            self.append(Group { first: None, changes: group.changes.drain(..moved).collect() })?;
-            self.sync()?;
+        let mut part = Vec::new();
+        let mut part_bytes = 0;
+        for entry in std::mem::take(&mut group.changes) {
+            if part_bytes >= FULL_PART_BYTES {
+                self.append(Group { continued: true, ..Group::new(std::mem::take(&mut part)) })?;
+                self.sync()?;
+                group.earlier_parts += 1;
+                part_bytes = 0;
+            }
+            part_bytes += entry_bytes(&entry);
+            part.push(entry);
         }
-        self.append(group)?;
+        self.append(Group { changes: part, ..group })?;
         self.journal.discard(obsolete);
         Ok(())
     }
@@ -124,7 +133,7 @@ pub(super) fn fill_group(waiting: impl Iterator<Item = Batch>) -> io::Result<(Ve
     let mut bytes = 0;
     for batch in waiting {
         let entries: Vec<Entry> = batch.changes.iter().map(entry).collect::<io::Result<_>>()?;
-        bytes += entries_bytes(&entries);
+        bytes += entries.iter().map(entry_bytes).sum::<usize>();
         group.changes.extend(entries);
         batches.push(batch);
         if bytes > FULL_CHECKPOINT_WRITE_BYTES {
@@ -134,9 +143,9 @@ pub(super) fn fill_group(waiting: impl Iterator<Item = Batch>) -> io::Result<(Ve
     Ok((batches, group))
 }
 
-/// Estimates the size of entries, in bytes. A removal counts too.
-fn entries_bytes(entries: &[Entry]) -> usize {
-    entries.iter().map(|entry| size_of::<Entry>() + entry.record.as_ref().map_or(0, Bytes::len)).sum()
+/// Estimates the size of an entry, in bytes. A removal counts too.
+fn entry_bytes(entry: &Entry) -> usize {
+    size_of::<Entry>() + message_size(&entry.key) + entry.record.as_ref().map_or(0, Bytes::len)
 }
 
 fn entry(change: &Change) -> io::Result<Entry> {

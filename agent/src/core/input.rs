@@ -25,6 +25,11 @@ pub enum Input {
         /// The master's actor and the epoch of its term.
         master: Option<Leader>,
     },
+    /// The policy of the cluster has arrived or changed.
+    PolicyChanged {
+        /// False with `--permissions=mesos`.
+        separates_teams: bool,
+    },
     /// Message from a master.
     Master { from: Pid, event: AgentEvent },
     /// Call of an executor that is connected by an actor or an inherited socket.

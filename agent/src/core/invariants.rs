@@ -119,6 +119,7 @@ impl Agent {
     }
 
     fn check_streams(&self) {
+        self.update_streams.check_team_bytes();
         for ((framework_id, task_id), stream) in self.update_streams.all() {
             stream.check_order();
             let framework = self.frameworks().get(framework_id);

@@ -36,6 +36,9 @@ pub const MAX_REMEMBERED_UUIDS: usize = 2 * MAX_PENDING_UPDATES;
 pub const MAX_TASKS: usize = 320_000;
 /// Maximum number of operations that are pending or whose result is unacknowledged. Not in Mesos.
 pub const MAX_OPERATIONS: usize = 10_000;
+/// Size of the pending changes of volumes from which further ones are dropped, in bytes. Not in Mesos: they share one
+/// record, which must stay far below the limit of the journal.
+pub const MAX_VOLUME_CHANGE_BYTES: usize = 16 << 20;
 /// Maximum number of completed frameworks that are remembered. Source: Mesos `MAX_COMPLETED_FRAMEWORKS`.
 pub const MAX_COMPLETED_FRAMEWORKS: usize = 50;
 /// Maximum number of completed executors that are remembered for each framework. Source: Mesos, default of
@@ -69,9 +72,17 @@ pub const MAX_REREGISTRATION_BYTES: usize = 14 << 20;
 pub const MAX_STATUS_BYTES: usize = 16 << 10;
 /// Length to which the message of a larger update is shortened, in characters. Not in Mesos.
 pub const SHORTENED_MESSAGE_CHARS: usize = 2000;
-/// Maximum size of the unacknowledged updates of one team, in bytes. Not in Mesos: less than the queue to the master.
+/// Maximum size of the updates that the agent retains for one team, in bytes. Not in Mesos: less than the queue to the
+/// master.
 pub const MAX_TEAM_UPDATE_BYTES: usize = 48 << 20;
-/// Size up to which an update is accepted without a count, which visits all streams, in bytes. Not in Mesos.
-pub const SMALL_UPDATE_BYTES: usize = 2 << 10;
-/// Size above which a write to the checkpoint includes no further batch, in bytes. Far below the limit of the journal.
+/// Size of a team's retained updates above which a task retains only the newest acknowledged update of each state, in
+/// bytes. Not in Mesos.
+pub const TEAM_UPDATE_TRIM_BYTES: usize = MAX_TEAM_UPDATE_BYTES / 4;
+/// Maximum size of the networks that the agent adds to each update of a team, in bytes. Not in Mesos.
+pub const MAX_REPORTED_NETWORK_BYTES: usize = 16 << 10;
+/// Maximum size of the images that the agent adds to each update of a team, in bytes. Not in Mesos.
+pub const MAX_REPORTED_IMAGE_BYTES: usize = 256 * MAX_REPORTED_IMAGES;
+/// Maximum number of updates in the subscription of a team's executor, which one turn handles. Not in Mesos.
+pub const MAX_SUBSCRIPTION_UPDATES: usize = 10_000;
+/// Size above which a write to the checkpoint includes no further batch, in bytes.
 pub const FULL_CHECKPOINT_WRITE_BYTES: usize = 1 << 20;

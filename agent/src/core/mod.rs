@@ -122,6 +122,9 @@ impl Agent {
             health_problem: None,
             directory: Default::default(),
             witness: Default::default(),
+            separates_teams: true,
+            message_budgets: Default::default(),
+            drop_warnings: Default::default(),
         }
     }
 
@@ -129,6 +132,7 @@ impl Agent {
         match input {
             Input::Start => self.start(out),
             Input::MasterDetected { master } => self.master_detected(now, master, out),
+            Input::PolicyChanged { separates_teams } => self.separates_teams = separates_teams,
             Input::Master { from, event } => self.handle_master_event(now, &from, event, out),
             Input::Executor { from, call } => self.handle_executor_call(now, from, call, out),
             Input::HttpCall { request_id, framework_id, executor_id, stream, call } => {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use libactor::{Random, Time, Timers};
 use protocol::directory::NetworkDirectory;
+use protocol::rate_budget::{MessageBudgets, RateBudgets};
 use protocol::{AgentId, FrameworkId, FrameworkInfo, Resources};
 
 use super::AgentConfig;
@@ -41,6 +42,11 @@ pub struct Agent {
     pub(super) health_problem: Option<String>,
     pub(super) directory: ReceivedDirectory,
     pub(super) witness: Witness,
+    /// True until the policy of the cluster is known.
+    pub(super) separates_teams: bool,
+    pub(super) message_budgets: MessageBudgets,
+    /// Limits the warnings about dropped messages.
+    pub(super) drop_warnings: RateBudgets<protocol::TeamName>,
 }
 
 /// Counters since the start of the agent, under the names of Mesos's metrics.
@@ -67,7 +73,7 @@ pub struct Counters {
     pub coalesced_status_updates: u64,
     /// Messages forwarded between executors and schedulers.
     pub valid_framework_messages: u64,
-    /// Messages dropped because the receiver was not connected.
+    /// Messages dropped because the receiver was not connected, or their team has sent too many.
     pub invalid_framework_messages: u64,
     /// Messages from masters other than the leading one, or from an earlier term of it.
     pub ignored_master_messages: u64,

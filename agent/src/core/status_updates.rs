@@ -2,7 +2,7 @@
 //! until they are acknowledged.
 
 use containerizer::plan::ContainerReport;
-use libactor::Time;
+use libactor::{Time, message_size};
 use protocol::messages::{AgentCall, ExecutorEvent};
 use protocol::task::StatusCause;
 use protocol::{
@@ -13,10 +13,14 @@ use protocol::{
 use super::Output;
 use super::checkpoint::RecordKey;
 use super::executors::add_container_status;
-use super::limits::MAX_REPORTED_IMAGES;
+use super::limits::{MAX_REPORTED_IMAGE_BYTES, MAX_REPORTED_IMAGES};
 use super::parts::UpdateStream;
 use super::state::Agent;
+use super::teams::shorten_networks;
 use super::termination::{TaskTermination, dropped_state_for};
+
+/// Size up to which an update with a new state passes even if its team has no room, in bytes.
+const SMALL_UPDATE_BYTES: usize = 4 << 10;
 
 impl Agent {
     /// Handles a status update of an executor.
@@ -53,11 +57,9 @@ impl Agent {
         }
         // The executor of a pod reports the end of a task only after its container was removed.
         let has_disk = task.is_some_and(|task| task.command_executor && task.has_disk);
-        if !self.admit_update(&framework_id, container_id, &mut status, out) {
-            self.counters.invalid_status_updates += 1;
-            return;
-        }
-        self.counters.valid_status_updates += 1;
+        let changes_state = task.is_some_and(|task| task.state != status.state);
+        let team = self.team_of_task(&framework_id, &status.task_id);
+        self.shorten_update(&team, &mut status);
         status.source = Source::Executor;
         let address = self.config.pid.address().ip();
         let ip6 = self.config.ip6;
@@ -76,6 +78,13 @@ impl Agent {
             status.reason = Some(Reason::AgentDraining);
         }
         status.executor_id = Some(executor_id);
+        // A task has few states, and a lost end would turn its success into a failure.
+        let is_essential = changes_state && libactor::message_size(&status) <= SMALL_UPDATE_BYTES;
+        if !is_essential && !self.admit_update(&team, container_id, &status, out) {
+            self.counters.invalid_status_updates += 1;
+            return;
+        }
+        self.counters.valid_status_updates += 1;
         self.delivery_confirmed(container_id, &status.task_id);
         if status.state.is_terminal() && has_disk {
             // The scheduler detaches the disk when it receives this update, so the disk must be unmounted first.
@@ -131,13 +140,25 @@ impl Agent {
         report: ContainerReport,
         out: &mut Vec<Output>,
     ) {
+        let team = self.team_of_container(container_id);
+        let is_limited = self.is_limited(&team);
         let Some(executor) = self.workloads.executor_mut(container_id) else { return };
         let message = match report {
-            ContainerReport::Networks(networks) => return executor.networks = networks,
+            ContainerReport::Networks(networks) => {
+                executor.networks = networks;
+                if is_limited {
+                    shorten_networks(&mut executor.networks);
+                }
+                return;
+            }
             ContainerReport::Image(image) => {
                 executor.images.retain(|other| other.name != image.name);
                 executor.images.insert(0, image);
-                return executor.images.truncate(MAX_REPORTED_IMAGES);
+                executor.images.truncate(MAX_REPORTED_IMAGES);
+                while is_limited && message_size(&executor.images) > MAX_REPORTED_IMAGE_BYTES {
+                    executor.images.pop();
+                }
+                return;
             }
             ContainerReport::Progress(message) => message,
         };
@@ -157,6 +178,10 @@ impl Agent {
                 status.executor_id = Some(executor_id.clone());
                 status.images.clone_from(&images);
                 status.uuid = Some(Uuid::from_random(self.random.next_u128()));
+                self.shorten_update(&team, &mut status);
+                if !self.has_room_for(&team, &status) {
+                    return;
+                }
                 self.report_status(now, &framework_id, status, out);
             }
         }
@@ -176,6 +201,7 @@ impl Agent {
         status.uuid = Some(Uuid::from_random(self.random.next_u128()));
         status.usage = termination.usage.map(Box::new);
         status.cause = termination.cause;
+        self.shorten_update(&self.team_of_task(framework_id, task_id), &mut status);
         if let Some(limitation) = termination.limitation {
             status.add_limitation(limitation);
         }
@@ -250,7 +276,10 @@ impl Agent {
         let checkpointed =
             self.workloads.task(framework_id, &task_id).is_some() && self.is_checkpointing(framework_id);
         let is_next = self.update_streams.get(framework_id, &task_id).is_none_or(UpdateStream::is_empty);
-        let has_replaced = self.update_streams.push(framework_id, status, checkpointed, &mut self.checkpoint);
+        let team = self.team_of_task(framework_id, &task_id);
+        let has_replaced =
+            self.update_streams.push(framework_id, status, team, checkpointed, &mut self.checkpoint);
+        self.trim_updates(framework_id, &task_id);
         self.counters.coalesced_status_updates += u64::from(has_replaced);
         if is_next {
             self.forward_update(now, framework_id.clone(), task_id, out);
@@ -325,7 +354,10 @@ impl Agent {
                 self.workloads.remove_framework_if_idle(&framework_id, &mut self.checkpoint, out);
                 self.finish_shutdown_if_idle(out);
             }
-            Some(_) => self.forward_update(now, framework_id, task_id, out),
+            Some(_) => {
+                self.trim_updates(&framework_id, &task_id);
+                self.forward_update(now, framework_id, task_id, out);
+            }
             None => {
                 tracing::debug!(%task_id, %uuid, "acknowledgement ignored: no matching update is outstanding")
             }

@@ -1,17 +1,25 @@
 //! Limits that keep one team from making the agent useless for the others. The team `default` has none.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use libactor::message_size;
+use libactor::{Time, message_size};
 use protocol::messages::AgentCall;
-use protocol::{ContainerId, FrameworkId, Label, Owner, Reason, TaskId, TaskStatus, TeamName};
+use protocol::wire::v1::NetworkInfo;
+use protocol::{
+    Carried, ContainerId, ExecutorId, FrameworkId, Label, Owner, Reason, TaskId, TaskStatus, TeamName,
+};
 
 use super::Output;
 use super::limits::{
-    MAX_REREGISTRATION_BYTES, MAX_STATUS_BYTES, MAX_TEAM_UPDATE_BYTES, SHORTENED_MESSAGE_CHARS,
-    SMALL_UPDATE_BYTES,
+    MAX_REPORTED_NETWORK_BYTES, MAX_REREGISTRATION_BYTES, MAX_STATUS_BYTES, MAX_SUBSCRIPTION_UPDATES,
+    MAX_TEAM_UPDATE_BYTES, SHORTENED_MESSAGE_CHARS, TEAM_UPDATE_TRIM_BYTES,
 };
+use super::parts::UpdateStream;
 use super::state::Agent;
+
+/// Minimum time between two warnings about the dropped messages of a team.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Agent {
     /// Leaves the largest teams out of a reregistration that is too large to be sent, and ends their executors.
@@ -58,23 +66,11 @@ impl Agent {
         Some(team)
     }
 
-    /// Shortens a large update of an executor. If its team has no room for it, ends the executor and returns `false`.
-    pub(super) fn admit_update(
-        &mut self,
-        framework_id: &FrameworkId,
-        container_id: &ContainerId,
-        status: &mut TaskStatus,
-        out: &mut Vec<Output>,
-    ) -> bool {
-        let bytes = message_size(&*status);
-        if bytes <= SMALL_UPDATE_BYTES {
-            return true;
-        }
-        let team = self.team_of_task(framework_id, &status.task_id);
-        if team.is_default() {
-            return true;
-        }
-        if bytes.saturating_sub(status.data.len()) > MAX_STATUS_BYTES {
+    /// Shortens a large update of a team.
+    pub(super) fn shorten_update(&self, team: &TeamName, status: &mut TaskStatus) {
+        if self.is_limited(team)
+            && message_size(&*status).saturating_sub(status.data.len()) > MAX_STATUS_BYTES
+        {
             let message = status.message.take().unwrap_or_default();
             let start: String = message.chars().take(SHORTENED_MESSAGE_CHARS).collect();
             status.message = Some(format!(
@@ -83,24 +79,96 @@ impl Agent {
             status.labels = Vec::new();
             status.details = None;
         }
-        let own =
-            self.update_streams.all().iter().filter(|(key, _)| self.team_of_task(&key.0, &key.1) == team);
-        let pending: usize = own.map(|(_, stream)| stream.pending_bytes).sum();
-        if pending + message_size(&*status) <= MAX_TEAM_UPDATE_BYTES {
+    }
+
+    pub(super) fn has_room_for(&self, team: &TeamName, status: &TaskStatus) -> bool {
+        !self.is_limited(team)
+            || self.update_streams.bytes_of(team) + UpdateStream::size_of(status) <= MAX_TEAM_UPDATE_BYTES
+    }
+
+    /// Ends the executor and returns `false` if its team has no room for an update, which has the agent's additions.
+    pub(super) fn admit_update(
+        &mut self,
+        team: &TeamName,
+        container_id: &ContainerId,
+        status: &TaskStatus,
+        out: &mut Vec<Output>,
+    ) -> bool {
+        if self.has_room_for(team, status) {
             return true;
         }
-        let message = "the team's unacknowledged status updates on this agent are too large; send less data";
+        let message =
+            "the team's status updates on this agent are too large; send fewer updates or less data";
         self.end_for_limit(container_id, message, out);
         false
     }
 
-    fn team_of_task(&self, framework_id: &FrameworkId, task_id: &TaskId) -> TeamName {
+    /// Ends the executor and returns `false` if it subscribes with too many updates.
+    pub(super) fn admit_subscription(
+        &mut self,
+        container_id: &ContainerId,
+        updates: usize,
+        out: &mut Vec<Output>,
+    ) -> bool {
+        if updates <= MAX_SUBSCRIPTION_UPDATES || !self.is_limited(&self.team_of_container(container_id)) {
+            return true;
+        }
+        let message = format!(
+            "the executor subscribed with more than {MAX_SUBSCRIPTION_UPDATES} status updates; send fewer"
+        );
+        self.end_for_limit(container_id, &message, out);
+        false
+    }
+
+    /// Removes old acknowledged updates of a task if its team retains many, so that they do not use up its limit.
+    pub(super) fn trim_updates(&mut self, framework_id: &FrameworkId, task_id: &TaskId) {
+        let team = self.team_of_task(framework_id, task_id);
+        if self.is_limited(&team) && self.update_streams.bytes_of(&team) > TEAM_UPDATE_TRIM_BYTES {
+            self.update_streams.trim(&(framework_id.clone(), task_id.clone()), &mut self.checkpoint);
+        }
+    }
+
+    /// Charges a message of an executor to its team. Returns `false` if the message must be dropped.
+    pub(super) fn admit_message(
+        &mut self,
+        now: Time,
+        framework_id: &FrameworkId,
+        executor_id: &ExecutorId,
+        bytes: usize,
+    ) -> bool {
+        let executor = self.workloads.executor(framework_id, executor_id);
+        let team =
+            executor.map(|executor| self.team_of(framework_id, &executor.info.labels)).unwrap_or_default();
+        if !self.is_limited(&team) || self.message_budgets.admit(&team, bytes, now.since(self.started)) {
+            return true;
+        }
+        self.counters.invalid_framework_messages += 1;
+        // A line for each message would flood the log.
+        if self.drop_warnings.admit(&team, WARNING_INTERVAL, Duration::from_nanos(1), now.since(self.started))
+        {
+            tracing::warn!(%team, %framework_id, %executor_id, "executor messages dropped: their team sends too much");
+        }
+        false
+    }
+
+    pub(super) fn is_limited(&self, team: &TeamName) -> bool {
+        self.separates_teams && !team.is_default()
+    }
+
+    pub(super) fn team_of_container(&self, container_id: &ContainerId) -> TeamName {
+        let Some((framework_id, executor_id)) = self.workloads.containers().get(container_id) else {
+            return TeamName::default();
+        };
+        self.team_of(framework_id, &self.frameworks()[framework_id].executors[executor_id].info.labels)
+    }
+
+    pub(super) fn team_of_task(&self, framework_id: &FrameworkId, task_id: &TaskId) -> TeamName {
         let task = self.workloads.task(framework_id, task_id);
         task.map(|task| self.team_of(framework_id, &task.labels)).unwrap_or_default()
     }
 
     /// Returns the team of a task or an executor with these labels.
-    fn team_of(&self, framework_id: &FrameworkId, labels: &[Label]) -> TeamName {
+    pub(super) fn team_of(&self, framework_id: &FrameworkId, labels: &[Label]) -> TeamName {
         let framework = self.frameworks().get(framework_id);
         framework.map(|framework| Owner::of(labels, &framework.info).team).unwrap_or_default()
     }
@@ -116,19 +184,34 @@ impl Agent {
     }
 }
 
+/// Reduces large networks to their names and addresses, because each update of the container repeats them.
+pub(super) fn shorten_networks(networks: &mut [NetworkInfo]) {
+    if networks.iter().map(|network| message_size(&Carried::new(network))).sum::<usize>()
+        > MAX_REPORTED_NETWORK_BYTES
+    {
+        for network in networks {
+            let NetworkInfo { name, ip_addresses, .. } = std::mem::take(network);
+            *network = NetworkInfo { name, ip_addresses, ..Default::default() };
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use libactor::Time;
-    use protocol::messages::AgentEvent;
-    use protocol::{CommandInfo, ExecutorInfo, FrameworkInfo, Source, TaskInfo, TaskState};
+    use protocol::container::ResolvedImage;
+    use protocol::messages::{AgentEvent, ExecutorCallKind};
+    use protocol::{CommandInfo, ExecutorInfo, FrameworkInfo, Source, StatusUpdate, TaskInfo, TaskState};
 
     use super::*;
     use crate::core::history::tests::Harness;
+    use crate::core::parts::Unacknowledged;
+    use crate::core::{ContainerReport, Input, RequestId};
 
     /// Launches a task with a label of this size. Its framework and its executor have the name of the user.
     fn launch(harness: &mut Harness, user: &str, task_id: &str, bytes: usize) -> ContainerId {
         let principal = Some(user.to_owned());
-        let framework = FrameworkInfo { id: Some(user.into()), principal, ..FrameworkInfo::new("f") };
+        let framework =
+            FrameworkInfo { id: Some(user.into()), principal, checkpoint: true, ..FrameworkInfo::new("f") };
         let executor = ExecutorInfo::new(user, CommandInfo::shell("true"));
         let mut task =
             TaskInfo::with_executor(TaskId::from(task_id), "S".into(), "cpus:0.1".parse().unwrap(), executor);
@@ -161,6 +244,171 @@ mod tests {
         assert!(stream.outstanding().unwrap().message.as_ref().unwrap().len() < MAX_STATUS_BYTES);
         assert!(destroys(&out, &of_bob));
         assert!(!destroys(&out, &of_alice));
+    }
+
+    /// Reports a task as running, with a message of this size.
+    fn update(harness: &mut Harness, container_id: &ContainerId, task_id: &str, bytes: usize) -> Vec<Output> {
+        let mut status = TaskStatus::new(task_id.into(), TaskState::Running, Source::Executor);
+        status.message = Some("x".repeat(bytes));
+        let mut out = Vec::new();
+        harness.agent.workloads.executor_mut(container_id).unwrap().queued.clear();
+        harness.agent.handle_status_update(Time::default(), container_id, status, &mut out);
+        out
+    }
+
+    fn report(harness: &mut Harness, container_id: &ContainerId, report: ContainerReport) {
+        harness.agent.container_reported(Time::default(), container_id, report, &mut Vec::new());
+    }
+
+    fn image(name: String) -> ResolvedImage {
+        ResolvedImage { name, digest: String::new() }
+    }
+
+    fn outstanding(harness: &Harness, user: &str) -> TaskStatus {
+        harness.agent.update_streams.get(&user.into(), &"t".into()).unwrap().outstanding().unwrap().clone()
+    }
+
+    fn retained(harness: &Harness, user: &str) -> usize {
+        harness.agent.update_streams.check_team_bytes();
+        harness.agent.update_streams.bytes_of(&TeamName::personal(user))
+    }
+
+    #[test]
+    fn updates_repeat_only_small_networks_and_images() {
+        let mut harness = Harness::new();
+        for (user, bytes, is_repeated) in [("alice", 100, true), ("bob", 900_000, false)] {
+            let container_id = launch(&mut harness, user, "t", 1);
+            let plain = NetworkInfo { name: Some("bridge".into()), ..Default::default() };
+            let label = protocol::wire::v1::Label { key: "x".repeat(bytes), value: None };
+            let labels = Some(protocol::wire::v1::Labels { labels: vec![label] });
+            let network = NetworkInfo { labels, ..plain.clone() };
+            report(&mut harness, &container_id, ContainerReport::Networks(vec![network.clone()]));
+            report(&mut harness, &container_id, ContainerReport::Image(image("x".repeat(bytes))));
+            update(&mut harness, &container_id, "t", 1);
+            let status = outstanding(&harness, user);
+            assert_eq!(status.images.len(), usize::from(is_repeated));
+            let networks = status.details.unwrap().read().container_status.unwrap().network_infos;
+            assert!(networks == [if is_repeated { network } else { plain }], "{user}");
+        }
+    }
+
+    #[test]
+    fn update_is_admitted_with_the_additions_of_the_agent() {
+        let mut harness = Harness::new();
+        let container_id = launch(&mut harness, "bob", "t", 1);
+        let images = vec![image("x".repeat(MAX_TEAM_UPDATE_BYTES))];
+        harness.agent.workloads.executor_mut(&container_id).unwrap().images = images;
+        assert!(destroys(&update(&mut harness, &container_id, "t", 1), &container_id));
+        assert_eq!(retained(&harness, "bob"), 0);
+    }
+
+    #[test]
+    fn progress_of_many_tasks_stays_within_the_limit_of_their_team() {
+        let mut harness = Harness::new();
+        let container_id = launch(&mut harness, "bob", "t", 1);
+        let images = vec![image("x".repeat(MAX_TEAM_UPDATE_BYTES / 2))];
+        harness.agent.workloads.executor_mut(&container_id).unwrap().images = images;
+        launch(&mut harness, "bob", "second", 1);
+        report(&mut harness, &container_id, ContainerReport::Progress("pulling".into()));
+        assert_eq!(harness.agent.update_streams.all().len(), 1);
+    }
+
+    #[test]
+    fn small_updates_count_towards_the_limit_of_their_team() {
+        let mut harness = Harness::new();
+        let container_id = launch(&mut harness, "bob", "t", 1);
+        let tasks = Vec::from_iter((0..128).map(|number| format!("t{number}")));
+        for task_id in &tasks {
+            launch(&mut harness, "bob", task_id, 1);
+        }
+        let mut senders = tasks.iter().cycle().take(128 * 256);
+        assert!(senders.any(|id| destroys(&update(&mut harness, &container_id, id, 1700), &container_id)));
+        assert!(retained(&harness, "bob") <= MAX_TEAM_UPDATE_BYTES);
+        harness.agent.shutdown_framework(Time::default(), &"bob".into(), &mut Vec::new());
+        assert_eq!(retained(&harness, "bob"), 0);
+    }
+
+    #[test]
+    fn success_is_reported_although_another_task_has_filled_the_limit() {
+        let mut harness = Harness::new();
+        let container_id = launch(&mut harness, "bob", "t", 1);
+        launch(&mut harness, "bob", "quiet", 1);
+        let mut large = TaskStatus::new("t".into(), TaskState::Running, Source::Executor);
+        large.data = vec![0_u8; MAX_TEAM_UPDATE_BYTES - 2 * UpdateStream::size_of(&large)].into();
+        let mut end = TaskStatus::new("quiet".into(), TaskState::Finished, Source::Executor);
+        end.message = Some("x".repeat(1000));
+        let mut out = Vec::new();
+        harness.agent.workloads.executor_mut(&container_id).unwrap().queued.clear();
+        for status in [large, end] {
+            harness.agent.handle_status_update(Time::default(), &container_id, status, &mut out);
+        }
+        assert!(!destroys(&out, &container_id));
+        let stream = harness.agent.update_streams.get(&"bob".into(), &"quiet".into()).unwrap();
+        assert_eq!(stream.outstanding().unwrap().state, TaskState::Finished);
+    }
+
+    #[test]
+    fn acknowledged_updates_are_charged_and_trimmed_without_ending_their_executor() {
+        let mut harness = Harness::new();
+        let container_id = launch(&mut harness, "bob", "t", 1);
+        let tasks = Vec::from_iter((0..8).map(|number| format!("t{number}")));
+        for task_id in &tasks {
+            launch(&mut harness, "bob", task_id, 1);
+        }
+        let mut largest = 0;
+        for task_id in tasks.iter().cycle().take(8 * 512) {
+            assert!(!destroys(&update(&mut harness, &container_id, task_id, 15_000), &container_id));
+            let task_id = TaskId::from(task_id.as_str());
+            let stream = harness.agent.update_streams.get(&"bob".into(), &task_id).unwrap();
+            let uuid = stream.outstanding().unwrap().uuid.unwrap();
+            harness.agent.acknowledge_update(Time::default(), "bob".into(), task_id, uuid, &mut Vec::new());
+            largest = largest.max(retained(&harness, "bob"));
+        }
+        assert!(largest.abs_diff(TEAM_UPDATE_TRIM_BYTES) < 2 * MAX_STATUS_BYTES, "{largest}");
+        assert!(harness.agent.update_streams.keys().count() <= largest / 15_000);
+    }
+
+    #[test]
+    fn subscription_with_too_many_updates_ends_its_executor() {
+        let mut harness = Harness::new();
+        let container_id = launch(&mut harness, "bob", "t", 1);
+        let status = TaskStatus::new("t".into(), TaskState::Running, Source::Executor);
+        let update = StatusUpdate { framework_id: "bob".into(), status, latest_state: TaskState::Running };
+        let unacknowledged =
+            Unacknowledged { tasks: Vec::new(), updates: vec![update; MAX_SUBSCRIPTION_UPDATES + 1] };
+        let from = libactor::Pid::stream("bob", "10.0.0.9:5051".parse().unwrap());
+        let mut out = Vec::new();
+        harness.agent.subscribe(Time::default(), from, &container_id, unacknowledged, &mut out);
+        assert!(destroys(&out, &container_id));
+    }
+
+    #[test]
+    fn messages_of_one_team_do_not_fill_the_link_to_the_master() {
+        let mut harness = Harness::new();
+        for (user, separates_teams, expected) in [("bob", true, 8), ("alice", true, 8), ("carol", false, 100)]
+        {
+            harness.feed(Input::PolicyChanged { separates_teams });
+            let container_id = launch(&mut harness, user, "t", 1);
+            harness.feed(Input::ContainerLaunched { container_id, result: Ok(1) });
+            let call = |call| Input::HttpCall {
+                request_id: RequestId(0),
+                framework_id: user.into(),
+                executor_id: user.into(),
+                stream: Some(libactor::Pid::stream(user, "10.0.0.9:5051".parse().unwrap())),
+                call,
+            };
+            harness.feed(call(ExecutorCallKind::Subscribe { tasks: Vec::new(), updates: Vec::new() }));
+            let mut out = Vec::new();
+            for _ in 0..100 {
+                let message = call(ExecutorCallKind::Message(vec![0; 1 << 20].into()));
+                libactor::Machine::handle(&mut harness.agent, Time::default(), message, &mut out);
+            }
+            let sent = out
+                .iter()
+                .filter(|one| matches!(one, Output::ToMaster { call: AgentCall::Message { .. }, .. }));
+            assert_eq!(sent.count(), expected, "{user}");
+        }
+        assert_eq!(harness.agent.counters.invalid_framework_messages, 2 * 92);
     }
 
     #[test]

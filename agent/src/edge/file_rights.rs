@@ -56,7 +56,10 @@ impl ClientFiles {
     ) -> Result<Self, ErrorResponse> {
         let is_private = owner.as_ref().is_some_and(|run| run.is_private);
         let (team, user) = owner.map(|run| (run.owner.team, run.user)).unzip();
-        let mut permit = api.policy.permit(subject, team.unwrap_or_default());
+        let team = team.unwrap_or_default();
+        // The team that has written the files decides how long a read takes.
+        let files = files.charged_to(team.as_str());
+        let mut permit = api.policy.permit(subject, team);
         permit.require(ActionKind::AccessSandbox, user.as_deref())?;
         if subject.is_admin() {
             return Ok(Self { files, permit });

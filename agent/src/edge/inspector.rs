@@ -21,7 +21,7 @@ use super::error_response::ErrorResponse;
 use super::file_rights::ClientFiles;
 use super::sandboxes::RunOwner;
 use super::statistics::{Container, containers};
-use super::{output, sandboxes, tickets};
+use super::{output, tickets};
 
 /// Maximum number of inspections in progress; further ones are rejected. Each may occupy a thread.
 const MAX_INSPECTIONS: usize = 32;
@@ -125,8 +125,8 @@ async fn open(
     let sandbox = format!("slaves/{agent_id}/frameworks/{framework_id}/executors/{executor_id}/runs/{run}");
     let known = api.sandboxes.clone();
     let directory = api.work_dir.join(sandbox);
+    let files = api.files.without_attachments();
     let attach = move || {
-        let files = sandboxes::files(None);
         let missing = |error| {
             tracing::debug!(%error, "cannot open a sandbox");
             output::missing_sandbox()

@@ -17,6 +17,9 @@ pub(crate) const MEASUREMENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum size of a record in a streaming request, in bytes. Not in Mesos: the size of other request bodies is limited
 /// too.
 pub(crate) const MAX_RECORD_BYTES: usize = 4 << 20;
+/// Maximum size of a record of input in a cluster with teams, in bytes. Not in Mesos: each of a client's 512 requests can
+/// hold an incomplete record.
+pub(crate) const MAX_TEAM_RECORD_BYTES: usize = 256 << 10;
 /// Maximum number of threads that decode large request bodies. Not in Mesos: leaves the other processors to the
 /// executors.
 pub(crate) const MAX_BODY_READERS: usize = 1;

@@ -38,12 +38,12 @@ impl AgentPolicy {
     }
 
     /// Returns the policy of the cluster. Until that is known, teams are separated and have no grants.
-    pub(super) fn latest(&self) -> AccessPolicy {
+    pub(crate) fn latest(&self) -> AccessPolicy {
         self.cluster.borrow().clone().unwrap_or_default()
     }
 
     /// Returns a receiver that reports each change of the cluster's policy.
-    pub(super) fn changes(&self) -> watch::Receiver<Option<AccessPolicy>> {
+    pub(crate) fn changes(&self) -> watch::Receiver<Option<AccessPolicy>> {
         self.cluster.clone()
     }
 

@@ -1,4 +1,4 @@
-//! Turns changes of the checkpoint and of the leading master into inputs.
+//! Turns changes of the checkpoint, of the leading master and of the policy into inputs.
 
 use libactor::detect::Leader;
 use libactor::shell::ShellHandle;
@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use super::AgentExit;
 use crate::checkpoint::StoreStatus;
 use crate::core::Input;
+use crate::edge::policy::AgentPolicy;
 
 /// Reports durable batches to the machine. If the store fails, terminates the agent at once, so that it does not report
 /// anything that is not recorded.
@@ -37,6 +38,17 @@ pub(super) async fn report_masters(mut master: watch::Receiver<Option<Leader>>, 
             return;
         }
         if master.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Reports whether the cluster separates teams, and every change of its policy, to the machine.
+pub(super) async fn report_policy(policy: AgentPolicy, shell: ShellHandle<Input>) {
+    let mut changes = policy.changes();
+    loop {
+        let input = Input::PolicyChanged { separates_teams: policy.latest().separates_teams() };
+        if shell.feed(input).await.is_err() || changes.changed().await.is_err() {
             return;
         }
     }

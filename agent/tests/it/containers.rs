@@ -12,6 +12,7 @@ use agent::containerizer::{
 };
 use agent::core::{ContainerEnd, ContainerSpec};
 use containerizer::plan::PreparationError;
+use containerizer::{ContainerKind, ContainerRequest};
 use libactor::{Node, NodeConfig};
 use protocol::{CommandInfo, ContainerId, ExecutorInfo, Resources};
 use tokio::sync::mpsc::Receiver;
@@ -334,6 +335,48 @@ async fn concurrent_launches_and_kills_all_finish() {
         for id in &ids {
             assert_eq!(marked_processes(id), Vec::<String>::new());
         }
+    }
+}
+
+#[libactor::test]
+async fn descriptions_of_nested_containers_are_limited_for_each_team() {
+    let mut test = TestContainerizer::new(LauncherKind::Posix);
+    test.containerizer.recover(Vec::new(), false);
+    assert!(matches!(test.event().await, ContainerEvent::Recovered { .. }));
+    for team in ["red", "blue"] {
+        let executor = spec(team, CommandInfo::shell("exec sleep 600"));
+        test.containerizer.launch(ContainerSpec { team: team.parse().unwrap(), ..executor });
+        test.launched().await.unwrap();
+    }
+    let api = test.containerizer.api().unwrap();
+    // The download keeps a container in its launch.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let value = format!("http://{}/file", silent.local_addr().unwrap());
+    let uri = protocol::Uri { value, executable: false, extract: false, cache: false, output_file: None };
+    let launch = |id: &str| {
+        let launch = pin!(api.launch(ContainerRequest {
+            id: id.into(),
+            kind: ContainerKind::Nested,
+            is_elevated: false,
+            command: CommandInfo { uris: vec![uri.clone()], ..CommandInfo::shell("x".repeat(50 << 20)) },
+            info: None,
+            resources: Resources::new(),
+            limits: Default::default(),
+            member: None,
+        }));
+        launch.poll(&mut Context::from_waker(Waker::noop()))
+    };
+    assert!(launch("red.a").is_pending() && launch("red.b").is_pending());
+    let Poll::Ready(Err(error)) = launch("red.c") else { panic!("the third container must be rejected") };
+    assert!(error.to_string().contains("the team 'red'"), "{error}");
+    assert!(launch("blue.a").is_pending());
+    let first = api.find(&"red.a".into()).unwrap();
+    api.signal(&first, None).unwrap();
+    first.ended().await;
+    assert!(launch("red.c").is_pending());
+    for team in ["red", "blue"] {
+        test.containerizer.destroy(&team.into());
+        test.exited().await;
     }
 }
 

@@ -135,7 +135,7 @@ impl Archivist {
         if records > 0 {
             tracing::warn!(
                 records,
-                "oldest accounting records removed; raise --accounting_max_size to retain more"
+                "oldest accounting records of the largest teams removed; raise --accounting_max_size to retain more"
             );
         }
         Ok(())
@@ -212,7 +212,7 @@ impl Archivist {
         if let Some(address) = silent {
             return Err(ArchiveError::Gap(address));
         }
-        let coverage = Coverage { complete: removed, lost_before: now, ..Coverage::default() };
+        let coverage = Coverage { complete: removed, lost_before: now };
         self.insert(RecordBatch { coverage, ..RecordBatch::default() }).await?;
         tracing::error!("accounting records are lost: no master has them");
         Ok(())

@@ -1,5 +1,6 @@
 //! The records in SQLite. All functions block.
 
+use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::io;
 use std::ops::ControlFlow;
@@ -8,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use api::job_file::JobId;
 use api::usage::{EndedTask, MeasuredUse, RequestedResources, UsageFilter};
+use protocol::TeamName;
 use rusqlite::types::FromSql;
 use rusqlite::{Connection, ErrorCode, OpenFlags, OptionalExtension, Row, Statement, params};
 use serde::de::{DeserializeOwned, IntoDeserializer, value};
@@ -16,9 +18,18 @@ use serde::{Deserialize, Serialize};
 use crate::job_rows::{self, ArchivedRow};
 use crate::limits::{MAX_EXPIRY_STEP, PAGE_RECORDS};
 
-/// Readers do not block the writer, and a commit is durable before the master reports it.
+/// Readers do not block the writer, a commit is durable before the master reports it, and a replaced record leaves the
+/// size of its team.
 const SETTINGS: &str =
-    "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA journal_size_limit = 8000000;";
+    "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA journal_size_limit = 8000000;
+    PRAGMA recursive_triggers = ON;";
+
+/// The team of a job's row, as the index `jobs_by_team` has it.
+const TEAM_OF_JOB: &str = "coalesce(document ->> 'team', 'default')";
+
+/// Records that a team has lost its records up to a time.
+const MARK_TRIMMED: &str = "INSERT INTO teams VALUES (?1, 0, 0, ?2)
+    ON CONFLICT DO UPDATE SET trimmed_before = max(trimmed_before, ?2)";
 
 /// Inserts a record, unless the task has a newer one.
 const INSERT: &str = "INSERT OR REPLACE INTO tasks
@@ -58,8 +69,6 @@ pub(crate) struct Coverage {
     pub(crate) complete: u64,
     /// The last time at which records were found to be lost.
     pub(crate) lost_before: f64,
-    /// The end of the last task that was removed for lack of space.
-    pub(crate) trimmed_before: f64,
 }
 
 /// A record with the revision at which it entered the outbox.
@@ -75,6 +84,8 @@ pub(crate) struct RecordBatch {
     pub(crate) records: Vec<NumberedTask>,
     pub(crate) coverage: Coverage,
     pub(crate) rows: Vec<ArchivedRow>,
+    /// The result of [`Database::trimmed`] at the sender.
+    pub(crate) trimmed: BTreeMap<TeamName, f64>,
 }
 
 /// A place in the order of the records' ends.
@@ -132,14 +143,19 @@ impl Database {
     }
 
     pub(crate) fn coverage(&self) -> Result<Coverage, DatabaseError> {
-        let read = |row: &Row<'_>| {
-            Ok(Coverage {
-                complete: unsigned(row.get(0)?),
-                lost_before: row.get(1)?,
-                trimmed_before: row.get(2)?,
-            })
-        };
+        let read = |row: &Row<'_>| Ok(Coverage { complete: unsigned(row.get(0)?), lost_before: row.get(1)? });
         Ok(self.0.query_row("SELECT * FROM coverage", [], read)?)
+    }
+
+    /// Returns the end of each team's last record that was removed for lack of space.
+    pub(crate) fn trimmed(&self) -> Result<BTreeMap<TeamName, f64>, DatabaseError> {
+        let mut statement =
+            self.0.prepare("SELECT name, trimmed_before FROM teams WHERE trimmed_before > 0")?;
+        let ends = statement.query_and_then([], |row| {
+            let mut next = ColumnReader { row, position: 0 };
+            Ok((next.parsed()?, next.value()?))
+        })?;
+        ends.collect()
     }
 
     /// Continues at an earlier revision, because the registry was replaced.
@@ -157,18 +173,21 @@ impl Database {
         }
         drop(statement);
         job_rows::insert(&transaction, &batch.rows)?;
-        let Coverage { complete, lost_before, trimmed_before } = batch.coverage;
+        for (team, end) in &batch.trimmed {
+            transaction.execute(MARK_TRIMMED, params![team.as_str(), end])?;
+        }
+        let Coverage { complete, lost_before } = batch.coverage;
         transaction.execute(
-            "UPDATE coverage SET complete = max(complete, ?1), lost_before = max(lost_before, ?2),
-                trimmed_before = max(trimmed_before, ?3)",
-            params![signed(complete), lost_before, trimmed_before],
+            "UPDATE coverage SET complete = max(complete, ?1), lost_before = max(lost_before, ?2)",
+            params![signed(complete), lost_before],
         )?;
         Ok(transaction.commit()?)
     }
 
     /// Returns the next records for a master that is complete up to a revision. A batch has only whole revisions.
     pub(crate) fn batch_after(&self, revision: u64) -> Result<RecordBatch, DatabaseError> {
-        let mut batch = RecordBatch { coverage: self.coverage()?, ..RecordBatch::default() };
+        let mut batch =
+            RecordBatch { coverage: self.coverage()?, trimmed: self.trimmed()?, ..RecordBatch::default() };
         batch.coverage.complete = batch.coverage.complete.min(self.end_of_row_page(revision)?);
         let mut statement =
             self.0.prepare("SELECT * FROM tasks WHERE revision > ?1 AND revision <= ?2 ORDER BY revision")?;
@@ -230,19 +249,31 @@ impl Database {
         Ok(unsigned(self.0.query_row(query, [], |row| row.get(0))?))
     }
 
-    /// Removes the oldest records until the database has at most this size. Returns their number.
+    /// Removes the oldest records of the largest team until the database has at most this size, so that a flood
+    /// costs no other team its history. Returns their number.
     pub(crate) fn trim(&mut self, max_bytes: u64) -> Result<usize, DatabaseError> {
         let mut removed = 0;
         while self.bytes()? > max_bytes {
-            let query = "SELECT ended_at FROM tasks UNION ALL SELECT ended_at FROM jobs
-                ORDER BY ended_at LIMIT 1 OFFSET ?1";
-            let last: Option<f64> =
-                self.0.query_row(query, [PAGE_RECORDS as i64], |row| row.get(0)).optional()?;
-            let Some(last) = last else { break };
+            let query = "SELECT name, min(records / 2, ?1) FROM teams
+                WHERE records > 0 AND (SELECT sum(records) FROM teams) > ?1 / 2 ORDER BY bytes DESC, name LIMIT 1";
+            let read = |row: &Row<'_>| Ok((row.get::<_, String>(0)?, row.get::<_, i64>(1)?));
+            let Some((team, count)) = self.0.query_row(query, [PAGE_RECORDS as i64], read).optional()? else {
+                break;
+            };
+            let query = format!(
+                "SELECT ended_at FROM tasks INDEXED BY tasks_by_team WHERE team = ?1
+                UNION ALL SELECT ended_at FROM jobs INDEXED BY jobs_by_team WHERE {TEAM_OF_JOB} = ?1
+                ORDER BY ended_at LIMIT 1 OFFSET ?2"
+            );
+            let last: f64 = self.0.query_row(&query, params![team, count], |row| row.get(0))?;
             let transaction = self.0.transaction()?;
-            removed += transaction.execute("DELETE FROM tasks WHERE ended_at <= ?1", [last])?;
-            removed += transaction.execute("DELETE FROM jobs WHERE ended_at <= ?1", [last])?;
-            transaction.execute("UPDATE coverage SET trimmed_before = max(trimmed_before, ?1)", [last])?;
+            for (table, owner) in [("tasks", "team"), ("jobs", TEAM_OF_JOB)] {
+                let query = format!(
+                    "DELETE FROM {table} INDEXED BY {table}_by_team WHERE {owner} = ?1 AND ended_at <= ?2"
+                );
+                removed += transaction.execute(&query, params![team, last])?;
+            }
+            transaction.execute(MARK_TRIMMED, params![team, last])?;
             transaction.commit()?;
         }
         Ok(removed)

@@ -15,7 +15,7 @@ pub fn formats(list: &mut impl FormatList) {
     // Older releases insert rows by position, so a table cannot even get another column. Further tables do no harm.
     let code = include_str!("schema.sql").lines().filter_map(|line| line.split("--").next());
     let words: Vec<&str> = code.flat_map(str::split_whitespace).collect();
-    for statement in words.join(" ").split_terminator(';').map(str::trim) {
+    for statement in words.join(" ").replace("; END", " END").split_terminator(';').map(str::trim) {
         let start = statement.split(" (").next().unwrap_or_default();
         list.constant(&format!("accounting: {start}"), statement);
     }

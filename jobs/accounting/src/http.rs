@@ -89,10 +89,15 @@ impl RecordSelection {
         if since < coverage.lost_before {
             warnings.push(format!("some records from before {} are lost", date(coverage.lost_before)));
         }
-        if since < coverage.trimmed_before {
-            let end = date(coverage.trimmed_before);
-            warnings
-                .push(format!("the records up to {end} were removed to stay within --accounting_max_size"));
+        for (team, end) in database.trimmed()? {
+            // The team `default` also has records that their submitters see.
+            let is_selected = self.filter.team.as_ref().is_none_or(|wanted| *wanted == team);
+            if since < end && is_selected && (team.is_default() || self.may_view(&team, None, "")) {
+                warnings.push(format!(
+                    "the records of the team '{team}' up to {} were removed to stay within --accounting_max_size",
+                    date(end)
+                ));
+            }
         }
         Ok(warnings)
     }

@@ -46,6 +46,7 @@ mod tests;
 mod v2;
 mod virtual_ips;
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use access::AccessPolicy;
@@ -58,6 +59,7 @@ use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 use protocol::TeamName;
 use serde_json::Value;
 
+use limits::MAX_TARGET_BYTES;
 use v2::EventBus;
 
 const MARATHON: AdapterRoute = AdapterRoute { actor: "v2", help: "Marathon's API" };
@@ -89,6 +91,11 @@ struct MarathonAdapter {
 
 impl Adapter for MarathonAdapter {
     fn respond(&mut self, caller: Caller<'_>, request: &HttpRequest, address: SocketAddr) -> HttpResponse {
+        if request.target.len() > MAX_TARGET_BYTES {
+            let message = format!("The path and the query can have at most {MAX_TARGET_BYTES} bytes");
+            let body = serde_json::json!({ "message": message });
+            return HttpResponse { status: StatusCode::URI_TOO_LONG, ..HttpResponse::json(&body) };
+        }
         let segments = segments(request);
         let (team, path) = match &segments[..] {
             ["teams", team, rest @ ..] => (team.parse().ok().filter(|_| team.len() <= MAX_TEAM_BYTES), rest),
@@ -101,7 +108,9 @@ impl Adapter for MarathonAdapter {
             let body = serde_json::json!({ "message": refusal.to_string() });
             return HttpResponse { status: status_of(&refusal), ..HttpResponse::json(&body) };
         }
-        let mut call = ApiCall { caller, team, request, address, ignored: Vec::new(), warning: None };
+        let embedded = repeated(request, "embed").filter_map(|value| value.rsplit('.').next()).collect();
+        let mut call =
+            ApiCall { caller, team, request, embedded, address, ignored: Vec::new(), warning: None };
         let response = match path {
             ["v2", rest @ ..] => call.marathon(rest, &mut self.events),
             ["v1", "jobs" | "queue", ..] | ["v0", ..] => call.metronome(path),
@@ -125,12 +134,22 @@ impl Adapter for MarathonAdapter {
     }
 }
 
+/// Returns all values of a parameter that may be repeated.
+fn repeated<'a>(request: &'a HttpRequest, name: &'a str) -> impl Iterator<Item = &'a str> {
+    let pairs = request.target.split(['?', '&']).skip(1).filter_map(|pair| pair.split_once('='));
+    pairs
+        .filter(move |(key, _)| key.trim_end_matches("[]").trim_end_matches("%5B%5D") == name)
+        .map(|(_, value)| value)
+}
+
 /// A request that is being handled.
 struct ApiCall<'a> {
     caller: Caller<'a>,
     /// The team whose jobs the request sees and changes.
     team: TeamName,
     request: &'a HttpRequest,
+    /// The last components of the values of the parameter `embed`.
+    embedded: BTreeSet<&'a str>,
     /// The address of this scheduler.
     address: SocketAddr,
     /// Paths of the fields in the body that have no effect.

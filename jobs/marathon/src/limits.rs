@@ -10,3 +10,6 @@ pub(crate) const MAX_JSON_VALUES: usize = 200_000;
 pub(crate) const MAX_SECRET_SOURCE_BYTES: usize = 1024;
 /// Maximum size of the translated sidecars of a pod, in bytes. It leaves room for fields that the job omits.
 pub(crate) const MAX_SIDECARS_BYTES: usize = 4 * MAX_SPEC_BYTES;
+/// Maximum length of the path and the query of a request, in bytes. Their filters are applied to each job. Source: the
+/// default limit of Jetty, which serves Marathon.
+pub(crate) const MAX_TARGET_BYTES: usize = 8 << 10;

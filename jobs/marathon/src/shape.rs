@@ -1,7 +1,7 @@
 //! Checks JSON against a template, and fills in defaults.
 //!
-//! A template is an example with the default of each field. A whole number demands one, `null` allows any
-//! value, and an array shows one item but defaults to none. The start of a field's name says how it is
+//! A template is an example with the default of each field. A whole number demands one, `null` allows a scalar
+//! or a small flat object, and an array shows one item but defaults to none. The start of a field's name says how it is
 //! treated:
 //!
 //! | name | meaning |
@@ -43,6 +43,10 @@ pub(super) fn conform(
     let expected =
         |kind: &str| ShapeError { path: path.to_owned(), problem: format!("error.expected.{kind}") };
     match (template, value) {
+        // The stored definition is parsed for each list, and nested objects grow a hundredfold then.
+        (Value::Null, Value::Object(_) | Value::Array(_)) if !is_small_and_flat(value) => {
+            Err(ShapeError { path: path.to_owned(), problem: "has too many or nested fields".to_owned() })
+        }
         (Value::Null, _) | (Value::Bool(_), Value::Bool(_)) | (Value::String(_), Value::String(_)) => {
             Ok(value.clone())
         }
@@ -69,6 +73,12 @@ pub(super) fn conform(
         (Value::Array(_), _) => Err(expected("jsarray")),
         (Value::Object(_), _) => Err(expected("jsobject")),
     }
+}
+
+fn is_small_and_flat(value: &Value) -> bool {
+    const MAX_FIELDS: usize = 4;
+    let is_scalar = |field: &Value| !field.is_object() && !field.is_array();
+    value.as_object().is_some_and(|object| object.len() <= MAX_FIELDS && object.values().all(is_scalar))
 }
 
 fn conform_object(

@@ -70,8 +70,9 @@ use api::cluster::ClusterUpdate;
 use api::job_file::JobId;
 use libactor::{Machine, Random, RequestId, Time, Timers};
 use protocol::messages::Call;
+use protocol::rate_budget::RateBudgets;
 use protocol::recovery::Work;
-use protocol::{FrameworkId, FrameworkInfo};
+use protocol::{FrameworkId, FrameworkInfo, TeamName};
 use scheduler_driver::core::Callback;
 
 pub(crate) use admission::merge;
@@ -238,6 +239,10 @@ pub struct Jobs {
     serves_admin: bool,
     /// The unfinished deployment of each service that has one.
     deployment_ids: BTreeMap<JobId, JobId>,
+    /// The deployments that may have finished, because they are new or one of their services has changed.
+    changed_deployments: BTreeSet<JobId>,
+    /// The schedules of each team that the runs of their parents have notified.
+    dependent_runs: RateBudgets<TeamName>,
     /// The version of the last launch, so that an array does not hash its description for each task.
     last_work: Work,
     stored_bytes: u64,
@@ -289,6 +294,8 @@ impl Jobs {
             is_due: true,
             serves_admin: false,
             deployment_ids: BTreeMap::new(),
+            changed_deployments: BTreeSet::new(),
+            dependent_runs: RateBudgets::default(),
             last_work: Work::default(),
             stored_bytes: 0,
             masters_protocol: protocol::version::PROTOCOL,
@@ -467,6 +474,7 @@ impl Machine for Jobs {
             self.volume_view().check_volume_hosts();
         }
         self.check_posts();
+        self.check_deployments();
         self.tables.check_elements();
         self.events.check_events(&self.tables);
         self.tables.check_environments();

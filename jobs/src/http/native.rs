@@ -123,7 +123,14 @@ impl Caller<'_> {
             let is_listed = self.jobs.tables().jobs[name].ended_at.is_none()
                 && self.jobs.current(name).spec.kind() == JobKind::Service
                 && self.is_visible(name);
-            if is_listed { self.jobs.try_view(|| views::endpoints(self.jobs, name)) } else { None }
+            if !is_listed {
+                return None;
+            }
+            let mut service = self.jobs.try_view(|| views::endpoints(self.jobs, name))?;
+            if !query.all_teams {
+                service.labels.clone_from(&self.jobs.current(name).spec.task.labels);
+            }
+            Some(service)
         };
         if let Some(name) = &query.name {
             return Ok(self.find(name)?.iter().filter_map(describe).collect());

@@ -311,3 +311,17 @@ fn name_in_another_team_does_not_capture_a_number() {
     cluster.jobs.submit(vec![decoy]).unwrap();
     assert_eq!(cluster.get::<JobSummary>(jobs::SUMMARY, "name=1").name.base(), "a");
 }
+
+#[test]
+fn load_balancers_get_only_the_labels_that_they_read() {
+    let cluster = &mut ModelCluster::new(1);
+    let labels = "type='service';command='x';labels={note='x',HAPROXY_APP_ID='x',HAPROXY_GROUP='external'";
+    submit_all(cluster, "a", &format!("{labels},HAPROXY_0_MODE='http'}};ports=[{{}}]"));
+    submit_all(cluster, "b", &format!("{labels}}}"));
+    submit_all(cluster, "c", &format!("{labels},MESETA_INGRESS='false'}};ports=[{{}}]"));
+    let services: [ServiceEndpoints; 3] = cluster.get(jobs::ENDPOINTS, "all_teams=true");
+    let names = services.map(|service| Vec::from_iter(service.labels.into_keys()).join(" "));
+    assert_eq!(names, ["HAPROXY_0_MODE HAPROXY_GROUP", "", "MESETA_INGRESS"]);
+    let [service]: [ServiceEndpoints; 1] = cluster.get(jobs::ENDPOINTS, "name=b");
+    assert_eq!(service.labels.len(), 3);
+}

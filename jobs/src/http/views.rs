@@ -215,6 +215,7 @@ fn address(jobs: &Jobs, name: &JobId, task: &Attempt, mut position: usize) -> Op
     Some(SocketAddr::new(task.container_ip?.into(), port.inner_number()?))
 }
 
+/// Describes a service with only the labels that load balancers read, because they ask several times a second.
 pub(crate) fn endpoints(jobs: &Jobs, name: &JobId) -> ServiceEndpoints {
     let version = jobs.current(name);
     let spec = &version.spec;
@@ -247,7 +248,7 @@ pub(crate) fn endpoints(jobs: &Jobs, name: &JobId) -> ServiceEndpoints {
         name: name.clone(),
         scaling,
         version: version.number,
-        labels: spec.task.labels.clone(),
+        labels: spec.balancer_labels().map(|(name, value)| (name.clone(), value.clone())).collect(),
         ports,
         tasks,
     }

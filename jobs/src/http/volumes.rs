@@ -87,13 +87,20 @@ impl Caller<'_> {
 
     /// Applies the rules with which an agent protects the files of a volume.
     fn may_use_files(&self, volume: &VolumeSummary) -> Result<(), Refusal> {
+        self.may_use_volume(volume)?;
+        self.may_use_files_of(&self.jobs.jobs_of_volume(volume)?, &volume.team)
+    }
+
+    fn may_use_volume(&self, volume: &VolumeSummary) -> Result<(), Refusal> {
         self.require(ActionKind::Deploy, None, &volume.team)?;
         self.require(ActionKind::RegisterFramework, Some(volume.address.role.as_str()), &volume.team)?;
-        self.may_replace_creator(&volume.team, volume.creator.as_deref())?;
-        for job in self.jobs.jobs_of_volume(volume)? {
-            if user_of(None, &self.jobs.current(&job).spec.task.user) == AGENT_USER {
-                self.require(ActionKind::RunTask, Some(AGENT_USER), &volume.team)?;
-            }
+        self.may_replace_creator(&volume.team, volume.creator.as_deref())
+    }
+
+    /// Checks that the client may use the agent's account, if one of these jobs writes its files under that account.
+    fn may_use_files_of(&self, jobs: &[JobId], team: &TeamName) -> Result<(), Refusal> {
+        if jobs.iter().any(|job| user_of(None, &self.jobs.current(job).spec.task.user) == AGENT_USER) {
+            self.require(ActionKind::RunTask, Some(AGENT_USER), team)?;
         }
         Ok(())
     }
@@ -116,10 +123,13 @@ impl Caller<'_> {
         self.may_use_files(&volume)?;
         if request.step == ReplacementStep::Start {
             let step = ReplacementStep::Plan;
-            for pair in
-                self.jobs.replace_volume(&volume, &ReplacementRequest { step, ..request.clone() })?.volumes
-            {
-                self.may_use_files(&pair.old)?;
+            let mut plan =
+                self.jobs.replace_volume(&volume, &ReplacementRequest { step, ..request.clone() })?;
+            // The jobs of a replacement that has started earlier may have been removed since.
+            plan.jobs.retain(|job| self.jobs.tables().jobs.contains_key(job));
+            self.may_use_files_of(&plan.jobs, &volume.team)?;
+            for pair in plan.volumes {
+                self.may_use_volume(&pair.old)?;
                 self.require(ActionKind::DestroyVolume, pair.old.creator.as_deref(), &pair.old.team)?;
             }
         }

@@ -12,6 +12,8 @@ pub(crate) const REPORT_LIFETIME: Duration = Duration::from_secs(10);
 pub(crate) const MAX_COPIES: usize = 1000;
 /// Maximum number of a team's addresses. HAProxy compares the requests for other teams with them too.
 pub(crate) const MAX_TEAM_ADDRESSES: usize = 2000;
+/// Maximum size of a team's routes and labels for load balancers, in bytes. Each copy reads them in each poll.
+pub(crate) const MAX_TEAM_ROUTE_BYTES: usize = 1 << 20;
 /// Number of a job's addresses after which its other host names are not listed.
 pub(crate) const MAX_ADDRESSES: usize = 1024;
 /// Interval in which the scheduler checks whether a stopping instance has finished its streams.
@@ -21,6 +23,8 @@ pub(crate) const STREAM_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(30);
 /// Maximum number of previous processes of HAProxy that still have connections.
 pub(crate) const MAX_DRAINING: usize = 128;
+/// Maximum memory of these processes together, in bytes. The ingress's job has 4 GB, also for the newest process.
+pub(crate) const MAX_DRAINING_BYTES: u64 = 3 << 30;
 /// Maximum number of client connections of one process.
 pub(crate) const MAX_CONNECTIONS: u64 = 30_000;
 /// Maximum number of these connections from one public address.
@@ -35,6 +39,14 @@ pub(crate) const BACKLOG: u32 = 4096;
 pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time before a failed reload is repeated.
 pub(crate) const RELOAD_PAUSE: Duration = Duration::from_secs(2);
+/// Number of reloads that a team can cause without a delay.
+pub(crate) const RELOAD_BURST: u32 = 10;
+/// Time after which a team can cause one more reload.
+pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
+/// Maximum number of runs of HAProxy that check certificates in one round. It suffices to bisect 30,000 of them.
+pub(crate) const MAX_CERTIFICATE_CHECKS: usize = 17;
+/// Time after a rejected certificate for which the other certificates of its team are not checked.
+pub(crate) const REJECTION_PAUSE: Duration = Duration::from_secs(2);
 
 /// Time over which a copy averages the requests of a service.
 pub(crate) const TRAFFIC_WINDOW: Duration = Duration::from_secs(10);

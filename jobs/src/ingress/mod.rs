@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | [`balancer`] | each copy | the exchange with the leader |
 //! | `routing`, `haproxy` | each copy | the served ports and HAProxy's configuration, as plain functions |
-//! | `proxy`, `sockets`, `key_files` | each copy | reloads, and the descriptors that HAProxy inherits |
+//! | `proxy`, `reloads`, `sockets`, `key_files` | each copy | reloads, and the descriptors that HAProxy inherits |
 //! | [`process`] | each copy | one HAProxy with its runtime API |
 //! | `traffic`, `waiting_room`, `slots` | each copy | the load for the autoscaler, and the requests for sleeping services |
 //! | [`certificates`] | the leader | ACME, the authority for routes, and certificates from secrets |
@@ -16,6 +16,7 @@ mod key_files;
 pub(crate) mod limits;
 pub mod process;
 mod proxy;
+mod reloads;
 mod routing;
 pub mod settings;
 mod slots;

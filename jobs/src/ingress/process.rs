@@ -19,11 +19,13 @@ use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
 use nix::unistd::{Pid, Uid, setgid, setgroups, setuid};
+use protocol::TeamName;
 use protocol::directory::PROXY_USER;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::haproxy::slot_count;
 use super::limits::{COMMAND_TIMEOUT, KEEP_ALIVE, MAX_CONNECTIONS, MAX_THREADS};
+use super::reloads::{ReloadCauses, RetiredLoad};
 use super::routing::{BackendPool, Routing};
 use super::settings::BalancerSettings;
 use super::sockets::make_inheritable;
@@ -130,6 +132,13 @@ pub(super) fn check(program: &str, sections: &str) -> Result<(), ProxyError> {
     }
 }
 
+/// Returns the memory that a process shares with no other, unless the process has ended.
+pub(super) fn private_memory_bytes(pid: u32) -> Option<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let value = status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;
+    Some(value.trim_end_matches("kB").trim().parse::<u64>().ok()? << 10)
+}
+
 /// A line of HAProxy's statistics.
 #[derive(Clone, Debug)]
 pub(super) struct StatRow {
@@ -231,11 +240,14 @@ pub(super) struct ProxyProcess {
     /// The socket through which HAProxy has received that connection. It has no name that others could connect to.
     _connector: UnixStream,
     backends: BTreeMap<String, BackendSlots>,
+    /// The owners of the backends.
+    teams: BTreeMap<String, TeamName>,
     /// The result of the last [`Self::read_statistics`].
     pub(super) rows: Vec<StatRow>,
     /// The total of each backend at the last sample of the traffic.
     pub(super) counted: BTreeMap<String, u64>,
     retired_at: Option<Time>,
+    retired_by: ReloadCauses,
 }
 
 impl ProxyProcess {
@@ -283,9 +295,11 @@ impl ProxyProcess {
             api,
             _connector: connector,
             backends,
+            teams: routing.pools.iter().map(|pool| (pool.name.clone(), pool.service.name.team())).collect(),
             rows: Vec::new(),
             counted: BTreeMap::new(),
             retired_at: None,
+            retired_by: ReloadCauses::new(),
         };
         process.execute("prompt").await?;
         tracing::info!(pid = process.child.id(), backends = routing.pools.len(), "HAProxy reloaded");
@@ -306,20 +320,33 @@ impl ProxyProcess {
         tokio::time::timeout(COMMAND_TIMEOUT, exchange).await?
     }
 
-    /// Applies the instances of all pools. Returns `false` if that needs a reload.
-    pub(super) async fn set_instances(&mut self, routing: &Routing<'_>) -> io::Result<bool> {
-        let mut fits = true;
-        for BackendPool { name, port, .. } in &routing.pools {
+    /// Applies the instances of all pools. Returns the teams whose instances need a reload.
+    pub(super) async fn set_instances(&mut self, routing: &Routing<'_>) -> io::Result<ReloadCauses> {
+        let mut crowded = ReloadCauses::new();
+        for BackendPool { name, service, port, .. } in &routing.pools {
             let Some(backend) = self.backends.get_mut(name) else { continue };
             let commands = backend.assign(name, &port.addresses);
             let enabled = backend.enabled();
-            fits &= port.addresses.iter().all(|address| enabled.contains(address));
+            if !port.addresses.iter().all(|address| enabled.contains(address)) {
+                crowded.insert(Some(service.name.team()));
+            }
             for command in commands {
                 let response = self.execute(&command).await?;
                 tracing::debug!(command, response, "server changed");
             }
         }
-        Ok(fits)
+        Ok(crowded)
+    }
+
+    /// Disables the instances of the pools that no longer exist. Their addresses may pass to other jobs.
+    pub(super) async fn empty_removed_pools(&mut self, routing: &Routing<'_>) -> io::Result<()> {
+        let present: BTreeSet<&String> = routing.pools.iter().map(|pool| &pool.name).collect();
+        let removed = self.backends.iter_mut().filter(|(name, _)| !present.contains(name));
+        let commands: Vec<String> = removed.flat_map(|(name, backend)| backend.assign(name, &[])).collect();
+        for command in commands {
+            self.execute(&command).await?;
+        }
+        Ok(())
     }
 
     pub(super) async fn read_statistics(&mut self) -> io::Result<()> {
@@ -344,6 +371,22 @@ impl ProxyProcess {
         self.count("BACKEND")
     }
 
+    /// Returns the cost and the users of a retired process.
+    pub(super) fn load(&self) -> RetiredLoad {
+        let mut streams = BTreeMap::new();
+        for row in self.rows.iter().filter(|row| row.server == "BACKEND" && row.open > 0) {
+            if let Some(team) = self.teams.get(&row.proxy) {
+                *streams.entry(team.clone()).or_default() += row.open;
+            }
+        }
+        RetiredLoad {
+            retired_at: self.retired_at.unwrap_or_default(),
+            causes: self.retired_by.clone(),
+            streams,
+            memory_bytes: private_memory_bytes(self.child.id()).unwrap_or(0),
+        }
+    }
+
     pub(super) fn reaches(&self, backend: &str) -> bool {
         self.backends.get(backend).is_some_and(|backend| backend.slots.iter().any(|slot| slot.is_up))
     }
@@ -361,7 +404,8 @@ impl ProxyProcess {
     }
 
     /// Lets the process finish its connections, and accept no further ones.
-    pub(super) fn retire(&mut self, now: Time) {
+    pub(super) fn retire(&mut self, causes: ReloadCauses, now: Time) {
+        self.retired_by = causes;
         self.retired_at = Some(now);
         if let Err(error) = kill(Pid::from_raw(self.child.id().cast_signed()), Signal::SIGUSR1) {
             tracing::warn!(%error, pid = self.child.id(), "cannot stop HAProxy");

@@ -7,18 +7,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use api::ingress::{HTTP_PORT, HTTPS_PORT, IngressInstructions, IngressReport, ServedPort, ServedService};
+use api::job_file::JobId;
 use api::jobs::ServiceEndpoints;
 use libactor::Time;
+use protocol::TeamName;
 
 use super::haproxy::{BoundPort, ProxyFrontends, ServerLines, configuration};
-use super::key_files::KeyFiles;
-use super::limits::{MAX_DRAINING, RELOAD_PAUSE};
+use super::key_files::{KeyFiles, check_files};
+use super::limits::RELOAD_PAUSE;
 use super::process::{ProxyError, ProxyProcess};
+use super::reloads::{ReloadCauses, ReloadPacing, TeamLayouts, process_to_kill};
 use super::routing::{BackendPool, Routing};
 use super::settings::BalancerSettings;
 use super::sockets::{PortUse, ProxySockets};
 use super::traffic::TrafficMeter;
 use super::waiting_room::WaitingRooms;
+use crate::launch::stable_hash;
 
 /// The ports after an attempt to open all of them.
 #[derive(Default)]
@@ -41,11 +45,47 @@ pub(super) struct Haproxy<'a> {
     active: Option<ProxyProcess>,
     /// The configuration of that process, without its servers.
     layout: String,
+    /// The teams whose instances do not fit into that process.
+    crowded: ReloadCauses,
+    /// The teams whose changes wait for a reload.
+    delayed: ReloadCauses,
+    /// The revision of the certificates in that process.
+    revision: Option<u64>,
+    /// The names for which that process has certificates.
+    secured: BTreeSet<String>,
+    pacing: ReloadPacing,
     draining: Vec<ProxyProcess>,
     next_reload: Time,
     warnings: BTreeSet<String>,
     /// The state after the last update.
     pub(super) report: IngressReport,
+}
+
+/// Returns a hash of all that each team contributes to the configuration, except its instances.
+pub(super) fn team_layouts(
+    routing: &Routing<'_>,
+    frontends: &ProxyFrontends,
+    keys: &KeyFiles,
+) -> TeamLayouts {
+    let shared_ports = [&frontends.http, &frontends.https].map(|port| port.as_ref().map(|port| port.number));
+    let mut layouts = TeamLayouts::new();
+    let mut add = |team: TeamName, text: &str| {
+        let hash = layouts.entry(team).or_default();
+        *hash = hash.wrapping_add(stable_hash(text));
+    };
+    add(TeamName::default(), &format!("{shared_ports:?} {:?}", frontends.thumbprint));
+    for pool in &routing.pools {
+        let BackendPool { name, service, rules, own_port, waiting_room, port: _ } = pool;
+        let is_open = own_port.is_some_and(|number| frontends.own.contains_key(&number));
+        let waiting_room = waiting_room.filter(|_| pool.start_timeout().is_some());
+        let mut text = format!("{name} {rules:?} {own_port:?} {is_open} {waiting_room:?} {}", pool.is_http());
+        for name in pool.certificate_names() {
+            text += keys.text(&name).map_or("", String::as_str);
+            text += if frontends.acme_hosts.contains(&name) { "acme" } else { "-" };
+        }
+        add(service.name.team(), &text);
+    }
+    layouts
 }
 
 impl<'a> Haproxy<'a> {
@@ -58,6 +98,11 @@ impl<'a> Haproxy<'a> {
             traffic: TrafficMeter::default(),
             active: None,
             layout: String::new(),
+            crowded: ReloadCauses::new(),
+            delayed: ReloadCauses::new(),
+            revision: None,
+            secured: BTreeSet::new(),
+            pacing: ReloadPacing::default(),
             draining: Vec::new(),
             next_reload: Time::default(),
             warnings: BTreeSet::new(),
@@ -88,6 +133,8 @@ impl<'a> Haproxy<'a> {
                         self.report.copy.version = instructions.version;
                     }
                     warnings.extend(ports.own_problems.into_values());
+                    let delayed = self.delayed.iter().flatten();
+                    warnings.extend(delayed.map(|team| format!("delaying frequent reloads team={team}")));
                 }
                 Err(error) => {
                     self.fail(&error, now);
@@ -110,8 +157,9 @@ impl<'a> Haproxy<'a> {
 
     async fn follow_instances(&mut self, routing: &Routing<'_>) -> io::Result<()> {
         let Some(active) = &mut self.active else { return Ok(()) };
-        if !active.set_instances(routing).await? {
-            self.layout.clear();
+        self.crowded = active.set_instances(routing).await?;
+        if !self.delayed.is_empty() {
+            active.empty_removed_pools(routing).await?;
         }
         active.read_statistics().await
     }
@@ -124,19 +172,37 @@ impl<'a> Haproxy<'a> {
         now: Time,
     ) -> Result<OpenedPorts, ProxyError> {
         if let Some(bundle) = &instructions.certificates {
-            self.keys.update(&self.settings.haproxy, bundle)?;
+            let check = |paths: &[String]| check_files(&self.settings.haproxy, paths);
+            self.keys.update(bundle, &routing.teams_of_certificates(), now, check)?;
         }
         let ports = self.open_ports(routing, instructions);
         let layout = configuration(routing, &ports.frontends, ServerLines::Omitted);
+        let of_teams = team_layouts(routing, &ports.frontends, &self.keys);
+        let mut causes = self.pacing.changed_teams(&of_teams);
+        causes.extend(self.crowded.iter().cloned());
+        if causes.is_empty() {
+            causes.insert(None);
+        }
+        self.delayed.clear();
         if self.sockets.is_empty() {
-            self.retire(now);
-        } else if self.active.is_none() || layout != self.layout {
+            self.retire(causes, now);
+        } else if self.active.is_none() || layout != self.layout || !self.crowded.is_empty() {
+            if self.active.is_some() && !self.pacing.permits(&causes, now) {
+                self.delayed = causes;
+                return Ok(ports);
+            }
             let sections = configuration(routing, &ports.frontends, ServerLines::Included);
             let process = ProxyProcess::start(self.settings, &sections, routing).await?;
-            self.retire(now);
+            if self.active.is_some() {
+                self.pacing.charge(&causes, now);
+            }
+            self.retire(causes, now);
             self.active = Some(process);
             self.layout = layout;
         }
+        self.pacing.set_applied(of_teams);
+        self.revision = self.keys.revision;
+        self.secured = self.keys.names();
         Ok(ports)
     }
 
@@ -197,11 +263,15 @@ impl<'a> Haproxy<'a> {
         report.copy.http_port = ports.frontends.http.as_ref().map(|port| port.number);
         report.copy.https_port = ports.frontends.https.as_ref().map(|port| port.number);
         report.copy.problem.clone_from(&ports.shared_problem);
-        report.revision = self.keys.revision;
-        report.secured = self.keys.names();
+        report.revision = self.revision;
+        report.secured.clone_from(&self.secured);
         report.rejected = self.keys.rejected.keys().cloned().collect();
-        report.services.clear();
-        for service in services.iter().filter(|service| !service.ports.is_empty()) {
+        // The routes of a delayed team are not in effect yet.
+        let is_delayed = |name: &JobId| self.delayed.contains(&Some(name.team()));
+        report.services.retain(|name, _| is_delayed(name));
+        for service in
+            services.iter().filter(|service| !service.ports.is_empty() && !is_delayed(&service.name))
+        {
             report
                 .services
                 .insert(service.name.clone(), ServedService { version: service.version, ports: Vec::new() });
@@ -215,6 +285,9 @@ impl<'a> Haproxy<'a> {
                     Some(format!("uses the port {number} for another service"))
                 }
             });
+            if is_delayed(&service.name) {
+                continue;
+            }
             let is_reachable = self.active.as_ref().is_some_and(|active| active.reaches(name));
             report.services.entry(service.name.clone()).or_default().ports.push(ServedPort {
                 index: rules.index,
@@ -224,9 +297,10 @@ impl<'a> Haproxy<'a> {
         }
     }
 
-    fn retire(&mut self, now: Time) {
+    fn retire(&mut self, causes: ReloadCauses, now: Time) {
+        self.crowded.clear();
         if let Some(mut process) = self.active.take() {
-            process.retire(now);
+            process.retire(causes, now);
             self.draining.push(process);
         }
     }
@@ -234,7 +308,7 @@ impl<'a> Haproxy<'a> {
     /// Closes all ports. The open connections continue.
     pub(super) fn stop_accepting(&mut self, now: Time) {
         self.sockets.close_unused();
-        self.retire(now);
+        self.retire(ReloadCauses::new(), now);
     }
 
     /// Follows the previous processes, and returns the number of their streams.
@@ -244,13 +318,11 @@ impl<'a> Haproxy<'a> {
                 self.draining.push(process);
             }
         }
-        if self.draining.len() > MAX_DRAINING {
-            // The sort is stable, so that many reloads do not displace an old stream by equally busy new processes.
-            self.draining.sort_by_key(|process| std::cmp::Reverse(process.streams()));
-            self.draining.truncate(MAX_DRAINING);
-            tracing::warn!(
-                "too many previous processes of HAProxy have connections; killed the least busy one"
-            );
+        let mut loads: Vec<_> = self.draining.iter().map(ProxyProcess::load).collect();
+        while let Some(position) = process_to_kill(&loads, now) {
+            let load = loads.remove(position);
+            self.draining.remove(position);
+            tracing::warn!(?load, "previous processes of HAProxy exceed their limits; killed one");
         }
         let processes = self.active.iter().chain(&self.draining);
         self.report.in_use = processes.flat_map(|process| process.instances_in_use(now)).collect();

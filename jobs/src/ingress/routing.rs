@@ -1,11 +1,12 @@
 //! The ports that one load balancer serves.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use api::job_file::PortBalancing;
 use api::jobs::{ServiceEndpoints, ServicePort};
+use protocol::TeamName;
 
 /// The group for services on the internet. Source: marathon-lb.
 const EXTERNAL_GROUP: &str = "external";
@@ -47,6 +48,11 @@ impl BackendPool<'_> {
     /// Returns the time for which a request waits for an instance, if the service may sleep.
     pub(super) fn start_timeout(&self) -> Option<Duration> {
         self.service.scaling?.start_timeout_ms.map(Duration::from_millis)
+    }
+
+    /// Returns the names under which the pool may get certificates.
+    pub(super) fn certificate_names(&self) -> impl Iterator<Item = String> {
+        self.rules.route.host_names().into_iter().chain(self.own_port.map(super::port_certificate_name))
     }
 
     pub(super) fn is_http(&self) -> bool {
@@ -107,6 +113,16 @@ impl<'a> Routing<'a> {
     /// Reports whether any port is served by its host names.
     pub(super) fn has_hosts(&self) -> bool {
         self.pools.iter().any(|pool| !pool.rules.route.hosts.is_empty())
+    }
+
+    /// Returns the owners of the names that may have certificates.
+    pub(super) fn teams_of_certificates(&self) -> BTreeMap<String, TeamName> {
+        let mut teams = BTreeMap::new();
+        for pool in &self.pools {
+            let team = pool.service.name.team();
+            teams.extend(pool.certificate_names().map(|name| (name, team.clone())));
+        }
+        teams
     }
 
     /// Returns the pool that gets the connections to a port.

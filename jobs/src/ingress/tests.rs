@@ -4,7 +4,10 @@ use api::jobs::ServiceEndpoints;
 use serde_json::{Value, json};
 
 use super::haproxy::{BoundPort, ProxyFrontends, ServerLines, configuration};
-use super::process::{BackendSlots, locate_in};
+use super::key_files::KeyFiles;
+use super::process::{BackendSlots, locate_in, private_memory_bytes};
+use super::proxy::team_layouts;
+use super::reloads::ReloadPacing;
 use super::routing::{Routing, ServedGroups};
 
 fn service(name: &str, labels: &Value, route: &Value) -> ServiceEndpoints {
@@ -85,4 +88,24 @@ fn ingress_publishes_no_internal_group() {
         let services = [service("web", &json!({ "HAPROXY_GROUP": groups }), &json!({ "hosts": ["a"] }))];
         assert_eq!(Routing::new(&services, ServedGroups::Public).pools.len(), count, "{groups}");
     }
+}
+
+#[test]
+fn memory_of_a_process_is_measured_in_bytes() {
+    let block = std::hint::black_box(vec![1_u8; 8 << 20]);
+    assert!(private_memory_bytes(std::process::id()).unwrap() >= block.len() as u64);
+}
+
+#[test]
+fn reload_is_charged_to_the_team_whose_route_has_changed() {
+    let keys = KeyFiles::new().unwrap();
+    let layouts = |path: &str| {
+        let routed =
+            |name, path| service(name, &json!({}), &json!({ "hosts": ["a.example"], "paths": [path] }));
+        let services = [routed("web@bob", "/"), routed("web@eve", path)];
+        team_layouts(&Routing::new(&services, ServedGroups::Public), &ProxyFrontends::default(), &keys)
+    };
+    let mut pacing = ReloadPacing::default();
+    pacing.set_applied(layouts("/a"));
+    assert_eq!(pacing.changed_teams(&layouts("/b")), ["eve".parse().ok()].into());
 }

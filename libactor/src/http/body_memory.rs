@@ -1,12 +1,16 @@
-//! The memory for the body of one request.
+//! The memory for the bodies of one request and its response.
 
 use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::head::RequestError;
-use super::{HttpLimits, StatusCode};
+use super::{HttpBody, HttpLimits, HttpResponse, Method, StatusCode};
+use crate::limits::{HTTP_LARGE_BODY_BYTES, SHARE_RESPONSES_FACTOR};
 use crate::net::shares::Charge;
+
+/// Size of the responses that can confirm a change, in bytes. Larger ones answer reads.
+const MAX_UNCHARGED_BYTES: usize = 512 << 10;
 
 /// The bytes of a body that count against the share of its client. Dropping this releases them.
 #[derive(Default)]
@@ -57,4 +61,29 @@ impl ChargedBytes {
     pub(super) fn release(&mut self) {
         self.taken = None;
     }
+}
+
+/// Counts a large response against the share of its client until it is sent. Returns the response, or a rejection if
+/// the client has too many unread ones. A request other than GET may have had an effect, so it still gets a
+/// response of moderate size.
+pub(super) fn charge_response(
+    charge: &mut Charge,
+    limits: &HttpLimits,
+    method: &Method,
+    response: HttpResponse,
+) -> HttpResponse {
+    let bytes = match &response.body {
+        HttpBody::Full(body) if body.len() > HTTP_LARGE_BODY_BYTES => body.len(),
+        _ => return response,
+    };
+    let share_bytes = limits.body_bytes.saturating_mul(SHARE_RESPONSES_FACTOR);
+    let permits = u32::try_from(bytes.min(share_bytes)).unwrap_or(u32::MAX);
+    match charge.limit("responses", share_bytes).try_acquire_many_owned(permits) {
+        Ok(permit) => charge.hold(permit),
+        Err(_) if method == Method::GET || bytes > MAX_UNCHARGED_BYTES => {
+            return RequestError::from(ShareExceeded).into();
+        }
+        Err(_) => {}
+    }
+    response
 }

@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
-use super::body_memory::{ChargedBytes, ShareExceeded};
+use super::body_memory::{ChargedBytes, ShareExceeded, charge_response};
 use super::connection::HttpIo;
 use super::forward::OriginalClient;
 use super::gzip::{self, DecompressError};
@@ -195,7 +195,11 @@ async fn handle(
     let response = match read {
         Ok((segments, request, charged)) => {
             charge = charged;
-            route::serve_route(&server.node, &segments, request).await
+            let response = route::serve_route(&server.node, &segments, request).await;
+            match &mut charge {
+                Some(charge) => charge_response(charge, &server.limits, method, response),
+                None => response,
+            }
         }
         Err(NotRead::Unauthenticated(response)) => response,
         Err(NotRead::Invalid(rejection)) => {

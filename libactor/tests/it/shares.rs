@@ -85,6 +85,32 @@ async fn bodies_of_every_kind_are_charged_to_their_client() {
 }
 
 #[tokio::test]
+async fn unread_responses_are_charged_to_their_client() {
+    /// More than the buffers of two sockets hold.
+    const RESPONSE_BYTES: usize = 64 << 20;
+    local(async {
+        let node = server().await;
+        node.spawn_with("a", make(mpsc::channel(1).0), |install| {
+            install.route("/large", "responds at length", |_| async {
+                HttpResponse::text(StatusCode::OK, "x".repeat(RESPONSE_BYTES))
+            });
+        })
+        .unwrap();
+        let start = async |headers: &str| {
+            let mut client = Client::new(&node).await;
+            client.send(format!("GET /a/large HTTP/1.1\r\n{headers}\r\n")).await;
+            (client.head().await.status, client)
+        };
+        let (status, _unread) = start("").await;
+        assert_eq!(status, 200);
+        assert_eq!(start("").await.0, 429);
+        assert_eq!(ask(&node, post("large", "", b"")).await.status, 429);
+        assert_eq!(start("Authorization: alice\r\n").await.0, 200);
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn unanswered_requests_delay_only_the_messages_of_their_sender() {
     local(async {
         let node = server().await;

@@ -154,6 +154,11 @@ impl Master {
             }
             Call::Reconcile { tasks } => self.reconcile(turn, &id, tasks),
             Call::Message { agent_id, executor_id, data } => {
+                if !self.admit_message(turn, &id, data.len() + executor_id.as_str().len()) {
+                    let reason =
+                        "The frameworks of the team send too many messages; try again later".to_owned();
+                    return Some(Response::Rejected(RejectionKind::Forbidden, reason));
+                }
                 let Some(event) = self.event_for_message(&turn.subject, id, &agent_id, executor_id, data)
                 else {
                     let reason =

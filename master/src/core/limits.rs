@@ -79,6 +79,8 @@ pub const MAX_DEFERRED_ITEMS: usize = 100_000;
 pub const MAX_OWNERS_PER_FRAMEWORK: usize = 512;
 /// Components in the names of all roles of a team's framework. The allocator has a node for each. Not in Mesos.
 pub const MAX_ROLE_COMPONENTS: usize = 2_000;
+/// Roles of all frameworks of a team together. Each one can have filters on every agent. Not in Mesos.
+pub const MAX_ROLES_PER_TEAM: usize = 128;
 /// Roles with a weight. Not in Mesos.
 pub const MAX_WEIGHTS: usize = 10_000;
 /// Roles with a quota. Not in Mesos.
@@ -109,6 +111,10 @@ pub const MAX_GANGS: usize = 1_000;
 pub const MAX_GANGS_PER_TEAM: usize = 64;
 /// Different sizes among the members of a gang that name no agent. Each is compared with all agents. Not in Mesos.
 pub const MAX_GANG_SHAPES: usize = 8;
+/// Size of the resources of one member of a gang, in bytes: about 30 plain ones. Each is compared with all agents. Not in Mesos.
+pub const MAX_GANG_MEMBER_BYTES: usize = 4 << 10;
+/// Size of the different members of a gang together, in bytes. Not in Mesos.
+pub const MAX_GANG_BYTES: usize = 8 << 20;
 /// Visits of agents and tasks after which no further gang is planned in an allocation. Not in Mesos.
 pub const MAX_PLANNING_STEPS: usize = 500_000;
 /// Time for the answer to an offer, after which any planning framework can take its resources. Not in Mesos.

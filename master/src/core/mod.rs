@@ -263,7 +263,7 @@ impl Master {
     /// Applies what follows from any turn. `earlier` is the number of outputs before the turn.
     fn finish_turn(&mut self, turn: &mut Turn<'_>, earlier: usize) {
         self.finish_drains(turn);
-        self.permissions.limit_task_memory(&mut self.frameworks, turn);
+        self.permissions.limit_task_memory(&mut self.frameworks, &self.agents, turn);
         self.next_ticket = turn.next_ticket;
         self.apply_executor_limit(turn.now, &turn.out[earlier..]);
         self.record_changes(&turn.out[earlier..]);

@@ -57,6 +57,7 @@ use ::files::Files;
 use libactor::http::Readers;
 use libactor::shell::ShellHandle;
 use libactor::{Node, PendingRequests, RequestId};
+use protocol::rate_budget::RateBudgets;
 use tokio::sync::watch;
 
 use crate::core::{Input, RejectionKind, Response};
@@ -159,6 +160,8 @@ pub(crate) struct Api {
     pub(crate) web: WebSettings,
     pub(crate) rate_limits: Arc<RateLimits>,
     pub(crate) throttle: Mutex<CallThrottle>,
+    /// The changes of members that each manager of teams has requested.
+    pub(crate) member_changes: Mutex<RateBudgets<String>>,
     pub(crate) hooks: Hooks,
     pub(crate) replica: Arc<ReplicaRequests>,
     pub(crate) policy: SharedPolicy,
@@ -195,6 +198,7 @@ impl Api {
             live: LivePages::new(),
             rate_limits: site.rate_limits.clone(),
             throttle: Mutex::default(),
+            member_changes: Mutex::default(),
             web: site.web.clone(),
             hooks,
             files: site.files.clone(),

@@ -426,10 +426,11 @@ fn unlimited(mut space: Resource) -> Resource {
     space
 }
 
-/// Parses an executor, such as `e1{cpus:0.1}`.
+/// Parses an executor, such as `e1{cpus:0.1}`, or `e1!command{cpus:0.1}`.
 fn executor_info(word: &str) -> Result<ExecutorInfo, String> {
     let (executor_id, resources) = braced(word)?;
-    Ok(ExecutorInfo { resources, ..ExecutorInfo::new(executor_id, CommandInfo::shell("run")) })
+    let (executor_id, command) = executor_id.split_once('!').unwrap_or((executor_id, "run"));
+    Ok(ExecutorInfo { resources, ..ExecutorInfo::new(executor_id, CommandInfo::shell(command)) })
 }
 
 /// Parses a fault domain such as `region/zone`.

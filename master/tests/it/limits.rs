@@ -137,3 +137,90 @@ fn only_a_planning_framework_reserves_a_volume_without_a_limit() {
         assert!(output.contains(expected), "{output}");
     }
 }
+
+/// Returns a master with teams and an agent, whose next calls come from an ordinary user.
+fn ready_for_a_member() -> Script {
+    let mut script = Script::new();
+    let team = r#"policy {"create_team": {"name": "ml", "team": {"members": {"alice": "deploy"}}}}"#;
+    for line in [team, "a1 register h1 cpus:4;mem:1024", "as framework mallory"] {
+        script.feed(line).expect("a valid line");
+    }
+    script
+}
+
+#[test]
+fn messages_of_a_team_cannot_fill_the_link_to_an_agent() {
+    let mut script = ready_for_a_member();
+    script.feed("s1 subscribe").unwrap();
+    let flood = format!("s1 0000 message S0 e1 {}", "x".repeat(1 << 20));
+    let forwarded = (0..20).filter(|_| !script.feed(&flood).unwrap().is_empty()).count();
+    assert_eq!(forwarded, 8);
+    script.feed("as framework alice").unwrap();
+    script.feed("s2 subscribe").unwrap();
+    assert_eq!(script.feed("s2 0001 message S0 e1 hello").unwrap(), ["a1 <- message 0001/e1 hello"]);
+}
+
+#[test]
+fn invalid_ids_are_not_forwarded_to_agents() {
+    let mut script = ready();
+    let long = "x".repeat(10_000);
+    for line in [format!("s1 0000 shutdown {long} S0"), format!("s1 0000 ack S0 {long} u1")] {
+        assert_eq!(script.feed(&line), Ok(vec![]));
+    }
+}
+
+#[test]
+fn frameworks_of_a_team_share_a_limit_of_roles() {
+    let mut script = ready_for_a_member();
+    let roles = many(128, |number| format!("users/mallory/r{number}")).replace(' ', ",");
+    let first = script.feed(&format!("s1 subscribe roles={roles}")).unwrap().join("\n");
+    assert!(first.contains("subscribed 0000"), "{first}");
+    script.feed("s4 subscribe").unwrap();
+    let again = script.feed(&format!("s2 subscribe id=0000 roles={roles}")).unwrap().join("\n");
+    assert!(again.contains("subscribed 0000"), "{again}");
+    let second = script.feed(&format!("s3 subscribe roles={roles}")).unwrap().join("\n");
+    assert!(second.contains("257 roles together"), "{second}");
+}
+
+#[test]
+fn reconciliation_reports_a_running_task_once() {
+    let mut script = ready();
+    script.feed("s1 0000 accept O0 t1@S0{cpus:1}").unwrap();
+    assert_eq!(script.feed("s1 0000 reconcile t1 t1 t1").unwrap().len(), 1);
+}
+
+#[test]
+fn gang_with_thousands_of_resource_names_is_rejected() {
+    let mut script = Script::new();
+    script.feed("s1 subscribe meseta.gangs=true").unwrap();
+    let resources = many(1000, |number| format!("r{number}:1")).replace(' ', ";");
+    script.feed(&format!("s1 0000 request 1{{{resources}}}")).unwrap();
+    let explanation = script.feed("why 0000").unwrap().join("\n");
+    assert!(explanation.contains("name fewer resources"), "{explanation}");
+}
+
+#[test]
+fn descriptions_of_executors_are_charged_to_their_team() {
+    let mut script = Script::new();
+    let mut feed = |line: &str| script.feed(line).expect("a valid line").join("\n");
+    feed(
+        r#"policy {"update_team": {"name": "users", "expected": {}, "team": {"limits": {"stored_bytes": 10000}}}}"#,
+    );
+    feed("a1 register h1 cpus:4");
+    feed("as framework bob");
+    feed("s1 subscribe user=bob");
+    let command = "x".repeat(900_000);
+    let tasks = many(6, |number| format!("t{number}@S0{{cpus:0.1}}+e{number}!{command}{{cpus:0.1}}"));
+    feed(&format!("s1 0000 accept O0 {tasks} refuse=0s"));
+    let rejected = feed("s1 0000 accept O1 t@S0{cpus:0.1} refuse=600s");
+    assert!(rejected.contains("need too much of the master's memory"), "{rejected}");
+}
+
+#[test]
+fn size_of_a_group_is_checked_before_its_tasks_are_authorized() {
+    let mut script = ready_for_a_member();
+    script.feed("s1 subscribe user=root").unwrap();
+    let tasks = many(1_001, |number| format!("t{number}@S0{{cpus:0.001}}"));
+    let output = script.feed(&format!("s1 0000 accept O0 group+e1{{cpus:0.5;mem:64}} {tasks}")).unwrap();
+    assert!(output[0].contains("The group has 1001 tasks"), "{}", output[0]);
+}

@@ -34,6 +34,10 @@ pub(crate) const COPY_STALL: Duration = Duration::from_secs(300);
 pub(crate) const MAX_BACKUP_TIME: Duration = Duration::from_secs(6 * 3600);
 /// Maximum output of a command that writes no archive, in bytes. More is probably a dump, which would be lost.
 pub(crate) const MAX_COMMAND_OUTPUT: u64 = 1024;
+/// Factor by which an archive may exceed the size of its volume. A dump can be larger than the files of its database.
+pub(crate) const MAX_ARCHIVE_FACTOR: u64 = 4;
+/// Further size of an archive, in bytes, so that the headers and logs of a small volume fit.
+pub(crate) const ARCHIVE_ALLOWANCE_BYTES: u64 = 32 << 20;
 /// Size of the parts that masters exchange, in bytes. Larger ones would delay the messages of Raft.
 pub(crate) const PEER_PART_BYTES: usize = 512 << 10;
 /// Time for another master to store or read a part.

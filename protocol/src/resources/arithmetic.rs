@@ -3,7 +3,7 @@
 use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::sync::Arc;
 
-use super::{Resource, Resources};
+use super::{Ranges, Resource, Resources, Value};
 
 /// Minimum number of entries for which a sum sorts all entries once, instead of inserting them one by one.
 const MERGE_FROM: usize = 16;
@@ -26,6 +26,21 @@ fn search(entries: &[Resource], resource: &Resource) -> Result<usize, usize> {
     entries.binary_search_by(|have| have.compare_identity(resource))
 }
 
+/// Moves the ranges of entries with the same identity into the first one. Merging them one by one would copy the
+/// growing sum for each entry.
+fn gather_ranges(equal: &mut [Resource]) {
+    if equal.len() < 3 || !matches!(equal[0].value, Value::Ranges(_)) {
+        return;
+    }
+    let mut all = Vec::new();
+    for entry in equal.iter_mut() {
+        if let Value::Ranges(ranges) = &mut entry.value {
+            all.extend(std::mem::take(ranges).iter());
+        }
+    }
+    equal[0].value = Value::Ranges(Ranges::from_iter(all));
+}
+
 impl Resources {
     pub(super) fn entry(&self, resource: &Resource) -> Option<&Resource> {
         position(&self.0, resource).ok().map(|at| &self.0[at])
@@ -45,6 +60,9 @@ impl Resources {
     pub(super) fn canonical(mut entries: Vec<Resource>) -> Self {
         entries.retain(|entry| !entry.value.is_empty());
         entries.sort_by(Resource::compare_identity);
+        if entries.len() >= MERGE_FROM {
+            entries.chunk_by_mut(|one, next| one.compare_identity(next).is_eq()).for_each(gather_ranges);
+        }
         entries.dedup_by(|next, merged| {
             let same = next.compare_identity(merged).is_eq();
             if same {
@@ -149,5 +167,28 @@ impl<'a> std::iter::Sum<&'a Resources> for Resources {
             sum += next;
         }
         sum
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Merging one by one would take 10^10 steps.
+    #[test]
+    fn many_entries_of_ranges_are_merged_at_once() {
+        let ports: Resources = "ports:[1-1]".parse().unwrap();
+        let template = ports.iter().next().unwrap().clone();
+        let entry = move |first: u64| {
+            let ranges = (first..first + 10).map(|number| (number * 2, number * 2)).collect();
+            Resource { value: Value::Ranges(ranges), ..template.clone() }
+        };
+        let (sender, merged) = std::sync::mpsc::sync_channel(1);
+        std::thread::spawn(move || {
+            sender.send((0..50_000).map(|number| entry(number * 10)).collect()).is_ok()
+        });
+        let sum: Resources = merged.recv_timeout(std::time::Duration::from_secs(30)).unwrap();
+        assert_eq!(sum.len(), 1);
+        assert_eq!(sum.ranges("ports").len(), 500_000);
     }
 }

@@ -15,8 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub use image::{command_in_image, user_in_image};
-pub use pod::{api_container, api_container_id, group, group_member};
-pub use size::{framework_size, resources_size, task_record_size};
+pub use pod::{api_container, api_container_id, group, group_member, group_size};
+pub use size::{executor_size, framework_size, resources_size, task_record_size};
 
 use crate::gpus::{MAX_MODELS, WHOLE_GPU, is_part};
 pub use crate::invalid::Invalid;

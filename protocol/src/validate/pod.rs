@@ -31,16 +31,25 @@ pub fn group_member(task: &TaskInfo, executor: &ExecutorInfo) -> Result<(), Inva
 /// with each.
 ///
 /// # Errors
-/// If the group is too large, or is a pod without a main task.
-pub fn group(executor: &ExecutorInfo, tasks: &[TaskInfo]) -> Result<(), Invalid> {
+/// If the group is too large.
+pub fn group_size(executor: &ExecutorInfo, tasks: &[TaskInfo]) -> Result<(), Invalid> {
     if tasks.len() > MAX_TASKS_IN_GROUP {
         return invalid(format!("The group has {} tasks: at most {MAX_TASKS_IN_GROUP}", tasks.len()));
     }
+    size::group(executor, tasks)
+}
+
+/// Validates a task group as a whole.
+///
+/// # Errors
+/// If the group exceeds [`group_size`], or is a pod without a main task.
+pub fn group(executor: &ExecutorInfo, tasks: &[TaskInfo]) -> Result<(), Invalid> {
+    group_size(executor, tasks)?;
     let is_main = |task: &TaskInfo| task.supervision.member.purpose == Purpose::Main;
     if executor.is_default() && !tasks.is_empty() && !tasks.iter().any(is_main) {
         return invalid("The group has only init tasks and sidecars: add a main task".into());
     }
-    size::group(executor, tasks)
+    Ok(())
 }
 
 /// Validates the container of a default executor. Source of the messages: Mesos.

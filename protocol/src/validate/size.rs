@@ -66,7 +66,8 @@ pub fn framework_size(framework: &FrameworkInfo) -> usize {
         + labels(&framework.labels)
 }
 
-fn executor_size(executor: &ExecutorInfo) -> usize {
+/// Estimates the size of an executor's description without its resources, in bytes.
+pub fn executor_size(executor: &ExecutorInfo) -> usize {
     command(&executor.command)
         + text(executor.name.as_ref())
         + executor.data.len()

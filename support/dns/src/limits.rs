@@ -8,6 +8,10 @@ pub(crate) const CLASSIC_BYTES: u16 = 512;
 pub(crate) const EDNS_BYTES: u16 = 1232;
 /// Maximum size of a UDP message that is read, in bytes.
 pub(crate) const MAX_DATAGRAM_BYTES: usize = 4096;
+/// Maximum size of a query, in bytes. The longest name with padding and a signature needs less.
+pub(crate) const MAX_QUERY_BYTES: usize = EDNS_BYTES as usize;
+/// Maximum number of records in a query. A lookup has at most its options, a signature, and the serial of a zone.
+pub(crate) const MAX_QUERY_RECORDS: usize = 8;
 /// Time that a TCP client or a resolver has for one message.
 pub(crate) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time after which the next resolver is asked too. The first one should usually win, as it may know private names.

@@ -3,7 +3,7 @@
 use simple_dns::rdata::{OPT, RData, SOA};
 use simple_dns::{CLASS, Name, OPCODE, Packet, PacketFlag, ResourceRecord};
 
-use crate::limits::{CLASSIC_BYTES, EDNS_BYTES};
+use crate::limits::{CLASSIC_BYTES, EDNS_BYTES, MAX_QUERY_BYTES, MAX_QUERY_RECORDS};
 
 /// The protocol over which a query has arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,11 +31,17 @@ pub struct DnsQuery<'a> {
 }
 
 impl<'a> DnsQuery<'a> {
-    /// Reads a message, unless it is malformed or a response.
+    /// Reads a message, unless it is malformed, too large, or a response.
     pub fn parse(message: &'a [u8], transport: DnsTransport) -> Option<Self> {
+        // Each name can follow a chain of pointers through the whole message, so these checks precede the parser.
+        let (counts, _) = message.get(4..12)?.as_chunks::<2>();
+        let count = |section: usize| usize::from(u16::from_be_bytes(counts[section]));
+        let records = count(1) + count(2) + count(3);
+        if message.len() > MAX_QUERY_BYTES || count(0) != 1 || records > MAX_QUERY_RECORDS {
+            return None;
+        }
         let packet = Packet::parse(message).ok()?;
-        let is_query = !packet.has_flags(PacketFlag::RESPONSE) && packet.questions.len() == 1;
-        is_query.then_some(Self { packet, transport })
+        (!packet.has_flags(PacketFlag::RESPONSE)).then_some(Self { packet, transport })
     }
 
     /// Returns the name of the question in lower case, without the final dot.
@@ -96,4 +102,28 @@ pub fn authority(domain: &str, ttl: u32) -> ResourceRecord<'_> {
         minimum: ttl,
     };
     ResourceRecord::new(name, CLASS::IN, ttl, RData::SOA(soa))
+}
+
+#[cfg(test)]
+mod tests {
+    use simple_dns::{Question, TYPE};
+
+    use super::*;
+
+    #[test]
+    fn query_with_many_bytes_or_records_is_rejected() {
+        let is_accepted = |questions: usize, records: usize, padding: usize| {
+            let mut packet = Packet::new_query(1);
+            let question = Question::new(Name::new_unchecked("a"), TYPE::A.into(), CLASS::IN.into(), false);
+            packet.questions = vec![question; questions];
+            packet.additional_records = vec![authority("a", 1); records];
+            let mut message = packet.build_bytes_vec().unwrap();
+            message.resize(message.len().max(padding), 0);
+            DnsQuery::parse(&message, DnsTransport::Tcp).is_some()
+        };
+        assert!(is_accepted(1, MAX_QUERY_RECORDS, MAX_QUERY_BYTES));
+        assert!(!is_accepted(1, MAX_QUERY_RECORDS + 1, 0));
+        assert!(!is_accepted(1, 0, MAX_QUERY_BYTES + 1));
+        assert!(!is_accepted(0, 0, 0) && !is_accepted(2, 0, 0));
+    }
 }

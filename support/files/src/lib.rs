@@ -19,7 +19,8 @@
 //!
 //! A name that is not valid UTF-8 is shown with its invalid bytes as `%XX`, and can be requested like that.
 //!
-//! Files are read on blocking threads, [`limits::THREADS`] at a time; no actor waits for a disk.
+//! Files are read on blocking threads, [`limits::THREADS`] at a time, which take their [parties](Files::charged_to) in
+//! turn; no actor waits for a disk.
 //!
 //! Source: `files/files.hpp` and the `/files` endpoints of Mesos.
 
@@ -47,6 +48,7 @@ pub use http::{Endpoint, ReadQuery, install};
 pub use list::FileInfo;
 
 use libactor::sync::{read, write};
+use libactor::turns::Turns;
 use limits::{DOWNLOADS, THREADS, TIMEOUT};
 use roots::{ResolvedPath, Roots};
 
@@ -56,6 +58,9 @@ pub struct Files {
     shared: Arc<Shared>,
     redirect: Option<Redirect>,
     rights: Option<Arc<dyn ReadRights>>,
+    threads: Turns<Option<Arc<str>>>,
+    /// The party in whose turn files are read.
+    party: Option<Arc<str>>,
 }
 
 /// The rights of one client, which are fewer than those of this process.
@@ -75,7 +80,6 @@ pub type Redirect = fn(&Path, &str) -> Result<String, FilesError>;
 #[derive(Debug)]
 struct Shared {
     roots: RwLock<Roots>,
-    threads: Arc<Semaphore>,
     downloads: Arc<Semaphore>,
     /// Name of the files that lists omit.
     hidden_name: Option<&'static str>,
@@ -99,13 +103,27 @@ impl Files {
     }
 
     fn create(hidden_name: Option<&'static str>) -> Self {
-        let shared = Shared {
-            hidden_name,
-            roots: RwLock::default(),
-            threads: Arc::new(Semaphore::new(THREADS)),
-            downloads: Arc::new(Semaphore::new(DOWNLOADS)),
-        };
-        Self { shared: Arc::new(shared), redirect: None, rights: None }
+        let shared =
+            Shared { hidden_name, roots: RwLock::default(), downloads: Arc::new(Semaphore::new(DOWNLOADS)) };
+        Self {
+            shared: Arc::new(shared),
+            redirect: None,
+            rights: None,
+            threads: Turns::new(THREADS, THREADS),
+            party: None,
+        }
+    }
+
+    /// Creates an empty set with the settings and the threads of this one.
+    #[must_use]
+    pub fn without_attachments(&self) -> Self {
+        Self { shared: Self::create(self.shared.hidden_name).shared, ..self.clone() }
+    }
+
+    /// Returns the same set for a party, such as a team. Slow files of one party do not delay the other parties.
+    #[must_use]
+    pub fn charged_to(self, party: &str) -> Self {
+        Self { party: Some(party.into()), ..self }
     }
 
     /// Passes the path of each request to a function first. Its result cannot lead outside of the attached directory.
@@ -247,9 +265,8 @@ impl Files {
         &self,
         work: impl FnOnce() -> Result<T, FilesError> + Send + 'static,
     ) -> Result<T, FilesError> {
-        let threads = self.shared.threads.clone();
         let done = async {
-            let turn = threads.acquire_owned().await.expect("the semaphore is never closed");
+            let turn = self.threads.acquire(self.party.clone()).await;
             let thread = tokio::task::spawn_blocking(move || {
                 let _turn = turn;
                 work()

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use super::family::descriptions::DescriptionsTooLarge;
 use super::family::error::InheritError;
 use super::sandbox::SandboxError;
 use crate::fetcher::message::FetchError;
@@ -62,6 +63,8 @@ pub(super) enum StartError {
     Provision(#[from] ProvisionError),
     #[error(transparent)]
     Inherit(#[from] InheritError),
+    #[error(transparent)]
+    Descriptions(#[from] DescriptionsTooLarge),
 
     /// The launcher's own message.
     #[error("{0}")]

@@ -130,6 +130,8 @@ impl ProcessContainerizer {
             steps: PendingSteps::default(),
             zygote,
             fetcher: actors.fetcher.fetcher(),
+            preparing: Default::default(),
+            making_room: Default::default(),
             starting: Turns::new(concurrent_starts, concurrent_starts),
             starting_nested: Turns::new(concurrent_starts, concurrent_starts),
             stopping: Turns::new(MAX_CONCURRENT_TEARDOWNS, MAX_CONCURRENT_TEARDOWNS),

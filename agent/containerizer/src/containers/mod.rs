@@ -27,6 +27,7 @@ mod logger_process;
 mod main_process;
 mod message;
 mod meter;
+mod preparations;
 mod process_handle;
 mod program;
 mod provision;

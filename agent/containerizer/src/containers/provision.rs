@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::ContainerId;
+use libactor::turns::Turn;
+use protocol::{ContainerId, TeamName};
 use tokio::sync::watch;
 
 use super::control::Control;
@@ -32,15 +33,25 @@ const FIRST_REPORT: Duration = Duration::from_secs(1);
 /// Maximum time between two reports of a pull that advances. Not in Mesos.
 const MAX_REPORT_INTERVAL: Duration = Duration::from_secs(8);
 
-/// Provides the files, images, networks and volumes of a container. Returns the container as the isolators must see it.
+/// A container that is ready to be forked.
+pub(super) struct ProvidedContainer {
+    /// The container as the isolators must see it.
+    pub(super) spec: ContainerSpec,
+    pub(super) provision: Option<Provision>,
+    /// Must be held until the fork, because the provision has copies of the image's variables and users.
+    pub(super) preparation: Option<Turn<TeamName>>,
+}
+
+/// Provides the files, images, networks and volumes of a container.
 /// A [local](Provision::is_local) one only gets its files and images: the thread that forks it provides the rest.
 pub(super) async fn provision(
     parts: &Arc<ContainerParts>,
     mut spec: ContainerSpec,
     control: &Control,
-) -> Result<(ContainerSpec, Option<Provision>), StartError> {
+) -> Result<ProvidedContainer, StartError> {
     if parts.provisioner.ignores(&spec) || parts.family.kind(&spec.container_id) == ContainerKind::Session {
-        return fetch(parts, &spec, control).await.map(|()| (spec, None));
+        fetch(parts, &spec, control).await?;
+        return Ok(ProvidedContainer { spec, provision: None, preparation: None });
     }
     let provisioner = parts.provisioner.clone();
     let may_block = provisioner.admission_may_block(&spec);
@@ -49,6 +60,7 @@ pub(super) async fn provision(
 
     if is_confined(&spec) && provision.has_own_network() && !spec.executor.command.uris.is_empty() {
         parts.steps.enter(&spec.container_id, ContainerStep::AddNetworksAndVolumes);
+        let _preparation = parts.preparing.acquire(&spec.team, &spec.container_id, control).await?;
         let provisioner = parts.provisioner.clone();
         let spec = spec.clone();
         provision = on_thread(move || provisioner.connect(&mut provision, &spec).map(|()| provision)).await?;
@@ -64,16 +76,17 @@ pub(super) async fn provision(
     }
     report_image(parts, &spec.container_id, &reports).await;
     if provision.is_local {
-        return Ok((spec, Some(provision)));
+        return Ok(ProvidedContainer { spec, provision: Some(provision), preparation: None });
     }
     parts.steps.enter(&spec.container_id, ContainerStep::AddNetworksAndVolumes);
+    let preparation = parts.preparing.acquire(&spec.team, &spec.container_id, control).await?;
     if provision.has_seeds() {
         create_sandbox(parts, &spec).await?;
     }
     let provided = parts.provisioner.clone().provide_on_thread(provision, spec).await;
     let (provision, spec) = provided?;
     report_networks(parts, &spec.container_id).await;
-    Ok((spec, Some(provision)))
+    Ok(ProvidedContainer { spec, provision: Some(provision), preparation })
 }
 
 async fn report_progress(

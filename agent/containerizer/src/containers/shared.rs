@@ -11,6 +11,7 @@ use super::config::ProcessConfig;
 use super::family::table::Family;
 use super::ledger::UsageLedger;
 use super::message::ContainerMessage;
+use super::preparations::Preparations;
 use super::records::ContainerRecords;
 use super::steps::PendingSteps;
 use crate::event::ContainerEvent;
@@ -39,6 +40,9 @@ pub(crate) struct ContainerParts {
     pub(super) steps: PendingSteps,
     pub(super) zygote: Arc<Zygote>,
     pub(super) fetcher: Fetcher,
+    pub(super) preparing: Preparations,
+    /// The launches that wait for space on the disk. They must not wait behind plugins that hang.
+    pub(super) making_room: Preparations,
     /// Limits the number of concurrent starts.
     pub(super) starting: Turns<TeamName>,
     /// For containers within others, so that pods and sessions need not wait for a burst of new executors.

@@ -16,11 +16,11 @@ use tokio::net::UnixStream;
 use super::control::Control;
 use super::error::StartError;
 use super::family::inherit::{inherit, share_cgroups};
-use super::family::lifecycle;
 use super::family::origin::ContainerKind;
+use super::family::{descriptions, lifecycle};
 use super::logger_process::{self, ForkedLogger, LoggerProcess, encode};
 use super::main_process::MainProcess;
-use super::provision::provision;
+use super::provision::{ProvidedContainer, provision};
 use super::records::ContainerRecord;
 use super::sandbox::{self, SandboxError};
 use super::shared::{ContainerParts, run_blocking};
@@ -83,11 +83,13 @@ async fn try_start(
         return Err(StartError::Overdrawn(spec.team));
     }
     if full_disk::is_low(&parts.config.work_dir) {
+        let _preparation = parts.making_room.acquire(&spec.team, &spec.container_id, control).await?;
         let parts = parts.clone();
         // Many launches may wait here, so they must not occupy the threads that fork containers.
         on_thread(move || Ok::<_, ProvisionError>(full_disk::remove_sandboxes(&parts))).await?;
     }
-    let (spec, provision) = Box::pin(provision(parts, spec, control)).await?;
+    let ProvidedContainer { spec, provision, preparation } =
+        Box::pin(provision(parts, spec, control)).await?;
     parts.steps.enter(&spec.container_id, ContainerStep::PrepareIsolators);
     let queue = if spec.container_id.parent().is_some() { &parts.starting_nested } else { &parts.starting };
     let turn = queue.acquire(spec.team.clone()).await;
@@ -96,6 +98,7 @@ async fn try_start(
         run_blocking(move || fork(&parts, spec, provision)).await?
     };
     drop(turn);
+    drop(preparation);
     parts.steps.enter(&record.container_id, ContainerStep::StartExecutor);
     let pid = record.pid;
     match MainProcess::open(record) {
@@ -193,11 +196,15 @@ fn fork(
     record_mounts(parts, &launch);
     protect_sandbox(parts, &spec.container_id, &launch)?;
     let launch_spec = encode(&launch)?;
+    let images = parts.provisioner.images(&spec.container_id);
+    // The image and the parent may have added much to the description.
+    let bytes = launch_spec.len() + descriptions::cost(&(&spec.resources, &images), &launch.environment);
+    parts.family.charge(&spec.container_id, bytes)?;
     let ForkedProcesses { pid, stream, logger } =
         fork_processes(parts, &spec, &launch, heritage.main_process_kind(), cgroup.as_deref())?;
     crash_points::reached("forked");
     let mut record = ContainerRecord {
-        images: parts.provisioner.images(&spec.container_id),
+        images,
         container_id: spec.container_id,
         boot_id: parts.records.boot_id.clone(),
         pid,

@@ -96,12 +96,7 @@ impl Fetch {
     /// Returns the cached file of a URI, after downloading it if necessary. Returns `None` if the cache has no
     /// room for it.
     async fn cached(&self, item: &FetchItem) -> Result<Option<CachedFile>, JobError> {
-        let key = CacheKey {
-            team: self.request.team.clone(),
-            user: self.request.user.clone(),
-            source: item.source.clone(),
-            sha256: item.sha256.clone(),
-        };
+        let key = CacheKey::new(self.request.team.clone(), self.request.user.as_deref(), item)?;
         let mut answer = self.look_up(&key);
         loop {
             match answer.await.map_err(|_| ActorStopped)? {
@@ -114,7 +109,7 @@ impl Fetch {
                 CacheAnswer::Download(download) => {
                     // This task waits for the outcome like any other, so that the new file is not evicted first.
                     answer = self.look_up(&key);
-                    self.download(&key, download).await?;
+                    self.download(&key, item, download).await?;
                 }
                 CacheAnswer::NoRoom => return Ok(None),
                 CacheAnswer::Failed(error) => return Err(JobError::Failed(error)),
@@ -129,9 +124,9 @@ impl Fetch {
     }
 
     /// Downloads a file into the cache, reports the outcome, and deletes the files that it has displaced.
-    async fn download(&self, key: &CacheKey, download: Download) -> Result<(), JobError> {
+    async fn download(&self, key: &CacheKey, item: &FetchItem, download: Download) -> Result<(), JobError> {
         let Download { number, file, max_bytes, abandon } = download;
-        let outcome = match self.write_file(key, &file.path, max_bytes).await {
+        let outcome = match self.write_file(item, &file.path, max_bytes).await {
             Ok(bytes) => DownloadOutcome::Complete { number, file, bytes },
             Err(JobError::CacheFull) => DownloadOutcome::NoRoom,
             Err(error) => DownloadOutcome::Failed(error.into()),
@@ -150,11 +145,11 @@ impl Fetch {
     }
 
     /// Downloads into a new file, and returns its size in bytes.
-    async fn write_file(&self, key: &CacheKey, path: &Path, max_bytes: u64) -> Result<u64, JobError> {
+    async fn write_file(&self, item: &FetchItem, path: &Path, max_bytes: u64) -> Result<u64, JobError> {
         let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
-        DiskLabel::of_team(&key.team).write(path)?;
-        let content = Content::FetchedInto(&key.source, file.try_clone()?);
-        self.run_job(content, Target::Output, key.sha256.clone(), max_bytes).await?;
+        DiskLabel::of_team(&self.request.team).write(path)?;
+        let content = Content::FetchedInto(&item.source, file.try_clone()?);
+        self.run_job(content, Target::Output, item.sha256.clone(), max_bytes).await?;
         Ok(file.metadata()?.len())
     }
 

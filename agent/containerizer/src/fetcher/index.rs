@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 
 use protocol::TeamName;
 
+/// Maximum number of cached files. Even an empty file needs memory and an inode. Not in Mesos.
+const MAX_FILES: usize = 10_000;
+
 /// Sizes and users of the cached files, by key. Evicts the least recently used ones of the team that has the most.
 #[derive(Debug)]
 pub(super) struct Index<K> {
@@ -23,6 +26,14 @@ struct Entry {
     bytes: u64,
     users: usize,
     used_at: u64,
+}
+
+/// The files of one team.
+struct Share<'a, K> {
+    bytes: u64,
+    files: usize,
+    /// The unused files, by the time of their last use.
+    unused: BTreeMap<u64, &'a K>,
 }
 
 impl<K: Ord + Clone> Index<K> {
@@ -59,15 +70,14 @@ impl<K: Ord + Clone> Index<K> {
     }
 
     /// Adds an unused file. Returns the numbers of the files that it replaces, in the order of their
-    /// eviction. Returns `None` if the file is too large or the key exists.
+    /// eviction. Returns `None` if there is no room or the key exists.
     pub(super) fn insert(&mut self, key: K, number: u64, bytes: u64) -> Option<Vec<u64>> {
         if bytes > self.available() || self.entries.contains_key(&key) {
             return None;
         }
         let mut evicted = Vec::new();
-        while self.used + bytes > self.capacity {
-            let oldest = self.next_to_evict((self.team_of)(&key), bytes)?;
-            let entry = self.entries.remove(&oldest)?;
+        for victim in self.victims((self.team_of)(&key), bytes)? {
+            let entry = self.entries.remove(&victim)?;
             self.used -= entry.bytes;
             evicted.push(entry.number);
         }
@@ -77,15 +87,37 @@ impl<K: Ord + Clone> Index<K> {
         Some(evicted)
     }
 
-    /// Returns the unused file that makes room for a team's new file of this size.
-    fn next_to_evict(&self, team: TeamName, bytes: u64) -> Option<K> {
-        let mut totals = BTreeMap::from([(team, bytes)]);
-        for (key, entry) in &self.entries {
-            *totals.entry((self.team_of)(key)).or_default() += entry.bytes;
+    /// Returns the unused files that make room for a team's new file of this size, or `None` if they do not suffice.
+    fn victims(&self, team: TeamName, bytes: u64) -> Option<Vec<K>> {
+        let mut excess_bytes = (self.used + bytes).saturating_sub(self.capacity);
+        let mut victims = Vec::new();
+        if excess_bytes == 0 && self.entries.len() < MAX_FILES {
+            return Some(victims);
         }
-        let idle = self.entries.iter().filter(|(_, entry)| entry.users == 0);
-        let first = idle.min_by_key(|(key, entry)| (Reverse(totals[&(self.team_of)(key)]), entry.used_at));
-        first.map(|(key, _)| key.clone())
+        let mut shares = BTreeMap::from([(team, Share { bytes, files: 1, unused: BTreeMap::new() })]);
+        for (key, entry) in &self.entries {
+            let empty = Share { bytes: 0, files: 0, unused: BTreeMap::new() };
+            let share = shares.entry((self.team_of)(key)).or_insert(empty);
+            share.bytes += entry.bytes;
+            share.files += 1;
+            if entry.users == 0 {
+                share.unused.insert(entry.used_at, key);
+            }
+        }
+        while excess_bytes > 0 || self.entries.len() - victims.len() >= MAX_FILES {
+            let largest =
+                shares.values_mut().filter(|share| !share.unused.is_empty()).max_by_key(|share| {
+                    let amount = if excess_bytes > 0 { share.bytes } else { share.files as u64 };
+                    (amount, Reverse(share.unused.keys().next().copied()))
+                })?;
+            let (_, key) = largest.unused.pop_first()?;
+            let freed = self.entries[key].bytes;
+            largest.bytes -= freed;
+            largest.files -= 1;
+            excess_bytes = excess_bytes.saturating_sub(freed);
+            victims.push(key.clone());
+        }
+        Some(victims)
     }
 
     /// Removes all unused files, and returns their numbers.
@@ -111,6 +143,8 @@ impl<K: Ord + Clone> Index<K> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
     use proptest::prelude::*;
 
     use super::*;
@@ -137,6 +171,35 @@ mod tests {
         index.insert("a1", 1, 2).unwrap();
         index.insert("b1", 2, 7).unwrap();
         assert_eq!(index.insert("b2", 3, 7), Some(vec![2]));
+    }
+
+    /// Returns an index without room for another file: one large file of team a, and small ones of team b.
+    fn full_index(team_of: fn(&u64) -> TeamName) -> Index<u64> {
+        let mut index = Index::new(1 << 20, team_of);
+        for key in 0..MAX_FILES as u64 {
+            let bytes = if key == 0 { 1 << 19 } else { 1 };
+            index.used += bytes;
+            index.clock += 1;
+            index.entries.insert(key, Entry { number: key, bytes, users: 0, used_at: index.clock });
+        }
+        index
+    }
+
+    #[test]
+    fn team_with_the_most_files_makes_room_for_another_one() {
+        let mut index = full_index(|key| TeamName::personal(if *key == 0 { "a" } else { "b" }));
+        assert_eq!(index.insert(u64::MAX, 0, 0), Some(vec![1]));
+        assert_eq!(index.entries.len(), MAX_FILES);
+    }
+
+    #[test]
+    fn eviction_of_many_files_scans_the_index_once() {
+        static VISITS: AtomicUsize = AtomicUsize::new(0);
+        let mut index = full_index(|_| {
+            assert!(VISITS.fetch_add(1, Ordering::Relaxed) <= MAX_FILES);
+            TeamName::default()
+        });
+        assert_eq!(index.insert(u64::MAX, 0, 1 << 20).unwrap().len(), MAX_FILES);
     }
 
     proptest! {

@@ -5,10 +5,11 @@ use std::fs;
 use std::io;
 use std::path::PathBuf;
 
+use protocol::upload::ChunkHash;
 use protocol::{FrameworkId, TeamName, Uri};
 
 use super::confinement::FetchConfinement;
-use super::uri::{Source, redact};
+use super::uri::{FetchItem, redact};
 use super::variables::TaskVariables;
 use crate::host::actor::{DropNotice, Responder};
 use crate::plan::PreparationError;
@@ -93,9 +94,15 @@ pub(crate) enum FetcherMessage {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CacheKey {
     pub(super) team: TeamName,
-    pub(super) user: Option<String>,
-    pub(super) source: Source,
-    pub(super) sha256: Option<String>,
+    /// Hash of the user, the source and the expected checksum. A source can be large, and the cache retains its keys.
+    digest: ChunkHash,
+}
+
+impl CacheKey {
+    pub(super) fn new(team: TeamName, user: Option<&str>, item: &FetchItem) -> io::Result<Self> {
+        let identity = serde_json::to_vec(&(user, &item.source, &item.sha256))?;
+        Ok(Self { team, digest: ChunkHash::of(&identity) })
+    }
 }
 
 /// The response to a [`FetcherMessage::Lookup`].
@@ -155,5 +162,28 @@ impl Drop for UnlistedFile {
         {
             tracing::warn!(path = %self.path.display(), %error, "cannot delete a file of the fetcher cache");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::s3::S3Object;
+    use super::super::uri::{Handling, Source};
+    use super::*;
+
+    fn key(user: &str, token: &str) -> CacheKey {
+        let variables = [("AWS_SESSION_TOKEN", token)].into_iter().collect();
+        let source = Source::S3(S3Object::parse("bucket/key", &variables).unwrap());
+        let item =
+            FetchItem { source, name: "key".into(), handling: Handling::Keep, cache: true, sha256: None };
+        CacheKey::new(TeamName::default(), Some(user), &item).unwrap()
+    }
+
+    #[test]
+    fn cache_key_depends_on_credentials_without_retaining_them() {
+        assert_eq!(key("bob", "a"), key("bob", "a"));
+        assert_ne!(key("bob", "a"), key("bob", "b"));
+        assert_ne!(key("bob", "a"), key("alice", "a"));
+        assert!(size_of::<CacheKey>() <= size_of::<TeamName>() + size_of::<ChunkHash>());
     }
 }

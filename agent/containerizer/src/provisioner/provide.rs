@@ -1,13 +1,14 @@
 //! Pulls the images of a container, adds its networks, and mounts its volumes.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use protocol::ContainerId;
 use protocol::container::{ResolvedImage, has_movable_tag, image_name};
 use protocol::container_options::ContainerOptions;
 use protocol::wire::v1::Volume;
 use protocol::wire::v1::volume::{Mode, source};
+use protocol::{CommandInfo, ContainerId};
 use tokio::sync::watch;
 
 use super::admit::{Provision, host_user};
@@ -375,14 +376,7 @@ impl Provisioner {
     /// Adds the variables of the image. They replace those that the agent has for programs of its host.
     fn set_environment(&self, spec: &mut ContainerSpec, defaults: &RuntimeDefaults, home: Option<String>) {
         let of_image = defaults.variables();
-        let command = &spec.executor.command;
-        spec.environment.retain(|(name, _)| {
-            name.starts_with("MESOS_")
-                || name.starts_with("LIBPROCESS_")
-                || command.environment.0.iter().any(|(other, _)| other == name)
-                || command.secrets.iter().any(|secret| secret.name == *name)
-                || of_image.iter().all(|(other, _)| other != name)
-        });
+        remove_replaced(&mut spec.environment, &spec.executor.command, &of_image);
         let sandbox = ["MESOS_SANDBOX", "MESOS_DIRECTORY"]
             .map(|name| (name.to_owned(), self.settings().sandbox_directory.to_string_lossy().into_owned()));
         spec.environment.splice(
@@ -468,6 +462,22 @@ fn mount_name_files(plan: &mut LaunchPlan, directory: &Path) {
     }
 }
 
+/// Removes the variables that the image sets, unless the command sets them too, or executors need them.
+fn remove_replaced(
+    environment: &mut Vec<(String, String)>,
+    command: &CommandInfo,
+    of_image: &[(String, String)],
+) {
+    let mut replaced = BTreeSet::from_iter(of_image.iter().map(|(name, _)| name));
+    let secrets = command.secrets.iter().map(|secret| &secret.name);
+    for name in command.environment.0.iter().map(|(name, _)| name).chain(secrets) {
+        replaced.remove(name);
+    }
+    environment.retain(|(name, _)| {
+        name.starts_with("MESOS_") || name.starts_with("LIBPROCESS_") || !replaced.contains(name)
+    });
+}
+
 fn pull_policy(is_forced: bool, spec: &ContainerSpec) -> PullPolicy {
     if is_forced {
         PullPolicy::Always
@@ -523,4 +533,22 @@ fn find_user(
         return Ok((UserIds { uid: NOBODY, gid: NOBODY, groups: vec![NOBODY] }, home));
     }
     Ok((user, home))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A comparison of all pairs would take many minutes.
+    #[test]
+    fn many_variables_of_an_image_replace_those_of_the_agent_but_not_those_of_the_command() {
+        let variables = |numbers: std::ops::Range<u32>| {
+            Vec::from_iter(numbers.map(|number| (number.to_string(), String::new())))
+        };
+        let mut command = CommandInfo::shell("true");
+        command.environment.0 = variables(0..100_000);
+        let mut environment = variables(0..200_000);
+        remove_replaced(&mut environment, &command, &variables(50_000..150_000));
+        assert!(environment == [variables(0..100_000), variables(150_000..200_000)].concat());
+    }
 }

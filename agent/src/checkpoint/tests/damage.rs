@@ -22,7 +22,7 @@ fn unreadable_records_are_reported_or_set_aside() {
         key: RecordKey::Drain,
         record: Some(Bytes::from_static(b"\x81\xa5other\x01")),
     };
-    let group = super::super::codec::Group { first: None, changes: vec![entry] };
+    let group = super::super::codec::Group::new(vec![entry]);
     for value in split(sequence, &super::super::codec::encode_group(&group).unwrap(), PORTIONS.value_bytes) {
         journal.put(&value);
     }
@@ -49,7 +49,7 @@ fn records_of_unknown_kinds_are_retained_through_compactions() {
     let record = Bytes::from_static(b"\x81\xa8Snapshot\x01");
     let mut writer = open_strictly().writer;
     let changes = vec![Entry { key: key.clone(), record: Some(record.clone()) }];
-    writer.write(Group { first: None, changes }).unwrap();
+    writer.write(Group::new(changes)).unwrap();
     writer.sync().unwrap();
     drop(writer);
     let mut store = open(root.path()).unwrap();

@@ -9,7 +9,7 @@ fn group() -> Group {
     let entry = |record: Record| Entry { key: record.key(), record: Some(codec::encode(&record).unwrap()) };
     let mut changes: Vec<Entry> = all_kinds().into_iter().map(entry).collect();
     changes.push(Entry { key: update("t1", 2, false).key(), record: None });
-    Group { first: Some(7), changes }
+    Group { first: Some(7), ..Group::new(changes) }
 }
 
 #[test]

@@ -1,7 +1,8 @@
 use std::fs;
 
 use super::*;
-use crate::checkpoint::writer::fill_group;
+use crate::checkpoint::codec::Group;
+use crate::checkpoint::writer::{FULL_PART_BYTES, fill_group};
 use crate::core::checkpoint::Batch;
 use crate::core::limits::FULL_CHECKPOINT_WRITE_BYTES;
 
@@ -104,7 +105,7 @@ fn full_write_leaves_further_batches_waiting() {
 }
 
 #[test]
-fn large_record_survives_its_separate_move() {
+fn large_record_survives_its_move() {
     let root = tempfile::tempdir().unwrap();
     let mut store = open(root.path()).unwrap();
     let large = |id: &str| task(id, FULL_CHECKPOINT_WRITE_BYTES);
@@ -119,15 +120,41 @@ fn large_record_survives_its_separate_move() {
 }
 
 #[test]
-fn large_move_gets_its_own_journal_record() {
+fn batch_above_the_limit_of_a_journal_record_is_stored() {
+    let root = tempfile::tempdir().unwrap();
+    let mut store = open(root.path()).unwrap();
+    let limit = usize::from(u16::MAX) * super::super::open::PORTIONS.value_bytes;
+    let count = limit / FULL_PART_BYTES + 1;
+    store.write((0..count).map(|number| put(task(&format!("t{number}"), FULL_PART_BYTES))).collect());
+    drop(store);
+    assert_eq!(open(root.path()).unwrap().records().0.len(), count);
+}
+
+#[test]
+fn removals_of_one_batch_are_split_by_the_size_of_their_keys() {
     let root = tempfile::tempdir().unwrap();
     let mut writer = super::super::open::open(root.path(), true, &|_| Ok(())).unwrap().writer;
-    let mut write = |changes: Vec<Change>| {
-        let (_, group) = fill_group(std::iter::once(Batch { number: 1, changes })).unwrap();
-        writer.write(group).unwrap();
-        writer.sync().unwrap();
-        writer.index().last_sequence()
-    };
-    let before = write(vec![put(task("a", FULL_CHECKPOINT_WRITE_BYTES)); 3]);
-    assert_eq!(write(vec![put(agent())]), before + 2);
+    let before = writer.index().last_sequence();
+    let remove = |number| Change::Remove(RecordKey::Update("F1".into(), "t".repeat(255).into(), number));
+    let changes = (0..FULL_PART_BYTES as u64 / 255).map(remove).collect();
+    let (_, group) = fill_group(std::iter::once(Batch { number: 1, changes })).unwrap();
+    writer.write(group).unwrap();
+    assert_eq!(writer.index().last_sequence(), before + 2);
+}
+
+#[test]
+fn interrupted_write_of_a_large_batch_changes_nothing() {
+    let root = tempfile::tempdir().unwrap();
+    let mut writer = super::super::open::open(root.path(), true, &|_| Ok(())).unwrap().writer;
+    let (_, part) = fill_group(std::iter::once(Batch { number: 1, changes: vec![put(drain())] })).unwrap();
+    writer.write(Group { continued: true, ..part }).unwrap();
+    writer.sync().unwrap();
+    drop(writer);
+    let mut store = open(root.path()).unwrap();
+    assert_eq!(*store.records(), Records::default());
+    // The last part of a later batch must not complete the interrupted one.
+    store.write(vec![put(task("large", FULL_PART_BYTES)), put(agent())]);
+    drop(store);
+    let keys = Vec::from_iter(open(root.path()).unwrap().records().0.keys().cloned());
+    assert_eq!(keys, [RecordKey::Agent, task("large", 0).key()]);
 }

@@ -61,7 +61,7 @@ impl Agent {
             ExecutorCallKind::Subscribe { .. } | ExecutorCallKind::Heartbeat => {}
             ExecutorCallKind::Update(status) => self.handle_status_update(now, &container_id, status, out),
             ExecutorCallKind::Message(data) => {
-                self.message_to_framework(call.framework_id, call.executor_id, data, out);
+                self.handle_executor_message(now, call.framework_id, call.executor_id, data, out);
             }
         }
     }
@@ -84,7 +84,20 @@ impl Agent {
         }
     }
 
-    pub(super) fn message_to_framework(
+    fn handle_executor_message(
+        &mut self,
+        now: Time,
+        framework_id: FrameworkId,
+        executor_id: ExecutorId,
+        data: bytes::Bytes,
+        out: &mut Vec<Output>,
+    ) {
+        if self.admit_message(now, &framework_id, &executor_id, data.len()) {
+            self.message_to_framework(framework_id, executor_id, data, out);
+        }
+    }
+
+    fn message_to_framework(
         &mut self,
         framework_id: FrameworkId,
         executor_id: ExecutorId,

@@ -88,8 +88,10 @@ impl Agent {
         }
         self.send_subscribed(&from, container_id, out);
         let Unacknowledged { tasks, updates } = unacknowledged;
-        for update in updates {
-            self.handle_status_update(now, container_id, update.status, out);
+        if self.admit_subscription(container_id, updates.len(), out) {
+            for update in updates {
+                self.handle_status_update(now, container_id, update.status, out);
+            }
         }
         if first || followed {
             self.persist_executor(container_id);
@@ -318,7 +320,7 @@ impl Agent {
                 self.handle_status_update(now, container_id, status, out)
             }
             (ExecutorCallKind::Message(data), _) => {
-                self.message_to_framework(caller.framework_id, caller.executor_id, data, out);
+                self.handle_executor_message(now, caller.framework_id, caller.executor_id, data, out);
             }
         }
     }

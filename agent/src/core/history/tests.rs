@@ -244,3 +244,15 @@ fn flood_of_frameworks_evicts_none_of_another_team() {
         .collect();
     assert_eq!(harness.detached, [(flood[0].clone(), true)]);
 }
+
+#[test]
+fn flood_of_completed_tasks_evicts_no_run_of_another_team() {
+    let mut harness = with_history_of_a_team(0);
+    for executor in 0..MAX_COMPLETED_TASKS / MAX_COMPLETED_TASKS_PER_EXECUTOR {
+        for _ in 0..MAX_COMPLETED_TASKS_PER_EXECUTOR {
+            harness.run_and_finish("G", &format!("e{executor}"));
+        }
+    }
+    assert_eq!(harness.detached, []);
+    assert_eq!(harness.agent.workloads.completed_tasks().len(), MAX_COMPLETED_TASKS);
+}

@@ -12,7 +12,7 @@
 
 mod volumes;
 
-use libactor::Time;
+use libactor::{Time, message_size};
 use protocol::messages::{AgentCall, AgentOperation, OperationOutcome, OperationResult};
 use protocol::resources::created::changed;
 use protocol::validate::Invalid;
@@ -20,7 +20,7 @@ use protocol::{ResourceChange, Uuid};
 
 use crate::core::Output;
 use crate::core::checkpoint::{Record, RecordKey, ResourcesRecord, VolumeChange};
-use crate::core::limits::MAX_OPERATIONS;
+use crate::core::limits::{MAX_OPERATIONS, MAX_VOLUME_CHANGE_BYTES};
 use crate::core::parts::{OperationResults, Timer};
 use crate::core::state::Agent;
 
@@ -67,6 +67,13 @@ impl Agent {
             return Err(Invalid(format!(
                 "the agent has reached its limit of {MAX_OPERATIONS} pending operations"
             )));
+        }
+        if matches!(change, ResourceChange::Create { .. } | ResourceChange::Destroy { .. })
+            && self.volume_changes.iter().map(message_size).sum::<usize>() >= MAX_VOLUME_CHANGE_BYTES
+        {
+            return Err(Invalid(
+                "too many changes of volumes are pending on the agent; retry later".to_owned(),
+            ));
         }
         if let ResourceChange::Create { volumes } = change {
             self.offered.check_missing_volumes(volumes)?;
@@ -169,5 +176,25 @@ impl Agent {
             assert_eq!(running, retries, "an unacknowledged result is reported again");
         }
         self.volume_changes.check();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::{Resource, Resources, Scalar};
+
+    use super::*;
+    use crate::core::checkpoint::VolumeChangeKind;
+    use crate::core::history::tests::Harness;
+
+    #[test]
+    fn pending_volume_changes_fit_into_one_record() {
+        let mut agent = Harness::new().agent;
+        let large = Resource::scalar("x".repeat(MAX_VOLUME_CHANGE_BYTES).as_str(), Scalar::from_millis(1));
+        let volumes = Resources::from_iter([large]);
+        let kind = VolumeChangeKind::Erase;
+        agent.volume_changes.extend([VolumeChange { operation: Uuid([0; 16]), kind, volumes, result: None }]);
+        let refusal = agent.change_resources(&ResourceChange::Create { volumes: Resources::default() });
+        assert!(refusal.unwrap_err().0.contains("are pending"));
     }
 }

@@ -100,7 +100,8 @@ impl Agent {
                 .for_each(|update| self.checkpoint.remove(Record::Update(update).key()));
         }
         if !updates.is_empty() {
-            self.update_streams.restore(&task, updates);
+            let team = self.team_of(&framework_id, &task.labels);
+            self.update_streams.restore(&task, team, updates);
         }
         let Some(framework) = self.workloads.framework_mut(&framework_id) else { return };
         let state = task.state;

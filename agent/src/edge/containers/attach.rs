@@ -19,9 +19,9 @@ use protocol::wire::{self, Format, process_io, recordio};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use crate::edge::LARGE_BODIES;
 use crate::edge::error_response::ErrorResponse;
-use crate::edge::limits::MAX_RECORD_BYTES;
-use crate::edge::{LARGE_BODIES, sandboxes};
+use crate::edge::limits::{MAX_RECORD_BYTES, MAX_TEAM_RECORD_BYTES};
 
 /// Interval of heartbeats in idle output. They keep proxies from closing the connection, and reveal dead clients.
 /// Source: Mesos, `--http_heartbeat_interval`.
@@ -32,6 +32,8 @@ const FILE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The calls in a streaming request.
 pub(in crate::edge) struct CallStream {
     format: Format,
+    /// The principal in whose turn large records are decoded.
+    client: Option<String>,
     /// The part of the body that has been received but not decoded.
     received: Bytes,
     rest: Option<RequestStream>,
@@ -40,14 +42,16 @@ pub(in crate::edge) struct CallStream {
 }
 
 impl CallStream {
-    pub(in crate::edge) fn new(request: &HttpRequest, format: Format) -> Self {
+    pub(in crate::edge) fn new(request: &HttpRequest, format: Format, has_teams: bool) -> Self {
+        let max_bytes = if has_teams { MAX_TEAM_RECORD_BYTES } else { MAX_RECORD_BYTES };
         let received = request.body.clone();
         let rest = request.stream.clone();
         Self {
             format,
+            client: request.identity.principal().map(str::to_owned),
             received,
             rest,
-            decoder: recordio::Decoder::new(MAX_RECORD_BYTES),
+            decoder: recordio::Decoder::new(max_bytes),
             records: VecDeque::new(),
         }
     }
@@ -59,8 +63,9 @@ impl CallStream {
         loop {
             if let Some(record) = self.records.pop_front() {
                 let format = self.format;
-                let decoded =
-                    LARGE_BODIES.read(record.len(), move || wire::decode::<Call>(format, &record)).await;
+                let bytes = record.len();
+                let decode = move || wire::decode::<Call>(format, &record);
+                let decoded = LARGE_BODIES.read_for(self.client.as_deref(), bytes, decode).await;
                 let decoded = decoded.ok_or_else(ErrorResponse::unavailable)?;
                 return decoded.map(Some).map_err(|error| ErrorResponse::bad_request(error.on_agent()));
             }
@@ -140,6 +145,7 @@ async fn copy_input(
 /// Responds with the output of a container from now on.
 pub(super) async fn output(
     containers: &ContainerApi,
+    files: &Files,
     id: &ContainerId,
     accept: BodyFormat,
 ) -> Result<HttpResponse, ErrorResponse> {
@@ -147,7 +153,8 @@ pub(super) async fn output(
     if let Some(output) = containers.attach_output(container.clone()).await? {
         return Ok(stream_output(output, accept));
     }
-    let files = sandboxes::files(None).with_rights(OutputRights);
+    let files =
+        files.without_attachments().charged_to(container.origin.team.as_str()).with_rights(OutputRights);
     let failed = |error: &dyn std::error::Error| ContainerCallError::Failed(error.to_string());
     let sandbox = container.sandbox_without_links().map_err(|error| failed(&error))?;
     files.attach_known("/sandbox", sandbox).map_err(|error| failed(&error))?;
@@ -222,5 +229,43 @@ pub(super) fn stream_output(mut output: mpsc::Receiver<OutputChunk>, accept: Bod
     match accept.message_content_type() {
         Some(kind) => response.with_header("message-content-type", kind),
         None => response,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use libactor::Identity;
+    use libactor::http::Method;
+    use protocol::wire::v1::agent::call;
+
+    use super::*;
+
+    /// Reports whether a stream of alice yields its only record, which has about this size.
+    async fn is_decoded(bytes: usize, has_teams: bool) -> bool {
+        let list_files = Some(call::ListFiles { path: "x".repeat(bytes) });
+        let call = wire::encode(Format::Protobuf, &Call { list_files, ..Call::default() });
+        let request = HttpRequest {
+            identity: Identity::verified("framework", Some("alice".into())),
+            body: recordio::record(&call),
+            ..HttpRequest::for_test(Method::POST, "/api/v1")
+        };
+        matches!(CallStream::new(&request, Format::Protobuf, has_teams).next().await, Ok(Some(_)))
+    }
+
+    #[tokio::test]
+    async fn large_record_is_decoded_in_the_turn_of_its_client() {
+        let (finish, finished) = std::sync::mpsc::sync_channel(1);
+        let slow = LARGE_BODIES.read(usize::MAX, move || finished.recv_timeout(Duration::from_secs(60)));
+        let other = async {
+            assert!(is_decoded(200_000, true).await);
+            finish.send(())
+        };
+        assert_eq!(tokio::join!(biased; slow, other), (Some(Ok(())), Ok(())));
+    }
+
+    #[tokio::test]
+    async fn records_of_teams_are_small() {
+        assert!(!is_decoded(1 << 20, true).await);
+        assert!(is_decoded(1 << 20, false).await);
     }
 }

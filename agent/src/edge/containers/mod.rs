@@ -95,7 +95,7 @@ async fn execute(
             signaled => signaled?,
         },
         Verb::Remove => remove(containers?, &id).await?,
-        Verb::AttachOutput => return attach::output(containers?, &id, accept).await,
+        Verb::AttachOutput => return attach::output(containers?, &api.files, &id, accept).await,
         Verb::AttachInput => {
             attach::input(containers?, &id, input, || api.idle_clocks.record_input(&id)).await?
         }

@@ -62,7 +62,9 @@ async fn decode_call(
     request: &HttpRequest,
 ) -> Result<(Call, Option<CallStream>), ErrorResponse> {
     if let BodyFormat::Stream(format) = content {
-        let mut calls = CallStream::new(request, format);
+        let is_admin = ContainerClient::indirect(request).is_none()
+            && RequestSender::of(&api.policy, request).subject.is_admin();
+        let mut calls = CallStream::new(request, format, !is_admin && api.policy.latest().separates_teams());
         let first = tokio::time::timeout(api.node.http_limits().body_timeout, calls.next()).await;
         let late =
             |_| ErrorResponse::new(StatusCode::REQUEST_TIMEOUT, "The first record did not arrive in time");
@@ -113,7 +115,7 @@ async fn dispatch(
         }),
         Type::SetLoggingLevel => set_logging_level(api, call.set_logging_level),
         Type::PruneImages => super::images::prune(api, call.prune_images).await,
-        Type::ListFiles => respond(list_files(api, subject, call.list_files).await?),
+        Type::ListFiles => list_files(api, subject, call.list_files, format).await,
         Type::ReadFile => respond(read_file(api, subject, call.read_file).await?),
         Type::GetContainers => {
             get_containers(api, &rights, call.get_containers.unwrap_or_default(), format).await
@@ -192,13 +194,15 @@ async fn list_files(
     api: &Api,
     subject: &Subject,
     call: Option<call::ListFiles>,
-) -> Result<Response, ErrorResponse> {
+    format: Format,
+) -> Result<HttpResponse, ErrorResponse> {
     let path = call.map(|call| call.path).unwrap_or_default();
     let infos = ClientFiles::at(api, subject, &path)?.files.browse(&path).await?;
-    Ok(Response {
+    let response = Response {
         list_files: Some(response::ListFiles { file_infos: infos.iter().map(v1::FileInfo::from).collect() }),
         ..responses::empty(Type::ListFiles)
-    })
+    };
+    Ok(HttpResponse::new(StatusCode::OK, format.content_type(), wire::encode(format, &response)))
 }
 
 async fn read_file(

@@ -2,11 +2,13 @@
 
 use access::{Level, Subject};
 use api::usage::{EndedTask, MeasuredResource, MeasuredUse, UsageFilter, UsageGrouping, UsagePeriod};
+use serde_json::json;
 use tempfile::TempDir;
 
 use super::{HOUR, MARCH, everything, task};
 use crate::database::{Database, NumberedTask, RecordBatch};
 use crate::http::RecordSelection;
+use crate::job_rows::ArchivedRow;
 
 fn database(tasks: impl IntoIterator<Item = EndedTask>) -> (TempDir, Database) {
     let directory = tempfile::tempdir().unwrap();
@@ -119,4 +121,32 @@ fn size_limit_removes_the_oldest_records_with_a_warning() {
     assert!(page.warnings[0].contains("--accounting_max_size"));
     let filter = UsageFilter { since: Some(page.tasks[0].ended_at), ..UsageFilter::default() };
     assert!(RecordSelection { filter, ..everything() }.page(&database, None).unwrap().warnings.is_empty());
+}
+
+#[test]
+fn flood_of_records_costs_no_other_team_its_history() {
+    let (_directory, mut flooded) = database((10..6000).map(|number| task("a@eve", number)));
+    let row = |number: u32, team: &str| {
+        let row = json!({ "number": number, "job_number": number, "team": team, "ended_at": MARCH });
+        ArchivedRow { revision: 1, document: row.to_string() }
+    };
+    let mut batch = RecordBatch { rows: vec![row(1, "bob"), row(2, "eve")], ..RecordBatch::default() };
+    batch.coverage.complete = 1;
+    // A record that arrives repeatedly counts once.
+    batch.records = vec![NumberedTask { revision: 1, task: task("a@bob", 0) }; 8000];
+    flooded.insert(&batch).unwrap();
+    let limit = flooded.bytes().unwrap() / 2;
+    flooded.trim(limit).unwrap();
+    assert!(flooded.bytes().unwrap() <= limit);
+    let (_other, mut follower) = database([]);
+    follower.insert(&flooded.batch_after(0).unwrap()).unwrap();
+    for database in [&flooded, &follower] {
+        assert_eq!(database.rows_between(0, 1).unwrap(), [row(1, "bob")]);
+        let page = |name: &str| {
+            let subject = Subject { level: Some(Level::Framework), principal: Some(name.to_owned()) };
+            RecordSelection { subject, ..everything() }.page(database, None).unwrap()
+        };
+        assert_eq!([page("bob").tasks.len(), page("bob").warnings.len()], [1, 0]);
+        assert!(page("eve").warnings[0].contains("'eve'"));
+    }
 }

@@ -94,6 +94,22 @@ fn app_that_is_sent_back_restarts_nothing() {
 }
 
 #[test]
+fn query_that_would_be_applied_to_each_app_is_bounded() {
+    let mut client = ApiClient::new();
+    client.get(&format!("/v2/apps?{}", "embed=apps.tasks&".repeat(100)));
+    client.expect(414, &format!("GET /v2/apps?{}", "embed=apps.tasks&".repeat(1000)), Value::Null);
+}
+
+#[test]
+fn definitions_retain_no_unchecked_json() {
+    let mut client = ApiClient::new();
+    let mut app = app();
+    app["env"]["B"]["unknown"] = json!([{ "": { "": 1 } }]);
+    let (_, refusal) = client.send("POST /v2/apps", app);
+    assert!(refusal.contains("nested fields"), "{refusal}");
+}
+
+#[test]
 fn queue_lists_pods_and_the_times_of_offers() {
     let mut client = ApiClient::new();
     let mut pod = pod();

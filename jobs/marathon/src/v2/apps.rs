@@ -195,11 +195,10 @@ impl ApiCall<'_> {
     }
 
     pub(super) fn list_tasks(&self, group: &str) -> Answered {
-        let wanted = self.repeated("status");
-        let is_wanted = |state: TaskState| {
-            wanted.is_empty()
-                || wanted.iter().any(|name| state.name()["TASK_".len()..].eq_ignore_ascii_case(name))
-        };
+        let wanted: BTreeSet<String> =
+            crate::repeated(self.request, "status").map(str::to_ascii_uppercase).collect();
+        let is_wanted =
+            |state: TaskState| wanted.is_empty() || wanted.contains(&state.name()["TASK_".len()..]);
         let mut tasks = Vec::new();
         for name in self.services(group).iter().filter(|name| self.is_app(name)) {
             tasks.extend(

@@ -1,9 +1,11 @@
 //! `/v2/events`: server-sent events. A stream ends when the scheduler fails over, so that its client connects
 //! again.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use access::{AccessPolicy, Action, ActionKind, PRINCIPAL_PARTS, Subject, decide};
+use bytes::Bytes;
 use jobs::core::{Attempt, DeploymentStage, EndCause, JobEvent, JobOrigin, JobVersion, Jobs, TaskEnd};
 use jobs::http::may_view;
 use jobs::limits::MAX_REQUESTS;
@@ -15,7 +17,7 @@ use serde_json::{Value, json};
 
 use super::{Answered, Fault, deployments, render};
 use crate::json::{merged, without_nulls};
-use crate::{ApiCall, app_id};
+use crate::{ApiCall, app_id, repeated};
 
 const CONTENT_TYPE: &str = "text/event-stream";
 /// Interval of the empty lines that show that a stream is alive.
@@ -28,22 +30,28 @@ struct EventClient {
     subject: Subject,
     team: TeamName,
     /// The wanted types; empty for all.
-    types: Vec<String>,
+    types: BTreeSet<String>,
+}
+
+/// An event as it is sent. All streams share its text.
+struct EncodedEvent {
+    kind: &'static str,
+    text: Bytes,
+}
+
+impl EncodedEvent {
+    fn new((kind, fields): Named, now: Time) -> Self {
+        let data = merged(without_nulls(fields), json!({ "eventType": kind, "timestamp": format_time(now) }));
+        Self { kind, text: format!("event: {kind}\ndata: {data}\n\n").into() }
+    }
 }
 
 impl EventClient {
     /// Returns whether the stream is still open.
-    fn send(&self, events: &[Named], now: Time) -> bool {
-        let mut wanted = events
-            .iter()
-            .filter(|(kind, _)| self.types.is_empty() || self.types.iter().any(|wanted| wanted == kind));
-        wanted.all(|(kind, fields)| {
-            let data = merged(
-                without_nulls(fields.clone()),
-                json!({ "eventType": kind, "timestamp": format_time(now) }),
-            );
-            self.stream.send(format!("event: {kind}\ndata: {data}\n\n").into()).is_ok()
-        })
+    fn send(&self, events: &[EncodedEvent]) -> bool {
+        let mut wanted =
+            events.iter().filter(|event| self.types.is_empty() || self.types.contains(event.kind));
+        wanted.all(|event| self.stream.send(event.text.clone()).is_ok())
     }
 }
 
@@ -81,12 +89,10 @@ impl EventBus {
             stream,
             subject: call.caller.subject.clone(),
             team: call.team.clone(),
-            types: call.repeated("event_type").into_iter().map(Into::into).collect(),
+            types: repeated(call.request, "event_type").map(Into::into).collect(),
         };
-        if client.send(
-            &[("event_stream_attached", json!({ "remoteAddress": call.request.peer.ip() }))],
-            call.caller.jobs.now(),
-        ) {
+        let attached = ("event_stream_attached", json!({ "remoteAddress": call.request.peer.ip() }));
+        if client.send(&[EncodedEvent::new(attached, call.caller.jobs.now())]) {
             self.clients.push(client);
         }
         Ok(HttpResponse::of(StatusCode::OK, CONTENT_TYPE, body))
@@ -111,6 +117,8 @@ impl EventBus {
             | JobEvent::Health(version, _) => version.spec.name.team(),
             JobEvent::Deployment { id, .. } => id.team(),
         };
+        // An event can describe thousands of apps, so the streams of one subject share its translation.
+        let mut translations: Vec<(Subject, Vec<EncodedEvent>)> = Vec::new();
         self.clients.retain(|client| {
             if client.team != team {
                 return true;
@@ -121,7 +129,15 @@ impl EventBus {
             let is_visible = |version: &JobVersion| {
                 version.origin.framework() == "marathon" && may_view(policy, &client.subject, version)
             };
-            client.send(&translate(jobs, event, is_visible), jobs.now())
+            if let Some((_, events)) = translations.iter().find(|(subject, _)| *subject == client.subject) {
+                return client.send(events);
+            }
+            let events = translate(jobs, event, is_visible);
+            let events: Vec<_> =
+                events.into_iter().map(|named| EncodedEvent::new(named, jobs.now())).collect();
+            let is_open = client.send(&events);
+            translations.push((client.subject.clone(), events));
+            is_open
         });
     }
 }

@@ -250,15 +250,6 @@ impl ApiCall<'_> {
         self.parameter(name).map_or(default, |value| value.eq_ignore_ascii_case("true"))
     }
 
-    /// Returns all values of a parameter that may be repeated.
-    fn repeated(&self, name: &str) -> Vec<&str> {
-        let pairs = self.request.target.split(['?', '&']).skip(1).filter_map(|pair| pair.split_once('='));
-        pairs
-            .filter(|(key, _)| key.trim_end_matches("[]").trim_end_matches("%5B%5D") == name)
-            .map(|(_, value)| value)
-            .collect()
-    }
-
     fn is_app(&self, name: &JobId) -> bool {
         matches!(self.origin(name), Some(JobOrigin::App(_)))
     }

@@ -1,5 +1,7 @@
 //! The endpoints below `/v2/pods`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use api::job_file::JobId;
 use jobs::core::Attempt;
 use jobs::sidecar_id;
@@ -37,13 +39,10 @@ impl ApiCall<'_> {
                 .respond_with(StatusCode::ACCEPTED, None),
             (&Method::DELETE, _, ("instances", id)) => {
                 let wanted = if id.is_empty() { self.body()? } else { json!([id]) };
-                let tasks = self
-                    .caller
-                    .jobs
-                    .tasks(name)
-                    .filter(|task| items(&wanted).iter().any(|id| id == task.id.as_str()));
-                let (ids, mut shown): (_, Vec<_>) =
-                    tasks.map(|task| (task.id.clone(), self.pod_instance(name, task))).unzip();
+                let wanted: BTreeSet<&str> = items(&wanted).iter().map(text).collect();
+                let tasks = || self.caller.jobs.tasks(name).filter(|task| wanted.contains(task.id.as_str()));
+                let ids = tasks().map(|task| task.id.clone()).collect();
+                let mut shown = self.pod_instances(name, tasks());
                 let missing = || Fault::unknown(format!("Task '{id}' does not exist"));
                 let body = if id.is_empty() { shown.into() } else { shown.pop().ok_or_else(missing)? };
                 self.kill(&ids, |_| body)
@@ -93,18 +92,27 @@ impl ApiCall<'_> {
             "status": if is_stable { "STABLE" } else { "DEGRADED" },
             "statusSince": format_time(version.at),
             "message": self.caller.jobs.explainer().explain(name),
-            "instances": self.caller.jobs.tasks(name).map(|task| self.pod_instance(name, task)).collect::<Value>(),
+            "instances": self.pod_instances(name, self.caller.jobs.tasks(name)),
             "terminationHistory": ended.collect::<Value>(),
             "lastUpdated": format_time(self.caller.jobs.now()),
             "lastChanged": format_time(version.at),
         })
     }
 
+    /// Describes instances. Parses the definition of each version once, because it can be large.
+    fn pod_instances<'t>(&self, name: &JobId, tasks: impl Iterator<Item = &'t Attempt>) -> Vec<Value> {
+        let mut definitions = BTreeMap::new();
+        let describe = |task: &Attempt| {
+            let origin = &self.caller.jobs.tables().version(name, task.version).origin;
+            self.pod_instance(name, definitions.entry(task.version).or_insert_with(|| document(origin)), task)
+        };
+        tasks.map(describe).collect()
+    }
+
     /// Describes an instance. All containers show the state of the first one, with which they start and end.
-    fn pod_instance(&self, name: &JobId, task: &Attempt) -> Value {
+    fn pod_instance(&self, name: &JobId, pod: &Value, task: &Attempt) -> Value {
         let version = self.caller.jobs.tables().version(name, task.version);
         let mut ports = task.ports.iter();
-        let pod = document(&version.origin);
         let since = format_time(task.started_at.unwrap_or(task.launched_at));
         let containers = items(&pod["containers"]).iter().enumerate().map(|(index, container)| {
             let endpoints = items(&container["endpoints"])

@@ -60,7 +60,7 @@ fn counts<'a>(tasks: impl Iterator<Item = &'a Attempt> + Clone) -> [usize; 4] {
 
 impl ApiCall<'_> {
     pub(crate) fn embeds(&self, part: &str) -> bool {
-        self.repeated("embed").iter().any(|value| value.rsplit('.').next() == Some(part))
+        self.embedded.contains(part)
     }
 
     pub(super) fn task(&self, name: &JobId, task: &Attempt) -> Value {

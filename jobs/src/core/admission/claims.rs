@@ -319,7 +319,7 @@ impl Admission<'_> {
         self.claims.holders_of_port(port).next().is_none()
             && (is_exempt || directory.may_claim_port(team, port))
             && self.is_service_port_of(team, port)
-            && (team.is_default() || self.use_of_host_port(port).is_none())
+            && (team.is_default() || self.find_needed_port(&[port].into()).is_none())
     }
 
     /// Reports whether a job still has a port of its current version. While it stops, another job may get the port.

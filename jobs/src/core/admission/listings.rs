@@ -3,25 +3,32 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::job_file::{JobId, JobSpec, PortSpec, VipHost};
+use protocol::TeamName;
 use protocol::directory::{VXLAN_PORT, wireguard_port};
-use protocol::{Ranges, TeamName};
 
 use super::Admission;
 use crate::core::answers::Refusal;
-use crate::core::routing::{full_name, is_listed, ports_of};
+use crate::core::routing::{full_name, is_listed, max_backends, ports_of};
 use crate::core::store::JobVersion;
 use crate::limits::{MAX_TEAM_NETWORK_ENTRIES, MAX_TEAM_SEGMENT_RULES};
 
 /// The ports of hosts that no service may take over, with their uses.
 const PROTECTED_PORTS: [(u16, &str); 2] = [(22, "SSH"), (VXLAN_PORT, "VXLAN")];
 
+/// Number of addresses of instances that take as much room in the directory as one entry.
+const BACKENDS_PER_ENTRY: usize = 16;
+
 fn address_count(spec: &JobSpec) -> usize {
     1 + spec.task.ports.iter().flat_map(PortSpec::vips).count()
 }
 
+/// Returns the cost of a job in the directory. A VIP outside of the network lists the addresses of the instances.
 fn entry_count(spec: &JobSpec) -> usize {
-    let discovery = spec.service().map(|service| &service.discovery);
-    address_count(spec) + discovery.map_or(0, |names| names.aliases.len() + names.open_to.len())
+    let Some(service) = spec.service().filter(|_| is_listed(spec)) else { return 0 };
+    let backends = if spec.task.joins_cluster_network() { 0 } else { max_backends(spec) };
+    let vips = spec.task.ports.iter().flat_map(PortSpec::vips).count();
+    let names = service.discovery.aliases.len() + service.discovery.open_to.len();
+    address_count(spec) + vips * (backends / BACKENDS_PER_ENTRY) + names
 }
 
 /// Returns the segments of a job that names some. A host has rules for default segments only while it runs one of their
@@ -76,7 +83,7 @@ impl Admission<'_> {
             active.map(|name| (name, &self.tables.current(name).spec)).collect();
         all.retain(|_, spec| is_listed(spec));
         let mut addresses = self.tables.addresses.len();
-        for spec in specs {
+        for spec in &specs {
             let old = all.insert(&spec.name, spec);
             addresses += address_count(spec).saturating_sub(old.map_or(0, address_count));
             self.check_listed_ports(spec, old)?;
@@ -86,12 +93,11 @@ impl Admission<'_> {
                 "all virtual addresses are used; the masters need a larger --cluster_network".to_owned(),
             ));
         }
-        if !team.is_default()
-            && all.values().copied().map(entry_count).sum::<usize>() > MAX_TEAM_NETWORK_ENTRIES
-        {
+        if !team.is_default() && self.count_entries(team, &specs) > MAX_TEAM_NETWORK_ENTRIES {
             return Err(Refusal::Conflict(format!(
                 "the team '{team}' can have at most {MAX_TEAM_NETWORK_ENTRIES} services, aliases, VIPs and entries of \
-                 open_to in the network 'cluster'; stop some of its services"
+                 open_to in the network 'cluster', and a VIP of many instances outside of it counts several times; \
+                 stop some of its services"
             )));
         }
         let mut names = BTreeMap::new();
@@ -104,6 +110,23 @@ impl Admission<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns the entries that a team can have with new versions. The directory also lists the jobs that are stopping,
+    /// and the stable version of a job whose current one has no entry.
+    fn count_entries(&self, team: &TeamName, new: &[&JobSpec]) -> usize {
+        let mut counts: BTreeMap<&JobId, usize> =
+            new.iter().map(|spec| (&spec.name, entry_count(spec))).collect();
+        for name in self.tables.jobs.keys_in(team) {
+            if self.tables.jobs[name].ended_at.is_some() || self.leaving.contains(name) {
+                continue;
+            }
+            let count = counts.entry(name).or_default();
+            for version in self.tables.fallback(name).into_iter().chain([self.tables.current(name)]) {
+                *count = entry_count(&version.spec).max(*count);
+            }
+        }
+        counts.values().sum()
     }
 
     fn check_listed_ports(&self, spec: &JobSpec, old: Option<&JobSpec>) -> Result<(), Refusal> {
@@ -125,14 +148,13 @@ impl Admission<'_> {
                 .filter_map(|port| port.service_port)
                 .collect()
         };
-        for port in &published(spec) - &old.map(published).unwrap_or_default() {
-            if let Some(holder) = self.use_of_host_port(port) {
-                return Err(Refusal::Conflict(format!(
-                    "every agent would serve the service port {port} of '{}', but that port is needed for {holder}; \
-                     choose another one",
-                    spec.name
-                )));
-            }
+        let added = &published(spec) - &old.map(published).unwrap_or_default();
+        if let Some(NeededPort { number, holder }) = self.find_needed_port(&added) {
+            return Err(Refusal::Conflict(format!(
+                "every agent would serve the service port {number} of '{}', but that port is needed for {holder}; \
+                 choose another one",
+                spec.name
+            )));
         }
         Ok(())
     }
@@ -144,23 +166,34 @@ impl Admission<'_> {
         agents.chain(self.masters.split(',')).any(|own| own.starts_with(&prefix))
     }
 
-    /// Returns the purpose for which some host needs a port.
-    pub(super) fn use_of_host_port(&self, port: u16) -> Option<String> {
-        if let Some((_, purpose)) = PROTECTED_PORTS.iter().find(|(number, _)| *number == port) {
-            return Some((*purpose).to_owned());
+    /// Returns one of these ports that some host needs. Visits each agent once, however many ports there are.
+    pub(super) fn find_needed_port(&self, ports: &BTreeSet<u16>) -> Option<NeededPort> {
+        if ports.is_empty() {
+            return None;
         }
-        if ports_of(self.masters).any(|own| own == port) {
-            return Some("the masters".to_owned());
+        let of_masters = ports_of(self.masters).map(|number| (number, "the masters"));
+        let of_daemons = self.queue.sites.network.port_settings().of_daemons.iter();
+        let of_daemons = of_daemons.map(|number| (*number, "a daemon of the cluster"));
+        let mut fixed = PROTECTED_PORTS.into_iter().chain(of_masters).chain(of_daemons);
+        if let Some((number, holder)) = fixed.find(|(number, _)| ports.contains(number)) {
+            return Some(NeededPort { number, holder: holder.to_owned() });
         }
-        if self.queue.sites.network.port_settings().of_daemons.contains(&port) {
-            return Some("a daemon of the cluster".to_owned());
-        }
-        let wanted = Ranges::from_iter([(u64::from(port), u64::from(port))]);
-        let mut agents = self.queue.sites.fleet.all().map(|host| &host.capacity);
-        let agent = agents.find(|agent| {
-            [agent.info.port, wireguard_port(agent.info.port)].contains(&port)
-                || agent.info.resources.ranges("ports").contains(&wanted)
-        })?;
-        Some(format!("the agent {} or its tasks", agent.info.hostname))
+        let first_within = |(first, last): (u64, u64)| {
+            let number = *ports.range(u16::try_from(first).ok()?..).next()?;
+            (u64::from(number) <= last).then_some(number)
+        };
+        self.queue.sites.fleet.all().find_map(|host| {
+            let agent = &host.capacity.info;
+            let own = [agent.port, wireguard_port(agent.port)].into_iter().find(|port| ports.contains(port));
+            let number = own.or_else(|| agent.resources.ranges("ports").iter().find_map(first_within))?;
+            Some(NeededPort { number, holder: format!("the agent {} or its tasks", agent.hostname) })
+        })
     }
+}
+
+/// A port that no service may take.
+pub(super) struct NeededPort {
+    pub(super) number: u16,
+    /// The purpose of the port, as a part of a sentence.
+    pub(super) holder: String,
 }

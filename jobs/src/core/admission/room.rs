@@ -1,5 +1,7 @@
 //! The limits of what a team can store. All of its records count, but its history makes room for new ones.
 
+use std::collections::BTreeSet;
+
 use api::job_file::JobId;
 use protocol::TeamName;
 use protocol::limits::MAX_TASK_BYTES;
@@ -8,7 +10,10 @@ use super::Admission;
 use super::submissions::is_scaling;
 use crate::core::answers::Refusal;
 use crate::core::store::{AppGroup, ChargedRecord, JobRecord, JobVersion, VersionKey, record_bytes};
-use crate::limits::{ADMIN_RESERVE_BYTES, GANG_HOST_BYTES, MAX_GANG_BYTES, MAX_JOBS, MAX_STORED_BYTES};
+use crate::limits::{
+    ADMIN_RESERVE_BYTES, GANG_HOST_BYTES, MAX_GANG_BYTES, MAX_JOBS, MAX_STORED_BYTES,
+    MAX_TEAM_RUNS_PER_MINUTE,
+};
 
 /// The effect of a request on the records of its team.
 #[derive(Default)]
@@ -81,8 +86,30 @@ impl Admission<'_> {
             .iter()
             .try_for_each(|version| check_gang_size(version, self.tables.environment_bytes(version)))?;
         self.check_volume_count(team, versions)?;
+        self.check_run_rate(team, versions)?;
         self.check_job_count(team, growth.jobs)?;
         self.check_bytes(team, &growth)
+    }
+
+    /// Limits the short intervals of a team. Each run costs as much as a submission, but no limit on requests sees it.
+    fn check_run_rate(&self, team: &TeamName, versions: &[JobVersion]) -> Result<(), Refusal> {
+        let rate = |version: &JobVersion| {
+            version.spec.schedule().filter(|schedule| !schedule.paused)?.interval.as_ref()?.runs_per_minute()
+        };
+        let added: u64 = versions.iter().filter_map(rate).sum();
+        if added == 0 || team.is_default() {
+            return Ok(());
+        }
+        let replaced: BTreeSet<&JobId> = versions.iter().map(|version| &version.spec.name).collect();
+        let others = self.catalog.schedules_in(team).filter(|name| !replaced.contains(name));
+        let present: u64 = others.filter_map(|name| rate(self.tables.active_version(name)?)).sum();
+        if added + present <= MAX_TEAM_RUNS_PER_MINUTE {
+            return Ok(());
+        }
+        Err(Refusal::Conflict(format!(
+            "the intervals below a minute of the team '{team}' can start at most {MAX_TEAM_RUNS_PER_MINUTE} runs in \
+             a minute together; use longer intervals, or a service with a loop"
+        )))
     }
 
     /// Refuses a job whose volumes alone exceed the limit of its team. The master would reject them one by one.

@@ -9,10 +9,11 @@ use protocol::{Ranges, TeamName};
 
 use super::Admission;
 use super::claims::{labeled_ports, requested_ports};
+use super::listings::NeededPort;
 use crate::core::answers::Refusal;
 use crate::core::store::JobVersion;
 use crate::ingress::is_served_by_agents;
-use crate::ingress::limits::MAX_TEAM_ADDRESSES;
+use crate::ingress::limits::{MAX_TEAM_ADDRESSES, MAX_TEAM_ROUTE_BYTES};
 
 /// The blue and the green app of one deployment have the same value, and share their routes. Source: marathon-lb.
 const DEPLOYMENT_LABEL: &str = "HAPROXY_DEPLOYMENT_GROUP";
@@ -119,6 +120,7 @@ impl Admission<'_> {
             }
             routes.extend(RoutedPort::all_of(spec, is_new));
         }
+        self.check_route_bytes(versions)?;
         if !routes.iter().any(|route| route.is_new) {
             return Ok(());
         }
@@ -136,14 +138,35 @@ impl Admission<'_> {
         by_host.iter().try_for_each(|(host, routes)| check_host(host, routes))
     }
 
-    fn check_address_count(&self, versions: &[JobVersion]) -> Result<(), Refusal> {
+    /// Returns new versions together with the other active services of their team.
+    fn with_team_services<'s>(&'s self, versions: &'s [JobVersion]) -> impl Iterator<Item = &'s JobVersion> {
         let team = versions[0].spec.name.team();
         let replaced: BTreeSet<&JobId> = versions.iter().map(|version| &version.spec.name).collect();
-        let others = self
-            .catalog
-            .services_after(None)
-            .filter(|name| name.team() == team && self.tables.is_active(name) && !replaced.contains(name));
-        let all = versions.iter().chain(others.map(|name| &**self.tables.current(name)));
+        let others = self.catalog.services_after(None).filter(move |name| {
+            name.team() == team && self.tables.is_active(name) && !replaced.contains(name)
+        });
+        versions.iter().chain(others.map(|name| &**self.tables.current(name)))
+    }
+
+    fn check_route_bytes(&self, versions: &[JobVersion]) -> Result<(), Refusal> {
+        let mut growing = versions.iter().filter(|version| !self.is_shrinking(version));
+        let Some(routed) = growing.find(|version| version.spec.balancer_bytes() > 0) else {
+            return Ok(());
+        };
+        let team = routed.spec.name.team();
+        let sizes = self.with_team_services(versions).map(|version| version.spec.balancer_bytes());
+        if team.is_default() || self.serves_admin || sizes.sum::<usize>() <= MAX_TEAM_ROUTE_BYTES {
+            return Ok(());
+        }
+        Err(Refusal::Conflict(format!(
+            "the routes and HAPROXY_ labels of the team '{team}' can have at most {} MB; shorten or remove some",
+            MAX_TEAM_ROUTE_BYTES >> 20
+        )))
+    }
+
+    fn check_address_count(&self, versions: &[JobVersion]) -> Result<(), Refusal> {
+        let team = versions[0].spec.name.team();
+        let all = self.with_team_services(versions);
         let routes = all.flat_map(|version| version.spec.task.balanced_ports()).map(|port| port.route);
         let count: usize = routes.map(|route| route.host_names().len() * route.paths.len().max(1)).sum();
         if count <= MAX_TEAM_ADDRESSES || team.is_default() || self.serves_admin {
@@ -223,14 +246,13 @@ impl Admission<'_> {
             return Ok(());
         }
         let opened = spec.task.ports.iter().filter(|port| port.has_tcp() && !is_served_by_agents(spec, port));
-        for number in opened.filter_map(|port| port.service_port).chain(labeled_ports(spec)) {
-            if let Some(holder) = self.use_of_host_port(number) {
-                return Err(Refusal::Conflict(format!(
-                    "load balancers would open the service port {number} of '{}' on their hosts, but that port is needed for \
-                     {holder}; give the service another one",
-                    spec.name
-                )));
-            }
+        let numbers = opened.filter_map(|port| port.service_port).chain(labeled_ports(spec)).collect();
+        if let Some(NeededPort { number, holder }) = self.find_needed_port(&numbers) {
+            return Err(Refusal::Conflict(format!(
+                "load balancers would open the service port {number} of '{}' on their hosts, but that port is needed for \
+                 {holder}; give the service another one",
+                spec.name
+            )));
         }
         Ok(())
     }

@@ -322,6 +322,7 @@ impl Admission<'_> {
             environment: submission.environment,
             is_size_open: submission.is_size_open,
             digests,
+            parsed_needs: Default::default(),
         }
     }
 

@@ -44,6 +44,7 @@ impl Jobs {
         let at = jobs.keys().map(|name| self.current(name).at).fold(self.clock.now(), Time::max);
         let deployment = Deployment { at, jobs };
         self.tables.deployments.insert(id.clone(), deployment.clone());
+        self.changed_deployments.insert(id.clone());
         let stage = DeploymentStage::Started;
         self.held.push(Output::Notify(JobEvent::Deployment { id: id.clone(), deployment, stage }));
         id
@@ -57,6 +58,7 @@ impl Jobs {
     pub(in crate::core) fn index_deployments(&mut self) {
         for (id, deployment) in self.tables.deployments.iter() {
             self.deployment_ids.extend(deployment.jobs.keys().map(|name| (name.clone(), id.clone())));
+            self.changed_deployments.insert(id.clone());
         }
     }
 
@@ -74,15 +76,33 @@ impl Jobs {
         }
     }
 
-    /// Ends the deployments whose services are ready or stopped. A failed one stays listed, because clients
-    /// take its absence for success.
-    pub(in crate::core) fn finish_deployments(&mut self) {
+    /// Notes that the deployment of a service may have finished.
+    pub(in crate::core) fn touch_deployment(&mut self, name: &JobId) {
+        self.changed_deployments.extend(self.deployment_ids.get(name).cloned());
+    }
+
+    /// Reports whether the services of a deployment are ready or stopped. A failed deployment stays listed, because
+    /// clients take its absence for success.
+    fn has_finished(&self, deployment: &Deployment) -> bool {
         let is_settled = |job: &JobRecord| job.rollout.is_none() && !job.is_stopping();
-        let finished = self.tables.deployments.keys_where(|deployment| {
-            deployment.jobs.keys().filter_map(|name| self.tables.jobs.get(name)).all(is_settled)
-        });
-        for id in finished {
-            self.end_deployment(id, DeploymentStage::Succeeded);
+        deployment.jobs.keys().filter_map(|name| self.tables.jobs.get(name)).all(is_settled)
+    }
+
+    /// Ends the deployments that have finished.
+    pub(in crate::core) fn finish_deployments(&mut self) {
+        for id in std::mem::take(&mut self.changed_deployments) {
+            if self.tables.deployments.get(&id).is_some_and(|deployment| self.has_finished(deployment)) {
+                self.end_deployment(id, DeploymentStage::Succeeded);
+            }
+        }
+    }
+
+    /// Checks that no finished deployment is overlooked.
+    pub(in crate::core) fn check_deployments(&self) {
+        for (id, deployment) in self.tables.deployments.iter() {
+            let is_due = self.changed_deployments.contains(id)
+                || deployment.jobs.keys().any(|name| self.stale.contains(name));
+            assert!(is_due || !self.has_finished(deployment), "the deployment {id} must end");
         }
     }
 }

@@ -23,6 +23,7 @@ impl Jobs {
         self.tables.ended.remove_all_of(name);
         self.tables.versions.remove_all_of(name);
         self.tables.jobs.remove(name);
+        self.touch_deployment(name);
         self.indexes.catalog.remove(name);
         self.indexes.claims.release(name);
         self.stale.extend(self.reviews.take_followers(name));

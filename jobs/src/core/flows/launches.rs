@@ -147,7 +147,7 @@ impl Jobs {
         let restarts = self.job(name).restart_count(task.position);
         let origin = Some(self.origin(version, key, task));
         let inherited = self.tables.environment_of(version);
-        let files = self.templates().files_on(&version.spec, &task.agent_id);
+        let files = self.templates().files_on(version, &task.agent_id);
         let bound_peers = self.volume_view().bound_peers(name);
         let lent = self
             .volume_view()

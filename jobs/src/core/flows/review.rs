@@ -14,6 +14,7 @@ use crate::core::store::{Outcome, StopCause, Wanted};
 impl Jobs {
     pub(in crate::core) fn review_stale(&mut self) {
         while let Some(name) = self.stale.pop_first() {
+            self.touch_deployment(&name);
             if !self.tables.jobs.contains_key(&name) {
                 continue;
             }

@@ -1,14 +1,17 @@
 //! Starts and counts the runs of scheduled jobs.
 
+use std::time::Duration;
+
 use api::job_file::{CommandLine, JobId, JobKind, JobSpec, Workload};
 use libactor::Time;
 
 use crate::core::Jobs;
 use crate::core::admission::Submission;
 use crate::core::answers::Refusal;
+use crate::core::reconcile::{Plan, PlanStep};
 use crate::core::store::{JobRecord, JobResult, JobVersion};
 use crate::launch::SCHEDULED_AT;
-use crate::limits::MAX_RUNS;
+use crate::limits::{DEPENDENT_RUNS_BURST, MAX_RUNS, MAX_TEAM_RUNS_PER_MINUTE};
 use crate::time::format_time;
 
 fn append_arguments(spec: &mut JobSpec, arguments: &str) {
@@ -105,24 +108,49 @@ impl Jobs {
             timetable.last_failure = Some(self.clock.now());
             timetable.consecutive_failures += 1;
         }
+        let mut skipped = 0;
         for child in self.children(name) {
             let version = self.current(&child).clone();
             let Some(schedule) = version.spec.schedule().filter(|schedule| !schedule.paused) else {
                 continue;
             };
-            let done = &mut self.tables.jobs.edit(&child).timetable.parents_done;
             let is_awaited = schedule
                 .parents
                 .iter()
                 .any(|parent| parent.job == *name && parent.success.is_none_or(|wanted| wanted == succeeded));
+            let mut done = self.tables.jobs[&child].timetable.parents_done.clone();
             if is_awaited {
                 done.insert(name.clone());
             }
-            if schedule.parents.iter().all(|parent| done.contains(&parent.job)) {
+            let is_due = schedule.parents.iter().all(|parent| done.contains(&parent.job));
+            if is_due {
                 done.clear();
+            }
+            if done != self.tables.jobs[&child].timetable.parents_done {
+                self.tables.jobs.edit(&child).timetable.parents_done = done;
+            }
+            if is_due && self.admit_dependent_run(&child) {
                 self.apply(&child, self.job(&child).plan_run(schedule.overlap, self.clock.now()));
+            } else if is_due {
+                skipped += 1;
             }
         }
+        if skipped > 0 {
+            let message = format!(
+                "skipped {skipped} jobs that have this job as a parent: the schedules with parents of a team can start \
+                 at most {MAX_TEAM_RUNS_PER_MINUTE} runs in a minute"
+            );
+            self.apply(name, Plan::from_iter([PlanStep::ReportMissedRuns(message)]));
+        }
+    }
+
+    /// Charges a run that parents start to its team. Returns `false` if the team has exceeded its rate. Admission cannot
+    /// limit such runs, because chains, cycles and manual runs determine how often they are due.
+    fn admit_dependent_run(&mut self, child: &JobId) -> bool {
+        let team = child.team();
+        let cost = Duration::from_millis(60_000 / MAX_TEAM_RUNS_PER_MINUTE);
+        let now = self.clock.reading().since(Time::default());
+        team.is_default() || self.dependent_runs.admit(&team, cost, DEPENDENT_RUNS_BURST, now)
     }
 
     /// Returns the active jobs whose schedule names this one as a parent.

@@ -27,7 +27,7 @@ mod tests;
 pub(crate) use ingress::{CertificateCondition, CertificateNeed, CertificateNeeds};
 pub(super) use ingress::{IngressMemory, IngressView};
 pub(crate) use network::group_of;
-pub(super) use network::{CONTAINER_ADDRESSES, ClusterNetwork, full_name, is_listed, ports_of};
+pub(super) use network::{CONTAINER_ADDRESSES, ClusterNetwork, full_name, is_listed, max_backends, ports_of};
 pub use network::{ClusterRange, InvalidClusterRange, PortSettings};
 
 /// The state of this part that a failover discards.

@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::NonZeroU64;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use api::job_file::{JobId, JobSpec, Sparse};
 use libactor::Time;
 use protocol::recovery::Epoch;
+use protocol::task_files::TemplateNeeds;
 use protocol::{AgentId, Owner, Ranges, TaskId, TeamName};
 use serde::{Deserialize, Serialize};
 
@@ -88,9 +90,17 @@ pub struct JobVersion {
     /// The number of the job in the cluster, which all versions share until the job ends. The short name saves memory.
     #[serde(default, rename = "job", skip_serializing_if = "is_default")]
     pub job_number: u64,
+    /// The result of [`Self::file_needs`]. The files of a version never change.
+    #[serde(skip)]
+    pub(crate) parsed_needs: OnceLock<Arc<TemplateNeeds>>,
 }
 
 impl JobVersion {
+    /// Returns the secrets and the services that the job's files name. Parses their templates only once.
+    pub(crate) fn file_needs(&self) -> &Arc<TemplateNeeds> {
+        self.parsed_needs.get_or_init(|| Arc::new(self.spec.task.file_needs()))
+    }
+
     /// Reports whether the job is a service with a lease. Its client addresses the instances by their numbers, and the queue
     /// treats them as batch tasks without a time limit.
     pub(crate) fn is_pool(&self) -> bool {

@@ -186,9 +186,9 @@ fn addresses_for_templates_are_collected_only_up_to_the_size_of_a_task() {
     cluster.submit("api", "service", &format!("command='x';ports=[{{name='{}'}}]", "p".repeat(50_000)), 30);
     assert!(cluster.messages.is_empty());
     assert!(cluster.jobs.tables.jobs["lb"].update_failure.as_ref().unwrap().contains("use service()"));
-    let files =
-        cluster.jobs.templates().files_on(&cluster.jobs.current(&id("lb")).spec, &"any".into()).unwrap();
+    let files = cluster.jobs.templates().files_on(cluster.jobs.current(&id("lb")), &"any".into()).unwrap();
     assert_eq!(files.instances.values().flatten().count(), 21);
+    assert!(cluster.jobs.current(&id("lb")).parsed_needs.get().is_some(), "launches must share one parse");
 }
 
 #[test]

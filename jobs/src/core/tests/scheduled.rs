@@ -79,3 +79,30 @@ fn child_runs_once_for_each_round_of_its_parents() {
     }
     assert_eq!(cluster.launched.iter().map(|task| task.name.as_str()).collect::<String>(), "aabcb");
 }
+
+#[test]
+fn runs_that_parents_start_are_limited_for_each_team() {
+    let cluster = &mut ModelCluster::new(1);
+    for team in ["red", "blue"] {
+        cluster.submit(&format!("tick@{team}"), "scheduled", "command='x';schedule.cron='@yearly'", 0);
+        let child = format!("command='x';schedule={{parents=['tick@{team}'],overlap='queue'}}");
+        for number in 0..20 {
+            cluster.submit(&format!("child{number}@{team}"), "scheduled", &child, 0);
+        }
+    }
+    let notifies = |cluster: &mut ModelCluster, team: &str| {
+        let child = id(&format!("child0@{team}"));
+        let state = |cluster: &ModelCluster| {
+            let job = &cluster.jobs.tables.jobs[&child];
+            (job.launched, job.timetable.queued)
+        };
+        cluster.jobs.tables.jobs.edit(&child).timetable.queued = None;
+        let before = state(cluster);
+        cluster.jobs.at(cluster.now).count_run(&id(&format!("tick@{team}")), true);
+        state(cluster) != before
+    };
+    assert_eq!((0..400).filter(|_| notifies(cluster, "red")).count(), 300);
+    assert!(notifies(cluster, "blue"));
+    cluster.now = cluster.now + Duration::from_secs(60);
+    assert_eq!((0..400).filter(|_| notifies(cluster, "red")).count(), 30);
+}

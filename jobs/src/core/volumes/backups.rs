@@ -32,6 +32,9 @@ pub struct DueBackup {
     pub series: BackupSeries,
     /// The volume to copy.
     pub address: VolumeAddress,
+    /// The size of the volume, or else of its agent's disks, in bytes. The team `default` has no limit, and gets the
+    /// largest number.
+    pub capacity_bytes: u64,
     /// The submitter of the job, with whose rights the files are read.
     pub subject: Subject,
     /// Absent if the job has no command for backups, or no task.
@@ -206,9 +209,15 @@ impl<'v> VolumeView<'v> {
             framework_id: task.framework_id.clone(),
             task_id: task.id.clone(),
         });
+        let resources = &self.fleet.agent(&claim.agent_id)?.info.resources;
+        let id = volume_id(&claim.id, number);
+        let role = &claim.reserver.role;
+        let has_size = resources.find_volume(role, &id).is_some_and(|volume| !volume.is_unlimited_volume());
+        let capacity = if has_size { resources.volume_size(role, &id) } else { resources.disk() };
         Some(DueBackup {
+            capacity_bytes: if name.team().is_default() { u64::MAX } else { to_bytes(capacity) },
             series: self.series(&key, number)?,
-            address: address(&claim.agent_id, claim.reserver.role.clone(), volume_id(&claim.id, number)),
+            address: address(&claim.agent_id, role.clone(), id),
             subject: self.tables.current(name).subject(),
             is_live: command_of(spec).is_none() || command.is_some(),
             command,

@@ -54,7 +54,7 @@ pub(in crate::core) fn named_keys(spec: &JobSpec) -> Vec<VolumeKey> {
 }
 
 /// Returns the largest size that a job gives a volume.
-pub(super) fn requested_size(spec: &JobSpec, name: &JobId) -> Option<Scalar> {
+fn requested_size(spec: &JobSpec, name: &JobId) -> Option<Scalar> {
     spec.mounts_of(name).filter_map(|volume| Some(volume.size.as_ref()?.amount())).max()
 }
 

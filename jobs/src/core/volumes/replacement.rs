@@ -18,7 +18,7 @@ use protocol::{AgentId, Resource, ResourceChange, Scalar};
 
 use super::backups::unix_seconds;
 use super::inventory::address;
-use super::named::{named_keys, requested_size};
+use super::named::named_keys;
 use super::persistent::{new_claim_id, operation, volume_id, volume_on};
 use super::{VolumeEditor, VolumeEffect, VolumeMemory, VolumeView};
 use crate::core::answers::Refusal;
@@ -168,19 +168,43 @@ impl<'v> VolumeView<'v> {
         })?;
         let agent_id = volume.address.agent_id.clone();
         let mut candidates = self.mounts_on(volume);
-        let mut keys = BTreeSet::from([key]);
-        let mut jobs = BTreeSet::new();
-        while let Some(index) = candidates.iter().position(|one| !one.keys.is_disjoint(&keys)) {
-            let mounts = candidates.swap_remove(index);
-            jobs.insert(mounts.job);
-            if leaves {
-                keys.extend(mounts.keys);
+        let mut users: BTreeMap<VolumeKey, Vec<usize>> = BTreeMap::new();
+        for (index, mounts) in candidates.iter().enumerate() {
+            for key in &mounts.keys {
+                users.entry(key.clone()).or_default().push(index);
             }
         }
+        let mut keys = BTreeSet::new();
+        let mut jobs = BTreeSet::new();
+        let mut open = vec![key];
+        while let Some(key) = open.pop() {
+            for index in users.remove(&key).unwrap_or_default() {
+                jobs.insert(candidates[index].job.clone());
+                if leaves {
+                    open.extend(std::mem::take(&mut candidates[index].keys));
+                }
+            }
+            keys.insert(key);
+        }
+        let requested = self.requested_sizes(&jobs);
         let mut bundle = VolumeBundle { agent_id, keys, jobs, parts: Vec::new() };
-        let listed = self.volumes_on(&bundle.agent_id);
-        bundle.parts = listed.into_iter().filter_map(|old| self.bundle_volume(&bundle, old)).collect();
+        let listed = self.volumes_on(&bundle.agent_id).into_iter();
+        bundle.parts = listed.filter_map(|old| self.bundle_volume(&bundle, &requested, old)).collect();
         Ok(bundle)
+    }
+
+    /// Returns the largest size that any of these jobs gives each named volume.
+    fn requested_sizes(&self, jobs: &BTreeSet<JobId>) -> BTreeMap<JobId, Scalar> {
+        let mut sizes = BTreeMap::new();
+        for spec in jobs.iter().map(|job| &self.tables.current(job).spec) {
+            for volume in spec.task.all_volumes() {
+                if let Some((name, size)) = spec.volume_name(volume).zip(volume.size.as_ref()) {
+                    let largest = sizes.entry(name).or_insert(size.amount());
+                    *largest = size.amount().max(*largest);
+                }
+            }
+        }
+        sizes
     }
 
     /// Returns the claims that each instance of a volume's team mounts on the agent of that volume.
@@ -210,7 +234,12 @@ impl<'v> VolumeView<'v> {
         all
     }
 
-    fn bundle_volume(&self, bundle: &VolumeBundle, old: VolumeSummary) -> Option<BundledVolume> {
+    fn bundle_volume(
+        &self,
+        bundle: &VolumeBundle,
+        requested: &BTreeMap<JobId, Scalar>,
+        old: VolumeSummary,
+    ) -> Option<BundledVolume> {
         let key = VolumeKey::of_summary(&old).filter(|key| bundle.keys.contains(key))?;
         let claim = self.tables.volumes.get(&key)?;
         let number = old.address.volume_id.rsplit_once('-')?.1.parse().ok()?;
@@ -219,8 +248,7 @@ impl<'v> VolumeView<'v> {
         let mut kind = ClaimKind::Instance;
         let owner = old.name.clone().or_else(|| old.job.clone())?;
         let container_path = if old.name.is_some() {
-            let specs = bundle.jobs.iter().map(|job| &self.tables.current(job).spec);
-            let requested = specs.filter_map(|spec| requested_size(spec, &owner)).max();
+            let requested = requested.get(&owner).copied();
             let least = Scalar::from_units(UNLIMITED_VOLUME_MB);
             kind = if requested.is_none() && size <= least { ClaimKind::Unlimited } else { ClaimKind::Named };
             size = size.max(requested.unwrap_or(least));

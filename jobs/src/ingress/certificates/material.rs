@@ -77,6 +77,12 @@ impl SiteCertificate {
         let key = sections.iter().find(|section| section.tag().ends_with("PRIVATE KEY")).ok_or(Format)?;
         let first = chain.first().ok_or(Format)?.contents();
         let (_, leaf) = x509_parser::parse_x509_certificate(first).map_err(|_| Format)?;
+        for section in &chain {
+            let (rest, _) = x509_parser::parse_x509_certificate(section.contents()).map_err(|_| Format)?;
+            if !rest.is_empty() {
+                return Err(Format);
+            }
+        }
         let private = PrivateKeyDer::try_from(key.contents().to_vec()).map_err(|_| Format)?;
         let provider = rustls::crypto::ring::default_provider();
         CertifiedKey::from_der(vec![CertificateDer::from(first.to_vec())], private, &provider)

@@ -88,6 +88,7 @@ async fn unusable_value_of_a_secret_leaves_the_previous_certificate() {
     let good = issued("*.example", NOW);
     for (value, problem) in [
         (good.clone(), ""),
+        (good.clone() + &pem::encode(&pem::Pem::new("CERTIFICATE", "garbage")), "PEM format"),
         ("hunter2".to_owned(), "PEM format"),
         (issued("other.example", NOW), "does not list shop.example"),
         (issued(HOST, NOW - 100 * DAY), "is valid only"),
@@ -174,7 +175,8 @@ async fn failed_store_of_a_certificate_is_repeated() {
 #[tokio::test]
 async fn large_certificates_of_one_team_do_not_inflate_the_bundle() {
     let vault = FakeVault::default();
-    let padding = pem::encode(&pem::Pem::new("CERTIFICATE", vec![0; 45_000]));
+    let padding =
+        SiteAuthority::restore(&SiteAuthority::generate(NOW).unwrap()).unwrap().certificate.repeat(100);
     vault.set("site", &(issued("*.example", NOW) + &padding));
     let need = |team: &str| CertificateNeed {
         source: CertificateSource::Secret("site".to_owned()),

@@ -15,8 +15,8 @@ use super::Receiver;
 use super::inbound::read_some;
 use crate::incident::Incident;
 use crate::limits::{
-    LIBPROCESS_IDLE, LIBPROCESS_UNLINKED_PEERS, LIBPROCESS_UNLINKED_PEERS_OF_HOST, PEER_QUEUE_BYTES,
-    WRITE_TIMEOUT,
+    LIBPROCESS_IDLE, LIBPROCESS_REPLY_QUEUE_BYTES, LIBPROCESS_UNLINKED_PEERS,
+    LIBPROCESS_UNLINKED_PEERS_OF_HOST, PEER_QUEUE_BYTES, WRITE_TIMEOUT,
 };
 use crate::login::LoginError;
 use crate::sync::{lock, write};
@@ -89,10 +89,23 @@ impl Endpoint {
     /// # Errors
     /// As for [`Self::send`].
     pub fn send_for(&self, sender: &Self, to: &Pid, name: &str, body: &[u8]) -> Result<(), SendError> {
+        self.enqueue(sender, to, name, body, PEER_QUEUE_BYTES)
+    }
+
+    /// Adds a message of any size, unless the queue has reached its limit. `linked_limit` is that of a peer with a link, in bytes.
+    fn enqueue(
+        &self,
+        sender: &Self,
+        to: &Pid,
+        name: &str,
+        body: &[u8],
+        linked_limit: usize,
+    ) -> Result<(), SendError> {
         let mut table = lock(&self.0.table);
         let address = to.address();
         let has_room = match table.peers.get(&address) {
-            Some(peer) => peer.queue.len() < PEER_QUEUE_BYTES,
+            Some(peer) if peer.links.is_empty() => peer.queue.len() < LIBPROCESS_REPLY_QUEUE_BYTES,
+            Some(peer) => peer.queue.len() < linked_limit,
             None => table.has_room_without_link(address.ip()),
         };
         if !has_room {
@@ -121,6 +134,11 @@ impl Endpoint {
     /// Sends a message whose loss the protocol repairs. If there is no room for it, the node counts and logs that.
     pub fn post(&self, to: &Pid, name: &str, body: &[u8]) {
         let _reported = self.send(to, name, body);
+    }
+
+    /// As [`Self::post`], for a reply that a peer can cause at will. Only few of them wait, even if the peer has a link.
+    pub fn reply(&self, to: &Pid, name: &str, body: &[u8]) {
+        let _reported = self.enqueue(self, to, name, body, LIBPROCESS_REPLY_QUEUE_BYTES);
     }
 
     /// Calls [`Receiver::exited`] once when the connection to a peer ends or fails.
@@ -263,5 +281,44 @@ impl Dialer {
             return None;
         }
         Some((bytes, is_linked))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{DropReason, Handling, ReceivedMessage};
+    use super::*;
+    use crate::NodeConfig;
+
+    struct Deaf;
+
+    impl Receiver for Deaf {
+        fn receive(&self, _: ReceivedMessage) -> Handling<'_, Result<(), DropReason>> {
+            Box::pin(async { Err(DropReason::Unknown) })
+        }
+
+        fn exited(&self, _: Pid, _: bool) -> Handling<'_, ()> {
+            Box::pin(async {})
+        }
+    }
+
+    #[tokio::test]
+    async fn replies_and_messages_to_peers_without_a_link_have_a_small_queue() {
+        let test = async {
+            let node = Node::bind(NodeConfig::default()).await.unwrap();
+            let endpoint = Endpoint::new(&node, "master", Weak::<Deaf>::new());
+            // The connection cannot run, because the test does not yield from here on.
+            let peer = Pid::libprocess("peer", node.address());
+            let queued = || lock(&endpoint.0.table).peers[&peer.address()].queue.len();
+            let large = vec![0; 2 * LIBPROCESS_REPLY_QUEUE_BYTES];
+            assert_eq!(endpoint.send(&peer, "first", &large), Ok(()));
+            assert_eq!(endpoint.send(&peer, "second", b"x"), Err(SendError::Full(peer.clone())));
+            endpoint.link(&peer);
+            assert_eq!(endpoint.send(&peer, "third", b"x"), Ok(()));
+            let before = queued();
+            endpoint.reply(&peer, "error", b"x");
+            assert_eq!(queued(), before);
+        };
+        tokio::task::LocalSet::new().run_until(test).await;
     }
 }

@@ -49,6 +49,11 @@ impl Master {
         {
             return self.reject_subscription(turn, from, reason.0);
         }
+        if let Err(reason) =
+            self.permissions.check_role_count(&self.frameworks, &turn.subject, id.as_ref(), &info)
+        {
+            return self.reject_subscription(turn, from, reason.0);
+        }
         if id.as_ref().is_none_or(|id| !self.frameworks.contains(id))
             && let Err(reason) = self.permissions.check_new_framework(&self.frameworks, &turn.subject, &info)
         {
@@ -282,6 +287,11 @@ impl Master {
             return reject(format!("Supplied FrameworkInfo is not valid: {reason}"));
         }
         if let Err(reason) = self.permissions.authorize_subscription(self.quotas(), &turn.subject, &mut info)
+        {
+            return Some(Response::Rejected(RejectionKind::Forbidden, reason.0));
+        }
+        if let Err(reason) =
+            self.permissions.check_role_count(&self.frameworks, &turn.subject, Some(id), &info)
         {
             return Some(Response::Rejected(RejectionKind::Forbidden, reason.0));
         }

@@ -147,6 +147,14 @@ impl Frameworks {
         self.known.values().map(|framework| &framework.info).chain(new.map(|(_, pending)| &*pending.info))
     }
 
+    /// Returns the descriptions that the frameworks have once all pending changes are committed.
+    pub(in crate::core) fn newest_descriptions(&self) -> impl Iterator<Item = &FrameworkInfo> {
+        let unchanged = self.known.iter().filter(|(id, _)| !self.pending.contains_key(*id));
+        unchanged
+            .map(|(_, framework)| &framework.info)
+            .chain(self.pending.values().map(|pending| &*pending.info))
+    }
+
     /// Returns an ID that no framework has had. A scheduler may have chosen the next ones for itself.
     pub(super) fn assign_id(&mut self, registry: &State, master: &MasterId) -> FrameworkId {
         loop {

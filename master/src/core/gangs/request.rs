@@ -5,13 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use libactor::Time;
 use protocol::limits::MAX_TASKS_IN_CALL;
 use protocol::messages::Request;
-use protocol::validate::Invalid;
+use protocol::validate::{Invalid, resources_size};
 use protocol::{FrameworkId, Owner, Resources, Role};
 
 use super::ranking::Ranking;
 use super::{Gang, GangId, GangMembers, GangStatus, Gangs};
 use crate::core::frameworks::Framework;
-use crate::core::limits::{MAX_GANG_SHAPES, MAX_GANGS, MAX_GANGS_PER_TEAM};
+use crate::core::limits::{
+    MAX_GANG_BYTES, MAX_GANG_MEMBER_BYTES, MAX_GANG_SHAPES, MAX_GANGS, MAX_GANGS_PER_TEAM,
+};
 use crate::core::turn::Turn;
 use crate::core::{Master, RejectionKind, Response};
 use allocator::PlacementPolicy;
@@ -164,6 +166,15 @@ fn members(requests: &[Request]) -> Result<Vec<GangMembers>, Invalid> {
         let Request { agent_id, resources, .. } = equal[0].clone();
         check_plain(&resources, "member of a gang")?;
         *counts.entry((agent_id, resources)).or_insert(0) += equal.len() as u64;
+    }
+    let sizes = counts.keys().map(|(agent_id, resources)| {
+        resources_size(resources) + agent_id.as_ref().map_or(0, |id| id.as_str().len())
+    });
+    if sizes.clone().any(|bytes| bytes > MAX_GANG_MEMBER_BYTES) || sizes.sum::<usize>() > MAX_GANG_BYTES {
+        return Err(Invalid(format!(
+            "The resources of a gang can take at most {MAX_GANG_MEMBER_BYTES} bytes for a member, and \
+             {MAX_GANG_BYTES} for all different members; name fewer resources"
+        )));
     }
     if counts.keys().filter(|(agent_id, _)| agent_id.is_none()).count() > MAX_GANG_SHAPES {
         return Err(Invalid(format!(

@@ -49,6 +49,9 @@ impl Master {
         tasks: &[TaskInfo],
     ) -> Result<GroupResources, (Reason, String)> {
         let framework = &context.framework.info;
+        // The authorization of each task decodes the executor, so their product must be bounded first.
+        protocol::validate::group_size(executor, tasks)
+            .map_err(|invalid| (Reason::TaskGroupInvalid, invalid.0))?;
         for task in tasks {
             self.permissions
                 .authorize_launch(self.quotas(), &turn.subject, framework, context.role, Some(executor), task)
@@ -153,6 +156,7 @@ impl Master {
             (Some(resources), _) => {
                 pool.consume(&mut *self.allocator, framework_id, &resources);
                 executor.resources = resources;
+                self.permissions.charge_executor(executor);
                 agent.add_executor(framework_id, executor.clone(), pool.role.clone());
                 turn.changed(Change::Executor(framework_id.clone(), pool.agent_id.clone()));
             }

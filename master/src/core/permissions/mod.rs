@@ -13,6 +13,7 @@ mod team_limits;
 use std::sync::Arc;
 
 use access::{AccessPolicy, Directory, Rules};
+use protocol::rate_budget::MessageBudgets;
 
 use task_memory::TaskMemory;
 use team_limits::ReservationCounts;
@@ -28,11 +29,17 @@ pub(super) struct Permissions {
     policy: AccessPolicy,
     reservation_counts: ReservationCounts,
     task_memory: TaskMemory,
+    message_budgets: MessageBudgets,
 }
 
 impl Permissions {
     pub(super) fn new(policy: AccessPolicy) -> Self {
-        Self { policy, reservation_counts: ReservationCounts::default(), task_memory: TaskMemory::default() }
+        Self {
+            policy,
+            reservation_counts: ReservationCounts::default(),
+            task_memory: TaskMemory::default(),
+            message_budgets: MessageBudgets::default(),
+        }
     }
 
     pub(super) fn policy(&self) -> &AccessPolicy {

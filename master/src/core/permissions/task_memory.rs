@@ -1,4 +1,4 @@
-//! Charges the records of tasks to their teams. A record can have a megabyte, and a team can have many thousands.
+//! Charges the records of tasks and executors to their teams. A record can have a megabyte, and a team can have many thousands.
 //!
 //! The records are counted again whenever they have grown by a fixed part, so the cost per task is constant. A team
 //! above its limit first loses the details of its own history. If that is not enough, it cannot launch tasks.
@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use libactor::Time;
 use protocol::team::{SUBMITTER_LABEL, TEAM_LABEL};
-use protocol::validate::{Invalid, task_record_size};
-use protocol::{FrameworkId, FrameworkInfo, Owner, Task, TeamName};
+use protocol::validate::{Invalid, executor_size, task_record_size};
+use protocol::{ExecutorInfo, FrameworkId, FrameworkInfo, Owner, Task, TeamName};
 
 use super::Permissions;
 use crate::core::Change;
+use crate::core::agents::table::Agents;
 use crate::core::frameworks::Framework;
 use crate::core::frameworks::table::Frameworks;
 use crate::core::limits::{
@@ -52,7 +53,12 @@ impl TaskMemory {
 
 impl Permissions {
     /// Counts the records if that is due, and applies the limits.
-    pub(in crate::core) fn limit_task_memory(&mut self, frameworks: &mut Frameworks, turn: &mut Turn<'_>) {
+    pub(in crate::core) fn limit_task_memory(
+        &mut self,
+        frameworks: &mut Frameworks,
+        agents: &Agents,
+        turn: &mut Turn<'_>,
+    ) {
         let memory = &self.task_memory;
         let has_grown =
             memory.uncounted_bytes > MIN_UNCOUNTED_TASK_BYTES.max(memory.counted_bytes / UNCOUNTED_PART);
@@ -60,7 +66,7 @@ impl Permissions {
         if !(has_grown || may_have_room) || !self.policy.separates_teams() {
             return;
         }
-        self.count_task_memory(frameworks, turn.now);
+        self.count_task_memory(frameworks, agents, turn.now);
         let full = std::mem::take(&mut self.task_memory.full);
         if full.is_empty() {
             return;
@@ -79,15 +85,21 @@ impl Permissions {
         for framework in frameworks.all_mut() {
             shorten_large_records(turn, framework, &full);
         }
-        self.count_task_memory(frameworks, turn.now);
+        self.count_task_memory(frameworks, agents, turn.now);
     }
 
-    fn count_task_memory(&mut self, frameworks: &Frameworks, now: Time) {
+    fn count_task_memory(&mut self, frameworks: &Frameworks, agents: &Agents, now: Time) {
         let mut by_team: BTreeMap<TeamName, u64> = BTreeMap::new();
         for framework in frameworks.all().values().chain(frameworks.completed().iter().map(|(_, one)| one)) {
             for task in records(framework) {
                 let team = Owner::of(&task.labels, &framework.info).team;
                 *by_team.entry(team).or_default() += task_record_size(task) as u64;
+            }
+        }
+        for ((framework_id, _), executor) in agents.registered().values().flat_map(|agent| &agent.executors) {
+            if let Some(framework) = frameworks.get(framework_id) {
+                let team = Owner::of(&executor.info.labels, &framework.info).team;
+                *by_team.entry(team).or_default() += executor_size(&executor.info) as u64;
             }
         }
         let counted_bytes = by_team.values().sum();
@@ -97,6 +109,11 @@ impl Permissions {
         });
         let full = by_team.into_keys().collect();
         self.task_memory = TaskMemory { counted_at: now, counted_bytes, uncounted_bytes: 0, full };
+    }
+
+    /// Notes a new executor.
+    pub(in crate::core) fn charge_executor(&mut self, executor: &ExecutorInfo) {
+        self.task_memory.uncounted_bytes += executor_size(executor) as u64;
     }
 
     /// Notes a new or changed record.

@@ -1,18 +1,19 @@
 //! The limits of teams.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use access::Subject;
 use libactor::Time;
 use protocol::validate::{Invalid, resources_size};
-use protocol::{FrameworkInfo, Owner, Quota, ResourceChange, Resources, Role, TeamName};
+use protocol::{FrameworkId, FrameworkInfo, Owner, Quota, ResourceChange, Resources, Role, TeamName};
 
 use super::Permissions;
 use crate::core::agents::Agent;
 use crate::core::agents::table::Agents;
 use crate::core::frameworks::table::Frameworks;
 use crate::core::limits::{
-    MAX_ROLE_COMPONENTS, MAX_TEAM_OPERATIONS_PER_AGENT, MAX_TEAM_RESERVATION_BYTES,
+    MAX_ROLE_COMPONENTS, MAX_ROLES_PER_TEAM, MAX_TEAM_OPERATIONS_PER_AGENT, MAX_TEAM_RESERVATION_BYTES,
     RESERVATION_COUNT_INTERVAL,
 };
 
@@ -47,6 +48,53 @@ impl Permissions {
             "The team '{team}' has reached its limit of {limit} frameworks; remove one with 'meseta framework \
              teardown', or ask an administrator to raise --max_frameworks"
         )))
+    }
+
+    /// Checks that the frameworks of a team have a bounded number of roles if one of them gets further ones. `id` is
+    /// absent for a new framework. A planning framework needs a privilege, and serves the roles of all teams.
+    pub(in crate::core) fn check_role_count(
+        &self,
+        frameworks: &Frameworks,
+        subject: &Subject,
+        id: Option<&FrameworkId>,
+        info: &FrameworkInfo,
+    ) -> Result<(), Invalid> {
+        // The first role of each framework is bounded by the team's limit of frameworks.
+        if subject.is_admin() || !self.policy.separates_teams() || info.planning || info.roles.len() <= 1 {
+            return Ok(());
+        }
+        let team = Owner::of_framework(info).team;
+        let mut count = info.roles.len();
+        for other in frameworks.newest_descriptions() {
+            if id.is_some() && other.id.as_ref() == id {
+                if info.roles.len() <= other.roles.len() {
+                    return Ok(());
+                }
+            } else if !other.planning && Owner::of_framework(other).team == team {
+                count += other.roles.len();
+            }
+        }
+        if count <= MAX_ROLES_PER_TEAM {
+            return Ok(());
+        }
+        Err(Invalid(format!(
+            "The frameworks of the team '{team}' would have {count} roles together: at most {MAX_ROLES_PER_TEAM}; \
+             use fewer roles"
+        )))
+    }
+
+    /// Charges a message for an executor to the team of its framework. Returns whether it may be sent. `uptime` is the
+    /// time since the start of this master.
+    pub(in crate::core) fn admit_message(
+        &mut self,
+        subject: &Subject,
+        framework: &FrameworkInfo,
+        bytes: usize,
+        uptime: Duration,
+    ) -> bool {
+        subject.is_admin()
+            || !self.policy.separates_teams()
+            || self.message_budgets.admit(&Owner::of_framework(framework).team, bytes, uptime)
     }
 
     /// Checks that a team does not evade the share or the limit of its role by using the role `*`. A personal team

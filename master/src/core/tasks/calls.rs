@@ -1,5 +1,6 @@
 //! Kills and acknowledgements.
 
+use protocol::limits::MAX_ID_BYTES;
 use protocol::messages::{AgentEvent, ReconcileTask};
 use protocol::{AgentId, FrameworkId, KillPolicy, TaskId, Uuid};
 
@@ -93,7 +94,8 @@ impl Master {
             .get(framework_id)
             .and_then(|framework| framework.tasks.get(&task_id))
             .filter(|record| record.task.agent_id == *agent_id);
-        let outstanding = record.is_none_or(|record| record.task.status_update_uuid == Some(uuid));
+        let outstanding = task_id.as_str().len() <= MAX_ID_BYTES
+            && record.is_none_or(|record| record.task.status_update_uuid == Some(uuid));
         let Some(agent) = self.agents.connected(agent_id).filter(|_| outstanding) else {
             tracing::debug!(
                 %framework_id, %task_id, %agent_id,

@@ -3,6 +3,7 @@
 use access::Subject;
 use bytes::Bytes;
 use protocol::directory::DIRECTORY_EXECUTOR;
+use protocol::limits::MAX_ID_BYTES;
 use protocol::messages::{AgentEvent, Event};
 use protocol::task_files::{FILES_EXECUTOR, FilesOrder};
 use protocol::{AgentId, ExecutorId, FrameworkId, Owner, TaskId};
@@ -11,6 +12,13 @@ use crate::core::turn::Turn;
 use crate::core::{Change, Master};
 
 impl Master {
+    /// Reports whether a framework may send a message of this size now. Messages share the links of launches.
+    pub(in crate::core) fn admit_message(&mut self, turn: &Turn<'_>, id: &FrameworkId, bytes: usize) -> bool {
+        let uptime = turn.now.since(self.started_at);
+        let framework = self.frameworks.get(id);
+        framework.is_some_and(|one| self.permissions.admit_message(&turn.subject, &one.info, bytes, uptime))
+    }
+
     /// Returns the event that carries a framework's message to an agent. Two reserved executor IDs stand for orders that
     /// only administrators may give, and only to agents that understand them.
     pub(in crate::core) fn event_for_message(
@@ -104,7 +112,10 @@ impl Master {
         executor_id: ExecutorId,
     ) {
         self.counters.count("messages_shutdown_executor");
-        if self.agents.connected(agent_id).is_some() {
+        if executor_id.as_str().len() > MAX_ID_BYTES {
+            tracing::warn!(%framework_id, "ignoring a shutdown of an executor: its ID is too long");
+            self.counters.count("dropped_messages");
+        } else if self.agents.connected(agent_id).is_some() {
             self.send_to_agent(turn, agent_id, AgentEvent::ShutdownExecutor { framework_id, executor_id });
         } else {
             tracing::warn!(

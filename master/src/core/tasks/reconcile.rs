@@ -14,6 +14,7 @@
 //! Frameworks that are not partition-aware receive TASK_LOST in place of the last four states.
 
 use std::cell::OnceCell;
+use std::collections::BTreeSet;
 
 use protocol::limits::MAX_TASKS_IN_CALL;
 use protocol::messages::{Event, ReconcileTask};
@@ -59,7 +60,13 @@ impl Master {
     ) {
         // The answer needs a visit of all agents, so the tasks of a call share it.
         let any_transition = OnceCell::new();
+        // A status can be a thousand times larger than the question, so a call gets it only once.
+        let mut answered = BTreeSet::new();
         for task in tasks {
+            let Some(framework) = self.frameworks.get(id) else { return };
+            if framework.tasks.contains_key(&task.task_id) && !answered.insert(task.task_id.clone()) {
+                continue;
+            }
             let status = self.current_status(turn.unix_time(), id, task, &any_transition);
             if let (Some(status), Some(framework)) = (status, self.frameworks.get_mut(id)) {
                 framework.send(turn, Event::Update(status));

@@ -6,6 +6,7 @@
 //! | [`teams`], [`team_settings`] | teams and users |
 //! | [`administrator`] | the check of their clients, and their requests to the replica |
 //! | [`secret_values`] | the encryption of secrets |
+//! | [`secret_budgets`] | the rate at which tasks receive secrets |
 //! | [`external_secrets`] | secrets that a program fetches from another store |
 //! | [`hosts`] | the attributes that agents may have |
 //! | [`diagnosis`] | the condition and the logs of all daemons |
@@ -28,6 +29,7 @@ pub(crate) mod maintenance_status;
 pub(crate) mod masters;
 pub(super) mod quotas;
 pub(super) mod recovery;
+pub(crate) mod secret_budgets;
 pub(crate) mod secret_values;
 pub(crate) mod secrets;
 mod team_settings;

@@ -1,6 +1,7 @@
 //! Endpoints for teams and users. Not in Mesos.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use access::launch::user_of;
 use access::{AccessPolicy, ActionKind, Directory, Level, PolicyChange, PolicyRejection, Team};
@@ -9,6 +10,8 @@ use api::teams::{
     TeamList, TeamOrUser, UPDATE, USERS, UserDescription, UserList,
 };
 use api::{ApiError, ErrorCode};
+use libactor::Time;
+use libactor::sync::lock;
 use protocol::{Owner, Role, TeamName};
 use registry::AccessChange;
 use router::{Failure, Json};
@@ -21,6 +24,10 @@ use crate::edge::snapshot::Snapshot;
 
 /// Maximum size of a request body, in bytes: enough for a team with the most members.
 pub(crate) const MAX_BODY_BYTES: usize = 256 << 10;
+/// Average time between the changes of a team's manager, because every agent receives all teams and users after each change.
+const MEMBER_CHANGE_INTERVAL: Duration = Duration::from_secs(30);
+/// Time by which a manager may be ahead of that rate. It allows 20 changes at once.
+const MEMBER_CHANGE_BURST: Duration = Duration::from_secs(600);
 
 /// Lists the client's teams. Operators and administrators see every team.
 #[utoipa::path(get, path = LIST, tag = "teams", responses(
@@ -90,9 +97,26 @@ pub(crate) async fn update_team(
             let reason = format!("there is no user '{new}'; an administrator can run 'meseta user add'");
             return Err(ApiError::new(ErrorCode::NotFound, reason).into());
         }
+        if team == expected {
+            return Ok(Json(describe(&directory, &name)));
+        }
+        admit_member_change(&client)?;
     }
     let policy = commit(&client, PolicyChange::UpdateTeam { name: name.clone(), expected, team }).await?;
     Ok(Json(describe(&policy.directory, &name)))
+}
+
+fn admit_member_change(client: &RegistryClient) -> Result<(), ApiError> {
+    let manager = client.subject().principal.unwrap_or_default();
+    let now = client.api.node.clock().now().since(Time::default());
+    if lock(&client.api.member_changes).admit(&manager, MEMBER_CHANGE_INTERVAL, MEMBER_CHANGE_BURST, now) {
+        return Ok(());
+    }
+    let reason = format!(
+        "you have changed members too often; wait {} seconds, name several members in one command, or ask an administrator",
+        MEMBER_CHANGE_INTERVAL.as_secs()
+    );
+    Err(ApiError::new(ErrorCode::TooManyRequests, reason))
 }
 
 /// Removes a shared team. The team must have no tasks, frameworks, reservations or secrets.

@@ -88,7 +88,7 @@ impl MasterWire {
 
     /// Replies to a message that its sender repeats if the reply is lost.
     fn reply(&self, to: &Pid, packet: &Packet) {
-        self.endpoint.post(to, &packet.name, &packet.body);
+        self.endpoint.reply(to, &packet.name, &packet.body);
     }
 
     fn now(&self) -> Time {
@@ -110,10 +110,9 @@ impl MasterWire {
             self.reply(&message.from, &pack(&internal::FrameworkErrorMessage { message: reason.clone() }));
         }
         let passed = rate_limits::pass_call(&self.api, result?).map_err(|exceeded| {
-            self.reply(
-                &message.from,
-                &pack(&internal::FrameworkErrorMessage { message: exceeded.to_string() }),
-            );
+            // The driver does not repeat its call, so this error must not be dropped like a reply.
+            let error = pack(&internal::FrameworkErrorMessage { message: exceeded.to_string() });
+            self.endpoint.post(&message.from, &error.name, &error.body);
             DropReason::Forbidden(exceeded.to_string())
         });
         let Some(mut input) = passed? else { return Ok(()) };

@@ -36,6 +36,8 @@ const RESERVED_TOPICS: usize = 256;
 /// Maximum number of queries in a stream, and their size in bytes.
 const MAX_QUERIES: usize = 24;
 const MAX_QUERIES_BYTES: usize = 16 << 10;
+/// Maximum size of the results of all topics of a member of a team, as JSON, in bytes.
+const MAX_MEMBER_RESULT_BYTES: usize = 32 << 20;
 /// Time between empty lines, by which a browser detects a lost connection. Sessions are checked as often.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 /// Pause after an update, as a multiple of its duration: a queue of updates uses a tenth of one CPU.
@@ -125,7 +127,7 @@ async fn supervise(api: Arc<Api>, stream: Arc<StreamSender>, session: Option<Str
 async fn update(api: Arc<Api>, key: TopicKey, source: ResultSource) {
     let live = &api.live;
     let clock = api.node.clock();
-    let mut previous = None;
+    let mut previous: Option<String> = None;
     let mut published = None;
     let mut work = Duration::ZERO;
     while live.retain(&key) {
@@ -138,18 +140,34 @@ async fn update(api: Arc<Api>, key: TopicKey, source: ResultSource) {
             } else {
                 None
             };
+            let member_turn = match source.member().filter(|_| previous.is_none() && !source.is_relayed()) {
+                Some(member) => Some(live.first_results.acquire(member.principal).await),
+                None => None,
+            };
             let start = clock.now();
             let version = source.version(&api);
             if let Some(result) = source.read(&api).await {
                 let api = api.clone();
                 let key = key.clone();
+                let is_member = source.member().is_some();
                 let publish = move || {
-                    api.live.publish(&key, previous.as_ref(), &result);
-                    result
+                    let max_bytes = if is_member {
+                        MAX_MEMBER_RESULT_BYTES.saturating_sub(api.live.bytes_of_other_topics(&key))
+                    } else {
+                        usize::MAX
+                    };
+                    let (result, text) = bounded(result, max_bytes);
+                    // A tree can be fifty times as large as its text, so only the text is retained.
+                    if previous.as_ref() != Some(&text) {
+                        let before = previous.and_then(|text| serde_json::from_str(&text).ok());
+                        api.live.publish(&key, before.as_ref(), &result);
+                    }
+                    text
                 };
                 previous = on_other_thread(publish).await;
                 published = version;
             }
+            drop(member_turn);
             work = clock.now().since(start);
             if turn.is_some() {
                 live.pause(api.node.clock(), (work * PAUSE_FACTOR).min(MAX_PAUSE)).await;
@@ -158,5 +176,41 @@ async fn update(api: Arc<Api>, key: TopicKey, source: ResultSource) {
         if !live.pause(api.node.clock(), source.interval).await {
             return;
         }
+    }
+}
+
+/// Returns a result with its JSON text, or a failure if that text is too long.
+fn bounded(result: Value, max_bytes: usize) -> (Value, String) {
+    let text = result.to_string();
+    if text.len() <= max_bytes {
+        return (result, text);
+    }
+    let result = failure(413, "Your pages show too much at once; close some, or use the command meseta");
+    let text = result.to_string();
+    (result, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use access::Subject;
+
+    use super::super::topics::LivePages;
+    use super::*;
+
+    #[test]
+    fn results_count_against_their_reader() {
+        let live = LivePages::new();
+        let key = |query: &str, reader: &str| TopicKey {
+            query: query.to_owned(),
+            audience: Some(Subject::new("framework", Some(reader))),
+        };
+        let result = Value::from("x".repeat(1000));
+        lock(&live.topics).insert(key("1", "eve"), Topic { readers: Vec::new(), current: None });
+        live.publish(&key("1", "eve"), None, &result);
+        assert!(live.bytes_of_other_topics(&key("2", "eve")) > 1000);
+        assert_eq!(live.bytes_of_other_topics(&key("1", "eve")), 0);
+        assert_eq!(live.bytes_of_other_topics(&key("2", "bob")), 0);
+        assert_eq!(bounded(result.clone(), 1002).0, result);
+        assert!(bounded(result, 1001).1.contains("too much"));
     }
 }

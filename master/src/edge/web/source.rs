@@ -103,6 +103,11 @@ impl ResultSource {
         (self.is_restricted || self.query.view == ViewName::Endpoint).then(|| subject(&self.request))
     }
 
+    /// Returns the reader, if that is a client who may not see everything.
+    pub(super) fn member(&self) -> Option<Subject> {
+        self.is_restricted.then(|| subject(&self.request))
+    }
+
     /// Reports whether the time for a result is that of the network, and no work of this master.
     pub(super) fn is_relayed(&self) -> bool {
         self.query.view == ViewName::Endpoint

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use libactor::Clock;
 use libactor::http::StreamSender;
 use libactor::sync::lock;
+use libactor::turns::Turns;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -15,6 +16,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 pub(super) const MAX_STREAMS: usize = 2048;
+/// Number of first results that are computed at once for one member of a team, and for all of them.
+const FIRST_RESULTS_OF_MEMBER: usize = 4;
+const FIRST_RESULTS: usize = 16;
 
 /// State of the web interface during a term.
 #[derive(Debug)]
@@ -25,6 +29,8 @@ pub(crate) struct LivePages {
     pub(super) streams: RequestSlots,
     /// Held during an update and the pause after it. Quick updates have their own queue, and do not wait for slow ones.
     pub(super) turns: [tokio::sync::Mutex<()>; 2],
+    /// Held during the first result of a member's topic, by principal.
+    pub(super) first_results: Turns<Option<String>>,
     closed: watch::Sender<bool>,
 }
 
@@ -50,6 +56,7 @@ impl LivePages {
             topics: Mutex::default(),
             streams: RequestSlots::new(MAX_STREAMS),
             turns: Default::default(),
+            first_results: Turns::new(FIRST_RESULTS_OF_MEMBER, FIRST_RESULTS),
             closed: watch::Sender::new(false),
         }
     }
@@ -81,11 +88,15 @@ impl LivePages {
         is_read
     }
 
+    /// Returns the size of the results that the other topics of the same audience retain, in bytes.
+    pub(super) fn bytes_of_other_topics(&self, key: &TopicKey) -> usize {
+        let topics = lock(&self.topics);
+        let others = topics.iter().filter(|(other, _)| other.audience == key.audience && *other != key);
+        others.filter_map(|(_, topic)| topic.current.as_ref()).map(Bytes::len).sum()
+    }
+
     /// Sends a result, or its difference from the previous one if that is shorter.
     pub(super) fn publish(&self, key: &TopicKey, previous: Option<&Value>, result: &Value) {
-        if previous == Some(result) {
-            return;
-        }
         let whole = line(&key.query, "value", result);
         let patch =
             previous.map(|previous| line(&key.query, "patch", &patch::between(previous, result).into()));

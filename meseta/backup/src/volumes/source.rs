@@ -23,7 +23,9 @@ use tar::{EntryType, Header};
 
 use super::bridge::NodeBridge;
 use super::shelf::ChunkReader;
-use crate::limits::{MAX_BACKUP_TIME, MAX_COMMAND_OUTPUT, PART_BYTES};
+use crate::limits::{
+    ARCHIVE_ALLOWANCE_BYTES, MAX_ARCHIVE_FACTOR, MAX_BACKUP_TIME, MAX_COMMAND_OUTPUT, PART_BYTES,
+};
 
 /// Length of the reasons that are taken from an agent or a command, in bytes.
 const REASON_BYTES: usize = 200;
@@ -54,7 +56,8 @@ impl BackupSource {
         }
         let volume = serde_urlencoded::to_string(&self.backup.address).map_err(io::Error::other)?;
         let path = format!("{}?{volume}&live={}", api::volumes::EXPORT, self.backup.is_live);
-        io::copy(&mut self.post(&path, Bytes::new())?, out).map(drop)
+        // An export fills the holes of sparse files, so it can exceed its volume too.
+        io::copy(&mut limited(self.post(&path, Bytes::new())?, self.backup.capacity_bytes), out).map(drop)
     }
 
     fn run(&self, command: &BackupCommand, out: &mut dyn Write) -> io::Result<()> {
@@ -72,7 +75,7 @@ impl BackupSource {
         let mut output =
             standard_output(self.call(call::Type::LaunchNestedContainerSession, launch)?, &mut errors);
         let copied = match command.archive_owners {
-            Some(owners) => copy_archive(&mut output, owners, out),
+            Some(owners) => copy_archive(&mut limited(&mut output, self.backup.capacity_bytes), owners, out),
             None => discard_remarks(&mut output),
         };
         // If the command has ended, its failure explains an incomplete archive.
@@ -146,6 +149,24 @@ impl BackupSource {
         body.take(REASON_BYTES as u64).read_to_end(&mut reason)?;
         Err(io::Error::other(format!("the agent has refused: {}", String::from_utf8_lossy(&reason))))
     }
+}
+
+/// Returns an archive that fails when it becomes much larger than its volume.
+pub(super) fn limited(mut archive: impl Read, capacity_bytes: u64) -> impl Read {
+    let max_bytes = capacity_bytes.saturating_mul(MAX_ARCHIVE_FACTOR).saturating_add(ARCHIVE_ALLOWANCE_BYTES);
+    let mut total_bytes = 0;
+    let mut buffer = vec![0; READ_BYTES];
+    ChunkReader::new(move || {
+        let count = archive.read(&mut buffer)?;
+        total_bytes += count as u64;
+        if total_bytes > max_bytes {
+            return Err(io::Error::other(format!(
+                "the archive is more than {MAX_ARCHIVE_FACTOR} times as large as the volume can be; enlarge the volume, \
+                 or back up less data"
+            )));
+        }
+        Ok((count > 0).then(|| Bytes::copy_from_slice(&buffer[..count])))
+    })
 }
 
 /// Returns a request for [`relay`], which passes on only the method and the body.

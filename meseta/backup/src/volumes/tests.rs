@@ -1,9 +1,10 @@
 //! The output of commands, and the directory of a master.
 
 use std::collections::BTreeSet;
+use std::io::{self, Read};
 
 use super::directory::{ShelfDirectory, ShelfOperation, ShelfRequest, ShelfResponse};
-use super::source::{copy_archive, discard_remarks};
+use super::source::{copy_archive, discard_remarks, limited};
 use super::{BackupError, BackupName, BackupRetention, expired_after};
 
 #[test]
@@ -21,6 +22,21 @@ fn output_of_a_command_counts_only_if_it_is_a_whole_archive_or_a_short_remark() 
     }
     assert!(discard_remarks(&mut &b"OK"[..]).is_ok());
     assert!(discard_remarks(&mut &whole[..]).is_err());
+}
+
+#[test]
+fn archive_may_exceed_its_volume_only_a_few_times() {
+    let copy = |bytes: u64| {
+        let mut header = tar::Header::new_gnu();
+        header.set_metadata(&std::fs::metadata(std::env::current_exe().unwrap()).unwrap());
+        header.set_path("dump").unwrap();
+        header.set_size(bytes);
+        header.set_cksum();
+        let output = header.as_bytes().chain(io::repeat(0).take(bytes + 1024));
+        copy_archive(&mut limited(output, 10 << 20), "owner", &mut io::sink())
+    };
+    copy(40 << 20).unwrap();
+    assert!(copy(1 << 40).unwrap_err().to_string().contains("4 times as large as the volume"));
 }
 
 #[test]

@@ -81,6 +81,14 @@ impl SlurmJob {
             !options.has(OptionKey::TestOnly),
             "remove --test-only from the script, and use 'meseta plan'"
         );
+        // The author of a script may not read the submitter's files, and the hosts in them would become public.
+        let names_file = |key| options.text(key).is_some_and(|text| text.contains('/'));
+        ensure!(
+            !options.has(OptionKey::NodeFile)
+                && !names_file(OptionKey::NodeList)
+                && !names_file(OptionKey::Exclude),
+            "only sbatch reads hosts from files; list them in --nodelist or --exclude"
+        );
         let mut job = script.job(&options)?;
         for word in
             options.to_words(|key| matches!(key, OptionKey::Wait | OptionKey::Parsable | OptionKey::Wrap))

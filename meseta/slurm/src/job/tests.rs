@@ -155,3 +155,11 @@ fn variables_for_the_container_add_to_the_exported_ones() {
         Some("FOO".parse().unwrap())
     );
 }
+
+#[test]
+fn script_of_a_job_reads_no_hosts_from_files() {
+    for option in ["--exclude", "--nodelist", "--nodefile"] {
+        let error = translate(&format!("{option}=/proc/sys/kernel/ostype")).err().unwrap().to_string();
+        assert!(error.contains("only sbatch reads hosts from files"), "{error}");
+    }
+}

@@ -46,6 +46,19 @@ fn only_administrators_set_the_classes_and_the_limits_in_the_queue() {
 }
 
 #[test]
+fn manager_cannot_change_members_in_a_loop_but_an_administrator_can_still_revoke() {
+    let cluster = University::start();
+    let toggle = |round: usize| {
+        let right = ["view", "deploy"][round % 2];
+        cluster.command(&cluster.owner, &format!("team add ml --members=bob:{right}"))
+    };
+    let (round, refusal) = (0..40).find_map(|round| Some((round, toggle(round).err()?))).unwrap();
+    assert!(round >= 20 && refusal.contains("too often"), "{round}: {refusal}");
+    cluster.command(&cluster.stranger, "team add web --members=bob").unwrap();
+    cluster.command("", "team remove ml --members=bob").unwrap();
+}
+
+#[test]
 fn task_gets_the_secret_of_its_own_team() {
     let cluster = University::start();
     for (token, team) in [(&cluster.teammate, "ml"), (&cluster.stranger, "web")] {

@@ -198,6 +198,30 @@ impl PortBalancing {
 }
 
 impl JobSpec {
+    /// Returns the labels that [`PortBalancing::read`] needs for the ports of this job.
+    pub fn balancer_labels(&self) -> impl Iterator<Item = (&String, &String)> {
+        let labels = &self.task.labels;
+        let has_ports = !self.task.ports.is_empty();
+        let opts_out = opts_out(labels);
+        labels.iter().filter(move |(name, _)| {
+            let is_of_port =
+                |rest: &str| rest == "GROUP" || rest.starts_with(|first: char| first.is_ascii_digit());
+            let is_read = if opts_out {
+                *name == OPT_OUT_LABEL
+            } else {
+                name.strip_prefix("HAPROXY_").is_some_and(is_of_port)
+            };
+            has_ports && is_read
+        })
+    }
+
+    /// Returns the size of the labels, host names and paths that load balancers read, in bytes.
+    pub fn balancer_bytes(&self) -> usize {
+        let routes = self.task.ports.iter().filter_map(|port| port.route.as_deref());
+        let words = routes.flat_map(|route| route.hosts.iter().chain(&route.paths));
+        words.chain(self.balancer_labels().flat_map(|(name, value)| [name, value])).map(String::len).sum()
+    }
+
     /// Checks that the ingress applies every label that starts with `HAPROXY_`. Stored jobs may break this rule.
     ///
     /// # Errors

@@ -202,6 +202,13 @@ impl Interval {
         })
     }
 
+    /// Returns the number of runs in a minute, rounded up, if the period is shorter than that.
+    pub fn runs_per_minute(&self) -> Option<u64> {
+        let end = Timestamp::UNIX_EPOCH.checked_add(self.period.0).ok()?;
+        let period_ms = u64::try_from(end.as_millisecond()).ok().filter(|ms| (1..60_000).contains(ms))?;
+        Some(60_000_u64.div_ceil(period_ms))
+    }
+
     /// Returns the first scheduled time after another one. Each time is computed from the start, so that
     /// months do not drift. A zone overrides the offset of the start, as in Chronos.
     pub fn next(&self, after: UnixTime, zone: Option<&Zone>, submitted: UnixTime) -> Option<UnixTime> {

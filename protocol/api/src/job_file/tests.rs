@@ -360,3 +360,16 @@ fn change_between_labels_and_a_route_needs_new_tasks_in_the_cluster_network() {
         task_fields("ports=[{container_port=80}];labels.HAPROXY_0_VHOST='a.example'")
     );
 }
+
+#[test]
+fn changes_do_not_confirm_the_private_script_of_another_account() {
+    let job = |user: &str, script: &str| {
+        let text = format!(
+            "name='a';type='batch';command='x';streams.stdout='log';user='{user}';scripts.run='{script}'"
+        );
+        JobFile::parse(&text.replace(';', "\n")).unwrap().to_spec().unwrap()
+    };
+    let old = job("alice", "secret");
+    assert_eq!(job("bob", "secret").changes_since(&old), job("bob", "guess").changes_since(&old));
+    assert_eq!(job("alice", "secret").changes_since(&old), Vec::<String>::new());
+}

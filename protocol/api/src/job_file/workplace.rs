@@ -110,7 +110,8 @@ impl JobSpec {
         let mut after = self.to_file();
         if old.is_private() || self.is_private() {
             for (name, text) in &mut after.scripts {
-                let is_same = old.task.scripts.get(name) == Some(text);
+                // The plan of another account must not confirm a guessed script.
+                let is_same = old.task.user == self.task.user && old.task.scripts.get(name) == Some(text);
                 if is_same { "(private)" } else { "(new text)" }.clone_into(text);
             }
             for text in before.scripts.values_mut() {

@@ -155,7 +155,7 @@ pub struct JobTasksQuery {
 pub struct EndpointsQuery {
     /// Return only this service. Default: all services.
     pub name: Option<JobId>,
-    /// Fail unless the client may see the services of all teams.
+    /// Fail unless the client may see the services of all teams. Return only the labels that load balancers read.
     #[serde(default)]
     pub all_teams: bool,
     /// Maximum number of services. Only the last page has fewer. Default: all.

@@ -2,7 +2,7 @@
 
 use super::secret::secrets;
 use super::{
-    allocated_to, command, command_to_wire, duration, duration_to_wire, labels, labels_to_wire, resources,
+    command, command_to_wire, duration, duration_to_wire, labels, labels_to_wire, resources,
     resources_to_wire,
 };
 use crate::validate::Invalid;
@@ -66,15 +66,15 @@ pub fn executor_info(info: v1::ExecutorInfo) -> (ExecutorInfo, Option<String>) {
     (info, problem)
 }
 
-/// Returns the role to which an executor's resources are allocated.
+/// Returns the role of an executor, from the result of [`allocated_to`](super::allocated_to) for its resources.
 ///
 /// # Errors
 /// The resources have several roles, or another one than the task's. The text is that of Mesos.
-pub(super) fn executor_allocated_to(
-    info: &v1::ExecutorInfo,
+pub(super) fn executor_role(
+    allocated_to: Result<Option<Role>, Invalid>,
     task: Option<&Role>,
 ) -> Result<Option<Role>, Invalid> {
-    let role = allocated_to(&info.resources).and_then(|role| match (&role, task) {
+    let role = allocated_to.and_then(|role| match (&role, task) {
         (Some(own), Some(task)) if own != task => {
             Err(crate::validate::two_allocation_roles(own.as_str(), task.as_str()))
         }

@@ -1,15 +1,18 @@
 //! Conversion of offer operations.
 
-use super::executor_info::executor_allocated_to;
+use super::executor_info::executor_role;
 use super::resource::resource_to_wire;
 use super::{allocated_to, executor_info, ids, resources, resources_to_wire, task_info};
-use crate::validate::Invalid;
+use crate::validate::{Invalid, excerpt};
 use crate::wire::v1;
 use crate::{
     ExecutorInfo, Operation, OperationId, OperationKind, OperationState, OperationStatus, Resource,
     ResourceChange, Resources, Role, Scalar, TaskInfo,
 };
 use v1::offer::operation::{LaunchGroup, Type};
+
+/// Length of the problem of a group's executor that its tasks report, in characters.
+const MAX_GROUP_PROBLEM_CHARS: usize = 512;
 
 /// Converts an operation. Returns `None` for unknown types, which Mesos ignores too.
 pub(super) fn operation(wire: v1::offer::Operation) -> Option<Operation> {
@@ -163,35 +166,42 @@ fn group(wire: LaunchGroup) -> Operation {
     let (executor, problem) = executor_info(wire.clone());
     let problem =
         problem.or_else(|| wire.r#type.is_none().then(|| "'ExecutorInfo.type' must be set".to_owned()));
-    let tasks = task_group.tasks.into_iter().map(|task| member(task, &wire, &executor, problem.as_deref()));
-    let tasks = tasks.collect();
-    Operation::LaunchGroup { executor, tasks }
+    // Each task gets a copy of these, so they must be short.
+    let problem = problem.map(|why| why.chars().take(MAX_GROUP_PROBLEM_CHARS).collect());
+    let group = GroupExecutor { role: allocated_to(&wire.resources), problem, wire, executor };
+    let tasks = task_group.tasks.into_iter().map(|task| member(task, &group)).collect();
+    Operation::LaunchGroup { executor: group.executor, tasks }
+}
+
+/// The executor of a task group, with the facts that all of its tasks share.
+struct GroupExecutor {
+    wire: v1::ExecutorInfo,
+    executor: ExecutorInfo,
+    role: Result<Option<Role>, Invalid>,
+    problem: Option<String>,
 }
 
 /// Converts a task of a group. It names no executor, because the group does. For a custom executor, its
 /// command is passed on unchanged, because only that executor interprets it.
-fn member(
-    mut wire: v1::TaskInfo,
-    of_group: &v1::ExecutorInfo,
-    executor: &ExecutorInfo,
-    problem: Option<&str>,
-) -> TaskInfo {
-    let other = wire.executor.take().filter(|own| own != of_group);
+fn member(mut wire: v1::TaskInfo, group: &GroupExecutor) -> TaskInfo {
+    let executor = &group.executor;
+    let other = wire.executor.take().filter(|own| *own != group.wire);
     let command = wire.command.clone();
     let mut task = task_info(wire);
     let mut note = |why: String| {
         task.problem.get_or_insert(why);
     };
-    if let Some(why) = problem {
-        note(why.to_owned());
+    if let Some(why) = &group.problem {
+        note(why.clone());
     }
     if other.is_some() {
         note(format!(
             "The `ExecutorInfo` of task '{}' is different from executor '{}'",
-            task.task_id, executor.executor_id
+            excerpt(task.task_id.as_str()),
+            excerpt(executor.executor_id.as_str())
         ));
     }
-    let role: Option<Role> = match executor_allocated_to(of_group, task.allocated_to.as_ref()) {
+    let role = match executor_role(group.role.clone(), task.allocated_to.as_ref()) {
         Ok(role) => role,
         Err(why) => {
             note(why.0);
@@ -204,4 +214,26 @@ fn member(
         task.command = None;
     }
     task
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tasks_of_a_group_copy_no_long_text_of_their_executor() {
+        let long = "x".repeat(100_000);
+        let allocation_info = Some(v1::resource::AllocationInfo { role: Some(long.clone()) });
+        let resource = v1::Resource { allocation_info, ..Default::default() };
+        let executor = v1::ExecutorInfo {
+            executor_id: v1::ExecutorId { value: long },
+            resources: vec![resource],
+            ..Default::default()
+        };
+        let task = v1::TaskInfo { executor: Some(Default::default()), ..Default::default() };
+        let converted = group(LaunchGroup { executor, task_group: v1::TaskGroupInfo { tasks: vec![task] } });
+        let task = &converted.tasks()[0];
+        assert!(task.problem.is_some());
+        assert!(format!("{task:?}").len() < 5000);
+    }
 }

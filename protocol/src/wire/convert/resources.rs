@@ -30,10 +30,13 @@ pub fn resources(list: &[v1::Resource]) -> Result<Resources, Invalid> {
 /// Returns the role to which the resources are allocated, or `None` if they name no role.
 ///
 /// # Errors
-/// The resources name several roles. The text is that of Mesos.
+/// The resources name several roles, with the text of Mesos, or the name is too long for a role.
 pub fn allocated_to(list: &[v1::Resource]) -> Result<Option<Role>, Invalid> {
     let mut roles = list.iter().filter_map(|wire| wire.allocation_info.as_ref()?.role.as_deref());
     let Some(first) = roles.next() else { return Ok(None) };
+    if first.len() > crate::limits::MAX_ID_BYTES {
+        crate::validate::role(&Role::from(first))?;
+    }
     match roles.find(|role| *role != first) {
         Some(other) => Err(crate::validate::two_allocation_roles(other, first)),
         None => Ok(Some(Role::from(first))),

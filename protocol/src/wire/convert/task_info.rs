@@ -1,6 +1,6 @@
 //! Conversion of tasks as frameworks describe them.
 
-use super::executor_info::executor_allocated_to;
+use super::executor_info::executor_role;
 use super::secret::secrets;
 use super::{
     allocated_to, command, command_to_wire, duration, duration_to_wire, executor_info, executor_info_to_wire,
@@ -91,7 +91,7 @@ fn custom_executor(wire: v1::ExecutorInfo, role: &mut Option<Role>, problem: &mu
     if matches!(wire.r#type(), v1::executor_info::Type::Default) {
         problem.note("'ExecutorInfo.type' must be 'CUSTOM'");
     }
-    match executor_allocated_to(&wire, role.as_ref()) {
+    match executor_role(allocated_to(&wire.resources), role.as_ref()) {
         Ok(own) => *role = role.take().or(own),
         Err(why) => problem.note(why),
     }

@@ -274,3 +274,27 @@ async fn hanging_file_system_is_reported() {
         fixture.files.run_blocking(|| -> Result<(), FilesError> { panic!("panicking for a test") }).await;
     assert!(matches!(panicked, Err(FilesError::Failed(_))));
 }
+
+#[tokio::test]
+async fn slow_files_of_one_party_delay_only_that_party() {
+    let fixture = fixture();
+    let (started, mut starts) = tokio::sync::mpsc::channel(4 * THREADS);
+    let mut released = Vec::new();
+    for _ in 0..4 * THREADS {
+        let (release, wait) = mpsc::sync_channel::<()>(0);
+        released.push(release);
+        let files = fixture.files.without_attachments().charged_to("red");
+        let started = started.clone();
+        let hang = move || {
+            started.try_send(()).map_err(|_| FilesError::NotFound)?;
+            wait.recv().map_err(|_| FilesError::NotFound)
+        };
+        tokio::spawn(async move { files.run_blocking(hang).await });
+    }
+    for _ in 0..THREADS {
+        starts.recv().await.unwrap();
+    }
+    let other = fixture.files.clone().charged_to("blue");
+    assert_eq!(other.read("/r/f", Some(0), None).await.unwrap().data, "f's text");
+    assert!(starts.is_empty());
+}

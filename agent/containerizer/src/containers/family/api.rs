@@ -16,7 +16,7 @@ use super::origin::{ContainerKind, ContainerOrigin, ContainerRequest};
 use super::relative::{Relative, Stage};
 use super::streams::OutputChunk;
 use super::table::{Relatives, delegated, descendants};
-use super::{directories, lifecycle};
+use super::{descriptions, directories, lifecycle};
 use crate::containers::control::Control;
 use crate::containers::message::ContainerMessage;
 use crate::containers::records::ContainerRecord;
@@ -85,9 +85,12 @@ impl ContainerApi {
         let ports =
             ports.map_err(|error| Failed(format!("Failed to create the streams of the session: {error}")))?;
         let control = Arc::new(Control::default());
+        let description = (&spec.executor, &spec.environment, &spec.container, &spec.resources, &spec.needs);
+        let bytes = descriptions::cost(&description, &spec.environment);
         {
             let mut all = lock(&parts.family.relatives);
             admit(&all, &relative, parent.as_deref())?;
+            descriptions::charge(&all, &relative, bytes).map_err(|error| Invalid(error.to_string()))?;
             all.insert(relative.id.clone(), relative.clone());
             // A client that finds the container in the family can request its end. That request must arrive later.
             parts

@@ -1,12 +1,13 @@
 //! Input and output of sessions and terminals. Data moves only as fast as its receivers read.
 
 use std::io::{self, Write};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use libactor::sync::lock;
+use nix::sys::socket::{self, AddressFamily, SockFlag, SockType, UnixAddr};
 use protocol::wire::v1::agent::process_io::data::Type as StreamName;
 use tokio::io::Interest;
 use tokio::sync::mpsc;
@@ -116,9 +117,13 @@ pub(super) fn watch_terminal(
     Ok(receiver)
 }
 
-/// Connects to a monitor. Does not block as long as the socket's backlog, which takes thousands, has room.
+/// Connects to a monitor. Fails instead of blocking if the socket's backlog is full, because a client can stall the monitor.
 fn connect(status_link: &Path, request: u8) -> io::Result<Port> {
-    let mut socket = terminal::with_short_path(&status_link.with_extension("sock"), UnixStream::connect)?;
+    let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
+    let mut socket = UnixStream::from(socket::socket(AddressFamily::Unix, SockType::Stream, flags, None)?);
+    terminal::with_short_path(&status_link.with_extension("sock"), |path| {
+        Ok(socket::connect(socket.as_raw_fd(), &UnixAddr::new(&path)?)?)
+    })?;
     socket.write_all(&[request])?;
     Port::new(socket)
 }
@@ -184,5 +189,23 @@ impl InputAttachment<'_> {
         let port = self.port().filter(|port| port.is_terminal);
         let port = port.ok_or_else(|| io::Error::other("the container has no terminal"))?;
         syscalls::resize_terminal(port.file.as_fd(), size.rows, size.columns)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn stalled_terminal_does_not_block_the_agent() {
+        let directory = tempfile::tempdir().unwrap();
+        let link = directory.path().join("monitor");
+        let monitor = terminal::with_short_path(&link.with_extension("sock"), UnixListener::bind).unwrap();
+        socket::listen(&monitor, socket::Backlog::new(2).unwrap()).unwrap();
+        connect(&link, ATTACH_OUTPUT).unwrap();
+        let error = (0..10).find_map(|_| connect(&link, ATTACH_OUTPUT).err());
+        assert_eq!(error.map(|error| error.kind()), Some(io::ErrorKind::WouldBlock));
     }
 }

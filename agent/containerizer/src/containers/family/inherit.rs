@@ -1,5 +1,6 @@
 //! Passes the properties of a container on to the containers in it.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use linux::procfs::Stat;
@@ -163,7 +164,9 @@ pub(crate) fn inherit(
     let has_driver = launch.environment.iter().any(|(name, _)| name == gpus::DRIVER_VARIABLE);
     let of_task =
         of_task.filter(|(name, _)| !has_driver || !gpus::DERIVED_VARIABLES.contains(&name.as_str()));
-    let is_public = |name: &String| !PRIVATE_VARIABLES.contains(&name.as_str()) && !secrets.contains(name);
+    let private = BTreeSet::from_iter(secrets.iter().map(String::as_str).chain(PRIVATE_VARIABLES));
+    let all = launch.environment.iter().chain(of_task);
+    let environment = all.filter(|(name, _)| !private.contains(name.as_str())).cloned().collect();
     Ok(Heritage {
         origin,
         is_default_executor: launch.agent_directory.is_some(),
@@ -179,13 +182,7 @@ pub(crate) fn inherit(
         volumes: if root == RootKind::Host { shared_mounts(launch) } else { Vec::new() },
         task_volumes: task_volumes(spec),
         root,
-        environment: launch
-            .environment
-            .iter()
-            .chain(of_task)
-            .filter(|(name, _)| is_public(name))
-            .cloned()
-            .collect(),
+        environment,
         secrets,
     })
 }

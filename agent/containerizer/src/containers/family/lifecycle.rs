@@ -16,11 +16,11 @@ use protocol::ContainerId;
 use protocol::task::ContainerResult;
 use protocol::wire::v1::ContainerInfo;
 
-use super::directories;
 use super::inherit::{namespace_process, shares_ipc};
 use super::origin::ContainerKind;
 use super::relative::{Relative, Stage};
 use super::table::{EndedContainers, descendants};
+use super::{descriptions, directories};
 use crate::containers::message::ContainerMessage;
 use crate::containers::records::ContainerRecord;
 use crate::containers::sandbox::{self, SandboxError};
@@ -283,6 +283,7 @@ pub(crate) fn finish(parts: &ContainerParts, mut record: ContainerRecord, end: &
     } else {
         record.result = Some(result.clone());
         record.heritage.environment.clear();
+        descriptions::charge_record(&relative, &record);
         if relative.origin.kind == ContainerKind::Session {
             parts.records.remove(&relative.id);
         } else if let Err(error) = parts.records.write(&record) {

@@ -14,6 +14,7 @@
 //! | `api` | the calls of clients |
 //! | `table`, `relative`, `origin` | all containers, one of them, and the properties that never change |
 //! | `heritage`, `inherit` | the properties that containers pass on to those in them |
+//! | `descriptions` | the limit for the descriptions that the agent retains for each team |
 //! | `session` | the user, privileges and variables of sessions |
 //! | `directories` | sandboxes within sandboxes |
 //! | `reading` | the rights with which clients read them |
@@ -23,6 +24,7 @@
 
 pub(crate) mod api;
 pub(crate) mod console;
+pub(super) mod descriptions;
 pub(crate) mod directories;
 pub(crate) mod error;
 pub(super) mod heritage;

@@ -9,6 +9,7 @@ use libactor::sync::lock;
 use protocol::ContainerId;
 use protocol::wire::v1::ContainerInfo;
 
+use super::descriptions;
 use super::lifecycle::{MONITORS, finish, retain_result, return_share, share_isolation, status_link};
 use super::origin::ContainerKind;
 use super::relative::{Relative, Stage};
@@ -49,6 +50,7 @@ pub(crate) async fn restore(
         };
         let relative = Relative::new(id.clone(), origin, record.sandbox.clone(), record.resources.clone());
         if is_wanted {
+            descriptions::charge_record(&relative, record);
             lock(&parts.family.relatives).insert(id.clone(), relative.clone());
         }
         match &record.result {

@@ -2,6 +2,7 @@
 
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex};
 
 use libactor::sync::lock;
@@ -38,6 +39,8 @@ pub struct Relative {
     /// Standard streams of a session, or the link of a pod's task, until the monitor has them.
     pub(super) streams: Mutex<Vec<OwnedFd>>,
     pub(super) console: Console,
+    /// Size of its [description](super::descriptions).
+    pub(super) charged_bytes: AtomicUsize,
 }
 
 impl Relative {
@@ -59,6 +62,7 @@ impl Relative {
             stage,
             streams: Mutex::default(),
             console: Console::default(),
+            charged_bytes: AtomicUsize::new(0),
         })
     }
 

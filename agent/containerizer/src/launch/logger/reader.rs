@@ -23,8 +23,8 @@ use super::layout::{
 
 /// Maximum number of files in [`DIRECTORY`]: enough for 4,000 rotated files of each stream.
 const MAX_ENTRIES: usize = 1 << 14;
-/// Maximum number of spans that are searched for the last lines. If they have too few lines, all output is read.
-const MAX_TAIL_SPANS: usize = 1 << 20;
+/// Maximum number of contiguous ranges that are searched for the last lines. If they have too few lines, all output is read.
+const MAX_TAIL_SPANS: usize = 1 << 14;
 /// Maximum number of times that the directory is listed until two lists are equal.
 const MAX_LISTS: usize = 8;
 
@@ -299,7 +299,7 @@ impl StreamReader {
         if let Some(lines) = request.tail {
             let first = self.starts.first().copied().unwrap_or(0).max(offset);
             let end = self.end()?;
-            // Shared by all steps, because the index of a hostile task may have a record for each byte.
+            // Shared by all steps, because the index of a hostile task may have a gap after each byte.
             let mut remaining_spans = MAX_TAIL_SPANS;
             let read = |start, length| self.read_range(start, length, &mut remaining_spans);
             offset = offset.max(start_of_last_lines(lines, first, end, read)?);
@@ -312,7 +312,7 @@ impl StreamReader {
         let mut data = Vec::new();
         while (data.len() as u64) < length
             && *remaining_spans > 0
-            && let Some(span) = self.span_at(start + data.len() as u64)?
+            && let Some(span) = self.contiguous_at(start + data.len() as u64)?
         {
             *remaining_spans -= 1;
             let room = length - data.len() as u64;
@@ -325,6 +325,22 @@ impl StreamReader {
             }
         }
         Ok(data)
+    }
+
+    /// Returns the span that starts at an offset, extended over all further records up to the next gap in its segment.
+    fn contiguous_at(&mut self, offset: u64) -> io::Result<Option<Span>> {
+        let Some(mut span) = self.span_at(offset)? else { return Ok(None) };
+        if let Some(segment) = self.open.as_ref().filter(|_| !span.piece.missing) {
+            // Each gap increases the distance between the offsets in the stream and the positions in the file.
+            let distance = offset.wrapping_sub(span.position).cast_signed();
+            let last = segment.last_record_where(|record| {
+                record.offset.wrapping_sub(record.position).cast_signed() <= distance
+            })?;
+            let stored = segment.size_before.saturating_sub(span.position);
+            span.piece.length =
+                segment.end_of(last)?.saturating_sub(offset).min(stored).max(span.piece.length);
+        }
+        Ok(Some(span))
     }
 
     /// Returns the offset of the first output that has arrived at a time or later. Returns 0 if that may have been removed,

@@ -1,6 +1,6 @@
 use std::fs::{self, File};
 use std::io::Write;
-use std::os::unix::fs::{FileExt, symlink};
+use std::os::unix::fs::{FileExt, PermissionsExt, symlink};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use protocol::output::{Cursor, OutputPart, OutputRequest, OutputState};
 use tempfile::TempDir;
 
 use super::hold::LEASE;
-use super::layout::{ACKNOWLEDGED, DIRECTORY};
+use super::layout::{ACKNOWLEDGED, DIRECTORY, IndexRecord};
 use super::reader::{read_output, read_stream};
 use super::settings::{LoggerSettings, MIN_BYTES};
 use super::writer::{Now, OutputWriter};
@@ -325,6 +325,26 @@ fn reader_beside_a_writer_sees_every_byte_once_and_in_order() {
         }
         assert!(received == lines(0..LINES).as_bytes());
     });
+}
+
+#[test]
+fn search_for_the_last_line_skips_the_records_of_an_index_and_gives_up_after_many_gaps() {
+    const BYTES: u64 = 50_000;
+    for (distance, expected) in [(1, 2), (2, 0)] {
+        let sandbox = Sandbox::new();
+        fs::create_dir(sandbox.path(DIRECTORY)).unwrap();
+        let text = format!("a\n{}", "b".repeat(BYTES as usize - 2));
+        let record =
+            |position| IndexRecord { offset: position * distance, position, sequence: position, time: None };
+        let index = Vec::from_iter((0..BYTES).flat_map(|position| record(position).encode()));
+        for (name, content) in [("stdout.0", text.as_bytes()), ("stdout.0.index", &index)] {
+            let path = sandbox.path(DIRECTORY).join(name);
+            fs::write(&path, content).unwrap();
+            fs::set_permissions(path, PermissionsExt::from_mode(0o644)).unwrap();
+        }
+        let part = sandbox.read(&OutputRequest { tail: Some(1), length: Some(0), ..everything() });
+        assert_eq!(part.next.stdout, Some(expected));
+    }
 }
 
 proptest! {

@@ -8,8 +8,7 @@
 )]
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::ffi::OsStrExt;
@@ -26,6 +25,7 @@ use tar::{Entry, EntryType};
 
 use super::digest::{Digest, Hashing};
 use super::puller::Puller;
+use super::whiteouts::WrittenPaths;
 use crate::host::namespace::{self, ID_COUNT, NOBODY};
 use crate::host::os::DiskSpace;
 use crate::host::{files, rootless};
@@ -35,10 +35,8 @@ const GZIP: &[u8] = &[0x1f, 0x8b];
 const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
 /// Maximum size of the headers of one entry, which are read into memory, and of the padding at the end.
 pub(crate) const MAX_HEADER_BYTES: u64 = 4 << 20;
-/// Maximum memory for the names of a layer, in bytes: enough for more than a million files.
-const MAX_NAME_BYTES: usize = 256 << 20;
-/// Memory for a name besides its text, in bytes.
-const NAME_OVERHEAD_BYTES: usize = 64;
+/// Maximum number of entries of a layer, with the directories that they imply. The agent needs about 32 bytes for each.
+const MAX_ENTRIES: usize = 2_000_000;
 
 pub(super) fn is_compressed(start: &[u8]) -> bool {
     start.starts_with(GZIP) || start.starts_with(ZSTD)
@@ -119,8 +117,8 @@ pub(super) fn unpack(
         let mut layer = NewLayer {
             first_id: overlay.first_id,
             puller,
-            written: BTreeSet::new(),
-            name_bytes: 0,
+            written: WrittenPaths::default(),
+            entries: 0,
             bytes: 0,
         };
         // Some tools omit the padding of the last file.
@@ -144,14 +142,14 @@ pub(super) fn unpack(
 struct NewLayer<'a> {
     first_id: u32,
     puller: &'a Puller<'a>,
-    /// Paths that this layer contains, with their parents. Whiteouts only hide those of lower layers.
-    written: BTreeSet<OsString>,
-    name_bytes: usize,
+    written: WrittenPaths,
+    entries: usize,
     bytes: u64,
 }
 
 impl NewLayer<'_> {
     fn add(&mut self, path: &Path, entry: &mut Entry<'_, impl Read>) -> io::Result<()> {
+        self.count_entry()?;
         let kind = entry.header().entry_type();
         let (Some(parent), Some(name), false) =
             (path.parent(), path.file_name(), kind.is_pax_global_extensions())
@@ -163,10 +161,10 @@ impl NewLayer<'_> {
         }
         self.create_parents(parent)?;
         match name.as_bytes().strip_prefix(b".wh.") {
-            Some(b".wh..opq") => return self.hide(parent.to_owned()),
+            Some(b".wh..opq") => return self.written.hide(parent),
             Some(b"" | b"." | b"..") => return Err(io::Error::other("the whiteout names no file")),
-            Some(hidden) => return self.hide(parent.join(OsStr::from_bytes(hidden))),
-            None => self.record(path)?,
+            Some(hidden) => return self.written.hide(&parent.join(OsStr::from_bytes(hidden))),
+            None => self.written.insert(path),
         }
         let stays = kind.is_dir() && is_directory(path);
         if !stays {
@@ -186,11 +184,10 @@ impl NewLayer<'_> {
         self.set_metadata(path, entry)
     }
 
-    fn record(&mut self, path: &Path) -> io::Result<()> {
-        self.written.insert(path.into());
+    fn count_entry(&mut self) -> io::Result<()> {
         self.puller.progress.count_file();
-        self.name_bytes += path.as_os_str().len() + NAME_OVERHEAD_BYTES;
-        if self.name_bytes > MAX_NAME_BYTES {
+        self.entries += 1;
+        if self.entries > MAX_ENTRIES {
             Err(io::Error::other("the layer has too many files"))
         } else {
             Ok(())
@@ -199,28 +196,14 @@ impl NewLayer<'_> {
 
     fn create_parents(&mut self, parent: &Path) -> io::Result<()> {
         let missing: Vec<&Path> =
-            parent.ancestors().take_while(|path| !self.written.contains(path.as_os_str())).collect();
+            parent.ancestors().take_while(|path| !self.written.contains(path)).collect();
         for directory in missing.into_iter().rev() {
-            self.record(directory)?;
+            self.count_entry()?;
+            self.written.insert(directory);
             if !directory.is_dir() {
                 files::remove(directory)?;
                 fs::create_dir(directory)?;
                 lchown(directory, Some(self.first_id), Some(self.first_id))?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Removes everything that lower layers have at or below a path.
-    fn hide(&self, path: PathBuf) -> io::Result<()> {
-        let mut pending = vec![path];
-        while let Some(path) = pending.pop() {
-            if !self.written.contains(path.as_os_str()) {
-                files::remove(&path)?;
-            } else if is_directory(&path) {
-                for entry in fs::read_dir(&path)? {
-                    pending.push(entry?.path());
-                }
             }
         }
         Ok(())

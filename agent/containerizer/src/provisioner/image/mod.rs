@@ -5,7 +5,7 @@
 //! | `reference`, `digest`, `manifest` | names of images, and the documents that describe them |
 //! | `login`, `registry`, `archive`, `reach` | sources of images, and those that a team may use |
 //! | `pull`, `puller`, `progress` | downloads and unpacks the layers that are missing |
-//! | `layer`, `overlay` | unpacks a layer, and stacks layers |
+//! | `layer`, `whiteouts`, `overlay` | unpacks a layer, and stacks layers |
 //! | `copy` | copies an image for a container, where overlayfs is missing |
 //! | `store` | the actor that keeps the images of an agent, and removes unused ones |
 //! | `room` | free space and inodes of the disk |
@@ -32,6 +32,7 @@ pub(crate) mod store;
 pub(super) mod top_layer;
 pub(super) mod upload;
 pub(crate) mod users;
+mod whiteouts;
 
 pub use digest::Digest;
 pub use login::Logins;

@@ -1,13 +1,15 @@
 //! Users and groups of an image. Its files are parsed here, because the C library would load code from the image.
 
-use std::io;
+use std::io::{self, Read};
 use std::path::Path;
 
 use linux::task_dir::TaskDir;
 
-use crate::host::http::read_document;
 use crate::host::namespace::{ID_COUNT, NOBODY};
 use crate::plan::UserIds;
+
+/// Maximum size of a file such as `/etc/passwd`, in bytes: enough for more than 10,000 users.
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// Reason why a container cannot run as a user of its image.
 #[derive(Debug, thiserror::Error)]
@@ -23,7 +25,7 @@ pub(crate) fn read_file(store: &Path, layers: &[String], path: &str) -> io::Resu
     let store = TaskDir::open_trusted(store)?;
     for layer in layers.iter().rev() {
         match store.read_file(Path::new(layer).join(path)) {
-            Ok(file) => return Ok(String::from_utf8_lossy(&read_document(file)?).into_owned()),
+            Ok(file) => return read_text(file),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             // A link, a whiteout or another special file hides the files of lower layers.
             Err(error)
@@ -35,6 +37,16 @@ pub(crate) fn read_file(store: &Path, layers: &[String], path: &str) -> io::Resu
         }
     }
     Ok(String::new())
+}
+
+fn read_text(file: impl Read) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    if file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_FILE_BYTES {
+        return Err(io::Error::other(format!(
+            "the file is larger than {MAX_FILE_BYTES} bytes; remove entries from it"
+        )));
+    }
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// Finds `USER[:GROUP]`, as names or numbers. Also returns the home directory, if the user has one.
@@ -89,6 +101,18 @@ pub(crate) fn within_range(
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn huge_list_of_users_is_rejected() {
+        let image = tempfile::tempdir().unwrap();
+        let file = super::TaskDir::open(image.path()).unwrap().create_file("passwd", 0o600).unwrap();
+        let is_accepted = |bytes| {
+            file.set_len(bytes).unwrap();
+            super::read_file(image.path(), &[String::new()], "passwd").is_ok()
+        };
+        assert!(is_accepted(1 << 20));
+        assert!(!is_accepted(2 << 20));
+    }
+
     #[test]
     fn high_ids_of_an_image_become_nobody() {
         let (mut user, _) = super::find("100001:7", "", "").unwrap();

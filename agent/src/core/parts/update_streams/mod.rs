@@ -5,7 +5,7 @@ mod stream;
 use std::collections::BTreeMap;
 
 use libactor::{Time, Timers};
-use protocol::{ContainerId, FrameworkId, StatusUpdate, Task, TaskId, TaskState, TaskStatus, Uuid};
+use protocol::{ContainerId, FrameworkId, StatusUpdate, Task, TaskId, TaskState, TaskStatus, TeamName, Uuid};
 
 use super::timer::Timer;
 use crate::core::checkpoint::{CheckpointBarrier, Record, RecordKey, UpdateRecord};
@@ -21,9 +21,38 @@ pub(crate) struct UpdateStreams {
     streams: BTreeMap<StreamKey, UpdateStream>,
     /// The terminal updates that wait until the network disk of their container is unmounted.
     held_ends: BTreeMap<ContainerId, TaskStatus>,
+    team_bytes: TeamBytes,
+}
+
+/// Total size of the streams of each team that has some.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct TeamBytes(BTreeMap<TeamName, usize>);
+
+impl TeamBytes {
+    /// Accounts for a stream whose size has changed.
+    fn change(&mut self, team: &TeamName, before: usize, after: usize) {
+        let total = self.0.entry(team.clone()).or_default();
+        *total = *total + after - before;
+        if *total == 0 {
+            self.0.remove(team);
+        }
+    }
 }
 
 impl UpdateStreams {
+    /// Returns the size of the updates that are retained for a team, acknowledged or not.
+    pub(crate) fn bytes_of(&self, team: &TeamName) -> usize {
+        self.team_bytes.0.get(team).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn check_team_bytes(&self) {
+        let mut expected = TeamBytes::default();
+        for stream in self.streams.values() {
+            expected.change(&stream.team, 0, stream.retained_bytes);
+        }
+        assert_eq!(self.team_bytes, expected, "the totals of the teams are up to date");
+    }
+
     pub(crate) fn all(&self) -> &BTreeMap<StreamKey, UpdateStream> {
         &self.streams
     }
@@ -33,24 +62,31 @@ impl UpdateStreams {
     }
 
     /// Restores the stream of a task from its records, which are ordered by number.
-    pub(crate) fn restore(&mut self, task: &Task, updates: Vec<UpdateRecord>) {
+    pub(crate) fn restore(&mut self, task: &Task, team: TeamName, updates: Vec<UpdateRecord>) {
         let key = (task.framework_id.clone(), task.task_id.clone());
-        self.streams.insert(key, UpdateStream::recovered(task.state, updates));
+        let stream = UpdateStream::recovered(task.state, team, updates);
+        self.team_bytes.change(&stream.team, 0, stream.retained_bytes);
+        self.streams.insert(key, stream);
     }
 
-    /// Adds a status to the stream of its task. `checkpointed` applies if the stream is new. Returns whether the status
-    /// has replaced another one, because the stream is full.
+    /// Adds a status to the stream of its task. `team` and `checkpointed` apply if the stream is new. Returns whether
+    /// the status has replaced another one, because the stream is full.
     pub(crate) fn push(
         &mut self,
         framework_id: &FrameworkId,
         status: TaskStatus,
+        team: TeamName,
         checkpointed: bool,
         checkpoint: &mut CheckpointBarrier,
     ) -> bool {
         let key = (framework_id.clone(), status.task_id.clone());
-        let stream =
-            self.streams.entry(key.clone()).or_insert_with(|| UpdateStream::new(status.state, checkpointed));
+        let stream = self
+            .streams
+            .entry(key.clone())
+            .or_insert_with(|| UpdateStream::new(status.state, team, checkpointed));
+        let before = stream.retained_bytes;
         let pushed = stream.push(status.clone());
+        self.team_bytes.change(&stream.team, before, stream.retained_bytes);
         let has_replaced = pushed.replaced.is_some();
         if stream.checkpointed {
             let record = UpdateRecord {
@@ -98,7 +134,9 @@ impl UpdateStreams {
         }
         timers.cancel(&retry_timer(key));
         stream.retry_interval = MIN_UPDATE_RETRY;
+        let before = stream.retained_bytes;
         let (number, status, known) = stream.acknowledge()?;
+        self.team_bytes.change(&stream.team, before, stream.retained_bytes);
         let state = status.state;
         if stream.checkpointed && known {
             checkpoint.put(acknowledged_record(key, number, status));
@@ -109,6 +147,19 @@ impl UpdateStreams {
             self.remove(key, checkpoint);
         }
         Some(state)
+    }
+
+    /// Removes the acknowledged updates of a stream that only serve to recognize repetitions.
+    pub(crate) fn trim(&mut self, key: &StreamKey, checkpoint: &mut CheckpointBarrier) {
+        let Some(stream) = self.streams.get_mut(key) else { return };
+        let before = stream.retained_bytes;
+        let removed = stream.trim();
+        self.team_bytes.change(&stream.team, before, stream.retained_bytes);
+        if stream.checkpointed {
+            for number in removed {
+                checkpoint.remove(record_key(key, number));
+            }
+        }
     }
 
     /// Stops all retries until the agent is registered again.
@@ -150,9 +201,12 @@ impl UpdateStreams {
     }
 
     fn remove(&mut self, key: &StreamKey, checkpoint: &mut CheckpointBarrier) {
-        let Some(stream) = self.streams.remove(key).filter(|stream| stream.checkpointed) else { return };
-        for number in stream.persisted_numbers() {
-            checkpoint.remove(record_key(key, number));
+        let Some(stream) = self.streams.remove(key) else { return };
+        self.team_bytes.change(&stream.team, stream.retained_bytes, 0);
+        if stream.checkpointed {
+            for number in stream.persisted_numbers() {
+                checkpoint.remove(record_key(key, number));
+            }
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use libactor::message_size;
-use protocol::{TaskState, TaskStatus, Uuid};
+use protocol::{TaskState, TaskStatus, TeamName, Uuid};
 
 use crate::core::checkpoint::UpdateRecord;
 use crate::core::limits::{MAX_PENDING_UPDATES, MAX_REMEMBERED_UUIDS, MIN_UPDATE_RETRY};
@@ -14,17 +14,29 @@ use crate::core::limits::{MAX_PENDING_UPDATES, MAX_REMEMBERED_UUIDS, MIN_UPDATE_
 pub(crate) struct UpdateStream {
     /// Unacknowledged updates with their numbers. The first one is outstanding: it has been forwarded.
     pending: VecDeque<(u64, TaskStatus)>,
-    /// Total size of the unacknowledged updates.
-    pub(crate) pending_bytes: usize,
+    /// The team that is charged for the stream.
+    pub(super) team: TeamName,
+    /// Total size of the unacknowledged updates, and of the acknowledged ones in `known_uuids`.
+    pub(super) retained_bytes: usize,
     /// State of the newest update.
     pub(super) latest_state: TaskState,
     /// Time between the next attempt to forward the outstanding update and the one after that.
     pub(super) retry_interval: Duration,
-    /// Numbers and uuids of the latest updates, oldest first, to recognize repetitions.
-    known_uuids: VecDeque<(u64, Uuid)>,
+    /// The latest updates, oldest first, to recognize repetitions.
+    known_uuids: VecDeque<KnownUpdate>,
     next_number: u64,
     /// Whether the updates are recorded, so that they survive a restart of the agent.
     pub(super) checkpointed: bool,
+}
+
+/// An update whose repetition is recognized.
+#[derive(Clone, Copy, Debug)]
+struct KnownUpdate {
+    number: u64,
+    uuid: Uuid,
+    state: TaskState,
+    /// Size of what its record and its task retain. Absent while the update is pending.
+    acknowledged_bytes: Option<usize>,
 }
 
 /// Effects of [`UpdateStream::push`].
@@ -39,10 +51,11 @@ pub(super) struct PushOutcome {
 }
 
 impl UpdateStream {
-    pub(super) fn new(state: TaskState, checkpointed: bool) -> Self {
+    pub(super) fn new(state: TaskState, team: TeamName, checkpointed: bool) -> Self {
         Self {
             pending: VecDeque::new(),
-            pending_bytes: 0,
+            team,
+            retained_bytes: 0,
             latest_state: state,
             retry_interval: MIN_UPDATE_RETRY,
             known_uuids: VecDeque::new(),
@@ -51,19 +64,67 @@ impl UpdateStream {
         }
     }
 
+    /// Returns the bytes that are charged for a pending update.
+    pub(crate) fn size_of(status: &TaskStatus) -> usize {
+        size_of::<TaskStatus>() + message_size(status)
+    }
+
     /// Restores a stream from its records, which are ordered by number. `state` is the state of the task.
-    pub(super) fn recovered(state: TaskState, updates: Vec<UpdateRecord>) -> Self {
-        let mut stream = Self::new(state, true);
+    pub(super) fn recovered(state: TaskState, team: TeamName, updates: Vec<UpdateRecord>) -> Self {
+        let mut stream = Self::new(state, team, true);
         for update in updates {
             stream.next_number = update.number + 1;
-            stream.known_uuids.extend(update.status.uuid.map(|uuid| (update.number, uuid)));
-            if !update.acknowledged {
+            stream.add(update.number, &update.status);
+            if update.acknowledged {
+                stream.settle(update.number, &update.status);
+            } else {
                 stream.latest_state = update.status.state;
-                stream.pending_bytes += message_size(&update.status);
                 stream.pending.push_back((update.number, update.status));
             }
         }
         stream
+    }
+
+    /// Charges a new update, and recognizes its repetitions from now on.
+    fn add(&mut self, number: u64, status: &TaskStatus) {
+        self.retained_bytes += Self::size_of(status);
+        if let Some(uuid) = status.uuid {
+            self.known_uuids.push_back(KnownUpdate {
+                number,
+                uuid,
+                state: status.state,
+                acknowledged_bytes: None,
+            });
+        }
+    }
+
+    /// Reduces the charge of an update that is no longer pending. Returns whether a repetition would be recognized.
+    fn settle(&mut self, number: u64, status: &TaskStatus) -> bool {
+        let bytes = Self::size_of(status);
+        self.retained_bytes -= bytes;
+        let Some(known) = self.known_uuids.iter_mut().rfind(|known| known.number == number) else {
+            return false;
+        };
+        let remaining = bytes - status.data.len();
+        known.acknowledged_bytes = Some(remaining);
+        self.retained_bytes += remaining;
+        true
+    }
+
+    /// Removes the acknowledged updates that a newer one of the same state follows. Returns their numbers.
+    pub(super) fn trim(&mut self) -> Vec<u64> {
+        let mut removed = Vec::new();
+        let mut all = std::mem::take(&mut self.known_uuids).into_iter().peekable();
+        while let Some(known) = all.next() {
+            let is_superseded = all.peek().is_some_and(|next| next.state == known.state);
+            if let Some(bytes) = known.acknowledged_bytes.filter(|_| is_superseded) {
+                self.retained_bytes -= bytes;
+                removed.push(known.number);
+            } else {
+                self.known_uuids.push_back(known);
+            }
+        }
+        removed
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -71,7 +132,7 @@ impl UpdateStream {
     }
 
     pub(crate) fn is_known(&self, uuid: Uuid) -> bool {
-        self.known_uuids.iter().any(|(_, known)| *known == uuid)
+        self.known_uuids.iter().any(|known| known.uuid == uuid)
     }
 
     /// Returns the update that has been forwarded and is not acknowledged.
@@ -85,11 +146,12 @@ impl UpdateStream {
         self.next_number += 1;
         self.latest_state = status.state;
         let mut evicted = None;
-        if let Some(uuid) = status.uuid {
-            self.known_uuids.push_back((number, uuid));
-            if self.known_uuids.len() > MAX_REMEMBERED_UUIDS {
-                evicted = self.known_uuids.pop_front().map(|(number, _)| number);
-            }
+        self.add(number, &status);
+        if self.known_uuids.len() > MAX_REMEMBERED_UUIDS
+            && let Some(oldest) = self.known_uuids.pop_front()
+        {
+            self.retained_bytes -= oldest.acknowledged_bytes.unwrap_or(0);
+            evicted = Some(oldest.number);
         }
         // States never repeat after a change, so only the last update can have the same state. In a full stream, the
         // last update is never the outstanding one.
@@ -98,8 +160,9 @@ impl UpdateStream {
             Some((_, last)) if full && last.state == status.state => self.pending.pop_back(),
             _ => None,
         };
-        self.pending_bytes += message_size(&status);
-        self.pending_bytes -= replaced.as_ref().map_or(0, |(_, old)| message_size(old));
+        if let Some((number, replaced)) = &replaced {
+            self.settle(*number, replaced);
+        }
         self.pending.push_back((number, status));
         let is_pending = |number: &u64| self.pending.iter().any(|(pending, _)| pending == number);
         PushOutcome { number, replaced, evicted: evicted.filter(|number| !is_pending(number)) }
@@ -109,16 +172,15 @@ impl UpdateStream {
     /// recognized.
     pub(super) fn acknowledge(&mut self) -> Option<(u64, TaskStatus, bool)> {
         let (number, status) = self.pending.pop_front()?;
-        self.pending_bytes -= message_size(&status);
-        let known = self.known_uuids.iter().any(|(known, _)| *known == number);
+        let known = self.settle(number, &status);
         Some((number, status, known))
     }
 
     /// Numbers of the updates that have a record.
     pub(super) fn persisted_numbers(&self) -> impl Iterator<Item = u64> {
-        let known = self.known_uuids.iter().map(|(number, _)| *number);
+        let known = self.known_uuids.iter().map(|known| known.number);
         let pending = self.pending.iter().map(|(number, _)| *number);
-        let is_known = |number: &u64| self.known_uuids.iter().any(|(known, _)| known == number);
+        let is_known = |number: &u64| self.known_uuids.iter().any(|known| known.number == *number);
         known.chain(pending.filter(move |number| !is_known(number)))
     }
 
@@ -129,6 +191,9 @@ impl UpdateStream {
     pub(crate) fn check_order(&self) {
         // Beyond the limit there may be one update for each of the four non-terminal states, and the terminal one.
         assert!(self.pending.len() <= MAX_PENDING_UPDATES + 5, "a stream is bounded");
+        let pending: usize = self.pending.iter().map(|(_, status)| Self::size_of(status)).sum();
+        let acknowledged: usize = self.known_uuids.iter().filter_map(|known| known.acknowledged_bytes).sum();
+        assert_eq!(self.retained_bytes, pending + acknowledged, "the size of a stream is up to date");
         assert!(self.pending.iter().is_sorted_by_key(|(number, _)| *number), "numbers increase");
         let mut states = self.pending.iter().map(|(_, status)| status.state);
         if let Some(mut before) = states.next() {
@@ -155,7 +220,7 @@ mod tests {
 
     #[test]
     fn a_full_stream_coalesces_equal_states_and_keeps_the_terminal_update() {
-        let mut stream = UpdateStream::new(TaskState::Running, true);
+        let mut stream = UpdateStream::new(TaskState::Running, TeamName::default(), true);
         for number in 0..MAX_PENDING_UPDATES as u128 {
             assert_eq!(stream.push(status(TaskState::Running, number)).replaced, None);
         }
@@ -172,7 +237,7 @@ mod tests {
 
     #[test]
     fn records_of_pending_updates_are_kept() {
-        let mut stream = UpdateStream::new(TaskState::Running, true);
+        let mut stream = UpdateStream::new(TaskState::Running, TeamName::default(), true);
         let mut recorded = std::collections::BTreeSet::new();
         for number in 0..3 * MAX_REMEMBERED_UUIDS as u128 {
             let pushed = stream.push(status(TaskState::Running, number));

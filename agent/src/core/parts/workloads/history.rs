@@ -5,11 +5,11 @@
 //! there may be many frameworks, the total is limited too. Entries are shared with snapshots, because they hardly ever
 //! change.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use access::shares::position_to_evict;
-use protocol::{FrameworkId, FrameworkInfo, Owner, Task};
+use protocol::{FrameworkId, FrameworkInfo, Owner, Task, TeamName};
 
 use super::framework::{CompletedExecutor, Executor, Framework};
 use super::{Workloads, shorten};
@@ -125,7 +125,9 @@ impl Workloads {
         }
         self.history.frameworks.push_back(Arc::new(CompletedFramework { info, completed_executors }));
         if self.history.frameworks.len() > MAX_COMPLETED_FRAMEWORKS {
-            self.evict_oldest_framework(out);
+            let teams =
+                self.history.frameworks.iter().map(|framework| Owner::of_framework(&framework.info).team);
+            self.evict_framework(position_to_evict(teams).expect("the history is not empty"), out);
         }
     }
 
@@ -137,21 +139,22 @@ impl Workloads {
         framework.map(|framework| Arc::unwrap_or_clone(framework).completed_executors).unwrap_or_default()
     }
 
-    /// Enforces the limits for all frameworks together: evicts completed frameworks first, then entries of the longest
-    /// list.
+    /// Enforces the limits for all frameworks together. The team whose frameworks have the most entries loses its completed
+    /// frameworks first, then entries of its longest list.
     fn trim_history(&mut self, out: &mut Vec<Output>) {
-        while self.history.executors > MAX_COMPLETED_EXECUTORS || self.history.tasks > MAX_COMPLETED_TASKS {
-            if !self.history.frameworks.is_empty() {
-                self.evict_oldest_framework(out);
+        while let Some(team) = self.team_to_trim() {
+            let is_own = |info: &FrameworkInfo| Owner::of_framework(info).team == team;
+            if let Some(at) = self.history.frameworks.iter().position(|framework| is_own(&framework.info)) {
+                self.evict_framework(at, out);
                 continue;
             }
-            let longest =
-                self.frameworks.iter().max_by_key(|(_, framework)| framework.completed_executors.len());
+            let own = self.frameworks.iter().filter(|(_, framework)| is_own(&framework.info));
+            let longest = own.max_by_key(|(_, framework)| framework.completed_executors.len());
             match longest.map(|(id, framework)| (id.clone(), framework.completed_executors.is_empty())) {
                 Some((framework_id, false)) => self.evict_oldest_run(&framework_id, out),
                 Some((_, true)) => {
-                    let executors =
-                        self.frameworks.values_mut().flat_map(|framework| framework.executors.values_mut());
+                    let own = self.frameworks.values_mut().filter(|framework| is_own(&framework.info));
+                    let executors = own.flat_map(|framework| framework.executors.values_mut());
                     let fullest = executors.max_by_key(|executor| executor.completed_tasks.len());
                     let evicted = fullest.and_then(|executor| executor.completed_tasks.pop_front());
                     self.history.tasks -= usize::from(evicted.is_some());
@@ -161,13 +164,33 @@ impl Workloads {
         }
     }
 
-    /// Evicts the oldest completed framework of the team with the most.
-    fn evict_oldest_framework(&mut self, out: &mut Vec<Output>) {
-        let teams = self.history.frameworks.iter().map(|framework| Owner::of_framework(&framework.info).team);
-        let Some(framework) = position_to_evict(teams).and_then(|at| self.history.frameworks.remove(at))
-        else {
-            return;
+    /// Returns the team whose frameworks have the most completed executors, or tasks, if the agent has too many of those.
+    fn team_to_trim(&self) -> Option<TeamName> {
+        let counts_tasks = self.history.tasks > MAX_COMPLETED_TASKS;
+        if !counts_tasks && self.history.executors <= MAX_COMPLETED_EXECUTORS {
+            return None;
+        }
+        let of_runs = |runs: &VecDeque<Arc<CompletedExecutor>>| {
+            if counts_tasks { runs.iter().map(|run| run.completed_tasks.len()).sum() } else { runs.len() }
         };
+        let mut entries: BTreeMap<TeamName, usize> = BTreeMap::new();
+        for framework in &self.history.frameworks {
+            *entries.entry(Owner::of_framework(&framework.info).team).or_default() +=
+                of_runs(&framework.completed_executors);
+        }
+        for framework in self.frameworks.values() {
+            let count = entries.entry(Owner::of_framework(&framework.info).team).or_default();
+            *count += of_runs(&framework.completed_executors);
+            if counts_tasks {
+                *count += framework.executors.values().map(|one| one.completed_tasks.len()).sum::<usize>();
+            }
+        }
+        entries.into_iter().max_by_key(|(_, count)| *count).map(|(team, _)| team)
+    }
+
+    /// Evicts the completed framework at a position.
+    fn evict_framework(&mut self, at: usize, out: &mut Vec<Output>) {
+        let Some(framework) = self.history.frameworks.remove(at) else { return };
         let framework_id = framework.info.id.clone().expect("a registered framework has an id");
         let runs = &framework.completed_executors;
         for (at, run) in runs.iter().enumerate() {

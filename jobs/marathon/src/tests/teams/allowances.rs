@@ -76,6 +76,34 @@ fn waiting_jobs_are_limited_for_teams_and_users_also_after_a_failover() {
 }
 
 #[test]
+fn labels_for_load_balancers_are_limited_for_each_team() {
+    let mut client = cluster();
+    let labels = json!({ "HAPROXY_GROUP": "x".repeat(110_000), "HAPROXY_0_ENABLED": "false" });
+    let fields = json!({ "instances": 0, "ports": [{}], "labels": labels });
+    for number in 0..9 {
+        client.by("bob").submit(200, &format!("web{number}@ml"), fields.clone());
+    }
+    assert!(client.submit(409, "last@ml", fields.clone()).to_string().contains("at most 1 MB"));
+    client.by("eve").submit(200, "web@eve", fields);
+}
+
+#[test]
+fn short_intervals_are_limited_for_each_team() {
+    let mut client = cluster();
+    let every = |interval: &str| json!({ "type": "scheduled", "schedule": { "interval": interval } });
+    for number in (0..10).chain([0]) {
+        client.by("bob").submit(200, &format!("tick{number}@ml"), every("1s"));
+    }
+    assert!(client.submit(409, "last@ml", every("30s")).to_string().contains("at most 600 runs"));
+    client.submit(200, "minutely@ml", every("1m"));
+    client.submit(200, "monthly@ml", every("P1M"));
+    client.act(200, "tick0@ml", "stop");
+    client.submit(200, "last@ml", every("30s"));
+    client.act(409, "tick0@ml", "restart");
+    client.by("eve").submit(200, "tick@eve", every("1s"));
+}
+
+#[test]
 fn only_operators_let_running_tasks_delay_other_jobs() {
     let mut client = cluster();
     client.ml().queue.max_time_secs = Some(1000);

@@ -469,3 +469,23 @@ fn job_that_an_application_keeps_retains_the_rights_of_its_submitter() {
     assert_eq!((kept.number, kept.spec.task.user.as_str()), (1, "bob"));
     assert!(client.cluster.jobs.is_active(&"shop/debug@ml".into()));
 }
+
+#[test]
+fn stable_versions_count_towards_the_entries_of_a_team() {
+    let mut client = cluster();
+    client.by("eve");
+    let with_vips = |job: usize| {
+        let labels: serde_json::Map<_, _> =
+            (0..60).map(|vip| (format!("VIP_{vip}"), format!("/j{job}v{vip}:80").into())).collect();
+        json!({ "instances": 0, "ports": [{ "labels": labels }] })
+    };
+    let unplaceable =
+        json!({ "instances": 1, "resources": { "cpus": 1000 }, "update": { "auto_rollback": false } });
+    // Each stable version has 61 entries.
+    for job in 0..32 {
+        client.submit(200, &format!("j{job}"), with_vips(job));
+        client.submit(200, &format!("j{job}"), unplaceable.clone());
+    }
+    let refusal = client.submit(409, "last", with_vips(32));
+    assert!(refusal.to_string().contains("at most 2000 services"), "{refusal}");
+}

@@ -92,7 +92,7 @@ impl ConfigurationMemory {
         let watch = self.watches.entry(name.clone()).or_default();
         let previous = std::mem::replace(&mut watch.version, version.number);
         if previous != version.number {
-            watch.needs = Arc::new(spec.task.file_needs());
+            watch.needs = version.file_needs().clone();
         }
         let needs = watch.needs.clone();
         if previous != version.number

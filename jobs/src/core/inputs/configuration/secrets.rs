@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api::job_file::{ChangeReaction, JobId, JobSpec};
+use api::job_file::{ChangeReaction, JobId};
 use api::secrets::{SecretEffect, SecretList, SecretUse};
 use protocol::{Owner, TeamName};
 
@@ -69,11 +69,10 @@ impl From<SecretList> for SecretIndex {
 }
 
 /// Returns the effect of a new value on a job, if the job names the secret.
-fn effect_on(spec: &JobSpec, secret: &str) -> Option<SecretEffect> {
+fn effect_on(version: &JobVersion, secret: &str) -> Option<SecretEffect> {
+    let spec = &version.spec;
     let is_at_startup = spec.task.startup_secrets().any(|name| name == secret);
-    let mut texts = spec.task.files.iter().flat_map(|file| file.content.iter().chain(&file.secret));
-    let is_in_file =
-        texts.any(|text| text.contains(secret)) && spec.task.file_needs().secrets.contains(secret);
+    let is_in_file = !spec.task.files.is_empty() && version.file_needs().secrets.contains(secret);
     if !is_at_startup && !is_in_file {
         let is_needed = spec.task.pull_secret.as_deref() == Some(secret)
             || spec.task.certificate_secrets().any(|name| name == secret);
@@ -121,7 +120,7 @@ impl ConfigurationMemory {
     ) -> impl Iterator<Item = SecretUse> {
         let teams = tables.jobs.teams().filter(move |own| team.is_default() || *own == team);
         let effect = move |version: &JobVersion| {
-            let effect = effect_on(&version.spec, secret)?;
+            let effect = effect_on(version, secret)?;
             let owner = version.owner();
             let source = self.secrets.find(&owner, secret).map_or(&owner.team, |found| &found.team);
             (owner.team == *team || source == team).then_some(effect)

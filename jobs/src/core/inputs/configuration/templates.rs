@@ -1,6 +1,7 @@
 //! The files of a task, with the addresses of the services that their templates name.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use access::AccessPolicy;
 use api::job_file::{ALL_TEAMS, ChangeReaction, JobFileEntry, JobId, JobKind, JobSpec, PortSpec};
@@ -15,7 +16,7 @@ use protocol::task_files::{
 use crate::core::answers::Refusal;
 use crate::core::fleet::Fleet;
 use crate::core::routing::{ClusterNetwork, full_name, group_of};
-use crate::core::store::{Attempt, Tables};
+use crate::core::store::{Attempt, JobVersion, Tables};
 
 /// Returns the service that a job's template names: one of its own group, unless the name has a slash.
 pub(super) fn resolve(job: &JobId, written: &str) -> JobId {
@@ -65,11 +66,11 @@ pub(in crate::core) fn address_bytes(files: &TaskFiles) -> usize {
 }
 
 /// Returns the services whose instances cause updates of a job.
-fn update_triggers(spec: &JobSpec) -> BTreeSet<JobId> {
+fn update_triggers(spec: &JobSpec, needs: impl FnOnce() -> Arc<TemplateNeeds>) -> BTreeSet<JobId> {
     if spec.service().is_none_or(|service| service.on_change != ChangeReaction::Update) {
         return BTreeSet::new();
     }
-    spec.task.file_needs().instances.iter().map(|written| resolve(&spec.name, written)).collect()
+    needs().instances.iter().map(|written| resolve(&spec.name, written)).collect()
 }
 
 /// Finds the addresses that templates name.
@@ -83,14 +84,15 @@ pub(in crate::core) struct TemplateView<'v> {
 
 impl TemplateView<'_> {
     /// Returns the files for a new task on an agent.
-    pub(crate) fn files_on(&self, spec: &JobSpec, agent: &AgentId) -> Option<Box<TaskFiles>> {
+    pub(crate) fn files_on(&self, version: &JobVersion, agent: &AgentId) -> Option<Box<TaskFiles>> {
+        let spec = &version.spec;
         if spec.task.files.is_empty() {
             return None;
         }
         let can_mount =
             self.fleet.agent(agent).is_some_and(|own| !own.missing_features.contains(HostFeature::HostPaths));
         let are_mounted = can_mount || spec.task.image.is_some();
-        Some(Box::new(TaskFiles { are_mounted, ..self.task_files(spec, &spec.task.file_needs()) }))
+        Some(Box::new(TaskFiles { are_mounted, ..self.task_files(spec, version.file_needs()) }))
     }
 
     pub(crate) fn task_files(&self, spec: &JobSpec, needs: &TemplateNeeds) -> TaskFiles {
@@ -170,6 +172,11 @@ impl Tables {
     ) -> Result<(), Refusal> {
         let find =
             |name: &JobId| submitted.get(name).copied().or_else(|| Some(&self.find_current(name)?.spec));
+        let triggers_of = |name: &JobId| match (submitted.get(name), self.find_current(name)) {
+            (Some(spec), _) => update_triggers(spec, || Arc::new(spec.task.file_needs())),
+            (None, Some(stored)) => update_triggers(&stored.spec, || stored.file_needs().clone()),
+            (None, None) => BTreeSet::new(),
+        };
         let mut triggers: BTreeMap<JobId, BTreeSet<JobId>> = BTreeMap::new();
         for spec in submitted.values().filter(|spec| !spec.task.files.is_empty()) {
             let needs = spec.task.file_needs();
@@ -191,9 +198,7 @@ impl Tables {
             let mut reached = BTreeSet::new();
             let mut open = vec![spec.name.clone()];
             while let Some(name) = open.pop() {
-                let next = triggers
-                    .entry(name)
-                    .or_insert_with_key(|name| find(name).map(update_triggers).unwrap_or_default());
+                let next = triggers.entry(name).or_insert_with_key(triggers_of);
                 open.extend(next.iter().filter(|other| reached.insert((*other).clone())).cloned());
             }
             if reached.contains(&spec.name) {

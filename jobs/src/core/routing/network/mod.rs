@@ -28,7 +28,7 @@ pub(in crate::core) use ports::ports_of;
 pub(in crate::core) use range::CONTAINER_ADDRESSES;
 pub use range::{ClusterRange, InvalidClusterRange};
 pub(crate) use services::group_of;
-pub(in crate::core) use services::{full_name, is_listed};
+pub(in crate::core) use services::{full_name, is_listed, max_backends};
 
 use crate::core::alarms::Alarm;
 use crate::core::fleet::Fleet;

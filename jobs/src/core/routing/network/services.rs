@@ -61,6 +61,17 @@ fn short_names(spec: &JobSpec) -> Vec<String> {
     own.chain(aliases.map(String::as_str)).map(str::to_ascii_lowercase).collect()
 }
 
+/// Returns the number of instances that a VIP of this version may list, and for which its team is charged. It leaves
+/// room for the additional instances of an update.
+pub(in crate::core) fn max_backends(spec: &JobSpec) -> usize {
+    const MIN_BACKENDS: usize = 15;
+    if spec.is_on_every_agent() {
+        return MAX_VIP_BACKENDS;
+    }
+    let largest = spec.autoscale().map_or(spec.size(), |autoscale| autoscale.max) as usize;
+    (2 * largest).clamp(MIN_BACKENDS, MAX_VIP_BACKENDS)
+}
+
 impl ClusterNetwork {
     /// Returns the virtual address that a service has, or would get now.
     pub(crate) fn virtual_address(&self, tables: &Tables, masters: &str, key: &JobId) -> Option<Ipv4Addr> {
@@ -185,7 +196,7 @@ impl ClusterNetwork {
             Some(SocketAddr::new(task.ip.parse().ok()?, *number))
         };
         let serving = tables.tasks(&spec.name).filter(|task| task.is_serving());
-        LabeledTarget::HostPorts(serving.filter_map(address).take(MAX_VIP_BACKENDS).collect())
+        LabeledTarget::HostPorts(serving.filter_map(address).take(max_backends(spec)).collect())
     }
 
     pub(crate) fn reach_of(&self, name: &JobId) -> Option<ServiceReach> {
