@@ -6,11 +6,14 @@
 
 use std::ffi::{CStr, OsStr, c_char, c_int, c_void};
 use std::net::SocketAddr;
+use std::os::fd::RawFd;
 use std::ptr::{null, null_mut};
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 use bytes::Bytes;
 use libloading::os::unix::{Library, RTLD_GLOBAL, RTLD_NOW};
+use nix::errno::Errno;
+use nix::libc;
 use nix::unistd::{getegid, geteuid};
 use tokio::sync::mpsc;
 
@@ -208,6 +211,41 @@ impl PmixLibrary {
         }
         Err(StepError::Pmix { function, status: ERROR })
     }
+}
+
+/// The secret with which the kernel signs and verifies the segments of a TCP connection.
+pub(super) type SignatureKey = [u8; 32];
+
+/// Makes an IPv4 socket sign its segments, and drop those of any address that have no valid signature.
+pub(super) fn sign_segments(socket: RawFd, key: &SignatureKey) -> nix::Result<()> {
+    /// Source: `struct tcp_md5sig` in `linux/tcp.h`.
+    #[repr(C, align(8))]
+    struct Setting {
+        family: libc::sa_family_t,
+        address: [u8; 126],
+        flags: u8,
+        prefix_bits: u8,
+        key_bytes: u16,
+        interface: c_int,
+        key: [u8; 80],
+    }
+    const HAS_PREFIX: u8 = 1;
+    let mut setting = Setting {
+        family: libc::AF_INET as libc::sa_family_t,
+        address: [0; 126],
+        flags: HAS_PREFIX,
+        prefix_bits: 0,
+        key_bytes: key.len() as u16,
+        interface: 0,
+        key: [0; 80],
+    };
+    setting.key[..key.len()].copy_from_slice(key);
+    let length = size_of::<Setting>() as libc::socklen_t;
+    let setting = (&raw const setting).cast();
+    // SAFETY: the kernel only reads the setting, which has this length, and it checks the descriptor.
+    let result =
+        unsafe { libc::setsockopt(socket, libc::IPPROTO_TCP, libc::TCP_MD5SIG_EXT, setting, length) };
+    Errno::result(result).map(drop)
 }
 
 /// Releases the local ranks from a fence, if they take part in it.

@@ -4,11 +4,12 @@
 //! the supervisor. Only when a task connects does the supervisor load the library, and relay connections to it.
 
 mod library;
+mod private_port;
 
 use std::cell::OnceCell;
 use std::fs;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 
@@ -19,6 +20,7 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_local;
 
 use self::library::{Attribute, PmixLibrary};
+use self::private_port::PrivatePort;
 use super::admission::admit;
 use super::process;
 use super::shared_host::private_directory;
@@ -112,8 +114,8 @@ async fn greet(mut socket: TcpStream, namespace: String) -> io::Result<GreetedCl
 }
 
 /// Copies between a task and the library. The task reports a failure.
-async fn relay(mut caller: GreetedClient, address: SocketAddr) -> io::Result<()> {
-    let mut server = TcpStream::connect(address).await?;
+async fn relay(mut caller: GreetedClient, port: PrivatePort) -> io::Result<()> {
+    let mut server = port.connect().await?;
     server.set_nodelay(true)?;
     caller.socket.set_nodelay(true)?;
     server.write_all(&caller.greeting).await?;
@@ -135,8 +137,8 @@ impl World {
         let Some(directory) = self.directory.upgrade() else { return };
         let started = self.start_library(&directory);
         drop(directory);
-        let address = match started {
-            Ok(address) => address,
+        let port = match started {
+            Ok(port) => port,
             Err(error) => {
                 post(
                     &self.events,
@@ -147,13 +149,13 @@ impl World {
                 return std::future::pending().await;
             }
         };
-        spawn_local(relay(first, address));
+        spawn_local(relay(first, port));
         while let Some(caller) = callers.recv().await {
-            spawn_local(relay(caller, address));
+            spawn_local(relay(caller, port));
         }
     }
 
-    fn start_library(&self, directory: &OnceCell<TempDir>) -> Result<SocketAddr, StepError> {
+    fn start_library(&self, directory: &OnceCell<TempDir>) -> Result<PrivatePort, StepError> {
         let library = match library_of_tasks().map(|path| PmixLibrary::load(path.as_os_str())) {
             Some(Ok(library)) => library,
             Some(Err(_)) | None => PmixLibrary::load(LIBRARY.as_ref())?,
@@ -171,7 +173,8 @@ impl World {
         ];
         library.start(&settings, self.events.clone())?;
         library.register(&self.namespace, &self.layout.parts[self.part].ranks, &self.attributes(&path))?;
-        library.address(&self.namespace)
+        let address = library.address(&self.namespace)?;
+        PrivatePort::close_to_others(address).map_err(StepError::system("protect the port of PMIx"))
     }
 
     /// Returns the facts that MPI libraries ask for. Source: the PMIx standard, `PMIx_server_register_nspace`.
