@@ -369,6 +369,28 @@ mod tests {
     }
 
     #[test]
+    fn trimmed_update_is_not_forwarded_again_after_a_newer_one() {
+        let mut harness = Harness::new();
+        let container_id = launch(&mut harness, "bob", "t", 1);
+        harness.agent.workloads.executor_mut(&container_id).unwrap().queued.clear();
+        let updates = Vec::from_iter((1..=3).map(|number| {
+            let mut status = TaskStatus::new("t".into(), TaskState::Running, Source::Executor);
+            status.uuid = Some(protocol::Uuid::from_random(number));
+            StatusUpdate { framework_id: "bob".into(), status, latest_state: TaskState::Running }
+        }));
+        let agent = &mut harness.agent;
+        let mut out = Vec::new();
+        for update in &updates[..2] {
+            agent.handle_status_update(Time::default(), &container_id, update.status.clone(), &mut out);
+            let uuid = update.status.uuid.unwrap();
+            agent.acknowledge_update(Time::default(), "bob".into(), "t".into(), uuid, &mut out);
+        }
+        agent.update_streams.trim(&("bob".into(), "t".into()), &mut agent.checkpoint);
+        agent.handle_repeated_updates(Time::default(), &container_id, updates.clone(), &mut out);
+        assert_eq!(outstanding(&harness, "bob").uuid, updates[2].status.uuid);
+    }
+
+    #[test]
     fn subscription_with_too_many_updates_ends_its_executor() {
         let mut harness = Harness::new();
         let container_id = launch(&mut harness, "bob", "t", 1);

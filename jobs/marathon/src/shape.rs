@@ -1,8 +1,8 @@
 //! Checks JSON against a template, and fills in defaults.
 //!
 //! A template is an example with the default of each field. A whole number demands one, `null` allows a scalar
-//! or a small flat object, and an array shows one item but defaults to none. The start of a field's name says how it is
-//! treated:
+//! or a small flat object, and an array shows one item but defaults to none. The caller checks the items of `[]`.
+//! The start of a field's name says how it is treated:
 //!
 //! | name | meaning |
 //! |---|---|
@@ -61,6 +61,7 @@ pub(super) fn conform(
             path: path.to_owned(),
             problem: format!("can have at most {MAX_ARRAY_ITEMS} entries"),
         }),
+        (Value::Array(example), Value::Array(_)) if example.is_empty() => Ok(value.clone()),
         (Value::Array(_), Value::Array(_)) => items(value)
             .iter()
             .enumerate()

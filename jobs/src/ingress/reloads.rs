@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use libactor::Time;
 use protocol::TeamName;
+use protocol::rate_budget::RateBudgets;
 
 use super::limits::{KEEP_ALIVE, MAX_DRAINING, MAX_DRAINING_BYTES, RELOAD_BURST, RELOAD_INTERVAL};
 
@@ -22,8 +23,7 @@ pub(super) type TeamLayouts = BTreeMap<TeamName, u64>;
 pub(super) struct ReloadPacing {
     /// The parts that the active process has.
     applied: TeamLayouts,
-    /// The times at which the teams have their whole burst again.
-    recovered_at: BTreeMap<Option<TeamName>, Time>,
+    budgets: RateBudgets<Option<TeamName>>,
 }
 
 impl ReloadPacing {
@@ -33,23 +33,21 @@ impl ReloadPacing {
         all.filter(|team| wanted.get(*team) != self.applied.get(*team)).cloned().map(Some).collect()
     }
 
-    /// Returns the time at which a team would have its whole burst again after one more reload, if it may cause one.
-    fn next_recovery(&self, team: &Option<TeamName>, now: Time) -> Option<Time> {
-        let recovered_at = self.recovered_at.get(team).map_or(now, |at| now.max(*at)) + RELOAD_INTERVAL;
-        (recovered_at <= now + RELOAD_INTERVAL * RELOAD_BURST).then_some(recovered_at)
+    fn has_room(&self, team: &Option<TeamName>, now: Time) -> bool {
+        self.budgets.debt(team, now.since(Time::default())) + RELOAD_INTERVAL
+            <= RELOAD_INTERVAL * RELOAD_BURST
     }
 
     /// Reports whether one of these teams may cause a reload. The changes of the others come along for free.
     pub(super) fn permits(&self, causes: &ReloadCauses, now: Time) -> bool {
-        causes.iter().any(|team| self.next_recovery(team, now).is_some())
+        causes.iter().any(|team| self.has_room(team, now))
     }
 
     /// Charges a reload that has succeeded. The team `default` pays nothing.
     pub(super) fn charge(&mut self, causes: &ReloadCauses, now: Time) {
-        self.recovered_at.retain(|_, at| *at > now);
         for team in causes.iter().filter(|team| !team.as_ref().is_some_and(TeamName::is_default)) {
-            if let Some(recovered_at) = self.next_recovery(team, now) {
-                self.recovered_at.insert(team.clone(), recovered_at);
+            if self.has_room(team, now) {
+                self.budgets.charge(team, RELOAD_INTERVAL, now.since(Time::default()));
             }
         }
     }
@@ -89,7 +87,7 @@ pub(super) fn process_to_kill(processes: &[RetiredLoad], now: Time) -> Option<us
         let streams: u64 = process.streams.values().sum();
         let load = if has_others { streams / BUSY_STREAMS } else { streams };
         // The ordinary requests of a process end soon after its reload.
-        let has_requests = now.since(process.retired_at) <= KEEP_ALIVE;
+        let has_requests = streams > 0 && now.since(process.retired_at) <= KEEP_ALIVE;
         (has_others, !process.causes.contains(payer), has_requests, load, Reverse(process.retired_at))
     };
     (0..processes.len()).min_by_key(|position| harm(&processes[*position]))

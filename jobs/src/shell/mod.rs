@@ -14,6 +14,7 @@ mod server;
 mod supervisor;
 #[cfg(test)]
 mod tests;
+mod time_shares;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -24,7 +25,6 @@ use std::time::Duration;
 use access::{RequestSlots, SharedPolicy};
 use api::cluster::{ClusterQuery, ClusterUpdate};
 use libactor::login::Token;
-use libactor::turns::Turns;
 use libactor::{Install, Machine, Node, ShellHandle, SpawnError, Stateless, Time};
 use protocol::store::StoreError;
 use scheduler_driver::StateStore;
@@ -36,9 +36,10 @@ pub use logins::{JobLoginError, JobLogins};
 use self::actor::{Chore, ClusterInterest};
 use self::server::{JobsServer, ServerInput};
 use self::supervisor::{SupervisedServer, TermSupervisor};
+use self::time_shares::TimeShares;
 use crate::core::{Input, Jobs, MasterContact, RecordChange, SchedulerPanic, SecretIndex};
 use crate::http::AdapterFactory;
-use crate::limits::{MAILBOX_REQUESTS, MAX_CHORES, MAX_REQUESTS, MAX_WATCHES, RETRY_INTERVAL};
+use crate::limits::{MAX_CHORES, MAX_REQUESTS, MAX_WATCHES, RETRY_INTERVAL};
 use crate::storage::{PREFIX, RecordStorage};
 use crate::uploads::{UploadConfig, Uploads};
 
@@ -138,8 +139,7 @@ pub struct JobsService {
     destination: watch::Sender<Destination>,
     requests: RequestSlots,
     watches: RequestSlots,
-    /// The requests in the mailbox of the machine, by their principals.
-    turns: Turns<Option<String>>,
+    time_shares: TimeShares,
     /// The start of the last completed attempt to read the changes of the cluster.
     agents_listed: watch::Sender<Time>,
     agents_wanted: Notify,
@@ -188,7 +188,7 @@ impl JobsService {
             destination: watch::Sender::new(Destination::Nowhere("it is starting".to_owned())),
             requests: RequestSlots::new(MAX_REQUESTS),
             watches: RequestSlots::new(MAX_WATCHES),
-            turns: Turns::new(MAILBOX_REQUESTS, MAILBOX_REQUESTS),
+            time_shares: TimeShares::new(node.clock().clone()),
             agents_listed: watch::Sender::default(),
             agents_wanted: Notify::new(),
             certificates: watch::Sender::default(),

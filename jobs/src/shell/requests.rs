@@ -150,9 +150,9 @@ impl JobsService {
         };
         let agents_age = (self.config.adapters[adapter].shows_agents)(&request).then_some(AGENTS_AGE);
         let (client, response) = oneshot::channel();
-        let principal = http::subject_of(&request).principal;
+        let subject = http::subject_of(&request);
         if let Err(unavailable) =
-            self.feed(principal, ServerInput::Adapted { adapter, request, client }, agents_age).await
+            self.feed(&subject, ServerInput::Adapted { adapter, request, client }, agents_age).await
         {
             return unavailable.response();
         }
@@ -194,7 +194,7 @@ impl JobsService {
     /// `agents_age`. The principals take turns, so that the requests of one do not wait behind all those of another.
     async fn feed(
         &self,
-        principal: Option<String>,
+        subject: &access::Subject,
         input: ServerInput,
         agents_age: Option<Duration>,
     ) -> Result<(), Unavailable> {
@@ -211,7 +211,7 @@ impl JobsService {
                 .await;
         }
         let input =
-            ServerInput::InTurn { request: Box::new(input), turn: self.turns.acquire(principal).await };
+            ServerInput::InTurn { request: Box::new(input), turn: self.time_shares.acquire(subject).await };
         let destination = self.destination.borrow().clone();
         let Destination::Machine(shell) = destination else { return Err(Unavailable::FailingOver) };
         shell.feed(input).await.map_err(|_| Unavailable::FailingOver)
@@ -263,8 +263,8 @@ impl Scheduler for JobsService {
     fn send(&self, errand: Errand) -> SchedulerFuture<'_> {
         Box::pin(async move {
             let agents_age = errand.timing.agents_age;
-            let principal = errand.subject.principal.clone();
-            let fed = self.feed(principal, ServerInput::Native(errand), agents_age).await;
+            let subject = errand.subject.clone();
+            let fed = self.feed(&subject, ServerInput::Native(errand), agents_age).await;
             fed.map_err(|unavailable| ApiError::new(ErrorCode::Unavailable, unavailable.message()))
         })
     }

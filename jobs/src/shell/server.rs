@@ -8,12 +8,12 @@ use access::SharedPolicy;
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 use libactor::panics::contain;
 use libactor::sync::lock;
-use libactor::turns::Turn;
 use libactor::{Machine, RequestId, Time};
 use tokio::sync::oneshot;
 
 use super::JobsConfig;
 use super::logins::HolderIndex;
+use super::time_shares::RequestTurn;
 use crate::core::{
     CertificateCondition, CertificateNeeds, Input, Jobs, MasterContact, Output, SchedulerPanic,
 };
@@ -46,7 +46,7 @@ pub(super) enum ServerInput {
     /// A request, with the place that its client occupies until the scheduler has handled it.
     InTurn {
         request: Box<ServerInput>,
-        turn: Turn<Option<String>>,
+        turn: RequestTurn,
     },
 }
 
@@ -186,7 +186,7 @@ impl Machine for JobsServer {
             ServerInput::Certificates { conditions, authority } => {
                 self.jobs.routing.ingress.record_certificates(conditions, authority);
             }
-            ServerInput::InTurn { request, turn: _turn } => return self.handle(now, *request, out),
+            ServerInput::InTurn { request, turn } => return turn.run(|| self.handle(now, *request, out)),
             ServerInput::Native(mut errand) => {
                 let policy = self.policy.current();
                 match self.contain_request(now, |server| errand.resolve_watch(&mut server.jobs, &policy)) {

@@ -22,7 +22,7 @@ use crate::shape::{conform, template};
 
 static GROUP: LazyLock<Value> = LazyLock::new(|| {
     template(
-        r##"{"?id": "", "?apps": [null], "?groups": [null], "?dependencies": [""], "?scaleBy": 0.0, "?version": "", "-pods": null, "#enforceRole": false}"##,
+        r##"{"?id": "", "?apps": [], "?groups": [], "?dependencies": [""], "?scaleBy": 0.0, "?version": "", "-pods": null, "#enforceRole": false}"##,
     )
 });
 

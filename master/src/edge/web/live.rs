@@ -165,7 +165,9 @@ async fn update(api: Arc<Api>, key: TopicKey, source: ResultSource) {
                     text
                 };
                 previous = on_other_thread(publish).await;
-                published = version;
+                // The reader may close other pages, which changes no version.
+                let is_refused = previous.as_ref().is_some_and(|text| *text == too_large().to_string());
+                published = version.filter(|_| !is_refused);
             }
             drop(member_turn);
             work = clock.now().since(start);
@@ -185,9 +187,11 @@ fn bounded(result: Value, max_bytes: usize) -> (Value, String) {
     if text.len() <= max_bytes {
         return (result, text);
     }
-    let result = failure(413, "Your pages show too much at once; close some, or use the command meseta");
-    let text = result.to_string();
-    (result, text)
+    (too_large(), too_large().to_string())
+}
+
+fn too_large() -> Value {
+    failure(413, "Your pages show too much at once; close some, or use the command meseta")
 }
 
 #[cfg(test)]

@@ -59,6 +59,7 @@ pub(super) struct ResultSource {
     request: HttpRequest,
     /// Whether the reader may not see everything.
     is_restricted: bool,
+    is_member: bool,
     pub(super) interval: Duration,
 }
 
@@ -94,8 +95,10 @@ impl ResultSource {
             body: bytes::Bytes::new(),
             ..request.clone()
         };
-        let is_restricted = ViewRights::of(&api.policy.current(), &subject).is_some();
-        Ok(Self { query, request, is_restricted, interval })
+        let policy = api.policy.current();
+        let is_restricted = ViewRights::of(&policy, &subject).is_some();
+        let is_member = is_restricted && policy.separates_teams();
+        Ok(Self { query, request, is_restricted, is_member, interval })
     }
 
     /// Returns the reader, unless all readers get the same result.
@@ -103,9 +106,9 @@ impl ResultSource {
         (self.is_restricted || self.query.view == ViewName::Endpoint).then(|| subject(&self.request))
     }
 
-    /// Returns the reader, if that is a client who may not see everything.
+    /// Returns the reader, if the limits for the members of teams apply to that reader.
     pub(super) fn member(&self) -> Option<Subject> {
-        self.is_restricted.then(|| subject(&self.request))
+        self.is_member.then(|| subject(&self.request))
     }
 
     /// Reports whether the time for a result is that of the network, and no work of this master.
