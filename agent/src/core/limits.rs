@@ -78,6 +78,8 @@ pub const MAX_TEAM_UPDATE_BYTES: usize = 48 << 20;
 /// Size of a team's retained updates above which a task retains only the newest acknowledged update of each state, in
 /// bytes. Not in Mesos.
 pub const TEAM_UPDATE_TRIM_BYTES: usize = MAX_TEAM_UPDATE_BYTES / 4;
+/// Number of the removed updates of such a task whose repetitions are still recognized. Not in Mesos.
+pub const MAX_TRIMMED_UUIDS: usize = 64;
 /// Maximum size of the networks that the agent adds to each update of a team, in bytes. Not in Mesos.
 pub const MAX_REPORTED_NETWORK_BYTES: usize = 16 << 10;
 /// Maximum size of the images that the agent adds to each update of a team, in bytes. Not in Mesos.

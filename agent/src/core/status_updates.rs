@@ -1,8 +1,6 @@
 //! Status-update streams: the updates of a task are forwarded to its framework in order, one at a time, and retried
 //! until they are acknowledged.
 
-use std::collections::BTreeMap;
-
 use containerizer::plan::ContainerReport;
 use libactor::{Time, message_size};
 use protocol::messages::{AgentCall, ExecutorEvent};
@@ -81,6 +79,10 @@ impl Agent {
         }
         status.executor_id = Some(executor_id);
         // A task has few states, and a lost end would turn its success into a failure.
+        if changes_state && !self.has_room_for(&team, &status) && message_size(&status) > SMALL_UPDATE_BYTES {
+            status.images.clear();
+            status.details = None;
+        }
         let is_essential = changes_state && message_size(&status) <= SMALL_UPDATE_BYTES;
         if !is_essential && !self.admit_update(&team, container_id, &status, out) {
             self.counters.invalid_status_updates += 1;
@@ -97,33 +99,6 @@ impl Agent {
             self.report_status(now, &framework_id, status, out);
         }
         self.terminate_finished_command_executor(now, container_id);
-    }
-
-    /// Handles the updates with which an executor subscribes, oldest first. An update before a known one of its task was
-    /// received too, even if the stream no longer recognizes it.
-    pub(super) fn handle_repeated_updates(
-        &mut self,
-        now: Time,
-        container_id: &ContainerId,
-        updates: Vec<StatusUpdate>,
-        out: &mut Vec<Output>,
-    ) {
-        let (framework_id, _) = &self.workloads.containers()[container_id];
-        let mut last_known = BTreeMap::new();
-        for (position, StatusUpdate { status, .. }) in updates.iter().enumerate() {
-            let stream = self.update_streams.get(framework_id, &status.task_id);
-            if stream.zip(status.uuid).is_some_and(|(stream, uuid)| stream.is_known(uuid)) {
-                last_known.insert(status.task_id.clone(), position);
-            }
-        }
-        for (position, StatusUpdate { status, .. }) in updates.into_iter().enumerate() {
-            let was_received = last_known.get(&status.task_id).is_some_and(|last| position < *last);
-            if let Some(uuid) = status.uuid.filter(|_| was_received) {
-                self.acknowledge_to_executor(container_id, &status.task_id, uuid, out);
-            } else {
-                self.handle_status_update(now, container_id, status, out);
-            }
-        }
     }
 
     /// Reports the terminal update that has waited for the end of its container.

@@ -339,9 +339,9 @@ mod tests {
         end.message = Some("x".repeat(1000));
         let mut out = Vec::new();
         harness.agent.workloads.executor_mut(&container_id).unwrap().queued.clear();
-        for status in [large, end] {
-            harness.agent.handle_status_update(Time::default(), &container_id, status, &mut out);
-        }
+        harness.agent.handle_status_update(Time::default(), &container_id, large, &mut out);
+        report(&mut harness, &container_id, ContainerReport::Image(image("x".repeat(10_000))));
+        harness.agent.handle_status_update(Time::default(), &container_id, end, &mut out);
         assert!(!destroys(&out, &container_id));
         let stream = harness.agent.update_streams.get(&"bob".into(), &"quiet".into()).unwrap();
         assert_eq!(stream.outstanding().unwrap().state, TaskState::Finished);
@@ -386,7 +386,9 @@ mod tests {
             agent.acknowledge_update(Time::default(), "bob".into(), "t".into(), uuid, &mut out);
         }
         agent.update_streams.trim(&("bob".into(), "t".into()), &mut agent.checkpoint);
-        agent.handle_repeated_updates(Time::default(), &container_id, updates.clone(), &mut out);
+        for update in &updates {
+            agent.handle_status_update(Time::default(), &container_id, update.status.clone(), &mut out);
+        }
         assert_eq!(outstanding(&harness, "bob").uuid, updates[2].status.uuid);
     }
 

@@ -4,7 +4,7 @@
 //! applies to the very addresses to which the client connects, so no name, notation or change in DNS avoids it.
 
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
 use ipnet::IpNet;
@@ -42,18 +42,9 @@ fn is_in(networks: &str, ip: IpAddr) -> bool {
     networks.split(' ').any(|text| text.parse::<IpNet>().expect("the constant must be valid").contains(&ip))
 }
 
-/// Asks the kernel whether an address can be the source of a connection, and sends nothing. Binding alone would
-/// succeed for all addresses on a host with `ip_nonlocal_bind`. In doubt, the address counts as one of this host.
-fn is_own(ip: IpAddr) -> bool {
-    let probe = UdpSocket::bind((ip, 0)).and_then(|socket| socket.connect(socket.local_addr()?));
-    !probe.is_err_and(|error| {
-        matches!(error.kind(), ErrorKind::AddrNotAvailable | ErrorKind::NetworkUnreachable)
-    })
-}
-
 pub(super) fn is_allowed(exceptions: &[AllowedTarget], address: SocketAddr) -> bool {
     let ip = address.ip().to_canonical();
-    let is_remote = !is_in(HOST_NETWORKS, ip) && !is_own(ip);
+    let is_remote = !is_in(HOST_NETWORKS, ip) && libactor::security::is_remote(ip);
     let applies = |exception: &AllowedTarget| match exception {
         AllowedTarget::Network(network) => is_remote && network.contains(&ip),
         AllowedTarget::Port(port) => *port == SocketAddr::new(ip, address.port()),

@@ -351,6 +351,9 @@ impl<'a> Caller<'a> {
             spec.placement.role = self.default_role(&spec.name).or(spec.placement.role);
         }
         let running = self.jobs.is_active(&spec.name).then(|| &**self.jobs.current(&spec.name));
+        if let (DefaultUser::Unchanged, Some(running)) = (&default_user, running) {
+            retain_image_user(&mut spec, running);
+        }
         self.confine_users(&mut spec, running);
         let is_named = !spec.task.user.is_empty() || self.choose_user(&mut spec, default_user, running)?;
         self.authorize(&spec)?;
@@ -397,5 +400,14 @@ impl<'a> Caller<'a> {
                 .map_err(|denial| Refusal::Forbidden(denial.to_string()))?;
         }
         Ok(())
+    }
+}
+
+/// Leaves a user in the image if the running version has it there. The description that a partial update repeats is
+/// the previous submitter's, and the present client may have the right to the host's account of that name.
+fn retain_image_user(spec: &mut JobSpec, running: &JobVersion) {
+    if running.spec.task.env.get(IMAGE_USER_VARIABLE) == Some(&spec.task.user) && !spec.task.user.is_empty() {
+        let user = std::mem::take(&mut spec.task.user);
+        spec.task.env.insert(IMAGE_USER_VARIABLE.to_owned(), user);
     }
 }

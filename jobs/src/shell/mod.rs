@@ -184,11 +184,11 @@ impl JobsService {
                 masters: config.masters.clone(),
                 ..MasterContact::default()
             }),
+            time_shares: TimeShares::new(node.clock().clone(), config.policy.clone()),
             config,
             destination: watch::Sender::new(Destination::Nowhere("it is starting".to_owned())),
             requests: RequestSlots::new(MAX_REQUESTS),
             watches: RequestSlots::new(MAX_WATCHES),
-            time_shares: TimeShares::new(node.clock().clone()),
             agents_listed: watch::Sender::default(),
             agents_wanted: Notify::new(),
             certificates: watch::Sender::default(),
@@ -330,9 +330,10 @@ impl JobsService {
         let mut policies = self.config.policy.subscribe();
         let config = self.config.clone();
         let address = self.node.address();
+        let time_shares = self.time_shares.clone();
         let learn_cluster = move || {
             jobs.handle(now, Input::Cluster(update), &mut Vec::new());
-            JobsServer::new(jobs, &config, address)
+            JobsServer::new(jobs, &config, address, time_shares)
         };
         let server = supervisor.prepare(now, learn_cluster).await?;
         let (chores, queue) = mpsc::channel(MAX_CHORES);

@@ -4,16 +4,17 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use access::SharedPolicy;
+use access::{SharedPolicy, Subject};
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 use libactor::panics::contain;
 use libactor::sync::lock;
+use libactor::turns::Turn;
 use libactor::{Machine, RequestId, Time};
 use tokio::sync::oneshot;
 
 use super::JobsConfig;
 use super::logins::HolderIndex;
-use super::time_shares::RequestTurn;
+use super::time_shares::TimeShares;
 use crate::core::{
     CertificateCondition, CertificateNeeds, Input, Jobs, MasterContact, Output, SchedulerPanic,
 };
@@ -46,7 +47,7 @@ pub(super) enum ServerInput {
     /// A request, with the place that its client occupies until the scheduler has handled it.
     InTurn {
         request: Box<ServerInput>,
-        turn: RequestTurn,
+        turn: Turn<Option<String>>,
     },
 }
 
@@ -62,6 +63,7 @@ pub(super) struct JobsServer {
     pub(super) jobs: Jobs,
     pub(super) holders: Arc<Mutex<HolderIndex>>,
     policy: SharedPolicy,
+    time_shares: TimeShares,
     courier: Arc<crate::delivery::Courier>,
     address: SocketAddr,
     adapters: Vec<Box<dyn Adapter>>,
@@ -74,7 +76,12 @@ pub(super) struct JobsServer {
 }
 
 impl JobsServer {
-    pub(super) fn new(mut jobs: Jobs, config: &JobsConfig, address: SocketAddr) -> Self {
+    pub(super) fn new(
+        mut jobs: Jobs,
+        config: &JobsConfig,
+        address: SocketAddr,
+        time_shares: TimeShares,
+    ) -> Self {
         jobs.set_policy(&config.policy.current());
         jobs.settings.defaults = config.defaults;
         jobs.settings.delivery_abilities = config.courier.abilities();
@@ -82,6 +89,7 @@ impl JobsServer {
             holders: Arc::new(Mutex::new(HolderIndex::of(&jobs))),
             jobs,
             policy: config.policy.clone(),
+            time_shares,
             courier: config.courier.clone(),
             address,
             adapters: config.adapters.iter().map(|factory| (factory.create)()).collect(),
@@ -105,10 +113,11 @@ impl JobsServer {
         }
         let responds_at_once = errand.timing.responds_at_once;
         let on_panic = errand.on_panic.take();
+        let subject = errand.subject.clone();
         let run = |server: &mut Self| {
             errand.run(&mut server.jobs, &server.policy.current(), Some(server.courier.clone()))
         };
-        let delivery = match self.contain_request(now, run) {
+        let delivery = match self.contain_request(now, &subject, run) {
             Ok(delivery) => delivery,
             Err(panic) => return report_panic(on_panic, &panic.message),
         };
@@ -124,10 +133,12 @@ impl JobsServer {
     fn contain_request<T>(
         &mut self,
         now: Time,
+        subject: &Subject,
         request: impl FnOnce(&mut Self) -> T,
     ) -> Result<T, SchedulerPanic> {
         let edits = self.jobs.at(now).edits();
-        contain(|| request(self)).map_err(|panic| {
+        let time_shares = self.time_shares.clone();
+        time_shares.charge(subject, || contain(|| request(self))).map_err(|panic| {
             let panic = self.jobs.describe_panic(&panic, now);
             if self.jobs.edits() != edits {
                 self.panic = Some(panic.clone());
@@ -186,10 +197,13 @@ impl Machine for JobsServer {
             ServerInput::Certificates { conditions, authority } => {
                 self.jobs.routing.ingress.record_certificates(conditions, authority);
             }
-            ServerInput::InTurn { request, turn } => return turn.run(|| self.handle(now, *request, out)),
+            ServerInput::InTurn { request, turn: _turn } => return self.handle(now, *request, out),
             ServerInput::Native(mut errand) => {
                 let policy = self.policy.current();
-                match self.contain_request(now, |server| errand.resolve_watch(&mut server.jobs, &policy)) {
+                let subject = errand.subject.clone();
+                match self
+                    .contain_request(now, &subject, |server| errand.resolve_watch(&mut server.jobs, &policy))
+                {
                     Ok(()) => self.attend(errand, now, now, out),
                     Err(panic) => report_panic(errand.on_panic.take(), &panic.message),
                 }
@@ -202,7 +216,7 @@ impl Machine for JobsServer {
                     server.adapters[adapter].respond(caller, &request, server.address)
                 };
                 // A failure to send means that the client has left.
-                match self.contain_request(now, respond) {
+                match self.contain_request(now, &subject_of(&request), respond) {
                     Ok(response) => {
                         self.deliver_when_durable(Box::new(move || drop(client.send(response))), now, out)
                     }

@@ -8,10 +8,11 @@ use std::time::Duration;
 use api::job_file::JobSpec;
 use api::jobs::{JobState, JobUpdate, WATCH};
 use libactor::http::{HttpRequest, HttpResponse, Method};
-use libactor::{Identity, Machine, Node, NodeConfig, Time};
+use libactor::{Clock, Identity, Machine, Node, NodeConfig, Time};
 
 use super::server::{JobsServer, ServerInput};
 use super::supervisor::{SupervisedServer, TermSupervisor, contain_future};
+use super::time_shares::TimeShares;
 use super::{JobsConfig, JobsService, TermError};
 use crate::core::{Input, Jobs, Output, SchedulerPanic, Submission, Tables};
 use crate::http::{self, Caller, ClientSession, Errand, Scheduler, SchedulerFuture, Timing};
@@ -55,7 +56,8 @@ impl Fixture {
         let mut jobs = Jobs::recover(Tables::default(), history, 1, now);
         let spec = JobSpec::parse("name = 'sim'\ntype = 'batch'\ncommand = 'x'").unwrap();
         jobs.submit(vec![Submission { spec, ..Submission::default() }]).unwrap();
-        let server = JobsServer::new(jobs, &config, "127.0.0.1:1".parse().unwrap());
+        let time_shares = TimeShares::new(Clock::manual(Time::default()), config.policy.clone());
+        let server = JobsServer::new(jobs, &config, "127.0.0.1:1".parse().unwrap(), time_shares);
         let mut fixture = Self { server, now, is_writing: false };
         fixture.advance(Duration::ZERO);
         fixture.finish_write();

@@ -14,7 +14,7 @@ use nix::sys::socket::{
 };
 use nix::unistd::geteuid;
 
-use super::host::{SocketOwner, is_local};
+use super::host::{SocketOwner, is_local, is_remote};
 
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const NLMSG_ERROR: u16 = 2;
@@ -44,7 +44,7 @@ pub(crate) fn may_claim(
     let user = |owner: Option<SocketOwner>| owner.map(|owner| owner.user);
     let Some(peer) = owner(&netlink, peer, own)? else {
         // Either another host, or a process of this one that has already closed its socket.
-        return Ok(!is_local(peer.ip()));
+        return Ok(is_remote(peer.ip()));
     };
     let owner_user = user(peer);
     if owner_user == Some(0) || owner_user == Some(geteuid().as_raw()) {

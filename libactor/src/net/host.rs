@@ -1,6 +1,9 @@
 //! Addresses and sockets of this host.
 
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, UdpSocket};
+
+use nix::errno::Errno;
 
 /// Owner of a TCP socket of this host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -10,7 +13,46 @@ pub(crate) struct SocketOwner {
     pub(crate) inode: u32,
 }
 
-/// Whether an address belongs to this host.
-pub(crate) fn is_local(ip: IpAddr) -> bool {
-    ip.is_loopback() || UdpSocket::bind((ip.to_canonical(), 0)).is_ok()
+/// Reports whether an IP address certainly belongs to this host. Sends nothing.
+///
+/// A check that is stricter for this host must use [`is_remote`], because both are `false` if the kernel gives no answer.
+pub fn is_local(ip: IpAddr) -> bool {
+    belongs_here(ip) == Some(true)
+}
+
+/// Reports whether an IP address certainly belongs to another host. Sends nothing. See [`is_local`].
+pub fn is_remote(ip: IpAddr) -> bool {
+    belongs_here(ip) == Some(false)
+}
+
+fn belongs_here(ip: IpAddr) -> Option<bool> {
+    let ip = ip.to_canonical();
+    if ip.is_loopback() {
+        return Some(true);
+    }
+    // Binding alone would succeed for all addresses on a host with `ip_nonlocal_bind`.
+    read_probe(UdpSocket::bind((ip, 0)).and_then(|socket| socket.connect(socket.local_addr()?)))
+}
+
+fn read_probe(probe: io::Result<()>) -> Option<bool> {
+    let Err(error) = probe else { return Some(true) };
+    match error.kind() {
+        // Any user can take all free ports. The kernel looks for one only after it has accepted the address.
+        ErrorKind::AddrInUse => Some(true),
+        ErrorKind::AddrNotAvailable | ErrorKind::NetworkUnreachable => Some(false),
+        _ if error.raw_os_error() == Some(Errno::EAFNOSUPPORT as i32) => Some(false),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lack_of_ports_or_descriptors_makes_no_address_remote() {
+        assert_eq!(read_probe(Err(Errno::EADDRINUSE.into())), Some(true));
+        assert_eq!(read_probe(Err(Errno::EMFILE.into())), None);
+        assert!(is_remote("203.0.113.77".parse().unwrap()));
+    }
 }

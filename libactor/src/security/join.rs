@@ -25,7 +25,7 @@ use super::{
 use crate::limits::{CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT};
 use crate::login::{Fingerprint, KeyFingerprint};
 use crate::net::PeerCertificate;
-use crate::net::host::is_local;
+use crate::net::host::{is_local, is_remote};
 use crate::{Advice, Time};
 
 /// Maximum size of a request, in bytes.
@@ -269,7 +269,7 @@ impl Office {
     /// The owners of the names are not known yet.
     async fn refuse_names(&self, request: &mut NameRequest, own: Option<&NodeCertificate>) -> NameCheck {
         let source = request.source.to_string();
-        let own = own.filter(|_| !is_local(request.source));
+        let own = own.filter(|_| is_remote(request.source));
         let names = &mut request.names;
         names.sort();
         names.dedup();

@@ -74,6 +74,8 @@ pub use files::{
     write_certificate,
 };
 pub use local::user_of_listener;
+
+pub use crate::net::host::{is_local, is_remote};
 pub(crate) use policy::Forbidden;
 #[cfg(feature = "http")]
 pub use policy::{Exchange, HttpHead, RequestLimit};

@@ -4,11 +4,11 @@
 //! socket, so a client connects only to servers of root, of system accounts and of its own user.
 
 use std::fs;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, ToSocketAddrs};
 use std::os::unix::fs::MetadataExt;
 use std::sync::LazyLock;
 
-use libactor::security::user_of_listener;
+use libactor::security::{is_local, is_remote, user_of_listener};
 use net_client::blocking::SystemResolver;
 use ureq::Error;
 use ureq::config::Config;
@@ -33,7 +33,11 @@ const CONNECTION_REFUSED: i32 = 111;
 /// Whether the kernel reports the owners of sockets. Without that ability, it answers as if nobody listened.
 static REPORTS_OWNERS: LazyLock<bool> = LazyLock::new(|| {
     let own = TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
-    own.is_ok_and(|own| own.local_addr().is_ok_and(|address| user_of_listener(address).is_some()))
+    match own.and_then(|own| Ok(user_of_listener(own.local_addr()?))) {
+        Ok(user) => user.is_some(),
+        // Another user may have taken all ports in order to switch the check off.
+        Err(_) => cfg!(target_os = "linux"),
+    }
 });
 
 /// Returns the user of this process, or `None` on systems without `/proc`.
@@ -56,7 +60,7 @@ fn trusts_all() -> bool {
 pub(crate) fn is_checked(address: &str) -> bool {
     address
         .to_socket_addrs()
-        .is_ok_and(|mut all| all.all(|one| is_on_this_host(one) || user_of_listener(one).is_some()))
+        .is_ok_and(|mut all| all.all(|one| is_local(one.ip()) || user_of_listener(one).is_some()))
 }
 
 /// Reports whether a user's ID is meaningless, because this process runs in a container that does not have that user.
@@ -65,26 +69,12 @@ fn is_hidden(user: u32) -> bool {
         && fs::read_to_string("/proc/self/uid_map").is_ok_and(|map| !map.split_whitespace().eq(IDENTITY_MAP))
 }
 
-/// Reports whether connections to an address stay on this host. Binding the address would not show that, because a
-/// host may allow sockets with any address.
-fn is_on_this_host(address: SocketAddr) -> bool {
-    let any = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let source = || {
-        let socket = UdpSocket::bind(SocketAddr::new(any, 0))?;
-        socket.connect(address)?;
-        socket.local_addr()
-    };
-    address.ip().is_loopback()
-        || address.ip().is_unspecified()
-        || source().is_ok_and(|source| source.ip() == address.ip())
-}
-
 /// Checks that a client may connect to an address. A free port is refused too, because it can be taken at any moment.
 fn check(address: SocketAddr) -> Result<(), Error> {
     match user_of_listener(address) {
         Some(user) if is_trusted(user) || is_hidden(user) => Ok(()),
         Some(user) => Err(Error::Other(Box::new(ConnectionError::UntrustedListener { user }))),
-        None if is_on_this_host(address) && *REPORTS_OWNERS && !trusts_all() => {
+        None if !is_remote(address.ip()) && *REPORTS_OWNERS && !trusts_all() => {
             Err(std::io::Error::from_raw_os_error(CONNECTION_REFUSED).into())
         }
         None => Ok(()),

@@ -3,7 +3,7 @@
 //! the token.
 
 use std::collections::BTreeSet;
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs, UdpSocket};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use std::{io, thread};
@@ -305,7 +305,7 @@ async fn resolve(address: &str) -> Option<SocketAddr> {
 
 /// Resolves `host:port` if it belongs to this host.
 async fn local_address(address: &str) -> Option<SocketAddr> {
-    resolve(address).await.filter(|address| UdpSocket::bind((address.ip(), 0)).is_ok())
+    resolve(address).await.filter(|address| libactor::security::is_local(address.ip()))
 }
 
 async fn is_any_local(addresses: &[String]) -> bool {

@@ -89,7 +89,9 @@ impl Agent {
         self.send_subscribed(&from, container_id, out);
         let Unacknowledged { tasks, updates } = unacknowledged;
         if self.admit_subscription(container_id, updates.len(), out) {
-            self.handle_repeated_updates(now, container_id, updates, out);
+            for update in updates {
+                self.handle_status_update(now, container_id, update.status, out);
+            }
         }
         if first || followed {
             self.persist_executor(container_id);

@@ -83,6 +83,13 @@ enum SearchResult {
     OtherMasters(Vec<Address>),
 }
 
+/// The leader that a master of Mesos names.
+#[derive(Debug, PartialEq, Eq)]
+enum MesosReply {
+    Accepted(SocketAddr),
+    Unproven(SocketAddr),
+}
+
 struct MasterSearch {
     source: MasterSource,
     masters: Vec<Address>,
@@ -113,21 +120,29 @@ impl MasterSearch {
         let mut has_warned = false;
         loop {
             for master in &self.masters {
-                match timeout(REQUEST_TIMEOUT, async {
-                    mesos_leader(*detect::resolve(master).await.ok()?.first()?).await
-                })
-                .await
-                {
-                    Ok(Some(leader)) if self.accepts(leader) => return leader,
-                    Ok(Some(leader)) if !std::mem::replace(&mut has_warned, true) => tracing::warn!(
-                        %leader,
-                        "ignoring a master of Apache Mesos, which cannot prove its identity; accept it with --mesos_masters"
-                    ),
+                match timeout(REQUEST_TIMEOUT, self.ask(master)).await {
+                    Ok(Some(MesosReply::Accepted(leader))) => return leader,
+                    Ok(Some(MesosReply::Unproven(leader))) if !std::mem::replace(&mut has_warned, true) => {
+                        tracing::warn!(
+                            %leader,
+                            "ignoring a master of Apache Mesos, which cannot prove its identity; accept it with --mesos_masters"
+                        )
+                    }
                     _ => {}
                 }
             }
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Asks a master for its leader. Returns `None` unless it is a master of Mesos.
+    async fn ask(&self, master: &Address) -> Option<MesosReply> {
+        let master = *detect::resolve(master).await.ok()?.first()?;
+        // An impostor could name any port on which root listens.
+        let is_trusted = self.accepts(master);
+        let leader = mesos_leader(master).await?;
+        let is_accepted = is_trusted && self.accepts(leader);
+        Some(if is_accepted { MesosReply::Accepted(leader) } else { MesosReply::Unproven(leader) })
     }
 
     fn accepts(&self, leader: SocketAddr) -> bool {
@@ -172,4 +187,51 @@ struct MasterVersion {
 
 async fn get(server: SocketAddr, path: &str) -> Option<OpenResponse> {
     http::get(server, Encryption::None, path, &[]).await.ok()
+}
+
+#[cfg(test)]
+#[cfg(target_os = "linux")]
+mod tests {
+    use std::io::{BufRead, BufReader, Write};
+    use std::net::TcpListener;
+
+    use nix::unistd::{Uid, setfsuid};
+
+    use super::*;
+
+    /// Starts a server of a user that answers one search as a master of Mesos does.
+    fn start_master(user: u32, leader: SocketAddr) -> Address {
+        let previous = setfsuid(Uid::from_raw(user));
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        setfsuid(previous);
+        let address = listener.local_addr().unwrap();
+        let responses = [
+            "200 OK\r\nConnection: close\r\nContent-Length: 16\r\n\r\n{\"build_time\":1}".to_owned(),
+            format!("307 Temporary Redirect\r\nLocation: //{leader}\r\nContent-Length: 0\r\n\r\n"),
+        ];
+        std::thread::spawn(move || {
+            for response in responses {
+                let (mut client, _) = listener.accept().unwrap();
+                BufReader::new(&client).lines().find(|line| line.as_ref().unwrap().is_empty());
+                write!(client, "HTTP/1.1 {response}").unwrap();
+            }
+        });
+        address.to_string().parse().unwrap()
+    }
+
+    #[tokio::test]
+    #[ignore = "system test: needs root"]
+    async fn impostor_cannot_redirect_an_agent_to_a_port_of_root() {
+        let of_root = TcpListener::bind("127.0.0.1:0").unwrap();
+        let leader = of_root.local_addr().unwrap();
+        let search = MasterSearch {
+            source: MasterSource::Listed(Vec::new()),
+            masters: Vec::new(),
+            accepts_mesos: false,
+            any: watch::Sender::new(None),
+            native: watch::Sender::new(None),
+        };
+        assert_eq!(search.ask(&start_master(0, leader)).await, Some(MesosReply::Accepted(leader)));
+        assert_eq!(search.ask(&start_master(4321, leader)).await, Some(MesosReply::Unproven(leader)));
+    }
 }

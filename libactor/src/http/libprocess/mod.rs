@@ -24,7 +24,7 @@ use bytes::Bytes;
 pub(super) use inbound::Inbound;
 pub use outbound::Endpoint;
 
-use crate::net::host::is_local;
+use crate::net::host::{is_local, is_remote};
 use crate::security::{RemoteClient, local};
 use crate::{Identity, Pid};
 
@@ -97,7 +97,7 @@ impl ReceivedMessage {
         let user = self.client.user;
         is_same_host(self.client.address.ip(), address.ip())
             && (self.identity == Identity::Trusted
-                || !is_local(address.ip())
+                || is_remote(address.ip())
                 || (user.is_some() && user == local::user_of_listener(address)))
     }
 }

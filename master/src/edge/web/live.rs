@@ -156,18 +156,21 @@ async fn update(api: Arc<Api>, key: TopicKey, source: ResultSource) {
                     } else {
                         usize::MAX
                     };
-                    let (result, text) = bounded(result, max_bytes);
+                    let text = result.to_string();
+                    let fits = text.len() <= max_bytes;
+                    let result = if fits { result } else { failure(413, TOO_LARGE) };
+                    let text = if fits { text } else { result.to_string() };
                     // A tree can be fifty times as large as its text, so only the text is retained.
                     if previous.as_ref() != Some(&text) {
                         let before = previous.and_then(|text| serde_json::from_str(&text).ok());
                         api.live.publish(&key, before.as_ref(), &result);
                     }
-                    text
+                    PublishedText { text, fits }
                 };
-                previous = on_other_thread(publish).await;
+                let outcome = on_other_thread(publish).await;
                 // The reader may close other pages, which changes no version.
-                let is_refused = previous.as_ref().is_some_and(|text| *text == too_large().to_string());
-                published = version.filter(|_| !is_refused);
+                published = version.filter(|_| outcome.as_ref().is_some_and(|outcome| outcome.fits));
+                previous = outcome.map(|outcome| outcome.text);
             }
             drop(member_turn);
             work = clock.now().since(start);
@@ -181,18 +184,14 @@ async fn update(api: Arc<Api>, key: TopicKey, source: ResultSource) {
     }
 }
 
-/// Returns a result with its JSON text, or a failure if that text is too long.
-fn bounded(result: Value, max_bytes: usize) -> (Value, String) {
-    let text = result.to_string();
-    if text.len() <= max_bytes {
-        return (result, text);
-    }
-    (too_large(), too_large().to_string())
+/// The JSON that the readers of a topic have received.
+struct PublishedText {
+    text: String,
+    /// Whether it is the result, and not the failure that replaces a result above the reader's limit.
+    fits: bool,
 }
 
-fn too_large() -> Value {
-    failure(413, "Your pages show too much at once; close some, or use the command meseta")
-}
+const TOO_LARGE: &str = "Your pages show too much at once; close some, or use the command meseta";
 
 #[cfg(test)]
 mod tests {
@@ -214,7 +213,5 @@ mod tests {
         assert!(live.bytes_of_other_topics(&key("2", "eve")) > 1000);
         assert_eq!(live.bytes_of_other_topics(&key("1", "eve")), 0);
         assert_eq!(live.bytes_of_other_topics(&key("2", "bob")), 0);
-        assert_eq!(bounded(result.clone(), 1002).0, result);
-        assert!(bounded(result, 1001).1.contains("too much"));
     }
 }

@@ -9,7 +9,7 @@
 //! Once the work directory has a registry, the registry decides, and the flags are only compared with it.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, UdpSocket};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
@@ -165,8 +165,7 @@ impl Membership {
                 list()
             ))),
             None => {
-                // Only addresses of this host can be bound.
-                let local = resolved.iter().find(|ip| UdpSocket::bind((**ip, 0)).is_ok());
+                let local = resolved.iter().find(|ip| libactor::security::is_local(**ip));
                 let remote = || {
                     failed(format!(
                         "resolves to {}, which is another host; correct --id, or set --advertise_ip if this master is \

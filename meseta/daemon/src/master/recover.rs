@@ -3,7 +3,7 @@
 //! The command only changes the work directory. `docs/internals/backups.md` describes what happens when the master starts.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{ToSocketAddrs, UdpSocket};
+use std::net::ToSocketAddrs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -241,7 +241,7 @@ fn choose_id(known: Option<MemberId>, masters: &BTreeMap<MemberId, String>) -> R
             .to_socket_addrs()
             .into_iter()
             .flatten()
-            .any(|address| UdpSocket::bind((address.ip(), 0)).is_ok())
+            .any(|address| libactor::security::is_local(address.ip()))
     };
     let local: Vec<_> = masters.iter().filter(|(_, address)| is_local(address)).map(|(id, _)| *id).collect();
     match local[..] {

@@ -7,7 +7,7 @@ use libactor::message_size;
 use protocol::{TaskState, TaskStatus, TeamName, Uuid};
 
 use crate::core::checkpoint::UpdateRecord;
-use crate::core::limits::{MAX_PENDING_UPDATES, MAX_REMEMBERED_UUIDS, MIN_UPDATE_RETRY};
+use crate::core::limits::{MAX_PENDING_UPDATES, MAX_REMEMBERED_UUIDS, MAX_TRIMMED_UUIDS, MIN_UPDATE_RETRY};
 
 /// The status updates of one task that are not acknowledged by the framework, in order.
 #[derive(Clone, Debug)]
@@ -24,6 +24,8 @@ pub(crate) struct UpdateStream {
     pub(super) retry_interval: Duration,
     /// The latest updates, oldest first, to recognize repetitions.
     known_uuids: VecDeque<KnownUpdate>,
+    /// The latest updates that [`Self::trim`] has removed, oldest first.
+    trimmed_uuids: VecDeque<Uuid>,
     next_number: u64,
     /// Whether the updates are recorded, so that they survive a restart of the agent.
     pub(super) checkpointed: bool,
@@ -59,6 +61,7 @@ impl UpdateStream {
             latest_state: state,
             retry_interval: MIN_UPDATE_RETRY,
             known_uuids: VecDeque::new(),
+            trimmed_uuids: VecDeque::new(),
             next_number: 0,
             checkpointed,
         }
@@ -120,6 +123,10 @@ impl UpdateStream {
             if let Some(bytes) = known.acknowledged_bytes.filter(|_| is_superseded) {
                 self.retained_bytes -= bytes;
                 removed.push(known.number);
+                if self.trimmed_uuids.len() == MAX_TRIMMED_UUIDS {
+                    self.trimmed_uuids.pop_front();
+                }
+                self.trimmed_uuids.push_back(known.uuid);
             } else {
                 self.known_uuids.push_back(known);
             }
@@ -132,7 +139,7 @@ impl UpdateStream {
     }
 
     pub(crate) fn is_known(&self, uuid: Uuid) -> bool {
-        self.known_uuids.iter().any(|known| known.uuid == uuid)
+        self.known_uuids.iter().any(|known| known.uuid == uuid) || self.trimmed_uuids.contains(&uuid)
     }
 
     /// Returns the update that has been forwarded and is not acknowledged.

@@ -371,6 +371,22 @@ fn partial_update_by_an_administrator_adds_no_rights() {
 }
 
 #[test]
+fn partial_update_by_an_administrator_leaves_root_inside_the_image() {
+    let mut client = cluster();
+    let container = json!({ "type": "MESOS", "docker": { "image": "alpine" } });
+    let app = json!({ "id": "a", "cmd": "x", "user": "root", "container": container });
+    client.by("bob").expect(201, "POST /teams/ml/v2/apps", app);
+    let account = client.cluster.jobs.current(&"a@ml".into()).spec.task.user.clone();
+    assert_ne!(account, "root");
+    client.by("admin").expect(200, "PUT /teams/ml/v2/apps/a?force=true", json!({ "mem": 64 }));
+    let version = client.cluster.jobs.current(&"a@ml".into());
+    assert_eq!(version.number, 2);
+    assert_eq!(version.spec.task.user, account);
+    assert_eq!(version.spec.task.env[protocol::container::IMAGE_USER_VARIABLE], "root");
+    assert_eq!(version.principal.as_deref(), Some("bob"));
+}
+
+#[test]
 fn administrator_cannot_submit_to_a_deleted_team() {
     let mut client = cluster();
     client.by("admin").submit(200, "a@ml", json!({}));
