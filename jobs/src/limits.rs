@@ -194,10 +194,6 @@ pub(crate) const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 pub const MAX_REQUESTS: usize = 1024;
 /// Number of those requests that wait in the mailbox of the machine. A request of another client waits for them.
 pub(crate) const MAILBOX_REQUESTS: usize = 8;
-/// The requests of one client can take the scheduler's time divided by this number.
-pub(crate) const CLIENT_TIME_DIVISOR: u32 = 4;
-/// Time that the requests of a client can take before that limit applies.
-pub(crate) const CLIENT_TIME_BURST: Duration = Duration::from_secs(2);
 /// Maximum number of HTTP requests that wait for a change of a job.
 pub(crate) const MAX_WATCHES: usize = 4096;
 /// Time for which a watch collects changes other than the end of its job. A large array changes all the time.

@@ -76,7 +76,7 @@ async fn is_in_container(
     let main = executor.os_pid.ok_or_else(|| {
         ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, "The executor is starting; try again")
     })?;
-    Ok(api.socket_owners.is_in(socket, &executor.container_id, main).await)
+    Ok(api.socket_owners.is_in(socket, user, &executor.container_id, main).await)
 }
 
 /// Returns the ID that the user of an executor has on the host.

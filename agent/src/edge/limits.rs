@@ -11,6 +11,8 @@ pub(crate) const MAX_PENDING_REQUESTS: usize = 16_384;
 pub(crate) const MAX_STREAMS: usize = 16_384;
 /// Maximum number of sockets of executors whose container is remembered. Not in Mesos: one for each connection.
 pub(crate) const MAX_KNOWN_SOCKETS: usize = 16_384;
+/// Maximum number of descriptors of a container that are searched for such a socket. Not in Mesos.
+pub(crate) const MAX_SEARCHED_DESCRIPTORS: usize = 100_000;
 /// Timeout for measuring the resource usage of containers, including the wait for earlier measurements. Not in Mesos:
 /// `/proc` of a full host takes a fraction of this.
 pub(crate) const MEASUREMENT_TIMEOUT: Duration = Duration::from_secs(10);

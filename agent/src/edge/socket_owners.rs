@@ -2,40 +2,46 @@
 //! speak for the container in which they run.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use containerizer::Meter;
 use libactor::sync::lock;
+use libactor::turns::Turns;
 use linux::procfs::socket_inodes;
 use protocol::ContainerId;
 
-use super::limits::MAX_KNOWN_SOCKETS;
+use super::limits::{MAX_KNOWN_SOCKETS, MAX_SEARCHED_DESCRIPTORS};
 
 /// Containers of sockets.
 pub(crate) struct SocketOwners {
     meter: Option<Arc<dyn Meter>>,
     /// Containers that were found before, by the inode of the socket. The kernel reuses an inode only after billions of others.
     known: Arc<Mutex<BTreeMap<u32, ContainerId>>>,
+    /// The searches in progress, by the users of their sockets.
+    searches: Turns<u32>,
 }
 
 impl SocketOwners {
     pub(crate) fn new(meter: Option<Arc<dyn Meter>>) -> Self {
-        Self { meter, known: Arc::default() }
+        Self { meter, known: Arc::default(), searches: Turns::new(1, 1) }
     }
 
-    /// Reports whether a process of a container has a socket, given its inode and the container's main process. Containerizers
-    /// that do not know their processes own every socket.
-    pub(crate) async fn is_in(&self, inode: u32, container_id: &ContainerId, main: u32) -> bool {
+    /// Reports whether a process of a container has a socket, given its inode, its user and the container's main process.
+    /// Containerizers that do not know their processes own every socket.
+    pub(crate) async fn is_in(&self, inode: u32, user: u32, container_id: &ContainerId, main: u32) -> bool {
         let Some(meter) = self.meter.clone() else { return true };
         let known = self.known.clone();
         let container_id = container_id.clone();
         if lock(&known).get(&inode) == Some(&container_id) {
             return true;
         }
+        let turn = self.searches.acquire(user).await;
         // Reading the files of processes may take some milliseconds.
         let search = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
             let Some(processes) = meter.processes(&container_id, main) else { return true };
-            let is_owner = processes.into_iter().any(|pid| has_socket(pid, inode));
+            let is_owner = has_socket(processes, inode, MAX_SEARCHED_DESCRIPTORS);
             if is_owner {
                 let mut known = lock(&known);
                 if known.len() >= MAX_KNOWN_SOCKETS {
@@ -49,9 +55,12 @@ impl SocketOwners {
     }
 }
 
-fn has_socket(pid: i32, inode: u32) -> bool {
-    socket_inodes(format!("/proc/{pid}").as_ref())
-        .is_ok_and(|files| files.flatten().any(|found| found == Some(inode.into())))
+/// Searches the first descriptors of some processes, oldest process first, because the executor starts all others.
+fn has_socket(mut processes: Vec<i32>, inode: u32, max_descriptors: usize) -> bool {
+    processes.sort_unstable();
+    let directories = Vec::from_iter(processes.iter().map(|pid| PathBuf::from(format!("/proc/{pid}"))));
+    let descriptors = directories.iter().filter_map(|directory| socket_inodes(directory).ok()).flatten();
+    descriptors.take(max_descriptors).flatten().any(|found| found == Some(inode.into()))
 }
 
 #[cfg(test)]
@@ -85,9 +94,10 @@ mod tests {
         let owners = SocketOwners::new(Some(Arc::new(OwnProcess)));
         // The second time, the container is known.
         for _ in 0..2 {
-            assert!(owners.is_in(inode, &"own".into(), own).await);
-            assert!(!owners.is_in(inode, &"other".into(), own).await);
+            assert!(owners.is_in(inode, 0, &"own".into(), own).await);
+            assert!(!owners.is_in(inode, 0, &"other".into(), own).await);
         }
-        assert!(!owners.is_in(0, &"own".into(), own).await);
+        assert!(!owners.is_in(0, 0, &"own".into(), own).await);
+        assert!(!has_socket(vec![own.cast_signed()], inode, 1), "the search must end at its limit");
     }
 }

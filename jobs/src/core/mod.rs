@@ -75,8 +75,8 @@ use protocol::recovery::Work;
 use protocol::{FrameworkId, FrameworkInfo, TeamName};
 use scheduler_driver::core::Callback;
 
-pub(crate) use admission::merge;
 pub use admission::{Admission, EnvironmentParts, JobCatalog, JobPart, Submission};
+pub(crate) use admission::{is_scaling, merge};
 pub use answers::{Refusal, Wait};
 pub(crate) use events::TeamActivity;
 pub use events::{DeliveryAbilities, DeliveryFailure, Notification};

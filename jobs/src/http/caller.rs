@@ -10,7 +10,8 @@ use api::job_file::{JobId, JobSpec};
 use protocol::container::{IMAGE_USER_VARIABLE, has_group};
 use protocol::{Operation, Owner, TeamName};
 
-use crate::core::{JobOrigin, JobVersion, Jobs, Refusal, Submission, responsible_team};
+use super::secrets::names_in;
+use crate::core::{JobOrigin, JobVersion, Jobs, Refusal, Submission, is_scaling, responsible_team};
 use crate::launch;
 
 /// Number of jobs that the error about an ambiguous name lists.
@@ -351,8 +352,16 @@ impl<'a> Caller<'a> {
             spec.placement.role = self.default_role(&spec.name).or(spec.placement.role);
         }
         let running = self.jobs.is_active(&spec.name).then(|| &**self.jobs.current(&spec.name));
-        if let (DefaultUser::Unchanged, Some(running)) = (&default_user, running) {
-            retain_image_user(&mut spec, running);
+        // Clients of the other APIs write back what they have read, so such a description is mostly its previous author's.
+        let previous = running.filter(|_| origin != JobOrigin::Native && self.policy.separates_teams());
+        if let Some(scaled) = previous.and_then(|previous| scaled_pod(&spec, &origin, previous)) {
+            return Ok(scaled);
+        }
+        let amends_member = self.subject.is_admin() && previous.is_some_and(|one| one.principal.is_some());
+        let default_user = if amends_member { DefaultUser::Unchanged } else { default_user };
+        let amended = previous.filter(|_| matches!(default_user, DefaultUser::Unchanged));
+        if let Some(amended) = amended {
+            retain_image_users(&mut spec, amended);
         }
         self.confine_users(&mut spec, running);
         let is_named = !spec.task.user.is_empty() || self.choose_user(&mut spec, default_user, running)?;
@@ -365,15 +374,32 @@ impl<'a> Caller<'a> {
         }
         let sets_image_user = (is_named || has_group(&spec.task.user)) && spec.task.images().next().is_some();
         // The fields that an administrator leaves unchanged are a member's, and may name the administrators' secrets.
-        let is_partial = matches!(default_user, DefaultUser::Unchanged) && self.policy.separates_teams();
-        let amended = running.filter(|running| is_partial && running.spec.task.user == spec.task.user);
-        let principal = self.principal().or_else(|| amended?.principal.clone());
+        let of_same_user = amended.filter(|amended| amended.spec.task.user == spec.task.user);
+        let principal = self.principal().or_else(|| of_same_user?.principal.clone());
+        if let Some(amended) = amended.filter(|amended| amended.principal != principal) {
+            self.check_lent_secrets(&spec, amended)?;
+        }
         let owner = Owner { team: spec.name.team(), submitter: principal.clone() };
         self.check_ingress_use(&spec, &owner)?;
         for rule in spec.notify.iter() {
             self.jobs.settings.delivery_abilities.check(&rule.to, &owner)?;
         }
         Ok(Submission { spec, origin, principal, sets_image_user, ..Submission::default() })
+    }
+
+    /// Checks that an update which gives a job the client's rights does not unlock a secret that another person has named.
+    fn check_lent_secrets(&self, spec: &JobSpec, amended: &JobVersion) -> Result<(), Refusal> {
+        let author = Owner { team: spec.name.team(), submitter: amended.principal.clone() };
+        let retained = &names_in(spec) & &names_in(&amended.spec);
+        match retained.iter().find(|name| !self.jobs.has_secret(&author, name)) {
+            Some(name) => Err(Refusal::Forbidden(format!(
+                "the job '{}' names the secret '{}', which it would get with your rights; to allow that, read the job \
+                 and submit it anew",
+                spec.name,
+                name.escape_debug()
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Checks that the master will admit the tasks of a job with the rights of the client.
@@ -403,11 +429,35 @@ impl<'a> Caller<'a> {
     }
 }
 
-/// Leaves a user in the image if the running version has it there. The description that a partial update repeats is
-/// the previous submitter's, and the present client may have the right to the host's account of that name.
-fn retain_image_user(spec: &mut JobSpec, running: &JobVersion) {
-    if running.spec.task.env.get(IMAGE_USER_VARIABLE) == Some(&spec.task.user) && !spec.task.user.is_empty() {
+/// Leaves each user in its image if the running version has it there. The present client may have the right to the host's
+/// account of that name, which the previous author lacked.
+fn retain_image_users(spec: &mut JobSpec, running: &JobVersion) {
+    let before = &running.spec.task;
+    for sidecar in &mut spec.task.sidecars {
+        let user = sidecar.user.clone().unwrap_or_else(|| spec.task.user.clone());
+        let previous = before.sidecars.iter().find(|previous| previous.name == sidecar.name);
+        if previous.is_some_and(|previous| previous.env.get(IMAGE_USER_VARIABLE) == Some(&user)) {
+            sidecar.user = None;
+            sidecar.env.insert(IMAGE_USER_VARIABLE.to_owned(), user);
+        }
+    }
+    if before.env.get(IMAGE_USER_VARIABLE) == Some(&spec.task.user) && !spec.task.user.is_empty() {
         let user = std::mem::take(&mut spec.task.user);
         spec.task.env.insert(IMAGE_USER_VARIABLE.to_owned(), user);
     }
+}
+
+/// Returns a pod with its previous rights if only its size changes. Marathon has no other call that scales a pod.
+fn scaled_pod(spec: &JobSpec, origin: &JobOrigin, running: &JobVersion) -> Option<Submission> {
+    let are_pods = matches!((origin, &running.origin), (JobOrigin::Pod(_), JobOrigin::Pod(_)));
+    if !are_pods || spec.size() == running.spec.size() {
+        return None;
+    }
+    let mut spec = spec.clone();
+    retain_image_users(&mut spec, running);
+    if spec.task.user.is_empty() {
+        spec.task.user.clone_from(&running.spec.task.user);
+    }
+    let scaled = Submission { spec, origin: origin.clone(), is_derived: false, ..Submission::from(running) };
+    is_scaling(&running.spec, &scaled.spec).then_some(scaled)
 }

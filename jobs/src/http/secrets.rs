@@ -14,7 +14,7 @@ pub(super) struct NeededSecrets {
     owner: Owner,
 }
 
-fn names_in(spec: &JobSpec) -> BTreeSet<String> {
+pub(super) fn names_in(spec: &JobSpec) -> BTreeSet<String> {
     spec.task
         .startup_secrets()
         .chain(&spec.task.pull_secret)

@@ -14,7 +14,6 @@ mod server;
 mod supervisor;
 #[cfg(test)]
 mod tests;
-mod time_shares;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -22,7 +21,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use access::{RequestSlots, SharedPolicy};
+use access::{RequestSlots, SharedPolicy, TimeShares};
 use api::cluster::{ClusterQuery, ClusterUpdate};
 use libactor::login::Token;
 use libactor::{Install, Machine, Node, ShellHandle, SpawnError, Stateless, Time};
@@ -36,10 +35,9 @@ pub use logins::{JobLoginError, JobLogins};
 use self::actor::{Chore, ClusterInterest};
 use self::server::{JobsServer, ServerInput};
 use self::supervisor::{SupervisedServer, TermSupervisor};
-use self::time_shares::TimeShares;
 use crate::core::{Input, Jobs, MasterContact, RecordChange, SchedulerPanic, SecretIndex};
 use crate::http::AdapterFactory;
-use crate::limits::{MAX_CHORES, MAX_REQUESTS, MAX_WATCHES, RETRY_INTERVAL};
+use crate::limits::{MAILBOX_REQUESTS, MAX_CHORES, MAX_REQUESTS, MAX_WATCHES, RETRY_INTERVAL};
 use crate::storage::{PREFIX, RecordStorage};
 use crate::uploads::{UploadConfig, Uploads};
 
@@ -184,7 +182,7 @@ impl JobsService {
                 masters: config.masters.clone(),
                 ..MasterContact::default()
             }),
-            time_shares: TimeShares::new(node.clock().clone(), config.policy.clone()),
+            time_shares: TimeShares::new(node.clock().clone(), config.policy.clone(), MAILBOX_REQUESTS),
             config,
             destination: watch::Sender::new(Destination::Nowhere("it is starting".to_owned())),
             requests: RequestSlots::new(MAX_REQUESTS),

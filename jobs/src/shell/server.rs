@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use access::{SharedPolicy, Subject};
+use access::{SharedPolicy, Subject, TimeShares};
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 use libactor::panics::contain;
 use libactor::sync::lock;
@@ -14,7 +14,6 @@ use tokio::sync::oneshot;
 
 use super::JobsConfig;
 use super::logins::HolderIndex;
-use super::time_shares::TimeShares;
 use crate::core::{
     CertificateCondition, CertificateNeeds, Input, Jobs, MasterContact, Output, SchedulerPanic,
 };
@@ -138,7 +137,7 @@ impl JobsServer {
     ) -> Result<T, SchedulerPanic> {
         let edits = self.jobs.at(now).edits();
         let time_shares = self.time_shares.clone();
-        time_shares.charge(subject, || contain(|| request(self))).map_err(|panic| {
+        time_shares.measure(subject, || contain(|| request(self))).map_err(|panic| {
             let panic = self.jobs.describe_panic(&panic, now);
             if self.jobs.edits() != edits {
                 self.panic = Some(panic.clone());

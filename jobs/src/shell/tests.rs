@@ -12,7 +12,6 @@ use libactor::{Clock, Identity, Machine, Node, NodeConfig, Time};
 
 use super::server::{JobsServer, ServerInput};
 use super::supervisor::{SupervisedServer, TermSupervisor, contain_future};
-use super::time_shares::TimeShares;
 use super::{JobsConfig, JobsService, TermError};
 use crate::core::{Input, Jobs, Output, SchedulerPanic, Submission, Tables};
 use crate::http::{self, Caller, ClientSession, Errand, Scheduler, SchedulerFuture, Timing};
@@ -56,7 +55,7 @@ impl Fixture {
         let mut jobs = Jobs::recover(Tables::default(), history, 1, now);
         let spec = JobSpec::parse("name = 'sim'\ntype = 'batch'\ncommand = 'x'").unwrap();
         jobs.submit(vec![Submission { spec, ..Submission::default() }]).unwrap();
-        let time_shares = TimeShares::new(Clock::manual(Time::default()), config.policy.clone());
+        let time_shares = access::TimeShares::new(Clock::manual(Time::default()), config.policy.clone(), 1);
         let server = JobsServer::new(jobs, &config, "127.0.0.1:1".parse().unwrap(), time_shares);
         let mut fixture = Self { server, now, is_writing: false };
         fixture.advance(Duration::ZERO);

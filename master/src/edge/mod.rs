@@ -162,6 +162,8 @@ pub(crate) struct Api {
     pub(crate) throttle: Mutex<CallThrottle>,
     /// The changes of members that each manager of teams has requested.
     pub(crate) member_changes: Mutex<RateBudgets<String>>,
+    /// The time for explanations, each of which inspects all agents.
+    pub(crate) explanations: access::TimeShares,
     pub(crate) hooks: Hooks,
     pub(crate) replica: Arc<ReplicaRequests>,
     pub(crate) policy: SharedPolicy,
@@ -199,6 +201,7 @@ impl Api {
             rate_limits: site.rate_limits.clone(),
             throttle: Mutex::default(),
             member_changes: Mutex::default(),
+            explanations: access::TimeShares::new(node.clock().clone(), policy.clone(), 1),
             web: site.web.clone(),
             hooks,
             files: site.files.clone(),

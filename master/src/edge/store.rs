@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use access::{Action, ActionKind, Level, RequestSlots, SharedPolicy, Subject, decide};
 use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
+use libactor::turns::Turns;
 use libactor::{Clock, Identity, Install, RequestOf, SpawnError, Stateless};
 use protocol::TeamName;
 use protocol::store::{
@@ -25,6 +26,11 @@ use registry::{ADMINISTRATORS, Keyspace, StoreWrite};
 const ADMINISTRATORS_QUOTA: u64 = 512 << 20;
 /// Maximum number of waiting watches.
 const MAX_WATCHES: usize = 512;
+/// Number of the members' requests that the replica handles at a time. The largest ones must leave room for the
+/// scheduler's writes among the uncommitted entries, even if four times as many members take turns.
+const MEMBER_PLACES: usize = 4;
+/// Maximum number of the members' writes that wait for a place.
+const MAX_WAITING_WRITES: usize = 512;
 
 /// Start of the owner of a shared team's keys. It separates them from those of a principal.
 const TEAM_OWNER: char = ':';
@@ -41,6 +47,9 @@ struct StoreServer {
     /// Maximum size of a principal's keys, in bytes.
     quota: u64,
     watches: RequestSlots,
+    writes: RequestSlots,
+    /// The requests of members that the replica is handling, by the owners of their keys.
+    turns: Turns<String>,
 }
 
 /// Starts the actor.
@@ -60,6 +69,8 @@ pub(crate) fn start(
         policy: site.policy.clone(),
         quota,
         watches: RequestSlots::new(MAX_WATCHES),
+        writes: RequestSlots::new(MAX_WAITING_WRITES),
+        turns: Turns::new(MEMBER_PLACES, MEMBER_PLACES),
     });
     let install = |install: &mut Install<Stateless>| {
         for (path, help) in [
@@ -122,7 +133,12 @@ impl StoreServer {
             }
             StoreRequest::Write(transaction) => {
                 transaction.validate()?;
-                match self.ask(MembersRequest::WriteStore(StoreWrite { owner, quota, transaction })).await {
+                let too_many = || StoreError::Unavailable("too many writes are waiting already".to_owned());
+                let slot =
+                    self.is_member(&owner).then(|| self.writes.try_acquire(subject).ok_or_else(too_many));
+                let _slot = slot.transpose()?;
+                let write = StoreWrite { owner: owner.clone(), quota, transaction };
+                match self.ask(&owner, MembersRequest::WriteStore(write)).await {
                     ReplicaResponse::Written(result) => result?,
                     other => return Err(other.into_store_error()),
                 }
@@ -131,14 +147,32 @@ impl StoreServer {
         Ok(StorePage { revision, ..StorePage::default() })
     }
 
-    async fn ask(&self, request: MembersRequest) -> ReplicaResponse {
-        let response = self.replica.try_request(|request_id| Input::Request { request_id, request }).await;
-        response.unwrap_or_else(|error| ReplicaResponse::Rejected(unavailable_reason(error).to_owned()))
+    fn is_member(&self, owner: &str) -> bool {
+        owner != ADMINISTRATORS && self.policy.current().separates_teams()
+    }
+
+    /// Passes a request to the replica. Members take turns, because the scheduler's term ends if its write is rejected.
+    async fn ask(&self, owner: &str, request: MembersRequest) -> ReplicaResponse {
+        let replica = self.replica.clone();
+        let response = async move {
+            let response = replica.try_request(|request_id| Input::Request { request_id, request }).await;
+            response.unwrap_or_else(|error| ReplicaResponse::Rejected(unavailable_reason(error).to_owned()))
+        };
+        if !self.is_member(owner) {
+            return response.await;
+        }
+        let turn = self.turns.acquire(owner.to_owned()).await;
+        // The replica continues if the client leaves, so the place must stay occupied too.
+        let detached = libactor::task::spawn(async move {
+            let _turn = turn;
+            response.await
+        });
+        detached.await.unwrap_or_else(|_| ReplicaResponse::Rejected("the master is stopping".to_owned()))
     }
 
     /// Returns the keys of an owner, with every transaction that was committed before the call.
     async fn read(&self, owner: &str) -> Result<Arc<Keyspace>, StoreError> {
-        match self.ask(MembersRequest::Registry).await {
+        match self.ask(owner, MembersRequest::Registry).await {
             ReplicaResponse::Registry(state) => Ok(state.store.get(owner).cloned().unwrap_or_default()),
             other => Err(other.into_store_error()),
         }

@@ -4,6 +4,11 @@
 use super::{Invalid, excerpt, invalid};
 use crate::wire::v1::{self, volume::source};
 
+/// Maximum length of a path of a volume, in bytes. Source: `PATH_MAX` of Linux.
+const MAX_VOLUME_PATH_BYTES: usize = 4096;
+/// Maximum depth of a path of a volume. The agent resolves each level as root. Not in Mesos.
+const MAX_VOLUME_PATH_LEVELS: usize = 32;
+
 /// Validates the container of a task or executor, which `owner` names in errors. A container of type MESOS without
 /// further fields is always valid.
 pub(super) fn container(owner: &str, info: &v1::ContainerInfo) -> Result<(), Invalid> {
@@ -42,6 +47,15 @@ fn unsupported(info: &v1::ContainerInfo) -> Option<String> {
 fn volume(volume: &v1::Volume) -> Result<(), Invalid> {
     if volume.container_path.is_empty() || volume.container_path.contains('\0') {
         return Err(Invalid("'container_path' must be a path".to_owned()));
+    }
+    let in_sandbox = volume.source.iter().flat_map(|source| &source.sandbox_path);
+    for path in in_sandbox.map(|sandbox| &sandbox.path).chain([&volume.container_path]) {
+        if path.len() > MAX_VOLUME_PATH_BYTES || path.matches('/').count() > MAX_VOLUME_PATH_LEVELS {
+            return Err(Invalid(format!(
+                "The path '{}' has more than {MAX_VOLUME_PATH_BYTES} bytes or {MAX_VOLUME_PATH_LEVELS} levels",
+                excerpt(path)
+            )));
+        }
     }
     let sources = [volume.host_path.is_some(), volume.image.is_some(), volume.source.is_some()];
     if sources.iter().filter(|is_set| **is_set).count() != 1 {
@@ -112,6 +126,16 @@ mod tests {
 
     fn source(fields: &str) -> String {
         volume(&format!(r#", "source": {{{fields}}}"#))
+    }
+
+    #[test]
+    fn deep_path_in_the_parent_is_rejected() {
+        let shared = |levels: usize| {
+            let path = format!(r#""sandbox_path": {{"type": "PARENT", "path": "{}a"}}"#, "a/".repeat(levels));
+            error_for(&source(&format!(r#""type": "SANDBOX_PATH", {path}"#)))
+        };
+        assert_eq!(shared(MAX_VOLUME_PATH_LEVELS), None);
+        assert!(shared(MAX_VOLUME_PATH_LEVELS + 1).unwrap().contains("32 levels"));
     }
 
     #[test]

@@ -28,6 +28,7 @@
 //! | `provider_login` | users and tokens that result from logins at an identity provider |
 //! | [`shares`] | the owners to which requests are charged, and their limits |
 //! | `slots` | the division of one endpoint between principals and administrators |
+//! | `time_shares` | the division of a machine's time between principals |
 //! | [`audit`] | the log of changes and rejected requests |
 
 pub mod acls;
@@ -64,6 +65,7 @@ pub mod team;
 mod team_tests;
 #[cfg(test)]
 mod tests;
+mod time_shares;
 mod tokens;
 mod view;
 
@@ -82,5 +84,6 @@ pub use provider_login::{CHOSEN_NAME_SUFFIX, ProviderLogin};
 pub use queue_bypass::check_queue_bypass;
 pub use slots::{PRINCIPAL_PARTS, RequestSlot, RequestSlots};
 pub use team::{Privilege, QueueLimits, Right, Team, TeamLimits, User};
+pub use time_shares::TimeShares;
 pub use tokens::{ACCESS, AccessState, AccessToken, NODE_ROLES, TokenHash, WatchAccess};
 pub use view::Visibility;

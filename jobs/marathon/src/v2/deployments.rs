@@ -21,6 +21,8 @@ const MAX_NAMES_BYTES: usize = 800_000;
 const MAX_DEPENDENCIES: usize = 50_000;
 /// Maximum number of services of one request that are checked for a warning. Each check may inspect all agents.
 const MAX_CHECKED_SERVICES: usize = 20;
+/// Maximum number of entries of the queue that name the agents on which they do not fit.
+const MAX_EXPLAINED_SERVICES: usize = 100;
 /// Reasons for unused offers, in the order in which Marathon applies them.
 const REASONS: [&str; 9] = [
     "UnfulfilledRole",
@@ -323,13 +325,16 @@ impl ApiCall<'_> {
             self.caller.jobs.queue().waits_for_resources(name)
                 || self.caller.jobs.job(name).next_retry().is_some()
         });
-        ok(json!({ "queue": waiting.map(|name| self.queue_entry(&name)).collect::<Value>() }))
+        let entries = waiting
+            .enumerate()
+            .map(|(position, name)| self.queue_entry(&name, position < MAX_EXPLAINED_SERVICES));
+        ok(Value::from_iter([("queue", entries.collect::<Value>())]))
     }
 
-    fn queue_entry(&self, name: &JobId) -> Value {
+    fn queue_entry(&self, name: &JobId, is_explained: bool) -> Value {
         let jobs = &self.caller.jobs;
         let version = jobs.current(name);
-        let obstacles = jobs.queue_view().unfit_agents(name);
+        let obstacles = if is_explained { jobs.queue_view().unfit_agents(name) } else { Vec::new() };
         let reason_of = |obstacle: &Obstacle| match obstacle {
             Obstacle::Constraint(_)
             | Obstacle::Member

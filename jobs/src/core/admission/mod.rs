@@ -48,6 +48,7 @@ pub use environments::EnvironmentParts;
 pub(super) use history::{HistoryKey, Retention};
 pub use numbers::JobPart;
 pub use submissions::Submission;
+pub(crate) use submissions::is_scaling;
 
 use super::panics::RecentPanics;
 use super::queue::QueueView;

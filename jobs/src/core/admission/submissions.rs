@@ -63,7 +63,7 @@ fn conditions_on<'a>(spec: &'a JobSpec, other: &JobId) -> impl Iterator<Item = &
 }
 
 /// Reports whether two descriptions differ at most in their number of instances.
-pub(super) fn is_scaling(old: &JobSpec, new: &JobSpec) -> bool {
+pub(crate) fn is_scaling(old: &JobSpec, new: &JobSpec) -> bool {
     let mut scaled = new.clone();
     if let Some(ServiceSpec { scale: Scale::Fixed(before), .. }) = old.service()
         && let Workload::Service(ServiceSpec { scale: Scale::Fixed(after), .. }) = &mut scaled.workload

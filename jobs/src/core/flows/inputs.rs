@@ -267,6 +267,11 @@ impl Jobs {
         }
     }
 
+    /// Reports whether the tasks of an owner get a stored secret for a name.
+    pub(crate) fn has_secret(&self, owner: &protocol::Owner, name: &str) -> bool {
+        self.inputs.configuration.has_secret(owner, name)
+    }
+
     /// Replaces the list of secrets. The next tick updates the services whose secrets have new values.
     pub fn set_secrets(&mut self, secrets: Arc<SecretIndex>) {
         for name in self.inputs.configuration.users_of_repaired(&self.tables, &secrets) {

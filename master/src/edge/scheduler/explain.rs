@@ -13,6 +13,9 @@ use crate::core::{Input, RejectionKind, Response};
 use crate::edge::subject::subject;
 use crate::edge::{Api, responses};
 
+/// Maximum length of the parameter `resources`, in bytes. Each resource is compared with all agents.
+const MAX_RESOURCES_BYTES: usize = 256;
+
 /// Explains why a framework, a role or a task gets no resources.
 #[utoipa::path(get, path = EXPLAIN, tag = "tasks", params(ExplainQuery), responses(
     (status = OK, description = "The causes for each role", body = OfferExplanations),
@@ -23,13 +26,29 @@ pub(crate) async fn explain(
     Original(request): Original,
     Query(query): Query<ExplainQuery>,
 ) -> Result<Json<OfferExplanations>, Failure> {
+    if query.resources.as_ref().is_some_and(|text| text.len() > MAX_RESOURCES_BYTES) {
+        let problem =
+            format!("The parameter 'resources' can have {MAX_RESOURCES_BYTES} bytes; name fewer resources");
+        return Err(ApiError::invalid(problem).into());
+    }
     let needed = query.resources.map(|text| Resources::parse(&text)).transpose();
     let needed =
         needed.map_err(|error| ApiError::invalid(format!("Invalid parameter 'resources': {error}")))?;
     let question =
         Question { about: query.about, role: query.role.map(Role::from), needed: needed.unwrap_or_default() };
     let subject = subject(&request);
-    match api.request(|request_id| Input::Explain { request_id, subject, question }).await {
+    let turn = api.explanations.acquire(&subject).await;
+    // A client that leaves must neither free its place early nor escape the charge.
+    let answered = libactor::task::spawn(async move {
+        let _turn = turn;
+        let started = api.node.clock().now();
+        let input = |request_id| Input::Explain { request_id, subject: subject.clone(), question };
+        let response = api.request(input).await;
+        api.explanations.charge(&subject, started);
+        response
+    });
+    let stopping = |_| ApiError::new(ErrorCode::Unavailable, "The master is stopping");
+    match answered.await.map_err(stopping)? {
         Response::Explained(explanations) => Ok(Json(OfferExplanations { explanations })),
         // An unknown name is the only question that the machine considers invalid.
         Response::Rejected(RejectionKind::Invalid, reason) => {

@@ -52,12 +52,17 @@ impl LocalCallers {
 /// Reports whether processes of an account have a socket, and none of them is a task. Only root can see the sockets of
 /// others. For another daemon, every process of the account counts.
 fn belongs_to_person(uid: u32, socket: u32) -> bool {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten().map(|entry| entry.path());
-    let holders = entries.filter(|process| {
+    let entries = fs::read_dir("/proc").and_then(Iterator::collect::<io::Result<Vec<_>>>);
+    let Ok(entries) = entries else { return false };
+    // A process that cannot be inspected counts as a task with the socket, unless it has ended.
+    let holders = entries.iter().map(fs::DirEntry::path).filter(|process| {
         owner(process) == Some(uid)
-            && has_socket(process, socket).unwrap_or_else(|error| error.kind() == ErrorKind::PermissionDenied)
+            && has_socket(process, socket).unwrap_or_else(|error| error.kind() != ErrorKind::NotFound)
     });
-    let are_tasks: Vec<bool> = holders.filter_map(|process| is_task(&process)).collect();
+    // The first attempt fails if an ancestor ends meanwhile.
+    let inspect =
+        |process: &Path| is_task(process).or_else(|| is_task(process)).or(process.exists().then_some(true));
+    let are_tasks: Vec<bool> = holders.filter_map(|process| inspect(&process)).collect();
     !are_tasks.is_empty() && !are_tasks.contains(&true)
 }
 
@@ -75,7 +80,7 @@ fn has_socket(process: &Path, inode: u32) -> io::Result<bool> {
 }
 
 /// Reports whether a process has one of the marks that a task cannot remove: a PID namespace, a cgroup of an agent, or
-/// an agent or launcher among its ancestors. Returns `None` if the process has ended.
+/// an agent or launcher among its ancestors. Returns `None` if a file of the process or of an ancestor cannot be read.
 fn is_task(process: &Path) -> Option<bool> {
     let namespaces = |process: &Path| Some(status_field(process, "NSpid:")?.split_whitespace().count());
     let is_of_agent =

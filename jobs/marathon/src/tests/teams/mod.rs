@@ -387,6 +387,51 @@ fn partial_update_by_an_administrator_leaves_root_inside_the_image() {
 }
 
 #[test]
+fn group_that_an_administrator_writes_back_gains_no_rights() {
+    let mut client = cluster();
+    let container = json!({ "type": "MESOS", "docker": { "image": "alpine" } });
+    let app = json!({ "id": "/g/a", "cmd": "x", "user": "root", "container": container });
+    client.by("bob").expect(201, "POST /teams/ml/v2/apps", app.clone());
+    let group = json!({ "apps": [merged(app, json!({ "mem": 64 }))] });
+    client.by("admin").expect(200, "PUT /teams/ml/v2/groups/g?force=true", group);
+    let version = client.cluster.jobs.current(&"g/a@ml".into());
+    assert_eq!(version.number, 2);
+    assert_ne!(version.spec.task.user, "root");
+    assert_eq!(version.principal.as_deref(), Some("bob"));
+}
+
+#[test]
+fn scaling_a_pod_lends_no_rights() {
+    let mut client = cluster();
+    client.by("bob").expect(201, "POST /teams/ml/v2/pods", pod());
+    for (scaler, instances) in [("alice", 2), ("admin", 3)] {
+        let mut shown = client.by(scaler).expect(200, "GET /teams/ml/v2/pods/pod", Value::Null);
+        shown["scaling"]["instances"] = instances.into();
+        client.expect(200, "PUT /teams/ml/v2/pods/pod?force=true", shown);
+        let version = client.cluster.jobs.current(&"pod@ml".into());
+        assert_eq!(version.spec.size(), instances);
+        assert_eq!((version.principal.as_deref(), version.spec.task.user.as_str()), (Some("bob"), "bob"));
+    }
+}
+
+#[test]
+fn partial_update_by_a_teammate_unlocks_no_secret() {
+    let mut client = cluster();
+    let mut index = jobs::core::SecretIndex::default();
+    index.insert("default".parse().unwrap(), "of-alice", 1, ["alice".to_owned()].into());
+    index.insert("ml".parse().unwrap(), "of-team", 1, Default::default());
+    client.cluster.jobs.set_secrets(Arc::new(index));
+    for (secret, status) in [("of-alice", 403), ("of-team", 200)] {
+        let secrets = json!({ "s": { "source": secret } });
+        let env = json!({ "A": { "secret": "s" } });
+        let app = json!({ "id": secret, "cmd": "x", "user": "svc", "secrets": secrets, "env": env });
+        client.by("bob").expect(201, "POST /teams/ml/v2/apps", app);
+        let request = format!("PUT /teams/ml/v2/apps/{secret}?force=true");
+        client.by("alice").expect(status, &request, json!({ "mem": 64 }));
+    }
+}
+
+#[test]
 fn administrator_cannot_submit_to_a_deleted_team() {
     let mut client = cluster();
     client.by("admin").submit(200, "a@ml", json!({}));

@@ -88,6 +88,10 @@ fn effect_on(version: &JobVersion, secret: &str) -> Option<SecretEffect> {
 }
 
 impl ConfigurationMemory {
+    pub(crate) fn has_secret(&self, owner: &Owner, name: &str) -> bool {
+        self.secrets.find(owner, name).is_some()
+    }
+
     /// Returns the jobs with a secret that was set again after the loss of its key.
     pub(crate) fn users_of_repaired(&self, tables: &Tables, secrets: &SecretIndex) -> BTreeSet<JobId> {
         let mut users = BTreeSet::new();

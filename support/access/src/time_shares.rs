@@ -1,21 +1,26 @@
-//! Limits the part of the scheduler's time that the requests of one member of a team take.
+//! Limits the part of a machine's time that the requests of one member of a team take.
 //!
-//! The scheduler shares its thread with the master, and a short request can cause much work, such as a list of all jobs.
-//! So the time of each request is measured, whatever the request is. Other clients take turns too, but never pause.
+//! A short request can cause much work, such as a list of all jobs, and the machine does nothing else meanwhile. So the
+//! time of each request is measured, whatever the request is. Other clients take turns too, but never pause.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use access::{SharedPolicy, Subject};
 use libactor::sync::lock;
 use libactor::turns::{Turn, Turns};
 use libactor::{Clock, Time};
 use protocol::rate_budget::RateBudgets;
 
-use crate::limits::{CLIENT_TIME_BURST, CLIENT_TIME_DIVISOR, MAILBOX_REQUESTS};
+use crate::{SharedPolicy, Subject};
+
+/// The requests of one member can take the machine's time divided by this number.
+const CLIENT_TIME_DIVISOR: u32 = 4;
+/// Time that the requests of a member can take before that limit applies.
+const CLIENT_TIME_BURST: Duration = Duration::from_secs(2);
 
 /// The places in the mailbox of the machine, and the time that each member has used. Clones share both.
 #[derive(Clone, Debug)]
-pub(super) struct TimeShares {
+pub struct TimeShares {
     clock: Clock,
     policy: SharedPolicy,
     turns: Turns<Option<String>>,
@@ -23,8 +28,9 @@ pub(super) struct TimeShares {
 }
 
 impl TimeShares {
-    pub(super) fn new(clock: Clock, policy: SharedPolicy) -> Self {
-        Self { clock, policy, turns: Turns::new(MAILBOX_REQUESTS, MAILBOX_REQUESTS), budgets: Arc::default() }
+    /// Creates the shares of a machine in whose mailbox `places` requests may wait.
+    pub fn new(clock: Clock, policy: SharedPolicy, places: usize) -> Self {
+        Self { clock, policy, turns: Turns::new(places, places), budgets: Arc::default() }
     }
 
     /// Returns the principal of a client whose time is limited.
@@ -33,7 +39,7 @@ impl TimeShares {
     }
 
     /// Waits until a client has a place, and has not used more than its share. Cancel safe.
-    pub(super) async fn acquire(&self, subject: &Subject) -> Turn<Option<String>> {
+    pub async fn acquire(&self, subject: &Subject) -> Turn<Option<String>> {
         loop {
             let place = self.turns.acquire(subject.principal.clone()).await;
             let Some(member) = self.member(subject) else { return place };
@@ -47,15 +53,20 @@ impl TimeShares {
         }
     }
 
+    /// Charges the time from `started` until now to a client.
+    pub fn charge(&self, subject: &Subject, started: Time) {
+        let Some(member) = self.member(subject) else { return };
+        let now = self.clock.now();
+        // A suspended process must not lock out the client whose request it was handling.
+        let spent = now.since(started).min(CLIENT_TIME_BURST);
+        lock(&self.budgets).charge(member, spent * CLIENT_TIME_DIVISOR, now.since(Time::default()));
+    }
+
     /// Does some work for a client, and charges its time.
-    pub(super) fn charge<T>(&self, subject: &Subject, work: impl FnOnce() -> T) -> T {
-        let Some(member) = self.member(subject) else { return work() };
+    pub fn measure<T>(&self, subject: &Subject, work: impl FnOnce() -> T) -> T {
         let started = self.clock.now();
         let result = work();
-        let ended = self.clock.now();
-        // A suspended process must not lock out the client whose request it was handling.
-        let spent = ended.since(started).min(CLIENT_TIME_BURST);
-        lock(&self.budgets).charge(member, spent * CLIENT_TIME_DIVISOR, ended.since(Time::default()));
+        self.charge(subject, started);
         result
     }
 }
@@ -64,11 +75,9 @@ impl TimeShares {
 mod tests {
     use std::pin::pin;
     use std::task::{Context, Waker};
-    use std::time::Duration;
-
-    use access::AccessPolicy;
 
     use super::*;
+    use crate::AccessPolicy;
 
     const STEP: Duration = Duration::from_millis(500);
 
@@ -77,7 +86,7 @@ mod tests {
         let mut served = 0;
         for _ in 0..2000 {
             if pin!(shares.acquire(subject)).poll(&mut Context::from_waker(Waker::noop())).is_ready() {
-                shares.charge(subject, || shares.clock.advance(STEP));
+                shares.measure(subject, || shares.clock.advance(STEP));
                 served += 1;
             } else {
                 shares.clock.advance(STEP);
@@ -87,7 +96,7 @@ mod tests {
     }
 
     fn shares(policy: AccessPolicy) -> TimeShares {
-        TimeShares::new(Clock::manual(Time::default()), SharedPolicy::new(policy))
+        TimeShares::new(Clock::manual(Time::default()), SharedPolicy::new(policy), 1)
     }
 
     #[test]
@@ -100,7 +109,7 @@ mod tests {
     fn administrators_their_jobs_and_clusters_without_teams_have_no_limit() {
         let with_teams = shares(AccessPolicy::default());
         assert_eq!(count_served(&with_teams, &Subject::new("admin", Some("alice"))), 2000);
-        assert_eq!(count_served(&with_teams, &Subject::new(access::login::JOB_ROLE, None)), 2000);
+        assert_eq!(count_served(&with_teams, &Subject::new(crate::login::JOB_ROLE, None)), 2000);
         let without_teams = shares(AccessPolicy::mesos(Default::default()));
         assert_eq!(count_served(&without_teams, &Subject::new("framework", Some("bob"))), 2000);
     }
