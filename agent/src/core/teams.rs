@@ -296,10 +296,12 @@ mod tests {
     fn update_is_admitted_with_the_additions_of_the_agent() {
         let mut harness = Harness::new();
         let container_id = launch(&mut harness, "bob", "t", 1);
+        update(&mut harness, &container_id, "t", 1);
+        let before = retained(&harness, "bob");
         let images = vec![image("x".repeat(MAX_TEAM_UPDATE_BYTES))];
         harness.agent.workloads.executor_mut(&container_id).unwrap().images = images;
         assert!(destroys(&update(&mut harness, &container_id, "t", 1), &container_id));
-        assert_eq!(retained(&harness, "bob"), 0);
+        assert_eq!(retained(&harness, "bob"), before);
     }
 
     #[test]

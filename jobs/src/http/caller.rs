@@ -377,7 +377,7 @@ impl<'a> Caller<'a> {
         let of_same_user = amended.filter(|amended| amended.spec.task.user == spec.task.user);
         let principal = self.principal().or_else(|| of_same_user?.principal.clone());
         if let Some(amended) = amended.filter(|amended| amended.principal != principal) {
-            self.check_lent_secrets(&spec, amended)?;
+            self.check_lent_secrets(&spec, amended, principal.as_deref())?;
         }
         let owner = Owner { team: spec.name.team(), submitter: principal.clone() };
         self.check_ingress_use(&spec, &owner)?;
@@ -388,13 +388,23 @@ impl<'a> Caller<'a> {
     }
 
     /// Checks that an update which gives a job the client's rights does not unlock a secret that another person has named.
-    fn check_lent_secrets(&self, spec: &JobSpec, amended: &JobVersion) -> Result<(), Refusal> {
-        let author = Owner { team: spec.name.team(), submitter: amended.principal.clone() };
-        let retained = &names_in(spec) & &names_in(&amended.spec);
-        match retained.iter().find(|name| !self.jobs.has_secret(&author, name)) {
+    fn check_lent_secrets(
+        &self,
+        spec: &JobSpec,
+        amended: &JobVersion,
+        principal: Option<&str>,
+    ) -> Result<(), Refusal> {
+        let Some(author) = amended.principal.as_deref() else { return Ok(()) };
+        // A secret of the team hides a shared one only until the author removes it. A resolver may decide by submitters.
+        let is_lent = |name: &String| {
+            name.starts_with("external:")
+                || (self.jobs.is_secret_shared(name, principal)
+                    && !self.jobs.is_secret_shared(name, Some(author)))
+        };
+        match (&names_in(spec) & &names_in(&amended.spec)).into_iter().find(is_lent) {
             Some(name) => Err(Refusal::Forbidden(format!(
-                "the job '{}' names the secret '{}', which it would get with your rights; to allow that, read the job \
-                 and submit it anew",
+                "the job '{}' of '{author}' would get the secret '{}' with your rights; to allow that, send the complete \
+                 definition with ?partialUpdate=false, or as an administrator remove the job and create it again",
                 spec.name,
                 name.escape_debug()
             ))),

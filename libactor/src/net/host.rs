@@ -1,7 +1,7 @@
 //! Addresses and sockets of this host.
 
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, UdpSocket};
+use std::net::{IpAddr, Ipv6Addr, UdpSocket};
 
 use nix::errno::Errno;
 
@@ -31,7 +31,22 @@ fn belongs_here(ip: IpAddr) -> Option<bool> {
         return Some(true);
     }
     // Binding alone would succeed for all addresses on a host with `ip_nonlocal_bind`.
-    read_probe(UdpSocket::bind((ip, 0)).and_then(|socket| socket.connect(socket.local_addr()?)))
+    let probe = UdpSocket::bind((ip, 0)).and_then(|socket| socket.connect(socket.local_addr()?));
+    // With that setting, IPv6 also connects from any address. But it prefers the destination as the source, if it is local.
+    if probe.is_ok()
+        && ip.is_ipv6()
+        && !ip.is_unspecified()
+        && let Ok(source) = source_for(ip)
+    {
+        return Some(source == ip);
+    }
+    read_probe(probe)
+}
+
+fn source_for(destination: IpAddr) -> io::Result<IpAddr> {
+    let socket = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))?;
+    socket.connect((destination, socket.local_addr()?.port()))?;
+    Ok(socket.local_addr()?.ip())
 }
 
 fn read_probe(probe: io::Result<()>) -> Option<bool> {

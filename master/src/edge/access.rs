@@ -15,6 +15,9 @@ use super::subject::subject;
 use crate::edge::NAME;
 use registry::replication;
 
+/// Maximum size of a body that a member sends to an endpoint for operators, in bytes. Not in Mesos.
+const MAX_MEMBER_BODY_BYTES: usize = 64 << 10;
+
 /// Applies the ACLs to all endpoints of a node.
 pub(crate) fn protect(node: &Node, policy: SharedPolicy) {
     node.authorize_http(move |request| reject(&policy.current(), request));
@@ -29,9 +32,27 @@ fn reject(policy: &AccessPolicy, request: &HttpRequest) -> Option<HttpResponse> 
         let content = [ActionKind::ViewFramework, ActionKind::ViewRole, ActionKind::GetQuota];
         return content.into_iter().find_map(|kind| forbid(policy, &subject, Action::all(kind)));
     }
-    let rejection = check(policy, &subject, requirement(request, route))?;
+    let rejection = check(policy, &subject, requirement(request, route))
+        .or_else(|| reject_large_body(policy, &subject, request, route))?;
     let is_own_api = router::path_of(request).starts_with(api::PREFIX);
     Some(if is_own_api { router::with_error_code(rejection) } else { rejection })
+}
+
+/// Limits the bodies that members send to the endpoints of Mesos's operators. Members can only read there, but a body
+/// is decoded before the machine denies its change.
+fn reject_large_body(
+    policy: &AccessPolicy,
+    subject: &Subject,
+    request: &HttpRequest,
+    route: &str,
+) -> Option<HttpResponse> {
+    let is_member = policy.separates_teams() && subject.level < Some(Level::Operator);
+    let is_for_operators = request.actor == NAME
+        && route != super::scheduler::PATH
+        && matches!(of_master(route, false), Requirement::Level(Level::Viewer));
+    let text = || format!("A body can have {MAX_MEMBER_BODY_BYTES} bytes here, unless an operator sends it");
+    (is_member && is_for_operators && request.body.len() > MAX_MEMBER_BODY_BYTES)
+        .then(|| HttpResponse::text(StatusCode::PAYLOAD_TOO_LARGE, text()))
 }
 
 /// Returns the response to a subject that may not perform an action.
@@ -93,5 +114,32 @@ fn of_master(route: &str, reads: bool) -> Requirement {
         | "/api/v1"
         | "/api/v1/scheduler" => Requirement::Level(Level::Viewer),
         _ => Requirement::Level(Level::Admin),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use libactor::Identity;
+
+    use super::*;
+
+    #[test]
+    fn members_send_large_bodies_only_to_the_scheduler_api() {
+        let status = |role: &str, path: &str| {
+            let request = HttpRequest {
+                actor: NAME.to_owned(),
+                path: path.to_owned(),
+                rest: String::new(),
+                identity: Identity::verified(role, Some("bob".into())),
+                body: vec![0; MAX_MEMBER_BODY_BYTES + 1].into(),
+                ..HttpRequest::for_test(Method::POST, path)
+            };
+            reject(&AccessPolicy::default(), &request).map(|response| response.status)
+        };
+        for path in ["/api/v1", "/reserve", "/weights", "/machine/down"] {
+            assert_eq!(status("framework", path), Some(StatusCode::PAYLOAD_TOO_LARGE), "{path}");
+            assert_eq!(status("operator", path), None, "{path}");
+        }
+        assert_eq!(status("framework", "/api/v1/scheduler"), None);
     }
 }

@@ -29,8 +29,8 @@ const MAX_WATCHES: usize = 512;
 /// Number of the members' requests that the replica handles at a time. The largest ones must leave room for the
 /// scheduler's writes among the uncommitted entries, even if four times as many members take turns.
 const MEMBER_PLACES: usize = 4;
-/// Maximum number of the members' writes that wait for a place.
-const MAX_WAITING_WRITES: usize = 512;
+/// Maximum number of the members' reads and writes that wait for a place.
+const MAX_WAITING_REQUESTS: usize = 512;
 
 /// Start of the owner of a shared team's keys. It separates them from those of a principal.
 const TEAM_OWNER: char = ':';
@@ -47,7 +47,7 @@ struct StoreServer {
     /// Maximum size of a principal's keys, in bytes.
     quota: u64,
     watches: RequestSlots,
-    writes: RequestSlots,
+    requests: RequestSlots,
     /// The requests of members that the replica is handling, by the owners of their keys.
     turns: Turns<String>,
 }
@@ -69,7 +69,7 @@ pub(crate) fn start(
         policy: site.policy.clone(),
         quota,
         watches: RequestSlots::new(MAX_WATCHES),
-        writes: RequestSlots::new(MAX_WAITING_WRITES),
+        requests: RequestSlots::new(MAX_WAITING_REQUESTS),
         turns: Turns::new(MEMBER_PLACES, MEMBER_PLACES),
     });
     let install = |install: &mut Install<Stateless>| {
@@ -121,6 +121,11 @@ impl StoreServer {
         let subject = Subject::new(identity.role(), identity.principal());
         let owner = self.owner(&subject, &request)?;
         let quota = if owner == ADMINISTRATORS { ADMINISTRATORS_QUOTA } else { self.quota };
+        let is_counted = self.is_member(&owner) && !matches!(request, StoreRequest::Watch { .. });
+        let too_many = || StoreError::Unavailable("too many requests are waiting already".to_owned());
+        let _slot = is_counted
+            .then(|| self.requests.try_acquire(subject.clone()).ok_or_else(too_many))
+            .transpose()?;
         let revision = match request {
             StoreRequest::Get(key) => return Ok(self.read(&owner).await?.get(&key)),
             StoreRequest::List { prefix, after } => {
@@ -133,10 +138,6 @@ impl StoreServer {
             }
             StoreRequest::Write(transaction) => {
                 transaction.validate()?;
-                let too_many = || StoreError::Unavailable("too many writes are waiting already".to_owned());
-                let slot =
-                    self.is_member(&owner).then(|| self.writes.try_acquire(subject).ok_or_else(too_many));
-                let _slot = slot.transpose()?;
                 let write = StoreWrite { owner: owner.clone(), quota, transaction };
                 match self.ask(&owner, MembersRequest::WriteStore(write)).await {
                     ReplicaResponse::Written(result) => result?,

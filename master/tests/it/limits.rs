@@ -34,6 +34,14 @@ fn call_that_launches_too_many_tasks_rejects_each_and_returns_the_offer() {
 }
 
 #[test]
+fn call_with_too_many_operations_applies_none() {
+    let mut script = ready();
+    let operations = many(1001, |_| "reserve{cpus(r,DYNAMIC):0.001}".to_owned());
+    let output = script.feed(&format!("s1 0000 accept O0 {operations} launch t@S0{{cpus:1}}")).unwrap();
+    assert!(output.iter().any(|line| line.contains("at most 1000 operations")), "{output:?}");
+}
+
+#[test]
 fn group_with_too_many_tasks_is_rejected() {
     let mut script = ready();
     let tasks = many(1_001, |number| format!("t{number}@S0{{cpus:0.001}}"));

@@ -72,15 +72,27 @@ impl ResourceChange {
     /// # Errors
     /// The resources of one side have different reservations, or the sides do not differ in exactly these.
     pub fn between(source: &Resources, target: &Resources) -> Result<Vec<Self>, Invalid> {
+        let differs_otherwise = || {
+            Invalid(
+                "'source' and 'resources' must differ in their reservations, and in nothing else".to_owned(),
+            )
+        };
+        // Each step copies the reservations of one side to all resources of the other.
+        if source.len() != target.len() {
+            return Err(differs_otherwise());
+        }
+        if resources_size(source).max(resources_size(target)) > MAX_CHANGED_RESOURCES_BYTES {
+            return Err(Invalid(format!(
+                "'source' and 'resources' can each have {MAX_CHANGED_RESOURCES_BYTES} bytes; change fewer resources at once"
+            )));
+        }
         let old = common_reservations(source)?;
         let new = common_reservations(target)?;
         let with = |stack: &[Reservation]| -> Resources {
             source.iter().map(|one| Resource { reservations: stack.to_vec(), ..one.clone() }).collect()
         };
         if old == new || with(new) != *target {
-            return Err(Invalid(
-                "'source' and 'resources' must differ in their reservations, and in nothing else".to_owned(),
-            ));
+            return Err(differs_otherwise());
         }
         let kept = old.iter().zip(new).take_while(|(before, after)| before == after).count();
         let removed =

@@ -196,3 +196,11 @@ fn reservations_are_replaced_in_steps() {
         assert!(to(invalid).is_err(), "{invalid}");
     }
 }
+
+#[test]
+fn large_reservation_is_rejected_before_it_is_copied_to_each_resource() {
+    let mut reserved = volume("cpus(db, DYNAMIC):1");
+    reserved.reservations[0].labels.push(Label { key: "x".repeat(MAX_CHANGED_RESOURCES_BYTES), value: None });
+    let error = ResourceChange::between(&parse("cpus:1"), &reserved.into()).unwrap_err();
+    assert!(error.0.contains("change fewer resources"), "{error}");
+}

@@ -130,7 +130,7 @@ fn check_path(subject: &str, path: &str) -> Result<(), Invalid> {
     if path.is_empty() || path.contains(char::is_control) {
         return Err(Invalid(format!("{subject} must be a path without control characters")));
     }
-    Ok(())
+    validate::volume_path(path)
 }
 
 /// Prints a disk as Mesos does, such as `MOUNT:/mnt/a,id:path`.

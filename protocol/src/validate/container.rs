@@ -48,15 +48,10 @@ fn volume(volume: &v1::Volume) -> Result<(), Invalid> {
     if volume.container_path.is_empty() || volume.container_path.contains('\0') {
         return Err(Invalid("'container_path' must be a path".to_owned()));
     }
-    let in_sandbox = volume.source.iter().flat_map(|source| &source.sandbox_path);
-    for path in in_sandbox.map(|sandbox| &sandbox.path).chain([&volume.container_path]) {
-        if path.len() > MAX_VOLUME_PATH_BYTES || path.matches('/').count() > MAX_VOLUME_PATH_LEVELS {
-            return Err(Invalid(format!(
-                "The path '{}' has more than {MAX_VOLUME_PATH_BYTES} bytes or {MAX_VOLUME_PATH_LEVELS} levels",
-                excerpt(path)
-            )));
-        }
-    }
+    let in_sandbox = volume.source.iter().flat_map(|source| &source.sandbox_path).map(|one| &one.path);
+    let on_host = volume.source.iter().flat_map(|source| &source.host_path).map(|one| &one.path);
+    let mut paths = in_sandbox.chain(on_host).chain(&volume.host_path).chain([&volume.container_path]);
+    paths.try_for_each(|path| volume_path(path))?;
     let sources = [volume.host_path.is_some(), volume.image.is_some(), volume.source.is_some()];
     if sources.iter().filter(|is_set| **is_set).count() != 1 {
         return Err(Invalid("Only one of them should be set: 'host_path', 'image' and 'source'".to_owned()));
@@ -90,6 +85,17 @@ fn volume(volume: &v1::Volume) -> Result<(), Invalid> {
         }
         _ => Ok(()),
     }
+}
+
+/// Checks the size of a path that the agent resolves or creates for a volume.
+pub(crate) fn volume_path(path: &str) -> Result<(), Invalid> {
+    if path.len() > MAX_VOLUME_PATH_BYTES || path.matches('/').count() > MAX_VOLUME_PATH_LEVELS {
+        return invalid(format!(
+            "The path '{}' has more than {MAX_VOLUME_PATH_BYTES} bytes or {MAX_VOLUME_PATH_LEVELS} levels",
+            excerpt(path)
+        ));
+    }
+    Ok(())
 }
 
 /// Validates an rlimit: both bounds or none must be set, and the soft bound must not exceed the hard one.
@@ -129,13 +135,15 @@ mod tests {
     }
 
     #[test]
-    fn deep_path_in_the_parent_is_rejected() {
+    fn deep_path_of_a_volume_is_rejected() {
         let shared = |levels: usize| {
             let path = format!(r#""sandbox_path": {{"type": "PARENT", "path": "{}a"}}"#, "a/".repeat(levels));
             error_for(&source(&format!(r#""type": "SANDBOX_PATH", {path}"#)))
         };
         assert_eq!(shared(MAX_VOLUME_PATH_LEVELS), None);
         assert!(shared(MAX_VOLUME_PATH_LEVELS + 1).unwrap().contains("32 levels"));
+        let on_host = volume(&format!(r#", "host_path": "{}""#, "a/".repeat(100)));
+        assert!(error_for(&on_host).unwrap().contains("32 levels"));
     }
 
     #[test]

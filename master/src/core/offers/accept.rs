@@ -18,7 +18,7 @@ use protocol::{
 
 use super::validate::{brief_reason, truncated};
 use crate::core::Master;
-use crate::core::limits::MAX_COPIED_DESCRIPTION_BYTES;
+use crate::core::limits::{MAX_COPIED_DESCRIPTION_BYTES, MAX_OPERATIONS_PER_AGENT};
 use crate::core::operations::Offered;
 use crate::core::tasks::visible_state;
 use crate::core::turn::Turn;
@@ -48,6 +48,12 @@ impl Master {
         }
         if offer_ids.iter().any(|id| DirectOffer::from_id(id).is_some()) {
             return self.accept_directly(turn, framework_id, offer_ids, operations, filters);
+        }
+        let changes = operations.iter().filter(|operation| operation.tasks().is_empty()).count();
+        if changes > MAX_OPERATIONS_PER_AGENT {
+            let reason =
+                format!("A call can have at most {MAX_OPERATIONS_PER_AGENT} operations that launch no task");
+            return self.drop_operations(turn, framework_id, offer_ids, operations, filters, &reason);
         }
         let is_atomic = self.frameworks.get(framework_id).is_some_and(|framework| framework.scheduling.gangs);
         match task_count(&operations) {
@@ -191,7 +197,8 @@ impl Master {
         reason: &str,
     ) {
         let message = format!("Operation attempted with invalid offers: {reason}");
-        self.reject_operation(turn, framework_id, kind, operation_id, message);
+        // The call has one line in the log, however many operations it has.
+        self.report_rejected_operation(turn, framework_id, kind, operation_id, &message);
     }
 
     /// Combines the resources of offers.

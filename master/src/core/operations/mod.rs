@@ -213,8 +213,20 @@ impl Master {
         operation_id: Option<OperationId>,
         message: String,
     ) {
-        let message = brief_reason(&message).to_owned();
-        tracing::warn!(%framework_id, operation = kind.name(), reason = message, "operation rejected");
+        tracing::warn!(%framework_id, operation = kind.name(), reason = brief_reason(&message), "operation rejected");
+        self.report_rejected_operation(turn, framework_id, kind, operation_id, &message);
+    }
+
+    /// Does the same without a line in the log.
+    pub(super) fn report_rejected_operation(
+        &mut self,
+        turn: &mut Turn<'_>,
+        framework_id: &FrameworkId,
+        kind: OperationKind,
+        operation_id: Option<OperationId>,
+        message: &str,
+    ) {
+        let message = brief_reason(message).to_owned();
         self.counters.add_operation(kind, OperationState::Error);
         if let Some(operation_id) = operation_id {
             let state = OperationState::Error;

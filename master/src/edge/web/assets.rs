@@ -74,7 +74,7 @@ async fn read(settings: &WebSettings, path: &str) -> Option<Bytes> {
         return settings.files.iter().find(|file| file.path == path).map(|file| file.content.into());
     };
     let path = directory.join(path);
-    let content = on_other_thread(move || std::fs::read(path)).await?;
+    let content = on_other_thread(None, move || std::fs::read(path)).await?;
     content
         .inspect_err(|error| tracing::debug!(%error, "cannot read a file of --webui_dir"))
         .ok()

@@ -167,7 +167,7 @@ async fn update(api: Arc<Api>, key: TopicKey, source: ResultSource) {
                     }
                     PublishedText { text, fits }
                 };
-                let outcome = on_other_thread(publish).await;
+                let outcome = on_other_thread(source.member(), publish).await;
                 // The reader may close other pages, which changes no version.
                 published = version.filter(|_| outcome.as_ref().is_some_and(|outcome| outcome.fits));
                 previous = outcome.map(|outcome| outcome.text);

@@ -59,9 +59,13 @@ pub struct WebSettings {
 /// Threads that compute results for which a browser waits.
 static READERS: libactor::http::Readers = libactor::http::Readers::new(3);
 
-/// Runs a function on one of [`READERS`]. Returns `None` if the runtime shuts down.
-async fn on_other_thread<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'static) -> Option<T> {
-    READERS.read(usize::MAX, read).await
+/// Runs a function on one of [`READERS`], in the turn of a member or of all other readers. Returns `None` if the runtime
+/// shuts down.
+async fn on_other_thread<T: Send + 'static>(
+    member: Option<access::Subject>,
+    read: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    READERS.read_for(member.and_then(|member| member.principal).as_deref(), usize::MAX, read).await
 }
 
 /// Returns seconds since 1970, with milliseconds.

@@ -87,6 +87,13 @@ pub(super) enum SortKey<'a> {
     Text(&'a str),
 }
 
+/// Maximum length of a search, in bytes.
+const MAX_SEARCH_BYTES: usize = 512;
+/// Maximum number of a row's texts that are searched.
+const MAX_SEARCHED_TEXTS: usize = 128;
+/// Maximum part of a row that is searched, in bytes. A long text leaves half of the rest for the texts after it.
+const MAX_SEARCHED_BYTES: usize = 8 << 10;
+
 /// The part of a list that a browser shows.
 #[derive(Serialize)]
 struct ListPage<R> {
@@ -113,6 +120,9 @@ impl WebQuery {
         if self.search.split_whitespace().count() > MAX_WORDS {
             return Some(format!("A search can have at most {MAX_WORDS} words"));
         }
+        if self.search.len() > MAX_SEARCH_BYTES {
+            return Some(format!("A search can have at most {MAX_SEARCH_BYTES} bytes"));
+        }
         let most = if self.view == ViewName::State(StateView::AgentMap) { MAX_MAP_ROWS } else { MAX_ROWS };
         let is_valid = self.limit.is_none_or(|limit| (1..=most).contains(&limit));
         (!is_valid).then(|| format!("A page can have 1 to {most} rows"))
@@ -122,11 +132,16 @@ impl WebQuery {
         self.sort.trim_start_matches('-')
     }
 
-    /// Reports whether each word of the search is in one of the texts.
+    /// Reports whether each word of the search is in the first texts of a row, which a framework may have chosen.
     pub(super) fn finds<'a>(&self, texts: impl IntoIterator<Item = &'a str> + Clone) -> bool {
         self.search.split_whitespace().all(|word| {
             let is_word = |part: &[u8]| part.eq_ignore_ascii_case(word.as_bytes());
-            texts.clone().into_iter().any(|text| text.as_bytes().windows(word.len()).any(is_word))
+            let mut remaining = MAX_SEARCHED_BYTES;
+            texts.clone().into_iter().take(MAX_SEARCHED_TEXTS).any(|text| {
+                let start = &text.as_bytes()[..text.len().min(remaining / 2)];
+                remaining -= start.len();
+                start.windows(word.len()).any(is_word)
+            })
         })
     }
 
@@ -208,4 +223,20 @@ pub(super) fn failure(status: u16, reason: &str) -> Value {
 /// Converts a result to the untyped form in which it is compared with the previous one.
 pub(super) fn to_result(result: impl Serialize) -> Value {
     serde_json::to_value(result).unwrap_or_else(|error| failure(500, &format!("Invalid result: {error}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn search_reads_a_bounded_part_of_each_row() {
+        let query = |search: &str| -> WebQuery {
+            serde_json::from_value(serde_json::json!({ "view": "tasks", "search": search })).unwrap()
+        };
+        assert!(query(&"a".repeat(MAX_SEARCH_BYTES + 1)).exceeded_limit().is_some());
+        let long = format!("start{}end", "a".repeat(MAX_SEARCHED_BYTES));
+        assert!(query("START other").finds([long.as_str(), "other"]));
+        assert!(!query("end").finds([long.as_str()]));
+    }
 }

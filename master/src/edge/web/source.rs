@@ -169,8 +169,10 @@ impl ResultSource {
                 let snapshot = api.view.snapshot().await?;
                 let rights = ViewRights::of(&api.policy.current(), &subject(&self.request));
                 let timeline = lock(&api.live.timeline).clone();
-                on_other_thread(move || views::result(view, &query, snapshot, &timeline, rights.as_ref()))
-                    .await
+                on_other_thread(self.member(), move || {
+                    views::result(view, &query, snapshot, &timeline, rights.as_ref())
+                })
+                .await
             }
             ViewName::History => Some(lock(&api.live.history).json()),
             ViewName::Audit => {
@@ -180,7 +182,7 @@ impl ResultSource {
                         "Clusters with --insecure and 'meseta local' have no audit log.",
                     ));
                 };
-                let page = on_other_thread(move || audit::read(&path, &query)).await?;
+                let page = on_other_thread(self.member(), move || audit::read(&path, &query)).await?;
                 Some(
                     page.unwrap_or_else(|error| failure(500, &format!("Cannot read the audit log: {error}"))),
                 )

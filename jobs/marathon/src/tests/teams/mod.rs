@@ -419,7 +419,9 @@ fn partial_update_by_a_teammate_unlocks_no_secret() {
     let mut client = cluster();
     let mut index = jobs::core::SecretIndex::default();
     index.insert("default".parse().unwrap(), "of-alice", 1, ["alice".to_owned()].into());
-    index.insert("ml".parse().unwrap(), "of-team", 1, Default::default());
+    for name in ["of-team", "of-alice"] {
+        index.insert("ml".parse().unwrap(), name, 1, Default::default());
+    }
     client.cluster.jobs.set_secrets(Arc::new(index));
     for (secret, status) in [("of-alice", 403), ("of-team", 200)] {
         let secrets = json!({ "s": { "source": secret } });
