@@ -13,7 +13,7 @@ const MIN_MESSAGE_BYTES: u64 = 4 << 10;
 const BURST: Duration = Duration::from_secs(1);
 
 /// Limits the rate of some work for each key. The cost of work is the time in which the rate allows it.
-/// `now` is the time since any fixed moment. Source: the generic cell rate algorithm, ITU-T I.371.
+/// `now` is the time since any fixed moment. This is the generic cell rate algorithm.
 #[derive(Clone, Debug)]
 pub struct RateBudgets<K> {
     /// The time at which each key has paid for its work, on the caller's clock.

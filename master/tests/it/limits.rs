@@ -149,7 +149,7 @@ fn only_a_planning_framework_reserves_a_volume_without_a_limit() {
 /// Returns a master with teams and an agent, whose next calls come from an ordinary user.
 fn ready_for_a_member() -> Script {
     let mut script = Script::new();
-    let team = r#"policy {"create_team": {"name": "ml", "team": {"members": {"alice": "deploy"}}}}"#;
+    let team = r#"policy {"create_team": {"name": "ml", "team": {"roles": ["ml"], "members": {"alice": "deploy"}}}}"#;
     for line in [team, "a1 register h1 cpus:4;mem:1024", "as framework mallory"] {
         script.feed(line).expect("a valid line");
     }

@@ -170,11 +170,11 @@ fn plain_copy_does_not_take_the_turn_of_a_database_between_two_tasks() {
 #[test]
 fn backup_is_limited_by_its_volume_or_else_by_the_disks_of_the_agent() {
     let cluster = &mut ModelCluster::new(1);
-    cluster.submit("db", "service", DATABASE, 20);
-    cluster.submit("web", "service", "command='x';volumes=[{path='d',name='d',backup={every='1h'}}]", 20);
+    cluster.submit("db@ml", "service", DATABASE, 20);
+    cluster.submit("web@ml", "service", "command='x';volumes=[{path='d',name='d',backup={every='1h'}}]", 20);
     let due = cluster.jobs.due_backups();
     let capacity = |name| due.iter().find(|backup| backup.job == id(name)).unwrap().capacity_bytes;
-    assert_eq!(capacity("db"), 100 << 20);
+    assert_eq!(capacity("db@ml"), 100 << 20);
     let agent = &cluster.jobs.fleet.agent(&due[0].address.agent_id).unwrap().info;
-    assert_eq!(capacity("web"), api::volumes::to_bytes(agent.resources.disk()));
+    assert_eq!(capacity("web@ml"), api::volumes::to_bytes(agent.resources.disk()));
 }

@@ -59,7 +59,7 @@ pub(super) fn charge_record(container: &Relative, record: &ContainerRecord) {
 }
 
 impl Family {
-    /// See [`charge`].
+    /// Charges the description of a nested container to its executor, as [`charge`] does.
     pub(crate) fn charge(&self, id: &ContainerId, bytes: usize) -> Result<(), DescriptionsTooLarge> {
         let all = lock(&self.relatives);
         all.get(id).map_or(Ok(()), |container| charge(&all, container, bytes))
