@@ -395,16 +395,19 @@ impl<'a> Caller<'a> {
         principal: Option<&str>,
     ) -> Result<(), Refusal> {
         let Some(author) = amended.principal.as_deref() else { return Ok(()) };
-        // A secret of the team hides a shared one only until the author removes it. A resolver may decide by submitters.
+        let gets = |team: TeamName, submitter: Option<&str>, name: &str| {
+            self.jobs.has_secret(&Owner { team, submitter: submitter.map(str::to_owned) }, name)
+        };
+        // A secret of the team hides a shared one only until the author removes it.
         let is_lent = |name: &String| {
-            name.starts_with("external:")
-                || (self.jobs.is_secret_shared(name, principal)
-                    && !self.jobs.is_secret_shared(name, Some(author)))
+            !gets(spec.name.team(), Some(author), name)
+                || (gets(TeamName::default(), principal, name)
+                    && !gets(TeamName::default(), Some(author), name))
         };
         match (&names_in(spec) & &names_in(&amended.spec)).into_iter().find(is_lent) {
             Some(name) => Err(Refusal::Forbidden(format!(
-                "the job '{}' of '{author}' would get the secret '{}' with your rights; to allow that, send the complete \
-                 definition with ?partialUpdate=false, or as an administrator remove the job and create it again",
+                "the job '{}' of '{author}' could get the secret '{}' with your rights; to allow that, replace its whole \
+                 description, or as an administrator remove the job and create it again",
                 spec.name,
                 name.escape_debug()
             ))),

@@ -33,12 +33,8 @@ fn belongs_here(ip: IpAddr) -> Option<bool> {
     // Binding alone would succeed for all addresses on a host with `ip_nonlocal_bind`.
     let probe = UdpSocket::bind((ip, 0)).and_then(|socket| socket.connect(socket.local_addr()?));
     // With that setting, IPv6 also connects from any address. But it prefers the destination as the source, if it is local.
-    if probe.is_ok()
-        && ip.is_ipv6()
-        && !ip.is_unspecified()
-        && let Ok(source) = source_for(ip)
-    {
-        return Some(source == ip);
+    if probe.is_ok() && ip.is_ipv6() && !ip.is_unspecified() {
+        return source_for(ip).ok().map(|source| source == ip);
     }
     read_probe(probe)
 }

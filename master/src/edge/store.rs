@@ -29,8 +29,10 @@ const MAX_WATCHES: usize = 512;
 /// Number of the members' requests that the replica handles at a time. The largest ones must leave room for the
 /// scheduler's writes among the uncommitted entries, even if four times as many members take turns.
 const MEMBER_PLACES: usize = 4;
-/// Maximum number of the members' reads and writes that wait for a place.
-const MAX_WAITING_REQUESTS: usize = 512;
+/// Maximum number of the members' writes that wait for a place.
+const MAX_WAITING_WRITES: usize = 512;
+/// Maximum number of the members' reads that wait for a place.
+const MAX_WAITING_READS: usize = 32_768;
 
 /// Start of the owner of a shared team's keys. It separates them from those of a principal.
 const TEAM_OWNER: char = ':';
@@ -47,7 +49,8 @@ struct StoreServer {
     /// Maximum size of a principal's keys, in bytes.
     quota: u64,
     watches: RequestSlots,
-    requests: RequestSlots,
+    reads: RequestSlots,
+    writes: RequestSlots,
     /// The requests of members that the replica is handling, by the owners of their keys.
     turns: Turns<String>,
 }
@@ -69,7 +72,8 @@ pub(crate) fn start(
         policy: site.policy.clone(),
         quota,
         watches: RequestSlots::new(MAX_WATCHES),
-        requests: RequestSlots::new(MAX_WAITING_REQUESTS),
+        reads: RequestSlots::new(MAX_WAITING_READS),
+        writes: RequestSlots::new(MAX_WAITING_WRITES),
         turns: Turns::new(MEMBER_PLACES, MEMBER_PLACES),
     });
     let install = |install: &mut Install<Stateless>| {
@@ -121,11 +125,23 @@ impl StoreServer {
         let subject = Subject::new(identity.role(), identity.principal());
         let owner = self.owner(&subject, &request)?;
         let quota = if owner == ADMINISTRATORS { ADMINISTRATORS_QUOTA } else { self.quota };
-        let is_counted = self.is_member(&owner) && !matches!(request, StoreRequest::Watch { .. });
+        let slots = match request {
+            StoreRequest::Get(_) | StoreRequest::List { .. } => Some(&self.reads),
+            StoreRequest::Write(_) => Some(&self.writes),
+            StoreRequest::Watch { .. } => None,
+        };
         let too_many = || StoreError::Unavailable("too many requests are waiting already".to_owned());
-        let _slot = is_counted
-            .then(|| self.requests.try_acquire(subject.clone()).ok_or_else(too_many))
-            .transpose()?;
+        let slot = slots.filter(|_| self.is_member(&owner)).map(|slots| slots.try_acquire(subject.clone()));
+        let _slot = slot.map(|slot| slot.ok_or_else(too_many)).transpose()?;
+        let key_bytes = match &request {
+            StoreRequest::Get(key) => key.len(),
+            StoreRequest::List { prefix, after } => prefix.len().max(after.len()),
+            StoreRequest::Write(_) | StoreRequest::Watch { .. } => 0,
+        };
+        // A waiting read retains its key.
+        if key_bytes > MAX_KEY_BYTES {
+            return Err(StoreError::Invalid(format!("a key has at most {MAX_KEY_BYTES} bytes")));
+        }
         let revision = match request {
             StoreRequest::Get(key) => return Ok(self.read(&owner).await?.get(&key)),
             StoreRequest::List { prefix, after } => {

@@ -39,6 +39,7 @@ fn call_with_too_many_operations_applies_none() {
     let operations = many(1001, |_| "reserve{cpus(r,DYNAMIC):0.001}".to_owned());
     let output = script.feed(&format!("s1 0000 accept O0 {operations} launch t@S0{{cpus:1}}")).unwrap();
     assert!(output.iter().any(|line| line.contains("at most 1000 operations")), "{output:?}");
+    assert!(!output.iter().any(|line| line.starts_with("a1 <-")), "{output:?}");
 }
 
 #[test]

@@ -267,10 +267,9 @@ impl Jobs {
         }
     }
 
-    /// Reports whether a submitter may use a secret of the team `default`. Administrators have no name here.
-    pub(crate) fn is_secret_shared(&self, name: &str, submitter: Option<&str>) -> bool {
-        let owner = protocol::Owner { team: Default::default(), submitter: submitter.map(str::to_owned) };
-        self.inputs.configuration.has_secret(&owner, name)
+    /// Reports whether the tasks of an owner get a stored secret for a name.
+    pub(crate) fn has_secret(&self, owner: &protocol::Owner, name: &str) -> bool {
+        self.inputs.configuration.has_secret(owner, name)
     }
 
     /// Replaces the list of secrets. The next tick updates the services whose secrets have new values.

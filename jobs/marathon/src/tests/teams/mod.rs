@@ -423,7 +423,7 @@ fn partial_update_by_a_teammate_unlocks_no_secret() {
         index.insert("ml".parse().unwrap(), name, 1, Default::default());
     }
     client.cluster.jobs.set_secrets(Arc::new(index));
-    for (secret, status) in [("of-alice", 403), ("of-team", 200)] {
+    for (secret, status) in [("of-alice", 403), ("future", 403), ("of-team", 200)] {
         let secrets = json!({ "s": { "source": secret } });
         let env = json!({ "A": { "secret": "s" } });
         let app = json!({ "id": secret, "cmd": "x", "user": "svc", "secrets": secrets, "env": env });

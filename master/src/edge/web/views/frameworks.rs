@@ -101,7 +101,7 @@ impl Selection<'_> {
         let found = self.frameworks().filter(|FrameworkView { id, info, .. }| {
             let roles = info.roles.iter().map(|role| role.as_str());
             query.role.as_ref().is_none_or(|wanted| info.roles.iter().any(|role| role.is_in(wanted)))
-                && query.finds(roles.chain([id.as_str(), &info.name, &info.user]))
+                && query.finds([id.as_str(), &info.name, &info.user].into_iter().chain(roles))
         });
         let rows = found.map(|view| {
             let key = match (column, MainAmounts::index(column)) {
