@@ -111,8 +111,20 @@ impl<I: Send + 'static, R> PendingRequests<I, R> {
     /// # Cancel safety
     /// As [`PendingRequests::request`].
     pub async fn try_request(&self, input: impl FnOnce(RequestId) -> I) -> Result<R, RequestError> {
+        self.try_request_from(None, input).await
+    }
+
+    /// Does the same for a request that occupies a place until the machine has received it.
+    ///
+    /// # Errors
+    /// See [`RequestError`].
+    pub async fn try_request_from(
+        &self,
+        place: crate::shell::InputPlace,
+        input: impl FnOnce(RequestId) -> I,
+    ) -> Result<R, RequestError> {
         let (pending, receiver) = self.register()?;
-        self.feeder.try_feed(input(pending.id)).map_err(|_| RequestError::MailboxFull)?;
+        self.feeder.try_feed_from(place, input(pending.id)).map_err(|_| RequestError::MailboxFull)?;
         receiver.await.map_err(|_| RequestError::Stopping)
     }
 

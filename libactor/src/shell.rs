@@ -41,6 +41,14 @@ pub trait Edge<M: Machine>: Sized + 'static {
         self.exited(pid)
     }
 
+    /// Called before the machine handles an input, for example to measure its time until [`Self::after_input`].
+    fn before_input(&mut self, input: &M::Input, now: Time) {
+        let _ = (input, now);
+    }
+
+    /// Called when the outputs of an input have been executed.
+    fn after_input(&mut self) {}
+
     /// Called at the end of each turn, for example to publish a snapshot.
     fn after(&mut self, machine: &M, now: Time) {
         let _ = (machine, now);
@@ -73,7 +81,14 @@ pub struct ShellHandle<I> {
 }
 
 /// An input from the same process.
-struct Feed<I>(I);
+struct Feed<I> {
+    input: I,
+    _place: InputPlace,
+}
+
+/// A value that is dropped when its input has been handled, such as a [`Turn`](crate::turns::Turn). So an input counts
+/// against its client even if that client has left.
+pub type InputPlace = Option<Box<dyn Send>>;
 
 impl<I: Send + 'static> ShellHandle<I> {
     fn new(me: Me) -> Self {
@@ -100,7 +115,7 @@ impl<I: Send + 'static> ShellHandle<I> {
     /// # Cancel safety
     /// If the future is dropped, nothing was fed.
     pub async fn feed(&self, input: I) -> Result<(), SendError> {
-        let sent = self.me.entry.mailbox.send(self.handler, Feed(input)).await;
+        let sent = self.me.entry.mailbox.send(self.handler, Feed { input, _place: None }).await;
         sent.map_err(|_| SendError::Stopped(self.me.pid().clone()))
     }
 
@@ -109,9 +124,19 @@ impl<I: Send + 'static> ShellHandle<I> {
     /// # Errors
     /// The mailbox is full, or the shell has stopped.
     pub fn try_feed(&self, input: I) -> Result<(), SendError> {
-        self.me.entry.mailbox.push(self.handler, Feed(input)).map_err(|rejected| match rejected {
-            Rejected::Full(_) => SendError::Full(self.me.pid().clone()),
-            Rejected::Closed => SendError::Stopped(self.me.pid().clone()),
+        self.try_feed_from(None, input)
+    }
+
+    /// Does the same for an input that occupies a place.
+    ///
+    /// # Errors
+    /// The mailbox is full, or the shell has stopped.
+    pub fn try_feed_from(&self, place: InputPlace, input: I) -> Result<(), SendError> {
+        self.me.entry.mailbox.push(self.handler, Feed { input, _place: place }).map_err(|rejected| {
+            match rejected {
+                Rejected::Full(_) => SendError::Full(self.me.pid().clone()),
+                Rejected::Closed => SendError::Stopped(self.me.pid().clone()),
+            }
         })
     }
 }
@@ -280,7 +305,7 @@ where
         }
     };
     let me = node.spawn_on_worker(name, naming, make, |all: &mut Install<Shell<M, E>>| {
-        all.local::<Feed<M::Input>>(|shell, Feed(input), _| shell.take(input));
+        all.local::<Feed<M::Input>>(|shell, Feed { input, _place }, _| shell.take(input));
         all.exited_with(|shell, pid, end, _| {
             let input = match end {
                 LinkEnd::Exited => shell.edge.exited(pid),
@@ -322,8 +347,10 @@ where
 
     fn take(&mut self, input: M::Input) {
         let now = self.now();
+        self.edge.before_input(&input, now);
         self.machine.handle(now, input, &mut self.out);
         self.execute();
+        self.edge.after_input();
     }
 
     fn execute(&mut self) {

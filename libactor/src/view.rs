@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use crate::ShellHandle;
+use crate::shell::InputPlace;
 use crate::sync::lock;
 
 /// Feeds inputs to a machine while its actor runs. Created before the actor, so that routes can use it.
@@ -41,7 +42,15 @@ impl<I: Send + 'static> Feeder<I> {
     /// # Errors
     /// The mailbox is full, or the actor does not run.
     pub fn try_feed(&self, input: I) -> Result<(), FeedError> {
-        self.shell()?.try_feed(input).map_err(|_| FeedError)
+        self.try_feed_from(None, input)
+    }
+
+    /// Does the same for an input that occupies a place.
+    ///
+    /// # Errors
+    /// The mailbox is full, or the actor does not run.
+    pub fn try_feed_from(&self, place: InputPlace, input: I) -> Result<(), FeedError> {
+        self.shell()?.try_feed_from(place, input).map_err(|_| FeedError)
     }
 
     /// Feeds an input, and waits if the mailbox is full.

@@ -96,6 +96,7 @@ pub(crate) fn start(begin: MachineStart<'_>) -> Result<RunningMachine, SpawnErro
         changes: Vec::new(),
         drivers: DriverQueues::default(),
         secret_budgets: SecretBudgets::default(),
+        measured: None,
         api: api.clone(),
         shell: None,
         whitelist,
@@ -158,6 +159,8 @@ struct MasterEdge {
     changes: Vec<Change>,
     drivers: DriverQueues,
     secret_budgets: SecretBudgets,
+    /// Present while the machine handles an input of a member.
+    measured: Option<MeasuredInput>,
     api: Arc<Api>,
     /// Set when the actor starts.
     shell: Option<ShellHandle<Input>>,
@@ -166,7 +169,22 @@ struct MasterEdge {
     watchers: Vec<JoinHandle<()>>,
 }
 
+/// An input whose time is charged to its sender.
+struct MeasuredInput {
+    sender: Subject,
+    started: Time,
+}
+
 impl MasterEdge {
+    /// Tells a native driver to abort.
+    fn abort_driver(&self, driver: Pid, reason: String) {
+        if let Some(shell) = &self.shell
+            && let Err(error) = shell.me().tell(&driver, Event::Error(reason))
+        {
+            self.undelivered(driver, &error, None);
+        }
+    }
+
     /// Sends an input to the machine, after those that are already waiting.
     fn report(&self, input: Input) {
         if let Some(shell) = self.shell.clone() {
@@ -310,6 +328,17 @@ impl Edge<Master> for MasterEdge {
         self.pass_exit(&pid.clone(), Input::Unresponsive { pid })
     }
 
+    fn before_input(&mut self, input: &Input, now: Time) {
+        let sender = input.client().filter(|client| self.api.time_shares.is_limited(client));
+        self.measured = sender.map(|sender| MeasuredInput { sender: sender.clone(), started: now });
+    }
+
+    fn after_input(&mut self) {
+        if let Some(MeasuredInput { sender, started }) = self.measured.take() {
+            self.api.time_shares.charge(&sender, started);
+        }
+    }
+
     fn after(&mut self, machine: &Master, now: Time) {
         if !self.operations.is_empty() {
             (self.propose)(std::mem::take(&mut self.operations));
@@ -333,13 +362,19 @@ impl Accept<SchedulerCall, Master> for MasterEdge {
 
     fn input_from(&mut self, from: Pid, identity: &Identity, call: SchedulerCall) -> Option<Input> {
         let subject = Subject::new(identity.role(), identity.principal());
+        let pause = self.api.time_shares.pause_of(&subject);
+        if pause > crate::edge::limits::MAX_DRIVER_PAUSE {
+            let reason = "The calls of this principal take too much of the master's time; send fewer at once";
+            self.abort_driver(from, reason.to_owned());
+            return None;
+        }
+        if !pause.is_zero() {
+            self.api.node.pause_messages(identity, from.address().ip(), pause);
+        }
         match rate_limits::pass_call(&self.api, Input::Scheduler { from: from.clone(), subject, call }) {
             Ok(input) => self.drivers.pass(&from, input?, &self.api.hooks),
             Err(exceeded) => {
-                if let Err(error) = self.shell.as_ref()?.me().tell(&from, Event::Error(exceeded.to_string()))
-                {
-                    self.undelivered(from, &error, None);
-                }
+                self.abort_driver(from, exceeded.to_string());
                 None
             }
         }

@@ -243,7 +243,8 @@ impl Inbound {
     async fn charge_frame(&mut self, length: usize) {
         if self.room.charged.is_none() {
             let bytes = length.clamp(SHARE_MESSAGE_BYTES / SHARE_MESSAGES, SHARE_MESSAGE_BYTES);
-            self.room.charged = self.wait_for_share("messages", SHARE_MESSAGE_BYTES, bytes as u32).await;
+            self.room.charged =
+                self.wait_for_share(super::shares::MESSAGES, SHARE_MESSAGE_BYTES, bytes as u32).await;
         }
     }
 

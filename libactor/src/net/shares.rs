@@ -2,12 +2,18 @@
 //! clients to shares.
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::limits::SHARE_CONNECTIONS;
+use crate::Identity;
+use crate::limits::{SHARE_CONNECTIONS, SHARE_MESSAGE_BYTES};
 use crate::sync::lock;
+
+/// The purpose of the permits for the messages that a share has in mailboxes.
+pub(super) const MESSAGES: &str = "messages";
 
 /// The shares that are in use.
 pub(crate) struct Shares {
@@ -49,6 +55,30 @@ impl Shares {
         charge.hold(charge.limit("connections", self.connections_of_one).try_acquire_owned().ok()?);
         charge.hold(self.connections.clone().try_acquire_owned().ok()?);
         Some(charge)
+    }
+}
+
+impl crate::Node {
+    /// Reads no messages of a client's [share](crate::security::Policy::share_of) for some time, so that TCP slows down
+    /// the client. Does nothing for a client without a share.
+    pub fn pause_messages(&self, identity: &Identity, source: IpAddr, pause: Duration) {
+        let Some(share) = self.security().policy().and_then(|policy| policy.share_of(identity, source))
+        else {
+            return;
+        };
+        let limit = self.connections().shares.empty_charge(share).limit(MESSAGES, SHARE_MESSAGE_BYTES);
+        let end = self.clock().sleep(pause);
+        crate::task::spawn(async move {
+            // Later messages wait behind this request, even before it is granted.
+            let occupy = async {
+                let _all = limit.acquire_many(SHARE_MESSAGE_BYTES as u32).await;
+                std::future::pending::<()>().await;
+            };
+            tokio::select! {
+                () = end => {}
+                () = occupy => {}
+            }
+        });
     }
 }
 

@@ -10,8 +10,29 @@ use protocol::FrameworkId;
 use protocol::messages::{Call, SchedulerCall};
 use protocol::wire::convert::{read_framework_labels, read_task_labels};
 
+use super::limits::MAX_CALL_ITEMS;
 use super::turn::Turn;
 use super::{Master, RejectionKind, RequestId, Response};
+
+/// Returns the length of the longest list whose entries each cause work or a reply. Reconciliations of tasks and gangs
+/// have their own limits.
+fn longest_list(call: &Call) -> usize {
+    if let Call::Accept { offer_ids, operations, .. } = call {
+        let items = operations.iter().map(|operation| operation.tasks().len().max(1)).sum();
+        offer_ids.len().max(items)
+    } else if let Call::Decline { offer_ids, .. }
+    | Call::AcceptInverseOffers { inverse_offer_ids: offer_ids, .. }
+    | Call::DeclineInverseOffers { inverse_offer_ids: offer_ids, .. } = call
+    {
+        offer_ids.len()
+    } else if let Call::Revive { roles } | Call::Suppress { roles } = call {
+        roles.len()
+    } else if let Call::ReconcileOperations { operations } = call {
+        operations.len()
+    } else {
+        0
+    }
+}
 
 impl Master {
     /// Handles a call from the actor of a scheduler, or a subscription on a stream.
@@ -112,6 +133,11 @@ impl Master {
     ) -> Option<Response> {
         if let Some(framework) = self.frameworks.get_mut(&id) {
             framework.counters.call(&call);
+        }
+        if longest_list(&call) > MAX_CALL_ITEMS {
+            let reason =
+                format!("A list in a call can have at most {MAX_CALL_ITEMS} entries; split the call");
+            return Some(Response::Rejected(RejectionKind::Invalid, reason));
         }
         match call {
             Call::Subscribe { .. } => {

@@ -70,6 +70,21 @@ pub enum Input {
     Inspect,
 }
 
+impl Input {
+    /// Returns the scheduler or the HTTP client that has sent the input, if the input names one.
+    pub fn client(&self) -> Option<&Subject> {
+        if let Self::Scheduler { subject, .. }
+        | Self::Call { subject, .. }
+        | Self::Operator { subject, .. }
+        | Self::Explain { subject, .. }
+        | Self::ReadFeed { subject, .. } = self
+        {
+            return Some(subject);
+        }
+        None
+    }
+}
+
 /// Identifies an operation that the master has sent to the registry. Tickets are numbered from zero, in the
 /// order of [`Output::Apply`](super::Output::Apply).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

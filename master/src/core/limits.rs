@@ -55,6 +55,8 @@ pub const MAX_FRAMEWORKS: usize = 100_000;
 pub const MAX_IDLE_DESCRIPTION_BYTES: usize = 16 << 20;
 /// Agents that are registered, arriving or recovered. As many as Mesos's registry holds.
 pub const MAX_AGENTS: usize = 102_400;
+/// Entries of a list in a call of a scheduler, which may decline an offer of each agent. Not in Mesos.
+pub const MAX_CALL_ITEMS: usize = MAX_AGENTS;
 /// Tasks of one framework and owner whose termination it has not acknowledged. Not in Mesos.
 pub const MAX_TASKS_PER_FRAMEWORK: usize = 1_000_000;
 /// Operations on the resources of an agent that are pending or unacknowledged. Not in Mesos.

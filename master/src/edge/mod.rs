@@ -24,7 +24,7 @@ pub(crate) mod hook;
 pub(crate) mod hosted_allocator;
 pub(crate) mod leader;
 pub(crate) mod libprocess;
-mod limits;
+pub(crate) mod limits;
 mod messages;
 pub(crate) mod metrics;
 pub(crate) mod mirror;
@@ -162,8 +162,8 @@ pub(crate) struct Api {
     pub(crate) throttle: Mutex<CallThrottle>,
     /// The changes of members that each manager of teams has requested.
     pub(crate) member_changes: Mutex<RateBudgets<String>>,
-    /// The time for explanations, each of which inspects all agents.
-    pub(crate) explanations: access::TimeShares,
+    /// The machine's time for the calls and requests of each member.
+    pub(crate) time_shares: ::access::TimeShares,
     pub(crate) hooks: Hooks,
     pub(crate) replica: Arc<ReplicaRequests>,
     pub(crate) policy: SharedPolicy,
@@ -201,7 +201,11 @@ impl Api {
             rate_limits: site.rate_limits.clone(),
             throttle: Mutex::default(),
             member_changes: Mutex::default(),
-            explanations: access::TimeShares::new(node.clock().clone(), policy.clone(), 1),
+            time_shares: ::access::TimeShares::new(
+                node.clock().clone(),
+                policy.clone(),
+                limits::MEMBER_INPUTS,
+            ),
             web: site.web.clone(),
             hooks,
             files: site.files.clone(),
@@ -220,7 +224,25 @@ impl Api {
 
     /// Sends a request to the machine and waits for its response.
     pub(crate) async fn request(&self, input: impl FnOnce(RequestId) -> Input) -> Response {
-        let answer = self.requests.try_request(input).await;
+        self.request_from(None, input).await
+    }
+
+    /// Does the same in the turn of a client, whom the input names too.
+    pub(crate) async fn request_for(
+        &self,
+        subject: ::access::Subject,
+        input: impl FnOnce(RequestId, ::access::Subject) -> Input,
+    ) -> Response {
+        let place = self.time_shares.acquire_if_limited(&subject).await;
+        self.request_from(place, |request_id| input(request_id, subject)).await
+    }
+
+    async fn request_from(
+        &self,
+        place: libactor::shell::InputPlace,
+        input: impl FnOnce(RequestId) -> Input,
+    ) -> Response {
+        let answer = self.requests.try_request_from(place, input).await;
         answer.unwrap_or_else(|error| {
             Response::Rejected(RejectionKind::Unavailable, unavailable_reason(error).to_owned())
         })

@@ -43,6 +43,13 @@ fn call_with_too_many_operations_applies_none() {
 }
 
 #[test]
+fn call_with_an_endless_list_is_ignored() {
+    let mut script = ready();
+    let tasks = many(102_401, |number| format!("t{number}@S0{{cpus:0.001}}"));
+    assert_eq!(script.feed(&format!("s1 0000 accept O0 {tasks}")), Ok(vec![]));
+}
+
+#[test]
 fn group_with_too_many_tasks_is_rejected() {
     let mut script = ready();
     let tasks = many(1_001, |number| format!("t{number}@S0{{cpus:0.001}}"));

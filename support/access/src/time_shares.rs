@@ -6,6 +6,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use libactor::shell::InputPlace;
 use libactor::sync::lock;
 use libactor::turns::{Turn, Turns};
 use libactor::{Clock, Time};
@@ -38,19 +39,34 @@ impl TimeShares {
         subject.principal.as_ref().filter(|_| !subject.is_admin() && self.policy.current().separates_teams())
     }
 
+    /// Reports whether the time of a client is limited.
+    pub fn is_limited(&self, subject: &Subject) -> bool {
+        self.member(subject).is_some()
+    }
+
+    /// Returns the time until a client has no longer used more than its share.
+    pub fn pause_of(&self, subject: &Subject) -> Duration {
+        let Some(member) = self.member(subject) else { return Duration::ZERO };
+        let debt = lock(&self.budgets).debt(member, self.clock.now().since(Time::default()));
+        debt.saturating_sub(CLIENT_TIME_BURST * CLIENT_TIME_DIVISOR)
+    }
+
     /// Waits until a client has a place, and has not used more than its share. Cancel safe.
     pub async fn acquire(&self, subject: &Subject) -> Turn<Option<String>> {
         loop {
             let place = self.turns.acquire(subject.principal.clone()).await;
-            let Some(member) = self.member(subject) else { return place };
-            let debt = lock(&self.budgets).debt(member, self.clock.now().since(Time::default()));
-            let pause = debt.saturating_sub(CLIENT_TIME_BURST * CLIENT_TIME_DIVISOR);
+            let pause = self.pause_of(subject);
             if pause.is_zero() {
                 return place;
             }
             drop(place);
             self.clock.sleep(pause).await;
         }
+    }
+
+    /// Does the same for a client whose time is limited. Other clients need no place. Cancel safe.
+    pub async fn acquire_if_limited(&self, subject: &Subject) -> InputPlace {
+        if self.is_limited(subject) { Some(Box::new(self.acquire(subject).await)) } else { None }
     }
 
     /// Charges the time from `started` until now to a client.

@@ -56,6 +56,9 @@ impl Agent {
             return self.operation_completed(now, result, out);
         }
         self.volume_changes.start_next(&self.workloads, out);
+        if let ResourceChange::Destroy { volumes } = &change {
+            self.shorten_grace_of_users(now, volumes);
+        }
     }
 
     /// Changes the total resources of the agent, unless the change concerns resources that are in use.

@@ -33,7 +33,10 @@ pub(crate) async fn confirm_recovery(
 ) -> Result<Json<Empty>, Failure> {
     let subject = subject(&original);
     let request = OperatorRequest::ConfirmRecovery(choice);
-    match api.request(|request_id| Input::Operator { request_id, subject, request }).await {
+    match api
+        .request_for(subject, |request_id, subject| Input::Operator { request_id, subject, request })
+        .await
+    {
         Response::Done => Ok(Json(Empty {})),
         other => Err(responses::respond(other).into()),
     }

@@ -120,7 +120,14 @@ impl MasterWire {
             self.api.node.clock().sleep(QUEUE_PAUSE).await;
         }
         self.api.hooks.decorate_input(&mut input).await;
-        self.feed(input).await;
+        if let Input::Scheduler { subject, .. } = &input
+            && let Some(place) = self.api.time_shares.acquire_if_limited(subject).await
+        {
+            // The mailbox has room, so an error means that the term is over.
+            let _ = self.api.feeder.try_feed_from(Some(place), input);
+        } else {
+            self.feed(input).await;
+        }
         Ok(())
     }
 

@@ -205,5 +205,8 @@ fn drain(call: DrainAgent) -> Result<OperatorRequest, InvalidCall> {
 
 /// Sends a change to the machine and returns its response.
 pub(crate) async fn request_change(api: &Api, subject: Subject, request: OperatorRequest) -> HttpResponse {
-    responses::respond(api.request(|request_id| Input::Operator { request_id, subject, request }).await)
+    responses::respond(
+        api.request_for(subject, |request_id, subject| Input::Operator { request_id, subject, request })
+            .await,
+    )
 }

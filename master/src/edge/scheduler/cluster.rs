@@ -22,7 +22,8 @@ pub(crate) async fn cluster_changes(
     Query(query): Query<ClusterQuery>,
 ) -> Result<Json<ClusterUpdate>, Failure> {
     let subject = subject(&request);
-    match api.request(|request_id| Input::ReadFeed { request_id, subject, query }).await {
+    match api.request_for(subject, |request_id, subject| Input::ReadFeed { request_id, subject, query }).await
+    {
         Response::Cluster(changes) => Ok(Json(*changes)),
         other => Err(responses::respond(other).into()),
     }

@@ -37,18 +37,10 @@ pub(crate) async fn explain(
     let question =
         Question { about: query.about, role: query.role.map(Role::from), needed: needed.unwrap_or_default() };
     let subject = subject(&request);
-    let turn = api.explanations.acquire(&subject).await;
-    // A client that leaves must neither free its place early nor escape the charge.
-    let answered = libactor::task::spawn(async move {
-        let _turn = turn;
-        let started = api.node.clock().now();
-        let input = |request_id| Input::Explain { request_id, subject: subject.clone(), question };
-        let response = api.request(input).await;
-        api.explanations.charge(&subject, started);
-        response
-    });
-    let stopping = |_| ApiError::new(ErrorCode::Unavailable, "The master is stopping");
-    match answered.await.map_err(stopping)? {
+    match api
+        .request_for(subject, |request_id, subject| Input::Explain { request_id, subject, question })
+        .await
+    {
         Response::Explained(explanations) => Ok(Json(OfferExplanations { explanations })),
         // An unknown name is the only question that the machine considers invalid.
         Response::Rejected(RejectionKind::Invalid, reason) => {

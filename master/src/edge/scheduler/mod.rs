@@ -61,7 +61,7 @@ pub(crate) async fn respond(api: Arc<Api>, request: HttpRequest) -> HttpResponse
             }
             let context = EventContext::of(&framework);
             let call = Call::Subscribe { framework, suppressed_roles, offer_constraints };
-            subscribe(&api, &request, context, SchedulerCall { framework_id, call })
+            subscribe(&api, &request, context, SchedulerCall { framework_id, call }).await
         }
         Ok((Some(framework_id), call)) => ask(&api, &request, framework_id, call).await,
         Ok((None, _)) => invalid("Expecting 'framework_id' to be present"),
@@ -94,7 +94,14 @@ async fn ask(api: &Api, request: &HttpRequest, framework_id: FrameworkId, mut ca
     let answer = {
         let subject = subject(request);
         api.hooks.decorate(&subject, Some(&framework_id), &mut call).await;
-        api.request(|request_id| Input::Call { request_id, subject, framework_id, stream_id, call }).await
+        api.request_for(subject, |request_id, subject| Input::Call {
+            request_id,
+            subject,
+            framework_id,
+            stream_id,
+            call,
+        })
+        .await
     };
     if let (Response::Done, Some((id, context))) = (&answer, update) {
         api.streams.update_encoder(&id, |encoder| encoder.context = context);
@@ -103,14 +110,21 @@ async fn ask(api: &Api, request: &HttpRequest, framework_id: FrameworkId, mut ca
 }
 
 /// Opens a stream, on which the machine responds.
-fn subscribe(api: &Api, request: &HttpRequest, context: EventContext, call: SchedulerCall) -> HttpResponse {
+async fn subscribe(
+    api: &Api,
+    request: &HttpRequest,
+    context: EventContext,
+    call: SchedulerCall,
+) -> HttpResponse {
+    let subject = subject(request);
+    let place = api.time_shares.acquire_if_limited(&subject).await;
     let (format, opened) = match open(api, request, context) {
         Ok(opened) => opened,
         Err(rejection) => return reject(rejection),
     };
     if api
         .feeder
-        .try_feed(Input::Scheduler { from: opened.pid().clone(), subject: subject(request), call })
+        .try_feed_from(place, Input::Scheduler { from: opened.pid().clone(), subject, call })
         .is_err()
     {
         return unavailable();

@@ -64,16 +64,30 @@ fn sum_subtrees(own: BTreeMap<Role, RoleView>) -> BTreeMap<Role, RoleView> {
     for (role, view) in own {
         let consumed =
             view.used.filtered(|one| one.reservations.is_empty() && !one.revocable) + view.reserved.clone();
+        let [used, offered, reserved, consumed] =
+            [&view.used, &view.offered, &view.reserved, &consumed].map(amounts);
         for ancestor in role.with_ancestors() {
             let sum = sums.entry(ancestor).or_default();
-            sum.used += &view.used;
-            sum.offered += &view.offered;
-            sum.reserved += &view.reserved;
+            sum.used += &used;
+            sum.offered += &offered;
+            sum.reserved += &reserved;
             sum.consumed += &consumed;
         }
         sums.entry(role).or_default().frameworks = view.frameworks;
     }
     sums
+}
+
+/// Returns resources without the labels of their reservations, which each ancestor of a role would copy.
+fn amounts(resources: &Resources) -> Resources {
+    let without_labels = |resource: &protocol::Resource| {
+        let mut resource = resource.clone();
+        for reservation in &mut resource.reservations {
+            reservation.labels = Vec::new();
+        }
+        resource
+    };
+    resources.iter().map(without_labels).collect()
 }
 
 /// Returns the weight of a role.

@@ -72,6 +72,7 @@ fn clear(root: &TaskDir, should_continue: &mut dyn FnMut() -> bool) -> io::Resul
         should_continue,
         until_check: CHECK_INTERVAL,
         moved: 0,
+        next_name: 0,
         failed: None,
     };
     loop {
@@ -99,6 +100,8 @@ struct Remover<'a> {
     until_check: usize,
     /// Number of directories that were moved up.
     moved: u64,
+    /// The number in the latest name for such a directory.
+    next_name: u64,
     failed: Option<io::Error>,
 }
 
@@ -145,7 +148,15 @@ impl Remover<'_> {
     }
 
     fn move_up(&mut self, parent: &TaskDir, name: &OsStr) -> io::Result<()> {
-        fs::renameat(parent, name, self.root, format!(".meseta-removed-{}", self.moved))?;
+        loop {
+            self.next_name += 1;
+            match fs::renameat(parent, name, self.root, format!(".meseta-removed-{}", self.next_name)) {
+                Ok(()) => break,
+                // A task may have taken the name, even for an ancestor of this directory.
+                Err(Errno::EXIST | Errno::NOTEMPTY | Errno::NOTDIR) => self.check_stop()?,
+                Err(error) => return Err(error.into()),
+            }
+        }
         // A failed move is not counted, because the caller would repeat it without end.
         self.moved += 1;
         Ok(())
@@ -205,6 +216,16 @@ mod tests {
         assert!(!run.exists() && dir.path().join("beside/file").exists());
         assert!(checks >= 3);
         remove_tree(&run, &mut || true).unwrap();
+    }
+
+    #[test]
+    fn task_cannot_protect_a_tree_by_taking_the_names_for_deep_directories() {
+        let (_dir, run) = test_dir();
+        for number in 0..4 {
+            fs::create_dir_all(run.join(format!(".meseta-removed-{number}/{}", "d/".repeat(40)))).unwrap();
+        }
+        remove_tree(&run, &mut || true).unwrap();
+        assert!(!run.exists());
     }
 
     #[test]
