@@ -135,3 +135,33 @@ async fn unanswered_requests_delay_only_the_messages_of_their_sender() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn paused_client_waits_for_the_end_of_its_pause_and_delays_no_other() {
+    local(async {
+        let clock = libactor::Clock::manual(libactor::Time::default());
+        let security = Security::closed(Arc::new(SharePerLogin), None, None);
+        let node =
+            Node::bind(NodeConfig { security, clock: clock.clone(), ..NodeConfig::default() }).await.unwrap();
+        let (doubler, _events) = witness(&node, "doubler");
+        let mallory = bind(Security::with_login("mallory".to_owned())).await;
+        let alice = bind(Security::with_login("alice".to_owned())).await;
+        assert_eq!(mallory.ask(&doubler, Double(1), DAY).await.unwrap(), 2);
+        let pause = std::time::Duration::from_secs(1);
+        node.pause_messages(
+            &Identity::verified("user", Some("mallory".to_owned())),
+            node.address().ip(),
+            pause,
+        );
+        assert_eq!(alice.ask(&doubler, Double(1), DAY).await.unwrap(), 2);
+        let target = doubler.clone();
+        let delayed = tokio::task::spawn_local(async move { mallory.ask(&target, Double(2), DAY).await });
+        for number in 0..20 {
+            assert_eq!(alice.ask(&doubler, Double(number), DAY).await.unwrap(), 2 * number);
+        }
+        assert!(!delayed.is_finished());
+        clock.advance(pause);
+        assert_eq!(delayed.await.unwrap().unwrap(), 4);
+    })
+    .await;
+}
