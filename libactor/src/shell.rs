@@ -115,7 +115,15 @@ impl<I: Send + 'static> ShellHandle<I> {
     /// # Cancel safety
     /// If the future is dropped, nothing was fed.
     pub async fn feed(&self, input: I) -> Result<(), SendError> {
-        let sent = self.me.entry.mailbox.send(self.handler, Feed { input, _place: None }).await;
+        self.feed_from(None, input).await
+    }
+
+    /// Does the same for an input that occupies a place.
+    ///
+    /// # Errors
+    /// The shell has stopped.
+    pub async fn feed_from(&self, place: InputPlace, input: I) -> Result<(), SendError> {
+        let sent = self.me.entry.mailbox.send(self.handler, Feed { input, _place: place }).await;
         sent.map_err(|_| SendError::Stopped(self.me.pid().clone()))
     }
 

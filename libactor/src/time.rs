@@ -156,6 +156,13 @@ impl<K: Ord + Clone> Timers<K> {
         self.at.insert(key, slot);
     }
 
+    /// Sets the timer of a key, unless it is set to an earlier time.
+    pub fn set_at_latest(&mut self, key: K, at: Time) {
+        if self.at.get(&key).is_none_or(|(due, _)| at < *due) {
+            self.set(key, at);
+        }
+    }
+
     /// Removes the timer of a key. Returns whether it was set.
     pub fn cancel(&mut self, key: &K) -> bool {
         match self.at.remove(key) {

@@ -61,8 +61,16 @@ impl<I: Send + 'static> Feeder<I> {
     /// # Cancel safety
     /// If the future is dropped, nothing was fed.
     pub async fn feed(&self, input: I) -> Result<(), FeedError> {
+        self.feed_from(None, input).await
+    }
+
+    /// Does the same for an input that occupies a place.
+    ///
+    /// # Errors
+    /// The actor does not run.
+    pub async fn feed_from(&self, place: InputPlace, input: I) -> Result<(), FeedError> {
         let shell = self.shell()?;
-        shell.feed(input).await.map_err(|_| FeedError)
+        shell.feed_from(place, input).await.map_err(|_| FeedError)
     }
 
     fn shell(&self) -> Result<ShellHandle<I>, FeedError> {

@@ -7,7 +7,7 @@ use access::{Action, ActionKind, Subject, decide};
 use libactor::shell::{self, Accept, Edge, ShellHandle};
 use libactor::sync::lock;
 use libactor::{Identity, Me, Pid, SpawnError, Time};
-use protocol::messages::{AgentCall, Event, SchedulerCall};
+use protocol::messages::{AgentCall, Call, Event, SchedulerCall};
 use protocol::{Reason, TaskState};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -267,7 +267,7 @@ impl Edge<Master> for MasterEdge {
                     self.wire.send_to_scheduler(&to, &event)
                 } else {
                     if matches!(event, Event::Subscribed { .. }) {
-                        self.drivers.open(&to, &self.api.hooks, &self.api.feeder);
+                        self.drivers.open(&to, &self.api);
                     }
                     me.tell(&to, event)
                 };
@@ -364,9 +364,20 @@ impl Accept<SchedulerCall, Master> for MasterEdge {
         let subject = Subject::new(identity.role(), identity.principal());
         let pause = self.api.time_shares.pause_of(&subject);
         if pause > crate::edge::limits::MAX_DRIVER_PAUSE {
-            let reason = "The calls of this principal take too much of the master's time; send fewer at once";
-            self.abort_driver(from, reason.to_owned());
-            return None;
+            // These calls are small but expensive. Drivers repeat subscriptions, and frameworks repeat reconciliations.
+            if matches!(
+                call.call,
+                Call::Subscribe { .. } | Call::Reconcile { .. } | Call::ReconcileOperations { .. }
+            ) {
+                tracing::debug!(%from, "call dropped: its principal has used its share of the master's time");
+                return None;
+            }
+            if matches!(call.call, Call::UpdateFramework { .. } | Call::Request { .. }) {
+                let reason =
+                    "The calls of this principal take too much of the master's time; send fewer at once";
+                self.abort_driver(from, reason.to_owned());
+                return None;
+            }
         }
         if !pause.is_zero() {
             self.api.node.pause_messages(identity, from.address().ip(), pause);

@@ -395,6 +395,23 @@ mod tests {
     }
 
     #[test]
+    fn executor_that_ignores_its_shutdown_does_not_hold_up_the_erasure_of_volumes() {
+        let mut harness = Harness::new();
+        let container_id = launch(&mut harness, "bob", "t", 1);
+        let volume: protocol::Resources = "disk(r)[v:p]:10".parse().unwrap();
+        let agent = &mut harness.agent;
+        agent.workloads.executor_mut(&container_id).unwrap().volumes = volume.clone();
+        let timer = crate::core::parts::Timer::DestroyContainer(container_id);
+        let grace = agent.config.executor_shutdown_grace_period;
+        agent.timers = Default::default();
+        agent.timers.set(timer.clone(), Time::default() + grace * 1000);
+        for now in [Time::default(), Time::default() + grace / 2] {
+            agent.shorten_grace_of_users(now, &volume);
+        }
+        assert_eq!(agent.timers.pop(Time::default() + grace), Some(timer));
+    }
+
+    #[test]
     fn subscription_with_too_many_updates_ends_its_executor() {
         let mut harness = Harness::new();
         let container_id = launch(&mut harness, "bob", "t", 1);

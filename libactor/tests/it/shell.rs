@@ -254,3 +254,38 @@ async fn replacement_leaves_no_gap_without_an_actor() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn place_of_an_input_is_released_after_the_edge_has_seen_its_end() {
+    struct Steps(mpsc::Sender<&'static str>);
+    impl Edge<Tally> for Steps {
+        fn before_input(&mut self, _: &u64, _: Time) {
+            self.0.try_send("before").unwrap();
+        }
+        fn execute(&mut self, _: u64, _: &Me) {
+            self.0.try_send("output").unwrap();
+        }
+        fn after_input(&mut self) {
+            self.0.try_send("after").unwrap();
+        }
+        fn exited(&mut self, _: Pid) -> Option<u64> {
+            None
+        }
+    }
+    struct Place(mpsc::Sender<&'static str>);
+    impl Drop for Place {
+        fn drop(&mut self) {
+            self.0.try_send("released").unwrap();
+        }
+    }
+    local(async {
+        let node = node().await;
+        let (sender, mut steps) = mpsc::channel(4);
+        let (_, handle) = shell::spawn(&node, "tally", Tally(0), Steps(sender.clone()), |_| {}).unwrap();
+        handle.try_feed_from(Some(Box::new(Place(sender))), 1).unwrap();
+        for expected in ["before", "output", "after", "released"] {
+            assert_eq!(steps.recv().await, Some(expected));
+        }
+    })
+    .await;
+}

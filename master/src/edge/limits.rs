@@ -13,6 +13,6 @@ pub(crate) const MAX_HOOK_ITEMS: usize = 100;
 pub(crate) const MAX_CALLS_BEHIND_HOOKS: usize = 16_384;
 /// Number of the members' calls and requests that wait in the mailbox of the machine. Not in Mesos.
 pub(crate) const MEMBER_INPUTS: usize = 8;
-/// Longest pause of a member's native driver. If the calls that had arrived before it cause a longer one, the driver is
-/// aborted. Not in Mesos.
+/// Pause of a member's native driver above which the master refuses the expensive calls that had arrived before the pause.
+/// Not in Mesos.
 pub(crate) const MAX_DRIVER_PAUSE: std::time::Duration = std::time::Duration::from_secs(16);

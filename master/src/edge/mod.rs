@@ -237,6 +237,15 @@ impl Api {
         self.request_from(place, |request_id| input(request_id, subject)).await
     }
 
+    /// Feeds an input in the turn of its client, and waits if the mailbox is full.
+    pub(crate) async fn feed_in_turn(&self, input: Input) -> Result<(), libactor::FeedError> {
+        let place = match input.client() {
+            Some(client) => self.time_shares.acquire_if_limited(client).await,
+            None => None,
+        };
+        self.feeder.feed_from(place, input).await
+    }
+
     async fn request_from(
         &self,
         place: libactor::shell::InputPlace,

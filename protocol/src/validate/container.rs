@@ -77,9 +77,10 @@ fn volume(volume: &v1::Volume) -> Result<(), Invalid> {
     if !is_set {
         return Err(Invalid(missing.to_owned()));
     }
-    let path =
-        source_info.sandbox_path.as_ref().filter(|_| source_info.r#type() == source::Type::SandboxPath);
-    match path.map(|sandbox| sandbox.path.as_str()) {
+    if source_info.sandbox_path.is_some() && source_info.r#type() != source::Type::SandboxPath {
+        return Err(Invalid("'sandbox_path' needs the type SANDBOX_PATH".to_owned()));
+    }
+    match source_info.sandbox_path.as_ref().map(|sandbox| sandbox.path.as_str()) {
         Some(path) if path.starts_with('/') || path.split('/').any(|part| part == "..") => {
             Err(Invalid(format!("The path '{}' must be one within the sandbox, without '..'", excerpt(path))))
         }
@@ -144,6 +145,13 @@ mod tests {
         assert!(shared(MAX_VOLUME_PATH_LEVELS + 1).unwrap().contains("32 levels"));
         let on_host = volume(&format!(r#", "host_path": "{}""#, "a/".repeat(100)));
         assert!(error_for(&on_host).unwrap().contains("32 levels"));
+    }
+
+    #[test]
+    fn volume_of_another_type_cannot_name_the_root_of_its_parent() {
+        let paths = r#""host_path": {"path": "x"}, "sandbox_path": {"type": "PARENT", "path": "/"}"#;
+        let error = error_for(&source(&format!(r#""type": "HOST_PATH", {paths}"#))).unwrap();
+        assert!(error.contains("needs the type SANDBOX_PATH"), "{error}");
     }
 
     #[test]

@@ -30,7 +30,8 @@ pub(super) fn prepare(
 ) -> Result<(PathBuf, PathBuf), VolumeSetupError> {
     let sandbox = parent_sandbox(container).ok_or(VolumeSetupError::NoParent)?;
     let below: PathBuf = Path::new(path).components().filter(|part| *part != Component::CurDir).collect();
-    if below.as_os_str().is_empty() || below.starts_with(CONTAINERS) {
+    let is_plain = below.components().all(|part| matches!(part, Component::Normal(_)));
+    if !is_plain || below.as_os_str().is_empty() || below.starts_with(CONTAINERS) {
         return Err(VolumeSetupError::OutsideParent);
     }
     let create = |below: &Path, mode| {

@@ -193,6 +193,7 @@ fn clone_from_parent(
         let path_fd = as_user(user, || match path.strip_prefix(sandbox) {
             // The path may be new in a volume of the parent.
             Ok(below) => TaskDir::open_trusted(sandbox)?.resolve(below, Create::Directories),
+            Err(_) if request.rejects_links => TaskFile::locate(path),
             Err(_) => files::locate(path),
         })?;
         let path_fd = open_subpath(request, path_fd, user)?;

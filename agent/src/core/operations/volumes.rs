@@ -81,14 +81,13 @@ impl Agent {
 
     /// Gives the terminating executors with these volumes only the agent's grace period, if their teams are limited. The
     /// erasure waits for them, and the volumes of all teams wait for the erasure.
-    pub(super) fn shorten_grace_of_users(&mut self, now: Time, volumes: &Resources) {
+    pub(in crate::core) fn shorten_grace_of_users(&mut self, now: Time, volumes: &Resources) {
         let grace = self.config.executor_shutdown_grace_period;
-        let slow = self.executors_with(volumes).filter(|executor| {
-            executor.info.shutdown_grace_period.is_some_and(|own| own > grace)
-                && self.is_limited(&self.team_of_container(&executor.container_id))
-        });
+        let is_limited =
+            |executor: &&Executor| self.is_limited(&self.team_of_container(&executor.container_id));
+        let slow = self.executors_with(volumes).filter(is_limited);
         for container_id in Vec::from_iter(slow.map(|executor| executor.container_id.clone())) {
-            self.timers.set(crate::core::parts::Timer::DestroyContainer(container_id), now + grace);
+            self.timers.set_at_latest(crate::core::parts::Timer::DestroyContainer(container_id), now + grace);
         }
     }
 

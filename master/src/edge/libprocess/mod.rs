@@ -97,7 +97,7 @@ impl MasterWire {
 
     async fn feed(&self, input: Input) {
         // An error means that the term has not begun or is over. Peers repeat their registrations.
-        let _ = self.api.feeder.feed(input).await;
+        let _ = self.api.feed_in_turn(input).await;
     }
 
     async fn receive_from_scheduler(&self, message: &ReceivedMessage) -> Result<(), DropReason> {
@@ -120,14 +120,7 @@ impl MasterWire {
             self.api.node.clock().sleep(QUEUE_PAUSE).await;
         }
         self.api.hooks.decorate_input(&mut input).await;
-        if let Input::Scheduler { subject, .. } = &input
-            && let Some(place) = self.api.time_shares.acquire_if_limited(subject).await
-        {
-            // The mailbox has room, so an error means that the term is over.
-            let _ = self.api.feeder.try_feed_from(Some(place), input);
-        } else {
-            self.feed(input).await;
-        }
+        self.feed(input).await;
         Ok(())
     }
 

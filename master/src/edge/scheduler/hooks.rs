@@ -19,10 +19,11 @@ use tokio::sync::mpsc;
 
 use super::launch_review::{LaunchInput, ReviewedTask};
 use crate::core::{Change, Input, Master};
+use crate::edge::Api;
 use crate::edge::admin::external_secrets::ExternalSecrets;
 use crate::edge::hook::{Hook, HookError};
 use crate::edge::limits::{MAX_CALLS_BEHIND_HOOKS, MAX_HOOK_ITEMS, MAX_RUNNING_HOOKS};
-use crate::edge::view::{Feeder, View};
+use crate::edge::view::View;
 
 /// The input of the event `agents_removed`.
 #[derive(Serialize)]
@@ -186,18 +187,17 @@ pub(crate) struct DriverQueues(BTreeMap<Pid, mpsc::Sender<Input>>);
 
 impl DriverQueues {
     /// Creates the queue of a driver, before it gets its first offer.
-    pub(crate) fn open(&mut self, driver: &Pid, hooks: &Hooks, feeder: &Arc<Feeder>) {
-        if !hooks.delay_launches() || self.0.contains_key(driver) {
+    pub(crate) fn open(&mut self, driver: &Pid, api: &Arc<Api>) {
+        if !api.hooks.delay_launches() || self.0.contains_key(driver) {
             return;
         }
         let (sender, mut inputs) = mpsc::channel(MAX_CALLS_BEHIND_HOOKS);
         self.0.insert(driver.clone(), sender);
-        let hooks = hooks.clone();
-        let feeder = feeder.clone();
+        let api = api.clone();
         libactor::task::spawn(async move {
             while let Some(mut input) = inputs.recv().await {
-                hooks.decorate_input(&mut input).await;
-                if feeder.feed(input).await.is_err() {
+                api.hooks.decorate_input(&mut input).await;
+                if api.feed_in_turn(input).await.is_err() {
                     return;
                 }
             }
