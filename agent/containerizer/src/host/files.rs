@@ -10,7 +10,7 @@
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use linux::if_present;
@@ -33,6 +33,41 @@ pub(crate) fn create_private(path: &Path) -> io::Result<()> {
 pub(crate) fn locate(path: &Path) -> io::Result<TaskFile> {
     let file = File::options().read(true).custom_flags(nix::libc::O_PATH).open(path)?;
     Ok(OwnedFd::from(file).into())
+}
+
+/// Replaces the links at the start of an absolute path by their targets, as far as only root can change the directories.
+pub(crate) fn resolve_links_of_root(path: &Path) -> PathBuf {
+    /// Source: `MAXSYMLINKS` of Linux.
+    const MAX_LINKS: usize = 40;
+    let mut path = path.to_owned();
+    for _ in 0..MAX_LINKS {
+        match resolve_first_link(&path) {
+            Some(resolved) => path = resolved,
+            None => break,
+        }
+    }
+    path
+}
+
+/// Returns `None` if the path has no link before it leaves the directories of root.
+fn resolve_first_link(path: &Path) -> Option<PathBuf> {
+    let mut directory = PathBuf::from("/");
+    let mut rest = path.strip_prefix("/").ok()?.iter();
+    loop {
+        let status = fs::symlink_metadata(&directory).ok()?;
+        if status.uid() != 0 || status.mode() & 0o022 != 0 {
+            return None;
+        }
+        let name = rest.next()?;
+        if name == ".." {
+            directory.pop();
+            return Some(directory.iter().chain(rest).collect());
+        }
+        if let Ok(target) = fs::read_link(directory.join(name)) {
+            return Some(directory.join(target).iter().chain(rest).collect());
+        }
+        directory.push(name);
+    }
 }
 
 /// Removes a file, or a directory whose contents a task may control. A missing path is not an error.
@@ -85,4 +120,20 @@ pub(crate) fn with_executor_socket<T>(
 
 pub(crate) fn executor_socket() -> String {
     format!("executor-{}", libactor::pipe::VERSION)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_links_in_the_directories_of_root_are_resolved() {
+        let own = PathBuf::from(format!("/proc/{}/status", std::process::id()));
+        assert_eq!(resolve_links_of_root(Path::new("/proc/sys/../self/status")), own);
+        let open = tempfile::tempdir().unwrap();
+        fs::set_permissions(open.path(), std::os::unix::fs::PermissionsExt::from_mode(0o777)).unwrap();
+        let link = fs::canonicalize(open.path()).unwrap().join("link");
+        std::os::unix::fs::symlink("/", &link).unwrap();
+        assert_eq!(resolve_links_of_root(&link), link);
+    }
 }

@@ -218,7 +218,7 @@ impl Provisioner {
             return Ok(());
         }
         if let Some(container) = provision.docker.as_mut().filter(|_| !spec.team.is_default()) {
-            container.separate_network(&provision.info)?;
+            container.separate(&provision.info)?;
         }
         spec.environment.push(("MESOS_CONTAINER_NAME".into(), container_name(&host_id)));
         Ok(())

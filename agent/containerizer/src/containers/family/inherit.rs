@@ -311,8 +311,7 @@ fn share_volumes(plan: &mut LaunchPlan, sandbox: &Path, parent_sandbox: &Path, v
         let position =
             plan.mounts.iter().position(|own| own.target.starts_with(&target)).unwrap_or(plan.mounts.len());
         // The parent could point a link of its own at any part of the host, which an image needs a grant to see.
-        let is_of_system = source.starts_with("/etc") || source == Path::new(SHARED_MEMORY);
-        let rejects_links = plan.root.is_some() && !is_of_system;
+        let rejects_links = plan.root.is_some();
         let source = Some(source);
         let parent_sandbox = Some(parent_sandbox.to_owned());
         plan.mounts.insert(

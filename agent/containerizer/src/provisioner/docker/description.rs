@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use protocol::container::{BRIDGE_NETWORK, is_privileged_parameter};
+use protocol::gpus::NVIDIA_DEVICES;
 use protocol::wire::v1::capability_info::Capability;
 use protocol::wire::v1::linux_info::IpcMode;
 use protocol::wire::v1::volume::{Mode, source};
@@ -43,6 +44,9 @@ pub(crate) struct DockerContainer {
     /// The network of the daemon that replaces the requested one.
     #[serde(skip)]
     team_network: Option<&'static str>,
+    /// Whether the container must be separated from those of other teams.
+    #[serde(skip)]
+    is_of_team: bool,
 }
 
 /// Returns the limits for the resources of a container. Source: Mesos.
@@ -90,6 +94,13 @@ pub(crate) fn check_ordinary_user(info: &ContainerInfo) -> Result<(), DockerErro
     Err(DockerError::NeedsRoot { feature })
 }
 
+/// NVIDIA's runtime, which may be the daemon's default, adds each GPU that this variable names. The agent has already
+/// added the assigned ones.
+fn disable_nvidia_hook(variables: &mut Vec<String>) {
+    variables.retain(|variable| variable.split('=').next() != Some(NVIDIA_DEVICES));
+    variables.push(format!("{NVIDIA_DEVICES}=void"));
+}
+
 impl DockerContainer {
     /// Starts the description with the image and the limits.
     pub(crate) fn new(
@@ -116,6 +127,7 @@ impl DockerContainer {
             body,
             network: Carried::new(&native::network(info)),
             team_network: None,
+            is_of_team: false,
         }
     }
 
@@ -158,8 +170,9 @@ impl DockerContainer {
             Some(user.map(Account::ids).map_or("0".to_owned(), |(uid, gid)| format!("{uid}:{gid}")));
     }
 
-    /// Moves the container of a team away from the daemon's default bridge. May block.
-    pub(crate) fn separate_network(&mut self, info: &ContainerInfo) -> Result<(), DockerError> {
+    /// Moves the container of a team away from the daemon's default bridge, and from other GPUs. May block.
+    pub(crate) fn separate(&mut self, info: &ContainerInfo) -> Result<(), DockerError> {
+        self.is_of_team = true;
         self.team_network = team_network::replacement(&self.daemon, native::network(info).name())?;
         Ok(())
     }
@@ -184,6 +197,9 @@ impl DockerContainer {
                 return Err(DockerError::ReservedLabel);
             }
             apply(&mut self.body, &parameter.key, &parameter.value)?;
+        }
+        if self.is_of_team && self.body.host_config.runtime.is_none() {
+            disable_nvidia_hook(self.body.env.get_or_insert_default());
         }
         self.add_network(&network, dns);
         Ok(serde_json::to_string(&self).during("cannot describe the Docker container")?)
@@ -283,5 +299,17 @@ impl DockerContainer {
             apply(&mut self.body, "ulimit", &format!("{name}={soft}:{hard}"))?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parameter_cannot_request_gpus_from_the_runtime_of_nvidia() {
+        let mut variables = vec!["NVIDIA_VISIBLE_DEVICES=all".to_owned(), "A=1".to_owned()];
+        disable_nvidia_hook(&mut variables);
+        assert_eq!(variables, ["A=1", "NVIDIA_VISIBLE_DEVICES=void"]);
     }
 }
