@@ -55,10 +55,13 @@ fn resolve_first_link(path: &Path) -> Option<PathBuf> {
     let mut rest = path.strip_prefix("/").ok()?.iter();
     loop {
         let status = fs::symlink_metadata(&directory).ok()?;
-        if status.uid() != 0 || status.mode() & 0o022 != 0 {
+        let name = rest.next()?;
+        let entry = fs::symlink_metadata(directory.join(name)).ok()?;
+        // In a sticky directory, such as the store of Nix, only root can replace an entry of root.
+        let is_protected = status.mode() & 0o022 == 0 || (status.mode() & 0o1000 != 0 && entry.uid() == 0);
+        if status.uid() != 0 || !is_protected {
             return None;
         }
-        let name = rest.next()?;
         if name == ".." {
             directory.pop();
             return Some(directory.iter().chain(rest).collect());

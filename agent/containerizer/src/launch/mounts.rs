@@ -188,14 +188,13 @@ fn clone_from_parent(
     let (Some(path), Some(sandbox)) = (&request.source, &request.parent_sandbox) else { return Ok(None) };
     let copy = || {
         let own = File::open("/proc/self/ns/mnt")?;
-        // Only the host shows which links are root's, because the parent's volumes can hide any directory.
-        let without_links = request.rejects_links.then(|| files::resolve_links_of_root(path));
         surroundings.join_mounts()?;
         // The parent controls the links on the way, so the path is resolved with the rights of the user.
         let path_fd = as_user(user, || match path.strip_prefix(sandbox) {
             // The path may be new in a volume of the parent.
             Ok(below) => TaskDir::open_trusted(sandbox)?.resolve(below, Create::Directories),
-            Err(_) => without_links.as_deref().map_or_else(|| files::locate(path), TaskFile::locate),
+            Err(_) if request.rejects_links => TaskFile::locate(&files::resolve_links_of_root(path)),
+            Err(_) => files::locate(path),
         })?;
         let path_fd = open_subpath(request, path_fd, user)?;
         let copy = syscalls::clone_mount(path_fd.as_fd())?;

@@ -311,7 +311,7 @@ fn share_volumes(plan: &mut LaunchPlan, sandbox: &Path, parent_sandbox: &Path, v
         let position =
             plan.mounts.iter().position(|own| own.target.starts_with(&target)).unwrap_or(plan.mounts.len());
         // The parent could point a link of its own at any part of the host, which an image needs a grant to see.
-        let rejects_links = plan.root.is_some();
+        let rejects_links = plan.root.is_some() && !crate::host::rootless::is_active();
         let source = Some(source);
         let parent_sandbox = Some(parent_sandbox.to_owned());
         plan.mounts.insert(

@@ -91,13 +91,7 @@ impl DockerContainer {
 
     /// Returns the variables of a command, followed by those of the parameters.
     fn variables(&self, request: &ProxyRequest) -> Vec<String> {
-        let is_replaced =
-            |name: &str| self.body.env.iter().flatten().any(|one| one.split('=').next() == Some(name));
-        let own = request
-            .environment
-            .iter()
-            .filter(|(name, _)| !is_replaced(name))
-            .map(|(name, value)| format!("{name}={value}"));
+        let own = request.environment.iter().map(|(name, value)| format!("{name}={value}"));
         own.chain(self.body.env.iter().flatten().cloned()).collect()
     }
 
