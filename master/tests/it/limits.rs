@@ -189,12 +189,12 @@ fn invalid_ids_are_not_forwarded_to_agents() {
 fn frameworks_of_a_team_share_a_limit_of_roles() {
     let mut script = ready_for_a_member();
     let roles = many(128, |number| format!("users/mallory/r{number}")).replace(' ', ",");
-    let first = script.feed(&format!("s1 subscribe roles={roles}")).unwrap().join("\n");
+    let first = script.feed(&format!("s1 subscribe roles={roles} multi_role")).unwrap().join("\n");
     assert!(first.contains("subscribed 0000"), "{first}");
     script.feed("s4 subscribe").unwrap();
-    let again = script.feed(&format!("s2 subscribe id=0000 roles={roles}")).unwrap().join("\n");
+    let again = script.feed(&format!("s2 subscribe id=0000 roles={roles} multi_role")).unwrap().join("\n");
     assert!(again.contains("subscribed 0000"), "{again}");
-    let second = script.feed(&format!("s3 subscribe roles={roles}")).unwrap().join("\n");
+    let second = script.feed(&format!("s3 subscribe roles={roles} multi_role")).unwrap().join("\n");
     assert!(second.contains("257 roles together"), "{second}");
 }
 
