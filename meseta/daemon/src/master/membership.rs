@@ -2,7 +2,7 @@
 //!
 //! | flags | a master with an empty work directory |
 //! |---|---|
-//! | none | forms a cluster of one; others can be added later |
+//! | none | forms a cluster of one, unless `founding` prevents it; others can be added later |
 //! | `--id`, `--peers` | forms a new cluster together with the other masters in the list |
 //! | `--id`, `--join` | waits until it is added to an existing cluster |
 //!
@@ -46,6 +46,9 @@ pub struct ReplicationFlags {
     /// Masters of an existing cluster; this master waits until 'meseta masters add' adds it.
     #[arg(long, value_name = "HOST:PORT,...", value_parser = joined_masters)]
     join: Option<JoinedMasters>,
+    /// Refuse to found a cluster with an empty work directory, unless 'meseta init' has prepared it.
+    #[arg(long)]
+    pub require_init: bool,
     /// Elect a new leader if the current one is silent for one to two times this long; allowed range: 50ms to
     /// 1mins.
     #[arg(long, value_name = "DURATION", default_value = "250ms", value_parser = election_timeout)]

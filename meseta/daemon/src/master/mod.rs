@@ -10,6 +10,7 @@
 //! | [`log_entries`] | `meseta masters log` |
 //! | `hooks`, `authorizer`, [`web`] | programs as plug-ins, and the web interface |
 //! | `storage` | opens or creates the registry in the work directory |
+//! | `founding` | keeps a master that has lost its work directory from founding a second cluster |
 //! | `authority`, `missed_rotation` | the certificate authority of the cluster |
 //! | `admission`, `names` | decide which nodes get a certificate, and for which names |
 //! | `cluster_check` | compares the flags with the cluster that the master belongs to |
@@ -23,6 +24,7 @@ mod authorizer;
 mod cluster_check;
 mod config;
 mod flags;
+pub(crate) mod founding;
 mod hooks;
 pub mod log_entries;
 mod membership;
@@ -55,6 +57,7 @@ use tokio::time::timeout;
 use self::authorizer::Authorizer;
 pub use self::config::LoginRequirementFlags;
 pub use self::flags::MasterFlags;
+use self::founding::FoundingDoubts;
 use self::membership::{Bootstrap, Membership, RegistryStorage, format_members};
 use self::storage::OpenedRegistry;
 use crate::flags::{FlagError, FlagSources, FlagValues, InvalidFlag};
@@ -209,6 +212,13 @@ async fn serve(
     node.readiness().set_starting(true);
     report::adjust_log_over_http(&node, log);
     rejoin::prepare(&node, work_dir.path())?;
+    if flags.replication.registry == RegistryStorage::ReplicatedLog {
+        let doubts = FoundingDoubts {
+            requires_init: flags.replication.require_init,
+            has_join_token: join_token.is_some(),
+        };
+        founding::check(work_dir.path(), &membership, doubts)?;
+    }
     run.serve(&node)?;
     let token = join_token.clone();
     let protect = authority::protect(&node, policy.as_ref(), &hostname, &membership, token, &flags);
@@ -222,6 +232,7 @@ async fn serve(
     };
 
     let opened = open_registry(&node, &flags, values, &membership, work_dir.path()).await?;
+    founding::revoke(work_dir.path())?;
     let backups = flags.backups.config(opened.recovered.identity.id, work_dir.path())?;
     let replica = ReplicaConfig { hostname, tick: flags.replication.raft_tick(), ..replica_config(&node) };
     if let Some(authorizer) = &mut authorizer {

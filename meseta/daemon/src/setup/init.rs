@@ -3,13 +3,14 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use cli::output::print;
 
 use super::service::HostService;
 use super::{HostFlags, addresses_of_masters, create_agent_token, systemd};
 use crate::config::DaemonKind;
+use crate::master::founding;
 use crate::program::Program;
 
 /// Lifetime of the printed token, in hours. Terminals and logs of provisioning tools keep a token for much longer.
@@ -19,7 +20,11 @@ const DISTANT_ADDRESS: &str = "203.0.113.1:9";
 
 /// Set up this server as the first host of a new cluster.
 #[derive(Debug, Args)]
+#[command(rename_all = "snake_case")]
 pub struct InitFlags {
+    /// Found a new cluster although this host has belonged to one, because all its masters and backups are lost.
+    #[arg(long)]
+    new_cluster: bool,
     #[command(flatten)]
     host: HostFlags,
 }
@@ -33,12 +38,19 @@ impl InitFlags {
         systemd::prepare()?;
         let mut master = HostService::load(DaemonKind::Master, program)?;
         let mut agent = HostService::load(DaemonKind::Agent, program)?;
-        if master.authority()?.is_none() && agent.authority()?.is_some() {
-            return Err(agent.in_another_cluster());
+        let founds = !founding::has_registry(master.work_dir());
+        if founds {
+            self.check_founding(&master, &agent)?;
         }
         self.host.set_master_address(&mut master, DISTANT_ADDRESS)?;
         self.host.set_workplace(&mut master)?;
-        master.start(None, self.host.timeout)?;
+        if founds {
+            founding::permit(master.work_dir()).context("cannot prepare the work directory of the master")?;
+        }
+        if let Err(error) = master.start(None, self.host.timeout) {
+            founding::revoke(master.work_dir())?;
+            return Err(error);
+        }
         master.await_ready(self.host.timeout)?;
         let client = self.host.connect(vec![master.local_address().to_string()]);
         self.host.start_agent_beside_master(&mut agent, &client)?;
@@ -61,5 +73,31 @@ impl InitFlags {
         print("To open the web interface:  sudo meseta ui\n");
         print("To save the key of backups: sudo meseta backup key FILE\n");
         Ok(ExitCode::SUCCESS)
+    }
+
+    /// Checks that the operator means to found a cluster, and does not repeat the command on a host that has lost its disk.
+    fn check_founding(&self, master: &HostService<'_>, agent: &HostService<'_>) -> Result<()> {
+        ensure!(
+            !master.has_flag("join"),
+            "the master of this host has joined a cluster; to return to it, see 'Replace a failed disk' in \
+             docs/masters.md. To found a new one here, first remove 'join' from /etc/meseta/master.toml"
+        );
+        if self.new_cluster {
+            ensure!(
+                !self.host.agent || agent.authority()?.is_none(),
+                "the agent of this host trusts the lost cluster; add --no-agent, and see docs/recovery.md"
+            );
+            return Ok(());
+        }
+        ensure!(
+            !master.was_set_up,
+            "the master of this host has belonged to a cluster, but {} has no registry. If other masters are left, see \
+             'Replace a failed disk' in docs/masters.md, and otherwise docs/recovery.md. Only --new_cluster founds another",
+            master.work_dir().display()
+        );
+        if agent.authority()?.is_some() {
+            return Err(agent.in_another_cluster());
+        }
+        Ok(())
     }
 }

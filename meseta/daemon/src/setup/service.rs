@@ -28,6 +28,8 @@ use crate::process::state_format::StateKind;
 use crate::program::Program;
 
 const CONFIG_DIRECTORY: &str = "/etc/meseta";
+/// The setting by which the file of a master shows that its host has belonged to a cluster.
+const REQUIRE_INIT: &str = "require_init";
 /// Interval at which a starting daemon is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The place that explains how to start over.
@@ -43,6 +45,8 @@ pub struct HostService<'a> {
     text: String,
     /// The daemon that `text` describes.
     planned: RunRecord,
+    /// Whether an earlier `meseta init` or `meseta join` has configured this master.
+    pub was_set_up: bool,
     /// The offset in the daemon's log up to which warnings have been shown.
     log_offset: u64,
 }
@@ -76,7 +80,8 @@ impl<'a> HostService<'a> {
             DaemonKind::Agent => StateKind::Agent,
         };
         state.check(Path::new(&planned.report.work_dir))?;
-        Ok(Self { kind, program, original, text, planned, log_offset: 0 })
+        let was_set_up = planned.flags.get(REQUIRE_INIT).is_some_and(|value| value == "true");
+        Ok(Self { kind, program, original, text, planned, was_set_up, log_offset: 0 })
     }
 
     pub fn has_flag(&self, name: &str) -> bool {
@@ -100,8 +105,10 @@ impl<'a> HostService<'a> {
     pub fn set_identity(&mut self, name: &str, value: impl Into<Value>) -> Result<()> {
         let before = self.planned.flags.get(name).cloned();
         self.set(name, value)?;
+        // A recovery has given a new host its keys, but no configuration.
+        let is_first_value = before.as_ref().is_none_or(String::is_empty) && !self.was_set_up;
         ensure!(
-            self.planned.flags.get(name) == before.as_ref() || self.authority()?.is_none(),
+            self.planned.flags.get(name) == before.as_ref() || is_first_value || self.authority()?.is_none(),
             "the {} of this host is already set up with another {name}; to start over, see {RESET_GUIDE}",
             self.kind
         );
@@ -159,6 +166,9 @@ impl<'a> HostService<'a> {
         if token.is_some() {
             self.set("join_token", self.token_file().display().to_string())?;
         }
+        if self.kind == DaemonKind::Master {
+            self.set(REQUIRE_INIT, true)?;
+        }
         unit.install()?;
         self.skip_warnings()?;
         let started = self.launch(token, timeout);
@@ -213,7 +223,6 @@ impl<'a> HostService<'a> {
     }
 
     fn restore(&self, was_running: bool) -> Result<()> {
-        // If systemd restarted a failed master with the default settings, it would create a cluster of its own.
         self.unit().control(if was_running { &["stop"] } else { &["disable", "--now"] })?;
         let path = config_file(self.kind);
         match &self.original {
@@ -264,7 +273,7 @@ impl<'a> HostService<'a> {
         ServiceUnit(self.kind)
     }
 
-    fn work_dir(&self) -> &Path {
+    pub fn work_dir(&self) -> &Path {
         Path::new(&self.planned.report.work_dir)
     }
 

@@ -131,7 +131,19 @@ fn list(view: &ViewArgs) -> anyhow::Result<ExitCode> {
 impl MemberChangeArgs {
     fn send(&self, change: &Change) -> anyhow::Result<ExitCode> {
         let report = |progress: &str| print_progress("masters", progress);
-        connect(&self.connection)?.change_members(change, self.timeout, Until::Done, report)?;
+        let client = connect(&self.connection)?;
+        if let Change::Replace { old, new, .. } = change
+            && old == new
+            && !client.status()?.0.contains_key(new)
+        {
+            // The operator can start that master only after this command.
+            client.change_members(change, self.timeout, Until::Started, report)?;
+            print(&format!(
+                "master {new} can now start with an empty work directory; it then copies the registry\n"
+            ));
+            return Ok(ExitCode::SUCCESS);
+        }
+        client.change_members(change, self.timeout, Until::Done, report)?;
         print(&format!("{change}\n"));
         Ok(ExitCode::SUCCESS)
     }
