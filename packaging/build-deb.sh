@@ -10,7 +10,6 @@ install -D -t "$root/DEBIAN" "$packaging"/debian/*
 install -D /dev/null "$work/debian/control"
 depends=$(cd "$work" && dpkg-shlibdeps -O "$root/usr/bin/meseta" "$root/usr/lib/meseta/libmesos.so")
 architecture=$(dpkg --print-architecture)
-(cd "$root" && find etc -type f -printf '/%p\n' | sort) >"$root/DEBIAN/conffiles"
 cat >"$root/DEBIAN/control" <<END
 Package: meseta
 Version: $(tr - '~' <<<"$version")

@@ -6,6 +6,7 @@ set -euo pipefail
 . "$(dirname "$0")/common.sh"
 
 stage_system
+install -D -m 644 -t "$root/etc/meseta" "$packaging"/config/*.toml
 busybox=$(command -v busybox) || { echo "busybox is not installed" >&2; exit 1; }
 install -D "$busybox" "$root/bin/busybox"
 for name in $("$busybox" --list | grep -vx busybox); do

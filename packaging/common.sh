@@ -54,7 +54,6 @@ stage_manuals() {
 # Adds the files that the packages and the image have in common.
 stage_system() {
     stage_binary 755 "$program" "$root/usr/bin/meseta"
-    install -D -m 644 -t "$root/etc/meseta" "$packaging"/config/*.toml
     install -D -m 644 "$packaging/../LICENSE" "$root/usr/share/doc/meseta/copyright"
 }
 
@@ -63,6 +62,8 @@ stage_package() {
     [ -e "$libmesos" ] || fail "$libmesos does not exist; build it with 'cargo build --release -p meseta-libmesos'"
     stage_system
     stage_manuals "$root/usr/share" "$2"
+    # The first installation copies these to /etc/meseta. The package does not own the copies, which 'meseta init' changes.
+    install -D -m 644 -t "$root/usr/share/meseta" "$packaging"/config/*.toml
     install -D -m 644 -t "$root/$1" "$packaging"/systemd/*.service
     # Neither shells nor the dynamic linker search this directory, so an installed Apache Mesos is not affected.
     stage_binary 644 "$libmesos" "$root/usr/lib/meseta/libmesos.so"

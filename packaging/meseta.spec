@@ -20,6 +20,13 @@ mkdir -p "%{buildroot}"
 cp -a "%{staged}/." "%{buildroot}"
 
 %post
+# The argument is the number of installed versions.
+if [ "$1" = 1 ]; then
+    install -d /etc/meseta
+    for file in master.toml agent.toml; do
+        [ -e "/etc/meseta/$file" ] || install -m 644 "/usr/share/meseta/$file" /etc/meseta
+    done
+fi
 # An upgrade restarts the services that run; their tasks continue.
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload
@@ -33,13 +40,12 @@ if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
 fi
 
 %files
-%dir /etc/meseta
-%config(noreplace) /etc/meseta/*.toml
 /usr/bin/meseta
 /usr/lib/meseta
 /usr/lib/systemd/system/meseta-*.service
 /usr/share/bash-completion/completions/meseta
 /usr/share/fish/vendor_completions.d/meseta.fish
 /usr/share/zsh/site-functions/_meseta
+/usr/share/meseta
 /usr/share/man/man1/meseta*
 %license /usr/share/doc/meseta

@@ -78,7 +78,7 @@ export DPKG_ADMINDIR=/run/dpkg DPKG_FORCE=depends
 
 if [[ $package = *.rpm ]]; then
     install_package() { rpm --dbpath /run/rpm --upgrade --replacepkgs --nodeps "$package"; }
-    remove_package() { rpm --dbpath /run/rpm --erase meseta && rm /etc/meseta/*.rpmsave && rmdir /etc/meseta; }
+    remove_package() { rpm --dbpath /run/rpm --erase meseta && rm /etc/meseta/*.toml && rmdir /etc/meseta; }
 else
     install_package() { dpkg --install "$package"; }
     remove_package() { dpkg --purge meseta; }
