@@ -84,7 +84,7 @@ impl ServiceUnit {
 }
 
 /// Returns the program for a unit. A program outside the system's directories is copied, because its owner could replace
-/// it and gain root, and because the master's unit hides the home directories.
+/// it and gain root, and because the master's unit hides root's home directory.
 fn install_program() -> Result<&'static str> {
     let own = std::env::current_exe()?;
     if let Some(path) = [PACKAGED_PROGRAM, LOCAL_PROGRAM].into_iter().find(|path| own == Path::new(path)) {
