@@ -26,7 +26,7 @@ use crate::process::logging::LogFileError;
 use crate::process::signals;
 use crate::program::Program;
 use crate::scheduler::SchedulerFlags;
-use crate::setup::{InitFlags, JoinHostFlags};
+use crate::setup::{InitFlags, JoinHostFlags, LeaveFlags};
 use crate::simulate::SimulateFlags;
 
 /// Adds the commands of the daemons to the tree of the commands for users.
@@ -51,6 +51,7 @@ pub fn add_commands(root: Command) -> Command {
         command::<DoctorArgs>("doctor"),
         command::<InitFlags>("init"),
         command::<JoinHostFlags>("join"),
+        command::<LeaveFlags>("leave"),
         command::<ConfigArgs>("config"),
         command::<MigrateArgs>("migrate"),
     ];
@@ -102,6 +103,7 @@ pub fn run(line: &CommandLine, program: &Program) -> Option<ExitCode> {
             .and_then(|doctor: DoctorArgs| doctor.run(|work_dir| examine_host(work_dir, program))),
         ["init"] => line.parse_arguments().and_then(|flags: InitFlags| flags.run(program)),
         ["join"] => line.parse_arguments().and_then(|flags: JoinHostFlags| flags.run(program)),
+        ["leave"] => line.parse_arguments().and_then(|flags: LeaveFlags| flags.run(program)),
         ["config"] => ConfigArgs::read(arguments).and_then(|command| command.run(program)),
         ["migrate"] => MigrateArgs::read(arguments).run(),
         _ => return None,

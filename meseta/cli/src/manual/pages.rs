@@ -114,6 +114,7 @@ pub const SECTIONS: &[Section] = &[
         entry("local", ["local start --agents=3", "local --run 'echo hello'"]),
         entry("init", ["init", "init --ip=10.0.0.1 --no-agent"]),
         entry("join", ["join TOKEN@10.0.0.1:5050", "join --as_master=2 TOKEN@10.0.0.1:5050"]),
+        entry("leave", ["leave", "leave --force"]),
         entry("master", [
             "master --work_dir=/var/lib/meseta/master",
             "master --config=master.toml --ip=10.0.0.1",

@@ -1,10 +1,11 @@
-//! `meseta init` and `meseta join`: turn a server into a member of a cluster.
+//! `meseta init` and `meseta join`: turn a server into a member of a cluster. `meseta leave` undoes that.
 //!
 //! Both commands only do what an operator could do by hand, and keep no state of their own. The keys in the work directories
 //! show which cluster a host belongs to, so both can be repeated after a failure or an interruption.
 
 mod init;
 mod join;
+mod leave;
 mod service;
 mod settings;
 mod systemd;
@@ -24,6 +25,7 @@ use libactor::security::join::authority_of;
 
 pub use self::init::InitFlags;
 pub use self::join::JoinHostFlags;
+pub use self::leave::LeaveFlags;
 use self::service::HostService;
 use crate::flags::parsers::{ip_address, positive_duration};
 use crate::process::block_on_as_client;

@@ -200,6 +200,51 @@ impl<'a> HostService<'a> {
         Ok(())
     }
 
+    /// Lets an agent stop all tasks with their grace periods and leave its cluster, and waits until it has exited.
+    ///
+    /// # Errors
+    /// The agent does not start, or has not exited in time.
+    pub fn end_tasks(&self, timeout: Duration) -> Result<()> {
+        let unit = self.unit();
+        let clock = Clock::real();
+        let deadline = clock.now() + timeout;
+        let advice = format!("'journalctl -u {}' shows why; then repeat this command", unit.name());
+        // Tasks survive their agent, and only an agent that has started handles the signal.
+        unit.control(&["start"])?;
+        while ReadinessProbe::of(&self.local_address().to_string()).is_err() {
+            ensure!(clock.now() < deadline, "the agent does not start; {advice}");
+            pause(POLL_INTERVAL);
+        }
+        unit.control(&["kill", "--kill-who=main", "--signal=SIGUSR1"])?;
+        while unit.is_running()? {
+            ensure!(clock.now() < deadline, "the tasks have not ended after {timeout:?}; {advice}");
+            pause(POLL_INTERVAL);
+        }
+        ensure!(unit.has_succeeded()?, "the agent has failed while it stopped its tasks; {advice}");
+        print("The agent has stopped its tasks\n");
+        Ok(())
+    }
+
+    /// Stops the daemon, and keeps it from starting at boot.
+    ///
+    /// # Errors
+    /// `systemctl` fails.
+    pub fn disable(&self) -> Result<()> {
+        if self.unit().exists()? {
+            self.unit().control(&["disable", "--now"])?;
+        }
+        Ok(())
+    }
+
+    /// Removes the configuration file, and a token that a failed command has left.
+    ///
+    /// # Errors
+    /// A file cannot be removed.
+    pub fn remove_configuration(&self) -> Result<()> {
+        remove_if_present(&self.token_file())?;
+        remove_if_present(&config_file(self.kind))
+    }
+
     fn launch(&mut self, token: Option<&Token>, timeout: Duration) -> Result<()> {
         let is_changed = self.original.as_ref() != Some(&self.text);
         if is_changed {

@@ -51,6 +51,16 @@ impl ServiceUnit {
         Ok(self.control(&["show", "--value", "--property=ActiveState"])? == "active")
     }
 
+    /// Returns whether a package, the operator or [`Self::install`] has provided the unit.
+    pub fn exists(self) -> Result<bool> {
+        Ok(self.control(&["show", "--value", "--property=LoadState"])? != "not-found")
+    }
+
+    /// Returns whether the daemon has exited without an error.
+    pub fn has_succeeded(self) -> Result<bool> {
+        Ok(self.control(&["show", "--value", "--property=Result"])? == "success")
+    }
+
     /// Lets the daemon start at boot.
     pub fn enable(self) -> Result<()> {
         if self.control(&["show", "--value", "--property=UnitFileState"])? != "enabled" {
@@ -66,7 +76,7 @@ impl ServiceUnit {
 
     /// Writes the unit, unless a package or the operator has provided one.
     pub fn install(self) -> Result<()> {
-        if self.control(&["show", "--value", "--property=LoadState"])? != "not-found" {
+        if self.exists()? {
             return Ok(());
         }
         let packaged = match self.0 {
