@@ -22,6 +22,8 @@ use crate::flags::parsers::positive_duration;
 use crate::master::founding;
 use crate::program::Program;
 
+/// The directory that has the work directories of the packages' configuration.
+const DATA_DIRECTORY: &str = "/var/lib/meseta";
 /// The directory of an agent's persistent volumes, with one directory for each role.
 const VOLUMES: &str = "volumes/roles";
 
@@ -120,6 +122,10 @@ fn count_volumes(work_dir: &Path) -> Result<usize> {
 
 /// Deletes the contents of a work directory, which may be a disk of its own. Enters no other file system.
 fn delete(work_dir: &Path) -> Result<()> {
+    if !work_dir.starts_with(DATA_DIRECTORY) {
+        print(&format!("Delete {} yourself. It may contain other files than Meseta's\n", work_dir.display()));
+        return Ok(());
+    }
     let clear = || {
         let Some(entries) = linux::if_present(fs::read_dir(work_dir))? else { return Ok(false) };
         for entry in entries {
