@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# packages.sh system|nightly|chaos: installs the packages of Debian that a level of tests needs, unless their programs exist.
+# packages.sh system|nightly|chaos|servers: installs the packages of Debian that a level of tests needs, unless their programs exist.
 set -euo pipefail
 
 missing=()
@@ -43,6 +43,9 @@ system)
     need linux-image-cloud-amd64 compgen -G '/boot/vmlinuz-*'
     # Processors with few instructions.
     programs qemu-x86_64:qemu-user
+    ;;
+servers)
+    programs debootstrap dpkg-shlibdeps:dpkg-dev mkfs.ext4:e2fsprogs qemu-system-x86_64:qemu-system-x86 qemu-img:qemu-utils
     ;;
 chaos)
     programs nft:nftables chattr:e2fsprogs

@@ -10,6 +10,7 @@ mod manual;
 mod nightly;
 mod process;
 mod runner;
+mod server_tests;
 mod system_tests;
 mod upgrades;
 
@@ -22,7 +23,8 @@ usage: cargo xtask COMMAND
 
   system-tests [FILTER...]  Install packages and clients, then run the system tests, and the ordinary tests that root affects.
                             With filters, run only the tests whose names contain one of them.
-  nightly [PART...]         Run the long tests. Parts: seeds, comparison, drills, upgrade, chaos, fuzz, programs, benchmarks. The default is all of them.
+  server-tests [FILTER...]  Install the Debian package on servers with systemd, and run the runbooks of the manual there.
+  nightly [PART...]         Run the long tests. Parts: seeds, comparison, drills, upgrade, chaos, fuzz, programs, servers, benchmarks. The default is all of them.
   upgrade-test [REF]        Build an earlier commit, then upgrade and downgrade a cluster under load. The default is the commit
                             that has recorded the newest release, or else HEAD. With --program PATH, use that program as the earlier one.
   chaos [FLAG...]           Run the comparison with real processes, as root. Flags: --faults N, --seed N, --clusters N, --program FILE
@@ -54,6 +56,7 @@ fn run(arguments: &[&str]) -> Result<(), TaskError> {
     }
     match arguments {
         ["system-tests", filters @ ..] => system_tests::run(filters),
+        ["server-tests", filters @ ..] => server_tests::run(filters),
         ["nightly", parts @ ..] => nightly::run(parts),
         ["upgrade-test", earlier @ ..] => upgrades::test(earlier),
         ["chaos", flags @ ..] => chaos::run(flags),

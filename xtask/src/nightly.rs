@@ -22,6 +22,7 @@ const PARTS: &[NightlyPart] = &[
     NightlyPart { name: "chaos", run: || crate::chaos::run(&["--faults=1000", "--clusters=16"]) },
     NightlyPart { name: "fuzz", run: fuzz },
     NightlyPart { name: "programs", run: programs },
+    NightlyPart { name: "servers", run: || crate::server_tests::run(&[]) },
     NightlyPart { name: "benchmarks", run: benchmarks },
 ];
 

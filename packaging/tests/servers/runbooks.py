@@ -1,0 +1,55 @@
+"""Runs the commands of the manual's own text, so that a runbook cannot be wrong without a test failing."""
+
+import re
+
+from lab import HERE
+
+DOCS = HERE.parents[2] / "docs"
+TOKEN = re.compile(r"\b[a-z0-9]{8}\.[a-z0-9]{32}\.[a-z0-9]{32}\b")
+
+
+def blocks(page, heading):
+    """Returns the blocks of shell between a heading of a page and the next heading."""
+    parts = re.split(r"^ *```", (DOCS / page).read_text(), flags=re.MULTILINE)
+    found = []
+    is_in_section = False
+    for text, block in zip(parts[::2], parts[1::2]):
+        headings = re.findall(r"^#+ (.*)", text, flags=re.MULTILINE)
+        if headings:
+            is_in_section = headings[-1] == heading
+        if is_in_section and block.startswith("sh\n"):
+            found.append(block.removeprefix("sh\n"))
+    assert found, f"{page} has no commands under '{heading}'"
+    return found
+
+
+class Operator:
+    """Follows the manual. Where a command has the word TOKEN, the operator pastes the token that was printed last."""
+
+    def __init__(self):
+        self.token = None
+
+    def commands(self, page, heading, block=0):
+        """Returns the commands of one block in a section, without their comments."""
+        lines = blocks(page, heading)[block].strip().splitlines()
+        return [re.sub(r"\s+# .*", "", line).strip() for line in lines]
+
+    def follow(self, page, heading, *places, block=0):
+        """Runs each command of a block in its place: a server, or a list of them. Returns the last output."""
+        commands = self.commands(page, heading, block)
+        assert len(commands) == len(places), f"'{heading}' has these commands: {commands}"
+        for command, place in zip(commands, places):
+            for server in place if isinstance(place, list) else [place]:
+                output = server.run(command.replace("TOKEN", self.token or "TOKEN"))
+                self.token = (TOKEN.findall(output) or [self.token])[-1]
+        return output
+
+    def set_up(self, first, *others):
+        """Sets up a cluster with one master."""
+        self.follow("install.md", "Start the first host", first)
+        if others:
+            self.follow("install.md", "Add more hosts", list(others))
+
+    def set_up_three_masters(self, first, second, third):
+        self.set_up(first)
+        self.follow("install.md", "Add masters to survive a failure", first, second, third)

@@ -1,0 +1,161 @@
+"""The runbooks of the manual, on servers that were set up with the package, `meseta init` and `meseta join`."""
+
+from lab import ServerTest, eventually
+from runbooks import Operator
+from workloads import await_database, await_masters, await_task, await_web, cluster_id, start_database, start_web
+
+# Everything of a host that Meseta might leave behind.
+FOOTPRINT = """
+ip -brief link | cut -d ' ' -f 1
+ip route; ip rule; nft list ruleset
+cat /proc/sys/net/ipv4/ip_forward
+findmnt --list --noheadings --output=TARGET | grep -v ^/run/credentials
+find /var/lib/meseta -mindepth 2
+find /run /sys/fs/cgroup -name '*meseta*'
+pgrep --list-full 'meseta|busybox|sleep' || true
+"""
+
+
+class Routine(ServerTest):
+    def test_host_leaves_nothing_behind_and_can_join_again(self):
+        first, second = self.start(1, 2)
+        before = second.run(FOOTPRINT)
+        operator = Operator()
+        operator.set_up(first, second)
+        start_database(first, second)
+        start_web(first, second)
+        await_web(first, second)
+        self.assertIn("add --force", second.fail("meseta leave"))
+        first.run("meseta stop db; meseta job rm db --volumes")
+        eventually(lambda: not second.run("find /var/lib/meseta/agent/volumes/roles -mindepth 2"))
+
+        operator.follow("install.md", "Remove a host", second)
+        self.assertEqual(second.run(FOOTPRINT), before)
+        self.assertNotIn(second.name, first.run("meseta agents"))
+        operator.follow("install.md", "Add more hosts", second)
+        await_web(first, second)
+
+    def test_master_leaves_its_cluster_but_the_last_one_needs_force(self):
+        first, second, third = self.start(1, 2, 3)
+        operator = Operator()
+        operator.set_up_three_masters(first, second, third)
+        operator.follow("install.md", "Remove a host", [first, third])
+        await_masters(second, 1)
+        await_task(second, second)
+        self.assertIn("last master", second.fail("meseta leave"))
+        second.run("meseta leave --force")
+        operator.set_up(second)
+
+    def test_reboots_of_one_host_and_of_all_stop_the_database_cleanly(self):
+        servers = first, second, third = self.start(1, 2, 3)
+        operator = Operator()
+        operator.set_up_three_masters(*servers)
+        start_database(first, second)
+        start_web(first, third)
+        [reboot] = operator.commands("install.md", "Reboot a server")
+        second.await_boot(second.begin_reboot(reboot))
+        await_database(second, "start end start")
+
+        boots = [server.begin_reboot(reboot) for server in servers]
+        for server, boot in zip(servers, boots):
+            server.await_boot(boot)
+        await_database(second, "start end start end start")
+        await_masters(first, 3)
+        await_web(first, second)
+        for server in servers:
+            server.fail("journalctl --boot=-1 | grep -E 'Failed unmounting|timed out. Killing'")
+
+    def test_upgrade_asks_nothing_and_stops_no_task(self):
+        first, second = self.start(1, 2)
+        operator = Operator()
+        operator.set_up(first, second)
+        start_database(first, second)
+        for server in first, second:
+            server.run("""
+                dpkg-deb --raw-extract meseta.deb next
+                sed -i 's/^Version: .*/Version: 0.3.0/' next/DEBIAN/control
+                find next -name '*.toml' -exec sed -i '$a # A new comment.' {} +
+                dpkg-deb -Znone --build next meseta_0.3.0_amd64.deb
+            """)
+            settings = server.run("cat /etc/meseta/*")
+            agent = server.run("systemctl show --value --property=MainPID meseta-agent")
+            operator.follow("upgrades.md", "Upgrade host by host", server)
+            self.assertEqual(server.run("cat /etc/meseta/*"), settings)
+            self.assertNotEqual(server.run("systemctl show --value --property=MainPID meseta-agent"), agent)
+            await_task(first, server)
+        await_database(second, "start")
+
+    def test_backups_go_to_a_directory_outside_the_work_directory(self):
+        [server] = self.start(1)
+        server.run("""mkdir /srv/backups; echo 'backup_dir = "/srv/backups"' >>/etc/meseta/master.toml""")
+        Operator().set_up(server)
+        server.run("meseta backup key prod.key; meseta backup --file=prod.backup")
+        self.assertIn("verified", server.run("meseta backup inspect /srv/backups --key=prod.key"))
+
+
+class Disasters(ServerTest):
+    """Each test has three masters, and a database on a fourth host. The database must never notice anything."""
+
+    def setUp(self):
+        self.first, self.second, self.third, self.worker = self.start(1, 2, 3, 4)
+        self.operator = Operator()
+        self.operator.set_up(self.first, self.worker)
+        self.operator.follow("install.md", "Add masters to survive a failure", self.first, self.second, self.third)
+        start_database(self.first, self.worker)
+
+    def recover(self, page, heading, *places):
+        self.assertLessEqual(len(places), 5, "a disaster may take five commands")
+        self.operator.follow(page, heading, *places)
+
+    def assert_healthy(self, masters=3):
+        await_masters(self.first, masters)
+        await_task(self.first, self.worker)
+        await_database(self.worker, "start")
+        self.first.run("meseta restart db --wait")
+        await_database(self.worker, "start end start")
+
+    def test_first_master_returns_with_a_new_disk_and_founds_no_second_cluster(self):
+        cluster = cluster_id(self.second)
+        self.first.run("systemctl stop meseta-master; rm -r /var/lib/meseta/master; systemctl start meseta-master")
+        eventually(lambda: self.first.run("journalctl --unit=meseta-master | grep 'founds no cluster by itself'"))
+        self.assertIn("has belonged to a cluster", self.first.fail("meseta init"))
+        self.recover("masters.md", "Replace a failed disk", self.second, self.second, self.first)
+        self.assertEqual(cluster_id(self.first), cluster)
+        self.assert_healthy()
+
+    def test_newly_installed_host_replaces_the_first_master(self):
+        self.first = self.replace(self.first)
+        self.recover("masters.md", "Replace a failed disk", self.second, self.second, self.first)
+        await_task(self.second, self.first)
+        self.assert_healthy()
+
+    def test_damaged_master_is_repaired(self):
+        self.second.run("""
+            systemctl stop meseta-master
+            find /var/lib/meseta/master/replica -type f ! -name identity -exec shred --iterations=1 {} +
+        """)
+        self.recover("masters.md", "Repair a damaged work directory", *[self.second] * 3)
+        self.assert_healthy()
+
+    def test_cluster_is_recovered_from_a_surviving_master(self):
+        others = [self.replace(server) for server in (self.second, self.third)]
+        self.recover("recovery.md", "Recover from a surviving master", *[self.first] * 4)
+        self.recover("recovery.md", "Bring back the other masters", self.first, *others)
+        self.assert_healthy()
+
+    def test_cluster_is_recovered_from_a_backup(self):
+        self.first.run("meseta backup key prod.key; meseta backup --file=prod.backup")
+        files = {name: self.first.read(name) for name in ("prod.key", "prod.backup")}
+        self.first, *others = [self.replace(server) for server in (self.first, self.second, self.third)]
+        for name, content in files.items():
+            self.first.write(name, content)
+        self.recover("recovery.md", "Recover from a backup", *[self.first] * 4)
+        self.recover("recovery.md", "Bring back the other masters", self.first, *others)
+        self.assert_healthy()
+
+    def test_new_master_adopts_the_database_without_a_backup(self):
+        job = self.first.read("db.toml")
+        self.first, *_ = [self.replace(server) for server in (self.first, self.second, self.third)]
+        self.first.write("db.toml", job)
+        self.recover("recovery.md", "Start new masters without a backup", self.first, self.first, self.worker, self.first, self.first)
+        self.assert_healthy(masters=1)

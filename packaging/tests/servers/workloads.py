@@ -1,0 +1,76 @@
+"""Jobs that show whether a cluster has lost anything."""
+
+from lab import eventually
+
+# Its log shows each start and each clean end. A clean end takes longer than systemd would wait by itself for a stray process.
+DATABASE = """
+name = "db"
+type = "service"
+cpus = 0.1
+kill_grace = "60s"
+constraints = ["hostname == {host}"]
+volumes = [{{ path = "data", size = "10MB" }}]
+command = '''
+trap 'trap "" TERM; sleep 6; echo end >> data/log; sync data/log; exit' TERM
+echo start >> data/log
+sync data/log
+while :; do sleep 1; done
+'''
+"""
+WEB = """
+name = "web"
+type = "service"
+cpus = 0.1
+network = "cluster"
+constraints = ["hostname == {host}"]
+ports = [{{ container_port = 80, service_port = 10080 }}]
+command = "echo hello > index.html; exec busybox httpd -f -p 80"
+"""
+
+
+def start_database(master, server):
+    """Starts a service with a volume on a server."""
+    master.write("db.toml", DATABASE.format(host=server.name).encode())
+    master.run("meseta submit db.toml --wait")
+    await_database(server, "start")
+
+
+def database_log(server):
+    return " ".join(server.run("cat /var/lib/meseta/agent/volumes/roles/*/*/log").split())
+
+
+def await_database(server, log):
+    """Waits until the database has as many entries in its log as this one, and compares the two."""
+    eventually(lambda: len(database_log(server).split()) >= len(log.split()))
+    assert database_log(server) == log, database_log(server)
+
+
+def start_web(master, server):
+    """Starts a service in the network 'cluster', with a port on all hosts."""
+    master.write("web.toml", WEB.format(host=server.name).encode())
+    master.run("meseta submit web.toml --wait")
+
+
+def await_web(client, server):
+    """Waits until the service answers a client at the address of a server."""
+    eventually(lambda: client.run(f"curl --silent --show-error --max-time 2 {server.address}:10080") == "hello")
+
+
+def cluster_id(server):
+    return eventually(lambda: server.run("meseta masters | sed -n 's/^cluster //p'"))
+
+
+def await_masters(server, count):
+    """Waits until the cluster has this many masters, and all of them vote and respond."""
+
+    def are_complete():
+        rows = server.run("meseta masters | grep :5050").splitlines()
+        return len(rows) == count and all(("leader" in row or "follower" in row) and row.endswith("yes") for row in rows)
+
+    eventually(are_complete)
+
+
+def await_task(master, server):
+    """Waits until a server runs a new task."""
+    command = f"meseta run --quiet --cpus=0.1 --constraint='hostname == {server.name}' hostname"
+    assert master.run(f"timeout 300 {command}") == server.name
