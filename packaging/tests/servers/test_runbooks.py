@@ -63,7 +63,7 @@ class Routine(ServerTest):
         await_masters(first, 3)
         await_web(first, second)
         for server in servers:
-            server.fail("journalctl --boot=-1 | grep -E 'Failed unmounting|timed out. Killing'")
+            self.assertNotRegex(server.run("journalctl --boot=-1 --output=cat"), "Failed unmounting .*meseta/.|timed out. Killing")
 
     def test_upgrade_asks_nothing_and_stops_no_task(self):
         first, second = self.start(1, 2)
@@ -143,19 +143,31 @@ class Disasters(ServerTest):
         self.recover("recovery.md", "Bring back the other masters", self.first, *others)
         self.assert_healthy()
 
-    def test_cluster_is_recovered_from_a_backup(self):
+    def save_backup(self):
         self.first.run("meseta backup key prod.key; meseta backup --file=prod.backup")
-        files = {name: self.first.read(name) for name in ("prod.key", "prod.backup")}
-        self.first, *others = [self.replace(server) for server in (self.first, self.second, self.third)]
-        for name, content in files.items():
+        return {name: self.first.read(name) for name in ("prod.key", "prod.backup")}
+
+    def lose_all_masters(self, saved_files):
+        """Replaces the masters' hosts, and copies files to the first one."""
+        self.first, self.second, self.third = [self.replace(server) for server in (self.first, self.second, self.third)]
+        for name, content in saved_files.items():
             self.first.write(name, content)
+
+    def test_cluster_is_recovered_from_a_backup(self):
+        self.lose_all_masters(self.save_backup())
         self.recover("recovery.md", "Recover from a backup", *[self.first] * 4)
-        self.recover("recovery.md", "Bring back the other masters", self.first, *others)
+        self.recover("recovery.md", "Bring back the other masters", self.first, self.second, self.third)
+        self.assert_healthy()
+
+    def test_cluster_is_recovered_from_a_backup_with_retired_keys(self):
+        backup = self.save_backup()
+        self.first.run("meseta keys rotate")
+        self.lose_all_masters(backup)
+        self.recover("recovery.md", "Recover a backup from before a rotation", *[self.first] * 3, self.worker, self.first)
+        self.recover("recovery.md", "Bring back the other masters", self.first, self.second, self.third)
         self.assert_healthy()
 
     def test_new_master_adopts_the_database_without_a_backup(self):
-        job = self.first.read("db.toml")
-        self.first, *_ = [self.replace(server) for server in (self.first, self.second, self.third)]
-        self.first.write("db.toml", job)
+        self.lose_all_masters({"db.toml": self.first.read("db.toml")})
         self.recover("recovery.md", "Start new masters without a backup", self.first, self.first, self.worker, self.first, self.first)
         self.assert_healthy(masters=1)

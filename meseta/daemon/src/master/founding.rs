@@ -17,6 +17,9 @@ use super::membership::Membership;
 /// The file in a work directory that permits one founding. It is lost together with the directory.
 const PERMIT: &str = "create_cluster";
 
+/// The file with the records of a registry, below its directory.
+const RECORDS: &str = "journal/db";
+
 /// The evidence that a master without a registry is not meant to be the first one of a new cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct FoundingDoubts {
@@ -45,11 +48,9 @@ pub fn revoke(work_dir: &Path) -> Result<()> {
 
 /// Returns whether a work directory has a registry, which may be damaged.
 pub fn has_registry(work_dir: &Path) -> bool {
-    match fs::read_dir(disk::directory(work_dir)) {
-        Ok(mut entries) => entries.next().is_some(),
-        // Opening the registry reports any other error.
-        Err(error) => error.kind() != io::ErrorKind::NotFound,
-    }
+    let directory = disk::directory(work_dir);
+    // Opening the registry reports an error of the file system, and an identity whose records are missing.
+    disk::identity(&directory).is_some() || directory.join(RECORDS).try_exists().unwrap_or(true)
 }
 
 /// Checks that the start of a master founds no cluster, or one that the operator wants.
@@ -90,6 +91,7 @@ mod tests {
         let alone = Membership { id: None, bootstrap: Bootstrap::SingleMaster };
         let joining = Membership { id: None, bootstrap: Bootstrap::Join(vec!["other:5050".to_owned()]) };
         check(work_dir, &alone, FoundingDoubts { requires_init: false, has_join_token: false }).unwrap();
+        fs::create_dir_all(disk::directory(work_dir).join("journal")).unwrap();
         for requires_init in [true, false] {
             let doubts = FoundingDoubts { requires_init, has_join_token: !requires_init };
             check(work_dir, &joining, doubts).unwrap();

@@ -213,8 +213,8 @@ impl RecoverFlags {
         );
         if masters.len() > 1 {
             text += &format!(
-                "3. Start the other masters with empty work directories. They join by themselves:\n   {}\n   \
-                 Their --join_token is in {}.\n",
+                "3. Bring back the other masters with empty work directories and 'meseta join --as_master=ID':\n   {}\n   \
+                 Their token is in {}.\n",
                 format_members(masters.iter().filter(|(other, _)| **other != id)),
                 security_directory_of(&self.work_dir).join("master_token").display()
             );

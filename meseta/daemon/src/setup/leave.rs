@@ -3,7 +3,8 @@
 //! Each step does nothing if its work is done, so the command can be repeated after a failure.
 
 use std::fs;
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -12,7 +13,9 @@ use clap::Args;
 use cli::output::{print, print_progress};
 use client::membership::{Change, Until};
 use client::{Client, Cluster};
-use linux::task_dir::remove_tree;
+use linux::if_present;
+use linux::task_dir::TaskDir;
+use protocol::resources::{DiskSource, Resources};
 use registry::disk;
 
 use super::service::HostService;
@@ -54,34 +57,21 @@ impl LeaveFlags {
         systemd::prepare()?;
         let master = HostService::load(DaemonKind::Master, program)?;
         let agent = HostService::load(DaemonKind::Agent, program)?;
-        let volumes = count_volumes(agent.work_dir())?;
-        ensure!(
-            self.force || volumes == 0,
-            "this host has {volumes} of the cluster's volumes; move them with 'meseta volume move', or add --force to \
-             delete them"
-        );
-        let removal = match self.plan_removal(&master) {
-            Err(error) if self.force => {
-                print_progress("leave", &format!("continuing because of --force: {error:#}"));
-                None
-            }
-            planned => planned?,
-        };
+        self.unless_forced(check_volumes(&agent))?;
+        let removal = self.unless_forced(self.plan_removal(&master))?.flatten();
 
         // The agent reports the ends of its tasks, so the master of this host may still be needed.
         if agent.authority()?.is_some() {
-            agent.end_tasks(self.timeout)?;
+            self.unless_forced(agent.end_tasks(self.timeout))?;
         }
         agent.disable()?;
-        if let Some(MasterRemoval { client, change }) = removal {
-            client.change_members(&change, self.timeout, Until::Done, |progress| {
-                print_progress("leave", progress)
-            })?;
-            print(&format!("The cluster has {change}\n"));
+        if let Some(removal) = removal {
+            self.unless_forced(removal.perform(self.timeout))?;
         }
         master.disable()?;
 
-        for service in [&agent, &master] {
+        // A master that the cluster has removed cannot start, so a repetition must find nothing of it.
+        for service in [&master, &agent] {
             delete(service.work_dir())?;
             service.remove_configuration()?;
         }
@@ -89,52 +79,99 @@ impl LeaveFlags {
         Ok(ExitCode::SUCCESS)
     }
 
+    /// Passes an error on, or only reports it if the operator has added `--force`.
+    fn unless_forced<T>(&self, result: Result<T>) -> Result<Option<T>> {
+        match result {
+            Err(error) if self.force => {
+                print_progress("leave", &format!("continuing because of --force: {error:#}"));
+                Ok(None)
+            }
+            other => other.map(Some),
+        }
+    }
+
     /// Returns `None` if this host has no master, or if the cluster has already removed it.
     fn plan_removal(&self, master: &HostService<'_>) -> Result<Option<MasterRemoval>> {
-        if !founding::has_registry(master.work_dir()) {
+        if !master.was_set_up && !founding::has_registry(master.work_dir()) {
             return Ok(None);
         }
-        let advice = "add --force, and then run 'meseta masters remove' on another master's host";
+        let advice = "add --force, and run 'meseta masters remove' on another master's host";
         let identity = disk::identity(&disk::directory(master.work_dir()));
-        let id = identity.with_context(|| format!("the registry of this master is damaged; {advice}"))?.id;
+        let id =
+            identity.with_context(|| format!("the registry of this master is lost or damaged; {advice}"))?.id;
         let cluster = Cluster { masters: vec![master.local_address().to_string()], token: None };
         let client = Client::new(cluster).with_leader_timeout(self.timeout);
         let all = members(&client).with_context(|| format!("start the master of this host, or {advice}"))?;
+        if all.iter().all(|member| member.id != id) {
+            return Ok(None);
+        }
         ensure!(
-            all.iter().any(|member| member.id != id),
+            all.len() > 1,
             "this is the last master, so the cluster would end with all its jobs and backups; add --force to delete it"
         );
-        let is_member = all.iter().any(|member| member.id == id);
-        Ok(is_member.then_some(MasterRemoval { client, change: Change::Remove { id } }))
+        Ok(Some(MasterRemoval { client, change: Change::Remove { id } }))
     }
 }
 
-fn count_volumes(work_dir: &Path) -> Result<usize> {
-    let count = || {
-        let mut count = 0;
-        for role in linux::if_present(fs::read_dir(work_dir.join(VOLUMES)))?.into_iter().flatten() {
-            count += fs::read_dir(role?.path())?.count();
+impl MasterRemoval {
+    fn perform(self, timeout: Duration) -> Result<()> {
+        let report = |progress: &str| print_progress("leave", progress);
+        self.client.change_members(&self.change, timeout, Until::Done, report)?;
+        print(&format!("The cluster has {}\n", self.change));
+        Ok(())
+    }
+}
+
+/// Checks that no disk of the agent has a persistent volume.
+fn check_volumes(agent: &HostService<'_>) -> Result<()> {
+    let resources =
+        Resources::parse(agent.flag("resources")).context("cannot read the agent's --resources")?;
+    let mut places = vec![agent.work_dir().join(VOLUMES)];
+    for source in resources.iter().filter_map(|resource| resource.disk.as_ref()?.source.as_ref()) {
+        match source {
+            DiskSource::Path { root } => places.push(agent.work_dir().join(root).join(VOLUMES)),
+            // The whole disk is the volume.
+            DiskSource::Mount { root } => ensure_empty(&agent.work_dir().join(root))?,
         }
-        Ok::<_, std::io::Error>(count)
+    }
+    for place in places {
+        for role in entries(&place)? {
+            ensure_empty(&role)?;
+        }
+    }
+    Ok(())
+}
+
+fn ensure_empty(directory: &Path) -> Result<()> {
+    ensure!(
+        entries(directory)?.iter().all(|entry| entry.ends_with("lost+found")),
+        "this host has volumes of the cluster in {}; move them with 'meseta volume move', or add --force to give them up",
+        directory.display()
+    );
+    Ok(())
+}
+
+/// Returns the paths in a directory, which may be missing.
+fn entries(directory: &Path) -> Result<Vec<PathBuf>> {
+    let list = || -> io::Result<Vec<PathBuf>> {
+        if_present(fs::read_dir(directory))?.into_iter().flatten().map(|entry| Ok(entry?.path())).collect()
     };
-    count().context("cannot list the volumes of the agent")
+    list().with_context(|| format!("cannot list {}", directory.display()))
 }
 
 /// Deletes the contents of a work directory, which may be a disk of its own. Enters no other file system.
 fn delete(work_dir: &Path) -> Result<()> {
-    if !work_dir.starts_with(DATA_DIRECTORY) {
-        print(&format!("Delete {} yourself. It may contain other files than Meseta's\n", work_dir.display()));
+    let name = work_dir.display();
+    if entries(work_dir)?.is_empty() {
         return Ok(());
     }
-    let clear = || {
-        let Some(entries) = linux::if_present(fs::read_dir(work_dir))? else { return Ok(false) };
-        for entry in entries {
-            remove_tree(&entry?.path(), &mut || true)?;
-        }
-        Ok::<_, std::io::Error>(true)
-    };
-    if clear().with_context(|| format!("cannot delete the contents of {}", work_dir.display()))? {
-        print(&format!("Deleted the contents of {}\n", work_dir.display()));
+    if !work_dir.starts_with(DATA_DIRECTORY) {
+        print(&format!("Delete {name} yourself. It may contain other files than Meseta's\n"));
+        return Ok(());
     }
+    let cleared = TaskDir::open_trusted(work_dir).and_then(|directory| directory.clear());
+    cleared
+        .with_context(|| format!("cannot delete the contents of {name}; unmount any file system below it"))?;
+    print(&format!("Deleted the contents of {name}\n"));
     Ok(())
 }

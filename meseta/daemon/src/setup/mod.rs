@@ -59,7 +59,9 @@ impl HostFlags {
     /// Gives the master a fixed address. By default, that is the address from which this host reaches `destination`.
     fn set_master_address(&self, master: &mut HostService<'_>, destination: &str) -> Result<()> {
         if let Some(ip) = self.ip {
-            return master.set_identity("ip", ip.to_string());
+            // A recovery gives a new host its keys, but no address.
+            let set = if master.has_flag("ip") { HostService::set_identity } else { HostService::set };
+            return set(master, "ip", ip.to_string());
         }
         let has_address =
             ["ip", "ip_discovery_command", "advertise_ip"].into_iter().any(|name| master.has_flag(name));

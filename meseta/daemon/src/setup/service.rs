@@ -85,7 +85,12 @@ impl<'a> HostService<'a> {
     }
 
     pub fn has_flag(&self, name: &str) -> bool {
-        self.planned.flags.get(name).is_some_and(|value| !value.is_empty())
+        !self.flag(name).is_empty()
+    }
+
+    /// Returns the value of a flag in the notation of the command line, or an empty text.
+    pub fn flag(&self, name: &str) -> &str {
+        self.planned.flags.get(name).map_or("", String::as_str)
     }
 
     /// Changes one setting.
@@ -105,10 +110,8 @@ impl<'a> HostService<'a> {
     pub fn set_identity(&mut self, name: &str, value: impl Into<Value>) -> Result<()> {
         let before = self.planned.flags.get(name).cloned();
         self.set(name, value)?;
-        // A recovery has given a new host its keys, but no configuration.
-        let is_first_value = before.as_ref().is_none_or(String::is_empty) && !self.was_set_up;
         ensure!(
-            self.planned.flags.get(name) == before.as_ref() || is_first_value || self.authority()?.is_none(),
+            self.planned.flags.get(name) == before.as_ref() || self.authority()?.is_none(),
             "the {} of this host is already set up with another {name}; to start over, see {RESET_GUIDE}",
             self.kind
         );

@@ -80,7 +80,10 @@ fn list_of_dependencies_has_the_linked_libraries_and_their_licenses() {
 #[test]
 #[ignore = "system test: needs shellcheck"]
 fn packaging_scripts_pass_shellcheck() {
-    shell("shellcheck packaging/*.sh packaging/tests/*.sh packaging/tests/servers/*.sh packaging/debian/*", &[]);
+    shell(
+        "shellcheck packaging/*.sh packaging/tests/*.sh packaging/tests/servers/*.sh packaging/debian/*",
+        &[],
+    );
 }
 
 #[test]
