@@ -114,6 +114,12 @@ impl AgentHandle {
         let _ = self.shell.feed(Input::Shutdown).await;
     }
 
+    /// Kills all tasks with their grace periods, and then terminates the agent, which keeps its ID.
+    pub async fn stop_for_host_shutdown(&self) {
+        // An error means that the agent has terminated already.
+        let _ = self.shell.feed(Input::HostShutsDown).await;
+    }
+
     /// Returns the current state of the agent, or `None` if it is terminating or too many snapshots are requested.
     pub async fn snapshot(&self) -> Option<Arc<Snapshot>> {
         self.view.snapshot().await

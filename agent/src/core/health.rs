@@ -7,11 +7,11 @@ use super::state::Agent;
 
 impl Agent {
     pub(super) fn health_checked(&mut self, problem: Option<String>, out: &mut Vec<Output>) {
-        if problem == self.health_problem {
+        if problem == self.health_problem || self.host_shutdown.is_some() {
             return;
         }
         match &problem {
-            Some(reason) => tracing::warn!(reason, "accepting no tasks until the health program succeeds"),
+            Some(reason) => tracing::warn!(reason, "accepting no tasks"),
             None => tracing::info!("health program succeeded"),
         }
         self.health_problem = problem;

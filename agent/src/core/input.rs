@@ -106,6 +106,8 @@ pub enum Input {
     },
     /// The operator requests a shutdown: the agent ends all executors, unregisters and terminates.
     Shutdown,
+    /// The host is shutting down: the agent kills all tasks with their grace periods, and terminates. It keeps its ID.
+    HostShutsDown,
     /// Changes nothing. Ends a turn, so that the edge can take a snapshot of the machine.
     Inspect,
 }

@@ -44,6 +44,7 @@
 //! | [`checkpoint`] | the records that survive a restart, and the barrier that holds outputs until they are durable |
 //! | [`recovery`] | restoring the state from the records after a restart |
 //! | [`history`], [`shutdown`] | reports of completed tasks to a new master; the end of the agent |
+//! | [`host_shutdown`] | the orderly end of all tasks before the host goes down |
 //!
 //! A *turn* is the handling of one input, or of the timers that have expired. The changes to the records made in a turn
 //! leave as one [`Output::Checkpoint`]; all other outputs of that turn and of later ones wait until that batch is
@@ -60,6 +61,7 @@ mod config;
 mod executors;
 mod health;
 mod history;
+mod host_shutdown;
 mod input;
 mod invariants;
 pub mod limits;
@@ -111,6 +113,7 @@ impl Agent {
             registration: Default::default(),
             update_streams: Default::default(),
             shutdown: None,
+            host_shutdown: None,
             terminated: false,
             counters: Counters::default(),
             checkpoint: Default::default(),
@@ -165,12 +168,14 @@ impl Agent {
             Input::Measured { container_id, report } => self.report_measurement(&container_id, &report, out),
             Input::Preempt { container_id, message } => self.preempt(container_id, message, out),
             Input::Shutdown => self.operator_shutdown(now, out),
+            Input::HostShutsDown => self.host_shuts_down(out),
             Input::Checkpointed { .. } | Input::Inspect => {}
         }
     }
 
     /// Ends a turn: emits its outputs, or holds them until the checkpoint that they depend on is durable.
-    fn finish_turn(&mut self, outputs: Vec<Output>, out: &mut Vec<Output>) {
+    fn finish_turn(&mut self, now: Time, mut outputs: Vec<Output>, out: &mut Vec<Output>) {
+        self.advance_host_shutdown(now, &mut outputs);
         self.apply_pending_total();
         self.checkpoint.finish_turn(outputs, out);
     }
@@ -269,6 +274,8 @@ impl Agent {
             Timer::UpdateRetry(framework_id, task_id) => self.forward_update(now, framework_id, task_id, out),
             Timer::OperationRetry(uuid) => self.report_operation(now, uuid, out),
             Timer::Shutdown => self.shutdown_timed_out(out),
+            // The end of the turn takes the next step.
+            Timer::HostShutdown => {}
         }
     }
 }
@@ -286,7 +293,7 @@ impl Machine for Agent {
         }
         let mut outputs = Vec::new();
         self.handle_input(now, input, &mut outputs);
-        self.finish_turn(outputs, out);
+        self.finish_turn(now, outputs, out);
     }
 
     fn deadline(&self) -> Option<Time> {
@@ -301,7 +308,7 @@ impl Machine for Agent {
             }
             self.handle_timer(now, timer, &mut outputs);
         }
-        self.finish_turn(outputs, out);
+        self.finish_turn(now, outputs, out);
     }
 
     fn check(&self) {

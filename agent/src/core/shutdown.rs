@@ -60,7 +60,7 @@ impl Agent {
         self.finish_shutdown_if_idle(out);
     }
 
-    fn longest_grace_period(&self) -> Duration {
+    pub(super) fn longest_grace_period(&self) -> Duration {
         let longest =
             self.workloads.executors().filter_map(|executor| executor.info.shutdown_grace_period).max();
         longest.unwrap_or_default().max(self.config.executor_shutdown_grace_period)

@@ -11,8 +11,9 @@ use protocol::{AgentId, FrameworkId, FrameworkInfo, Resources};
 use super::AgentConfig;
 use super::checkpoint::CheckpointBarrier;
 use super::parts::{
-    CompletedFramework, Framework, OfferedResources, OperationResults, OperatorDrain, ReceivedDirectory,
-    Recovery, Registration, Shutdown, Timer, UpdateStream, UpdateStreams, VolumeChanges, Witness, Workloads,
+    CompletedFramework, Framework, HostShutdown, OfferedResources, OperationResults, OperatorDrain,
+    ReceivedDirectory, Recovery, Registration, Shutdown, Timer, UpdateStream, UpdateStreams, VolumeChanges,
+    Witness, Workloads,
 };
 
 /// The agent machine. Fields are read through its methods; only inputs change it.
@@ -27,6 +28,7 @@ pub struct Agent {
     pub(super) workloads: Workloads,
     pub(super) update_streams: UpdateStreams,
     pub(super) shutdown: Option<Shutdown>,
+    pub(super) host_shutdown: Option<HostShutdown>,
     /// All outputs are emitted; further inputs are ignored.
     pub(super) terminated: bool,
     pub(super) counters: Counters,

@@ -249,6 +249,7 @@ impl Agent {
         mut status: TaskStatus,
         out: &mut Vec<Output>,
     ) {
+        self.explain_by_host_shutdown(&mut status);
         status.agent_id = self.id.clone();
         status.timestamp.get_or_insert(UnixTime(now.as_nanos()));
         let task_id = status.task_id.clone();

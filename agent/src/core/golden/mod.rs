@@ -10,6 +10,7 @@
 //! N`, until `release`. `crash` ends the machine. `recover SETTING=VALUE ...` starts another one with the durable
 //! records, and `found c1=100 c2=ended` reports its containers.
 
+mod host_shutdown;
 mod parse;
 mod print;
 #[path = "../../../../libactor/tests/support/golden.rs"]

@@ -28,6 +28,7 @@ pub(super) fn command(runner: &mut ScriptRunner, line: &str) {
         ["exited", name] => runner.feed(Input::Exited { pid: pid(name) }),
         ["silent", name] => runner.feed(Input::Unresponsive { pid: pid(name) }),
         ["shutdown"] => runner.feed(Input::Shutdown),
+        ["host-shutdown"] => runner.feed(Input::HostShutsDown),
         ["resources", total] => runner.feed(changed_resources(total)),
         ["estimate", total] => runner.feed(Input::RevocableEstimated { total: total.parse().unwrap() }),
         ["volumes", name, problem @ ..] => {

@@ -34,3 +34,18 @@ pub(crate) struct Shutdown {
     /// Whether to wait, up to a timeout, until all terminal updates are acknowledged.
     pub(crate) await_acknowledgements: bool,
 }
+
+/// The steps of the agent while its host shuts down, in their order.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum HostShutdown {
+    /// Waits for the recovery of the containers.
+    Requested,
+    /// All tasks but the resident ones have been killed.
+    StoppingTasks,
+    /// The resident tasks, which may have served the others, have been killed too.
+    StoppingResidents,
+    /// The containers that have not exited in time are being destroyed.
+    DestroyingContainers,
+    /// Waits for the last acknowledgements, so that frameworks replace the tasks at once.
+    Reporting,
+}

@@ -15,7 +15,7 @@ mod workloads;
 
 pub(super) use directory::ReceivedDirectory;
 pub(super) use drain::OperatorDrain;
-pub(super) use lifecycle::{Recovery, Shutdown, Unacknowledged};
+pub(super) use lifecycle::{HostShutdown, Recovery, Shutdown, Unacknowledged};
 pub(super) use offered_resources::OfferedResources;
 pub(super) use operation_results::OperationResults;
 pub(super) use registration::Registration;

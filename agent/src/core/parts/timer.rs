@@ -15,4 +15,5 @@ pub(crate) enum Timer {
     UpdateRetry(FrameworkId, TaskId),
     OperationRetry(Uuid),
     Shutdown,
+    HostShutdown,
 }

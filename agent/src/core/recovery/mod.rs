@@ -193,7 +193,8 @@ impl Agent {
         out: &mut Vec<Output>,
     ) {
         let reconnects = self.config.recover == RecoveryMode::Reconnect && self.shutdown.is_none();
-        let can_relaunch = reconnects && !self.drain.is_active() && end == ContainerEnd::default();
+        let accepts_tasks = !self.drain.is_active() && self.host_shutdown.is_none();
+        let can_relaunch = reconnects && accepts_tasks && end == ContainerEnd::default();
         let Some(executor) = self.workloads.executor_mut(container_id) else { return };
         if executor.subscribed || end != ContainerEnd::default() {
             return self.container_exited(now, container_id, end, out);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use libactor::Time;
 use protocol::planning::is_resident;
 use protocol::pod::Purpose;
-use protocol::{ContainerId, FrameworkId, Task, TaskId};
+use protocol::{ContainerId, FrameworkId, FrameworkInfo, Task, TaskId};
 
 use crate::core::Output;
 use crate::core::checkpoint::DrainRecord;
@@ -28,9 +28,18 @@ impl Agent {
 
     /// Kills all tasks besides the [resident](is_resident) ones, once per drain request.
     pub(in crate::core) fn kill_tasks_to_drain(&mut self, now: Time, out: &mut Vec<Output>) {
-        if !self.drain.enforce() {
-            return;
+        if self.drain.enforce() {
+            self.kill_live_tasks(now, |framework, task| !is_resident(framework, task), out);
         }
+    }
+
+    /// Kills the selected tasks with their own grace periods.
+    pub(in crate::core) fn kill_live_tasks(
+        &mut self,
+        now: Time,
+        is_selected: impl Fn(&FrameworkInfo, &Task) -> bool,
+        out: &mut Vec<Output>,
+    ) {
         let is_sidecar = |task: &Task| task.supervision.member.purpose == Purpose::Sidecar;
         let frameworks = self.frameworks().iter().filter(|(_, framework)| !framework.removed);
         let mut live: Vec<(bool, FrameworkId, TaskId)> = frameworks
@@ -38,7 +47,7 @@ impl Agent {
                 let live = framework
                     .tasks
                     .values()
-                    .filter(|task| !task.state.is_terminal() && !is_resident(&framework.info, task));
+                    .filter(|task| !task.state.is_terminal() && is_selected(&framework.info, task));
                 live.map(|task| (is_sidecar(task), framework_id.clone(), task.task_id.clone()))
             })
             .collect();

@@ -40,7 +40,7 @@ use anyhow::{Result, bail};
 use host_network::NetworkKeeper;
 use libactor::Node;
 use libactor::detect::{self, Address, Leader};
-use nix::sys::signal::Signal::SIGUSR1;
+use nix::sys::signal::Signal::{SIGPWR, SIGUSR1};
 use protocol::AgentInfo;
 use protocol::features::HostFeature;
 use tokio::sync::{mpsc, watch};
@@ -80,7 +80,7 @@ pub fn run(arguments: &[String], program: &Program) -> Result<ExitCode> {
         // Installed first, so that signals during the start are handled once the agent runs.
         let survived = SurvivedSignals::listen(true)?;
         let signals =
-            Signals { terminate: TerminationSignals::listen()?, unregister: TracedSignal::listen(SIGUSR1)? };
+            Signals { terminate: TerminationSignals::listen()?, unregister: TracedSignal::listen(SIGUSR1)?, host_shutdown: TracedSignal::listen(SIGPWR)? };
         let values = load_flags(arguments)?;
         serve(&values, program, signals, survived).await.map_err(|error| values.explain(error))
     })
@@ -179,6 +179,8 @@ struct Signals {
     terminate: TerminationSignals,
     /// Tells the agent to stop its executors and unregister.
     unregister: TracedSignal,
+    /// Tells the agent to stop its tasks, because the host is going down.
+    host_shutdown: TracedSignal,
 }
 
 async fn serve(
@@ -283,6 +285,10 @@ async fn wait_for_exit(node: &Node, handle: &AgentHandle, mut signals: Signals) 
             () = signals.unregister.next() => {
                 tracing::info!("stopping all executors and unregistering; send SIGUSR1 again to kill them at once");
                 handle.shutdown().await;
+            }
+            () = signals.host_shutdown.next() => {
+                tracing::info!("the host is shutting down; stopping all tasks with their grace periods");
+                handle.stop_for_host_shutdown().await;
             }
         }
     };

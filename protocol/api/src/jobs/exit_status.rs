@@ -20,7 +20,7 @@ const SIGTERM: i32 = 15;
 /// Returns the exit status for a task that has not finished successfully. `own` is that of its command.
 pub fn of_failed_task(state: TaskState, reason: Option<Reason>, own: Option<i32>) -> i32 {
     match reason {
-        Some(Reason::AgentDraining) => return LOST,
+        Some(Reason::AgentDraining | Reason::AgentRestarted) => return LOST,
         Some(Reason::MaxCompletionTimeReached) => return TIMED_OUT,
         _ => {}
     }
@@ -63,6 +63,7 @@ mod tests {
             (TaskState::Killed, Some(143), None, 143),
             (TaskState::Killed, Some(0), None, 143),
             (TaskState::Killed, Some(143), Some(Reason::AgentDraining), LOST),
+            (TaskState::Killed, Some(143), Some(Reason::AgentRestarted), LOST),
             (TaskState::GoneByOperator, None, None, LOST),
             (TaskState::Lost, None, Some(Reason::AgentRemoved), LOST),
         ] {
