@@ -19,7 +19,7 @@
 //! When the connection is lost, the executor shuts down: the session runs [`Callback::Shutdown`], waits for the last
 //! acknowledgements (`Draining`) and terminates. From the beginning of a shutdown, a watchdog ensures that the process
 //! exits. If the framework checkpoints, a draining session also waits for an agent that is restarting: no other process
-//! knows the final states of its tasks.
+//! knows the final states of its tasks. A request to terminate the process ends that wait.
 
 mod agent;
 mod calls;
@@ -264,6 +264,17 @@ impl Session {
         }
     }
 
+    /// Ends the wait for an absent agent when the process is asked to terminate: the host may be going down.
+    fn limit_drain(&mut self, out: &mut Vec<Output>) {
+        let Phase::Draining { status, .. } = self.phase else { return };
+        if self.connection == Connection::Subscribed {
+            // The agent may exit before it acknowledges the updates.
+            out.push(Output::Watchdog { after: self.config.shutdown_grace });
+        } else {
+            self.terminate(status, out);
+        }
+    }
+
     fn terminate_if_drained(&mut self, out: &mut Vec<Output>) {
         let Phase::Draining { status, .. } = self.phase else { return };
         let can_deliver_updates = match self.connection {
@@ -345,7 +356,8 @@ impl Machine for Session {
             Input::Call(call) => self.call(now, call, out),
             Input::Stop if self.takes_calls() => self.drain(now, Status::Stopped, out),
             Input::ShutDown if self.takes_calls() => self.shut_down(out),
-            Input::Stop | Input::ShutDown => {}
+            Input::ShutDown => self.limit_drain(out),
+            Input::Stop => {}
             Input::Abort => self.terminate(Status::Aborted, out),
             Input::NotSent => self.not_sent(now),
             Input::Driver(event) => self.driver_event(now, event, out),

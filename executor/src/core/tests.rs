@@ -267,3 +267,17 @@ fn invariants_hold_for_random_inputs() {
         }
     }
 }
+
+#[test]
+fn executor_without_a_task_ends_on_sigterm() {
+    for (event, expected) in [("exited", "terminate"), ("not-sent", "watchdog")] {
+        let mut script = ExecutorScript::default();
+        let start = ["session checkpoint", "start", "subscribed", "returned", "launch t", "returned"];
+        for line in start.into_iter().chain([event, "update t FINISHED", "stop"]) {
+            let outputs = script.step(line);
+            assert!(!outputs.iter().any(|output| output.starts_with("terminate")), "{outputs:?}");
+        }
+        let outputs = script.step("shut-down");
+        assert!(outputs.iter().any(|output| output.starts_with(expected)), "{event}: {outputs:?}");
+    }
+}
