@@ -32,6 +32,8 @@ pub struct AgentConfig {
     pub network: Option<protocol::directory::HostIdentity>,
     /// The agent's GPUs by model.
     pub gpus: Vec<GpuStock>,
+    /// A fault that was found at the start, and makes the agent unhealthy as long as it runs.
+    pub host_problem: Option<String>,
     /// `--registration_backoff_factor`: upper limit of the random wait after the first registration attempt.
     pub registration_backoff_factor: Duration,
     /// `--executor_registration_timeout`: time from the start of the executor's process to its subscription. Downloads
@@ -104,6 +106,7 @@ impl AgentConfig {
             missing_features: MissingFeatures::default(),
             network: None,
             gpus: Vec::new(),
+            host_problem: None,
             registration_backoff_factor: limits::REGISTRATION_BACKOFF_FACTOR,
             executor_registration_timeout: limits::EXECUTOR_REGISTRATION_TIMEOUT,
             executor_shutdown_grace_period: limits::EXECUTOR_SHUTDOWN_GRACE_PERIOD,

@@ -7,6 +7,7 @@ use super::state::Agent;
 
 impl Agent {
     pub(super) fn health_checked(&mut self, problem: Option<String>, out: &mut Vec<Output>) {
+        let problem = self.config.host_problem.clone().or(problem);
         if problem == self.health_problem || self.host_shutdown.is_some() {
             return;
         }

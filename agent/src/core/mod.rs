@@ -105,6 +105,7 @@ impl Agent {
     pub fn new(config: AgentConfig, seed: u64, now: Time) -> Self {
         Self {
             workloads: Workloads::new(config.max_completed_executors_per_framework),
+            health_problem: config.host_problem.clone(),
             config,
             started: now,
             id: None,
@@ -122,7 +123,6 @@ impl Agent {
             operation_results: Default::default(),
             volume_changes: Default::default(),
             drain: Default::default(),
-            health_problem: None,
             directory: Default::default(),
             witness: Default::default(),
             separates_teams: true,

@@ -1,14 +1,30 @@
 //! Detection of GPUs.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use agent::containerizer::ProcessConfig;
 use agent::containerizer::isolation::gpu::GpuSettings;
-use anyhow::Result;
+use agent::containerizer::isolation::gpu::cards::HostCards;
+use anyhow::{Result, bail};
 use clap::Args;
+use libactor::Clock;
 use protocol::Attributes;
 
 use crate::flags::invalid;
 use crate::flags::parsers::items;
+
+/// Interval between two attempts to find the GPUs.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// Number of attempts after which the agent exits. Each call that hangs in the driver leaves a thread behind.
+const MAX_ATTEMPTS: u32 = 120;
+
+/// The GPUs with which an agent starts.
+pub(super) struct DetectedGpus {
+    pub(super) settings: GpuSettings,
+    /// Why the agent must not accept tasks: its host has GPUs that it can neither offer nor hide.
+    pub(super) problem: Option<String>,
+}
 
 /// Flags that select the GPUs of an agent.
 #[derive(Debug, Args)]
@@ -31,15 +47,79 @@ pub struct GpuFlags {
     nvml_library: Option<PathBuf>,
 }
 
+/// Reports whether `--isolation` enables the isolator for GPUs, with this name for their vendor.
+fn enables(isolation: &str, own: &str) -> bool {
+    let is_excluded = items(isolation).any(|name| ["-gpu", "-gpu/nvidia", "-gpu/amd"].contains(&name));
+    items(isolation).any(|name| ["gpu", own].contains(&name) || (name == "auto" && !is_excluded))
+}
+
 impl GpuFlags {
+    /// Waits until the driver reports the GPUs of this host. An urgent start does not wait: running executors would give
+    /// up on the agent, and a cleanup needs no GPUs.
+    ///
+    /// # Errors
+    /// A selected GPU cannot be used, or the driver does not recover.
+    pub(super) async fn wait_for_driver(
+        &self,
+        containers: &ProcessConfig,
+        is_urgent: bool,
+        clock: &Clock,
+    ) -> Result<DetectedGpus> {
+        let isolation = &containers.isolation;
+        let mut attempts = 0;
+        loop {
+            let mut settings = self.detect(isolation)?;
+            settings.recover(&containers.runtime_dir)?;
+            let Some(fault) = self.fault(isolation, &settings) else {
+                return Ok(DetectedGpus { settings, problem: None });
+            };
+            if is_urgent {
+                let problem =
+                    format!("cannot use the GPUs: {fault}; repair the driver, and restart the agent");
+                return Ok(DetectedGpus { settings, problem: Some(problem) });
+            }
+            let advice = "Repair the driver, name the working GPUs in --nvidia_gpu_devices, or run without GPUs with \
+                          --isolation=auto,-gpu";
+            attempts += 1;
+            if attempts == MAX_ATTEMPTS {
+                bail!("cannot use the GPUs of this host: {fault}. {advice}");
+            }
+            if attempts.is_power_of_two() {
+                tracing::warn!(
+                    "waiting for the GPUs of this host before joining the cluster: {fault}. {advice}"
+                );
+            }
+            clock.sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Returns why the host has GPUs that are missing in `found`.
+    fn fault(&self, isolation: &str, found: &GpuSettings) -> Option<String> {
+        let is_selected = self.nvidia_gpu_devices.is_some() || self.amd_gpu_devices.is_some();
+        // The monitor offers a GPU that an earlier agent process has recorded as soon as it returns.
+        let is_monitored = found.driver.is_some() && !found.missing_devices.is_empty();
+        if (is_selected && found.has_gpus()) || is_monitored {
+            return None;
+        }
+        let cards = HostCards::scan(self.gpu_root.as_deref().unwrap_or(Path::new("/")));
+        // Many hosts without GPUs have the library, because they share their image with those that have some.
+        let expects_nvidia = cards.has_nvidia || found.has_gpus() || self.nvml_library.is_some();
+        if let Some(failure) = found.failure.as_ref().filter(|_| expects_nvidia) {
+            return Some(failure.clone());
+        }
+        let nvidia = cards.idle_nvidia.filter(|_| enables(isolation, "gpu/nvidia"));
+        let amd = cards.idle_amd.filter(|_| enables(isolation, "gpu/amd"));
+        nvidia.or(amd).map(|address| format!("no driver is loaded for the GPU at the PCI address {address}"))
+    }
+
     /// Returns the GPUs that the agent offers. There are none if their isolator is disabled,
     /// because containers could then use each other's GPUs.
     ///
     /// # Errors
     /// A selected GPU cannot be used.
-    pub fn detect(&self, isolation: &str) -> Result<GpuSettings> {
+    fn detect(&self, isolation: &str) -> Result<GpuSettings> {
         let root = self.gpu_root.as_deref().unwrap_or(Path::new("/"));
-        let enables = |own: &str| items(isolation).any(|name| ["auto", "gpu", own].contains(&name));
+        let enables = |own: &str| enables(isolation, own);
         let nvidia = self.nvidia_gpu_devices.as_deref().unwrap_or_default();
         let amd = self.amd_gpu_devices.as_deref().unwrap_or_default();
         if !nvidia.is_empty() && !enables("gpu/nvidia") {
@@ -77,5 +157,49 @@ impl GpuFlags {
             }
         }
         attributes.into_iter().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    fn add_card(root: &Path, vendor: &str, class: &str, driver: Option<&str>) {
+        let card = root.join("sys/bus/pci/devices/0000:01:00.0");
+        fs::create_dir_all(&card).unwrap();
+        fs::write(card.join("vendor"), format!("{vendor}\n")).unwrap();
+        fs::write(card.join("class"), format!("{class}\n")).unwrap();
+        if let Some(driver) = driver {
+            std::os::unix::fs::symlink(format!("../drivers/{driver}"), card.join("driver")).unwrap();
+        }
+    }
+
+    #[test]
+    fn agent_waits_only_for_gpus_that_its_host_has() {
+        for (vendor, class, driver, library_fails, isolation, waits) in [
+            ("0x10de", "0x030200", Some("nvidia"), true, "auto", true),
+            ("0x10de", "0x030000", None, true, "auto", true),
+            ("0x10de", "0x030200", None, false, "auto", true),
+            ("0x1002", "0x120000", None, false, "auto", true),
+            ("0x10de", "0x030200", None, false, "auto,-gpu", false),
+            ("0x10de", "0x030200", Some("vfio-pci"), true, "auto", false),
+            ("0x1002", "0x030000", None, false, "auto", false),
+            ("0x8086", "0x030000", None, true, "auto", false),
+        ] {
+            let root = tempfile::tempdir().unwrap();
+            add_card(root.path(), vendor, class, driver);
+            let flags = GpuFlags {
+                nvidia_gpu_devices: None,
+                amd_gpu_devices: None,
+                gpu_root: Some(root.path().to_owned()),
+                gpu_attributes: false,
+                nvml_library: None,
+            };
+            let failure = library_fails.then(|| "not loaded".to_owned());
+            let fault = flags.fault(isolation, &GpuSettings { failure, ..GpuSettings::default() });
+            assert_eq!(fault.is_some(), waits, "{vendor} {class} {driver:?} {isolation}");
+        }
     }
 }

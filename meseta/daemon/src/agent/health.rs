@@ -4,7 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use agent::edge::health::HealthProgram;
+use agent::shell::AgentHandle;
 use clap::Args;
+use libactor::Clock;
 
 use crate::flags::parsers::positive_duration;
 
@@ -25,9 +27,10 @@ pub struct HealthFlags {
 }
 
 impl HealthFlags {
-    /// Returns the health program, if there is one.
-    pub fn program(&self) -> Option<HealthProgram> {
-        let path = self.health_program.clone()?;
-        Some(HealthProgram { path, interval: self.health_interval, timeout: self.health_timeout })
+    /// Starts to run the health program, if there is one.
+    pub fn start(&self, agent: &AgentHandle, clock: &Clock) {
+        let Some(path) = self.health_program.clone() else { return };
+        let program = HealthProgram { path, interval: self.health_interval, timeout: self.health_timeout };
+        libactor::task::spawn_local(program.repeat(agent.clone(), clock.clone()));
     }
 }

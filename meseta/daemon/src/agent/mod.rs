@@ -79,8 +79,11 @@ pub fn run(arguments: &[String], program: &Program) -> Result<ExitCode> {
         libactor::task::retain_blocking_thread();
         // Installed first, so that signals during the start are handled once the agent runs.
         let survived = SurvivedSignals::listen(true)?;
-        let signals =
-            Signals { terminate: TerminationSignals::listen()?, unregister: TracedSignal::listen(SIGUSR1)?, host_shutdown: TracedSignal::listen(SIGPWR)? };
+        let signals = Signals {
+            terminate: TerminationSignals::listen()?,
+            unregister: TracedSignal::listen(SIGUSR1)?,
+            host_shutdown: TracedSignal::listen(SIGPWR)?,
+        };
         let values = load_flags(arguments)?;
         serve(&values, program, signals, survived).await.map_err(|error| values.explain(error))
     })
@@ -183,10 +186,22 @@ struct Signals {
     host_shutdown: TracedSignal,
 }
 
+impl Signals {
+    /// Runs a step of the start. Returns `None` if the agent or its host is stopped meanwhile.
+    async fn interrupt<T>(&mut self, step: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            result = step => Some(result),
+            _ = self.terminate.next() => None,
+            () = self.host_shutdown.next() => None,
+        }
+    }
+}
+
 async fn serve(
     values: &FlagValues,
     program: &Program,
-    signals: Signals,
+    mut signals: Signals,
     survived: SurvivedSignals,
 ) -> Result<ExitCode> {
     let flags: AgentFlags = values.parse()?;
@@ -216,27 +231,28 @@ async fn serve(
     let node = recovery::bind(listen, ACTOR, &program.version, &checkpoint).await?;
     node.readiness().set_starting(true);
     report::adjust_log_over_http(&node, log);
-    if let Some(executors) = PreviousExecutors::find(&flags.recovery, &checkpoint) {
-        executors.check_work_dir(claim.moved_from.as_deref())?;
-        executors.keep_settings(&mut containers);
-        executors.listen(&node).await?;
-    }
+    let moved_from = claim.moved_from.as_deref();
+    let has_executors = await_executors(&flags, &checkpoint, moved_from, &mut containers, &node).await?;
     claim.record()?;
     let _runtime_dir = claim.lock_runtime_dir(&containers.runtime_dir)?;
     drop(claim);
 
+    let is_urgent = has_executors || flags.recovery.cleans_up();
+    let detection = flags.gpus.wait_for_driver(&containers, is_urgent, node.clock());
+    let Some(detected) = signals.interrupt(detection).await.transpose()? else {
+        return Ok(ExitCode::SUCCESS);
+    };
+    containers.settings.gpu = detected.settings;
     let gpus = &mut containers.settings.gpu;
-    *gpus = flags.gpus.detect(&containers.isolation)?;
-    gpus.recover(&containers.runtime_dir)?;
     let mut config = agent_config(&flags, &node, work_dir, gpus)?;
+    config.host_problem = detected.problem;
     gpus.total = config.info.resources.clone();
     divide_ports(&mut containers, &config.info, &node, &source.route_targets(&masters));
     config.containers = Some(recovery::settings_to_record(&containers));
     config.executor_key = signing_keys.as_ref().map(signing::SigningKeys::key);
     return_large_allocations();
     report::log_flags(values);
-    let resources = &config.info.resources;
-    tracing::info!(work_dir = %work_dir.display(), %resources, "listening on {}", config.pid);
+    tracing::info!(work_dir = %work_dir.display(), resources = %config.info.resources, "listening on {}", config.pid);
 
     let cache_dir = containers.fetcher.cache_dir.as_deref();
     let _cache_dir = cache_dir.map(|path| identity::lock_directory("fetcher_cache_dir", path)).transpose()?;
@@ -255,12 +271,25 @@ async fn serve(
         libactor::task::spawn_local(keys.follow(access, handle.clone(), node.clock().clone()));
     }
     oversubscription.start(&handle, node.clock());
-    if let Some(health) = flags.health.program() {
-        libactor::task::spawn_local(health.repeat(handle.clone(), node.clock().clone()));
-    }
+    flags.health.start(&handle, node.clock());
     // Raised after the launcher has started: containers get the limit with which the agent was started.
     process::raise_open_file_limit();
     wait_for_exit(&node, &handle, signals).await
+}
+
+/// Prepares for the executors of the previous agent process to reconnect. Returns whether there are any.
+async fn await_executors(
+    flags: &AgentFlags,
+    checkpoint: &OpenCheckpoint,
+    moved_from: Option<&Path>,
+    containers: &mut ProcessConfig,
+    node: &Node,
+) -> Result<bool> {
+    let Some(executors) = PreviousExecutors::find(&flags.recovery, checkpoint) else { return Ok(false) };
+    executors.check_work_dir(moved_from)?;
+    executors.keep_settings(containers);
+    executors.listen(node).await?;
+    Ok(true)
 }
 
 /// Informs the isolators of the ports that the agent offers, and of those that it and its masters need.

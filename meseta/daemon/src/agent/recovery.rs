@@ -61,6 +61,11 @@ enum AllowedChanges {
 }
 
 impl RecoveryFlags {
+    /// Reports whether the agent only removes its containers and leaves the cluster.
+    pub(super) fn cleans_up(&self) -> bool {
+        self.recover != RecoverAction::Reconnect
+    }
+
     /// Opens the checkpoint in the work directory, or creates it.
     ///
     /// # Errors

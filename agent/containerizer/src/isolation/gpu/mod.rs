@@ -5,6 +5,7 @@
 //! | [`device`] | GPUs and MIG instances as plain data |
 //! | [`driver`] | access to the library of NVIDIA's driver (NVML) |
 //! | [`amd`], [`vendor`] | AMD's driver in sysfs; the queries that both drivers answer |
+//! | [`cards`] | signs of GPUs whose driver is not ready |
 //! | `variables` | the environment of a container |
 //! | [`settings`], `recovery` | the GPUs of the agent, including those that went missing since its previous run |
 //! | `pool`, `selection` | owners of the devices; selection of devices that are close to each other |
@@ -21,6 +22,7 @@
 
 pub mod amd;
 mod attributes;
+pub mod cards;
 pub mod device;
 mod device_files;
 pub mod driver;

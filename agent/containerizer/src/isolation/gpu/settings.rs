@@ -31,6 +31,8 @@ pub struct GpuSettings {
     pub missing_devices: Vec<String>,
     /// Why there are no devices, for messages.
     pub none_reason: String,
+    /// Why NVIDIA's library, which is installed, has reported no GPUs or not all of them.
+    pub failure: Option<String>,
     /// Total resources of the agent while all GPUs are healthy.
     pub total: Resources,
     pub driver: Option<VendorDriver>,
@@ -101,6 +103,7 @@ impl GpuSettings {
             attributes: Vec::new(),
             missing_devices: Vec::new(),
             none_reason: reason.into(),
+            failure: None,
             total: Resources::default(),
             driver: None,
             has_irregular_numbers: false,
@@ -121,14 +124,21 @@ impl GpuSettings {
         let opened = Driver::open(library).and_then(|driver| Ok((driver.inventory()?, driver)));
         let (inventory, driver) = match opened {
             Ok(found) => found,
-            Err(error) if filter.names.is_empty() => return Ok(Self::none(error.to_string())),
-            Err(error) => return Err(error.into()),
+            Err(error) if !filter.names.is_empty() => return Err(error.into()),
+            Err(error @ DriverError::NoLibrary { .. }) => return Ok(Self::none(error.to_string())),
+            Err(error) => {
+                return Ok(Self { failure: Some(error.to_string()), ..Self::none(error.to_string()) });
+            }
         };
         for failure in &inventory.failures {
-            tracing::error!("ignoring a GPU that cannot be read: {failure}");
+            tracing::error!("cannot read a GPU: {failure}");
         }
         filter.check("nvidia_gpu_devices", &inventory)?;
-        Ok(Self::of(VendorDriver::Nvidia(driver), &inventory, filter))
+        let mut failure = inventory.failures.first().filter(|_| filter.names.is_empty()).cloned();
+        if inventory.gpus.is_empty() {
+            failure.get_or_insert_with(|| "NVIDIA's driver reports no GPUs".to_owned());
+        }
+        Ok(Self { failure, ..Self::of(VendorDriver::Nvidia(driver), &inventory, filter) })
     }
 
     /// Finds AMD's GPUs below a root directory, and applies `--amd_gpu_devices`. Returns `None` if there are none.

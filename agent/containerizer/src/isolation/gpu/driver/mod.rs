@@ -26,7 +26,7 @@ pub use query::HealthStatus;
 
 /// Name of the library, unless a flag gives its path.
 const LIBRARY: &str = "libnvidia-ml.so.1";
-/// Timeout for the initialization of the library, which takes seconds per GPU without persistence mode. Not
+/// Timeout for the initialization of the library and for the inventory, which take seconds per GPU without persistence mode. Not
 /// in Mesos.
 const INIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for a reply. Not in Mesos.
@@ -37,7 +37,10 @@ const MAX_PENDING_QUERIES: usize = 64;
 /// Reason why the driver is not usable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DriverError {
-    /// The library does not exist or cannot be initialized. The usual case on a host without GPUs.
+    /// The library does not exist. The usual case on a host without GPUs.
+    #[error("{library}: {reason}")]
+    NoLibrary { library: String, reason: String },
+    /// The library cannot be initialized, for example because the kernel's module is not loaded.
     #[error("{library}: {reason}")]
     Unavailable { library: String, reason: String },
     #[error(
@@ -98,6 +101,9 @@ impl Driver {
         thread.map_err(|error| unavailable(error.to_string()))?;
         match replies.recv_timeout(INIT_TIMEOUT) {
             Ok(Ok(library)) => Ok(Self { queries, library }),
+            Ok(Err(error @ NvmlError::LibloadingError(_))) => {
+                Err(DriverError::NoLibrary { library: name.clone(), reason: error.to_string() })
+            }
             Ok(Err(error)) => Err(unavailable(error.to_string())),
             Err(RecvTimeoutError::Timeout) => Err(DriverError::Timeout(INIT_TIMEOUT)),
             Err(RecvTimeoutError::Disconnected) => Err(unavailable("its thread has exited".into())),
@@ -109,7 +115,9 @@ impl Driver {
     /// # Errors
     /// The driver does not respond, or cannot count its GPUs.
     pub fn inventory(&self) -> Result<Inventory, DriverError> {
-        self.query(query::inventory)?.map_err(|error| DriverError::Failed(error.to_string()))
+        // The first handle of a GPU wakes it up.
+        self.query_within(INIT_TIMEOUT, query::inventory)?
+            .map_err(|error| DriverError::Failed(error.to_string()))
     }
 
     /// Returns the health of these GPUs, given by their UUIDs, in the same order.
@@ -132,13 +140,21 @@ impl Driver {
         &self,
         run_query: impl FnOnce(&Nvml) -> T + Send + 'static,
     ) -> Result<T, DriverError> {
+        self.query_within(REPLY_TIMEOUT, run_query)
+    }
+
+    fn query_within<T: Send + 'static>(
+        &self,
+        timeout: Duration,
+        run_query: impl FnOnce(&Nvml) -> T + Send + 'static,
+    ) -> Result<T, DriverError> {
         let (reply, replies) = sync_channel(1);
         let run_query = Box::new(move |nvml: &Nvml| {
             // Fails if the caller has stopped waiting.
             let _ = reply.send(run_query(nvml));
         });
         self.queries.try_send(run_query).map_err(|_| DriverError::Timeout(REPLY_TIMEOUT))?;
-        replies.recv_timeout(REPLY_TIMEOUT).map_err(|_| DriverError::Timeout(REPLY_TIMEOUT))
+        replies.recv_timeout(timeout).map_err(|_| DriverError::Timeout(timeout))
     }
 }
 

@@ -8,6 +8,7 @@ use super::fake_driver::{FakeDriver, uuid};
 use crate::isolation::gpu::device::{CommonAncestor, Proximity};
 use crate::isolation::gpu::driver::events::{Event, EventKind};
 use crate::isolation::gpu::driver::{Driver, DriverError};
+use crate::isolation::gpu::settings::GpuSettings;
 
 #[test]
 fn inventory_is_read() {
@@ -48,7 +49,7 @@ fn mig_instances_replace_their_gpu() {
 #[test]
 fn missing_driver_is_an_error() {
     let error = Driver::open(Some(Path::new("/nowhere/libnvidia-ml.so.1"))).unwrap_err();
-    let DriverError::Unavailable { library, reason } = &error else { panic!("{error}") };
+    let DriverError::NoLibrary { library, reason } = &error else { panic!("{error}") };
     assert_eq!(library, "/nowhere/libnvidia-ml.so.1");
     assert!(reason.contains("cannot open shared object file"), "{reason}");
     // The library exists, but the kernel module does not.
@@ -140,4 +141,16 @@ fn events_are_reported_in_order() {
         event(0, None, EventKind::MigChanged),
     ];
     assert_eq!(events, expected);
+}
+
+#[test]
+fn failing_driver_differs_from_a_missing_one() {
+    let failure = |library: &Path| GpuSettings::find(Some(library), "").unwrap().failure;
+    assert_eq!(failure(Path::new("/nowhere")), None);
+    assert!(failure(&FakeDriver::new(&["init rc=9"]).library()).unwrap().contains("not loaded"));
+    assert!(failure(&FakeDriver::with_gpus(0).library()).unwrap().contains("no GPUs"));
+    let mut fake = FakeDriver::with_gpus(2);
+    assert_eq!(failure(&fake.library()), None);
+    fake.set(0, "rc", 15);
+    assert!(failure(&fake.library()).unwrap().contains("fell off the bus"));
 }
