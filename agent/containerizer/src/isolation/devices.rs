@@ -1,6 +1,7 @@
 //! Access of containers to device files, beyond those that every process needs. Any isolator can grant it;
 //! `cgroups/devices` enforces it.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
@@ -8,6 +9,14 @@ use protocol::ContainerId;
 
 use super::error::IsolationError;
 use crate::plan::DeviceRule;
+
+/// The access of a container to the devices that no rule names.
+#[derive(Debug)]
+pub(crate) enum OtherDevices {
+    Denied,
+    /// The modes of their files decide, except for the character devices with these major numbers.
+    PermittedExcept(BTreeSet<u32>),
+}
 
 /// Enforces the access to device files.
 pub trait DeviceControl: Send + Sync + 'static {

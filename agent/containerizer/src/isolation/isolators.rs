@@ -45,8 +45,12 @@ struct IsolatorKind {
     /// Returns the flag that needs this isolator, if it is set. `auto` then enables the isolator, or fails.
     required_by: fn(&CgroupSettings) -> Option<&'static str>,
     /// Creates the isolator, or returns why this host does not support it.
-    create: fn(&IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError>,
+    create: CreateIsolator,
+    /// Replaces `create` if only `auto` enables the isolator, and neither its name nor a flag.
+    create_for_auto: Option<CreateIsolator>,
 }
+
+type CreateIsolator = fn(&IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError>;
 
 /// Stands for all cgroup isolators that the host supports. Source: Mesos.
 const ALL_CGROUPS: &str = "cgroups/all";
@@ -61,6 +65,7 @@ const KINDS: &[IsolatorKind] = &[
         .required_by(|flags| flags.limit_swap.then_some("--cgroups_limit_swap")),
     kind("cgroups/pids", &[ALL_CGROUPS], always, PidsIsolator::create),
     kind("cgroups/devices", &[ALL_CGROUPS], with_gpus, DevicesIsolator::create)
+        .for_auto(DevicesIsolator::create_for_gpus)
         .required_by(|flags| (!flags.allowed_devices.is_empty()).then_some("--allowed_devices")),
     kind("cgroups/blkio", &[ALL_CGROUPS], never, BlkioIsolator::create)
         .required_by(|flags| (!flags.io_limits.is_empty()).then_some("--cgroups_blkio_limits")),
@@ -91,14 +96,19 @@ const fn kind(
     name: &'static str,
     aliases: &'static [&'static str],
     automatic: fn(&IsolatorContext) -> bool,
-    create: fn(&IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError>,
+    create: CreateIsolator,
 ) -> IsolatorKind {
-    IsolatorKind { name, aliases, automatic, required_by: |_| None, create }
+    IsolatorKind { name, aliases, automatic, required_by: |_| None, create, create_for_auto: None }
 }
 
 impl IsolatorKind {
     const fn required_by(mut self, required_by: fn(&CgroupSettings) -> Option<&'static str>) -> Self {
         self.required_by = required_by;
+        self
+    }
+
+    const fn for_auto(mut self, create: CreateIsolator) -> Self {
+        self.create_for_auto = Some(create);
         self
     }
 
@@ -195,7 +205,9 @@ impl Isolators {
             if !(named || in_all || (names.contains(&"auto") && automatic)) {
                 continue;
             }
-            let reason = match (kind.create)(context) {
+            let is_requested = named || in_all || flag.is_some();
+            let create = kind.create_for_auto.filter(|_| !is_requested).unwrap_or(kind.create);
+            let reason = match create(context) {
                 Ok(isolator) => {
                     isolators.enabled.push(NamedIsolator { name: kind.name, isolator });
                     continue;

@@ -6,17 +6,18 @@ use std::os::fd::AsFd;
 use std::path::Path;
 
 use super::bpf::{self, Hook, Instruction};
+use crate::isolation::devices::OtherDevices;
 use crate::plan::DeviceRule;
 
 /// Replaces the programs that control the devices of a cgroup.
-pub(super) fn attach(cgroup: &Path, rules: &[DeviceRule]) -> io::Result<()> {
-    let program = bpf::load(Hook::Device, &program(rules))?;
+pub(super) fn attach(cgroup: &Path, rules: &[DeviceRule], others: &OtherDevices) -> io::Result<()> {
+    let program = bpf::load(Hook::Device, &program(rules, others))?;
     bpf::replace(File::open(cgroup)?.as_fd(), Hook::Device, program.as_fd())
 }
 
 /// Returns an eBPF program that permits these devices. The words of its context are: type and access, major
 /// number, minor number.
-pub(super) fn program(rules: &[DeviceRule]) -> Vec<Instruction> {
+pub(super) fn program(rules: &[DeviceRule], others: &OtherDevices) -> Vec<Instruction> {
     const CONTEXT: u8 = 1;
     const KIND: u8 = 2;
     const MAJOR: u8 = 3;
@@ -45,6 +46,15 @@ pub(super) fn program(rules: &[DeviceRule]) -> Vec<Instruction> {
         all.extend(minor.map(|minor| unless(MINOR, minor, 2)));
         all.extend(return_value(1));
     }
-    all.extend(return_value(0));
+    match others {
+        OtherDevices::Denied => all.extend(return_value(0)),
+        OtherDevices::PermittedExcept(hidden) => {
+            for major in hidden.iter().filter_map(|major| i32::try_from(*major).ok()) {
+                all.extend([unless(KIND, 2, 3), unless(MAJOR, major, 2)]);
+                all.extend(return_value(0));
+            }
+            all.extend(return_value(1));
+        }
+    }
     all
 }

@@ -17,8 +17,9 @@ use super::device_program::program;
 use super::hierarchy::Controller;
 use crate::host::context::{During, StepError};
 use crate::host::devices;
-use crate::isolation::devices::DeviceControl;
+use crate::isolation::devices::{DeviceControl, OtherDevices};
 use crate::isolation::error::{IsolationError, UnsupportedError};
+use crate::isolation::gpu::{GpuSettings, device_files};
 use crate::isolation::isolator::{
     Isolator, IsolatorContext, NewContainer, RecoveredContainer, decode_state, encode_state,
 };
@@ -43,6 +44,8 @@ const ALWAYS_ALLOWED: [(u32, Option<u32>); 9] = [
 pub struct DevicesIsolator {
     cgroups: ControllerCgroups,
     allowed: Vec<DeviceRule>,
+    /// Present if the isolator hides only GPUs.
+    gpus: Option<GpuSettings>,
     /// The devices in the options of containers, which a change of their GPUs must not revoke.
     requested: Mutex<BTreeMap<ContainerId, Vec<DeviceRule>>>,
 }
@@ -71,6 +74,21 @@ impl DevicesIsolator {
     /// # Errors
     /// This host does not support it.
     pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
+        Self::start(context, None)
+    }
+
+    /// Creates an isolator that hides only GPUs. Containers can use all other devices as on a host without GPUs.
+    ///
+    /// # Errors
+    /// This host does not support it.
+    pub fn create_for_gpus(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
+        Self::start(context, Some(context.settings.gpu.clone()))
+    }
+
+    fn start(
+        context: &IsolatorContext,
+        gpus: Option<GpuSettings>,
+    ) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         let cgroups = ControllerCgroups::new(Controller::Devices, context)?;
         let always_allowed = ALWAYS_ALLOWED.iter().map(|(major, minor)| DeviceRule {
             block: false,
@@ -80,7 +98,7 @@ impl DevicesIsolator {
         let allowed: Vec<DeviceRule> =
             always_allowed.chain(context.settings.cgroups.allowed_devices.iter().copied()).collect();
         check_bpf(&cgroups, &allowed)?;
-        let isolator = Arc::new(Self { cgroups, allowed, requested: Mutex::default() });
+        let isolator = Arc::new(Self { cgroups, allowed, gpus, requested: Mutex::default() });
         context.devices.set_control(isolator.clone());
         Ok(isolator)
     }
@@ -91,7 +109,8 @@ fn check_bpf(cgroups: &ControllerCgroups, allowed: &[DeviceRule]) -> Result<(), 
     if cgroups.driver.version() == crate::isolation::cgroups::hierarchy::Version::V1 {
         return Ok(());
     }
-    bpf::load(bpf::Hook::Device, &program(allowed)).during("the kernel rejects eBPF programs for devices")?;
+    bpf::load(bpf::Hook::Device, &program(allowed, &OtherDevices::Denied))
+        .during("the kernel rejects eBPF programs for devices")?;
     Ok(())
 }
 
@@ -101,7 +120,13 @@ impl DeviceControl for DevicesIsolator {
         all.extend(lock(&self.requested).get(container_id).into_iter().flatten());
         all.sort();
         all.dedup();
-        self.cgroups.driver.set_devices(&self.cgroups.path(container_id), &all).map_err(Into::into)
+        let others = match &self.gpus {
+            Some(gpus) => OtherDevices::PermittedExcept(
+                device_files::hidden_majors(gpus).during("cannot list the device files of the host")?,
+            ),
+            None => OtherDevices::Denied,
+        };
+        self.cgroups.driver.set_devices(&self.cgroups.path(container_id), &all, &others).map_err(Into::into)
     }
 }
 
@@ -186,13 +211,27 @@ mod tests {
     #[test]
     fn program_permits_only_the_given_devices() {
         let rule = |block, major, minor| DeviceRule { block, major, minor };
-        let program = program(&[rule(false, 1, Some(3)), rule(true, 254, Some(0)), rule(false, 136, None)]);
+        let program = program(
+            &[rule(false, 1, Some(3)), rule(true, 254, Some(0)), rule(false, 136, None)],
+            &OtherDevices::Denied,
+        );
         assert_eq!(run(&program, 2, 1, 3), 1);
         assert_eq!(run(&program, 1, 1, 3), 0);
         assert_eq!(run(&program, 2, 1, 5), 0);
         assert_eq!(run(&program, 1, 254, 0), 1);
         assert_eq!(run(&program, 2, 136, 77), 1);
         assert_eq!(run(&program, 2, 195, 0), 0);
+    }
+
+    #[test]
+    fn program_for_gpus_hides_only_those_of_other_containers() {
+        let own = DeviceRule { block: false, major: 195, minor: Some(1) };
+        let program = program(&[own], &OtherDevices::PermittedExcept([195, 226].into()));
+        for (kind, major, minor, expected) in
+            [(2, 195, 1, 1), (2, 195, 0, 0), (2, 226, 128, 0), (2, 10, 229, 1), (1, 195, 0, 1)]
+        {
+            assert_eq!(run(&program, kind, major, minor), expected, "{kind} {major}:{minor}");
+        }
     }
 
     #[test]

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use super::hierarchy::Version;
 use super::oom::OomEvents;
+use crate::isolation::devices::OtherDevices;
 use crate::isolation::settings::IoLimit;
 use crate::plan::{DeviceRule, Usage};
 
@@ -88,8 +89,13 @@ pub(crate) trait Driver: Send + Sync + 'static {
     fn clear_io(&self, path: &Path) -> Result<(), CgroupError>;
     /// Adds the I/O statistics.
     fn add_io_usage(&self, path: &Path, usage: &mut Usage);
-    /// Permits the use of these devices and no others.
-    fn set_devices(&self, path: &Path, rules: &[DeviceRule]) -> Result<(), CgroupError>;
+    /// Permits the use of these devices, and decides about all others.
+    fn set_devices(
+        &self,
+        path: &Path,
+        rules: &[DeviceRule],
+        others: &OtherDevices,
+    ) -> Result<(), CgroupError>;
     /// Sets the CPUs that can be used, such as `0-3,8`.
     fn set_cpus(&self, path: &Path, cpus: &str) -> Result<(), CgroupError>;
 }

@@ -11,6 +11,7 @@ use super::controller::ControllerCgroups;
 use super::driver::{Driver, add, create, remove};
 use super::hierarchy::{Controller, Version};
 use super::{bpf, v2};
+use crate::isolation::devices::OtherDevices;
 use crate::isolation::settings::IsolationSettings;
 use crate::isolation::testing::isolator_context;
 use crate::plan::{DeviceRule, LaunchPlan};
@@ -52,14 +53,14 @@ fn device_program_replaces_the_previous_one() {
     let rule = |minor| DeviceRule { block: false, major: 1, minor: Some(minor) };
     let script = "for one in zero full random; do head -c 1 /dev/$one >/dev/null && echo $one; done";
     let [null, zero, full] = [rule(3), rule(5), rule(7)];
-    v2::V2.set_devices(&cgroup.0, &[null, zero]).unwrap();
+    v2::V2.set_devices(&cgroup.0, &[null, zero], &OtherDevices::Denied).unwrap();
     let output = cgroup.run(script);
     assert!(
         output.starts_with("zero\n") && output.matches("Operation not permitted").count() == 2,
         "{output}"
     );
     // If the previous program were still attached, neither `zero` nor `full` would be permitted.
-    v2::V2.set_devices(&cgroup.0, &[null, full]).unwrap();
+    v2::V2.set_devices(&cgroup.0, &[null, full], &OtherDevices::Denied).unwrap();
     let output = cgroup.run(script);
     assert!(output.contains("full\n") && output.matches("Operation not permitted").count() == 2, "{output}");
     assert_eq!(bpf::attached(File::open(&cgroup.0).unwrap().as_fd(), bpf::Hook::Device).unwrap().len(), 1);

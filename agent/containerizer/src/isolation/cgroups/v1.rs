@@ -17,8 +17,12 @@ use super::hierarchy::Version;
 use super::oom::OomEvents;
 use crate::host::os;
 use crate::host::usage::field;
+use crate::isolation::devices::OtherDevices;
 use crate::isolation::settings::IoLimit;
 use crate::plan::{DeviceIo, DeviceRule, Throttling, Usage};
+
+/// Number of major numbers for character devices. Source: Linux, `CHRDEV_MAJOR_MAX`.
+const MAJOR_COUNT: u32 = 512;
 
 /// `cpu.shares` of one CPU. Source: the kernel's default.
 const SHARES_PER_CPU: f64 = 1024.0;
@@ -183,9 +187,20 @@ impl Driver for V1 {
         usage.io = parse_io(&bytes, &counts);
     }
 
-    fn set_devices(&self, path: &Path, rules: &[DeviceRule]) -> Result<(), CgroupError> {
+    fn set_devices(
+        &self,
+        path: &Path,
+        rules: &[DeviceRule],
+        others: &OtherDevices,
+    ) -> Result<(), CgroupError> {
         let list = path.join("devices.list");
-        let expected: BTreeSet<String> = rules.iter().map(ToString::to_string).collect();
+        let mut expected: BTreeSet<String> = rules.iter().map(ToString::to_string).collect();
+        // A cgroup that permits everything by default could not exempt one GPU from a denied major number.
+        if let OtherDevices::PermittedExcept(hidden) = others {
+            let majors = (1..MAJOR_COUNT).filter(|major| !hidden.contains(major));
+            expected.extend(majors.map(|major| DeviceRule { block: false, major, minor: None }.to_string()));
+            expected.insert("b *:* rwm".to_owned());
+        }
         let mut current: BTreeSet<String> = read(&list)?.lines().map(str::to_owned).collect();
         if current.iter().any(|line| line.starts_with('a')) {
             write(&path.join("devices.deny"), "a")?;

@@ -18,6 +18,7 @@ use super::oom::OomEvents;
 use super::v1;
 use crate::host::os;
 use crate::host::usage::field;
+use crate::isolation::devices::OtherDevices;
 use crate::isolation::settings::IoLimit;
 use crate::plan::{DeviceIo, DeviceRule, Throttling, Usage};
 
@@ -199,9 +200,14 @@ impl Driver for V2 {
         usage.io = parse_io(&read(&path.join("io.stat")).unwrap_or_default());
     }
 
-    fn set_devices(&self, path: &Path, rules: &[DeviceRule]) -> Result<(), CgroupError> {
+    fn set_devices(
+        &self,
+        path: &Path,
+        rules: &[DeviceRule],
+        others: &OtherDevices,
+    ) -> Result<(), CgroupError> {
         let failed = |source| CgroupError::Program { path: path.to_owned(), source };
-        attach(path, rules).map_err(failed)
+        attach(path, rules, others).map_err(failed)
     }
 
     fn set_cpus(&self, path: &Path, cpus: &str) -> Result<(), CgroupError> {

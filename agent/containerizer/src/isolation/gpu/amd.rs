@@ -15,7 +15,7 @@ const KFD: &str = "sys/class/kfd/kfd";
 /// The names of products by their PCI device and revision, from libdrm.
 const PRODUCT_NAMES: &str = "usr/share/libdrm/amdgpu.ids";
 /// Major number of `/dev/dri/*`. Source: the kernel's `devices.txt`.
-const DRM_MAJOR: u32 = 226;
+pub(super) const DRM_MAJOR: u32 = 226;
 /// The type of an Infinity Fabric link. Source: `CRAT_IOLINK_TYPE_XGMI`.
 const XGMI_LINK: u64 = 11;
 

@@ -2,13 +2,17 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::os::unix::fs::MetadataExt;
+use std::io;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
 
+use linux::if_present;
 use nix::sys::stat::{major, minor};
 
+use super::amd::DRM_MAJOR;
 use super::device::Device;
 use super::settings::GpuSettings;
+use crate::host::files;
 use crate::isolation::error::IsolationError;
 use crate::plan::{DeviceFile, DeviceRule};
 
@@ -17,6 +21,8 @@ use crate::plan::{DeviceFile, DeviceRule};
 const NVIDIA_MAJOR: u32 = 195;
 /// Minor number of `/dev/nvidiactl`. Source: the driver.
 const CONTROL_MINOR: u32 = 255;
+/// The drivers for GPUs whose major numbers the kernel chooses.
+const DYNAMIC_DRIVERS: [&str; 4] = ["nvidia-uvm", "nvidia-caps", "nvidia-caps-imex-channels", "kfd"];
 
 /// Returns the device files for these devices: those of the devices themselves, and the common ones of the
 /// driver. Returns nothing for a container without devices.
@@ -81,14 +87,48 @@ pub(super) fn named(settings: &GpuSettings, devices: &[Device]) -> Result<Vec<De
 /// is never among them.
 #[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
 pub(super) fn groups(settings: &GpuSettings, devices: &[Device]) -> Result<Vec<u32>, IsolationError> {
-    const OPEN_TO_ALL: u32 = 0o006;
     let files = named(settings, devices)?;
     let on_host = files
         .iter()
         .filter_map(|file| fs::metadata(settings.dev.join(file.path.strip_prefix("/dev").ok()?)).ok());
-    let restricted = on_host.filter(|file| file.mode() & OPEN_TO_ALL != OPEN_TO_ALL && file.gid() != 0);
+    let restricted = on_host.filter(needs_group);
     let groups: BTreeSet<u32> = restricted.map(|file| file.gid()).collect();
     Ok(groups.into_iter().collect())
+}
+
+fn needs_group(file: &fs::Metadata) -> bool {
+    const OPEN_TO_ALL: u32 = 0o006;
+    file.mode() & OPEN_TO_ALL != OPEN_TO_ALL && file.gid() != 0
+}
+
+/// Returns the major numbers of the devices that a container may use only if they are assigned to it: those of GPUs, and
+/// those of the devices that the [`groups`] for GPUs would open too, such as cameras.
+pub(crate) fn hidden_majors(settings: &GpuSettings) -> io::Result<BTreeSet<u32>> {
+    let mut hidden = BTreeSet::from([NVIDIA_MAJOR, DRM_MAJOR]);
+    hidden.extend(DYNAMIC_DRIVERS.iter().filter_map(|name| major_number(settings, name)));
+    let mut restricted = character_devices(&settings.dev)?;
+    restricted.retain(needs_group);
+    let major_of = |file: &fs::Metadata| major(file.rdev()) as u32;
+    let of_gpus = restricted.iter().filter(|file| hidden.contains(&major_of(file)));
+    let groups: BTreeSet<u32> = of_gpus.map(MetadataExt::gid).collect();
+    hidden.extend(restricted.iter().filter(|file| groups.contains(&file.gid())).map(major_of));
+    Ok(hidden)
+}
+
+/// Lists the character devices below a directory. Skips the directories in which users can create files.
+#[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
+fn character_devices(directory: &Path) -> io::Result<Vec<fs::Metadata>> {
+    let mut found = Vec::new();
+    for name in files::names(directory)? {
+        let path = directory.join(name);
+        let Some(file) = if_present(fs::symlink_metadata(&path))? else { continue };
+        if file.file_type().is_char_device() {
+            found.push(file);
+        } else if file.is_dir() && file.uid() == 0 && file.mode() & 0o022 == 0 {
+            found.extend(character_devices(&path)?);
+        }
+    }
+    Ok(found)
 }
 
 /// Returns the minor number of the device `/dev/nvidia-caps/nvidia-capN` that permits the use of a MIG

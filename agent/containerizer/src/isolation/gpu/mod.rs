@@ -24,7 +24,7 @@ pub mod amd;
 mod attributes;
 pub mod cards;
 pub mod device;
-mod device_files;
+pub(super) mod device_files;
 pub mod driver;
 mod health;
 mod injection;

@@ -4,6 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use nix::sys::stat::{Mode, SFlag, makedev, mknod};
+
 use super::fake_driver::FakeDriver;
 use super::harness::{isolator_context, remove_cgroups};
 use crate::isolation::gpu::settings::GpuSettings;
@@ -68,5 +70,30 @@ async fn container_can_only_open_its_own_gpus() {
     for name in ["none", "one", "two"] {
         assert_eq!(isolators.cleanup(&name.into()), [""; 0]);
     }
+    remove_cgroups(&context);
+}
+
+#[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
+async fn automatic_isolator_hides_only_gpus_and_what_their_group_opens() {
+    let temp = tempfile::tempdir().unwrap();
+    // The last two files stand for other devices. Their major numbers are reserved for experiments.
+    for (name, major, minor, group) in [(0, 195, 0, 44), (1, 195, 1, 44), (2, 60, 0, 0), (3, 61, 0, 44)] {
+        let node = temp.path().join(format!("nvidia{name}"));
+        mknod(&node, SFlag::S_IFCHR, Mode::from_bits_truncate(0o660), makedev(major, minor)).unwrap();
+        std::os::unix::fs::chown(&node, None, Some(group)).unwrap();
+    }
+    let fake = FakeDriver::with_gpus(2);
+    let mut gpu = GpuSettings::find(Some(&fake.library()), "").unwrap();
+    gpu.dev = temp.path().to_owned();
+    gpu.proc = temp.path().join("proc");
+    let (context, _limitations, _totals) = isolator_context(temp.path(), gpu);
+    fs::create_dir_all(&context.runtime_dir).unwrap();
+    let names = "auto,-cgroups/cpu,-cgroups/mem,-cgroups/pids,-filesystem/linux,-disk/du,-network/ports,-network/reserved_ports";
+    let isolators = Isolators::from_names(names, &context).unwrap();
+    let spec = spec("one", "gpus:1");
+    let (plan, _) = isolators.prepare(&NewContainer { spec: &spec, sandbox: temp.path() }).unwrap();
+    assert_eq!(open_errors(temp.path(), &plan, &[0, 1, 2, 3]), ["ENXIO", "EPERM", "ENXIO", "EPERM"]);
+    assert_eq!(isolators.cleanup(&"one".into()), [""; 0]);
     remove_cgroups(&context);
 }
