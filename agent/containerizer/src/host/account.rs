@@ -8,8 +8,8 @@ use std::path::Path;
 use linux::task_dir::TaskDir;
 use nix::unistd::{self, Gid, Uid, User};
 
-use super::namespace::ID_COUNT;
-use super::rootless;
+use super::namespace::{ID_COUNT, on_own_thread};
+use super::{rootless, syscalls};
 use crate::plan::UserIds;
 
 /// Start of the names that [`Account::unnamed`] returns. No valid user of a command contains it.
@@ -133,6 +133,33 @@ impl Account {
         unistd::setegid(gid)?;
         unistd::setgroups(&groups)?;
         result
+    }
+
+    /// Inspects files as the agent, and as the user if that is denied: a file server may give root no rights. Unlike
+    /// [`Self::with_access`], this works in a process with several threads.
+    pub(crate) fn inspect<T: Send>(
+        user: Option<&Self>,
+        inspect: impl Fn() -> io::Result<T> + Sync,
+    ) -> io::Result<T> {
+        match (inspect(), user) {
+            (Err(error), Some(user)) if error.kind() == io::ErrorKind::PermissionDenied => {
+                on_own_thread(|| {
+                    syscalls::set_groups_of_thread(&user.numbers().groups)?;
+                    unistd::setfsgid(user.gid);
+                    unistd::setfsuid(user.uid);
+                    inspect()
+                })
+            }
+            (result, _) => result,
+        }
+    }
+
+    /// Changes the working directory, as the user if a file server denies that to root. See [`Self::with_access`].
+    pub(crate) fn enter(&self, directory: &TaskDir) -> io::Result<()> {
+        match unistd::fchdir(directory) {
+            Err(nix::Error::EACCES) => self.with_access(|| Ok(unistd::fchdir(directory)?)),
+            entered => Ok(entered?),
+        }
     }
 
     /// Switches this process to the user and all of its groups. This cannot be undone.

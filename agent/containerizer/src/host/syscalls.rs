@@ -578,3 +578,9 @@ pub(crate) fn new_session_keyring() -> io::Result<()> {
     checked(unsafe { libc::syscall(libc::SYS_keyctl, libc::KEYCTL_JOIN_SESSION_KEYRING as c_long, null) })
         .map(drop)
 }
+
+/// Sets the supplementary groups of the calling thread. The C library would set those of all threads.
+pub(super) fn set_groups_of_thread(groups: &[u32]) -> io::Result<()> {
+    // SAFETY: the kernel reads as many IDs as the slice has.
+    checked(unsafe { libc::syscall(libc::SYS_setgroups, groups.len(), groups.as_ptr()) }).map(drop)
+}

@@ -67,9 +67,10 @@ impl FilesystemIsolator {
         volume: &v1::Volume,
         container: &NewContainer<'_>,
     ) -> Result<(), VolumeSetupError> {
-        let requested = host_source(volume).map(|source| &source.path).or(volume.host_path.as_ref());
-        let Some(path) = requested.map(Path::new) else { return Ok(()) };
-        if path.components().any(|part| part == Component::ParentDir) || path.exists() {
+        let Some(path) = requested_host_path(volume) else { return Ok(()) };
+        if path.components().any(|part| part == Component::ParentDir)
+            || Account::inspect(container.user()?.as_ref(), || path.metadata()).is_ok()
+        {
             return Ok(());
         }
         // A directory in the place of a socket would keep its daemon from starting.
@@ -95,10 +96,12 @@ impl FilesystemIsolator {
     fn check_links(&self, mount: Mount, container: &NewContainer<'_>) -> Result<Mount, VolumeSetupError> {
         let rejects_links =
             (self.settings.rejects_links || !container.spec.team.is_default()) && mount.checks_access;
-        match mount.source.as_ref().filter(|source| rejects_links && TaskFile::locate(source).is_err()) {
-            Some(source) => Err(VolumeSetupError::LinkInHostPath { path: source.clone() }),
-            None => Ok(Mount { rejects_links, ..mount }),
+        if let Some(source) = mount.source.as_ref().filter(|_| rejects_links)
+            && Account::inspect(container.user()?.as_ref(), || TaskFile::locate(source)).is_err()
+        {
+            return Err(VolumeSetupError::LinkInHostPath { path: source.clone() });
         }
+        Ok(Mount { rejects_links, ..mount })
     }
 }
 
@@ -235,6 +238,11 @@ fn volume_mount(volume: &v1::Volume, container: &NewContainer<'_>) -> Result<Mou
     Ok(Mount { source: Some(source), target, read_only, checks_access, options, ..Mount::default() })
 }
 
+/// Returns the path that a volume names as its source. A relative one is in the sandbox.
+pub(crate) fn requested_host_path(volume: &v1::Volume) -> Option<&Path> {
+    host_source(volume).map(|source| &source.path).or(volume.host_path.as_ref()).map(Path::new)
+}
+
 fn host_source(volume: &v1::Volume) -> Option<&source::HostPath> {
     volume.source.as_ref().filter(|source| source.r#type() == source::Type::HostPath)?.host_path.as_ref()
 }
@@ -253,25 +261,26 @@ fn secret_content(volume: &v1::Volume) -> Result<Option<SecretContent>, VolumeSe
 fn volume_source(volume: &v1::Volume, container: &NewContainer<'_>) -> Result<PathBuf, VolumeSetupError> {
     let Some(source) = &volume.source else {
         return match (&volume.host_path, &volume.image) {
-            (Some(path), None) if Path::new(path).is_absolute() => host_path(path),
+            (Some(path), None) if Path::new(path).is_absolute() => host_path(path, container),
             (Some(path), None) => sandbox_directory(path, container),
             _ => Err(VolumeSetupError::NoSource),
         };
     };
     match (source.r#type(), &source.host_path, &source.sandbox_path) {
-        (source::Type::HostPath, Some(source), _) => host_path(&source.path),
+        (source::Type::HostPath, Some(source), _) => host_path(&source.path, container),
         (source::Type::SandboxPath, _, Some(source)) => sandbox_directory(&source.path, container),
         (source::Type::HostPath | source::Type::SandboxPath, ..) => Err(VolumeSetupError::NoPath),
         (other, ..) => Err(VolumeSetupError::SourceType { kind: other.as_str_name() }),
     }
 }
 
-fn host_path(path: &str) -> Result<PathBuf, VolumeSetupError> {
+fn host_path(path: &str, container: &NewContainer<'_>) -> Result<PathBuf, VolumeSetupError> {
     let requested = Path::new(path);
     if !requested.is_absolute() || requested.components().any(|part| part == Component::ParentDir) {
         return Err(VolumeSetupError::RelativeHostPath { path: path.to_string() });
     }
-    requested.symlink_metadata().during(format_args!("host path '{path}'"))?;
+    Account::inspect(container.user()?.as_ref(), || requested.symlink_metadata())
+        .during(format_args!("host path '{path}'"))?;
     Ok(requested.to_owned())
 }
 

@@ -255,7 +255,7 @@ fn enter_parent(
         }
         opened => opened?,
     };
-    Ok(fchdir(opened)?)
+    user.enter(&opened)
 }
 
 /// Makes a sandbox the working directory, with the volumes in it. `expected` was opened before the mounts changed.

@@ -156,13 +156,15 @@ pub(super) fn enter(
         attach(request, source, &[first, user], &own)
             .during(format_args!("cannot mount at '{}'", request.target.display()))?;
     }
-    let entered = create(&root.working_dir, true, &[user, first], &own)
-        .and_then(|()| open_working_directory(&root.working_dir, container));
+    // Root may be unable to see a directory that exists on a file server.
+    let open = || open_working_directory(&root.working_dir, container);
+    let entered =
+        open().or_else(|_| create(&root.working_dir, true, &[user, first], &own).and_then(|()| open()));
     let working_dir = entered
         .during(format_args!("cannot enter the working directory '{}'", root.working_dir.display()))?;
     mount_proc((!plan.tuning.privileged).then_some(&masks), borrowed.as_ref())
         .during("cannot mount /proc")?;
-    fchdir(working_dir).during("cannot enter the working directory")?;
+    container.enter(&working_dir).during("cannot enter the working directory")?;
     if root.read_only {
         make_read_only("/", MsFlags::MS_NODEV).during("cannot make the image read-only")?;
     }

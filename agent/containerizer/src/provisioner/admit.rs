@@ -168,8 +168,11 @@ impl Provisioner {
         }
         provision.plan.namespaces.pid = !shares_processes;
         let is_privileged = provision.options.privileged;
-        let mapping =
+        let mut mapping =
             if provision.docker.is_none() && !is_privileged { self.id_mapping()? } else { IdMapping::Off };
+        if mapping != IdMapping::Off && self.needs_own_account(provision, spec)? {
+            mapping = IdMapping::Off;
+        }
         let command = &mut spec.executor.command;
         if let Some(user) = image_user(command).filter(|user| !user.is_empty()) {
             if mapping == IdMapping::Off && !is_privileged {

@@ -31,6 +31,7 @@ mod seed_update;
 mod seeds;
 pub(crate) mod settings;
 pub(crate) mod state;
+mod unmapped;
 
 pub use crate::plan::layout::records;
 pub use plugins::csi_node_attributes;

@@ -51,6 +51,24 @@ fn volumes_of_all_kinds_appear_in_an_image() {
     test.wait_until_clean();
 }
 
+/// Like NFS, ramfs cannot map the owners of files.
+#[test]
+#[ignore = "system test: needs root and tools for images"]
+fn image_uses_a_private_home_that_cannot_map_owners_as_its_account() {
+    let test = ImageCluster::start("", &[]);
+    shell(
+        "mkdir /run/homes; mount -t ramfs homes /run/homes; cd /run/homes; mkdir -p own/project; chown -R nobody: own
+        chmod 755 .; chmod 700 own own/project",
+    );
+    let task = in_image("busybox", "touch new; not touch /new; grep -c 'NoNewPrivs:.1' /proc/self/status")
+        .with("command.user", "nobody")
+        .with("container.mesos.working_dir", "/project")
+        .with("container.volumes", [volume("/project", "host_path", "/run/homes/own/project")]);
+    assert_eq!(test.run("home", task), "1");
+    assert_eq!(shell("stat -c %U /run/homes/own/project/new"), "nobody");
+    test.wait_until_clean();
+}
+
 /// Returns a cluster with a persistent volume at `/data`, and the resources of a task that uses it.
 pub(super) fn cluster_with_volume() -> (ImageCluster, Resources) {
     cluster_with_changed_volume(|volume| volume)
