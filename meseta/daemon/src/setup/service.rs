@@ -218,13 +218,17 @@ impl<'a> HostService<'a> {
             ensure!(clock.now() < deadline, "the agent does not start; {advice}");
             pause(POLL_INTERVAL);
         }
-        unit.control(&["kill", "--kill-who=main", "--signal=SIGUSR1"])?;
+        unit.control(&["kill", "--kill-who=main", "--signal=SIGPWR"])?;
         while unit.is_running()? {
             ensure!(clock.now() < deadline, "the tasks have not ended after {timeout:?}; {advice}");
             pause(POLL_INTERVAL);
         }
         ensure!(unit.has_succeeded()?, "the agent has failed while it stopped its tasks; {advice}");
         print("The agent has stopped its tasks\n");
+        // The agent has stopped as for a shutdown of its host, so it still has its ID.
+        let arguments = ["agent", "--recover=cleanup"];
+        super::systemd::run_program(&arguments, timeout).context("the agent cannot leave its cluster")?;
+        print("The agent has left its cluster\n");
         Ok(())
     }
 

@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use cli::exit::{DENIED, ExitError};
@@ -107,6 +108,21 @@ fn install_program() -> Result<&'static str> {
     copy.persist(LOCAL_PROGRAM)?;
     print(&format!("Copied this program to {LOCAL_PROGRAM}\n"));
     Ok(LOCAL_PROGRAM)
+}
+
+/// Runs this program in a temporary unit, whose cgroup it may divide, and waits for its success.
+///
+/// # Errors
+/// The program fails, or has not ended in time.
+pub fn run_program(arguments: &[&str], timeout: Duration) -> Result<()> {
+    let mut command = Command::new("systemd-run");
+    command.args(["--quiet", "--wait", "--pipe", "--collect", "--property=Delegate=yes"]);
+    command.arg(format!("--property=RuntimeMaxSec={}", timeout.as_secs().max(1)));
+    command.arg(std::env::current_exe()?).args(arguments);
+    let output = command.output().context("cannot run systemd-run")?;
+    let log = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{}", log.lines().last().unwrap_or("it has not ended in time"));
+    Ok(())
 }
 
 fn systemctl(arguments: &[&str]) -> Result<String> {
