@@ -72,7 +72,8 @@ impl Interface {
 /// An IPv4 address of an interface.
 #[derive(Clone, Copy, Debug)]
 pub struct InterfaceAddress {
-    interface_index: u32,
+    /// The index of the interface. The kernel gives later interfaces higher ones.
+    pub interface_index: u32,
     /// The address itself, without its prefix length.
     pub ip: Ipv4Addr,
 }

@@ -10,7 +10,6 @@ use std::fs::{self, File};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::AsFd;
-use std::path::Path;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -21,14 +20,13 @@ use protocol::wire::v1::network_info::Protocol;
 use protocol::{ContainerId, Resources, TeamName};
 
 use super::cluster::layout::{FROM_VXLAN, TO_VXLAN, VXLAN_PORT, guard_port};
-use super::conntrack;
 use super::error::NetworkError;
 use super::nftables::{Chain, IpVersion, TCP, Term, UDP, replace_table};
 use super::request::{protocol_name, replaces_host};
 use super::settings::NetworkSettings;
 use super::subnet::{AddressRange, Ipv6Prefix, Subnet};
+use super::{conntrack, forwarding};
 use crate::host::context::During;
-use crate::host::files;
 use crate::host::namespace::in_namespace;
 use crate::provisioner::image::digest::Digest;
 
@@ -40,7 +38,7 @@ const IPV6_ON_LINK: AddressRange =
     AddressRange { address: IpAddr::V6(Ipv6Addr::new(0xfe00, 0, 0, 0, 0, 0, 0, 0)), prefix: 7 };
 /// The address from which a bridge searches for neighbors. The one that the kernel generates is not usable at once.
 const LINK_LOCAL_GATEWAY: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
-const IPV6_SETTINGS: &str = "/proc/sys/net/ipv6/conf";
+pub(super) const IPV6_SETTINGS: &str = "/proc/sys/net/ipv6/conf";
 /// Start of the names of all bridges. Agents with different subnets have different ones.
 pub(super) const BRIDGE_PREFIX: &str = "meseta";
 /// Start of the names of the tables with the mapped ports of containers.
@@ -113,7 +111,7 @@ fn prepare(subnet: Subnet, prefix: Option<Ipv6Prefix>, team: &TeamName) -> io::R
         // After a change of the prefix, running containers still need the table of the previous one.
         let table = format!("{BRIDGE_PREFIX}_{}", range.address).replace(':', "_");
         set_rules(&table, range, &of_default_team)?;
-        enable_ipv6_forwarding()?;
+        forwarding::enable(IpVersion::V6)?;
         set_ipv6_option(&name, "accept_ra", "0")?;
         set_ipv6_option(&name, "disable_ipv6", "0")?;
         route::add_address(&name, LINK_LOCAL_GATEWAY, 64)?;
@@ -122,32 +120,13 @@ fn prepare(subnet: Subnet, prefix: Option<Ipv6Prefix>, team: &TeamName) -> io::R
         set_ipv6_option(&name, "disable_ipv6", "1")?;
     }
     fs::write(format!("/proc/sys/net/ipv4/conf/{name}/route_localnet"), "1")?;
-    fs::write("/proc/sys/net/ipv4/ip_forward", "1").map(|()| name)
+    forwarding::enable(IpVersion::V4).map(|()| name)
 }
 
 /// Changes a setting of an interface, unless the interface has no IPv6 or was removed.
 #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 pub(super) fn set_ipv6_option(interface: &str, option: &str, value: &str) -> io::Result<()> {
     if_present(fs::write(format!("{IPV6_SETTINGS}/{interface}/{option}"), value)).map(drop)
-}
-
-/// Makes the host a router. A router ignores the advertisements of other routers by default, so the host would lose its own route.
-#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
-fn enable_ipv6_forwarding() -> io::Result<()> {
-    let is_on = |interface: &str, option: &str| {
-        fs::read_to_string(format!("{IPV6_SETTINGS}/{interface}/{option}"))
-            .is_ok_and(|value| value.trim() == "1")
-    };
-    if is_on("all", "forwarding") {
-        return Ok(());
-    }
-    for name in files::names(Path::new(IPV6_SETTINGS))? {
-        let is_of_host = !["all", "default"].contains(&name.as_str()) && !name.starts_with(BRIDGE_PREFIX);
-        if is_of_host && is_on(&name, "accept_ra") && !is_on(&name, "forwarding") {
-            set_ipv6_option(&name, "accept_ra", "2")?;
-        }
-    }
-    set_ipv6_option("all", "forwarding", "1")
 }
 
 /// Returns the largest MTU with which the packets of a container fit through every network of the host, such as a VPN.

@@ -18,14 +18,15 @@ use protocol::wire::v1::NetworkInfo;
 use protocol::{Carried, ContainerId, Resources, TeamName};
 use serde::{Deserialize, Serialize};
 
-use super::bridge;
 use super::cluster::attachment;
 use super::cni::{Interface, PluginChain};
 use super::dns::{self, NetworkMode};
 use super::error::NetworkError;
+use super::nftables::IpVersion;
 use super::request::{describe_address, replaces_host};
 use super::settings::NetworkSettings;
 use super::slirp::{self, Slirp};
+use super::{bridge, forwarding};
 use crate::host::context::{During, StepError};
 use crate::host::{files, namespace, rootless};
 use crate::plan::layout::NAME_FILES;
@@ -280,6 +281,10 @@ impl ContainerNetwork<'_> {
         all.push(Attachment { interface: format!("eth{index}"), plugins, status: None });
         record(all)?;
         let Attachment { interface: name, plugins, status } = &mut all[index];
+        if plugins.is_some() {
+            // A plugin would switch forwarding on for all packets.
+            forwarding::enable(IpVersion::V4).during("cannot switch forwarding on")?;
+        }
         let addresses = match plugins {
             Some(plugins) => plugins
                 .add(&Interface { container_id, name, namespace: &self.namespace(), directory })

@@ -6,7 +6,7 @@ use std::io;
 use std::net::IpAddr;
 
 use linux::if_present;
-use linux::netlink::{self, APPEND, CREATE, Family, attribute, nested, text};
+use linux::netlink::{self, APPEND, CREATE, DUMP, Family, attribute, nested, text};
 use nix::libc;
 
 use super::subnet::AddressRange;
@@ -15,6 +15,9 @@ use super::subnet::AddressRange;
 const REGISTER: i32 = libc::NFT_REG_1;
 /// The key for the IPv4 destination of a tracked connection.
 const NFT_CT_DST_IP: i32 = 20;
+/// The keys for the kinds of a packet's interfaces, such as `bridge`.
+const NFT_META_IIFKIND: i32 = 26;
+const NFT_META_OIFKIND: i32 = 27;
 /// Size of the `struct nfgenmsg` with which every message of netfilter starts, in bytes.
 pub(super) const HEADER_BYTES: usize = 4;
 pub(super) const TCP: u8 = libc::IPPROTO_TCP as u8;
@@ -28,6 +31,8 @@ pub(super) enum IpVersion {
 }
 
 impl IpVersion {
+    pub(super) const ALL: [Self; 2] = [Self::V4, Self::V6];
+
     pub(super) fn of(address: IpAddr) -> Self {
         if address.is_ipv4() { Self::V4 } else { Self::V6 }
     }
@@ -70,6 +75,10 @@ pub(super) enum Term<'a> {
     FromOtherLink,
     /// The route to the destination does not lead through the input interface.
     ToOtherLink,
+    /// The input interface is a bridge whose index is higher than this one.
+    FromBridgeAfter(u32),
+    /// The output interface is a bridge whose index is higher than this one.
+    ToBridgeAfter(u32),
     /// The sender is a process of this host whose user is not root.
     FromOrdinaryUser,
     /// The sender is a process of this host with this user.
@@ -190,6 +199,17 @@ fn other_link(end: i32) -> Vec<Vec<u8>> {
     vec![expression("fib", &[REGISTER, output_interface, end | through_input], &[]), compare(true, &[0; 4])]
 }
 
+/// Tests that the interface with these keys is a bridge with a higher index.
+fn bridge_after(kind_key: i32, index_key: i32, index: u32) -> Vec<Vec<u8>> {
+    let mut steps = meta(kind_key, true, b"bridge\0");
+    steps.extend([
+        expression("meta", &[REGISTER, index_key], &[]),
+        expression("byteorder", &[REGISTER, REGISTER, libc::NFT_BYTEORDER_HTON, 4, 4], &[]),
+        expression("cmp", &[REGISTER, libc::NFT_CMP_GT], &[data(3, &index.to_be_bytes())]),
+    ]);
+    steps
+}
+
 fn lookup(set: &str, options: &[Vec<u8>]) -> Vec<u8> {
     expression("lookup", &[], &[text(1, set), number(2, REGISTER), options.concat()])
 }
@@ -246,6 +266,8 @@ impl Term<'_> {
             }
             Self::FromOtherLink => other_link(of_source),
             Self::ToOtherLink => other_link(of_destination),
+            Self::FromBridgeAfter(index) => bridge_after(NFT_META_IIFKIND, libc::NFT_META_IIF, index),
+            Self::ToBridgeAfter(index) => bridge_after(NFT_META_OIFKIND, libc::NFT_META_OIF, index),
             Self::FromOrdinaryUser => meta(libc::NFT_META_SKUID, false, &[0; 4]),
             Self::FromUser(id) => meta(libc::NFT_META_SKUID, true, &id.to_ne_bytes()),
             Self::ToThisHost(is) => vec![
@@ -276,10 +298,7 @@ impl Term<'_> {
             Self::Invalid => connection(libc::NFT_CT_STATE, invalid, true),
             Self::Redirect(address, port) => redirect(address, port),
             Self::Masquerade => vec![expression("masq", &[], &[])],
-            Self::SetPriority(priority) => vec![
-                expression("immediate", &[REGISTER], &[data(2, &priority.to_ne_bytes())]),
-                expression("meta", &[], &[number(2, libc::NFT_META_PRIORITY), number(3, REGISTER)]),
-            ],
+            Self::SetPriority(priority) => set_priority(priority),
             Self::Jump(chain) => decide(libc::NFT_JUMP, Some(chain)),
             Self::Dispatch(field, map) => {
                 vec![field.load(), lookup(map, &[number(3, libc::NFT_REG_VERDICT)])]
@@ -291,6 +310,13 @@ impl Term<'_> {
         }
         .concat()
     }
+}
+
+fn set_priority(priority: u32) -> Vec<Vec<u8>> {
+    vec![
+        expression("immediate", &[REGISTER], &[data(2, &priority.to_ne_bytes())]),
+        expression("meta", &[], &[number(2, libc::NFT_META_PRIORITY), number(3, REGISTER)]),
+    ]
 }
 
 fn reject(kind: i32, icmp_code: u8) -> Vec<Vec<u8>> {
@@ -359,13 +385,22 @@ pub(super) fn read_objects(
     flags: u16,
     selector: &[Vec<u8>],
 ) -> io::Result<Vec<Vec<u8>>> {
+    query(&message(IpVersion::V4, table, kind, flags, selector))
+}
+
+fn query(request: &[u8]) -> io::Result<Vec<Vec<u8>>> {
     let mut objects = Vec::new();
-    let outcome =
-        netlink::query(Family::Netfilter, &message(IpVersion::V4, table, kind, flags, selector), |body| {
-            objects.extend(body.get(HEADER_BYTES..).map(<[u8]>::to_vec));
-            Ok(())
-        });
+    let outcome = netlink::query(Family::Netfilter, request, |body| {
+        objects.extend(body.get(HEADER_BYTES..).map(<[u8]>::to_vec));
+        Ok(())
+    });
     if_present(outcome).map(|_| objects)
+}
+
+/// Returns whether a chain exists and has rules. The reload of a firewall often removes all tables, or empties them.
+pub(super) fn has_rules(version: IpVersion, table: &str, chain: Chain) -> io::Result<bool> {
+    let request = message(version, table, libc::NFT_MSG_GETRULE, DUMP, &[text(2, chain.name())]);
+    Ok(!query(&request)?.is_empty())
 }
 
 /// Changes of one table, which take effect together or not at all.

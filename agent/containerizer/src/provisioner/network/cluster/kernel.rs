@@ -24,10 +24,10 @@ use super::tunnels::TunnelPlan;
 use super::{filter, firewall, layout, mapped, translation};
 use crate::host::context::{During, StepError};
 use crate::host::files;
-use crate::network::Subnet;
 use crate::network::nftables::{IpVersion, read_objects, replace_table};
 use crate::network::ruleset::Ruleset;
 use crate::network::slirp::{ForwardedPort, HOST_LOOPBACK};
+use crate::network::{Subnet, forwarding};
 
 /// The file in which the agents of a host lock their subnets. Only root can create or open it.
 const SUBNET_LOCKS: &str = "/run/meseta-subnets.lock";
@@ -131,6 +131,7 @@ impl ClusterKernel {
         let claimed = self.claimed.insert(claimed);
         // The rules come first, because they guard the tunnels.
         claimed.set_rules(network, host)?;
+        forwarding::enable(IpVersion::V4).during("cannot switch forwarding on")?;
         if let Some(installed) = &claimed.installed {
             claimed.challenges.send_next(&installed.network);
         }
@@ -284,5 +285,6 @@ fn dismantle(plan: &TunnelPlan) -> io::Result<()> {
     }
     mapped::remove_all(plan.subnet)?;
     firewall::close(plan.subnet)?;
-    replace_table(IpVersion::V4, &layout::table(plan.subnet), &[])
+    replace_table(IpVersion::V4, &layout::table(plan.subnet), &[])?;
+    forwarding::release()
 }

@@ -68,7 +68,7 @@ pub(super) fn inner_mtu(outer: Option<u32>) -> io::Result<u32> {
 }
 
 /// Returns the sorted names of the host's interfaces, together with `all` and `default`.
-pub(super) fn interface_names() -> io::Result<Vec<String>> {
+pub(in crate::provisioner::network) fn interface_names() -> io::Result<Vec<String>> {
     files::names(Path::new(IPV4_SETTINGS))
 }
 
@@ -79,7 +79,6 @@ pub(super) fn activate(interface: &str, subnet: Subnet) -> io::Result<()> {
     set_ipv6_option(interface, "disable_ipv6", "1")?;
     // Ports on 127.0.0.1 lead through the interface.
     fs::write(format!("{IPV4_SETTINGS}/{interface}/route_localnet"), "1")?;
-    fs::write("/proc/sys/net/ipv4/ip_forward", "1")?;
     route::add_address(interface, subnet.gateway(), 32)?;
     route::set_up(interface)
 }
