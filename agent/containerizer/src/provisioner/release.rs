@@ -15,11 +15,12 @@ use super::error::ProvisionError;
 use super::image::store::catalog::StoredImage;
 use super::network::NetworkSettings;
 use super::network::container::ContainerNetwork;
+use super::network::repair::REPAIR_INTERVAL;
 use super::state::{DISK_FILE, DOCKER_FILE, FIRST_RETRY, Holdings, Provisioner, recorded_host_id};
 use crate::host::context::{During, StepError};
 use crate::host::files::{self, executor_socket};
-use crate::host::os;
 use crate::host::threads::on_thread;
+use crate::host::{os, rootless};
 use crate::plan::Overlay;
 use crate::plan::layout::{directories, records};
 
@@ -124,6 +125,9 @@ impl Provisioner {
         let collect =
             |this: &Self| this.store.restore_headroom().map(drop).during("cannot remove unused images");
         libactor::task::spawn(repeat(Arc::downgrade(self), self.settings().images.watch_interval, collect));
+        if rootless::is_root_of_host() {
+            libactor::task::spawn(repeat(Arc::downgrade(self), REPAIR_INTERVAL, Self::repair_networks));
+        }
         if self.daemon.is_some() {
             let expire = |this: &Self| this.remove_expired().during("cannot remove exited Docker containers");
             libactor::task::spawn(repeat(Arc::downgrade(self), MAX_RETRY, expire));

@@ -86,3 +86,25 @@ fn stopped_local_cluster_leaves_the_host_as_it_was_and_can_be_deleted() {
     assert_eq!(host.snapshot(), before);
     run("meseta local stop --delete");
 }
+
+#[test]
+#[ignore = "system test: needs root, BusyBox, ip and nft"]
+fn mapped_ports_and_forwarding_return_after_a_reload_of_the_firewall_and_of_sysctl() {
+    let site = ThreeHosts::start();
+    let host = &site.hosts[0];
+    let switch_off = "echo 0 >/proc/sys/net/ipv4/ip_forward";
+    host.shell(switch_off);
+    site.router.shell(
+        "meseta submit --wait --name=web --instances=1 --network=bridge --host_port=31000:80 \
+         --constraint='hostname == n0' --command='echo hello >index.html; exec busybox httpd -f -p 80'",
+    );
+    let answers = || site.router.try_shell("timeout 3 busybox wget -qO- 192.0.2.1:31000").status.success();
+    let tables = || host.shell("nft list tables | sort");
+    wait_until("the port must be mapped", answers);
+    let before = tables();
+    assert!(before.contains("meseta_forwarding"), "{before}");
+    for damage in ["nft flush ruleset", switch_off] {
+        host.shell(damage);
+        wait_until("the agent must restore its settings", || tables() == before && answers());
+    }
+}

@@ -21,7 +21,7 @@ use protocol::{ContainerId, Resources, TeamName};
 
 use super::cluster::layout::{FROM_VXLAN, TO_VXLAN, VXLAN_PORT, guard_port};
 use super::error::NetworkError;
-use super::nftables::{Chain, IpVersion, TCP, Term, UDP, replace_table};
+use super::nftables::{Chain, IpVersion, TCP, Term, UDP, has_rules, replace_table};
 use super::request::{protocol_name, replaces_host};
 use super::settings::NetworkSettings;
 use super::subnet::{AddressRange, Ipv6Prefix, Subnet};
@@ -108,9 +108,7 @@ fn prepare(subnet: Subnet, prefix: Option<Ipv6Prefix>, team: &TeamName) -> io::R
     route::add_address(&name, subnet.gateway(), if team.is_default() { subnet.prefix } else { 32 })?;
     if let Some(prefix) = prefix {
         let range = prefix.range(subnet);
-        // After a change of the prefix, running containers still need the table of the previous one.
-        let table = format!("{BRIDGE_PREFIX}_{}", range.address).replace(':', "_");
-        set_rules(&table, range, &of_default_team)?;
+        set_rules(&ipv6_table(range), range, &of_default_team)?;
         forwarding::enable(IpVersion::V6)?;
         set_ipv6_option(&name, "accept_ra", "0")?;
         set_ipv6_option(&name, "disable_ipv6", "0")?;
@@ -121,6 +119,33 @@ fn prepare(subnet: Subnet, prefix: Option<Ipv6Prefix>, team: &TeamName) -> io::R
     }
     fs::write(format!("/proc/sys/net/ipv4/conf/{name}/route_localnet"), "1")?;
     forwarding::enable(IpVersion::V4).map(|()| name)
+}
+
+/// After a change of the prefix, running containers still need the table of the previous one.
+fn ipv6_table(range: AddressRange) -> String {
+    format!("{BRIDGE_PREFIX}_{}", range.address).replace(':', "_")
+}
+
+/// Restores the rules and the forwarding for the bridges, if the host has any and another program has undone those.
+pub(super) fn restore_rules(settings: &NetworkSettings) -> io::Result<()> {
+    let subnet = settings.bridge_subnet;
+    if !route::addresses()?.iter().any(|address| address.ip == subnet.gateway()) {
+        return Ok(());
+    }
+    let of_default_team = bridge_name(subnet, &TeamName::default());
+    let mut tables = vec![(of_default_team.clone(), subnet.range())];
+    if let Some(prefix) = settings.bridge_prefix {
+        tables.push((ipv6_table(prefix.range(subnet)), prefix.range(subnet)));
+    }
+    for (table, range) in tables {
+        let version = IpVersion::of(range.address);
+        if !has_rules(version, &table, Chain::RAW)? {
+            tracing::warn!(table, "another program has removed the rules of the bridge; restoring them");
+            set_rules(&table, range, &of_default_team)?;
+        }
+        forwarding::enable(version)?;
+    }
+    Ok(())
 }
 
 /// Changes a setting of an interface, unless the interface has no IPv6 or was removed.
@@ -260,6 +285,24 @@ pub(super) fn map_ports(
         let chains = [Chain::PREROUTING, Chain::OUTPUT].map(|chain| (chain, rules.clone().collect()));
         replace_table(IpVersion::of(address), &table(container_id), &chains)?;
         redirect_udp_clients(container_id, IpVersion::of(address), &ports);
+    }
+    Ok(())
+}
+
+/// Repeats [`map_ports`] if another program has removed its rules.
+pub(super) fn restore_ports(
+    container_id: &ContainerId,
+    added: &NetworkInfo,
+    resources: &Resources,
+) -> io::Result<()> {
+    if mapped_ports(added, resources).is_empty() {
+        return Ok(());
+    }
+    for version in assigned_addresses(added).map(IpVersion::of) {
+        if !has_rules(version, &table(container_id), Chain::PREROUTING)? {
+            tracing::warn!(%container_id, "another program has removed the mapped ports; restoring them");
+            return map_ports(container_id, added, resources);
+        }
     }
     Ok(())
 }

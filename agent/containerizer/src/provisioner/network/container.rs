@@ -1,12 +1,13 @@
 //! The network namespace of one container, with its networks and its files for name resolution.
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File, Permissions, TryLockError};
 use std::io;
 use std::net::Ipv4Addr;
 use std::os::fd::AsFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use linux::if_present;
 use linux::netlink::route;
 use linux::netlink::shaping::{self, ShapedRates};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -32,6 +33,8 @@ use crate::host::{files, namespace, rootless};
 use crate::plan::layout::NAME_FILES;
 
 const RECORD: &str = "networks.json";
+/// The file with the resources of a container whose ports are all mapped.
+const RESOURCES: &str = "resources.json";
 
 /// Record of one network of a container.
 #[derive(Serialize, Deserialize)]
@@ -155,8 +158,13 @@ impl ContainerNetwork<'_> {
         const SHAPING_FAILED: &str = "cannot limit the bandwidth (with the kernel's sch_tbf, sch_ingress, cls_u32, act_mirred and ifb)";
         for Attachment { interface, plugins, status } in self.attachments()? {
             if let Some(added) = status.filter(|_| plugins.is_none()) {
-                bridge::map_ports(self.container_id, &added.read(), resources)
-                    .during("cannot map the ports")?;
+                let added = added.read();
+                let _lock = self.lock_ports().during("cannot lock the ports")?;
+                if replaces_host(&added) {
+                    files::write_json(&self.directory.join(RESOURCES), resources)
+                        .during("cannot record the ports")?;
+                }
+                bridge::map_ports(self.container_id, &added, resources).during("cannot map the ports")?;
             }
             let limit = || {
                 if let Some(limit) = settings.egress {
@@ -170,6 +178,34 @@ impl ContainerNetwork<'_> {
                 File::open(self.namespace())
                     .and_then(|own| namespace::in_namespace(&own, limit))
                     .during(SHAPING_FAILED)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps [`Self::restore_ports`] from undoing a change of the mapped ports. Returns `None` if the container has no directory.
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
+    fn lock_ports(&self) -> io::Result<Option<File>> {
+        let directory = if_present(File::open(self.directory))?;
+        directory.as_ref().map(File::lock).transpose()?;
+        Ok(directory)
+    }
+
+    /// Maps the ports again if another program has removed their rules. Skips a container that is being changed or removed.
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
+    pub(crate) fn restore_ports(&self) -> io::Result<()> {
+        let Some(directory) = if_present(File::open(self.directory))? else { return Ok(()) };
+        match directory.try_lock() {
+            Err(TryLockError::WouldBlock) => return Ok(()),
+            locked => locked?,
+        }
+        if self.mounted_namespace().is_none() {
+            return Ok(());
+        }
+        let resources = files::read_optional(&self.directory.join(RESOURCES))?.unwrap_or_else(Resources::new);
+        for Attachment { plugins, status, .. } in self.attachments()? {
+            if let Some(added) = status.filter(|_| plugins.is_none()) {
+                bridge::restore_ports(self.container_id, &added.read(), &resources)?;
             }
         }
         Ok(())
@@ -349,6 +385,7 @@ impl ContainerNetwork<'_> {
     /// Removes the networks and the namespace, as far as they exist.
     pub(crate) fn remove(&self, settings: &NetworkSettings) -> Result<(), NetworkError> {
         let Self { container_id, directory } = self;
+        let _lock = self.lock_ports().during("cannot lock the ports")?;
         attachment::detach(self, settings)?;
         let mounted = self.mounted_namespace();
         let namespace = &if mounted.is_some() { self.namespace() } else { PathBuf::new() };

@@ -174,3 +174,13 @@ pub(super) fn release() -> io::Result<()> {
     fs::write(TAG, "0")?;
     versions.into_iter().try_for_each(|version| replace_table(version, TABLE, &[]))
 }
+
+/// Restores the rules while forwarding is on because of Meseta, even if no container needs it any more.
+pub(super) fn restore_rules() -> io::Result<()> {
+    let _changing = lock(&CHANGING);
+    let Some(record) = ForwardingRecord::read()? else { return Ok(()) };
+    IpVersion::ALL
+        .into_iter()
+        .filter(|version| record.covers(*version))
+        .try_for_each(|version| record.guard(version))
+}

@@ -13,6 +13,7 @@ pub(super) mod dns;
 pub(super) mod error;
 mod forwarding;
 mod nftables;
+pub(super) mod repair;
 pub(super) mod request;
 mod ruleset;
 pub(super) mod settings;

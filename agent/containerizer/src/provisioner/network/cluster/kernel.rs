@@ -24,7 +24,7 @@ use super::tunnels::TunnelPlan;
 use super::{filter, firewall, layout, mapped, translation};
 use crate::host::context::{During, StepError};
 use crate::host::files;
-use crate::network::nftables::{IpVersion, read_objects, replace_table};
+use crate::network::nftables::{Chain, IpVersion, has_rules, replace_table};
 use crate::network::ruleset::Ruleset;
 use crate::network::slirp::{ForwardedPort, HOST_LOOPBACK};
 use crate::network::{Subnet, forwarding};
@@ -221,8 +221,10 @@ impl ClusterKernel {
 impl ClaimedSubnet {
     fn set_rules(&mut self, network: HostNetwork, host: Surroundings) -> Result<(), StepError> {
         let table = layout::table(network.subnet);
-        // The reload of a firewall often removes all tables.
-        if read_objects(&table, libc::NFT_MSG_GETTABLE, 0, &[]).during("cannot read nftables")?.is_empty() {
+        if !has_rules(IpVersion::V4, &table, Chain::RAW).during("cannot read nftables")? {
+            if self.installed.is_some() {
+                tracing::warn!(table, "another program has removed the rules of the network; restoring them");
+            }
             self.installed = None;
             self.frontends = Frontends::default();
         }

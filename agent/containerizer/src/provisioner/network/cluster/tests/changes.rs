@@ -48,6 +48,8 @@ fn removed_rules_routes_and_tunnels_are_restored() {
     site.balance(&[&web]);
     for damage in [
         "nft flush ruleset",
+        "nft flush table ip meseta_cluster_0ac80000",
+        "echo 0 >/proc/sys/net/ipv4/ip_forward",
         "ip link set meseta.t0ac800v down",
         "ip link delete meseta.t0ac800v",
         "ip route flush 10.200.1.0/24 table all",
