@@ -1,7 +1,7 @@
 //! The certificate of a node: how the node requests, renews and issues certificates.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
-use super::certificate::NodeKey;
+use super::certificate::{NodeKey, names_address};
 use super::conventions::fingerprint;
 use super::files::{read_invitation, read_node_key, read_retired, remove_invitation, write_retired};
 use super::join::{self, Admission, Office};
@@ -19,6 +19,7 @@ use super::tls::{HttpsCertificate, Tls};
 use super::{Authority, NodeCertificate, Policy, RemoteClient, Security, SecurityError, write_certificate};
 use crate::Time;
 use crate::login::Token;
+use crate::net::host::is_local;
 use crate::sync::{read, write};
 
 /// How a node requests its certificate.
@@ -219,13 +220,16 @@ impl Security {
         }
     }
 
-    /// Renews the certificate of the node at the authority with this address, if that [is due](super::CertifiedIdentity::is_due).
+    /// Renews the certificate of the node at the authority with this address, if that [is due](super::CertifiedIdentity::is_due),
+    /// or if the host has received an address that the certificate lacks.
     ///
     /// # Errors
     /// As for the first certificate.
     pub async fn renew(&self, address: SocketAddr, now: Time) -> Result<(), SecurityError> {
         let (Some(role), Some(own)) = (&self.0.credentials.role, self.certificate()) else { return Ok(()) };
-        if !own.identity().is_due(now) {
+        let is_new = |ip: IpAddr| !ip.is_loopback() && is_local(ip) && !names_address(&own.certificate, ip);
+        let has_moved = role.names.iter().any(|name| name.parse().is_ok_and(is_new));
+        if !own.identity().is_due(now) && !has_moved {
             return Ok(());
         }
         // No authority accepts an expired certificate.

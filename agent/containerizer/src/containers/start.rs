@@ -190,6 +190,7 @@ fn fork(
     if let Some(provision) = provision {
         parts.provisioner.finish(provision, &mut launch)?;
     }
+    parts.provisioner.add_listener(&spec.container_id, &mut launch)?;
     let heritage = inherit(parts, &spec, &mut launch)?;
     // Added last: the variables of the framework or of a parent container may contain another container's mark.
     launch.environment.push(parts.owner.mark(&spec.container_id));

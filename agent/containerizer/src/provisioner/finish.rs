@@ -2,23 +2,29 @@
 
 use std::path::Path;
 
-use protocol::Command;
 use protocol::container::{ImageCommand, ProxyRequest, TaskRuntime};
 use protocol::container_options::DEFAULT_CAPABILITIES;
 use protocol::wire::v1::capability_info::Capability;
 use protocol::wire::v1::linux_info::IpcMode;
+use protocol::{Command, ContainerId};
 
 use super::admit::{Provision, host_user};
 use super::docker::description::DockerContainer;
 use super::error::ProvisionError;
+use super::options::agent_endpoint;
 use super::state::Provisioner;
 use crate::host::context::During;
-use crate::host::rootless;
+use crate::host::{files, rootless};
 use crate::plan::layout::NAME_FILES;
 use crate::plan::{
     Capabilities, DeviceFile, DeviceRule, ENUM_OFFSET, LaunchPlan, LaunchSpec, Mount, SeccompProfile,
     hierarchy, outlives_agent,
 };
+
+/// Returns whether the container has a built-in executor that continues without its agent.
+fn can_await_agent(launch: &LaunchSpec) -> bool {
+    launch.command.is_none() && launch.pipe.is_some() && outlives_agent(&launch.environment)
+}
 
 impl Provisioner {
     /// Completes a launch specification that has the plan of the isolators. May block.
@@ -63,10 +69,24 @@ impl Provisioner {
         if let Some(runtime) = &self.settings().oci_runtime {
             use_runtime(&mut launch.plan, runtime)?;
         }
-        let outlives_agent = outlives_agent(&launch.environment);
-        let uses_pipe = launch.command.is_none() && launch.pipe.is_some();
-        if uses_pipe && outlives_agent && (has_image || launch.plan.network.is_some()) {
+        if can_await_agent(launch) && (has_image || launch.plan.network.is_some()) {
             launch.plan.listener = Some(self.directory(&provision.container_id));
+        }
+        Ok(())
+    }
+
+    /// Lets any built-in executor wait on a socket for a restarted agent, if the host may lose the agent's address. May block.
+    pub(crate) fn add_listener(
+        &self,
+        container_id: &ContainerId,
+        launch: &mut LaunchSpec,
+    ) -> Result<(), ProvisionError> {
+        let may_move = agent_endpoint(&launch.environment).is_some_and(|agent| !agent.ip().is_loopback());
+        if may_move && can_await_agent(launch) && launch.plan.listener.is_none() {
+            let directory = self.directory(container_id);
+            self.containers().entry(container_id.clone()).or_default();
+            files::create_private(&directory).during("cannot record the container")?;
+            launch.plan.listener = Some(directory);
         }
         Ok(())
     }

@@ -181,10 +181,15 @@ pub(super) fn edit_name_files(
     fs::write(&path, resolver_file(options, &fs::read_to_string(&path)?))
 }
 
+/// Returns the address of the agent in the environment of an executor.
+pub(super) fn agent_endpoint(environment: &[(String, String)]) -> Option<SocketAddr> {
+    let (_, address) = environment.iter().rfind(|(name, _)| name == "MESOS_AGENT_ENDPOINT")?;
+    address.parse().ok()
+}
+
 /// Returns the address at which a container reaches the host of its agent.
 fn host_address(spec: &ContainerSpec, network: &ContainerNetwork<'_>) -> io::Result<IpAddr> {
-    let variable = spec.environment.iter().rfind(|(name, _)| name == "MESOS_AGENT_ENDPOINT");
-    let agent = variable.and_then(|(_, address)| address.parse::<SocketAddr>().ok());
+    let agent = agent_endpoint(&spec.environment);
     let agent = agent.map_or(IpAddr::V4(Ipv4Addr::LOCALHOST), |address| address.ip());
     if !agent.is_loopback() && !agent.is_unspecified() {
         return Ok(agent);

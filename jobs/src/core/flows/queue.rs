@@ -11,7 +11,7 @@ use libactor::Time;
 use protocol::AgentId;
 
 use crate::core::alarms::Alarm;
-use crate::core::fleet::Standing;
+use crate::core::fleet::{Standing, ip_of};
 use crate::core::focus::PanicSite;
 use crate::core::placement::Placement;
 use crate::core::queue::{BookingTerms, PassHost, QueueEditor, QueueView, ShareSettings, run_pass};
@@ -192,6 +192,21 @@ impl Jobs {
         self.stale.extend(change.affected);
         if change.has_new_state {
             self.routing.network.reconsider_agents();
+            self.follow_address(id);
+        }
+    }
+
+    /// Gives the tasks of an agent its current address, at which clients and the ingress reach them.
+    fn follow_address(&mut self, id: &AgentId) {
+        let Some(address) = self.agent(id).map(|agent| agent.address.clone()) else { return };
+        let is_outdated =
+            |key: &&TaskKey| self.tables.tasks.get(*key).is_some_and(|task| task.agent_address != address);
+        let outdated: Vec<TaskKey> = self.tasks_on(id).filter(is_outdated).cloned().collect();
+        for key in outdated {
+            let task = self.tables.tasks.edit(&key);
+            task.ip = ip_of(&address);
+            task.agent_address.clone_from(&address);
+            self.work_on(&key.job, |jobs| jobs.touch_task(&key));
         }
     }
 

@@ -3,6 +3,7 @@
 //! `flags` has the struct with all flags. The flags of each subject are in its module, beside the code that
 //! applies them. `identity`, `recovery` and `security` prepare the work directory.
 
+mod address;
 mod bandwidth;
 mod cgroups;
 mod containers;
@@ -39,13 +40,14 @@ use agent::shell::{AgentHandle, AgentOptions};
 use anyhow::{Result, bail};
 use host_network::NetworkKeeper;
 use libactor::Node;
-use libactor::detect::{self, Address, Leader};
+use libactor::detect::{Address, Leader};
 use nix::sys::signal::Signal::SIGUSR1;
 use protocol::AgentInfo;
 use protocol::features::HostFeature;
 use tokio::sync::{mpsc, watch};
 use zookeeper::{MasterSource, ZooKeeperUrl};
 
+use self::address::AddressOrigin;
 pub use self::flags::AgentFlags;
 use self::flags::MastersFlag;
 pub use self::images::{ImageFlags, NetworkFlags};
@@ -192,9 +194,7 @@ async fn serve(
     let masters = source.current().await;
     let mut listen = listen_config(&flags, &source.route_targets(&masters))?;
     let token = flags.join.token()?;
-    if listen.configured_ip().is_none() {
-        listen.advertise_ip = detect::local_ip_towards(&source.route_targets(&masters)).await;
-    }
+    let origin = AddressOrigin::choose(&mut listen, &source.route_targets(&masters)).await;
     let oversubscription = flags.oversubscription.select()?;
     let locked = WorkDir::lock(&flags.work_dir, StateKind::Agent)?;
     let work_dir = locked.path();
@@ -258,7 +258,7 @@ async fn serve(
     }
     // Raised after the launcher has started: containers get the limit with which the agent was started.
     process::raise_open_file_limit();
-    wait_for_exit(&node, &handle, signals).await
+    wait_for_exit(&node, &handle, signals, &origin).await
 }
 
 /// Informs the isolators of the ports that the agent offers, and of those that it and its masters need.
@@ -269,8 +269,14 @@ fn divide_ports(containers: &mut ProcessConfig, info: &AgentInfo, node: &Node, m
         ReservedPorts::new(node.bound_address().port(), masters.iter().map(|master| master.port));
 }
 
-/// Handles signals until the agent terminates.
-async fn wait_for_exit(node: &Node, handle: &AgentHandle, mut signals: Signals) -> Result<ExitCode> {
+/// Handles signals until the agent terminates, or has lost its address.
+async fn wait_for_exit(
+    node: &Node,
+    handle: &AgentHandle,
+    mut signals: Signals,
+    origin: &AddressOrigin,
+) -> Result<ExitCode> {
+    let mut new_address = std::pin::pin!(origin.changed(node));
     let ended = loop {
         tokio::select! {
             biased;
@@ -279,6 +285,11 @@ async fn wait_for_exit(node: &Node, handle: &AgentHandle, mut signals: Signals) 
                 recovery::log_shutdown(handle, signal).await;
                 node.shutdown().await;
                 return Ok(ExitCode::SUCCESS);
+            }
+            current = &mut new_address => {
+                let previous = node.address().ip();
+                node.shutdown().await;
+                bail!("the address of this host has changed from {previous} to {current}; start the agent again, as systemd does, and its tasks continue");
             }
             () = signals.unregister.next() => {
                 tracing::info!("stopping all executors and unregistering; send SIGUSR1 again to kill them at once");

@@ -12,6 +12,7 @@ use agent::shell::AgentHandle;
 use anyhow::{Result, anyhow, bail};
 use clap::{Args, ValueEnum};
 use libactor::Node;
+use libactor::security::is_remote;
 use protocol::wire::common::VersionInfo;
 
 use super::containers::LauncherName;
@@ -147,11 +148,18 @@ impl<'a> PreviousExecutors<'a> {
     /// Also listens at the addresses at which the executors expect the agent.
     ///
     /// # Errors
-    /// This host does not have an address any more, or another process uses it.
+    /// Another process uses such an address.
     pub(super) async fn listen(&self, node: &Node) -> Result<()> {
         let addresses = self.executors.iter().map(|executor| executor.agent_address);
         for address in addresses.collect::<BTreeSet<_>>() {
             if address == node.address() {
+                continue;
+            }
+            if is_remote(address.ip()) {
+                tracing::warn!(
+                    %address,
+                    "this host has lost the previous address: built-in executors continue, but custom ones cannot reconnect"
+                );
                 continue;
             }
             node.listen_also(address).await.map_err(|error| {

@@ -1,5 +1,6 @@
 //! The network `cluster` on several hosts.
 
+mod addresses;
 mod kernel;
 mod names;
 mod ports;

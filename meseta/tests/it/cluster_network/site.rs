@@ -116,12 +116,17 @@ impl ThreeHosts {
 
     /// Starts an agent, and does not wait for it.
     pub(super) fn start_agent(&mut self, index: usize) -> &mut Meseta {
+        self.start_agent_with(index, &format!("--ip=192.0.2.{}", index + 1))
+    }
+
+    /// Starts an agent with another flag in place of its `--ip`.
+    pub(super) fn start_agent_with(&mut self, index: usize, flag: &str) -> &mut Meseta {
         let arguments = [
             "agent",
             &format!("--work_dir={}", self.work_dir(index).display()),
             &format!("--master={MASTER_IP}:5050"),
             &format!("--join_token={}", self.token().display()),
-            &format!("--ip=192.0.2.{}", index + 1),
+            flag,
             &format!("--hostname=n{index}"),
             "--resources=cpus:4;mem:4096;disk:1024",
         ];
