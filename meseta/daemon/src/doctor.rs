@@ -7,10 +7,8 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use agent::containerizer::network::cluster::probe_tunnels;
 use anyhow::{Context as _, Result, anyhow};
 use cli::doctor::{HostDaemon, ProcessState};
-use host_network::network_folder;
 use libactor::security::read_certificate;
 use linux::if_present;
 use nix::unistd::{AccessFlags, access, geteuid};
@@ -132,9 +130,6 @@ fn examine(kind: DaemonKind, work_dir: &Path, planned: Option<RunRecord>) -> Res
     }
     let mut report = record.measure(work_dir, &directory);
     if kind == DaemonKind::Agent {
-        if state == ProcessState::Running {
-            report.network_problems.extend(probe_tunnels(&network_folder(work_dir)));
-        }
         match read_certificate(&work_dir.join("security")) {
             Ok(certificate) => report.certificate = certificate.as_ref().map(period_of),
             Err(error) => report.problems.push(format!("certificate: {error}")),

@@ -120,6 +120,10 @@ pub struct DaemonReport {
     pub ephemeral_task_ports: u64,
     /// The parts of the network `cluster` that do not work on the agent's host, each with its remedy.
     pub network_problems: Vec<String>,
+    /// The traffic that the agent has sent as a test, and that got no answer.
+    pub blocked_traffic: Vec<String>,
+    /// The commands that open the firewalls of the host for the daemon; empty if it has found none.
+    pub firewall_commands: Vec<String>,
     /// The reasons why the daemon is not ready, as in `/ready`.
     pub problems: Vec<String>,
 }

@@ -4,6 +4,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use containerizer::network::cluster::{PROBE_REPLY, PROBE_REQUEST};
 use libactor::shell::{Edge, ShellHandle};
 use libactor::{Me, Pid};
 use nix::sys::socket::{setsockopt, sockopt};
@@ -90,8 +91,16 @@ async fn kernel_responds(address: SocketAddr) -> bool {
 async fn receive(socket: Arc<UdpSocket>, keys: watch::Receiver<PeerKeys>, shell: ShellHandle<Input>) {
     let mut buffer = [0; MAX_DATAGRAM_BYTES];
     loop {
-        let received = socket.recv(&mut buffer).await;
-        match received.map(|length| keys.borrow().open(&buffer[..length])) {
+        let received = socket.recv_from(&mut buffer).await;
+        if let Ok((length, from)) = received
+            && buffer[..length] == *PROBE_REQUEST
+        {
+            if let Err(error) = socket.try_send_to(PROBE_REPLY, from) {
+                tracing::debug!(%error, %from, "cannot answer a probe");
+            }
+            continue;
+        }
+        match received.map(|(length, _)| keys.borrow().open(&buffer[..length])) {
             Ok(Some(input)) => feed(&shell, input).await,
             Ok(None) => tracing::debug!("ignoring an announcement that is not authentic"),
             Err(error) => tracing::debug!(%error, "cannot receive an announcement"),

@@ -53,6 +53,10 @@ impl ExaminedCluster {
         }
         cluster.check_registrations(diagnosis);
         rules::check_daemons(&cluster.daemons, diagnosis);
+        let is_blocked = cluster.daemons.iter().any(|daemon| !daemon.report.blocked_traffic.is_empty());
+        if is_blocked || diagnosis.has_problem(Topic::Ports) {
+            rules::list_firewalls(&cluster.daemons, diagnosis);
+        }
         super::safeguards::check(&cluster.client, &cluster.status, diagnosis);
         if !cluster.daemons.is_empty() {
             diagnosis.pass(Topic::Ports, "the running masters reach each other and the connected agents");

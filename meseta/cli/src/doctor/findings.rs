@@ -100,7 +100,7 @@ pub struct FindingWriter<'a> {
 impl FindingWriter<'_> {
     pub fn add(&mut self, status: Severity, message: impl Display, advice: &str) {
         let findings = self.diagnosis.0.entry(self.check).or_default();
-        findings.pop_if(|finding| finding.status == Severity::Ok);
+        findings.pop_if(|finding| finding.status == Severity::Ok && finding.advice.is_empty());
         findings.push(Finding {
             check: self.check,
             status,
@@ -135,6 +135,11 @@ impl Diagnosis {
     /// Records why a check, or a part of it, was not possible.
     pub fn skip(&mut self, check: Topic, reason: impl Display) {
         self.about(check, "").add(Severity::Skipped, reason, "");
+    }
+
+    /// Returns whether a check has found a problem.
+    pub fn has_problem(&self, check: Topic) -> bool {
+        self.0.get(&check).is_some_and(|findings| findings.iter().any(|one| one.status >= Severity::Warning))
     }
 
     /// Returns the worst result.

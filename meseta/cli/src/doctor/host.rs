@@ -77,6 +77,8 @@ pub fn check(found: Vec<anyhow::Result<HostDaemon>>, diagnosis: &mut Diagnosis) 
         });
     }
     rules::check_daemons(&examined, diagnosis);
+    // A host cannot see that packets to it are dropped.
+    rules::list_firewalls(&examined, diagnosis);
     daemons
 }
 

@@ -48,6 +48,12 @@ pub fn check_daemons(daemons: &[ExaminedDaemon], diagnosis: &mut Diagnosis) {
         for problem in &report.network_problems {
             diagnosis.about(Topic::Network, name).warn(problem, "See docs/cluster-network.md.");
         }
+        for traffic in &report.blocked_traffic {
+            diagnosis.about(Topic::Network, name).warn(
+                traffic,
+                "Unless a host is down, a firewall blocks this traffic: on one of the hosts, or between them. See docs/firewalls.md.",
+            );
+        }
         if report.ephemeral_task_ports > 0 {
             diagnosis.about(Topic::Ports, name).warn(
                 format!("outgoing connections can occupy {} of the ports for tasks", report.ephemeral_task_ports),
@@ -72,6 +78,18 @@ pub fn check_daemons(daemons: &[ExaminedDaemon], diagnosis: &mut Diagnosis) {
         diagnosis.skip(Topic::Cgroups, "without root, 'meseta local' does not enforce CPU and memory limits");
     } else if agents > 0 {
         diagnosis.pass(Topic::Cgroups, "the hosts support all default isolators");
+    }
+}
+
+/// Lists the commands for the firewalls of the daemons' hosts. A firewall is no problem by itself.
+pub fn list_firewalls(daemons: &[ExaminedDaemon], diagnosis: &mut Diagnosis) {
+    for ExaminedDaemon { name, report, .. } in
+        daemons.iter().filter(|one| !one.report.firewall_commands.is_empty())
+    {
+        let commands: Vec<_> =
+            report.firewall_commands.iter().map(|command| format!("'{command}'")).collect();
+        let advice = format!("To open it for Meseta, run there as root: {}", commands.join(" "));
+        diagnosis.about(Topic::Network, name).add(Severity::Ok, "its host has a firewall", &advice);
     }
 }
 

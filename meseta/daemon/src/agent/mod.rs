@@ -174,7 +174,7 @@ pub fn check_flags(values: &FlagValues) -> Result<()> {
 pub fn run_record(flags: &AgentFlags, values: &FlagValues, program: &Program) -> Result<RunRecord> {
     let masters = masters(&flags.masters, values)?.presumed().iter().map(ToString::to_string).collect();
     let record = RunRecord::new(program).with_flags(values, &flags.logins, masters);
-    Ok(record.at(&flags.work_dir, flags.address.ip, flags.port))
+    Ok(RunRecord { is_agent: true, ..record.at(&flags.work_dir, flags.address.ip, flags.port) })
 }
 
 struct Signals {

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
-use agent::containerizer::network::cluster::recorded_problems;
+use agent::containerizer::host::rootless::is_root_of_host;
+use agent::containerizer::network::cluster::{probe_own_containers, probe_peers, recorded_problems};
+use agent::containerizer::network::firewalls::{NeededPorts, opening_commands};
 use api::diagnosis::{CertificatePeriod, DaemonDetails, DaemonReport, Headroom};
 use host_network::network_folder;
 use libactor::security::NodeCertificate;
@@ -27,6 +29,8 @@ use crate::program::Program;
 
 /// Maximum number of requests in progress. Each occupies a thread, for good if the disk hangs.
 const MAX_REQUESTS: usize = 16;
+/// Maximum number of ranges of task ports in the commands for a firewall. A rule of iptables takes 15 numbers.
+const MAX_OPENED_SPANS: usize = 6;
 
 /// The facts that are fixed while a daemon runs. They are also stored, for the time when it does not.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -43,6 +47,8 @@ pub struct RunRecord {
     pub masters: Vec<String>,
     /// The ports that an agent offers to tasks.
     pub task_ports: Vec<PortSpan>,
+    /// Whether the daemon is an agent.
+    pub is_agent: bool,
 }
 
 /// A range of ports, including both ends.
@@ -127,7 +133,34 @@ impl RunRecord {
             }
             Err(error) => report.disk_error = Some(error.to_string()),
         }
+        if is_root_of_host()
+            && let Err(error) = self.test_network(work_dir, &mut report)
+        {
+            report.network_problems.push(format!("cannot test the network: {error}"));
+        }
         DaemonReport { now: seconds(Clock::real().now()), ..report }
+    }
+
+    /// Adds the traffic that is blocked, and the commands for this host's firewalls. Blocks for a few seconds.
+    fn test_network(&self, work_dir: &Path, report: &mut DaemonReport) -> io::Result<()> {
+        let Some(address) = self.address.filter(|address| !address.ip().is_loopback()) else { return Ok(()) };
+        if !self.is_agent {
+            report.firewall_commands = opening_commands(&NeededPorts::Master(address.port()))?;
+            return Ok(());
+        }
+        let offered = self.task_ports.iter().take(MAX_OPENED_SPANS).map(|span| span.first..=span.last);
+        report.firewall_commands = opening_commands(&NeededPorts::Agent(address.port(), offered.collect()))?;
+        if self.pid.is_none() {
+            return Ok(());
+        }
+        let task_port = self.task_ports.first().and_then(|span| span.last.try_into().ok());
+        std::thread::scope(|scope| {
+            let own = std::thread::Builder::new()
+                .spawn_scoped(scope, || probe_own_containers(work_dir, &self.masters))?;
+            report.blocked_traffic = probe_peers(&network_folder(work_dir), task_port)?;
+            report.blocked_traffic.extend(own.join().expect("a probe must not panic")?);
+            Ok(())
+        })
     }
 
     /// Returns the flags and the last crash report.

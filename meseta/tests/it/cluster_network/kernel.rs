@@ -42,7 +42,11 @@ fn tasks_on_other_hosts_reach_a_service_only_if_its_team_allows_that() {
     assert_eq!(run(as_guest, "until busybox wget -qO- web.default.meseta.internal; do :; done"), "hello");
     site.hosts[2].shell("iptables-nft -P FORWARD DROP");
     let report = || String::from_utf8(site.router.try_shell("meseta doctor").stdout).unwrap();
-    wait_until("the doctor must name the firewall", || report().contains("drops forwarded packets"));
+    wait_until("the doctor must name the firewall", || {
+        let report = report();
+        report.contains("192.0.2.3 for forwarded packets to the service port 8080")
+            && report.contains("'iptables -I FORWARD -i meseta+ -j ACCEPT'")
+    });
     site.hosts[2]
         .shell("iptables-nft -I FORWARD -i meseta+ -j ACCEPT; iptables-nft -I FORWARD -o meseta+ -j ACCEPT");
     await_service_port(&site);

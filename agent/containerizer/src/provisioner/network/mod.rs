@@ -11,6 +11,7 @@ mod conntrack;
 pub(crate) mod container;
 pub(super) mod dns;
 pub(super) mod error;
+pub mod firewalls;
 mod forwarding;
 mod nftables;
 pub(super) mod repair;

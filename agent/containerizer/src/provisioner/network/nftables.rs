@@ -6,7 +6,7 @@ use std::io;
 use std::net::IpAddr;
 
 use linux::if_present;
-use linux::netlink::{self, APPEND, CREATE, DUMP, Family, attribute, nested, text};
+use linux::netlink::{self, APPEND, CREATE, DUMP, Family, attribute, field, find, nested, text};
 use nix::libc;
 
 use super::subnet::AddressRange;
@@ -370,11 +370,11 @@ impl Chain {
     }
 }
 
-fn message(version: IpVersion, table: &str, kind: i32, flags: u16, attributes: &[Vec<u8>]) -> Vec<u8> {
+fn message(family: u8, table: &str, kind: i32, flags: u16, attributes: &[Vec<u8>]) -> Vec<u8> {
     netlink::message(
         (libc::NFNL_SUBSYS_NFTABLES << 8 | kind) as u16,
         flags,
-        &[vec![version as u8, 0, 0, 0], text(1, table), attributes.concat()],
+        &[vec![family, 0, 0, 0], text(1, table), attributes.concat()],
     )
 }
 
@@ -385,7 +385,7 @@ pub(super) fn read_objects(
     flags: u16,
     selector: &[Vec<u8>],
 ) -> io::Result<Vec<Vec<u8>>> {
-    query(&message(IpVersion::V4, table, kind, flags, selector))
+    query(&message(IpVersion::V4 as u8, table, kind, flags, selector))
 }
 
 fn query(request: &[u8]) -> io::Result<Vec<Vec<u8>>> {
@@ -397,9 +397,31 @@ fn query(request: &[u8]) -> io::Result<Vec<Vec<u8>>> {
     if_present(outcome).map(|_| objects)
 }
 
+/// The names of a chain of any program.
+pub(super) struct ListedChain {
+    pub(super) table: String,
+    pub(super) name: String,
+    /// The number of the hook, if the chain is a filter on one.
+    pub(super) filter_hook: Option<i32>,
+}
+
+/// Returns the chains of all tables of a family, such as `NFPROTO_INET`.
+pub(super) fn list_chains(family: i32) -> io::Result<Vec<ListedChain>> {
+    let parse = |chain: &Vec<u8>| {
+        let name = |kind| Some(String::from_utf8_lossy(find(chain, kind)?).trim_end_matches('\0').to_owned());
+        let hook = find(chain, 4).and_then(|hook| field(find(hook, 1)?, 0)).map(i32::from_be_bytes);
+        let is_filter = name(7).is_some_and(|kind| kind == "filter");
+        Some(ListedChain { table: name(1)?, name: name(3)?, filter_hook: hook.filter(|_| is_filter) })
+    };
+    Ok(query(&message(family as u8, "", libc::NFT_MSG_GETCHAIN, DUMP, &[]))?
+        .iter()
+        .filter_map(parse)
+        .collect())
+}
+
 /// Returns whether a chain exists and has rules. The reload of a firewall often removes all tables, or empties them.
 pub(super) fn has_rules(version: IpVersion, table: &str, chain: Chain) -> io::Result<bool> {
-    let request = message(version, table, libc::NFT_MSG_GETRULE, DUMP, &[text(2, chain.name())]);
+    let request = message(version as u8, table, libc::NFT_MSG_GETRULE, DUMP, &[text(2, chain.name())]);
     Ok(!query(&request)?.is_empty())
 }
 
@@ -416,7 +438,7 @@ impl<'a> TableBatch<'a> {
     }
 
     pub(super) fn push(&mut self, kind: i32, flags: u16, attributes: &[Vec<u8>]) {
-        self.messages.extend(message(self.version, self.table, kind, flags, attributes));
+        self.messages.extend(message(self.version as u8, self.table, kind, flags, attributes));
     }
 
     pub(super) fn remove_table(&mut self) {

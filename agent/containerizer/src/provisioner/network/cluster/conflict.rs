@@ -22,11 +22,6 @@ pub enum NetworkConflict {
         "the virtual address {0} belongs to a host; change the VIP label, or the masters' --cluster_network"
     )]
     AddressInUse(Ipv4Addr),
-    /// The host's firewall has no exception for the network.
-    #[error(
-        "the firewall drops forwarded packets; run 'iptables -I FORWARD -i meseta+ -j ACCEPT' and 'iptables -I FORWARD -o meseta+ -j ACCEPT'"
-    )]
-    ForwardingDropped,
     /// An agent without root cannot listen on a service port, for this reason.
     #[error("{0}; choose a free service_port, and without root one from 1024 on")]
     NotForwarded(String),

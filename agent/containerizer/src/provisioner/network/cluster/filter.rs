@@ -33,7 +33,7 @@ const UNLESS_PUBLIC: &str = "unless_public";
 /// The map from containers to the chains with their permissions.
 const CLIENTS: &str = "clients";
 const INTERNAL_MEMBERS: &str = "internal_members";
-const MEMBERS: &str = "members";
+pub(super) const MEMBERS: &str = "members";
 const PUBLIC_MEMBERS: &str = "public_members";
 const SUBNETS: &str = "subnets";
 const LOST_SUBNETS: &str = "lost_subnets";

@@ -2,17 +2,16 @@
 //!
 //! A packet must pass every table, so no rule in the network's own table can undo a drop in that chain. Docker sets the
 //! chain's policy to drop without the operator's knowledge. On such a host, two rules at the end of the chain exempt the
-//! network from the policy, while all explicit rules still apply. On other hosts, the policy is only reported.
+//! network from the policy, while all explicit rules still apply. The policy of any other firewall is the
+//! operator's decision, and `meseta doctor` reports its effects.
 
 use std::io;
 
 use linux::netlink::{APPEND, CREATE, DUMP, attribute, find, text};
 use nix::libc;
 
-use super::conflict::NetworkConflict;
 use super::layout::{self, INTERFACE_PREFIX};
 use crate::network::Subnet;
-use crate::network::bridge::BRIDGE_PREFIX;
 use crate::network::nftables::{IpVersion, TableBatch, Term, encode_rule, read_objects};
 
 const TABLE: &str = "filter";
@@ -36,19 +35,14 @@ pub(super) fn docker_bridges() -> io::Result<Vec<String>> {
     Ok(names)
 }
 
-/// Adds the exceptions from Docker's policy if they are missing. Returns a conflict for the policy of another firewall.
-pub(super) fn open(subnet: Subnet) -> io::Result<Option<NetworkConflict>> {
+/// Adds the exceptions from Docker's policy if they are missing.
+pub(super) fn open(subnet: Subnet) -> io::Result<()> {
     let chain = |name| read_objects(TABLE, libc::NFT_MSG_GETCHAIN, 0, &[text(NFTA_CHAIN_NAME, name)]);
     let dropping = libc::NF_DROP.to_be_bytes();
     if !chain(FORWARD)?.iter().any(|chain| find(chain, NFTA_CHAIN_POLICY) == Some(&dropping[..])) {
-        return Ok(None);
+        return Ok(());
     }
-    if chain(DOCKER_CHAIN)?.is_empty() {
-        let rules = read_objects(TABLE, libc::NFT_MSG_GETRULE, DUMP, &[])?.concat();
-        let has_exception = rules.windows(BRIDGE_PREFIX.len()).any(|part| part == BRIDGE_PREFIX.as_bytes());
-        return Ok((!has_exception).then_some(NetworkConflict::ForwardingDropped));
-    }
-    if own_handles(subnet)?.is_empty() {
+    if !chain(DOCKER_CHAIN)?.is_empty() && own_handles(subnet)?.is_empty() {
         let mut batch = TableBatch::new(IpVersion::V4, TABLE);
         for side in
             [Term::InputInterface(INTERFACE_PREFIX, true), Term::OutputInterface(INTERFACE_PREFIX, true)]
@@ -63,7 +57,7 @@ pub(super) fn open(subnet: Subnet) -> io::Result<Option<NetworkConflict>> {
         }
         batch.commit()?;
     }
-    Ok(None)
+    Ok(())
 }
 
 /// Removes the exceptions of an agent, if it has any.

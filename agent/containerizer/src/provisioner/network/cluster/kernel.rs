@@ -138,8 +138,7 @@ impl ClusterKernel {
         if let Err(error) = claimed.set_tunnels(plan, desired.private_key, &self.record, &mut conflicts) {
             conflicts.push(NetworkConflict::NoTunnel(error.to_string()));
         }
-        conflicts
-            .extend(firewall::open(desired.subnet).during("cannot adapt the chain FORWARD of iptables")?);
+        firewall::open(desired.subnet).during("cannot adapt the chain FORWARD of iptables")?;
         Ok(conflicts)
     }
 

@@ -10,6 +10,7 @@
 //! | `hub` | the replacement of the host's network for agents without root |
 //! | `filter` | the rules that separate teams and reject forged packets |
 //! | `translation`, `flows` | the rules for virtual addresses and service ports, and the connections that they have translated |
+//! | `diagnosis`, `probes` | the recorded problems, and the real packets that `meseta doctor` sends |
 //! | `half_open` | the end of connections whose other side has died |
 //!
 //! Each object in the kernel is named after the agent's subnet, so agents and clusters on one host share nothing.
@@ -25,6 +26,7 @@ mod hub;
 mod kernel;
 pub(super) mod layout;
 mod mapped;
+mod probes;
 mod state;
 mod surroundings;
 #[cfg(test)]
@@ -34,10 +36,11 @@ pub(crate) mod tunnels;
 
 pub use attachment::{ClusterAttachment, ClusterHost, DNS_LISTENER, attachments};
 pub use conflict::NetworkConflict;
-pub use diagnosis::{probe_tunnels, recorded_problems};
+pub use diagnosis::recorded_problems;
 pub use hub::RootlessHub;
 pub use kernel::ClusterKernel;
 pub use linux::netlink::wireguard::is_supported as supports_wireguard;
+pub use probes::{PROBE_REPLY, PROBE_REQUEST, probe_own_containers, probe_peers};
 pub use state::{
     Audience, HostNetwork, NetworkMember, PeerHost, PortTargets, PublishedPort, SegmentTag, TeamPort,
 };

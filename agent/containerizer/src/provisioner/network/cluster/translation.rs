@@ -19,6 +19,8 @@ const VIRTUAL_ADDRESSES: &str = "virtual_addresses";
 /// The map from this agent's containers to the chains with the ports of their teams.
 const TEAM_PORTS: &str = "team_ports";
 const SERVICE_PORTS: &str = "service_ports";
+/// Start of the name of a service port's chain, if other hosts may use the port. Its number and protocol follow.
+pub(super) const PUBLIC_PORT_PREFIX: &str = "port_";
 /// The chain for the host's processes and the containers on its bridges.
 const FOR_OUTSIDER: &str = "for_outsider";
 /// The chain for containers whose connections have led back to themselves.
@@ -111,7 +113,8 @@ fn add_team_ports(rules: &mut Ruleset, network: &HostNetwork) {
 fn add_service_ports(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundings) {
     rules.append(SERVICE_PORTS, &[]);
     for PublishedPort { targets, is_loopback_only } in &network.service_ports {
-        let chain = format!("port_{}_{}", targets.port, targets.protocol());
+        let prefix = if *is_loopback_only { "loopback_port_" } else { PUBLIC_PORT_PREFIX };
+        let chain = format!("{prefix}{}_{}", targets.port, targets.protocol());
         // Without a ready instance, the host itself refuses the connection.
         rules.append(&chain, &[]);
         for address in host.listeners(targets) {

@@ -62,12 +62,13 @@ fn removed_rules_routes_and_tunnels_are_restored() {
 
 #[test]
 #[ignore = "system test: needs root, ip, nft and iptables"]
-fn policy_of_docker_is_passed_and_that_of_the_operator_is_reported() {
+fn policy_of_docker_is_passed_and_that_of_the_operator_is_respected() {
     let mut site = TestSwitch::new(&[0, 1]);
     let client = site.start(0, "shop", "client");
     let web = site.start(1, "shop", "web");
     site.hosts[0].shell("iptables-nft -P FORWARD DROP");
-    assert_eq!(site.apply_on(0), [NetworkConflict::ForwardingDropped]);
+    site.apply();
+    assert!(!site.hosts[0].shell("iptables-nft -S").contains("meseta"));
     let before = site.hosts[0]
         .shell("iptables-nft -N DOCKER-USER; iptables-nft -A FORWARD -j DOCKER-USER; iptables-nft -S");
     site.apply();

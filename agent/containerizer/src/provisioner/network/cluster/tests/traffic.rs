@@ -11,8 +11,9 @@ use protocol::{Resources, TeamName};
 
 use super::hosts::{PORT, ROUTER, TestNetwork, TestSwitch, VIRTUAL, exchange, host_address, tcp_port};
 use crate::network::cluster::{
-    PublishedPort, TeamPort, probe_tunnels, recorded_problems, supports_wireguard,
+    PROBE_REPLY, PublishedPort, TeamPort, probe_peers, recorded_problems, supports_wireguard,
 };
+use crate::network::firewalls::{NeededPorts, opening_commands};
 use crate::network::request::describe_address;
 use crate::network::{NetworkSettings, bridge};
 
@@ -153,15 +154,41 @@ fn ports_of_a_team_lead_to_all_kinds_of_networks_and_capture_no_other_team() {
 
 #[test]
 #[ignore = "system test: needs root, ip, nft and iptables"]
-fn probe_names_the_host_and_the_port_of_a_blocked_tunnel() {
-    let mut site = TestSwitch::new(&[0, 1, 2]);
+fn probes_name_the_blocked_traffic_and_the_printed_commands_open_it() {
+    let mut site = TestSwitch::new(&[0, 1]);
+    let web = site.start(1, "shop", "web");
+    site.desired.service_ports = vec![web.published_at(8080)];
     site.apply();
-    site.hosts[2].shell("iptables -A INPUT -p udp -j DROP");
-    let problems = site.hosts[0].run(|| probe_tunnels(site.agents[0].directory.path()));
-    assert!(
-        matches!(&problems[..], [one] if one.contains("192.0.2.3") && one.contains("4799")),
-        "{problems:?}"
-    );
+    let host = &site.hosts[1];
+    host.serve(host_address(1), 5052, "agent");
+    let announcements = host.socket(host_address(1), 5052);
+    announcements.set_read_timeout(None).unwrap();
+    std::thread::spawn(move || {
+        while let Ok((_, from)) = announcements.recv_from(&mut [0; 64]) {
+            announcements.send_to(PROBE_REPLY, from).unwrap();
+        }
+    });
+    let probe = || site.hosts[0].run(|| probe_peers(site.agents[0].directory.path(), Some(32000))).unwrap();
+    assert_eq!(probe(), [""; 0]);
+    let nftables = |hook: &str| {
+        format!(
+            "nft 'add table inet own; add chain inet own {hook} {{ type filter hook {hook} priority 0; policy drop; }}'"
+        )
+    };
+    let forwarded = "forwarded packets to its containers, forwarded packets to the service port 8080";
+    let ports =
+        "TCP port 5052, UDP port 5052, a ping through the tunnel on UDP port 4799, TCP port 32000 of tasks";
+    for (firewall, traffic) in [
+        (nftables("forward"), forwarded.to_owned()),
+        (nftables("input"), format!("{ports}, forwarded packets to its containers")),
+        ("iptables-nft -P FORWARD DROP".to_owned(), forwarded.to_owned()),
+    ] {
+        host.shell(&firewall);
+        assert_eq!(probe(), [format!("gets no answer from 192.0.2.2 for {traffic}")], "{firewall}");
+        let commands = host.run(|| opening_commands(&NeededPorts::Agent(5052, vec![31000..=32000]))).unwrap();
+        host.shell(&commands.join("\n").replace("iptables ", "iptables-nft "));
+        assert_eq!(probe(), [""; 0], "{commands:?}");
+    }
 }
 
 #[test]
