@@ -20,7 +20,7 @@ mod teardown;
 pub use edge::{NetworkProcessError, serve};
 pub use files::network_folder;
 pub use keeper::NetworkKeeper;
-pub use teardown::tear_down;
+pub use teardown::{remove_from_host, tear_down};
 
 /// The hidden command of the program that calls [`serve`]. Its argument is the agent's work directory.
 pub const COMMAND: &str = "network-process";

@@ -7,6 +7,7 @@ use std::path::Path;
 use containerizer::host::os::kill_and_wait;
 use containerizer::host::rootless::is_root_of_host;
 use containerizer::network::cluster::ClusterKernel;
+use containerizer::network::remove_shared_parts;
 use containerizer::provisioner::disconnect_containers;
 use nix::sys::socket::{getsockopt, sockopt};
 
@@ -28,4 +29,17 @@ pub fn tear_down(work_dir: &Path) -> io::Result<()> {
         disconnect_containers(work_dir)?;
     }
     Ok(())
+}
+
+/// Does the same as [`tear_down`] for an agent that leaves its host for good. Also removes the bridges and the files in
+/// `/run`, and switches forwarding off if Meseta has switched it on. Leaves what other agents or programs use. Needs root.
+///
+/// # Errors
+/// Something remains, and another call removes it.
+#[expect(clippy::disallowed_methods, reason = "only checks that a path exists, and opens nothing")]
+pub fn remove_from_host(work_dir: &Path) -> io::Result<()> {
+    if work_dir.try_exists()? {
+        tear_down(work_dir)?;
+    }
+    Ok(remove_shared_parts()?)
 }

@@ -19,9 +19,11 @@ use protocol::wire::v1::NetworkInfo;
 use protocol::wire::v1::network_info::Protocol;
 use protocol::{ContainerId, Resources, TeamName};
 
-use super::cluster::layout::{FROM_VXLAN, TO_VXLAN, VXLAN_PORT, guard_port};
+use super::cluster::layout::{
+    CLUSTER_TABLE_PREFIX, FROM_VXLAN, INTERFACE_PREFIX, TO_VXLAN, VXLAN_PORT, guard_port, interface_names,
+};
 use super::error::NetworkError;
-use super::nftables::{Chain, IpVersion, TCP, Term, UDP, has_rules, replace_table};
+use super::nftables::{Chain, IpVersion, TCP, Term, UDP, has_rules, list_chains, replace_table};
 use super::request::{protocol_name, replaces_host};
 use super::settings::NetworkSettings;
 use super::subnet::{AddressRange, Ipv6Prefix, Subnet};
@@ -41,6 +43,8 @@ const LINK_LOCAL_GATEWAY: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
 pub(super) const IPV6_SETTINGS: &str = "/proc/sys/net/ipv6/conf";
 /// Start of the names of all bridges. Agents with different subnets have different ones.
 pub(super) const BRIDGE_PREFIX: &str = "meseta";
+/// Start of the names of the containers' interfaces on the bridges.
+const PORT_PREFIX: &str = "veth-m";
 /// Start of the names of the tables with the mapped ports of containers.
 pub(super) const TABLE_PREFIX: &str = "meseta-";
 /// MTU on a host without a network, in bytes. Source: Ethernet.
@@ -192,7 +196,7 @@ pub(super) fn add(
             network: subnet.address,
             prefix: subnet.prefix,
         })?;
-        let name = format!("veth-m{:08x}", address.to_bits());
+        let name = format!("{PORT_PREFIX}{:08x}", address.to_bits());
         let namespace = namespace.as_fd();
         match route::add_pair(&InterfacePair {
             name: &name,
@@ -340,4 +344,27 @@ pub(super) fn remove(
         }
     }
     namespace.map_or(Ok(()), |namespace| in_namespace(namespace, || route::remove(interface)))
+}
+
+/// Removes all bridges with their routes and rules, unless a container of any agent is connected to one.
+pub(super) fn remove_unused() -> io::Result<()> {
+    let interfaces = interface_names()?;
+    if interfaces.iter().any(|name| name.starts_with(PORT_PREFIX)) {
+        return Ok(());
+    }
+    for name in interfaces
+        .iter()
+        .filter(|name| name.starts_with(BRIDGE_PREFIX) && !name.starts_with(INTERFACE_PREFIX))
+    {
+        route::remove(name)?;
+    }
+    for version in IpVersion::ALL {
+        // Among Meseta's tables, only those of bridges and of the network `cluster` have this chain.
+        for chain in list_chains(version as i32)?.iter().filter(|chain| chain.name == Chain::RAW.name()) {
+            if chain.table.starts_with(BRIDGE_PREFIX) && !chain.table.starts_with(CLUSTER_TABLE_PREFIX) {
+                replace_table(version, &chain.table, &[])?;
+            }
+        }
+    }
+    Ok(())
 }

@@ -181,14 +181,7 @@ impl ClusterKernel {
         let file = File::options().create(true).append(true).mode(0o600).open(path)?;
         let namespace = fs::metadata("/proc/thread-self/ns/net")?.ino();
         let position = (namespace << 32 | u64::from(subnet.address.to_bits())) >> 1;
-        let byte = libc::flock {
-            l_type: libc::F_WRLCK as libc::c_short,
-            l_whence: libc::SEEK_SET as libc::c_short,
-            l_start: position.cast_signed(),
-            l_len: 1,
-            l_pid: 0,
-        };
-        fcntl(&file, FcntlArg::F_OFD_SETLK(&byte))?;
+        fcntl(&file, FcntlArg::F_OFD_SETLK(&write_lock(position.cast_signed(), 1)))?;
         Ok(file)
     }
 
@@ -288,4 +281,28 @@ fn dismantle(plan: &TunnelPlan) -> io::Result<()> {
     firewall::close(plan.subnet)?;
     replace_table(IpVersion::V4, &layout::table(plan.subnet), &[])?;
     forwarding::release()
+}
+
+/// Removes the file in which subnets are locked, unless an agent holds a lock.
+#[expect(clippy::disallowed_methods, reason = "only agents control this path")]
+pub(in crate::provisioner::network) fn remove_subnet_locks() -> io::Result<()> {
+    let Some(file) = linux::if_present(File::options().append(true).open(SUBNET_LOCKS))? else {
+        return Ok(());
+    };
+    match fcntl(&file, FcntlArg::F_OFD_SETLK(&write_lock(0, 0))) {
+        Ok(_) => fs::remove_file(SUBNET_LOCKS),
+        Err(nix::errno::Errno::EAGAIN) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Describes the lock of some bytes. A length of 0 means all from the start on.
+fn write_lock(start: i64, length: i64) -> libc::flock {
+    libc::flock {
+        l_type: libc::F_WRLCK as libc::c_short,
+        l_whence: libc::SEEK_SET as libc::c_short,
+        l_start: start,
+        l_len: length,
+        l_pid: 0,
+    }
 }

@@ -17,7 +17,9 @@ use crate::network::nftables::{Term, UDP};
 use crate::provisioner::image::digest::Digest;
 
 /// Start of the names of all interfaces. It extends that of the bridges, so one rule of a firewall can allow both.
-pub(super) const INTERFACE_PREFIX: &str = "meseta.";
+pub(in crate::provisioner::network) const INTERFACE_PREFIX: &str = "meseta.";
+/// Start of the name of each agent's table.
+pub(in crate::provisioner::network) const CLUSTER_TABLE_PREFIX: &str = "meseta_cluster_";
 /// The lowest port that ordinary users can bind.
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 /// The source ports of VXLAN. Some kernels also send from the end of the range, so that port must be privileged too.
@@ -39,7 +41,7 @@ pub(in crate::provisioner::network) fn guard_port(port: u16) -> [Term<'static>; 
 }
 
 pub(super) fn table(subnet: Subnet) -> String {
-    format!("meseta_cluster_{:08x}", subnet.address.to_bits())
+    format!("{CLUSTER_TABLE_PREFIX}{:08x}", subnet.address.to_bits())
 }
 
 /// Returns a team's part in the names of chains. The team's own name may be too long, or invalid for the program `nft`.

@@ -7,7 +7,7 @@ use protocol::TeamName;
 use protocol::wire::v1::NetworkInfo;
 
 use super::hosts::{PORT, ROUTER, TestNetwork, TestSwitch, host_address};
-use crate::network::{NetworkSettings, bridge};
+use crate::network::{NetworkSettings, bridge, remove_shared_parts};
 
 const SWITCH_OFF: &str = "echo 0 >/proc/sys/net/ipv4/ip_forward";
 const SETTING: &str = "cat /proc/sys/net/ipv4/ip_forward";
@@ -95,4 +95,21 @@ fn router_remains_a_router() {
     assert_eq!(neighbor.call(ROUTER, PORT), "outside");
     site.remove(0);
     assert_eq!(neighbor.call(ROUTER, PORT), "outside");
+}
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
+fn shared_parts_are_removed_after_the_last_container() {
+    let site = TestSwitch::new(&[0]);
+    let host = &site.hosts[0];
+    host.shell(SWITCH_OFF);
+    let before = host.snapshot();
+    site.router.serve(ROUTER, PORT, "outside");
+    let container = join_bridge(host);
+    host.run(remove_shared_parts).unwrap();
+    assert_eq!(container.call(ROUTER, PORT), "outside");
+    container.shell("ip link delete eth0");
+    host.run(remove_shared_parts).unwrap();
+    assert_eq!(host.snapshot(), before);
+    assert_eq!(host.shell(SETTING), "0\n");
 }
