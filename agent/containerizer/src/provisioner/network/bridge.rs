@@ -10,7 +10,6 @@ use std::fs::{self, File};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::AsFd;
-use std::path::Path;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -20,15 +19,16 @@ use protocol::wire::v1::NetworkInfo;
 use protocol::wire::v1::network_info::Protocol;
 use protocol::{ContainerId, Resources, TeamName};
 
-use super::cluster::layout::{FROM_VXLAN, TO_VXLAN, VXLAN_PORT, guard_port};
-use super::conntrack;
+use super::cluster::layout::{
+    CLUSTER_TABLE_PREFIX, FROM_VXLAN, INTERFACE_PREFIX, TO_VXLAN, VXLAN_PORT, guard_port, interface_names,
+};
 use super::error::NetworkError;
-use super::nftables::{Chain, IpVersion, TCP, Term, UDP, replace_table};
+use super::nftables::{Chain, IpVersion, TCP, Term, UDP, has_rules, list_chains, replace_table};
 use super::request::{protocol_name, replaces_host};
 use super::settings::NetworkSettings;
 use super::subnet::{AddressRange, Ipv6Prefix, Subnet};
+use super::{conntrack, forwarding};
 use crate::host::context::During;
-use crate::host::files;
 use crate::host::namespace::in_namespace;
 use crate::provisioner::image::digest::Digest;
 
@@ -40,9 +40,11 @@ const IPV6_ON_LINK: AddressRange =
     AddressRange { address: IpAddr::V6(Ipv6Addr::new(0xfe00, 0, 0, 0, 0, 0, 0, 0)), prefix: 7 };
 /// The address from which a bridge searches for neighbors. The one that the kernel generates is not usable at once.
 const LINK_LOCAL_GATEWAY: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
-const IPV6_SETTINGS: &str = "/proc/sys/net/ipv6/conf";
+pub(super) const IPV6_SETTINGS: &str = "/proc/sys/net/ipv6/conf";
 /// Start of the names of all bridges. Agents with different subnets have different ones.
 pub(super) const BRIDGE_PREFIX: &str = "meseta";
+/// Start of the names of the containers' interfaces on the bridges.
+const PORT_PREFIX: &str = "veth-m";
 /// Start of the names of the tables with the mapped ports of containers.
 pub(super) const TABLE_PREFIX: &str = "meseta-";
 /// MTU on a host without a network, in bytes. Source: Ethernet.
@@ -110,10 +112,8 @@ fn prepare(subnet: Subnet, prefix: Option<Ipv6Prefix>, team: &TeamName) -> io::R
     route::add_address(&name, subnet.gateway(), if team.is_default() { subnet.prefix } else { 32 })?;
     if let Some(prefix) = prefix {
         let range = prefix.range(subnet);
-        // After a change of the prefix, running containers still need the table of the previous one.
-        let table = format!("{BRIDGE_PREFIX}_{}", range.address).replace(':', "_");
-        set_rules(&table, range, &of_default_team)?;
-        enable_ipv6_forwarding()?;
+        set_rules(&ipv6_table(range), range, &of_default_team)?;
+        forwarding::enable(IpVersion::V6)?;
         set_ipv6_option(&name, "accept_ra", "0")?;
         set_ipv6_option(&name, "disable_ipv6", "0")?;
         route::add_address(&name, LINK_LOCAL_GATEWAY, 64)?;
@@ -122,32 +122,40 @@ fn prepare(subnet: Subnet, prefix: Option<Ipv6Prefix>, team: &TeamName) -> io::R
         set_ipv6_option(&name, "disable_ipv6", "1")?;
     }
     fs::write(format!("/proc/sys/net/ipv4/conf/{name}/route_localnet"), "1")?;
-    fs::write("/proc/sys/net/ipv4/ip_forward", "1").map(|()| name)
+    forwarding::enable(IpVersion::V4).map(|()| name)
+}
+
+/// After a change of the prefix, running containers still need the table of the previous one.
+fn ipv6_table(range: AddressRange) -> String {
+    format!("{BRIDGE_PREFIX}_{}", range.address).replace(':', "_")
+}
+
+/// Restores the rules and the forwarding for the bridges, if the host has any and another program has undone those.
+pub(super) fn restore_rules(settings: &NetworkSettings) -> io::Result<()> {
+    let subnet = settings.bridge_subnet;
+    if !route::addresses()?.iter().any(|address| address.ip == subnet.gateway()) {
+        return Ok(());
+    }
+    let of_default_team = bridge_name(subnet, &TeamName::default());
+    let mut tables = vec![(of_default_team.clone(), subnet.range())];
+    if let Some(prefix) = settings.bridge_prefix {
+        tables.push((ipv6_table(prefix.range(subnet)), prefix.range(subnet)));
+    }
+    for (table, range) in tables {
+        let version = IpVersion::of(range.address);
+        if !has_rules(version, &table, Chain::RAW)? {
+            tracing::warn!(table, "another program has removed the rules of the bridge; restoring them");
+            set_rules(&table, range, &of_default_team)?;
+        }
+        forwarding::enable(version)?;
+    }
+    Ok(())
 }
 
 /// Changes a setting of an interface, unless the interface has no IPv6 or was removed.
 #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 pub(super) fn set_ipv6_option(interface: &str, option: &str, value: &str) -> io::Result<()> {
     if_present(fs::write(format!("{IPV6_SETTINGS}/{interface}/{option}"), value)).map(drop)
-}
-
-/// Makes the host a router. A router ignores the advertisements of other routers by default, so the host would lose its own route.
-#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
-fn enable_ipv6_forwarding() -> io::Result<()> {
-    let is_on = |interface: &str, option: &str| {
-        fs::read_to_string(format!("{IPV6_SETTINGS}/{interface}/{option}"))
-            .is_ok_and(|value| value.trim() == "1")
-    };
-    if is_on("all", "forwarding") {
-        return Ok(());
-    }
-    for name in files::names(Path::new(IPV6_SETTINGS))? {
-        let is_of_host = !["all", "default"].contains(&name.as_str()) && !name.starts_with(BRIDGE_PREFIX);
-        if is_of_host && is_on(&name, "accept_ra") && !is_on(&name, "forwarding") {
-            set_ipv6_option(&name, "accept_ra", "2")?;
-        }
-    }
-    set_ipv6_option("all", "forwarding", "1")
 }
 
 /// Returns the largest MTU with which the packets of a container fit through every network of the host, such as a VPN.
@@ -188,7 +196,7 @@ pub(super) fn add(
             network: subnet.address,
             prefix: subnet.prefix,
         })?;
-        let name = format!("veth-m{:08x}", address.to_bits());
+        let name = format!("{PORT_PREFIX}{:08x}", address.to_bits());
         let namespace = namespace.as_fd();
         match route::add_pair(&InterfacePair {
             name: &name,
@@ -285,6 +293,24 @@ pub(super) fn map_ports(
     Ok(())
 }
 
+/// Repeats [`map_ports`] if another program has removed its rules.
+pub(super) fn restore_ports(
+    container_id: &ContainerId,
+    added: &NetworkInfo,
+    resources: &Resources,
+) -> io::Result<()> {
+    if mapped_ports(added, resources).is_empty() {
+        return Ok(());
+    }
+    for version in assigned_addresses(added).map(IpVersion::of) {
+        if !has_rules(version, &table(container_id), Chain::PREROUTING)? {
+            tracing::warn!(%container_id, "another program has removed the mapped ports; restoring them");
+            return map_ports(container_id, added, resources);
+        }
+    }
+    Ok(())
+}
+
 /// Applies a change of the rules for these mapped ports to the UDP clients that are sending already.
 fn redirect_udp_clients(container_id: &ContainerId, version: IpVersion, mapped: &[MappedPorts]) {
     let ports =
@@ -318,4 +344,27 @@ pub(super) fn remove(
         }
     }
     namespace.map_or(Ok(()), |namespace| in_namespace(namespace, || route::remove(interface)))
+}
+
+/// Removes all bridges with their routes and rules, unless a container of any agent is connected to one.
+pub(super) fn remove_unused() -> io::Result<()> {
+    let interfaces = interface_names()?;
+    if interfaces.iter().any(|name| name.starts_with(PORT_PREFIX)) {
+        return Ok(());
+    }
+    for name in interfaces
+        .iter()
+        .filter(|name| name.starts_with(BRIDGE_PREFIX) && !name.starts_with(INTERFACE_PREFIX))
+    {
+        route::remove(name)?;
+    }
+    for version in IpVersion::ALL {
+        // Among Meseta's tables, only those of bridges and of the network `cluster` have this chain.
+        for chain in list_chains(version as i32)?.iter().filter(|chain| chain.name == Chain::RAW.name()) {
+            if chain.table.starts_with(BRIDGE_PREFIX) && !chain.table.starts_with(CLUSTER_TABLE_PREFIX) {
+                replace_table(version, &chain.table, &[])?;
+            }
+        }
+    }
+    Ok(())
 }

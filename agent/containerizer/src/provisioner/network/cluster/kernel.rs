@@ -24,10 +24,10 @@ use super::tunnels::TunnelPlan;
 use super::{filter, firewall, layout, mapped, translation};
 use crate::host::context::{During, StepError};
 use crate::host::files;
-use crate::network::Subnet;
-use crate::network::nftables::{IpVersion, read_objects, replace_table};
+use crate::network::nftables::{Chain, IpVersion, has_rules, replace_table};
 use crate::network::ruleset::Ruleset;
 use crate::network::slirp::{ForwardedPort, HOST_LOOPBACK};
+use crate::network::{Subnet, forwarding};
 
 /// The file in which the agents of a host lock their subnets. Only root can create or open it.
 const SUBNET_LOCKS: &str = "/run/meseta-subnets.lock";
@@ -131,14 +131,14 @@ impl ClusterKernel {
         let claimed = self.claimed.insert(claimed);
         // The rules come first, because they guard the tunnels.
         claimed.set_rules(network, host)?;
+        forwarding::enable(IpVersion::V4).during("cannot switch forwarding on")?;
         if let Some(installed) = &claimed.installed {
             claimed.challenges.send_next(&installed.network);
         }
         if let Err(error) = claimed.set_tunnels(plan, desired.private_key, &self.record, &mut conflicts) {
             conflicts.push(NetworkConflict::NoTunnel(error.to_string()));
         }
-        conflicts
-            .extend(firewall::open(desired.subnet).during("cannot adapt the chain FORWARD of iptables")?);
+        firewall::open(desired.subnet).during("cannot adapt the chain FORWARD of iptables")?;
         Ok(conflicts)
     }
 
@@ -181,14 +181,7 @@ impl ClusterKernel {
         let file = File::options().create(true).append(true).mode(0o600).open(path)?;
         let namespace = fs::metadata("/proc/thread-self/ns/net")?.ino();
         let position = (namespace << 32 | u64::from(subnet.address.to_bits())) >> 1;
-        let byte = libc::flock {
-            l_type: libc::F_WRLCK as libc::c_short,
-            l_whence: libc::SEEK_SET as libc::c_short,
-            l_start: position.cast_signed(),
-            l_len: 1,
-            l_pid: 0,
-        };
-        fcntl(&file, FcntlArg::F_OFD_SETLK(&byte))?;
+        fcntl(&file, FcntlArg::F_OFD_SETLK(&write_lock(position.cast_signed(), 1)))?;
         Ok(file)
     }
 
@@ -220,8 +213,10 @@ impl ClusterKernel {
 impl ClaimedSubnet {
     fn set_rules(&mut self, network: HostNetwork, host: Surroundings) -> Result<(), StepError> {
         let table = layout::table(network.subnet);
-        // The reload of a firewall often removes all tables.
-        if read_objects(&table, libc::NFT_MSG_GETTABLE, 0, &[]).during("cannot read nftables")?.is_empty() {
+        if !has_rules(IpVersion::V4, &table, Chain::RAW).during("cannot read nftables")? {
+            if self.installed.is_some() {
+                tracing::warn!(table, "another program has removed the rules of the network; restoring them");
+            }
             self.installed = None;
             self.frontends = Frontends::default();
         }
@@ -284,5 +279,30 @@ fn dismantle(plan: &TunnelPlan) -> io::Result<()> {
     }
     mapped::remove_all(plan.subnet)?;
     firewall::close(plan.subnet)?;
-    replace_table(IpVersion::V4, &layout::table(plan.subnet), &[])
+    replace_table(IpVersion::V4, &layout::table(plan.subnet), &[])?;
+    forwarding::release()
+}
+
+/// Removes the file in which subnets are locked, unless an agent holds a lock.
+#[expect(clippy::disallowed_methods, reason = "only agents control this path")]
+pub(in crate::provisioner::network) fn remove_subnet_locks() -> io::Result<()> {
+    let Some(file) = linux::if_present(File::options().append(true).open(SUBNET_LOCKS))? else {
+        return Ok(());
+    };
+    match fcntl(&file, FcntlArg::F_OFD_SETLK(&write_lock(0, 0))) {
+        Ok(_) => fs::remove_file(SUBNET_LOCKS),
+        Err(nix::errno::Errno::EAGAIN) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Describes the lock of some bytes. A length of 0 means all from the start on.
+fn write_lock(start: i64, length: i64) -> libc::flock {
+    libc::flock {
+        l_type: libc::F_WRLCK as libc::c_short,
+        l_whence: libc::SEEK_SET as libc::c_short,
+        l_start: start,
+        l_len: length,
+        l_pid: 0,
+    }
 }

@@ -17,7 +17,9 @@ use crate::network::nftables::{Term, UDP};
 use crate::provisioner::image::digest::Digest;
 
 /// Start of the names of all interfaces. It extends that of the bridges, so one rule of a firewall can allow both.
-pub(super) const INTERFACE_PREFIX: &str = "meseta.";
+pub(in crate::provisioner::network) const INTERFACE_PREFIX: &str = "meseta.";
+/// Start of the name of each agent's table.
+pub(in crate::provisioner::network) const CLUSTER_TABLE_PREFIX: &str = "meseta_cluster_";
 /// The lowest port that ordinary users can bind.
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 /// The source ports of VXLAN. Some kernels also send from the end of the range, so that port must be privileged too.
@@ -39,7 +41,7 @@ pub(in crate::provisioner::network) fn guard_port(port: u16) -> [Term<'static>; 
 }
 
 pub(super) fn table(subnet: Subnet) -> String {
-    format!("meseta_cluster_{:08x}", subnet.address.to_bits())
+    format!("{CLUSTER_TABLE_PREFIX}{:08x}", subnet.address.to_bits())
 }
 
 /// Returns a team's part in the names of chains. The team's own name may be too long, or invalid for the program `nft`.
@@ -68,7 +70,7 @@ pub(super) fn inner_mtu(outer: Option<u32>) -> io::Result<u32> {
 }
 
 /// Returns the sorted names of the host's interfaces, together with `all` and `default`.
-pub(super) fn interface_names() -> io::Result<Vec<String>> {
+pub(in crate::provisioner::network) fn interface_names() -> io::Result<Vec<String>> {
     files::names(Path::new(IPV4_SETTINGS))
 }
 
@@ -79,7 +81,6 @@ pub(super) fn activate(interface: &str, subnet: Subnet) -> io::Result<()> {
     set_ipv6_option(interface, "disable_ipv6", "1")?;
     // Ports on 127.0.0.1 lead through the interface.
     fs::write(format!("{IPV4_SETTINGS}/{interface}/route_localnet"), "1")?;
-    fs::write("/proc/sys/net/ipv4/ip_forward", "1")?;
     route::add_address(interface, subnet.gateway(), 32)?;
     route::set_up(interface)
 }
