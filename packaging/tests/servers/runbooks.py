@@ -44,6 +44,11 @@ class Operator:
                 self.token = (TOKEN.findall(output) or [self.token])[-1]
         return output
 
+    def paste(self, page, heading, servers):
+        """Runs the first block of a section as a whole, on each of these servers."""
+        for server in servers:
+            server.run(blocks(page, heading)[0])
+
     def set_up(self, first, *others):
         """Sets up a cluster with one master."""
         self.follow("install.md", "Start the first host", first)

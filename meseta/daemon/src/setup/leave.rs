@@ -65,6 +65,7 @@ impl LeaveFlags {
             self.unless_forced(agent.end_tasks(self.timeout))?;
         }
         agent.disable()?;
+        host_network::remove_from_host(agent.work_dir()).context("cannot remove the networks of the agent")?;
         if let Some(removal) = removal {
             self.unless_forced(removal.perform(self.timeout))?;
         }
