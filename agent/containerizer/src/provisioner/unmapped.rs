@@ -52,10 +52,11 @@ impl Provisioner {
             let Ok(source) = Account::inspect(Some(&account), || files::locate(path)) else { continue };
             let step = format!("cannot inspect the host path '{}'", path.display());
             let status = source.status().during(&step)?;
-            let wanted = if volume.mode() == Mode::Ro { OTHERS_READ } else { OTHERS_WRITE };
+            let is_writable = volume.mode() != Mode::Ro;
+            let wanted = if is_writable { OTHERS_WRITE } else { OTHERS_READ };
             let is_workplace =
                 working_dir.is_some_and(|path| Path::new(path).starts_with(&volume.container_path));
-            let needs_rights = is_workplace || status.mode & wanted != wanted;
+            let needs_rights = (is_writable && is_workplace) || status.mode & wanted != wanted;
             if status.kind == FileKind::Directory
                 && needs_rights
                 && !can_map_owners(&source, settings.first_id).during(&step)?
