@@ -22,7 +22,8 @@ const NVIDIA_MAJOR: u32 = 195;
 /// Minor number of `/dev/nvidiactl`. Source: the driver.
 const CONTROL_MINOR: u32 = 255;
 /// The drivers for GPUs whose major numbers the kernel chooses.
-const DYNAMIC_DRIVERS: [&str; 4] = ["nvidia-uvm", "nvidia-caps", "nvidia-caps-imex-channels", "kfd"];
+const DYNAMIC_DRIVERS: [&str; 6] =
+    ["nvidia-uvm", "nvidia-caps", "nvidia-caps-imex-channels", "nvidia-nvswitch", "nvidia-nvlink", "kfd"];
 
 /// Returns the device files for these devices: those of the devices themselves, and the common ones of the
 /// driver. Returns nothing for a container without devices.
@@ -106,12 +107,14 @@ fn needs_group(file: &fs::Metadata) -> bool {
 pub(crate) fn hidden_majors(settings: &GpuSettings) -> io::Result<BTreeSet<u32>> {
     let mut hidden = BTreeSet::from([NVIDIA_MAJOR, DRM_MAJOR]);
     hidden.extend(DYNAMIC_DRIVERS.iter().filter_map(|name| major_number(settings, name)));
-    let mut restricted = character_devices(&settings.dev)?;
-    restricted.retain(needs_group);
-    let major_of = |file: &fs::Metadata| major(file.rdev()) as u32;
-    let of_gpus = restricted.iter().filter(|file| hidden.contains(&major_of(file)));
-    let groups: BTreeSet<u32> = of_gpus.map(MetadataExt::gid).collect();
-    hidden.extend(restricted.iter().filter(|file| groups.contains(&file.gid())).map(major_of));
+    // The MIG instances of the start may be gone.
+    let gpus: Vec<Device> =
+        settings.devices.all.iter().map(|device| Device { mig: None, ..device.clone() }).collect();
+    // This fails only without the driver. No container gets a group then, and those without GPUs must still start.
+    let groups = groups(settings, &gpus).unwrap_or_default();
+    let mut opened = character_devices(&settings.dev)?;
+    opened.retain(|file| needs_group(file) && groups.contains(&file.gid()));
+    hidden.extend(opened.iter().map(|file| major(file.rdev()) as u32));
     Ok(hidden)
 }
 
@@ -165,6 +168,15 @@ mod tests {
 
     fn shown(settings: &GpuSettings, devices: &[Device]) -> Vec<String> {
         rules(settings, devices).unwrap().iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn switches_between_gpus_are_hidden() {
+        let temp = tempfile::tempdir().unwrap();
+        let root = temp.path().to_owned();
+        fs::write(root.join("devices"), " 10 misc\n234 nvidia-nvswitch\n235 nvidia-nvlink\n").unwrap();
+        let settings = GpuSettings { dev: root.clone(), proc: root, ..GpuSettings::default() };
+        assert_eq!(hidden_majors(&settings).unwrap(), BTreeSet::from([195, 226, 234, 235]));
     }
 
     #[test]

@@ -77,8 +77,9 @@ async fn container_can_only_open_its_own_gpus() {
 #[ignore = "system test: needs root and cgroups"]
 async fn automatic_isolator_hides_only_gpus_and_what_their_group_opens() {
     let temp = tempfile::tempdir().unwrap();
-    // The last two files stand for other devices. Their major numbers are reserved for experiments.
-    for (name, major, minor, group) in [(0, 195, 0, 44), (1, 195, 1, 44), (2, 60, 0, 0), (3, 61, 0, 44)] {
+    // The major numbers 60 and 61 are reserved for experiments. The last file is a display, whose group no task gets.
+    let nodes = [(0, 195, 0, 44), (1, 195, 1, 44), (2, 60, 0, 45), (3, 61, 0, 44), (4, 226, 0, 45)];
+    for (name, major, minor, group) in nodes {
         let node = temp.path().join(format!("nvidia{name}"));
         mknod(&node, SFlag::S_IFCHR, Mode::from_bits_truncate(0o660), makedev(major, minor)).unwrap();
         std::os::unix::fs::chown(&node, None, Some(group)).unwrap();
