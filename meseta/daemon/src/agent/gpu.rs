@@ -6,6 +6,7 @@ use std::time::Duration;
 use agent::containerizer::ProcessConfig;
 use agent::containerizer::isolation::gpu::GpuSettings;
 use agent::containerizer::isolation::gpu::cards::HostCards;
+use agent::containerizer::isolation::gpu::vendor::VendorDriver;
 use anyhow::{Result, bail};
 use clap::Args;
 use libactor::Clock;
@@ -18,6 +19,8 @@ use crate::flags::parsers::items;
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of attempts after which the agent exits. Each call that hangs in the driver leaves a thread behind.
 const MAX_ATTEMPTS: u32 = 120;
+/// Number of attempts after which an agent with running executors starts without its GPUs.
+const MAX_URGENT_ATTEMPTS: u32 = 3;
 
 /// The GPUs with which an agent starts.
 pub(super) struct DetectedGpus {
@@ -54,33 +57,39 @@ fn enables(isolation: &str, own: &str) -> bool {
 }
 
 impl GpuFlags {
-    /// Waits until the driver reports the GPUs of this host. An urgent start does not wait: running executors would give
-    /// up on the agent, and a cleanup needs no GPUs.
+    /// Waits until the driver reports the GPUs of this host. With `max_delay`, executors may be running, which would
+    /// give up on the agent: there are only a few attempts, and none begins after that time.
     ///
     /// # Errors
     /// A selected GPU cannot be used, or the driver does not recover.
     pub(super) async fn wait_for_driver(
         &self,
         containers: &ProcessConfig,
-        is_urgent: bool,
+        max_delay: Option<Duration>,
         clock: &Clock,
     ) -> Result<DetectedGpus> {
         let isolation = &containers.isolation;
+        let start = clock.now();
         let mut attempts = 0;
         loop {
             let mut settings = self.detect(isolation)?;
-            settings.recover(&containers.runtime_dir)?;
+            // Otherwise the agent would offer recorded GPUs that nothing isolates.
+            if max_delay.is_some() || enables(isolation, "gpu/nvidia") || enables(isolation, "gpu/amd") {
+                settings.recover(&containers.runtime_dir)?;
+            }
             let Some(fault) = self.fault(isolation, &settings) else {
                 return Ok(DetectedGpus { settings, problem: None });
             };
-            if is_urgent {
+            attempts += 1;
+            if let Some(delay) = max_delay
+                && (attempts == MAX_URGENT_ATTEMPTS || clock.now() + RETRY_INTERVAL > start + delay)
+            {
                 let problem =
                     format!("cannot use the GPUs: {fault}; repair the driver, and restart the agent");
                 return Ok(DetectedGpus { settings, problem: Some(problem) });
             }
             let advice = "Repair the driver, name the working GPUs in --nvidia_gpu_devices, or run without GPUs with \
                           --isolation=auto,-gpu";
-            attempts += 1;
             if attempts == MAX_ATTEMPTS {
                 bail!("cannot use the GPUs of this host: {fault}. {advice}");
             }
@@ -107,9 +116,11 @@ impl GpuFlags {
         if let Some(failure) = found.failure.as_ref().filter(|_| expects_nvidia) {
             return Some(failure.clone());
         }
-        let nvidia = cards.idle_nvidia.filter(|_| enables(isolation, "gpu/nvidia"));
-        let amd = cards.idle_amd.filter(|_| enables(isolation, "gpu/amd"));
-        nvidia.or(amd).map(|address| format!("no driver is loaded for the GPU at the PCI address {address}"))
+        let uses_nvidia = matches!(found.driver, Some(VendorDriver::Nvidia(_)));
+        let nvidia = cards.idle_nvidia.filter(|_| uses_nvidia);
+        let amd =
+            cards.idle_amd.filter(|_| enables(isolation, "gpu/amd") && !(uses_nvidia && found.has_gpus()));
+        nvidia.or(amd).map(|address| format!("no driver is ready for the GPU at the PCI address {address}"))
     }
 
     /// Returns the GPUs that the agent offers. There are none if their isolator is disabled,
@@ -163,6 +174,10 @@ impl GpuFlags {
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
+    use agent::containerizer::isolation::gpu::device::Device;
 
     use super::*;
 
@@ -176,27 +191,78 @@ mod tests {
         }
     }
 
+    fn flags(root: &Path) -> GpuFlags {
+        GpuFlags {
+            nvidia_gpu_devices: None,
+            amd_gpu_devices: None,
+            gpu_root: Some(root.to_owned()),
+            gpu_attributes: false,
+            nvml_library: None,
+        }
+    }
+
+    fn containers(root: &Path, isolation: &str) -> ProcessConfig {
+        let defaults = ProcessConfig::new(root.to_owned()).unwrap();
+        ProcessConfig { runtime_dir: root.to_owned(), isolation: isolation.to_owned(), ..defaults }
+    }
+
+    #[tokio::test]
+    async fn agent_without_the_isolator_recovers_gpus_only_for_running_executors() {
+        let root = tempfile::tempdir().unwrap();
+        let mut previous = GpuSettings::default();
+        previous.devices.all.push(Device::default());
+        previous.recover(root.path()).unwrap();
+        let (flags, containers) = (flags(root.path()), containers(root.path(), "auto,-gpu"));
+        for max_delay in [None, Some(Duration::ZERO)] {
+            let detected = flags.wait_for_driver(&containers, max_delay, &Clock::real()).await.unwrap();
+            assert_eq!(detected.settings.has_gpus(), max_delay.is_some());
+        }
+    }
+
+    #[tokio::test]
+    async fn agent_with_running_executors_makes_a_few_attempts() {
+        let root = tempfile::tempdir().unwrap();
+        add_card(root.path(), "0x1002", "0x120000", None);
+        let (flags, containers) = (flags(root.path()), containers(root.path(), "gpu/amd"));
+        let clock = Clock::manual(Clock::real().now());
+        let mut context = Context::from_waker(Waker::noop());
+        for (seconds, retries) in [(0, 0), (7, 1), (225, 2)] {
+            let mut wait =
+                pin!(flags.wait_for_driver(&containers, Some(Duration::from_secs(seconds)), &clock));
+            for _ in 0..retries {
+                assert!(wait.as_mut().poll(&mut context).is_pending());
+                clock.advance(RETRY_INTERVAL);
+            }
+            assert!(wait.poll(&mut context).is_ready());
+        }
+    }
+
+    #[test]
+    fn accelerator_is_ready_once_it_has_a_render_node() {
+        let root = tempfile::tempdir().unwrap();
+        add_card(root.path(), "0x1002", "0x120000", Some("amdgpu"));
+        fs::create_dir_all(root.path().join("sys/bus/pci/devices/0000:01:00.0/drm/renderD128")).unwrap();
+        assert_eq!(HostCards::scan(root.path()).idle_amd, None);
+    }
+
     #[test]
     fn agent_waits_only_for_gpus_that_its_host_has() {
         for (vendor, class, driver, library_fails, isolation, waits) in [
             ("0x10de", "0x030200", Some("nvidia"), true, "auto", true),
             ("0x10de", "0x030000", None, true, "auto", true),
-            ("0x10de", "0x030200", None, false, "auto", true),
+            ("0x10de", "0x030200", None, false, "auto", false),
             ("0x1002", "0x120000", None, false, "auto", true),
-            ("0x10de", "0x030200", None, false, "auto,-gpu", false),
+            ("0x1002", "0x120000", Some("amdgpu"), false, "auto", true),
+            ("0x1002", "0x120000", Some("vfio-pci"), false, "auto", false),
+            ("0x1002", "0x120000", None, false, "auto,-gpu", false),
+            ("0x1002", "0x038000", None, false, "auto", false),
             ("0x10de", "0x030200", Some("vfio-pci"), true, "auto", false),
             ("0x1002", "0x030000", None, false, "auto", false),
             ("0x8086", "0x030000", None, true, "auto", false),
         ] {
             let root = tempfile::tempdir().unwrap();
             add_card(root.path(), vendor, class, driver);
-            let flags = GpuFlags {
-                nvidia_gpu_devices: None,
-                amd_gpu_devices: None,
-                gpu_root: Some(root.path().to_owned()),
-                gpu_attributes: false,
-                nvml_library: None,
-            };
+            let flags = flags(root.path());
             let failure = library_fails.then(|| "not loaded".to_owned());
             let fault = flags.fault(isolation, &GpuSettings { failure, ..GpuSettings::default() });
             assert_eq!(fault.is_some(), waits, "{vendor} {class} {driver:?} {isolation}");

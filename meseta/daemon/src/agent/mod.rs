@@ -237,8 +237,8 @@ async fn serve(
     let _runtime_dir = claim.lock_runtime_dir(&containers.runtime_dir)?;
     drop(claim);
 
-    let is_urgent = has_executors || flags.recovery.cleans_up();
-    let detection = flags.gpus.wait_for_driver(&containers, is_urgent, node.clock());
+    let max_delay = flags.recovery.max_delay(has_executors);
+    let detection = flags.gpus.wait_for_driver(&containers, max_delay, node.clock());
     let Some(detected) = signals.interrupt(detection).await.transpose()? else {
         return Ok(ExitCode::SUCCESS);
     };

@@ -61,9 +61,12 @@ enum AllowedChanges {
 }
 
 impl RecoveryFlags {
-    /// Reports whether the agent only removes its containers and leaves the cluster.
-    pub(super) fn cleans_up(&self) -> bool {
-        self.recover != RecoverAction::Reconnect
+    /// Returns how long the start may be delayed, if the previous agent process may have left executors.
+    pub(super) fn max_delay(&self, has_executors: bool) -> Option<Duration> {
+        match self.recover {
+            RecoverAction::Reconnect => has_executors.then_some(self.recovery_timeout / 4),
+            RecoverAction::Cleanup => Some(Duration::ZERO),
+        }
     }
 
     /// Opens the checkpoint in the work directory, or creates it.

@@ -22,7 +22,7 @@ pub struct HostCards {
     pub has_nvidia: bool,
     /// The PCI address of a card of NVIDIA that serves only for computations, and has no driver.
     pub idle_nvidia: Option<String>,
-    /// The same for AMD.
+    /// The PCI address of an accelerator of AMD whose driver is missing or still starting.
     pub idle_amd: Option<String>,
 }
 
@@ -40,13 +40,20 @@ impl HostCards {
                 continue;
             }
             let driver = fs::read_link(directory.join("driver")).ok();
-            let idle = (driver.is_none() && !class.starts_with(VGA)).then_some(address);
             match read("vendor").trim() {
                 NVIDIA => {
+                    let idle = (driver.is_none() && !class.starts_with(VGA)).then_some(address);
                     cards.has_nvidia |= driver.is_none_or(|driver| driver.ends_with("nvidia"));
                     cards.idle_nvidia = cards.idle_nvidia.or(idle);
                 }
-                AMD => cards.idle_amd = cards.idle_amd.or(idle),
+                AMD if class.starts_with(ACCELERATOR) => {
+                    // The kernel creates the link to a driver before that has initialized the card.
+                    let nodes = files::names(&directory.join("drm")).unwrap_or_default();
+                    let is_ready = nodes.iter().any(|name| name.starts_with("renderD"));
+                    if !is_ready && driver.is_none_or(|driver| driver.ends_with("amdgpu")) {
+                        cards.idle_amd.get_or_insert(address);
+                    }
+                }
                 _ => {}
             }
         }
