@@ -45,9 +45,11 @@ impl AddressOrigin {
     pub(super) async fn changed(&self, node: &Node) -> IpAddr {
         let own = node.address().ip();
         let mut failed_checks = 0;
+        let mut has_registered = false;
         loop {
             node.clock().sleep(CHECK_INTERVAL).await;
-            let Some(current) = self.replacement(own).await else {
+            has_registered = has_registered || node.readiness().problems().is_empty();
+            let Some(current) = self.replacement(own, has_registered).await else {
                 failed_checks = 0;
                 continue;
             };
@@ -58,10 +60,11 @@ impl AddressOrigin {
         }
     }
 
-    async fn replacement(&self, own: IpAddr) -> Option<IpAddr> {
+    async fn replacement(&self, own: IpAddr, has_registered: bool) -> Option<IpAddr> {
         let masters = match self {
             Self::Flags => None,
-            Self::Route(masters) => is_remote(own).then_some(masters),
+            // While one card has no address, the route may start at another, which the masters cannot reach.
+            Self::Route(masters) => (!has_registered || is_remote(own)).then_some(masters),
             Self::Guess(masters) => Some(masters),
         };
         detect::local_ip_towards(masters?).await.filter(|current| *current != own)

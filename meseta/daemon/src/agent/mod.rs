@@ -217,7 +217,7 @@ async fn serve(
     if let Some(executors) = PreviousExecutors::find(&flags.recovery, &checkpoint) {
         executors.check_work_dir(claim.moved_from.as_deref())?;
         executors.keep_settings(&mut containers);
-        executors.listen(&node).await?;
+        executors.listen(&node, &origin).await?;
     }
     claim.record()?;
     let _runtime_dir = claim.lock_runtime_dir(&containers.runtime_dir)?;

@@ -15,6 +15,7 @@ use libactor::Node;
 use libactor::security::is_remote;
 use protocol::wire::common::VersionInfo;
 
+use super::address::AddressOrigin;
 use super::containers::LauncherName;
 use crate::flags::parsers::duration;
 use crate::node::listen::{ListenConfig, ListenError};
@@ -148,14 +149,14 @@ impl<'a> PreviousExecutors<'a> {
     /// Also listens at the addresses at which the executors expect the agent.
     ///
     /// # Errors
-    /// Another process uses such an address.
-    pub(super) async fn listen(&self, node: &Node) -> Result<()> {
+    /// Another process uses such an address. Or the host lacks one and has no route to the masters, so it may return.
+    pub(super) async fn listen(&self, node: &Node, origin: &AddressOrigin) -> Result<()> {
         let addresses = self.executors.iter().map(|executor| executor.agent_address);
         for address in addresses.collect::<BTreeSet<_>>() {
             if address == node.address() {
                 continue;
             }
-            if is_remote(address.ip()) {
+            if is_remote(address.ip()) && !matches!(origin, AddressOrigin::Guess(_)) {
                 tracing::warn!(
                     %address,
                     "this host has lost the previous address: built-in executors continue, but custom ones cannot reconnect"
