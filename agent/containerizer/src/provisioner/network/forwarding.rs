@@ -28,9 +28,8 @@ const TAG: &str = "/proc/sys/net/ipv4/conf/lo/tag";
 const TAG_SIGNATURE: u32 = 0x6c00_0000;
 const SIGNATURE_BITS: u32 = 0xfc00_0000;
 const INDEX_BITS: u32 = 0x00ff_ffff;
-/// Starts of the names of interfaces that lead to containers and virtual machines.
-const GUEST_PREFIXES: [&str; 10] =
-    [BRIDGE_PREFIX, "docker", "br-", "virbr", "podman", "cni", "lxcbr", "lxdbr", "veth", "cali"];
+/// Starts of the names of interfaces that lead to containers. The bridges of other programs are recognized by their index.
+const GUEST_PREFIXES: [&str; 3] = [BRIDGE_PREFIX, "veth", "cali"];
 
 /// Orders the changes of this process. The next repair corrects a race with another process.
 static CHANGING: Mutex<()> = Mutex::new(());
@@ -81,9 +80,7 @@ impl ForwardingRecord {
         rules.push(vec![Term::FromBridgeAfter(self.last_index), Term::Accept]);
         rules.push(vec![Term::ToBridgeAfter(self.last_index), Term::Accept]);
         // With `br_netfilter`, the frames within one of the host's bridges pass this chain too.
-        let mut own = interface_names()?;
-        own.retain(|name| !is_of_guests(name) && !["all", "default", "lo"].contains(&name.as_str()));
-        let whole_names: Vec<_> = own.iter().map(|name| format!("{name}\0")).collect();
+        let whole_names: Vec<_> = own_cards()?.iter().map(|name| format!("{name}\0")).collect();
         for name in &whole_names {
             let within = [Term::InputInterface(name, true), Term::OutputInterface(name, true)];
             rules.push([&within[..], &[Term::FromBridgeAfter(0), Term::Accept]].concat());
@@ -95,6 +92,17 @@ impl ForwardingRecord {
 
 fn is_of_guests(interface: &str) -> bool {
     GUEST_PREFIXES.iter().any(|prefix| interface.starts_with(prefix))
+}
+
+fn own_cards() -> io::Result<Vec<String>> {
+    let mut own = interface_names()?;
+    own.retain(|name| !is_of_guests(name) && !["all", "default", "lo"].contains(&name.as_str()));
+    Ok(own)
+}
+
+fn card_forwards_ipv4(name: &str) -> bool {
+    fs::read_to_string(format!("/proc/sys/net/ipv4/conf/{name}/forwarding"))
+        .is_ok_and(|value| value.trim() != "0")
 }
 
 fn setting(version: IpVersion) -> &'static str {
@@ -123,6 +131,9 @@ pub(super) fn enable(version: IpVersion) -> io::Result<()> {
             setting = setting(version),
             "another program has switched forwarding off; restoring it"
         );
+    } else if matches!(version, IpVersion::V4) && own_cards()?.iter().any(|name| card_forwards_ipv4(name)) {
+        // The host is a router already.
+        return fs::write(setting(version), "1");
     }
     record.versions |= flag(version);
     record.write()?;

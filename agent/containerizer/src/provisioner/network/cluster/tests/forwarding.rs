@@ -58,7 +58,7 @@ fn host_forwards_only_for_containers_also_after_restarts_and_reloads() {
     let mut site = TestSwitch::new(&[0]);
     site.hosts[0].shell(SWITCH_OFF);
     site.router.serve(ROUTER, PORT, "outside");
-    let strangers = [add_neighbor(&site, 1, None), add_neighbor(&site, 2, Some("office"))];
+    let strangers = [add_neighbor(&site, 1, None), add_neighbor(&site, 2, Some("br-lan"))];
     let client = site.start(0, "shop", "client");
     for damage in ["true", "nft flush ruleset", "nft flush table ip meseta_forwarding", SWITCH_OFF] {
         site.hosts[0].shell(damage);
@@ -87,14 +87,17 @@ fn bridge_opens_the_host_for_later_guests_but_not_for_later_cards() {
 #[test]
 #[ignore = "system test: needs root, ip, nft and iptables"]
 fn router_remains_a_router() {
-    let mut site = TestSwitch::new(&[0]);
-    site.hosts[0].shell("echo 1 >/proc/sys/net/ipv4/ip_forward");
-    site.router.serve(ROUTER, PORT, "outside");
-    let neighbor = add_neighbor(&site, 1, None);
-    site.apply();
-    assert_eq!(neighbor.call(ROUTER, PORT), "outside");
-    site.remove(0);
-    assert_eq!(neighbor.call(ROUTER, PORT), "outside");
+    for settings in ["ip_forward", "conf/eth0/forwarding conf/eth1/forwarding"] {
+        let mut site = TestSwitch::new(&[0]);
+        site.hosts[0].shell(SWITCH_OFF);
+        site.router.serve(ROUTER, PORT, "outside");
+        let neighbor = add_neighbor(&site, 1, None);
+        site.hosts[0].shell(&format!("for one in {settings}; do echo 1 >/proc/sys/net/ipv4/$one; done"));
+        site.apply();
+        assert_eq!(neighbor.call(ROUTER, PORT), "outside", "{settings}");
+        site.remove(0);
+        assert_eq!(neighbor.call(ROUTER, PORT), "outside", "{settings}");
+    }
 }
 
 #[test]
