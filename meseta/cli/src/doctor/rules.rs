@@ -88,7 +88,16 @@ pub fn list_firewalls(daemons: &[ExaminedDaemon], diagnosis: &mut Diagnosis) {
     {
         let commands: Vec<_> =
             report.firewall_commands.iter().map(|command| format!("'{command}'")).collect();
-        let advice = format!("To open it for Meseta, run there as root: {}", commands.join(" "));
+        let mut advice = format!("To open it for Meseta, run there as root: {}", commands.join(" "));
+        for (program, remedy) in
+            [("nft", "add them to /etc/nftables.conf"), ("iptables", "run 'netfilter-persistent save'")]
+        {
+            if report.firewall_commands.iter().any(|command| command.starts_with(program)) {
+                advice += &format!(
+                    ". To keep the rules of {program} after a reboot, {remedy} (see docs/firewalls.md)"
+                );
+            }
+        }
         diagnosis.about(Topic::Network, name).add(Severity::Ok, "its host has a firewall", &advice);
     }
 }

@@ -145,7 +145,11 @@ impl RunRecord {
     fn test_network(&self, work_dir: &Path, report: &mut DaemonReport) -> io::Result<()> {
         let Some(address) = self.address.filter(|address| !address.ip().is_loopback()) else { return Ok(()) };
         if !self.is_agent {
-            report.firewall_commands = opening_commands(&NeededPorts::Master(address.port()))?;
+            report.firewall_commands = match opening_commands(&NeededPorts::Master(address.port())) {
+                // A packaged master is root without capabilities.
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Vec::new(),
+                commands => commands?,
+            };
             return Ok(());
         }
         let offered = self.task_ports.iter().take(MAX_OPENED_SPANS).map(|span| span.first..=span.last);

@@ -1,4 +1,5 @@
-//! Finds the firewalls of this host, and writes the commands that open them. `docs/firewalls.md` has the same commands.
+//! Finds the firewalls of this host, and writes the commands that open them.
+//! Those for nftables and iptables last until the next boot; `docs/firewalls.md` shows how to keep their rules.
 //!
 //! Only real packets show whether a firewall blocks anything, so no rule is interpreted here.
 
@@ -24,6 +25,7 @@ pub enum NeededPorts {
 struct OperatorChain {
     path: String,
     is_input: bool,
+    drops_by_default: bool,
 }
 
 enum HostFirewall {
@@ -91,7 +93,7 @@ impl HostFirewall {
                 }
             }
             Self::Nftables(chains) => {
-                for OperatorChain { path, is_input } in chains {
+                for OperatorChain { path, is_input, .. } in chains {
                     let mut matches = Vec::new();
                     if *is_input {
                         for (protocol, list) in ports.by_protocol('-') {
@@ -133,13 +135,23 @@ fn find_firewalls() -> io::Result<Vec<HostFirewall>> {
     }
     let of_ipv4 = ipv4.iter().filter(|chain| !is_of_iptables(chain)).map(|chain| ("ip", chain));
     let mut chains = Vec::new();
-    for (family, ListedChain { table, name, filter_hook }) in
+    for (family, ListedChain { table, name, filter_hook, drops_by_default }) in
         inet.iter().map(|chain| ("inet", chain)).chain(of_ipv4)
     {
         let is_input = *filter_hook == Some(libc::NF_INET_LOCAL_IN);
         let is_forward = *filter_hook == Some(libc::NF_INET_FORWARD);
         if (is_input || is_forward) && table != "firewalld" && !table.starts_with(BRIDGE_PREFIX) {
-            chains.push(OperatorChain { path: format!("{family} {table} {name}"), is_input });
+            chains.push(OperatorChain {
+                path: format!("{family} {table} {name}"),
+                is_input,
+                drops_by_default: *drops_by_default,
+            });
+        }
+    }
+    // Beside a chain that drops by default, the others on its hook are lists of bans, such as that of fail2ban.
+    for is_input in [true, false] {
+        if chains.iter().any(|chain| chain.is_input == is_input && chain.drops_by_default) {
+            chains.retain(|chain| chain.is_input != is_input || chain.drops_by_default);
         }
     }
     if !chains.is_empty() {

@@ -403,6 +403,7 @@ pub(super) struct ListedChain {
     pub(super) name: String,
     /// The number of the hook, if the chain is a filter on one.
     pub(super) filter_hook: Option<i32>,
+    pub(super) drops_by_default: bool,
 }
 
 /// Returns the chains of all tables of a family, such as `NFPROTO_INET`.
@@ -411,12 +412,24 @@ pub(super) fn list_chains(family: i32) -> io::Result<Vec<ListedChain>> {
         let name = |kind| Some(String::from_utf8_lossy(find(chain, kind)?).trim_end_matches('\0').to_owned());
         let hook = find(chain, 4).and_then(|hook| field(find(hook, 1)?, 0)).map(i32::from_be_bytes);
         let is_filter = name(7).is_some_and(|kind| kind == "filter");
-        Some(ListedChain { table: name(1)?, name: name(3)?, filter_hook: hook.filter(|_| is_filter) })
+        let policy = find(chain, 5).and_then(|policy| field(policy, 0)).map(i32::from_be_bytes);
+        Some(ListedChain {
+            table: name(1)?,
+            name: name(3)?,
+            filter_hook: hook.filter(|_| is_filter),
+            drops_by_default: policy == Some(libc::NF_DROP),
+        })
     };
     Ok(query(&message(family as u8, "", libc::NFT_MSG_GETCHAIN, DUMP, &[]))?
         .iter()
         .filter_map(parse)
         .collect())
+}
+
+/// Returns the number that the kernel increments at each change of any table.
+pub(super) fn generation() -> io::Result<Option<u32>> {
+    let replies = read_objects("", libc::NFT_MSG_GETGEN, 0, &[])?;
+    Ok(replies.first().and_then(|reply| field(find(reply, 1)?, 0)).map(u32::from_be_bytes))
 }
 
 /// Returns whether a chain exists and has rules. The reload of a firewall often removes all tables, or empties them.

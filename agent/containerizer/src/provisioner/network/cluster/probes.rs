@@ -57,7 +57,7 @@ enum TrafficProbe {
 impl TrafficProbe {
     fn passes(&self) -> io::Result<bool> {
         match self {
-            Self::Listener(address) => Ok(TcpStream::connect_timeout(address, TIMEOUT).is_ok()),
+            Self::Listener(address) => Ok(is_accepted(*address)),
             Self::Port(address) => Ok(is_answered(*address)),
             Self::Announcements(address) => {
                 let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
@@ -74,6 +74,10 @@ impl TrafficProbe {
             }
         }
     }
+}
+
+fn is_accepted(address: SocketAddr) -> bool {
+    TcpStream::connect_timeout(&address, TIMEOUT).is_ok()
 }
 
 fn is_answered(address: SocketAddr) -> bool {
@@ -149,8 +153,13 @@ pub fn probe_peers(directory: &Path, task_port: Option<u16>) -> io::Result<Vec<S
             .map(|thread| thread?.join().expect("a probe must not panic"))
             .collect::<io::Result<_>>()
     })?;
-    let blocked: Vec<_> =
+    let mut blocked: Vec<_> =
         probes.iter().zip(outcomes).filter(|(_, passes)| !passes).map(|(one, _)| one).collect();
+    // The ping to the containers follows that through the tunnel, and proves nothing if that fails.
+    blocked.dedup_by(|next, one| {
+        one.host == next.host
+            && matches!((&one.probe, &next.probe), (TrafficProbe::Ping(_), TrafficProbe::Ping(_)))
+    });
     let describe = |of_host: &[&NamedProbe]| {
         let traffic: Vec<_> = of_host.iter().map(|one| one.traffic.as_str()).collect();
         format!("gets no answer from {} for {}", of_host[0].host, traffic.join(", "))
@@ -173,18 +182,18 @@ fn probes_of(
         format!("a ping through the tunnel on UDP port {}", endpoint(peer).port()),
         TrafficProbe::Ping(vec![peer.subnet.gateway()]),
     );
-    if let Some(port) = task_port {
-        add(format!("TCP port {port} of tasks"), TrafficProbe::Port((host, port).into()));
-    }
     let containers: Vec<_> =
         members.iter().copied().filter(|one| peer.subnet.contains(*one)).take(MAX_TARGETS).collect();
     if !containers.is_empty() {
         add("forwarded packets to its containers".to_owned(), TrafficProbe::Ping(containers));
     }
+    if let Some(port) = task_port {
+        add(format!("TCP port {port} of tasks"), TrafficProbe::Port((host, port).into()));
+    }
     for port in service_ports {
         add(
             format!("forwarded packets to the service port {port}"),
-            TrafficProbe::Port((host, *port).into()),
+            TrafficProbe::Listener((host, *port).into()),
         );
     }
     all
@@ -244,10 +253,12 @@ pub fn probe_own_containers(work_dir: &Path, masters: &[String]) -> io::Result<V
     let mut resolved = masters.iter().filter_map(|master| master.to_socket_addrs().ok()).flatten();
     let is_elsewhere = |ip: IpAddr| ip.is_ipv4() && is_remote(ip);
     let master = resolved.find(|address| is_elsewhere(address.ip()));
-    let Some(master) = master.filter(|master| is_answered(*master)) else { return Ok(Vec::new()) };
+    let Some(master) = master.filter(|master| is_accepted(*master)) else { return Ok(Vec::new()) };
     let mut blocked = Vec::new();
     for (network, namespace) in clients {
-        if !in_namespace(&namespace, || Ok(is_answered(master)))? {
+        // The rules of the network `cluster` refuse the connections of internal containers.
+        let passes = || Ok(if network == BRIDGE_NETWORK { is_accepted(master) } else { is_answered(master) });
+        if !in_namespace(&namespace, passes)? {
             blocked.push(format!("does not forward the packets of the network '{network}': the host reaches {master}, but a container does not"));
         }
     }

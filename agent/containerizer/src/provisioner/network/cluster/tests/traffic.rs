@@ -170,6 +170,9 @@ fn probes_name_the_blocked_traffic_and_the_printed_commands_open_it() {
     });
     let probe = || site.hosts[0].run(|| probe_peers(site.agents[0].directory.path(), Some(32000))).unwrap();
     assert_eq!(probe(), [""; 0]);
+    host.shell(
+        "nft 'add table inet bans; add chain inet bans input { type filter hook input priority -1; }'",
+    );
     let nftables = |hook: &str| {
         format!(
             "nft 'add table inet own; add chain inet own {hook} {{ type filter hook {hook} priority 0; policy drop; }}'"
@@ -180,12 +183,14 @@ fn probes_name_the_blocked_traffic_and_the_printed_commands_open_it() {
         "TCP port 5052, UDP port 5052, a ping through the tunnel on UDP port 4799, TCP port 32000 of tasks";
     for (firewall, traffic) in [
         (nftables("forward"), forwarded.to_owned()),
-        (nftables("input"), format!("{ports}, forwarded packets to its containers")),
+        (nftables("input"), ports.to_owned()),
         ("iptables-nft -P FORWARD DROP".to_owned(), forwarded.to_owned()),
     ] {
         host.shell(&firewall);
         assert_eq!(probe(), [format!("gets no answer from 192.0.2.2 for {traffic}")], "{firewall}");
         let commands = host.run(|| opening_commands(&NeededPorts::Agent(5052, vec![31000..=32000]))).unwrap();
+        let opens_bans = commands.iter().any(|command| command.contains("inet bans"));
+        assert!(!(opens_bans && firewall.contains("input")), "{commands:?}");
         host.shell(&commands.join("\n").replace("iptables ", "iptables-nft "));
         assert_eq!(probe(), [""; 0], "{commands:?}");
     }
