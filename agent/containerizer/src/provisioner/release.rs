@@ -82,6 +82,10 @@ impl Provisioner {
     }
 
     fn remove(&self, container_id: &ContainerId) -> Result<(), ProvisionError> {
+        // After a failed attempt, the repair must not map ports to an address that is free again.
+        if let Some(held) = self.containers().get_mut(container_id) {
+            held.networks.clear();
+        }
         let [directory, changes] = &directories(&self.config.work_dir, container_id);
         let host_id = &recorded_host_id(directory, container_id)?;
         if let Some(daemon) = files::read_optional::<DockerDaemon>(&directory.join(DOCKER_FILE))

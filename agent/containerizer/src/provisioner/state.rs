@@ -89,6 +89,8 @@ pub(crate) struct Provisioner {
     /// Counts the failed attempts to release a container.
     pub(crate) release_errors: Counter,
     pub(super) containers: Mutex<BTreeMap<ContainerId, Holdings>>,
+    /// The generation of nftables at which these containers had all their mapped ports.
+    pub(super) checked_ports: Mutex<Option<(u32, Vec<ContainerId>)>>,
 }
 
 /// Returns the [host ID](Provisioner::host_id) with which a container was launched. May block.
@@ -129,6 +131,7 @@ impl Provisioner {
             top_layers: TopLayers::new("/etc"),
             release_errors: Counter::default(),
             containers: Mutex::default(),
+            checked_ports: Mutex::default(),
             config,
             owner,
         };

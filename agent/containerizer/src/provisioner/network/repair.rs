@@ -4,10 +4,11 @@
 
 use std::time::Duration;
 
+use libactor::sync::lock;
 use protocol::container::{BRIDGE_NETWORK, CLUSTER_NETWORK, NO_NETWORK};
 
 use super::container::ContainerNetwork;
-use super::nftables::IpVersion;
+use super::nftables::{IpVersion, generation};
 use super::request::replaces_host;
 use super::{bridge, forwarding};
 use crate::host::context::{During, StepError};
@@ -39,6 +40,14 @@ impl Provisioner {
         if needs_forwarding {
             outcome = outcome.and(forwarding::enable(IpVersion::V4).during("cannot switch forwarding on"));
         }
+        if with_ports.is_empty() {
+            return outcome;
+        }
+        let current = generation().during("cannot read the generation of the rules")?;
+        let state = current.map(|number| (number, with_ports.clone()));
+        if state.is_some() && *lock(&self.checked_ports) == state {
+            return outcome;
+        }
         for container_id in with_ports {
             let directory = &self.directory(&container_id);
             let restored = recorded_host_id(directory, &container_id).and_then(|host_id| {
@@ -48,6 +57,7 @@ impl Provisioner {
             });
             outcome = outcome.and(restored);
         }
+        *lock(&self.checked_ports) = state.filter(|_| outcome.is_ok());
         outcome
     }
 }
