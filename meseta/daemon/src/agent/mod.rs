@@ -232,7 +232,8 @@ async fn serve(
     node.readiness().set_starting(true);
     report::adjust_log_over_http(&node, log);
     let moved_from = claim.moved_from.as_deref();
-    let has_executors = await_executors(&flags, &checkpoint, moved_from, &mut containers, &node).await?;
+    let has_executors =
+        await_executors(&flags, &checkpoint, moved_from, &mut containers, &node, &origin).await?;
     claim.record()?;
     let _runtime_dir = claim.lock_runtime_dir(&containers.runtime_dir)?;
     drop(claim);
@@ -284,11 +285,12 @@ async fn await_executors(
     moved_from: Option<&Path>,
     containers: &mut ProcessConfig,
     node: &Node,
+    origin: &AddressOrigin,
 ) -> Result<bool> {
     let Some(executors) = PreviousExecutors::find(&flags.recovery, checkpoint) else { return Ok(false) };
     executors.check_work_dir(moved_from)?;
     executors.keep_settings(containers);
-    executors.listen(node).await?;
+    executors.listen(node, origin).await?;
     Ok(true)
 }
 
