@@ -246,6 +246,14 @@ mod tests {
     }
 
     #[test]
+    fn older_instinct_is_awaited_although_it_has_the_class_of_a_display() {
+        let root = tempfile::tempdir().unwrap();
+        add_card(root.path(), "0x1002", "0x038000", None);
+        fs::write(root.path().join("sys/bus/pci/devices/0000:01:00.0/device"), "0x740f\n").unwrap();
+        assert!(HostCards::scan(root.path()).idle_amd.is_some());
+    }
+
+    #[test]
     fn agent_waits_only_for_gpus_that_its_host_has() {
         for (vendor, class, driver, library_fails, isolation, waits) in [
             ("0x10de", "0x030200", Some("nvidia"), true, "auto", true),

@@ -63,6 +63,11 @@ impl LeaveFlags {
         // The agent reports the ends of its tasks, so the master of this host may still be needed.
         if agent.authority()?.is_some() {
             self.unless_forced(agent.end_tasks(self.timeout))?;
+            agent.disable()?;
+            // This also kills the tasks that are left. No data may be deleted while they run, whatever the flags are.
+            let cleanup = systemd::run_program(&["agent", "--recover=cleanup", "--no-strict"], self.timeout);
+            cleanup.context("cannot remove the containers of the agent")?;
+            print("The agent has left its cluster\n");
         }
         agent.disable()?;
         host_network::remove_from_host(agent.work_dir())

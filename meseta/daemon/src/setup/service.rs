@@ -203,7 +203,7 @@ impl<'a> HostService<'a> {
         Ok(())
     }
 
-    /// Lets an agent stop all tasks with their grace periods and leave its cluster, and waits until it has exited.
+    /// Lets an agent stop all tasks with their grace periods, and waits until it has exited. It retains its ID.
     ///
     /// # Errors
     /// The agent does not start, or has not exited in time.
@@ -225,10 +225,6 @@ impl<'a> HostService<'a> {
         }
         ensure!(unit.has_succeeded()?, "the agent has failed while it stopped its tasks; {advice}");
         print("The agent has stopped its tasks\n");
-        // The agent has stopped as for a shutdown of its host, so it still has its ID.
-        let arguments = ["agent", "--recover=cleanup"];
-        super::systemd::run_program(&arguments, timeout).context("the agent cannot leave its cluster")?;
-        print("The agent has left its cluster\n");
         Ok(())
     }
 

@@ -15,6 +15,9 @@ const VGA: &str = "0x0300";
 /// The PCI class of processing accelerators.
 const ACCELERATOR: &str = "0x12";
 
+/// Starts of the device IDs of the Instinct MI50 to MI250, which have the class of integrated GPUs. Source: `amdgpu_drv.c`.
+const INSTINCT_DEVICES: [&str; 3] = ["0x66a", "0x738", "0x740"];
+
 /// The signs of GPUs on a host. Cards of other drivers, such as `nouveau` and `vfio-pci`, do not count.
 #[derive(Debug, Default)]
 pub struct HostCards {
@@ -46,7 +49,9 @@ impl HostCards {
                     cards.has_nvidia |= driver.is_none_or(|driver| driver.ends_with("nvidia"));
                     cards.idle_nvidia = cards.idle_nvidia.or(idle);
                 }
-                AMD if class.starts_with(ACCELERATOR) => {
+                AMD if class.starts_with(ACCELERATOR)
+                    || INSTINCT_DEVICES.iter().any(|id| read("device").starts_with(id)) =>
+                {
                     // The kernel creates the link to a driver before that has initialized the card.
                     let nodes = files::names(&directory.join("drm")).unwrap_or_default();
                     let is_ready = nodes.iter().any(|name| name.starts_with("renderD"));
