@@ -1116,6 +1116,9 @@ class Headroom(Model):
 class DaemonReport(Model):
     """Raw health data about a daemon and its host, for the client to interpret."""
 
+    blocked_traffic: Sequence[str] | None = None
+    """The traffic that the agent has sent as a test, and that got no answer."""
+
     certificate: CertificatePeriod | None = None
 
     commit: str | None = None
@@ -1137,6 +1140,9 @@ class DaemonReport(Model):
 
     ephemeral_task_ports: int | None = None
     """The number of offered ports that the kernel may also assign to outgoing connections."""
+
+    firewall_commands: Sequence[str] | None = None
+    """The commands that open the firewalls of the host for the daemon; empty if it has found none."""
 
     https_certificate: CertificatePeriod | None = None
 
