@@ -130,7 +130,7 @@ class Server:
     def log(self):
         """Returns the end of the daemons' logs, for the report of a failed test."""
         try:
-            return self.run("journalctl --unit='meseta-*' --lines=40 --output=cat")
+            return self.run("journalctl --unit='meseta-*' --lines=25 --output=cat | cut --characters=-300")
         except (CommandFailed, OSError) as error:
             return str(error)
 
@@ -241,15 +241,17 @@ class ServerTest(unittest.TestCase):
     """A test whose servers are removed afterwards. If it fails, their logs are printed."""
 
     def run(self, result=None):
-        problems = len(result.failures) + len(result.errors)
+        earlier = result.failures + result.errors
         self.servers = []
         try:
             return super().run(result)
         finally:
-            has_failed = len(result.failures) + len(result.errors) > problems
+            problems = [problem for problem in result.failures + result.errors if problem not in earlier]
+            for _, traceback in problems:
+                print(traceback, flush=True)
             for server in self.servers:
-                if has_failed:
-                    print(f"\n== {server.name}\n{server.log()}", flush=True)
+                if problems:
+                    print(f"== {server.name}\n{server.log()}", flush=True)
                 server.cut_power()
                 shutil.rmtree(server.directory)
 

@@ -1,5 +1,7 @@
 """The runbooks of the manual, on servers that were set up with the package, `meseta init` and `meseta join`."""
 
+from types import SimpleNamespace
+
 from lab import ServerTest, eventually
 from runbooks import Operator
 from workloads import await_database, await_masters, await_task, await_web, cluster_id, start_database, start_web
@@ -12,7 +14,7 @@ cat /proc/sys/net/ipv4/ip_forward
 findmnt --list --noheadings --output=TARGET | grep -v ^/run/credentials
 find /var/lib/meseta -mindepth 2
 find /run /sys/fs/cgroup -name '*meseta*'
-pgrep --list-full 'meseta|busybox|sleep' || true
+ps -e --format=comm= | grep -E 'meseta|busybox|sleep' || true
 """
 
 
@@ -107,6 +109,15 @@ class Disasters(ServerTest):
         self.assertLessEqual(len(places), 5, "a disaster may take five commands")
         self.operator.follow(page, heading, *places)
 
+    def after_report(self):
+        """Returns the first host as the place of a command that must wait until the database's agent has reported."""
+
+        def run(command):
+            eventually(lambda: self.first.run(f"meseta agents | grep {self.worker.name} | grep -w active"))
+            return self.first.run(command)
+
+        return SimpleNamespace(run=run)
+
     def assert_healthy(self, masters=3):
         await_masters(self.first, masters)
         await_task(self.first, self.worker)
@@ -134,12 +145,12 @@ class Disasters(ServerTest):
             systemctl stop meseta-master
             find /var/lib/meseta/master/replica -type f ! -name identity -exec shred --iterations=1 {} +
         """)
-        self.recover("masters.md", "Repair a damaged work directory", *[self.second] * 3)
+        self.recover("masters.md", "Repair a damaged work directory", self.first, *[self.second] * 3)
         self.assert_healthy()
 
     def test_cluster_is_recovered_from_a_surviving_master(self):
         others = [self.replace(server) for server in (self.second, self.third)]
-        self.recover("recovery.md", "Recover from a surviving master", *[self.first] * 4)
+        self.recover("recovery.md", "Recover from a surviving master", *[self.first] * 4, self.after_report())
         self.recover("recovery.md", "Bring back the other masters", self.first, *others)
         self.assert_healthy()
 
@@ -155,7 +166,7 @@ class Disasters(ServerTest):
 
     def test_cluster_is_recovered_from_a_backup(self):
         self.lose_all_masters(self.save_backup())
-        self.recover("recovery.md", "Recover from a backup", *[self.first] * 4)
+        self.recover("recovery.md", "Recover from a backup", *[self.first] * 3, self.after_report())
         self.recover("recovery.md", "Bring back the other masters", self.first, self.second, self.third)
         self.assert_healthy()
 

@@ -6,7 +6,7 @@ from lab import eventually
 DATABASE = """
 name = "db"
 type = "service"
-cpus = 0.1
+resources.cpus = 0.1
 kill_grace = "60s"
 constraints = ["hostname == {host}"]
 volumes = [{{ path = "data", size = "10MB" }}]
@@ -20,7 +20,7 @@ while :; do sleep 1; done
 WEB = """
 name = "web"
 type = "service"
-cpus = 0.1
+resources.cpus = 0.1
 network = "cluster"
 constraints = ["hostname == {host}"]
 ports = [{{ container_port = 80, service_port = 10080 }}]

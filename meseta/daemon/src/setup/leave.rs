@@ -72,6 +72,7 @@ impl LeaveFlags {
         agent.disable()?;
         host_network::remove_from_host(agent.work_dir())
             .context("cannot remove the networks of the agent")?;
+        remove_cgroups(agent.flag("cgroups_root"))?;
         if let Some(removal) = removal {
             self.unless_forced(removal.perform(self.timeout))?;
         }
@@ -155,6 +156,24 @@ fn ensure_empty(directory: &Path) -> Result<()> {
         "this host has volumes of the cluster in {}; move them with 'meseta volume move', or add --force to give them up",
         directory.display()
     );
+    Ok(())
+}
+
+/// Removes the parent of the containers' cgroups from each hierarchy, unless another agent of the host has containers there.
+fn remove_cgroups(name: &str) -> Result<()> {
+    let top = Path::new("/sys/fs/cgroup");
+    let hierarchies = entries(top)?.into_iter().chain([top.to_owned()]);
+    for parent in
+        hierarchies.map(|hierarchy| hierarchy.join(name)).filter(|parent| !name.is_empty() && parent.is_dir())
+    {
+        let of_agents = entries(&parent)?.into_iter().filter(|entry| entry.is_dir());
+        for cgroup in of_agents.chain([parent]) {
+            match fs::remove_dir(&cgroup) {
+                Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {}
+                removed => removed.with_context(|| format!("cannot remove {}", cgroup.display()))?,
+            }
+        }
+    }
     Ok(())
 }
 
