@@ -110,7 +110,8 @@ impl ExecutorDriver {
 
     /// Shuts the executor down as if the agent had requested it.
     pub(crate) fn shut_down(&self) {
-        self.handle.call(Input::ShutDown);
+        // A driver that has stopped may still wait for its agent.
+        self.handle.queue(Input::ShutDown);
     }
 
     /// Blocks until the driver has ended. Returns at once if a callback calls it.

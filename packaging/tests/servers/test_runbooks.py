@@ -67,6 +67,15 @@ class Routine(ServerTest):
         for server in servers:
             self.assertNotRegex(server.run("journalctl --boot=-1 --output=cat"), "Failed unmounting .*meseta/.|timed out. Killing")
 
+    def test_executor_whose_task_has_ended_without_its_agent_does_not_delay_a_reboot(self):
+        [server] = self.start(1)
+        Operator().set_up(server)
+        server.run("meseta submit --name=app --instances=1 --wait -- sleep 9999")
+        server.run("systemctl stop meseta-agent; pkill --full --exact 'sleep 9999'")
+        eventually(lambda: server.fail("pgrep --full --exact 'sleep 9999'") == "")
+        server.run("pkill --full --exact '/usr/bin/meseta launch'")
+        eventually(lambda: server.fail("pgrep --full --exact '/usr/bin/meseta launch'") == "", seconds=30)
+
     def test_upgrade_asks_nothing_and_stops_no_task(self):
         first, second = self.start(1, 2)
         operator = Operator()

@@ -121,7 +121,8 @@ impl<I> DriverHandle<I> {
         }
     }
 
-    fn queue(&self, input: I) {
+    /// Queues an input for the session, even if the driver has a final status. Never blocks.
+    pub fn queue(&self, input: I) {
         // An error other than `Full` means that the session is over, which loses nothing.
         if matches!(self.0.calls.try_send(input), Err(TrySendError::Full(_))) {
             self.0.overflowed.store(true, Ordering::Release);

@@ -23,7 +23,7 @@ const RECORDS: &str = "journal/db";
 /// The evidence that a master without a registry is not meant to be the first one of a new cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct FoundingDoubts {
-    /// `--require_init`.
+    /// Whether the master has `--require_init`.
     pub requires_init: bool,
     pub has_join_token: bool,
 }
