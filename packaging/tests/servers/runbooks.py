@@ -29,18 +29,18 @@ class Operator:
     def __init__(self):
         self.token = None
 
-    def commands(self, page, heading, block=0):
-        """Returns the commands of one block in a section, without their comments."""
-        lines = blocks(page, heading)[block].strip().splitlines()
+    def commands(self, page, heading, block_count=1):
+        """Returns the commands of the first blocks in a section, without their comments."""
+        lines = "".join(blocks(page, heading)[:block_count]).strip().splitlines()
         return [re.sub(r"\s+# .*", "", line).strip() for line in lines]
 
-    def follow(self, page, heading, *places, block=0):
-        """Runs each command of a block in its place: a server, or a list of them. Returns the last output."""
-        commands = self.commands(page, heading, block)
+    def follow(self, page, heading, *places, block_count=1):
+        """Runs each command in its place: a server, or a list of them. Returns the last output."""
+        commands = self.commands(page, heading, block_count)
         assert len(commands) == len(places), f"'{heading}' has these commands: {commands}"
         for command, place in zip(commands, places):
             for server in place if isinstance(place, list) else [place]:
-                output = server.run(command.replace("TOKEN", self.token or "TOKEN"))
+                output = server.run(re.sub(r"\bTOKEN\b", self.token or "TOKEN", command))
                 self.token = (TOKEN.findall(output) or [self.token])[-1]
         return output
 

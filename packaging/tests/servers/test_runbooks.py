@@ -116,7 +116,7 @@ class Disasters(ServerTest):
 
     def recover(self, page, heading, *places):
         self.assertLessEqual(len(places), 5, "a disaster may take five commands")
-        self.operator.follow(page, heading, *places)
+        self.operator.follow(page, heading, *places, block_count=2)
 
     def after_report(self):
         """Returns the first host as the place of a command that must wait until the database's agent has reported."""
