@@ -53,7 +53,11 @@ impl Jobs {
                 let spec = &version.spec;
                 self.touch_task(&key);
                 let tolerated = tolerated_silence(spec).max(tolerated_silence(&self.current(&key.job).spec));
-                if silence >= Some(tolerated) {
+                // The client of an attached job decides about a replacement, and this task has no progress to lose.
+                let is_awaited = version.lease.is_some()
+                    && spec.lifecycle.replace_after.is_none()
+                    && self.tables.tasks[&key].started_at.is_none();
+                if silence >= Some(if is_awaited { Silence::PresumedDead } else { tolerated }) {
                     self.presume_unreachable(&key, out);
                 } else {
                     needs_connections |= spec.kind() == JobKind::Batch && spec.task.joins_cluster_network();

@@ -53,6 +53,20 @@ fn update_retains_the_lease_and_a_restart_has_none() {
 }
 
 #[test]
+fn task_that_has_not_started_on_a_dead_host_is_reported_as_unreachable_early() {
+    for has_started in [false, true] {
+        let cluster = &mut ModelCluster::new(2);
+        cluster.pulls_hang = !has_started;
+        attach(cluster, "run", "batch", "command='x'").unwrap();
+        cluster.run(2);
+        cluster.silent.insert(cluster.launched[0].agent_id.clone(), api::cluster::Silence::PresumedDead);
+        cluster.run(2);
+        let is_unreachable = cluster.jobs.tasks(&id("run")).any(|task| task.state == TaskState::Unreachable);
+        assert_eq!((is_unreachable, cluster.launched.len()), (!has_started, 1));
+    }
+}
+
+#[test]
 fn lease_keeps_its_length_when_the_clock_is_set() {
     let cluster = &mut ModelCluster::new(1);
     attach(cluster, "run", "batch", "command='x'").unwrap();
