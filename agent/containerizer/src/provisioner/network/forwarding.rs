@@ -1,7 +1,8 @@
 //! Forwarding of packets, which containers need, and which Linux can only switch on for the whole host.
 //!
 //! If Meseta switches forwarding on, it also drops the packets that the host would forward between its own cards. Guests
-//! of other programs, such as Docker and libvirt, are exempt. A host that forwards already is left as it is.
+//! of other programs, such as Docker and libvirt, are exempt. A host that forwards already is left as it is. If only some
+//! of its cards forward, those get a mark in their own `tag`, and the packets that they receive are exempt too.
 //!
 //! The record of who has switched forwarding on is the `tag` of the loopback interface, a number that the kernel stores
 //! for any purpose. It lasts exactly as long as the setting itself, belongs to the same network namespace, is shared by
@@ -28,6 +29,8 @@ const TAG: &str = "/proc/sys/net/ipv4/conf/lo/tag";
 const TAG_SIGNATURE: u32 = 0x6c00_0000;
 const SIGNATURE_BITS: u32 = 0xfc00_0000;
 const INDEX_BITS: u32 = 0x00ff_ffff;
+/// The tag of a card that has forwarded IPv4 before Meseta switched it on for all. New cards inherit the tag of `default`.
+const ROUTING_TAG: &str = "1795162113";
 /// Starts of the names of interfaces that lead to containers. The bridges of other programs are recognized by their index.
 const GUEST_PREFIXES: [&str; 3] = [BRIDGE_PREFIX, "veth", "cali"];
 
@@ -85,7 +88,17 @@ impl ForwardingRecord {
             let within = [Term::InputInterface(name, true), Term::OutputInterface(name, true)];
             rules.push([&within[..], &[Term::FromBridgeAfter(0), Term::Accept]].concat());
         }
-        rules.push(vec![Term::Drop]);
+        let routes = |name: &str| version == IpVersion::V4 && has_routing_tag(name.trim_end_matches('\0'));
+        let new_cards_route = routes("default");
+        for name in whole_names.iter().filter(|name| routes(name) != new_cards_route) {
+            rules.push(vec![
+                Term::InputInterface(name, true),
+                if new_cards_route { Term::Drop } else { Term::Accept },
+            ]);
+        }
+        if !new_cards_route {
+            rules.push(vec![Term::Drop]);
+        }
         replace_table(version, TABLE, &[(Chain::FORWARD, rules)])
     }
 }
@@ -100,9 +113,38 @@ fn own_cards() -> io::Result<Vec<String>> {
     Ok(own)
 }
 
-fn card_forwards_ipv4(name: &str) -> bool {
-    fs::read_to_string(format!("/proc/sys/net/ipv4/conf/{name}/forwarding"))
-        .is_ok_and(|value| value.trim() != "0")
+/// Returns the path of a setting of IPv4 for one card.
+fn card_setting(card: &str, name: &str) -> String {
+    format!("/proc/sys/net/ipv4/conf/{card}/{name}")
+}
+
+fn has_routing_tag(card: &str) -> bool {
+    fs::read_to_string(card_setting(card, "tag")).is_ok_and(|tag| tag.trim() == ROUTING_TAG)
+}
+
+/// Returns the host's own cards, and last `default`, whose settings reach every card that has not set them itself.
+fn cards_and_default() -> io::Result<Vec<String>> {
+    Ok([own_cards()?, vec!["default".to_owned()]].concat())
+}
+
+/// Tags the cards that forward, because the switch of the whole host overwrites their settings.
+fn tag_routing_cards() -> io::Result<()> {
+    let tag_card = |card: &str| {
+        let forwards = fs::read_to_string(card_setting(card, "forwarding"))?.trim() != "0";
+        let present = fs::read_to_string(card_setting(card, "tag"))?;
+        let other = if present.trim() == ROUTING_TAG { "0" } else { present.trim() };
+        fs::write(card_setting(card, "tag"), if forwards { ROUTING_TAG } else { other })
+    };
+    cards_and_default()?.iter().try_for_each(|card| if_present(tag_card(card)).map(drop))
+}
+
+/// Lets the tagged cards forward again, and removes their tags.
+fn restore_routing_cards() -> io::Result<()> {
+    for card in cards_and_default()?.iter().filter(|card| has_routing_tag(card)) {
+        if_present(fs::write(card_setting(card, "forwarding"), "1"))?;
+        if_present(fs::write(card_setting(card, "tag"), "0"))?;
+    }
+    Ok(())
 }
 
 fn setting(version: IpVersion) -> &'static str {
@@ -131,9 +173,8 @@ pub(super) fn enable(version: IpVersion) -> io::Result<()> {
             setting = setting(version),
             "another program has switched forwarding off; restoring it"
         );
-    } else if matches!(version, IpVersion::V4) && own_cards()?.iter().any(|name| card_forwards_ipv4(name)) {
-        // The host is a router already.
-        return fs::write(setting(version), "1");
+    } else if version == IpVersion::V4 {
+        tag_routing_cards()?;
     }
     record.versions |= flag(version);
     record.write()?;
@@ -181,6 +222,9 @@ pub(super) fn release() -> io::Result<()> {
     }
     let versions: Vec<_> = IpVersion::ALL.into_iter().filter(|version| record.covers(*version)).collect();
     versions.iter().try_for_each(|version| fs::write(setting(*version), "0"))?;
+    if record.covers(IpVersion::V4) {
+        restore_routing_cards()?;
+    }
     // As long as the record exists, an agent would restore the rules.
     fs::write(TAG, "0")?;
     versions.into_iter().try_for_each(|version| replace_table(version, TABLE, &[]))

@@ -250,10 +250,11 @@ pub fn probe_own_containers(work_dir: &Path, masters: &[String]) -> io::Result<V
     if clients.is_empty() {
         return Ok(Vec::new());
     }
-    let mut resolved = masters.iter().filter_map(|master| master.to_socket_addrs().ok()).flatten();
+    let resolved = masters.iter().filter_map(|master| master.to_socket_addrs().ok()).flatten();
     let is_elsewhere = |ip: IpAddr| ip.is_ipv4() && is_remote(ip);
-    let master = resolved.find(|address| is_elsewhere(address.ip()));
-    let Some(master) = master.filter(|master| is_accepted(*master)) else { return Ok(Vec::new()) };
+    // One master may be down. Further attempts would delay the report for too long.
+    let mut candidates = resolved.filter(|address| is_elsewhere(address.ip())).take(2);
+    let Some(master) = candidates.find(|master| is_accepted(*master)) else { return Ok(Vec::new()) };
     let mut blocked = Vec::new();
     for (network, namespace) in clients {
         // The rules of the network `cluster` refuse the connections of internal containers.

@@ -102,6 +102,27 @@ fn router_remains_a_router() {
 
 #[test]
 #[ignore = "system test: needs root, ip, nft and iptables"]
+fn only_the_cards_that_forwarded_before_continue_to_forward() {
+    for new_cards_forward in [false, true] {
+        let mut site = TestSwitch::new(&[0]);
+        site.hosts[0].shell(SWITCH_OFF);
+        site.router.serve(ROUTER, PORT, "outside");
+        let [routed, stranger] = [1, 2].map(|number| add_neighbor(&site, number, None));
+        site.hosts[0].shell(&format!(
+            "cd /proc/sys/net/ipv4/conf; echo 1 >eth0/forwarding; echo 1 >eth1/forwarding; echo {} >default/forwarding",
+            u8::from(new_cards_forward)
+        ));
+        let client = site.start(0, "shop", "client");
+        site.apply();
+        assert_eq!(client.call(ROUTER), "outside");
+        assert_eq!(routed.call(ROUTER, PORT), "outside");
+        assert!(!is_forwarded(&site, &stranger));
+        assert_eq!(is_forwarded(&site, &add_neighbor(&site, 3, None)), new_cards_forward);
+    }
+}
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
 fn shared_parts_are_removed_after_the_last_container() {
     let site = TestSwitch::new(&[0]);
     let host = &site.hosts[0];
