@@ -37,6 +37,7 @@ fi
 # The argument is the number of versions that remain. Tasks and the data in /var/lib/meseta stay.
 if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
     systemctl disable --now meseta-agent.service meseta-master.service
+    systemctl stop meseta-tasks.service
 fi
 
 %files

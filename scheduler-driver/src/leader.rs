@@ -1,5 +1,7 @@
 //! Detects the leading master, from a list of masters or from a `zk://` address.
 
+use std::collections::BTreeSet;
+
 use libactor::detect::{self, Leader};
 use libactor::{Node, SpawnError};
 use protocol::messages::MASTERS;
@@ -28,12 +30,14 @@ pub(crate) fn detect_leader(
 
 /// Reports each leader until the node shuts down. While there is none, other masters from the source get a new detector.
 async fn follow(node: &Node, name: &str, source: &MasterSource, sender: &watch::Sender<Option<Leader>>) {
-    let lineage = watch::Sender::default();
+    let memory = detect::GroupMemory::default();
     let mut masters = source.current().await;
     for round in 1_u64.. {
+        // The members of the previous masters may belong to another cluster.
+        memory.members.send_modify(BTreeSet::clear);
         let name = format!("{name}({round})");
         let Ok(mut detector) =
-            detect::spawn_with_lineage(node, &name, MASTERS, masters.clone(), lineage.clone())
+            detect::spawn_with_memory(node, &name, MASTERS, masters.clone(), memory.clone())
         else {
             return;
         };

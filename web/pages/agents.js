@@ -41,7 +41,7 @@ const NOTICES = endpoint('/meseta/v1/jobs/agents');
 const MAX_LINKS = 10;
 
 const STATES = {
-  unhealthy: 'The health program of this agent fails, so it gets no new tasks. "meseta agents" shows the reason.',
+  unhealthy: 'This agent reports a problem, so it gets no new tasks. "meseta agents" shows the reason.',
   draining: 'The services of this agent move away, and then its other tasks are killed. It gets no new ones.',
   drained: 'This agent is empty and ready for maintenance. Reactivate it afterwards.',
   deactivated: 'This agent gets no new tasks. Its running tasks continue.',

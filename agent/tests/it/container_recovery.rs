@@ -239,6 +239,18 @@ fn hosts() -> impl Iterator<Item = TestHost> {
     COMBINATIONS.into_iter().map(|(kind, isolation)| TestHost::new(kind, isolation))
 }
 
+/// Checks the end of a container that an earlier agent process has started. Before Linux 6.15, its exit status is lost if
+/// the host's init process reaps it first.
+#[track_caller]
+fn assert_recovered_exit(host: &TestHost, event: &str, id: &str, status: i32) {
+    let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
+    let version: Vec<u32> = release.split(['.', '-']).take(2).map(|part| part.parse().unwrap()).collect();
+    if version < vec![6, 15] && event == format!("exited {id} None None None") {
+        return;
+    }
+    assert_eq!(event, format!("exited {id} Some({status}) None None"), "{} {}", host.kind, host.isolation);
+}
+
 #[test]
 #[ignore = "system test: needs root and cgroups"]
 fn containers_survive_a_killed_agent() {
@@ -260,13 +272,7 @@ fn containers_survive_a_killed_agent() {
         parts.sort();
         assert_eq!(event, format!("recovered {} {}", parts[0], parts[1]), "{} {}", host.kind, host.isolation);
         fs::write(&go, "continue\n").unwrap();
-        assert_eq!(
-            second.next_event(),
-            format!("exited {id} Some(7) None None"),
-            "{} {}",
-            host.kind,
-            host.isolation
-        );
+        assert_recovered_exit(&host, &second.next_event(), &id, 7);
         let sandbox = host.work_dir().join("slaves/a/frameworks/F/executors/e/runs").join(&id);
         assert_eq!(fs::read_to_string(sandbox.join("stdout")).unwrap(), "continue\n");
         host.assert_clean();
@@ -295,13 +301,7 @@ fn recovered_containers_are_destroyed_with_all_processes() {
         second.send(&format!("recover {id}"));
         assert_eq!(second.next_event(), format!("recovered {id} running {pid}"));
         second.send(&format!("destroy {id}"));
-        assert_eq!(
-            second.next_event(),
-            format!("exited {id} Some(137) None None"),
-            "{} {}",
-            host.kind,
-            host.isolation
-        );
+        assert_recovered_exit(&host, &second.next_event(), &id, 137);
         host.assert_clean();
         assert_eq!(host.cgroups_of(&id), Vec::<PathBuf>::new());
         second.kill();
@@ -343,13 +343,7 @@ fn processes_escaping_from_recovered_containers_are_killed() {
         assert_eq!(second.next_event(), format!("recovered {recovered} running {}", pids[0]));
         second.send(&format!("destroy {recovered}"));
         let event = second.next_event();
-        assert_eq!(
-            event,
-            format!("exited {recovered} Some(137) None None"),
-            "{} {}",
-            host.kind,
-            host.isolation
-        );
+        assert_recovered_exit(&host, &event, &recovered, 137);
         host.assert_clean();
         assert_eq!(processes_of(&shell), Vec::<i32>::new());
         second.kill();

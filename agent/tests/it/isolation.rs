@@ -294,7 +294,9 @@ async fn rlimits_are_applied() {
     ]);
     let script = "ulimit -Sn; ulimit -Hn; ulimit -n 61 2>&1 | grep -c 'not permitted'; ulimit -c; \
                   head -c 4096 /dev/zero > big; stat -c %s big";
-    let (status, output) = containers.run(spec_with_info(&unique("limits"), script, &requested)).await;
+    // On most hosts, root may raise its hard limits.
+    let spec = spec_with_info(&unique("limits"), script, &requested);
+    let (status, output) = containers.run(ContainerSpec { user: Some("nobody".into()), ..spec }).await;
     assert!(status == 0 && output.starts_with("50\n60\n1\n0\n1024\n"), "{status} {output}");
     for (requested, reason) in [
         (limit(Type::RlmtNofile, Some(2), Some(1)), "'soft' exceeds 'hard'"),

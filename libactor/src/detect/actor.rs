@@ -1,5 +1,6 @@
 //! The detector as an actor, and the edge that executes its outputs.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
 use tokio::sync::watch;
@@ -7,6 +8,15 @@ use tokio::sync::watch;
 use super::{Address, Detector, Input, Leader, LeaderAnnouncement, Lineage, Output, ResolveError, Watch};
 use crate::shell::{self, Accept, Edge, ShellHandle};
 use crate::{Me, Node, Pid, SpawnError, Time, entropy};
+
+/// The knowledge that a detector passes on to its successors. A program can retain it across restarts.
+#[derive(Clone, Debug, Default)]
+pub struct GroupMemory {
+    /// The value of [`Detector::lineage`].
+    pub lineage: watch::Sender<Option<Lineage>>,
+    /// The value of [`Detector::members`].
+    pub members: watch::Sender<BTreeSet<Address>>,
+}
 
 /// Starts an actor called `name` that detects the leader of a group. It watches the actors called `actor_name`
 /// on these nodes and on the members that they announce. It stops when all receivers are dropped, or with the
@@ -23,30 +33,31 @@ pub fn spawn(
     actor_name: &str,
     nodes: Vec<Address>,
 ) -> Result<watch::Receiver<Option<Leader>>, SpawnError> {
-    spawn_with_lineage(node, name, actor_name, nodes, watch::Sender::default())
+    spawn_with_memory(node, name, actor_name, nodes, GroupMemory::default())
 }
 
-/// Starts a detector as [`spawn`] does. It starts with the value in `lineage`, and publishes each change of
-/// [`Detector::lineage`] there, so that the program can retain it across restarts.
+/// Starts a detector as [`spawn`] does. It starts with the values in `memory`, and publishes each change there.
 ///
 /// # Errors
 /// As [`Node::spawn`].
 ///
 /// # Panics
 /// As [`spawn`].
-pub fn spawn_with_lineage(
+pub fn spawn_with_memory(
     node: &Node,
     name: &str,
     actor_name: &str,
     nodes: Vec<Address>,
-    lineage: watch::Sender<Option<Lineage>>,
+    memory: GroupMemory,
 ) -> Result<watch::Receiver<Option<Leader>>, SpawnError> {
     let now = node.clock().now();
     // The seed only spreads retries: the time is good enough if there is no randomness.
     let seed = entropy().map_or(now.as_nanos(), |bits| bits as u64);
     let (sender, receiver) = watch::channel(None);
-    let detector = Detector::new(actor_name, nodes, seed, now).with_lineage(*lineage.borrow());
-    let edge = DetectorEdge { sender, lineage, shell: None };
+    let detector = Detector::new(actor_name, nodes, seed, now)
+        .with_lineage(*memory.lineage.borrow())
+        .with_members(&memory.members.borrow(), now);
+    let edge = DetectorEdge { sender, memory, shell: None };
     shell::spawn(node, name, detector, edge, |install| {
         install.message::<LeaderAnnouncement>();
     })?;
@@ -55,7 +66,7 @@ pub fn spawn_with_lineage(
 
 struct DetectorEdge {
     sender: watch::Sender<Option<Leader>>,
-    lineage: watch::Sender<Option<Lineage>>,
+    memory: GroupMemory,
     /// Set when the actor starts.
     shell: Option<ShellHandle<Input>>,
 }
@@ -97,8 +108,12 @@ impl Edge<Detector> for DetectorEdge {
     }
 
     fn after(&mut self, detector: &Detector, _: Time) {
-        if *self.lineage.borrow() != detector.lineage() {
-            self.lineage.send_replace(detector.lineage());
+        let GroupMemory { lineage, members } = &self.memory;
+        if *lineage.borrow() != detector.lineage() {
+            lineage.send_replace(detector.lineage());
+        }
+        if *members.borrow() != *detector.members() {
+            members.send_replace(detector.members().clone());
         }
     }
 

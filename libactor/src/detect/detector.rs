@@ -122,6 +122,20 @@ impl Detector {
         self.lineage
     }
 
+    /// Continues with the [`Self::members`] of an earlier detector. They are watched until the group announces others.
+    pub fn with_members(mut self, members: &BTreeSet<Address>, now: Time) -> Self {
+        for member in members.iter().take(DETECT_MEMBERS) {
+            self.members.insert(member.clone());
+            self.add(member.clone(), false, now);
+        }
+        self
+    }
+
+    /// Returns the members that the group has announced.
+    pub fn members(&self) -> &BTreeSet<Address> {
+        &self.members
+    }
+
     /// Records the lineage of a node. Returns `false` if its group has been replaced.
     fn accept_lineage(&mut self, lineage: Lineage) -> bool {
         if lineage.generation > self.lineage.map_or(0, |known| known.generation) {

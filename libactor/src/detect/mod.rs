@@ -116,7 +116,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Pid;
 
-pub use actor::{local_ip_towards, resolve, spawn, spawn_with_lineage};
+pub use actor::{GroupMemory, local_ip_towards, resolve, spawn, spawn_with_memory};
 pub use address::{Address, AddressError, ResolveError};
 pub use announcer::{Announcer, AnnouncerHandle, AnnouncerInput, AnnouncerOutput, spawn_announcer};
 pub use detector::{Detector, Input, Output};

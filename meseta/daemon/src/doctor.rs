@@ -141,7 +141,7 @@ fn examine(kind: DaemonKind, work_dir: &Path, planned: Option<RunRecord>) -> Res
         report,
         details: record.details(&directory)?,
         address: record.address,
-        masters: record.masters,
+        masters: record.known_masters(work_dir),
         read_log: Box::new(move |selection| directory.read(selection)),
     })
 }

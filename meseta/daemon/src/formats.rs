@@ -15,5 +15,6 @@ pub fn formats(list: &mut impl FormatList) {
     list.json::<access::keyring::StoredKeyring>("keyring of a master");
     list.json::<access::keyring::ClusterKeys>("keys in the registry");
     list.json::<registry::KeyChange>("change of the keys in the registry");
+    list.json::<crate::agent::known_masters::StoredMasters>("masters that an agent has learned of");
     list.json::<crate::agent::signing::SigningHistory>("retired signing keys of an agent");
 }

@@ -104,8 +104,8 @@ impl From<&str> for PreparationError {
 /// How a container terminated.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ContainerEnd {
-    /// Exit status of its first process, or 128 + signal. `None`: unknown, because the agent was not running at that
-    /// time.
+    /// Exit status of its first process, or 128 + signal. `None`: unknown, because an earlier agent process has
+    /// started the container.
     pub status: Option<i32>,
     /// Further details from the containerizer, for the operator.
     pub message: Option<String>,

@@ -327,6 +327,6 @@ fn describe_exit(status: Option<i32>) -> String {
     match status {
         Some(status @ 128..) => format!("Executor was killed by signal {}", status - 128),
         Some(status) => format!("Executor exited with status {status}"),
-        None => "Executor exited while the agent was not running".to_owned(),
+        None => "Executor exited with an unknown status, because the agent has restarted".to_owned(),
     }
 }

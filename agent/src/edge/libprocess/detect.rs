@@ -1,9 +1,10 @@
 //! Detection of a leading master of Apache Mesos. Its masters announce their leader only in ZooKeeper, so they are asked over HTTP.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use libactor::detect::{self, Address, Leader, Lineage};
+use libactor::detect::{self, Address, GroupMemory, Leader};
 use libactor::libprocess::{is_same_host, is_trusted_listener};
 use libactor::{Node, Pid, SpawnError};
 use net_client::http::{self, Encryption, OpenResponse};
@@ -30,7 +31,7 @@ pub struct DetectedMasters {
 }
 
 /// Starts to detect the leader among masters of Meseta or of Mesos. The latter cannot prove who they are: they are followed if the
-/// operator `accepts_mesos`, or if they run as a trusted user of this host. `lineage` holds the newest recovery of the cluster.
+/// operator `accepts_mesos`, or if they run as a trusted user of this host. `memory` is from earlier agent processes.
 /// The search starts with `masters`, and asks `source` for others while there is no leader.
 ///
 /// # Errors
@@ -40,10 +41,10 @@ pub fn start(
     source: MasterSource,
     masters: Vec<Address>,
     accepts_mesos: bool,
-    lineage: watch::Sender<Option<Lineage>>,
+    memory: GroupMemory,
 ) -> Result<DetectedMasters, SpawnError> {
     let mut detector =
-        detect::spawn_with_lineage(node, crate::shell::DETECTOR, MASTERS, masters.clone(), lineage.clone())?;
+        detect::spawn_with_memory(node, crate::shell::DETECTOR, MASTERS, masters.clone(), memory.clone())?;
     let mut search = MasterSearch {
         source,
         masters,
@@ -58,16 +59,20 @@ pub fn start(
             // The detector ends meanwhile: a master of Mesos would log each of its connections as an error.
             match search.follow_native(detector).await {
                 Some(SearchResult::MesosLeader(leader)) => search.follow_mesos(leader).await,
-                Some(SearchResult::OtherMasters(masters)) => search.masters = masters,
+                Some(SearchResult::OtherMasters(masters)) => {
+                    // The members of the previous masters may belong to another cluster.
+                    memory.members.send_modify(BTreeSet::clear);
+                    search.masters = masters;
+                }
                 None => return,
             }
             // An error means that the node is shutting down.
-            let Ok(next) = detect::spawn_with_lineage(
+            let Ok(next) = detect::spawn_with_memory(
                 &node,
                 &format!("detector({round})"),
                 MASTERS,
                 search.masters.clone(),
-                lineage.clone(),
+                memory.clone(),
             ) else {
                 return;
             };

@@ -87,6 +87,28 @@ fn detector_follows_the_leader_between_nodes() {
 }
 
 #[test]
+fn successor_finds_the_leader_among_remembered_members() {
+    run(async {
+        let first = node("127.0.0.1:0").await;
+        let second = node("127.0.0.1:0").await;
+        let own = node("127.0.0.1:0").await;
+        let current = announcement(4, Some(&second), &[&first, &second]);
+        let _group = [&first, &second].map(|node| spawn_announcer(node, "masters", current.clone()).unwrap());
+        let configured: Vec<Address> = vec![first.address().into()];
+        let memory = GroupMemory::default();
+        let start =
+            |name| spawn_with_memory(&own, name, "masters", configured.clone(), memory.clone()).unwrap();
+        let earlier = start("earlier");
+        memory.members.subscribe().wait_for(|members| members.len() == 2).await.unwrap();
+        drop(earlier);
+        first.shutdown().await;
+        detects(&mut start("later"), Some((&second, 4))).await;
+        own.shutdown().await;
+        second.shutdown().await;
+    });
+}
+
+#[test]
 fn detector_finds_late_actors_and_stops_with_its_node() {
     run(async {
         let other = node("127.0.0.1:0").await;

@@ -53,6 +53,9 @@ impl Master {
         agent.responded = true;
         agent.ponged = true;
         agent.missed_pings = 0;
+        if let Some(rival) = &mut agent.rival {
+            rival.is_copy = true;
+        }
         let id = agent.id.clone();
         self.cancel_removal(&id);
         self.silent_hosts.end(&id, &mut self.timers);

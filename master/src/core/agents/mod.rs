@@ -40,6 +40,7 @@ pub(in crate::core) mod validate;
 mod whitelist;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use libactor::{Pid, Time};
@@ -103,6 +104,16 @@ pub struct Agent {
     ponged: bool,
     /// Consecutive pings without an answer.
     missed_pings: u32,
+    /// The latest caller with the ID and the host name of this connected agent, but with another address.
+    rival: Option<Rival>,
+}
+
+/// A caller that is either an agent with a new address, or a copy of that agent.
+#[derive(Clone, Copy, Debug)]
+struct Rival {
+    ip: IpAddr,
+    /// The agent has responded at its old address since the call.
+    is_copy: bool,
 }
 
 /// A custom executor on an agent.
@@ -161,6 +172,7 @@ impl Agent {
             restart_suspected_at: None,
             ponged: true,
             missed_pings: 0,
+            rival: None,
         }
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use protocol::messages::AgentEvent;
 use protocol::validate::Invalid;
 use protocol::version::NodeVersion;
 use protocol::{AgentId, AgentInfo, ExecutorId, FrameworkId, Task};
@@ -11,7 +12,7 @@ use super::maintenance::MACHINE_IS_DOWN;
 use super::register::{AGENT_LIMIT, REPLACED};
 use super::removal::MARKED_GONE;
 use super::reregistration::Reregistration;
-use super::{Agent, validate};
+use super::{Agent, Rival, validate};
 use crate::core::turn::Turn;
 use crate::core::{Change, Master, Timer};
 use registry::{AgentNode, Operation};
@@ -43,6 +44,9 @@ impl Master {
         if !self.registry.gone.contains_key(&id)
             && self.end_outdated_maintenance(turn, &agent.info, &agent.pid)
         {
+            return;
+        }
+        if self.defer_return_from_new_address(turn, &id, &agent) {
             return;
         }
         if let Err(reason) = self.validate_return(&id, &agent) {
@@ -95,6 +99,27 @@ impl Master {
         node.is_none_or(|node| {
             self.registry.node(id) == Some(&node) && self.hosts.is_pinned(&node.key.into())
         })
+    }
+
+    /// Reports whether a return from another address must be ignored for now. Nothing closes the link to a host that has lost
+    /// its address, so only a later response from the old address proves that the caller is a copy.
+    fn defer_return_from_new_address(
+        &mut self,
+        turn: &mut Turn<'_>,
+        id: &AgentId,
+        caller: &Reregistration,
+    ) -> bool {
+        let Some(agent) = self.agents.get_mut(id).filter(|agent| agent.connected) else { return false };
+        let ip = caller.pid.address().ip();
+        if agent.info.hostname != caller.info.hostname || agent.pid.address().ip() == ip {
+            return false;
+        }
+        if agent.rival.take().is_some_and(|rival| rival.ip == ip && rival.is_copy) {
+            return false;
+        }
+        agent.rival = Some(Rival { ip, is_copy: false });
+        turn.send_to_agent(agent.pid.clone(), AgentEvent::Ping { connected: true });
+        true
     }
 
     /// Checks whether an agent may return.
@@ -232,6 +257,7 @@ impl Agent {
         self.restart_suspected_at = None;
         self.ponged = true;
         self.missed_pings = 0;
+        self.rival = None;
         self.reregistered_at = Some(turn.now);
         self.version = version;
     }

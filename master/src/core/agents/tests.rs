@@ -336,6 +336,30 @@ fn stolen_agent_cannot_end_the_restored_maintenance_of_another_host() {
 }
 
 #[test]
+fn return_from_a_new_address_is_rejected_only_if_the_old_address_responds() {
+    for old_address_responds in [true, false] {
+        let master = &mut master();
+        registers_at(master, 2, "10.0.0.2:5051", info(None));
+        let id = master.agents().keys().next().unwrap().clone();
+        let moved: Pid = "slave(1)@10.0.0.77:5051".parse().unwrap();
+        let is_rejected = |master: &mut Master| {
+            let out = node_calls(master, 2, &moved, reregister(id.as_str(), Vec::new()));
+            out.iter()
+                .any(|output| matches!(output, Output::ToAgent { event: AgentEvent::Shutdown { .. }, .. }))
+        };
+        assert!(!is_rejected(master) && !is_rejected(master));
+        assert_eq!(master.agents()[&id].pid, agent_pid());
+        if old_address_responds {
+            node_calls(master, 2, &agent_pid(), AgentCall::Pong);
+        } else {
+            feed(master, Input::Unresponsive { pid: agent_pid() });
+        }
+        assert_eq!(is_rejected(master), old_address_responds);
+        assert_eq!(master.agents()[&id].pid == moved, !old_address_responds);
+    }
+}
+
+#[test]
 fn results_of_unknown_operations_are_limited() {
     let mut master = master();
     let result = |number: usize| OperationResult {

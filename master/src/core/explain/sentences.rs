@@ -36,7 +36,7 @@ impl Obstacle {
             Self::AgentDeactivated => ("AGENT_DEACTIVATED",
                 "An operator has deactivated the agent. 'meseta agents reactivate' allows offers again."),
             Self::AgentUnhealthy => ("AGENT_UNHEALTHY",
-                "The health program of the agent fails. 'meseta agents' shows the reason."),
+                "The agent reports a problem, or is shutting down. 'meseta agents' shows the reason."),
             Self::ExecutorLimit => ("EXECUTOR_LIMIT",
                 "The agent runs as many executors as --max_executors_per_agent allows."),
             Self::NotListed => ("NOT_LISTED",

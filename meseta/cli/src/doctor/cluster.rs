@@ -171,7 +171,7 @@ impl ExaminedCluster {
             } else if let Some(problem) = &agent.health_problem {
                 findings.warn(
                     format!("is unhealthy: {problem}"),
-                    "The agent gets tasks again when its --health_program succeeds.",
+                    "The agent gets tasks again when this problem is solved.",
                 );
             } else if let Some(notice) = &agent.quarantine {
                 findings.warn(

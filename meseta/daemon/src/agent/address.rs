@@ -9,12 +9,12 @@ use libactor::Node;
 use libactor::detect::{self, Address};
 use libactor::security::is_remote;
 
+use super::recovery::PreviousExecutors;
 use crate::node::listen::ListenConfig;
 
 /// Time between two checks of the address.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// Number of checks in a row after which the agent gives up its address. Nothing closes the connections of a lost address,
-/// and until the master has dropped them for their silence of 15 seconds, it takes the returning agent for a copy.
+/// Number of checks in a row after which the agent gives up its address, which may only be missing for a moment.
 const CHECKS_BEFORE_EXIT: u32 = 10;
 
 /// The source of the address that an agent advertises.
@@ -25,6 +25,8 @@ pub(super) enum AddressOrigin {
     Route(Vec<Address>),
     /// The host had no route to these masters, so the address is a guess.
     Guess(Vec<Address>),
+    /// The host had no route to these masters, and the address is that of the previous agent process.
+    Retained(Vec<Address>),
 }
 
 impl AddressOrigin {
@@ -38,6 +40,25 @@ impl AddressOrigin {
             Self::Route(masters.to_vec())
         } else {
             Self::Guess(masters.to_vec())
+        }
+    }
+
+    /// Returns whether the host had no route to the masters at the start.
+    pub(super) fn is_guess(&self) -> bool {
+        matches!(self, Self::Guess(_) | Self::Retained(_))
+    }
+
+    /// Replaces a guess by the address that running executors know. The agent then continues as if it had been running
+    /// when that address vanished, which usually returns.
+    pub(super) fn retain_lost_address(
+        &mut self,
+        listen: &mut ListenConfig,
+        executors: Option<PreviousExecutors<'_>>,
+    ) {
+        let Self::Guess(masters) = self else { return };
+        listen.advertise_ip = executors.and_then(|executors| executors.lost_address());
+        if listen.advertise_ip.is_some() {
+            *self = Self::Retained(std::mem::take(masters));
         }
     }
 
@@ -64,7 +85,9 @@ impl AddressOrigin {
         let masters = match self {
             Self::Flags => None,
             // While one card has no address, the route may start at another, which the masters cannot reach.
-            Self::Route(masters) => (!has_registered || is_remote(own)).then_some(masters),
+            Self::Route(masters) | Self::Retained(masters) => {
+                (!has_registered || is_remote(own)).then_some(masters)
+            }
             Self::Guess(masters) => Some(masters),
         };
         detect::local_ip_towards(masters?).await.filter(|current| *current != own)

@@ -254,6 +254,14 @@ mod tests {
     }
 
     #[test]
+    fn radeon_with_the_chip_of_an_instinct_is_not_awaited() {
+        let root = tempfile::tempdir().unwrap();
+        add_card(root.path(), "0x1002", "0x030000", None);
+        fs::write(root.path().join("sys/bus/pci/devices/0000:01:00.0/device"), "0x66af\n").unwrap();
+        assert_eq!(HostCards::scan(root.path()).idle_amd, None);
+    }
+
+    #[test]
     fn agent_waits_only_for_gpus_that_its_host_has() {
         for (vendor, class, driver, library_fails, isolation, waits) in [
             ("0x10de", "0x030200", Some("nvidia"), true, "auto", true),

@@ -12,7 +12,7 @@ mod gpu;
 mod health;
 mod identity;
 mod images;
-mod lineage;
+pub(crate) mod known_masters;
 mod mesos_flags;
 pub(crate) mod network;
 mod oversubscription;
@@ -31,7 +31,8 @@ use agent::containerizer::fetcher::UploadSource;
 use agent::containerizer::isolation::cgroups::reserved_ports::ReservedPorts;
 use agent::containerizer::isolation::gpu::GpuSettings;
 use agent::containerizer::{
-    ContainerEvent, ContainerizerError, DomainSocket, ProcessConfig, ProcessContainerizer, make_room_to_start,
+    ContainerEvent, ContainerizerError, DomainSocket, ProcessConfig, ProcessContainerizer,
+    has_running_containers, make_room_to_start,
 };
 use agent::core::AgentConfig;
 use agent::edge::{libprocess, probe};
@@ -139,18 +140,23 @@ pub fn translate(values: &mut FlagValues) -> Result<(), FlagError> {
     Ok(())
 }
 
-/// Returns the masters in the configuration of this host's agent, if this user can read one.
+/// Returns the masters that this host's agent is configured with or has learned of, if this user can read its configuration.
 pub fn configured_masters() -> Option<client::ConfiguredCluster> {
     // The environment belongs to the user's command, and says nothing about the agent.
     let sources = FlagSources { environment: Default::default(), ..flag_sources() };
     let values = FlagValues::load::<AgentFlags>(&[], &sources).ok()?;
-    let masters = match masters(&values.parse().ok()?, &values).ok()? {
+    let source = masters(&values.parse().ok()?, &values).ok()?;
+    let mut masters = match source {
         MasterSource::Listed(masters) => masters,
         MasterSource::ZooKeeper(url) => url.lookup_blocking().unwrap_or_else(|_| url.fallback_masters()),
     };
     let logins: LoginFlags = values.parse().ok()?;
     let security: AgentSecurityFlags = values.parse().ok()?;
     let is_closed = logins.closes_all_realms() && !security.accepts_mesos(logins.insecure);
+    // The work directory may be set elsewhere, such as on the agent's command line.
+    if let Ok(flags) = values.parse::<AgentFlags>() {
+        masters = known_masters::with_remembered(&flags.work_dir, masters);
+    }
     let masters: Vec<String> = masters.iter().map(ToString::to_string).collect();
     (!masters.is_empty()).then_some(client::ConfiguredCluster { masters, is_closed })
 }
@@ -211,7 +217,8 @@ async fn serve(
     let masters = source.current().await;
     let mut listen = listen_config(&flags, &source.route_targets(&masters))?;
     let token = flags.join.token()?;
-    let origin = AddressOrigin::choose(&mut listen, &source.route_targets(&masters)).await;
+    let known = known_masters::with_remembered(&flags.work_dir, source.route_targets(&masters));
+    let mut origin = AddressOrigin::choose(&mut listen, &known).await;
     let oversubscription = flags.oversubscription.select()?;
     let locked = WorkDir::lock(&flags.work_dir, StateKind::Agent)?;
     let work_dir = locked.path();
@@ -225,29 +232,30 @@ async fn serve(
     let claim = identity::claim(work_dir, &containers.runtime_dir)?;
     make_room_to_start(work_dir, &containers.runtime_dir);
     let checkpoint = flags.recovery.open_checkpoint(work_dir)?;
+    origin.retain_lost_address(&mut listen, PreviousExecutors::find(&flags.recovery, &checkpoint));
     let hostname = flags.address.hostname();
     let signing_keys = flags.security.protect(&mut listen, &flags.logins, hostname, token, work_dir)?;
     let policy = listen.policy.clone();
     let node = recovery::bind(listen, ACTOR, &program.version, &checkpoint).await?;
     node.readiness().set_starting(true);
     report::adjust_log_over_http(&node, log);
-    let moved_from = claim.moved_from.as_deref();
-    let has_executors =
-        await_executors(&flags, &checkpoint, moved_from, &mut containers, &node, &origin).await?;
+    let has_executors = await_executors(&flags, &checkpoint, &claim, &mut containers, &node, &origin).await?;
+    if flags.recovery.stops_tasks() && !has_running_containers(&containers.runtime_dir) {
+        return Ok(ExitCode::SUCCESS);
+    }
     claim.record()?;
     let _runtime_dir = claim.lock_runtime_dir(&containers.runtime_dir)?;
     drop(claim);
 
-    let max_delay = flags.recovery.max_delay(has_executors);
-    let detection = flags.gpus.wait_for_driver(&containers, max_delay, node.clock());
+    let detection =
+        flags.gpus.wait_for_driver(&containers, flags.recovery.max_delay(has_executors), node.clock());
     let Some(detected) = signals.interrupt(detection).await.transpose()? else {
         return Ok(ExitCode::SUCCESS);
     };
     containers.settings.gpu = detected.settings;
-    let gpus = &mut containers.settings.gpu;
-    let mut config = agent_config(&flags, &node, work_dir, gpus)?;
+    let mut config = agent_config(&flags, &node, work_dir, &containers.settings.gpu)?;
     config.host_problem = detected.problem;
-    gpus.total = config.info.resources.clone();
+    containers.settings.gpu.total = config.info.resources.clone();
     divide_ports(&mut containers, &config.info, &node, &source.route_targets(&masters));
     config.containers = Some(recovery::settings_to_record(&containers));
     config.executor_key = signing_keys.as_ref().map(signing::SigningKeys::key);
@@ -258,15 +266,16 @@ async fn serve(
     let cache_dir = containers.fetcher.cache_dir.as_deref();
     let _cache_dir = cache_dir.map(|path| identity::lock_directory("fetcher_cache_dir", path)).transpose()?;
     let info = ProcessInfo::new(values, flags.log.served_file("agent"));
-    let accepts_mesos = flags.security.accepts_mesos(flags.logins.insecure);
-    let masters =
-        libprocess::detect::start(&node, source, masters, accepts_mesos, lineage::retain(work_dir))?;
+    let masters = detect_masters(&node, &flags, source, masters, work_dir)?;
     let access = security::keep_certificate(&node, policy, work_dir, masters.native)?;
     let cluster = FollowedCluster { master: masters.any, access: access.clone() };
     let containers = PreparedContainerizer::new(containers)?;
     containers.describe(&mut run.record, &config.info);
     run.serve(&node)?;
     let handle = start(&node, config, containers, checkpoint, cluster, info, program)?;
+    if flags.recovery.stops_tasks() {
+        handle.stop_for_host_shutdown().await;
+    }
     node.readiness().set_starting(false);
     if let Some(keys) = signing_keys {
         libactor::task::spawn_local(keys.follow(access, handle.clone(), node.clock().clone()));
@@ -282,16 +291,31 @@ async fn serve(
 async fn await_executors(
     flags: &AgentFlags,
     checkpoint: &OpenCheckpoint,
-    moved_from: Option<&Path>,
+    claim: &identity::Claim,
     containers: &mut ProcessConfig,
     node: &Node,
     origin: &AddressOrigin,
 ) -> Result<bool> {
     let Some(executors) = PreviousExecutors::find(&flags.recovery, checkpoint) else { return Ok(false) };
-    executors.check_work_dir(moved_from)?;
+    executors.check_work_dir(claim.moved_from.as_deref())?;
     executors.keep_settings(containers);
-    executors.listen(node, origin).await?;
+    // One custom executor must not cost the other tasks their grace periods.
+    let awaits_address = origin.is_guess() && !flags.recovery.stops_tasks();
+    executors.listen(node, awaits_address).await?;
     Ok(true)
+}
+
+/// Starts to detect the leader among the configured masters, and among those that the agent remembers.
+fn detect_masters(
+    node: &Node,
+    flags: &AgentFlags,
+    source: MasterSource,
+    masters: Vec<Address>,
+    work_dir: &Path,
+) -> Result<libprocess::detect::DetectedMasters> {
+    let memory = known_masters::retain(work_dir, &source.presumed(), !flags.logins.insecure);
+    let accepts_mesos = flags.security.accepts_mesos(flags.logins.insecure);
+    Ok(libprocess::detect::start(node, source, masters, accepts_mesos, memory)?)
 }
 
 /// Informs the isolators of the ports that the agent offers, and of those that it and its masters need.

@@ -1,6 +1,7 @@
 //! Recovery of an agent after a restart: its checkpoint, its port, and the settings.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -15,7 +16,6 @@ use libactor::Node;
 use libactor::security::is_remote;
 use protocol::wire::common::VersionInfo;
 
-use super::address::AddressOrigin;
 use super::containers::LauncherName;
 use crate::flags::parsers::duration;
 use crate::node::listen::{ListenConfig, ListenError};
@@ -29,7 +29,8 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 #[command(rename_all = "snake_case", next_help_heading = "Recovery")]
 pub struct RecoveryFlags {
     /// How to treat executors left by the previous agent process. 'reconnect' keeps them running. 'cleanup' kills
-    /// them, unregisters the agent and exits, so the next start registers a new agent.
+    /// them, unregisters the agent and exits, so the next start registers a new agent. 'stop' stops their tasks with
+    /// their grace periods and exits, as for a shutdown of the host.
     #[arg(long, value_name = "NAME", default_value = "reconnect")]
     recover: RecoverAction,
     /// Exit if the checkpoint is damaged; with --no-strict, set the unreadable part aside and continue.
@@ -52,6 +53,7 @@ pub struct RecoveryFlags {
 enum RecoverAction {
     Reconnect,
     Cleanup,
+    Stop,
 }
 
 /// The values of `--reconfiguration_policy`.
@@ -67,8 +69,13 @@ impl RecoveryFlags {
     pub(super) fn max_delay(&self, has_executors: bool) -> Option<Duration> {
         match self.recover {
             RecoverAction::Reconnect => has_executors.then_some(self.recovery_timeout / 4),
-            RecoverAction::Cleanup => Some(Duration::ZERO),
+            RecoverAction::Cleanup | RecoverAction::Stop => Some(Duration::ZERO),
         }
+    }
+
+    /// Returns whether the agent only starts in order to stop the tasks of its previous process.
+    pub(super) fn stops_tasks(&self) -> bool {
+        self.recover == RecoverAction::Stop
     }
 
     /// Opens the checkpoint in the work directory, or creates it.
@@ -87,7 +94,7 @@ impl RecoveryFlags {
         config.recovery_timeout = self.recovery_timeout;
         config.executor_reregistration_timeout = self.executor_reregistration_timeout;
         config.recover = match self.recover {
-            RecoverAction::Reconnect => RecoveryMode::Reconnect,
+            RecoverAction::Reconnect | RecoverAction::Stop => RecoveryMode::Reconnect,
             RecoverAction::Cleanup => RecoveryMode::Cleanup,
         };
         config.reconfiguration_policy = match self.reconfiguration_policy {
@@ -116,7 +123,7 @@ impl<'a> PreviousExecutors<'a> {
         });
         let executors: Vec<_> = executors.collect();
         let rebooted = !agent.boot_id.is_empty() && agent.boot_id != boot_id();
-        let reconnects = flags.recover == RecoverAction::Reconnect;
+        let reconnects = flags.recover != RecoverAction::Cleanup;
         (reconnects && !rebooted && !executors.is_empty()).then_some(Self { agent, executors })
     }
 
@@ -154,17 +161,34 @@ impl<'a> PreviousExecutors<'a> {
             (recorded.isolation != current.isolation).then(|| recorded.isolation.clone());
     }
 
+    /// Returns the address of the previous agent process, if the host has lost it.
+    pub(super) fn lost_address(&self) -> Option<IpAddr> {
+        let addresses: BTreeSet<_> =
+            self.executors.iter().map(|executor| executor.agent_address.ip()).collect();
+        addresses.into_iter().find(|ip| is_remote(*ip))
+    }
+
     /// Also listens at the addresses at which the executors expect the agent.
     ///
     /// # Errors
-    /// Another process uses such an address. Or the host lacks one and has no route to the masters, so it may return.
-    pub(super) async fn listen(&self, node: &Node, origin: &AddressOrigin) -> Result<()> {
+    /// Another process uses such an address. Or custom executors need one that the host lacks, and the agent
+    /// `awaits_address`. Built-in executors need no address: the agent connects to their Unix sockets.
+    pub(super) async fn listen(&self, node: &Node, awaits_address: bool) -> Result<()> {
+        let has_custom =
+            self.executors.iter().any(|executor| !executor.command_executor && !executor.info.is_default());
         let addresses = self.executors.iter().map(|executor| executor.agent_address);
         for address in addresses.collect::<BTreeSet<_>>() {
+            let is_lost = is_remote(address.ip());
+            if is_lost && has_custom && awaits_address {
+                bail!(
+                    "custom executors expect this agent at {address}, but this host lacks that address. Restore the network \
+                     and start again, or start once with --recover=cleanup, which kills all tasks"
+                );
+            }
             if address == node.address() {
                 continue;
             }
-            if is_remote(address.ip()) && !matches!(origin, AddressOrigin::Guess(_)) {
+            if is_lost {
                 tracing::warn!(
                     %address,
                     "this host has lost the previous address: built-in executors continue, but custom ones cannot reconnect"

@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 use super::logins::LoginFlags;
+use crate::agent::known_masters::with_remembered;
 use crate::flags::FlagValues;
 use crate::process::log_store::{LogDirectory, STORE};
 use crate::program::Program;
@@ -160,11 +161,17 @@ impl RunRecord {
         let task_port = self.task_ports.first().and_then(|span| span.last.try_into().ok());
         std::thread::scope(|scope| {
             let own = std::thread::Builder::new()
-                .spawn_scoped(scope, || probe_own_containers(work_dir, &self.masters))?;
+                .spawn_scoped(scope, || probe_own_containers(work_dir, &self.known_masters(work_dir)))?;
             report.blocked_traffic = probe_peers(&network_folder(work_dir), task_port)?;
             report.blocked_traffic.extend(own.join().expect("a probe must not panic")?);
             Ok(())
         })
+    }
+
+    /// Returns the masters in the flags, and those that an agent has learned of since.
+    pub fn known_masters(&self, work_dir: &Path) -> Vec<String> {
+        let configured = self.masters.iter().filter_map(|master| master.parse().ok()).collect();
+        with_remembered(work_dir, configured).iter().map(ToString::to_string).collect()
     }
 
     /// Returns the flags and the last crash report.

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::process::ExitCode;
 use std::str::FromStr;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use api::masters::{MemberId, MemberRole};
 use clap::Args;
 use cli::connection::MasterList;
@@ -17,6 +17,7 @@ use libactor::login::{Fingerprint, Token};
 use super::service::{HostService, RESET_GUIDE};
 use super::{HostFlags, addresses_of_masters, members, systemd, verify_authority};
 use crate::config::DaemonKind;
+use crate::master::founding;
 use crate::program::Program;
 
 /// Maximum size of the line on standard input, in bytes.
@@ -112,10 +113,22 @@ impl JoinHostFlags {
         let mut master = HostService::load(DaemonKind::Master, program)?;
         let mut agent = HostService::load(DaemonKind::Agent, program)?;
         let contact = invitation.find_master()?;
-        for service in [&master, &agent] {
-            if service.authority()?.is_some_and(|own| verify_authority(contact, &own).is_err()) {
-                return Err(service.in_another_cluster());
+        let is_foreign = |service: &HostService<'_>| -> Result<bool> {
+            Ok(service.authority()?.is_some_and(|own| verify_authority(contact, &own).is_err()))
+        };
+        if is_foreign(&master)? {
+            return Err(master.in_another_cluster());
+        }
+        if is_foreign(&agent)? {
+            // After the loss of all keys, the agent trusts the old authority until a majority of the masters have joined.
+            if self.as_master.is_none() || !founding::has_registry(master.work_dir()) {
+                return Err(agent.in_another_cluster());
             }
+            ensure!(
+                !self.host.agent,
+                "the agent of this host trusts another certificate authority; if the cluster has a new one, add --no-agent, \
+                 and see docs/recovery.md"
+            );
         }
         if let Some(id) = self.as_master {
             self.host.set_master_address(&mut master, &contact.to_string())?;
@@ -143,6 +156,12 @@ impl JoinHostFlags {
 
         let client = self.host.connect(invitation.masters.clone());
         let address = master.public_address().to_string();
+        // After 'meseta masters replace', the leader is adding this master already, and rejects any other change.
+        let is_changing =
+            || client.status().map(|status| status.leader().is_some_and(|one| one.change.is_some()));
+        client
+            .poll(timeout, is_changing, |result| matches!(result, Ok(true)))
+            .context("cannot list the masters")?;
         let known = members(&client)?.into_iter().find(|member| member.id == id && member.address == address);
         if known.is_none_or(|member| member.role == MemberRole::Learner) {
             let report = |progress: &str| print_progress("join", progress);
@@ -164,8 +183,6 @@ impl JoinHostFlags {
         if masters.len() == 2 {
             print("Add a third master soon: a cluster of two stops when either of them fails.\n");
         }
-        print("On the other hosts, list all masters in /etc/meseta/agent.toml:\n");
-        print(&format!("  master = {}\n", toml::Value::from(masters)));
         Ok(())
     }
 }

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use agent::containerizer::{ProcessConfig, has_running_containers};
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use cli::output::{print, print_progress};
@@ -68,8 +69,12 @@ impl LeaveFlags {
             let cleanup = systemd::run_program(&["agent", "--recover=cleanup", "--no-strict"], self.timeout);
             cleanup.context("cannot remove the containers of the agent")?;
             print("The agent has left its cluster\n");
+        } else {
+            ensure_no_tasks(&agent)?;
+            agent.disable()?;
+            // The agent may have had its certificate in memory, and have started a task meanwhile.
+            ensure_no_tasks(&agent)?;
         }
-        agent.disable()?;
         host_network::remove_from_host(agent.work_dir())
             .context("cannot remove the networks of the agent")?;
         remove_cgroups(agent.flag("cgroups_root"))?;
@@ -128,6 +133,19 @@ impl MasterRemoval {
         print(&format!("The cluster has {}\n", self.change));
         Ok(())
     }
+}
+
+fn ensure_no_tasks(agent: &HostService<'_>) -> Result<()> {
+    let runtime_dir = match agent.flag("runtime_dir") {
+        "" => ProcessConfig::new(agent.work_dir())?.runtime_dir,
+        path => path.into(),
+    };
+    ensure!(
+        !has_running_containers(&runtime_dir),
+        "tasks are running, and the agent cannot stop them without its certificate; reboot this host, and then repeat \
+         this command"
+    );
+    Ok(())
 }
 
 /// Checks that no disk of the agent has a persistent volume.

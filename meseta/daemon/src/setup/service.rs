@@ -233,10 +233,7 @@ impl<'a> HostService<'a> {
     /// # Errors
     /// `systemctl` fails.
     pub fn disable(&self) -> Result<()> {
-        if self.unit().exists()? {
-            self.unit().control(&["disable", "--now"])?;
-        }
-        Ok(())
+        self.unit().disable()
     }
 
     /// Removes the configuration file, and a token that a failed command has left.
@@ -271,7 +268,11 @@ impl<'a> HostService<'a> {
     }
 
     fn restore(&self, was_running: bool) -> Result<()> {
-        self.unit().control(if was_running { &["stop"] } else { &["disable", "--now"] })?;
+        if was_running {
+            self.unit().control(&["stop"])?;
+        } else {
+            self.disable()?;
+        }
         let path = config_file(self.kind);
         match &self.original {
             Some(text) => write_config(&path, text)?,

@@ -18,6 +18,8 @@ use crate::config::DaemonKind;
 const PACKAGED_PROGRAM: &str = "/usr/bin/meseta";
 /// Path of the program on hosts without a package.
 const LOCAL_PROGRAM: &str = "/usr/local/bin/meseta";
+/// The unit that stops the tasks at a shutdown of the host. The agent's unit starts it.
+const TASKS_UNIT: &str = "meseta-tasks.service";
 
 /// Checks that this process can set up services, and lets all users read the files that it creates.
 ///
@@ -54,7 +56,7 @@ impl ServiceUnit {
 
     /// Returns whether a package, the operator or [`Self::install`] has provided the unit.
     pub fn exists(self) -> Result<bool> {
-        Ok(self.control(&["show", "--value", "--property=LoadState"])? != "not-found")
+        unit_exists(&self.name())
     }
 
     /// Returns whether the daemon has exited without an error.
@@ -75,23 +77,45 @@ impl ServiceUnit {
         systemctl(&[arguments, &[&self.name()]].concat())
     }
 
+    /// Stops the daemon, and keeps it from starting at boot. Tasks continue.
+    pub fn disable(self) -> Result<()> {
+        if self.exists()? {
+            self.control(&["disable", "--now"])?;
+        }
+        if self.0 == DaemonKind::Agent && unit_exists(TASKS_UNIT)? {
+            systemctl(&["stop", TASKS_UNIT])?;
+        }
+        Ok(())
+    }
+
     /// Writes the unit, unless a package or the operator has provided one.
     pub fn install(self) -> Result<()> {
         if self.exists()? {
             return Ok(());
         }
+        let program = install_program().with_context(|| format!("cannot install {LOCAL_PROGRAM}"))?;
+        let write = |name: &str, packaged: &str| -> Result<()> {
+            let path = PathBuf::from("/etc/systemd/system").join(name);
+            linux::durable::replace(&path, packaged.replace(PACKAGED_PROGRAM, program).as_bytes())
+                .with_context(|| format!("cannot write {}", path.display()))?;
+            print(&format!("Wrote {}\n", path.display()));
+            Ok(())
+        };
         let packaged = match self.0 {
             DaemonKind::Master => include_str!("../../../../packaging/systemd/meseta-master.service"),
-            DaemonKind::Agent => include_str!("../../../../packaging/systemd/meseta-agent.service"),
+            DaemonKind::Agent => {
+                write(TASKS_UNIT, include_str!("../../../../packaging/systemd/meseta-tasks.service"))?;
+                include_str!("../../../../packaging/systemd/meseta-agent.service")
+            }
         };
-        let program = install_program().with_context(|| format!("cannot install {LOCAL_PROGRAM}"))?;
-        let path = PathBuf::from("/etc/systemd/system").join(self.name());
-        linux::durable::replace(&path, packaged.replace(PACKAGED_PROGRAM, program).as_bytes())
-            .with_context(|| format!("cannot write {}", path.display()))?;
-        print(&format!("Wrote {}\n", path.display()));
+        write(&self.name(), packaged)?;
         systemctl(&["daemon-reload"])?;
         Ok(())
     }
+}
+
+fn unit_exists(name: &str) -> Result<bool> {
+    Ok(systemctl(&["show", "--value", "--property=LoadState", name])? != "not-found")
 }
 
 /// Returns the program for a unit. A program outside the system's directories is copied, because its owner could replace

@@ -16,6 +16,7 @@ const VGA: &str = "0x0300";
 const ACCELERATOR: &str = "0x12";
 
 /// Starts of the device IDs of the Instinct MI50 to MI250, which have the class of integrated GPUs. Source: `amdgpu_drv.c`.
+/// The Radeon VII and the Radeon Pro VII have such IDs too, but the class [`VGA`].
 const INSTINCT_DEVICES: [&str; 3] = ["0x66a", "0x738", "0x740"];
 
 /// The signs of GPUs on a host. Cards of other drivers, such as `nouveau` and `vfio-pci`, do not count.
@@ -50,7 +51,8 @@ impl HostCards {
                     cards.idle_nvidia = cards.idle_nvidia.or(idle);
                 }
                 AMD if class.starts_with(ACCELERATOR)
-                    || INSTINCT_DEVICES.iter().any(|id| read("device").starts_with(id)) =>
+                    || (!class.starts_with(VGA)
+                        && INSTINCT_DEVICES.iter().any(|id| read("device").starts_with(id))) =>
                 {
                     // The kernel creates the link to a driver before that has initialized the card.
                     let nodes = files::names(&directory.join("drm")).unwrap_or_default();

@@ -43,10 +43,7 @@ pub fn apply(client: &Client, agent: &KnownAgent, change: AgentChange) -> anyhow
         if !agent.deactivated
             && let Some(problem) = &agent.health_problem
         {
-            bail!(
-                "agent {agent} gets tasks again when its health program succeeds: {}",
-                single_line(problem)
-            );
+            bail!("agent {agent} gets tasks again when this problem is solved: {}", single_line(problem));
         }
         if !agent.deactivated && agent.quarantine.is_some() {
             return Ok(format!("agent {agent} is no longer in quarantine"));
