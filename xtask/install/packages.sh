@@ -45,7 +45,7 @@ system)
     programs qemu-x86_64:qemu-user
     ;;
 servers)
-    programs debootstrap dpkg-shlibdeps:dpkg-dev mkfs.ext4:e2fsprogs qemu-system-x86_64:qemu-system-x86 qemu-img:qemu-utils
+    programs debootstrap strip:binutils dpkg-shlibdeps:dpkg-dev mkfs.ext4:e2fsprogs qemu-system-x86_64:qemu-system-x86 qemu-img:qemu-utils
     ;;
 chaos)
     programs nft:nftables chattr:e2fsprogs

@@ -7,7 +7,9 @@ directory=$2
 
 # /proc is still that of the caller.
 read -r pid _ </proc/self/stat
-nsenter --net=/proc/1/ns/net ip link add "$3" up master switch type veth peer name eth0 netns "/proc/$pid/ns/net"
+# With a new hardware address at each boot, the neighbors could not reach the server until their caches expire.
+card=$(printf 52:54:00:00:00:%02d "${4##*.}")
+nsenter --net=/proc/1/ns/net ip link add "$3" up master switch type veth peer name eth0 address "$card" netns "/proc/$pid/ns/net"
 
 mkdir -p "$directory"/{changes,work,root,data}
 mount -t overlay -o "lowerdir=$system,upperdir=$directory/changes,workdir=$directory/work" root "$directory/root"

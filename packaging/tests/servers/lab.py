@@ -5,6 +5,7 @@ A `LightServer` runs in namespaces of this kernel, and boots in seconds. A `Virt
 
 import base64
 import functools
+import http.server
 import json
 import os
 import re
@@ -86,6 +87,37 @@ def installed_disk():
     return disk
 
 
+@functools.cache
+def web_server():
+    """Starts a web server for the files in WORK, and returns its URL."""
+
+    class Handler(http.server.SimpleHTTPRequestHandler):
+        def log_request(self, *_):
+            pass
+
+    server = http.server.ThreadingHTTPServer(("10.0.0.254", 0), functools.partial(Handler, directory=WORK))
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    return f"http://10.0.0.254:{server.server_port}"
+
+
+@functools.cache
+def next_release():
+    """Returns a package with the same program, but a higher version and other comments in its configuration files."""
+    host("bash", "-ec", f"""
+        cd {WORK}
+        dpkg-deb --raw-extract {PACKAGE} next
+        sed -i 's/^Version: .*/Version: 0.3.0/' next/DEBIAN/control
+        find next -name '*.toml' -exec sed -i '$a # A new comment.' {{}} +
+        dpkg-deb -Znone --build next meseta_0.3.0_amd64.deb
+    """)
+    return WORK / "meseta_0.3.0_amd64.deb"
+
+
+def url_of(path):
+    """Returns the URL at which servers can download a file in WORK."""
+    return f"{web_server()}/{path.relative_to(WORK)}"
+
+
 class Server:
     """The part that both kinds of servers have. Server N is called hostN, and has the address 10.0.0.N."""
 
@@ -112,6 +144,15 @@ class Server:
     def read(self, path):
         """Returns the bytes of a small file."""
         return base64.b64decode(self.run(f"base64 {path}"))
+
+    def copy_program(self, path):
+        """Copies a program of this host to the same path, without its symbols."""
+        stripped = self.directory / "program"
+        host("strip", "-o", stripped, path)
+        self.run(f"curl --silent --show-error --fail --create-dirs --output '{path}' {url_of(stripped)}; chmod +x '{path}'")
+
+    def download_next_release(self):
+        self.run(f"curl --silent --show-error --fail --remote-name {url_of(next_release())}")
 
     def boot_id(self):
         return self.run("cat /proc/sys/kernel/random/boot_id")

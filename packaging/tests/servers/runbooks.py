@@ -9,7 +9,7 @@ TOKEN = re.compile(r"\b[a-z0-9]{8}\.[a-z0-9]{32}\.[a-z0-9]{32}\b")
 
 
 def blocks(page, heading):
-    """Returns the blocks of shell between a heading of a page and the next heading."""
+    """Returns the blocks of shell between a heading of a page and the next heading, without their output."""
     parts = re.split(r"^ *```", (DOCS / page).read_text(), flags=re.MULTILINE)
     found = []
     is_in_section = False
@@ -19,6 +19,8 @@ def blocks(page, heading):
             is_in_section = headings[-1] == heading
         if is_in_section and block.startswith("sh\n"):
             found.append(block.removeprefix("sh\n"))
+        elif is_in_section and block.startswith("console\n"):
+            found.append("".join(re.findall(r"^\$ (.*\n)", block, flags=re.MULTILINE)))
     assert found, f"{page} has no commands under '{heading}'"
     return found
 
@@ -48,6 +50,11 @@ class Operator:
         """Runs the first block of a section as a whole, on each of these servers."""
         for server in servers:
             server.run(blocks(page, heading)[0])
+
+    def back_up(self, server):
+        """Writes prod.key and prod.backup."""
+        for heading in "1. Save the key", "Write a backup now", "Check a backup":
+            self.follow("backups.md", heading, server)
 
     def set_up(self, first, *others):
         """Sets up a cluster with one master."""

@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 
 from lab import ServerTest, eventually
-from runbooks import Operator
+from runbooks import TOKEN, Operator
 from workloads import await_database, await_masters, await_task, await_web, cluster_id, start_database, start_web
 
 # Everything of a host that Meseta might leave behind.
@@ -36,6 +36,28 @@ class Routine(ServerTest):
         self.assertNotIn(second.name, first.run("meseta agents"))
         operator.follow("install.md", "Add more hosts", second)
         await_web(first, second)
+
+    def test_host_without_a_certificate_does_not_leave_under_running_tasks(self):
+        first, second = self.start(1, 2)
+        operator = Operator()
+        operator.set_up(first, second)
+        start_database(first, second)
+        second.run("systemctl stop meseta-agent; rm -r /var/lib/meseta/agent/security")
+        self.assertIn("tasks are running", second.fail("meseta leave --force"))
+        await_database(second, "start")
+        second.await_boot(second.begin_reboot("systemctl reboot"))
+        second.run("meseta leave --force")
+
+    def test_drained_host_stops_its_database_cleanly_and_returns(self):
+        first, second = self.start(1, 2)
+        operator = Operator()
+        operator.set_up(first, second)
+        start_database(first, second)
+        drain, reactivate = operator.commands("agents.md", "Drain a host", block_count=2)
+        first.run(drain.replace("node7", second.name))
+        await_database(second, "start end")
+        first.run(reactivate.replace("node7", second.name))
+        await_database(second, "start end start")
 
     def test_master_leaves_its_cluster_but_the_last_one_needs_force(self):
         first, second, third = self.start(1, 2, 3)
@@ -82,12 +104,7 @@ class Routine(ServerTest):
         operator.set_up(first, second)
         start_database(first, second)
         for server in first, second:
-            server.run("""
-                dpkg-deb --raw-extract meseta.deb next
-                sed -i 's/^Version: .*/Version: 0.3.0/' next/DEBIAN/control
-                find next -name '*.toml' -exec sed -i '$a # A new comment.' {} +
-                dpkg-deb -Znone --build next meseta_0.3.0_amd64.deb
-            """)
+            server.download_next_release()
             settings = server.run("cat /etc/meseta/*")
             agent = server.run("systemctl show --value --property=MainPID meseta-agent")
             operator.follow("upgrades.md", "Upgrade host by host", server)
@@ -100,8 +117,30 @@ class Routine(ServerTest):
         [server] = self.start(1)
         server.run("""mkdir /srv/backups; echo 'backup_dir = "/srv/backups"' >>/etc/meseta/master.toml""")
         Operator().set_up(server)
-        server.run("meseta backup key prod.key; meseta backup --file=prod.backup")
+        Operator().back_up(server)
         self.assertIn("verified", server.run("meseta backup inspect /srv/backups --key=prod.key"))
+
+    def test_reboot_stops_the_database_cleanly_although_the_agent_is_stopped(self):
+        [server] = self.start(1)
+        Operator().set_up(server)
+        start_database(server, server)
+        server.run("systemctl stop meseta-tasks")
+        eventually(lambda: server.run("systemctl is-active meseta-tasks"))
+        server.run("systemctl stop meseta-agent")
+        await_database(server, "start")
+        server.await_boot(server.begin_reboot("systemctl reboot"))
+        await_database(server, "start end start")
+
+    def test_agent_keeps_its_tasks_if_it_restarts_without_an_address_and_then_with_a_new_one(self):
+        first, second = self.start(1, 2)
+        Operator().set_up(first, second)
+        start_database(first, second)
+        second.run("ip -4 address flush dev eth0; systemctl restart meseta-agent")
+        run = second.run("systemctl show --value --property=InvocationID meseta-agent")
+        eventually(lambda: second.run(f"journalctl _SYSTEMD_INVOCATION_ID={run} | grep 'listening on'"))
+        second.run("ip address add 10.0.0.77/24 dev eth0; systemctl restart meseta-agent")
+        await_task(first, second)
+        await_database(second, "start")
 
 
 class Disasters(ServerTest):
@@ -143,6 +182,15 @@ class Disasters(ServerTest):
         self.assertEqual(cluster_id(self.first), cluster)
         self.assert_healthy()
 
+    def test_worker_finds_the_other_masters_while_the_first_one_is_down(self):
+        eventually(lambda: self.worker.run(f"grep {self.third.address} /var/lib/meseta/agent/masters.json"))
+        self.first.cut_power()
+        self.worker.run("systemctl restart meseta-agent")
+        await_task(self.second, self.worker)
+        self.assertIn(f"cannot reach the master {self.first.address}", self.worker.run("meseta doctor --host"))
+        token = self.second.run("meseta token create --principal=monitor --role=viewer 2>/dev/null")
+        self.assertIn(self.worker.name, self.worker.run(f"sudo --user=alice MESETA_TOKEN={token} meseta agents"))
+
     def test_newly_installed_host_replaces_the_first_master(self):
         self.first = self.replace(self.first)
         self.recover("masters.md", "Replace a failed disk", self.second, self.second, self.first)
@@ -163,8 +211,19 @@ class Disasters(ServerTest):
         self.recover("recovery.md", "Bring back the other masters", self.first, *others)
         self.assert_healthy()
 
+    def test_old_master_that_returns_after_a_recovery_exits_until_it_is_repaired(self):
+        for server in self.second, self.third:
+            server.cut_power()
+        self.recover("recovery.md", "Recover from a surviving master", *[self.first] * 4, self.after_report())
+        for server in self.second, self.third:
+            server.power_on()
+            eventually(lambda: server.run("journalctl --unit=meseta-master | grep 'recovered without this master'"))
+        for server in self.second, self.third:
+            self.recover("masters.md", "Repair a damaged work directory", self.first, *[server] * 3)
+        self.assert_healthy()
+
     def save_backup(self):
-        self.first.run("meseta backup key prod.key; meseta backup --file=prod.backup")
+        self.operator.back_up(self.first)
         return {name: self.first.read(name) for name in ("prod.key", "prod.backup")}
 
     def lose_all_masters(self, saved_files):
@@ -191,3 +250,77 @@ class Disasters(ServerTest):
         self.lose_all_masters({"db.toml": self.first.read("db.toml")})
         self.recover("recovery.md", "Start new masters without a backup", self.first, self.first, self.worker, self.first, self.first)
         self.assert_healthy(masters=1)
+
+    def test_cluster_is_recovered_at_another_address(self):
+        backup = self.save_backup()
+        for server in self.first, self.second, self.third:
+            server.cut_power()
+        [self.first] = self.start(11)
+        for name, content in backup.items():
+            self.first.write(name, content)
+        self.recover("recovery.md", "Move the masters to other addresses", *[self.first] * 3, self.worker, self.after_report())
+        self.assert_healthy(masters=1)
+
+    def lose_keys(self, *servers):
+        """Deletes the keys of masters, also from their memory."""
+        for server in servers:
+            server.run("systemctl stop meseta-master; rm -r /var/lib/meseta/master/security")
+        for server in servers:
+            server.run("systemctl start meseta-master")
+
+    def test_lost_keys_are_copied_from_another_master(self):
+        self.lose_keys(self.second)
+        self.recover("recovery.md", "Copy the keys from another master", self.first, self.second)
+        self.assert_healthy()
+
+    def test_lost_keys_are_restored_from_a_backup(self):
+        masters = [self.first, self.second, self.third]
+        for name, content in self.save_backup().items():
+            for server in masters:
+                server.write(name, content)
+        self.lose_keys(*masters)
+        self.recover("recovery.md", "Restore only the keys", masters, masters, masters)
+        self.assert_healthy()
+
+    def test_lost_keys_are_replaced_by_a_new_authority(self):
+        self.lose_keys(self.first, self.second, self.third)
+        commands = self.operator.commands("recovery.md", "Create a new certificate authority")
+        allow, show_tokens, join, trust, forbid = commands
+        self.first.run(allow)
+        master_token, agent_token = TOKEN.findall(eventually(lambda: self.first.run(show_tokens)))
+        for number, server in (2, self.second), (3, self.third):
+            server.run(join.replace("=ID", f"={number}").replace("MASTER_TOKEN", master_token))
+        for server in self.servers:
+            server.run(trust.replace("AGENT_TOKEN", agent_token))
+        self.first.run(forbid)
+        self.assertNotIn("new_authority", self.first.run("cat /etc/meseta/master.toml"))
+        self.assert_healthy()
+
+
+class Administration(ServerTest):
+    def test_masters_are_moved_and_removed(self):
+        first, second, third, fourth = self.start(1, 2, 3, 4)
+        operator = Operator()
+        operator.set_up_three_masters(first, second, third)
+        start_database(first, first)
+        operator.follow("masters.md", "Move the leadership before maintenance", first)
+        eventually(lambda: third.address in first.run("meseta masters | grep -w leader"))
+
+        operator.follow("masters.md", "Move a master to another host", first, fourth, third)
+        await_masters(fourth, 3)
+        self.assertNotIn(third.address, fourth.run("meseta masters"))
+        second.cut_power()
+        await_task(fourth, fourth)
+        operator.follow("masters.md", "Remove or replace a master", fourth)
+        await_masters(fourth, 2)
+        await_database(first, "start")
+
+    def test_changed_settings_take_effect_and_stop_no_task(self):
+        [server] = self.start(1)
+        operator = Operator()
+        operator.set_up(server)
+        start_database(server, server)
+        server.run("""echo 'resources = "cpus:777"' >>/etc/meseta/agent.toml""")
+        operator.follow("install.md", "Change the settings", server, server)
+        server.run("timeout 300 meseta run --cpus=700 true")
+        await_database(server, "start")

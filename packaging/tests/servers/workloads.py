@@ -1,6 +1,11 @@
 """Jobs that show whether a cluster has lost anything."""
 
-from lab import eventually
+import functools
+import hashlib
+import json
+import shutil
+
+from lab import SYSTEM, WORK, eventually, host, url_of
 
 # Its log shows each start and each clean end. A clean end takes longer than systemd would wait by itself for a stray process.
 DATABASE = """
@@ -28,6 +33,21 @@ command = "echo hello > index.html; exec busybox httpd -f -p 80"
 """
 
 
+@functools.cache
+def busybox_image():
+    """Returns the URL of an archive with the image `box:1`, which contains only /busybox."""
+    directory = WORK / "image"
+    directory.mkdir()
+    shutil.copy(SYSTEM / "root/bin/busybox", directory)
+    host("tar", "--create", "--file", directory / "layer.tar", "--directory", directory, "busybox")
+    layer = "sha256:" + hashlib.sha256((directory / "layer.tar").read_bytes()).hexdigest()
+    config = {"architecture": "amd64", "os": "linux", "config": {}, "rootfs": {"type": "layers", "diff_ids": [layer]}}
+    (directory / "config.json").write_text(json.dumps(config))
+    (directory / "manifest.json").write_text(json.dumps([{"Config": "config.json", "RepoTags": ["box:1"], "Layers": ["layer.tar"]}]))
+    host("tar", "--create", "--file", WORK / "box.tar", "--directory", directory, "manifest.json", "config.json", "layer.tar")
+    return url_of(WORK / "box.tar")
+
+
 def start_database(master, server):
     """Starts a service with a volume on a server."""
     master.write("db.toml", DATABASE.format(host=server.name).encode())
@@ -51,9 +71,9 @@ def start_web(master, server):
     master.run("meseta submit web.toml --wait")
 
 
-def await_web(client, server):
+def await_web(client, server, port=10080):
     """Waits until the service answers a client at the address of a server."""
-    eventually(lambda: client.run(f"curl --silent --show-error --max-time 2 {server.address}:10080") == "hello")
+    eventually(lambda: client.run(f"curl --silent --show-error --max-time 2 {server.address}:{port}") == "hello")
 
 
 def cluster_id(server):
@@ -73,4 +93,6 @@ def await_masters(server, count):
 def await_task(master, server):
     """Waits until a server runs a new task."""
     command = f"meseta run --quiet --cpus=0.1 --constraint='hostname == {server.name}' hostname"
-    assert master.run(f"timeout 300 {command}") == server.name
+    # If a launch is lost, the command says so on standard error, and the task runs again.
+    output = master.run(f"timeout 300 {command} 2>notices || {{ cat notices; false; }}")
+    assert output == server.name, output
