@@ -235,7 +235,7 @@ impl Admission<'_> {
                 && self.tables.is_active(other)
                 && is_grouped(self.tables.current(other))
         };
-        match self.catalog.services_after(None).find(|other| has_label(other)) {
+        match self.catalog.services_in(&name.team(), "").find(|other| has_label(other)) {
             Some(other) => Err(Refusal::Conflict(format!(
                 "the DNS name '{label}' belongs to the service '{other}'; choose another name for the job"
             ))),

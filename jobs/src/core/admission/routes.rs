@@ -142,9 +142,10 @@ impl Admission<'_> {
     fn with_team_services<'s>(&'s self, versions: &'s [JobVersion]) -> impl Iterator<Item = &'s JobVersion> {
         let team = versions[0].spec.name.team();
         let replaced: BTreeSet<&JobId> = versions.iter().map(|version| &version.spec.name).collect();
-        let others = self.catalog.services_after(None).filter(move |name| {
-            name.team() == team && self.tables.is_active(name) && !replaced.contains(name)
-        });
+        let others = self
+            .catalog
+            .services_in(&team, "")
+            .filter(move |name| self.tables.is_active(name) && !replaced.contains(name));
         versions.iter().chain(others.map(|name| &**self.tables.current(name)))
     }
 

@@ -8,7 +8,7 @@
 //! by free resources, size, next end of a task, lowest tier, and each field that a constraint can name. Nothing is stored.
 //!
 //! # Invariants
-//! - The indexes contain exactly the *usable* agents, which are connected, and not deactivated, draining or excluded.
+//! - The indexes for placement contain exactly the *usable* agents, which are connected, and not deactivated, draining or excluded.
 //! - A booking outlasts the absence of its agent, and counts again when that agent returns.
 //! - The booked parts of a shared GPU add up to at most one device.
 //! - A search by resources returns agents with GPUs last, so that other tasks leave them free.
@@ -215,6 +215,8 @@ pub(super) struct Fleet {
     partitions: [Partition; 2],
     /// The agents by the value of each field that a constraint can name.
     by_field: BTreeMap<String, AgentIndex<String>>,
+    /// All registered agents, by their CPUs, memory and GPUs.
+    by_hardware: AgentIndex<Resources>,
     /// Number of usable agents.
     usable: usize,
     /// The free resources of the usable agents.
@@ -236,6 +238,11 @@ impl Fleet {
 
     pub(super) fn all(&self) -> impl ExactSizeIterator<Item = &Host> {
         self.hosts.values()
+    }
+
+    /// Returns the registered agents in sets that have the same CPUs, memory and GPUs.
+    pub(super) fn by_hardware(&self) -> impl Iterator<Item = impl Iterator<Item = &Host>> {
+        self.by_hardware.0.values().map(|agents| agents.iter().map(|id| self.visit(id)))
     }
 
     pub(super) fn all_usable(&self) -> impl Iterator<Item = &Host> {
@@ -384,7 +391,12 @@ impl Fleet {
     }
 
     fn index_description(&mut self, id: &AgentId, change: IndexChange) {
-        let Some(host) = self.hosts.get(id).filter(|host| host.is_usable) else { return };
+        let Some(host) = self.hosts.get(id) else { return };
+        let hardware = host.info().resources.filtered(|one| ["cpus", "mem", "gpus"].contains(&&*one.name));
+        self.by_hardware.apply(change, hardware, id);
+        if !host.is_usable {
+            return;
+        }
         self.epoch += 1;
         self.usable = if change == IndexChange::Add { self.usable + 1 } else { self.usable - 1 };
         self.partitions[usize::from(host.total_load.gpus > 0)].by_total.apply(change, host.total_load, id);

@@ -61,16 +61,19 @@ impl Sites<'_> {
         let need = Load::of(&sizes(spec).iter().sum());
         let placer = Placer::new(self, version, []);
         let mut smallest: Option<Load> = None;
-        for host in self.fleet.all() {
-            let Some(part) = part_of(host, spec, need) else { continue };
-            let known = smallest.unwrap_or(part);
-            let smaller =
-                Some(Load { cpus: known.cpus.min(part.cpus), mem: known.mem.min(part.mem), ..need });
-            if smaller != smallest
+        let is_suitable = |host: &Host| {
+            part_of(host, spec, need).is_some()
                 && has_gpu_model(host, spec)
                 && placer.check_constraints(host).is_ok()
                 && self.partition_on(spec, host.info()).is_some()
-            {
+        };
+        for mut similar in self.fleet.by_hardware().map(Iterator::peekable) {
+            let part = similar.peek().and_then(|host| part_of(host, spec, Load { disk: 0, ..need }));
+            let Some(part) = part else { continue };
+            let known = smallest.unwrap_or(part);
+            let smaller =
+                Some(Load { cpus: known.cpus.min(part.cpus), mem: known.mem.min(part.mem), ..need });
+            if smaller != smallest && similar.any(is_suitable) {
                 smallest = smaller;
             }
         }
