@@ -11,7 +11,9 @@ pub(crate) const MAX_LISTED_PEERS: u32 = 16;
 pub(crate) const MAX_JOBS: u64 = 100_000;
 /// Maximum number of roles of the framework. Its description stays valid even if each has the longest name.
 pub(crate) const MAX_ROLES: usize = 900;
-/// Maximum number of these roles for one submitter in a team, other than the administrators.
+/// Number of roles after which a pass launches nothing more, because the framework must have all of them at once.
+pub(crate) const MAX_PASS_ROLES: usize = MAX_ROLES / 2;
+/// Maximum number of roles that the framework retains for one submitter in a team, other than the administrators.
 pub(crate) const MAX_OWN_ROLES: usize = 32;
 /// Maximum number of writes and starts of a driver that wait for the node's thread.
 pub(crate) const MAX_CHORES: usize = 16;
@@ -114,13 +116,24 @@ pub(crate) const MAX_CONFLICT_PAUSE: Duration = Duration::from_secs(3);
 pub(crate) const SHARE_LOOKAHEAD: Duration = Duration::from_secs(300);
 /// Number of half-lives without a task after which the record of a share is removed.
 pub(crate) const FORGOTTEN_AFTER_HALF_LIVES: u32 = 16;
-/// Wait after which a job moves ahead of fair share, and ahead of the jobs that have waited one such time less.
+/// Wait after which a job moves ahead of fair share. Each promoted task of its owner adds the same wait again.
 pub(crate) const AGE_STEP: Duration = Duration::from_secs(86_400);
 /// Number of these steps beyond which fair share decides again between old jobs.
-pub(crate) const MAX_AGE_STEPS: u64 = 3;
-/// Number of an owner's waiting jobs above which promotions alternate with fair share.
+pub(crate) const MAX_AGE_STEPS: u32 = 8;
+/// An owner is dominant above one of this many parts of the recent use of all waiting owners.
+pub(crate) const DOMINANT_PART: u128 = 3;
+/// An owner is a newcomer beside those who have used this many times as much.
+pub(crate) const NEWCOMER_PART: u128 = 100;
+/// Number of an owner's waiting jobs above which they are a flood.
 pub(crate) const FLOOD_JOBS: usize = 16;
-/// Time after the end of such an owner's promoted task in which fair share gives its resources to the next job.
+/// Length of a series of large jobs, as a multiple of the time in which their agents were emptied. The agents are about
+/// half idle in that time, so a whole series loses 7 % of their capacity.
+pub(crate) const SERIES_PER_DRAIN: u32 = 6;
+/// Longest time after which a series accepts no further job.
+pub(crate) const MAX_SERIES: Duration = Duration::from_secs(2 * 86_400);
+/// Number of groups of a family that find no room, after which a quick pass skips the others.
+pub(crate) const FAMILY_DEPTH: usize = MAX_OWN_RESERVATIONS;
+/// Time after the end of a promoted task in which fair share can give its resources to the next job.
 pub(crate) const PROMOTION_PAUSE: Duration = Duration::from_secs(10);
 /// Default of `--service_ports`. It ends below the ports of PyTorch, those that agents offer, and the ephemeral ones.
 pub(crate) const TEAM_SERVICE_PORTS: RangeInclusive<u16> = 1024..=29_000;

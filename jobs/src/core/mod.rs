@@ -436,9 +436,10 @@ impl Machine for Jobs {
         }
         self.review_stale();
         self.ensure_framework();
-        self.update_roles();
         self.advance_network();
+        let first_launch = self.held.outputs().len();
         self.run_queue();
+        self.update_roles(first_launch);
         self.held.extend(self.queue.decline_offers().map(Output::Call));
         self.review_stale();
         self.advance_network();

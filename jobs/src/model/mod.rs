@@ -482,7 +482,14 @@ impl ModelCluster {
                 }
             }
             Call::Message { .. } => self.messages.push(call),
-            Call::Request { requests } => self.reserved = requests,
+            Call::Request { requests } => {
+                let mut roles = requests.iter().flat_map(|request| &request.role);
+                assert!(
+                    roles.all(|role| self.framework.roles.contains(role)),
+                    "the master would reject the role"
+                );
+                self.reserved = requests;
+            }
             Call::Accept { offer_ids, operations, .. } => {
                 self.accept(&DirectOffer::from_id(&offer_ids[0]).unwrap(), &operations);
             }

@@ -6,7 +6,7 @@ use protocol::{FrameworkId, Owner, Role, TaskState};
 use scheduler_driver::core::Callback;
 
 use crate::core::alarms::Alarm;
-use crate::core::framework::{RoleUse, Subscription, new_framework_id};
+use crate::core::framework::{RoleNeed, RoleUse, Subscription, new_framework_id};
 use crate::core::store::{FrameworkRecord, JobResult};
 use crate::core::{Jobs, Output};
 use crate::limits::RETRY_INTERVAL;
@@ -160,13 +160,19 @@ impl Jobs {
         if self.queue.queue_len() > 0 {
             self.subscription.repeat_description();
         }
-        self.reconcile_all();
+        self.subscription.continue_reconciliation(&self.tables);
+        self.repair_lost_calls();
     }
 
     /// Asks for the state of all tasks, in case a message was lost.
     pub(super) fn reconcile_all(&mut self) {
-        self.search_thawed_tasks();
         self.subscription.restart_reconciliation(&self.tables);
+        self.repair_lost_calls();
+    }
+
+    /// Repeats the kills, and the questions about agents and tasks.
+    fn repair_lost_calls(&mut self) {
+        self.search_thawed_tasks();
         self.subscription.add_probes(self.volume_view().agent_probes(None));
         let stopping = self.tables.tasks.iter().filter(|(_, task)| task.is_stopping());
         self.stale.extend(stopping.map(|(key, _)| key.job.clone()));
@@ -174,7 +180,7 @@ impl Jobs {
     }
 
     fn role_uses(&self) -> Vec<RoleUse> {
-        let new = |role: &Role, owner| self.subscription.role_use(role, owner, false);
+        let new = |role: &Role, owner| self.subscription.role_use(role, owner, RoleNeed::Storage);
         let mut uses = self.queue.role_uses(&self.subscription);
         for (_, claim) in self.tables.released_volumes() {
             let owner = Owner { submitter: claim.reserver.principal.clone(), ..Owner::default() };
@@ -184,11 +190,17 @@ impl Jobs {
             let team = self.policy.directory.team_of_role(&volume.role);
             uses.insert(new(&volume.role, Owner { team, submitter: None }));
         }
+        for key in self.volumes.disks.deferred_tasks() {
+            let Some(task) = self.tables.tasks.get(key) else { continue };
+            let version = self.tables.version(&key.job, task.version);
+            uses.insert(new(&version.spec.role(), version.owner()));
+        }
         uses.into_iter().filter(|one| self.queue_view().is_permitted(&one.role)).collect()
     }
 
-    /// Sends the description of the framework, if the master lacks the present one.
-    pub(in crate::core) fn update_roles(&mut self) {
+    /// Sends the description of the framework, if the master lacks the present one. It precedes the held outputs from
+    /// `position` on, which may need its roles.
+    pub(in crate::core) fn update_roles(&mut self, position: usize) {
         if !self.subscription.is_connected() {
             return;
         }
@@ -198,7 +210,9 @@ impl Jobs {
             self.held.require_write();
             self.subscription.repeat_description();
         }
-        self.held.extend(self.subscription.next_description().map(Output::Call));
+        if let Some(description) = self.subscription.next_description() {
+            self.held.insert(position, Output::Call(description));
+        }
     }
 
     pub(in crate::core) fn reconcile(&mut self) {
@@ -210,10 +224,8 @@ impl Jobs {
 
     /// Chooses the roles of the framework. Returns whether they have changed.
     fn choose_roles(&mut self) -> bool {
-        let has_changed = self.subscription.choose_roles(self.role_uses());
-        if has_changed {
-            self.queue.request_pass();
-        }
-        has_changed
+        let mut required = self.queue.required_roles().clone();
+        required.retain(|role| self.queue_view().is_permitted(role));
+        self.subscription.choose_roles(&required, self.role_uses())
     }
 }

@@ -120,7 +120,6 @@ impl Jobs {
             self.subscription.reconsider_roles();
             self.rebuild_queue();
         }
-        self.subscription.retry_omitted_roles();
         if self.recovery().hold().is_none() {
             let retention = self.clock.is_trusted().then_some(self.settings.history);
             self.edit_volumes(|volumes| volumes.destroy_released_volumes(retention));
@@ -145,6 +144,9 @@ impl Jobs {
         if !self.queue.postpone_pass(self.clock.now()) {
             self.queue.set_salt(self.random.next_u64());
             run_pass(self);
+            for role in self.queue.required_roles() {
+                self.subscription.want_role(role);
+            }
             let request = self.queue_editor().publish_reservations();
             self.held.extend(request.map(Output::Call));
         }
@@ -158,7 +160,7 @@ impl Jobs {
     /// Replaces the tasks for which a job waits.
     pub(super) fn set_demand(&mut self, name: &JobId, wanted: Option<Wanted>) {
         if let Some(role) = self.queue_editor().replace_demand(name, wanted) {
-            self.subscription.want_role(&role);
+            self.subscription.expect_role(&role);
         }
     }
 

@@ -13,8 +13,8 @@
 //!
 //! # Invariants
 //! - The framework has no user and no principal, because each task names its own.
-//! - The chosen roles include the default role, and are limited by `MAX_ROLES` and `MAX_OWN_ROLES`. Roles that need offers
-//!   are chosen first, and the teams take turns.
+//! - The chosen roles include the default role and those of the last pass. The others are limited by `MAX_ROLES` and
+//!   `MAX_OWN_ROLES`, and the teams take turns.
 //! - A role requests offers only while it competes with other frameworks.
 //! - The description is sent again after a disconnection, because the master may have missed it.
 //! - Reconciliation repeats until each task is confirmed, with at most `TASKS_PER_TURN` tasks in a call.
@@ -31,7 +31,7 @@ use std::time::Duration;
 use protocol::messages::{Call, ReconcileTask};
 use protocol::{Capability, FrameworkId, FrameworkInfo, Role};
 
-pub(super) use roles::RoleUse;
+pub(super) use roles::{RoleNeed, RoleUse};
 
 use super::store::{Attempt, Tables};
 use crate::limits::TASKS_PER_TURN;
@@ -55,11 +55,11 @@ pub(super) struct Subscription {
     roles: BTreeMap<Role, SubscribedRole>,
     /// Whether the roles must be chosen again.
     has_stale_roles: bool,
-    /// Whether a limit has left out a role that jobs use.
-    lacks_roles: bool,
     /// Whether the master may have missed the last description.
     must_describe: bool,
     to_reconcile: Vec<ReconcileTask>,
+    /// Whether `to_reconcile` has the rest of a round through all tasks.
+    is_reconciling_all: bool,
 }
 
 pub(super) fn new_framework_id(random: u64) -> FrameworkId {
@@ -105,6 +105,14 @@ impl Subscription {
     pub(super) fn restart_reconciliation(&mut self, tables: &Tables) {
         self.to_reconcile.clear();
         self.add_tasks(tables.abandoned.values().chain(tables.tasks.values()));
+        self.is_reconciling_all = !self.to_reconcile.is_empty();
+    }
+
+    /// Starts a round through all tasks, unless one is under way. On a large cluster, a round outlasts several sweeps.
+    pub(super) fn continue_reconciliation(&mut self, tables: &Tables) {
+        if !(self.connected && self.is_reconciling_all) {
+            self.restart_reconciliation(tables);
+        }
     }
 
     /// Plans to ask for the states of further tasks.
@@ -148,6 +156,7 @@ impl Subscription {
             self.to_reconcile = open.flat_map(references).collect();
         }
         let remaining = self.to_reconcile.len().saturating_sub(TASKS_PER_TURN);
+        self.is_reconciling_all &= remaining > 0;
         let tasks = self.to_reconcile.split_off(remaining);
         (!tasks.is_empty()).then_some(Call::Reconcile { tasks })
     }

@@ -1,7 +1,7 @@
 //! The roles of the framework, and their requests for offers.
 //!
-//! The framework has the roles of the jobs that wait or run. The master rejects a description as a whole, so a role
-//! that it would not accept is left out, and only the jobs in that role wait.
+//! The master accepts launches and reservations only in the roles of the framework, and limits their number. So the roles
+//! are a cache: the framework always has those that the last pass has used, and as many others as fit. No job waits for a role.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,11 +22,20 @@ pub(in crate::core) struct SubscribedRole {
     is_revived: bool,
 }
 
+/// The reasons to have a role, the most urgent first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::core) enum RoleNeed {
+    /// An operation on a volume or a launch with a network disk is pending.
+    Storage,
+    /// Jobs wait, and may need turns against other frameworks.
+    Waiting,
+    Running,
+}
+
 /// The use of a role by an owner. The lowest ones are subscribed first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::core) struct RoleUse {
-    /// Whether no offer is needed at present.
-    is_idle: bool,
+    need: RoleNeed,
     /// Number of earlier uses by the same team, so that each team gets one role before any gets two.
     turn: usize,
     is_new: bool,
@@ -36,7 +45,7 @@ pub(in crate::core) struct RoleUse {
 
 impl Subscription {
     /// Chooses the roles of the framework. Returns whether they have changed.
-    pub(crate) fn choose_roles(&mut self, mut uses: Vec<RoleUse>) -> bool {
+    pub(crate) fn choose_roles(&mut self, required: &BTreeSet<Role>, mut uses: Vec<RoleUse>) -> bool {
         let mut turns: BTreeMap<TeamName, usize> = BTreeMap::new();
         for one in &mut uses {
             let turn = turns.entry(one.owner.team.clone()).or_default();
@@ -44,7 +53,8 @@ impl Subscription {
             *turn += 1;
         }
         uses.sort();
-        let mut chosen = BTreeSet::from([Role::default()]);
+        let mut chosen = required.clone();
+        chosen.insert(Role::default());
         let mut counts: BTreeMap<&Owner, usize> = BTreeMap::new();
         for RoleUse { role, owner, .. } in &uses {
             let count = counts.entry(owner).or_default();
@@ -54,7 +64,6 @@ impl Subscription {
         }
 
         self.has_stale_roles = false;
-        self.lacks_roles = uses.iter().any(|one| !chosen.contains(&one.role));
         let has_changed = !self.roles.keys().eq(&chosen);
         self.roles.retain(|role, _| chosen.contains(role));
         for role in chosen {
@@ -67,6 +76,13 @@ impl Subscription {
     /// Notes that the framework needs a role.
     pub(crate) fn want_role(&mut self, role: &Role) {
         self.has_stale_roles |= !self.roles.contains_key(role);
+    }
+
+    /// Notes that a job waits in a role, which the framework gets in advance if it has room.
+    pub(crate) fn expect_role(&mut self, role: &Role) {
+        if self.roles.len() < MAX_ROLES {
+            self.want_role(role);
+        }
     }
 
     /// Revives the roles that compete with other frameworks, and suppresses the others.
@@ -95,23 +111,14 @@ impl Subscription {
         calls
     }
 
-    /// Explains why the framework does not ask for offers in a role.
-    pub(crate) fn explain_role(&self, role: &Role) -> Option<Wait> {
-        if let Some(error) = &self.error {
-            let message = format!("the master rejects the job's framework: {error}");
-            return Some(Wait::new(WaitReason::FrameworkRejected, message));
-        }
-        (self.lacks_roles && !self.roles.contains_key(role)).then(|| {
-            let message = format!(
-                "waits for jobs in other roles: at most {MAX_OWN_ROLES} roles of one submitter, and {MAX_ROLES} in \
-                 all, get offers at once"
-            );
-            Wait::new(WaitReason::Offer, message)
-        })
+    /// Explains why the master has rejected the framework.
+    pub(crate) fn explain_rejection(&self) -> Option<Wait> {
+        let message = format!("the master rejects the job's framework: {}", self.error.as_ref()?);
+        Some(Wait::new(WaitReason::FrameworkRejected, message))
     }
 
-    pub(crate) fn role_use(&self, role: &Role, owner: Owner, is_idle: bool) -> RoleUse {
-        RoleUse { is_idle, turn: 0, is_new: !self.has_role(role), role: role.clone(), owner }
+    pub(crate) fn role_use(&self, role: &Role, owner: Owner, need: RoleNeed) -> RoleUse {
+        RoleUse { need, turn: 0, is_new: !self.has_role(role), role: role.clone(), owner }
     }
 
     pub(crate) fn has_role(&self, role: &Role) -> bool {
@@ -128,11 +135,6 @@ impl Subscription {
 
     pub(crate) fn reconsider_roles(&mut self) {
         self.has_stale_roles = true;
-    }
-
-    /// Gives the roles that a limit has left out another chance.
-    pub(crate) fn retry_omitted_roles(&mut self) {
-        self.has_stale_roles |= self.lacks_roles;
     }
 
     pub(crate) fn note_offer(&mut self, role: &Role, now: Time) {

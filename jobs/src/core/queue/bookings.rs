@@ -165,7 +165,7 @@ impl QueueEditor<'_> {
     /// Frees the resources of a task that has ended. A service has the first claim to them.
     pub(crate) fn unbook_task(&mut self, key: &TaskKey) {
         let Some(booking) = self.unbook(&BookingKey::Task(key.clone())) else { return };
-        self.end_promotion(&booking.standing, key);
+        self.queue.promotions.end(&booking.standing.account.member, key, self.inputs.now);
         if !booking.is_batch && self.tables.jobs[&key.job].is_active() {
             *self.queue.returning.entry(key.job.clone()).or_default() += 1;
         }

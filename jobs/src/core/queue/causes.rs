@@ -339,7 +339,7 @@ impl<'v> QueueView<'v> {
             "a job of a higher class or role"
         } else if turn.is_firm() {
             "a job with a reservation"
-        } else if turn.is_promoted() {
+        } else if self.expects_promotion(ahead.name()) {
             "a job that has waited for more than a day"
         } else if other.account.team != own.account.team {
             "a team that has used less of its share"

@@ -104,6 +104,7 @@ struct ExpectedStart {
     position: usize,
     at: Time,
     reason: WaitReason,
+    is_promoted: bool,
 }
 
 /// The expected order of the waiting jobs.
@@ -247,9 +248,13 @@ impl<'a> Forecaster<'a> {
 }
 
 impl Forecast {
-    fn push(&mut self, job: &JobId, at: Time, reason: WaitReason) {
+    fn push(&mut self, turn: &QueueTurn, at: Time, reason: WaitReason) {
+        let job = &turn.rank.job;
         self.order.push(job.clone());
-        self.starts.insert(job.clone(), ExpectedStart { position: self.order.len(), at, reason });
+        self.starts.insert(
+            job.clone(),
+            ExpectedStart { position: self.order.len(), at, reason, is_promoted: turn.is_promoted() },
+        );
     }
 
     /// Predicts the queue. With a `further` job that was not submitted, the prediction ends at that job.
@@ -259,7 +264,7 @@ impl Forecast {
         let mut forecaster =
             Forecaster { view, numbers: BTreeMap::new(), supplies: Vec::new(), groups: BTreeMap::new() };
         let mut forecast = Self::default();
-        let mut lineup = Lineup::new(view, further);
+        let mut lineup = Lineup::new(view, queue.heads().chain(further));
         let mut started: BTreeMap<&JobId, u64> = BTreeMap::new();
         while let Some(turn) = lineup.next_turn(view) {
             let Some(demand) = queue.demands.get(&turn.rank.job).or(further) else { continue };
@@ -270,7 +275,7 @@ impl Forecast {
             let count = before.max(1).min(all - before);
             let start = needs.map_or(NEVER, |needs| forecaster.start(demand, &needs, count, before == 0));
             if before == 0 {
-                forecast.push(demand.name(), start, reason);
+                forecast.push(&turn, start, reason);
             }
             if !queue.demands.contains_key(demand.name()) {
                 break;
@@ -291,7 +296,7 @@ impl Forecast {
                 started.insert(demand.name(), before + count);
                 lineup.follow_with(QueueTurn::of_rank(&demand.rank, false));
             } else if let Some(next) = later.next() {
-                lineup.follow_with(QueueTurn::of_rank(next, false));
+                lineup.follow_with(view.turn_of(&queue.demands[&next.job]));
             }
         }
         let steps =
@@ -344,6 +349,10 @@ impl QueueView<'_> {
     pub(super) fn place_of_further(&self, demand: &Demand) -> QueuePlace {
         self.queue_place(demand.name())
             .unwrap_or_else(|| self.place_in(&Forecast::new(self, Some(demand)), demand.name()))
+    }
+
+    pub(super) fn expects_promotion(&self, name: &JobId) -> bool {
+        self.forecast().starts.get(name).is_some_and(|start| start.is_promoted)
     }
 
     /// Returns the job directly before a position in the queue.

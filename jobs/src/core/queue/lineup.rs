@@ -3,22 +3,24 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use libactor::Time;
 
-use super::handles::{QueueEditor, QueueView};
+use super::handles::QueueView;
+use super::promotions::{Contenders, PromotionBudget};
 use super::waiting::{Demand, Rank};
 use crate::core::fleet::{NEVER, Standing, Tier};
-use crate::core::store::{ShareKey, TaskKey};
-use crate::limits::{AGE_STEP, FLOOD_JOBS, MAX_AGE_STEPS, PROMOTION_PAUSE};
+use crate::core::store::ShareKey;
+use crate::limits::{AGE_STEP, MAX_AGE_STEPS};
 
 /// The claims of a job that come before fair share. The lowest value is first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Seniority {
     /// Since when resources have been idle for the job's reservation; otherwise [`NEVER`].
     firm_since: Time,
-    /// Number of whole days for which the job has waited.
-    age_steps: Reverse<u64>,
+    /// The wait of the job. Its lane resets the wait to zero, unless the job is promoted.
+    age: Reverse<Duration>,
 }
 
 /// The chance of a job to start.
@@ -34,7 +36,7 @@ impl QueueTurn {
     /// Returns the turn of a job that has no claim but its rank.
     pub(super) fn of_rank(rank: &Rank, is_backfill: bool) -> Self {
         Self {
-            seniority: Seniority { firm_since: NEVER, age_steps: Reverse(0) },
+            seniority: Seniority { firm_since: NEVER, age: Reverse(Duration::ZERO) },
             rank: rank.clone(),
             is_backfill,
         }
@@ -45,21 +47,12 @@ impl QueueTurn {
     }
 
     pub(super) fn is_promoted(&self) -> bool {
-        self.seniority.age_steps.0 > 0
+        !self.seniority.age.0.is_zero()
     }
 }
 
-/// A task that has started ahead of its owner's share, because it had waited for long. An owner has one at a time.
-/// Otherwise a flood of old jobs would replace fair share by first come, first served.
-#[derive(Debug)]
-pub(super) struct Promotion {
-    task: TaskKey,
-    /// The time from which the owner's next job can be promoted.
-    pub(super) until: Time,
-}
-
 /// The whole order of the queue. The lowest value is first.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Precedence {
     tier: Reverse<Tier>,
     seniority: Seniority,
@@ -74,13 +67,41 @@ struct Precedence {
 struct OwnerLane {
     standing: Arc<Standing>,
     turns: BTreeSet<QueueTurn>,
+    budget: PromotionBudget,
+    /// The entry in [`Lineup::order`].
+    listed: Option<Precedence>,
+}
+
+impl OwnerLane {
+    fn add(&mut self, mut turn: QueueTurn) {
+        if !self.budget.covers(turn.seniority.age.0) {
+            turn.seniority.age = Reverse(Duration::ZERO);
+        }
+        self.turns.insert(turn);
+    }
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct LaneKey {
+    tier: Tier,
+    inner_priority: i32,
+    member: ShareKey,
+}
+
+impl LaneKey {
+    fn of(demand: &Demand) -> Self {
+        let Standing { tier, inner_priority, account, .. } = demand.standing();
+        Self { tier: *tier, inner_priority: *inner_priority, member: account.member.clone() }
+    }
 }
 
 /// Yields turns in the order of the queue, which changes with each start.
 #[derive(Default)]
 pub(super) struct Lineup {
     lanes: Vec<OwnerLane>,
-    /// The lanes other than `current`. Levels only grow, so an outdated entry is corrected when it becomes the first.
+    /// The position of each lane in `lanes`.
+    numbers: BTreeMap<LaneKey, usize>,
+    /// The lanes with turns. Levels only grow, so an outdated entry is corrected when it becomes the first.
     order: BTreeSet<Precedence>,
     /// The lane of the last turn.
     current: Option<usize>,
@@ -89,27 +110,55 @@ pub(super) struct Lineup {
 }
 
 impl Lineup {
-    /// Lines up the first job of each group, and a further job that is not in the queue.
-    pub(super) fn new(view: &QueueView<'_>, further: Option<&Demand>) -> Self {
+    /// Lines up jobs that are the first of their groups.
+    pub(super) fn new<'a>(view: &QueueView<'_>, heads: impl Iterator<Item = &'a Demand> + Clone) -> Self {
         let mut lineup = Self::default();
-        let mut numbers = BTreeMap::new();
-        let heads = view.queue.groups.values().filter_map(|group| group.by_rank.first());
-        for demand in heads.map(|rank| &view.queue.demands[&rank.job]).chain(further) {
-            let standing = &demand.group.standing;
-            let key = (standing.tier, standing.inner_priority, &standing.account.member);
-            let lane = *numbers.entry(key).or_insert(lineup.lanes.len());
-            if lane == lineup.lanes.len() {
-                lineup.lanes.push(OwnerLane { standing: standing.clone(), turns: BTreeSet::new() });
-            }
-            lineup.lanes[lane].turns.insert(view.turn_of(demand));
+        let mut standings = Vec::new();
+        for demand in heads.clone() {
+            lineup.numbers.entry(LaneKey::of(demand)).or_insert_with(|| {
+                standings.push(&demand.group.standing);
+                standings.len() - 1
+            });
         }
-        lineup.order = (0..lineup.lanes.len()).filter_map(|lane| lineup.precedence(view, lane)).collect();
+        let contenders = Contenders::new(view, heads.clone());
+        for standing in standings {
+            let budget = contenders.budget(view, &standing.account);
+            lineup.lanes.push(OwnerLane {
+                standing: standing.clone(),
+                turns: BTreeSet::new(),
+                budget,
+                listed: None,
+            });
+        }
+        for demand in heads {
+            lineup.lanes[lineup.numbers[&LaneKey::of(demand)]].add(view.turn_of(demand));
+        }
+        for lane in 0..lineup.lanes.len() {
+            lineup.list(view, lane);
+        }
         lineup
+    }
+
+    /// Adds a turn for an owner who has been lined up.
+    pub(super) fn insert(&mut self, view: &QueueView<'_>, demand: &Demand, turn: QueueTurn) {
+        if let Some(&lane) = self.numbers.get(&LaneKey::of(demand)) {
+            self.lanes[lane].add(turn);
+            self.list(view, lane);
+        }
+    }
+
+    /// Moves a lane to its present place in the order.
+    fn list(&mut self, view: &QueueView<'_>, lane: usize) {
+        let actual = self.precedence(view, lane);
+        if let Some(outdated) = std::mem::replace(&mut self.lanes[lane].listed, actual) {
+            self.order.remove(&outdated);
+        }
+        self.order.extend(actual);
     }
 
     fn precedence(&self, view: &QueueView<'_>, lane: usize) -> Option<Precedence> {
         view.fleet.count_steps(1);
-        let OwnerLane { standing, turns } = &self.lanes[lane];
+        let OwnerLane { standing, turns, .. } = &self.lanes[lane];
         let turn = turns.first()?;
         let levels = view.share_levels(&standing.account, |key| self.expected.get(key).copied().unwrap_or(0));
         Some(Precedence {
@@ -124,32 +173,38 @@ impl Lineup {
     }
 
     pub(super) fn next_turn(&mut self, view: &QueueView<'_>) -> Option<QueueTurn> {
-        let previous = self.current.take().and_then(|lane| self.precedence(view, lane));
-        self.order.extend(previous);
+        if let Some(lane) = self.current.take() {
+            self.list(view, lane);
+        }
         loop {
-            let first = self.order.pop_first()?;
-            let actual = self.precedence(view, first.lane)?;
-            if actual == first {
+            let first = *self.order.first()?;
+            self.list(view, first.lane);
+            if self.order.first() == Some(&first) {
                 self.current = Some(first.lane);
                 return self.lanes[first.lane].turns.pop_first();
             }
-            self.order.insert(actual);
         }
     }
 
     /// Adds a turn for the owner of the last one.
     pub(super) fn follow_with(&mut self, turn: QueueTurn) {
         if let Some(lane) = self.current {
-            self.lanes[lane].turns.insert(turn);
+            self.lanes[lane].add(turn);
         }
     }
 
-    /// Removes the age of the other turns of the last turn's owner, who has used a promotion.
+    /// Reports whether the owner of the last turn may have any promoted task.
+    pub(super) fn may_promote(&self) -> bool {
+        self.current.is_some_and(|lane| self.lanes[lane].budget.max > 0)
+    }
+
+    /// Counts a promotion for the owner of the last turn, whose other turns must then be older to be promoted.
     pub(super) fn use_promotion(&mut self) {
         let Some(lane) = self.current else { return };
-        for mut turn in std::mem::take(&mut self.lanes[lane].turns) {
-            turn.seniority.age_steps = Reverse(0);
-            self.lanes[lane].turns.insert(turn);
+        let lane = &mut self.lanes[lane];
+        lane.budget.used += 1;
+        for turn in std::mem::take(&mut lane.turns) {
+            lane.add(turn);
         }
     }
 
@@ -168,33 +223,9 @@ impl QueueView<'_> {
         let mut turn = QueueTurn::of_rank(&demand.rank, false);
         let Some(job) = self.tables.jobs.get(demand.name()) else { return turn };
         turn.seniority.firm_since = job.reserved_since.unwrap_or(NEVER);
-        let promotion = self.queue.promotions.get(&demand.standing().account.member);
-        if promotion.is_none_or(|promotion| promotion.until <= self.now) {
-            let has_progress = !demand.group.starts_job || !job.tally.done.is_empty();
-            let waited = self.now.since(if has_progress { demand.since } else { demand.rank.queued_at });
-            turn.seniority.age_steps = Reverse((waited.as_secs() / AGE_STEP.as_secs()).min(MAX_AGE_STEPS));
-        }
+        let has_progress = !demand.group.starts_job || !job.tally.done.is_empty();
+        let waited = self.now.since(if has_progress { demand.since } else { demand.rank.queued_at });
+        turn.seniority.age = Reverse(waited.min(AGE_STEP * MAX_AGE_STEPS));
         turn
-    }
-}
-
-impl QueueEditor<'_> {
-    /// Records that the last task of a job has started because of its age.
-    pub(super) fn start_promotion(&mut self, demand: &Demand) {
-        let task = TaskKey { job: demand.name().clone(), serial: self.tables.jobs[demand.name()].launched };
-        // A task that runs for very long must not keep its owner's other jobs from aging.
-        let promotion = Promotion { task, until: self.inputs.now + AGE_STEP };
-        self.queue.promotions.insert(demand.standing().account.member.clone(), promotion);
-    }
-
-    pub(super) fn end_promotion(&mut self, standing: &Standing, task: &TaskKey) {
-        let promotion = self.queue.promotions.get_mut(&standing.account.member);
-        if let Some(promotion) = promotion.filter(|promotion| promotion.task == *task) {
-            let own = self.queue.groups.iter().filter(|(key, _)| key.standing.account == standing.account);
-            let backlog: usize = own.map(|(_, group)| group.by_rank.len()).sum();
-            // If each job of a flood fills the cluster, then one promotion after the other would keep everybody out.
-            promotion.until =
-                if backlog > FLOOD_JOBS { self.inputs.now + PROMOTION_PAUSE } else { self.inputs.now };
-        }
     }
 }

@@ -25,7 +25,8 @@
 //! | module | content |
 //! |---|---|
 //! | `handles` | `QueueView` and `QueueEditor` |
-//! | `waiting`, `lineup`, `shares` | demands, their order, and fair share |
+//! | `waiting`, `families` | demands, and their indexes |
+//! | `lineup`, `shares`, `promotions`, `series` | the order: fair share, and its exceptions for old and for large jobs |
 //! | `pass`, `search`, `bookings` | the tasks that start now, their agents, and their resources |
 //! | `reservations`, `preemption` | agents and victims for jobs that must wait |
 //! | `quotas`, `pledges` | limits, and the parts of them that are reserved for waiting jobs |
@@ -37,6 +38,7 @@ mod agent_demand;
 mod bookings;
 mod causes;
 mod conflicts;
+mod families;
 mod fitting;
 mod forecast;
 mod gpus;
@@ -47,10 +49,12 @@ mod pass;
 mod plan;
 mod pledges;
 mod preemption;
+mod promotions;
 mod quotas;
 mod reservations;
 mod rivals;
 mod search;
+mod series;
 mod shares;
 #[cfg(test)]
 mod tests;
@@ -77,7 +81,7 @@ pub(crate) use shares::ShareBalance;
 pub use shares::ShareSettings;
 
 use super::fleet::{Booking, BookingKey, Standing};
-use super::framework::{RoleUse, Subscription};
+use super::framework::{RoleNeed, RoleUse, Subscription};
 use super::placement::has_same_hardware;
 use super::store::ShareKey;
 use crate::limits::RESERVATION_RECOVERY;
@@ -100,7 +104,12 @@ pub struct JobQueue {
     standings: BTreeSet<Arc<Standing>>,
     demands: BTreeMap<JobId, Demand>,
     groups: BTreeMap<Arc<GroupKey>, WaitingGroup>,
-    promotions: BTreeMap<ShareKey, lineup::Promotion>,
+    families: families::Families,
+    /// Number of waiting jobs of each member.
+    backlogs: BTreeMap<ShareKey, usize>,
+    promotions: promotions::Promotions,
+    /// The jobs with a firm reservation, each with its series if it has inherited the reservation.
+    firm_jobs: BTreeMap<JobId, Option<series::Series>>,
     /// Number of instances of each service that have released their resources since the last pass.
     returning: BTreeMap<JobId, usize>,
     /// Services that keep a place on an agent which is not registered.
@@ -113,6 +122,8 @@ pub struct JobQueue {
     rivalry: rivals::Rivalry,
     /// Whether anything has changed since the last pass that could start a job or move a reservation.
     needs_pass: bool,
+    /// Whether a pass has tried all groups since the last sweep.
+    has_tried_all: bool,
     /// The end of the pause after the last pass.
     next_pass_at: Time,
     /// The time of the alarm for a pass.
@@ -148,10 +159,14 @@ impl JobQueue {
 
     pub(super) fn role_uses(&self, subscription: &Subscription) -> BTreeSet<RoleUse> {
         let waiting: BTreeSet<_> = self.groups.keys().map(|group| &group.standing).collect();
+        let need = |one| if waiting.contains(one) { RoleNeed::Waiting } else { RoleNeed::Running };
         let standings = self.standings.iter();
-        standings
-            .map(|one| subscription.role_use(&one.role, one.owner.clone(), !waiting.contains(one)))
-            .collect()
+        standings.map(|one| subscription.role_use(&one.role, one.owner.clone(), need(one))).collect()
+    }
+
+    /// Returns the roles without which the master would refuse the launches and the reservations of the last pass.
+    pub(super) fn required_roles(&self) -> &BTreeSet<Role> {
+        &self.plan.used_roles
     }
 
     /// Converts all times to a clock that was set.
@@ -160,7 +175,8 @@ impl JobQueue {
         let times = pauses
             .map(|pause| &mut pause.until)
             .chain(self.demands.values_mut().map(|demand| &mut demand.since))
-            .chain(self.promotions.values_mut().map(|promotion| &mut promotion.until))
+            .chain(self.promotions.times_mut())
+            .chain(self.firm_jobs.values_mut().flatten().flat_map(|one| [&mut one.since, &mut one.until]))
             .chain(self.plan.reservations.iter_mut().map(|reservation| &mut reservation.made_at))
             .chain(self.last_uses.values_mut())
             .chain([&mut self.next_pass_at, &mut self.recovers_until]);
@@ -208,9 +224,10 @@ impl JobQueue {
 
     /// Removes what no job needs any more. The pass applies the ages and shares, which change without any event.
     pub(super) fn sweep_queue(&mut self, now: Time) {
+        self.promotions.expire(now);
         self.open_sizes.retain(|name| self.demands.contains_key(name));
         self.standings.retain(|standing| Arc::strong_count(standing) > 1);
-        self.promotions.retain(|_, promotion| promotion.until + crate::limits::AGE_STEP > now);
+        self.has_tried_all = false;
         self.needs_pass |= !self.demands.is_empty();
     }
 }
@@ -221,6 +238,8 @@ impl QueueView<'_> {
         self.fleet.check();
         let grouped: usize = queue.groups.values().map(|group| group.by_rank.len()).sum();
         assert_eq!(grouped, queue.demands.len(), "each demand must be in one group");
+        assert_eq!(grouped, queue.backlogs.values().sum::<usize>(), "each demand must be in one backlog");
+        assert_eq!(queue.families.groups(), queue.groups.len(), "each group must be in one family");
         let booked = queue
             .bookings
             .keys()

@@ -2,11 +2,13 @@
 //! reservation that binds the jobs behind it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use api::job_file::JobId;
 use libactor::Time;
 
 use super::conflicts::ConflictPause;
+use super::families::FamilyCursors;
 use super::handles::{QueueEditor, QueueView};
 use super::lineup::{Lineup, QueueTurn};
 use super::pledges::LimitOpening;
@@ -19,8 +21,8 @@ use crate::core::fleet::{BookingKey, NEVER, Standing, Tier, UNKNOWN};
 use crate::core::placement::{Placement, Placer, counts_tasks};
 use crate::core::store::{JobVersion, ShareKey, TaskKey, only};
 use crate::limits::{
-    FREE_STEPS, FULL_TURN_PAUSE, LAUNCH_BYTES_PER_TURN, MAX_FAILED_RESERVATIONS, MAX_OWN_RESERVATIONS,
-    MAX_PASS_PAUSE, MAX_PASS_STEPS, PAUSE_PER_STEP, TASKS_PER_TURN,
+    FAMILY_DEPTH, FREE_STEPS, FULL_TURN_PAUSE, LAUNCH_BYTES_PER_TURN, MAX_FAILED_RESERVATIONS,
+    MAX_OWN_RESERVATIONS, MAX_PASS_PAUSE, MAX_PASS_ROLES, MAX_PASS_STEPS, PAUSE_PER_STEP, TASKS_PER_TURN,
 };
 
 /// The state of one pass.
@@ -29,8 +31,11 @@ struct QueuePass {
     previous: QueuePlan,
     /// The placers of the jobs that have started a task, which count these tasks.
     placers: BTreeMap<JobId, Placer>,
+    cursors: FamilyCursors,
     first_step: u64,
     launched: usize,
+    /// Number of roles that the pass has used, up to its last launch.
+    roles: usize,
     /// The size of the descriptions of the launched tasks.
     bytes: u64,
     /// The last tier in which a job has got no reservation. Those of later jobs in that tier must remain open to it.
@@ -45,7 +50,10 @@ struct QueuePass {
 impl QueuePass {
     fn is_full(&self, steps: u64) -> bool {
         let is_slow = self.launched > 0 && steps - self.first_step > MAX_PASS_STEPS;
-        is_slow || self.launched >= TASKS_PER_TURN || self.bytes >= LAUNCH_BYTES_PER_TURN
+        is_slow
+            || self.launched >= TASKS_PER_TURN
+            || self.bytes >= LAUNCH_BYTES_PER_TURN
+            || self.roles >= MAX_PASS_ROLES
     }
 
     /// Counts an attempt to reserve agents, unless the job's owner or the whole pass has had enough of them.
@@ -104,9 +112,9 @@ impl QueueView<'_> {
     }
 
     /// Reports whether a job may start or get a reservation in this pass.
-    fn takes_turn(&self, demand: &Demand) -> bool {
+    pub(super) fn takes_turn(&self, demand: &Demand) -> bool {
         let _focus = self.focus.on(demand.name());
-        self.subscription.has_role(&demand.standing().role)
+        self.is_permitted(&demand.standing().role)
             && !self.pause_of(demand).is_some_and(ConflictPause::is_lasting)
             && self.queue.plan.of(demand.name()).is_none()
             && !self.has_uncounted_tasks(demand)
@@ -146,13 +154,14 @@ impl QueueView<'_> {
 
 impl QueueEditor<'_> {
     /// Puts a job before all others of its tier, and with it the jobs whose reservations precede its own.
-    fn make_firm(&mut self, name: &JobId) {
+    pub(super) fn make_firm(&mut self, name: &JobId) {
         let earlier = self.queue.plan.reservations.iter().filter(|one| one.start < UNKNOWN);
         let mut time = self.inputs.now;
         for name in earlier.map(|one| &one.job).chain([name]) {
             let since = self.tables.jobs[name].reserved_since;
             if since.is_none() {
                 self.tables.jobs.edit(name).reserved_since = Some(time);
+                self.queue.firm_jobs.insert(name.clone(), None);
             }
             time = time.max(since.unwrap_or(time) + std::time::Duration::from_nanos(1));
         }
@@ -176,8 +185,10 @@ pub(in crate::core) fn run_pass(host: &mut impl PassHost) {
         now,
         previous: std::mem::take(&mut host.editor().queue.plan),
         placers: BTreeMap::new(),
+        cursors: FamilyCursors::default(),
         first_step: host.view().fleet.steps(),
         launched: 0,
+        roles: 0,
         bytes: 0,
         skipped_tier: None,
         attempts: BTreeMap::new(),
@@ -194,6 +205,8 @@ pub(in crate::core) fn run_pass(host: &mut impl PassHost) {
             pause = FULL_TURN_PAUSE;
         }
         pass.repeat_at(now + pause);
+    } else {
+        host.editor().queue.has_tried_all = true;
     }
 
     let queue = host.editor().queue;
@@ -233,22 +246,57 @@ impl QueuePass {
         }
     }
 
+    fn line_up(&mut self, view: &QueueView<'_>) -> Lineup {
+        let queue = view.queue;
+        let candidates =
+            self.cursors.begin(queue, if queue.has_tried_all { FAMILY_DEPTH } else { usize::MAX });
+        // Jobs retain their claims to agents, however far back in their families they are.
+        let firm = queue.firm_jobs.keys().filter_map(|name| Some(&queue.demands.get(name)?.group));
+        let reserved = self.previous.reservations.iter().map(|one| &one.group);
+        let claimants = firm.chain(reserved).chain(self.previous.borrowed.values());
+        let claimants =
+            claimants.filter_map(|key| queue.demands.get(&queue.groups.get(key)?.by_rank.first()?.job));
+        let mut lineup = Lineup::new(view, candidates.heads.iter().copied().chain(claimants));
+        for demand in candidates.backfill {
+            lineup.insert(view, demand, QueueTurn::of_rank(&demand.rank, true));
+        }
+        lineup
+    }
+
+    /// Lines up the next group of a family, in place of one that needs no room.
+    fn advance_family(&mut self, view: &QueueView<'_>, lineup: &mut Lineup, demand: &Demand) {
+        if let Some(next) = self.cursors.advance(view.queue, &demand.group) {
+            lineup.follow_with(view.turn_of(next));
+        }
+    }
+
     fn serve_lineup(&mut self, host: &mut impl PassHost) {
-        let mut lineup = Lineup::new(&host.view(), None);
+        let mut lineup = self.line_up(&host.view());
         while !self.is_full(host.view().fleet.steps())
             && let Some(turn) = lineup.next_turn(&host.view())
         {
             let Some(demand) = host.view().queue.demands.get(&turn.rank.job).cloned() else { continue };
             let _focus = host.view().focus.on(demand.name());
             if !host.view().takes_turn(&demand) {
+                if !turn.is_backfill {
+                    self.advance_family(&host.view(), &mut lineup, &demand);
+                }
                 continue;
             }
+            let series = host.view().series_of(&demand);
             if self.start(host, &demand) {
                 if turn.is_promoted() {
                     host.editor().start_promotion(&demand);
                     lineup.use_promotion();
                 }
                 host.view().continue_after_start(&mut lineup, &turn, &demand);
+                self.advance_family(&host.view(), &mut lineup, &demand);
+                for rank in self.cursors.extremes(host.view().queue, &demand.group) {
+                    lineup.follow_with(QueueTurn::of_rank(rank, true));
+                }
+                if let Some(next) = series.and_then(|one| host.editor().continue_series(&demand, one)) {
+                    lineup.insert(&host.view(), &next, host.view().turn_of(&next));
+                }
             } else if !turn.is_backfill {
                 let is_within_limits = self.plan_start(host, &turn, &demand);
                 if turn.is_firm()
@@ -259,6 +307,9 @@ impl QueuePass {
                     // Some reserved agents have not found the new leader yet. Later jobs would take the others.
                     self.repeat_at(host.view().queue.recovers_until);
                     return;
+                }
+                if host.view().known_outlook(&demand) == Some(false) {
+                    self.advance_family(&host.view(), &mut lineup, &demand);
                 }
                 let shortest = host.view().queue.groups[&demand.group].shortest();
                 if let Some(rank) =
@@ -301,6 +352,8 @@ impl QueuePass {
             rest.count -= 1;
         }
         self.launched += placements.len();
+        host.editor().queue.plan.used_roles.insert(demand.standing().role.clone());
+        self.roles = host.view().queue.plan.used_roles.len();
 
         self.previous.forget(name);
         self.bytes += host.start_tasks(demand.version(), placements);
@@ -325,7 +378,8 @@ impl QueuePass {
         let allowances = view.allowances(&demand.group);
         let reached: Vec<_> = allowances.iter().filter(|one| view.starts_within(demand, one) == 0).collect();
         let is_within_limits = reached.iter().all(|allowance| allowance.is_headroom());
-        if view.known_outlook(demand) == Some(false) {
+        let has_borrowed = view.queue.plan.borrowed.values().any(|group| Arc::ptr_eq(group, &demand.group));
+        if has_borrowed || view.known_outlook(demand) == Some(false) {
             return is_within_limits;
         }
         let new_placer = || Placer::new(&view.sites, demand.version(), view.tables.tasks(name));

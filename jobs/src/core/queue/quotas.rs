@@ -277,7 +277,7 @@ impl QueueView<'_> {
     /// Explains why the framework does not ask for offers in a role.
     pub(super) fn explain_subscription(&self, role: &Role) -> Option<Wait> {
         if self.is_permitted(role) {
-            return self.subscription.explain_role(role);
+            return self.subscription.explain_rejection();
         }
         let message =
             format!("the role '{role}' is not present in the master's --roles; choose another role");

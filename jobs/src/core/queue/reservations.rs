@@ -46,7 +46,7 @@ pub(super) struct AgentReservation {
 
 /// The properties by which jobs compete for the same agents.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct AgentKind {
+pub(super) struct AgentKind {
     tier: Tier,
     /// The names of GPUs and custom resources.
     special: Vec<Arc<str>>,
@@ -58,7 +58,7 @@ struct AgentKind {
 }
 
 impl AgentKind {
-    fn of(demand: &Demand) -> Self {
+    pub(super) fn of(demand: &Demand) -> Self {
         let spec = &demand.version().spec;
         let names = demand.shape().size.iter().map(|resource| &resource.name);
         let constraints = spec.placement.constraints.iter();
@@ -88,6 +88,8 @@ pub(super) struct QueuePlan {
     pub(super) borrowed: BTreeMap<AgentId, Arc<GroupKey>>,
     /// The roles with jobs that lack only resources.
     pub(super) hungry_roles: BTreeSet<Role>,
+    /// The roles of the launches and the reservations.
+    pub(super) used_roles: BTreeSet<Role>,
 }
 
 impl QueuePlan {
@@ -129,6 +131,7 @@ impl QueuePlan {
         if reservation.start < UNKNOWN && !reservation.is_preempting {
             self.served.insert(AgentKind::of(demand));
         }
+        self.used_roles.insert(demand.standing().role.clone());
         let position = self.reservations.len();
         self.by_agent.extend(reservation.agents.keys().map(|id| (id.clone(), position)));
         self.reservations.push(reservation);
@@ -353,6 +356,7 @@ impl QueueView<'_> {
 
 impl QueueEditor<'_> {
     pub(super) fn end_firm_reservation(&mut self, name: &JobId) {
+        self.queue.firm_jobs.remove(name);
         if self.tables.jobs.get(name).is_some_and(|job| job.reserved_since.is_some()) {
             self.tables.jobs.edit(name).reserved_since = None;
         }

@@ -50,8 +50,7 @@ impl PassHost for QueueEditor<'_> {
 
 /// Lends an empty queue for agents with these numbers of CPUs.
 fn with_editor(sizes: &[u32], test: impl FnOnce(&mut QueueEditor<'_>)) {
-    let mut subscription = Subscription::default();
-    subscription.choose_roles(Vec::new());
+    let subscription = Subscription::default();
     let inputs = QueueInputs {
         now: Time::default(),
         policy: &AccessPolicy::mesos(Acls::default()),

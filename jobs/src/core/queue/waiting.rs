@@ -12,6 +12,7 @@ use protocol::{AgentId, JobClass, Resources, Role, TeamName};
 
 use super::JobQueue;
 use super::bookings::{Tenure, size_of_task};
+use super::families::FamilyKey;
 use super::handles::{QueueEditor, QueueView};
 use super::search::HostSearch;
 use crate::core::fleet::{LimitScope, Load, ShareAccount, Standing, Tier};
@@ -106,16 +107,27 @@ pub(super) struct Outlook {
 }
 
 /// The waiting jobs with one [`GroupKey`].
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct WaitingGroup {
+    pub(super) family: FamilyKey,
     pub(super) by_rank: BTreeSet<Rank>,
-    by_tenure: BTreeSet<(Tenure, Rank)>,
+    pub(super) by_tenure: BTreeSet<(Tenure, Rank)>,
     /// Number of waiting tasks.
     pub(super) tasks: usize,
     pub(super) outlook: Cell<Option<Outlook>>,
 }
 
 impl WaitingGroup {
+    fn new(family: FamilyKey) -> Self {
+        Self {
+            family,
+            by_rank: BTreeSet::new(),
+            by_tenure: BTreeSet::new(),
+            tasks: 0,
+            outlook: Cell::new(None),
+        }
+    }
+
     pub(super) fn shortest(&self) -> Option<&Rank> {
         self.by_tenure.first().map(|(_, rank)| rank)
     }
@@ -165,6 +177,11 @@ impl Demand {
 }
 
 impl JobQueue {
+    /// Returns the first job of each group.
+    pub(super) fn heads(&self) -> impl Iterator<Item = &Demand> + Clone {
+        self.groups.values().filter_map(|group| group.by_rank.first()).map(|rank| &self.demands[&rank.job])
+    }
+
     /// Reports whether tasks of a job wait for resources.
     pub fn waits_for_resources(&self, name: &JobId) -> bool {
         self.demands.contains_key(name)
@@ -314,10 +331,17 @@ impl QueueEditor<'_> {
             self.end_firm_reservation(&displaced.job);
         }
         let queue = &mut self.queue;
+        if self.tables.jobs.get(demand.name()).is_some_and(|job| job.reserved_since.is_some()) {
+            queue.firm_jobs.entry(demand.name().clone()).or_default();
+        }
         queue.standings.insert(demand.group.standing.clone());
-        let group = queue.groups.entry(demand.group.clone()).or_default();
-        group.by_rank.insert(demand.rank.clone());
-        group.by_tenure.insert((demand.tenure, demand.rank.clone()));
+        *queue.backlogs.entry(demand.standing().account.member.clone()).or_default() += 1;
+        let new_group = || WaitingGroup::new(queue.families.key_of(&demand.group));
+        let group = queue.groups.entry(demand.group.clone()).or_insert_with(new_group);
+        queue.families.edit(&demand.group, group, |group| {
+            group.by_rank.insert(demand.rank.clone());
+            group.by_tenure.insert((demand.tenure, demand.rank.clone()));
+        });
         group.tasks += demand.wanted.count;
         queue.needs_pass |= group.is_tried(&demand.rank) || queue.plan.is_preempting(&demand.group);
         queue.has_stale_forecast = true;
@@ -330,11 +354,19 @@ impl QueueEditor<'_> {
         let group = queue.groups.get_mut(&demand.group).expect("each demand must be in a group");
         queue.needs_pass |= group.is_tried(&demand.rank);
         queue.has_stale_forecast = true;
-        group.by_rank.remove(&demand.rank);
-        group.by_tenure.remove(&(demand.tenure, demand.rank.clone()));
+        queue.families.edit(&demand.group, group, |group| {
+            group.by_rank.remove(&demand.rank);
+            group.by_tenure.remove(&(demand.tenure, demand.rank.clone()));
+        });
         group.tasks -= demand.wanted.count;
         if group.by_rank.is_empty() {
             queue.groups.remove(&demand.group);
+        }
+        let member = &demand.standing().account.member;
+        let backlog = queue.backlogs.get_mut(member).expect("each demand must be in a backlog");
+        *backlog -= 1;
+        if *backlog == 0 {
+            queue.backlogs.remove(member);
         }
         Some(demand)
     }

@@ -21,6 +21,11 @@ impl<O> WriteGate<O> {
         self.held.push(output);
     }
 
+    /// Adds an output at a position in [`Self::outputs`].
+    pub(crate) fn insert(&mut self, position: usize, output: O) {
+        self.held.insert(position, output);
+    }
+
     pub(crate) fn extend(&mut self, outputs: impl IntoIterator<Item = O>) {
         self.held.extend(outputs);
     }

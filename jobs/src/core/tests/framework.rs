@@ -81,7 +81,40 @@ fn numerous_roles_of_one_owner_leave_room_for_others() {
     cluster.run(1);
     assert_eq!(roles(cluster).len(), MAX_OWN_ROLES + 2);
     assert_eq!(cluster.census(command), "a");
-    cluster.assert_explains("e49", "waits for jobs in other roles");
+    submit_as(cluster, "eve", "small", "role='e/small'");
+    cluster.run(1);
+    assert_eq!(cluster.census(command), "a small");
+}
+
+#[test]
+fn jobs_start_and_reserve_although_more_roles_wait_than_the_framework_can_have() {
+    let cluster = &mut ModelCluster::new(1);
+    let job = |number| {
+        submission(&format!("j{number}"), "batch", &format!("command='x';role='r{number}';resources.cpus=5"))
+    };
+    cluster.jobs.at(cluster.now).submit((0..=MAX_ROLES).map(job).collect()).unwrap();
+    cluster.run(1);
+    submit_as(cluster, "ann", "small", "role='z1';time_limit='1h'");
+    cluster.run(1);
+    submit_as(cluster, "bob", "large", "role='z2';resources.cpus=4");
+    cluster.run(1);
+    assert_eq!(cluster.census(command), "small");
+    assert_eq!(cluster.reserved[0].role, Some("z2".into()));
+}
+
+#[test]
+fn jobs_run_in_more_roles_than_the_framework_can_have() {
+    let cluster = &mut ModelCluster::new(30);
+    let job = |number| {
+        submission(
+            &format!("j{number}"),
+            "batch",
+            &format!("command='x';role='r{number}';resources={{cpus=0.1,mem=32}}"),
+        )
+    };
+    cluster.jobs.at(cluster.now).submit((0..=MAX_ROLES).map(job).collect()).unwrap();
+    cluster.run(4);
+    assert_eq!(cluster.running.len(), MAX_ROLES + 1);
 }
 
 #[test]

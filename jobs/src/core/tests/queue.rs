@@ -113,6 +113,7 @@ fn past_use_decides_whatever_the_roles_and_survives_a_failover() {
     submit(cluster, "again", "user='ann';resources.cpus=4;role='invented';priority=9");
     submit(cluster, "b", "user='bob';array='1-9';resources.cpus=4");
     cluster.run(60);
+    cluster.assert_explains("again", "behind a user who has used less of their share");
     end(cluster, "a", TaskState::Finished);
     cluster.fail_over();
     cluster.run(30);
@@ -207,6 +208,57 @@ fn cost_of_a_decision_depends_neither_on_the_agents_nor_on_the_waiting_jobs() {
         cluster.jobs.decision_steps() - before
     };
     assert_eq!(cost(400, 1000), cost(50, 5));
+}
+
+#[test]
+fn default_size_is_chosen_from_one_of_many_equal_agents() {
+    let cluster = &mut ModelCluster::new(100);
+    let mut job = submission("a", "batch", "command='x';resources.cpus=1");
+    job.is_size_open = true;
+    let before = cluster.jobs.decision_steps();
+    cluster.jobs.at(cluster.now).submit(vec![job]).unwrap();
+    assert_eq!(cluster.jobs.decision_steps() - before, 1);
+    assert!(!cluster.jobs.current(&id("a")).is_size_open);
+}
+
+/// Submits jobs of one hour that differ in their memory.
+fn submit_varied(cluster: &mut ModelCluster, megabytes: std::ops::Range<usize>) {
+    let job = |mem| {
+        let lines = format!("command='m{mem}';resources={{cpus=1,mem={mem}}};time_limit='1h'");
+        submission(&format!("m{mem}"), "batch", &lines)
+    };
+    cluster.jobs.at(cluster.now).submit(megabytes.map(job).collect()).unwrap();
+    cluster.run(1);
+}
+
+#[test]
+fn cost_of_a_decision_does_not_depend_on_the_number_of_different_sizes() {
+    let cost = |waiting: usize| {
+        let cluster = &mut ModelCluster::new(1);
+        submit_varied(cluster, 1000..1000 + waiting);
+        let before = cluster.jobs.decision_steps();
+        submit_varied(cluster, 4000..4001);
+        end(cluster, "m1000", TaskState::Finished);
+        assert_eq!(cluster.census(command), "m1001 m1002 m1003 m1004");
+        cluster.jobs.decision_steps() - before
+    };
+    assert_eq!(cost(1500), cost(15));
+}
+
+#[test]
+fn jobs_behind_many_of_other_sizes_are_backfilled() {
+    let cluster = &mut ModelCluster::new(1);
+    submit(cluster, "first", "resources={cpus=0.5,mem=4000};time_limit='10m'");
+    submit_varied(cluster, 7500..7520);
+    submit_varied(cluster, 100..101);
+    submit(cluster, "short", "resources={cpus=1,mem=1000};time_limit='5m'");
+    assert_eq!(cluster.census(command), "first m100 short");
+
+    submit(cluster, "smallest", "resources={cpus=1,mem=1500};time_limit='1h'");
+    submit(cluster, "shortest", "resources={cpus=1,mem=7000};time_limit='1m'");
+    submit(cluster, "between", "resources={cpus=1,mem=2000};time_limit='5m'");
+    cluster.run(60);
+    assert_eq!(cluster.census(command), "between first m100 short");
 }
 
 #[test]

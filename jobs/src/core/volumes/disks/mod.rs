@@ -94,3 +94,10 @@ pub(in crate::core) struct DiskMemory {
     /// Number of failed calls since the last successful one, by the ID of the disk.
     failures: BTreeMap<String, u32>,
 }
+
+impl DiskMemory {
+    /// Returns the tasks whose launches wait for their disks.
+    pub(in crate::core) fn deferred_tasks(&self) -> impl Iterator<Item = &TaskKey> {
+        self.launches.values().map(|launch| &launch.task)
+    }
+}
