@@ -15,5 +15,5 @@ mod tests;
 mod workload;
 
 pub use replay::{ReplayError, SimulatedCluster};
-pub use report::{PeriodReport, ReplayReport, TeamReport, WaitReport};
+pub use report::{EstimateReport, PeriodReport, ReplayReport, TeamReport, WaitReport};
 pub use workload::{RecordedJob, RecordedWorkload, TraceError};

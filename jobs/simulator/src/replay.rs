@@ -1,5 +1,8 @@
 //! The scheduler's machine, with a master and a store that answer at once. Time jumps from one event to the next.
 
+#[cfg(test)]
+mod growth;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +28,8 @@ use crate::workload::{RecordedJob, RecordedWorkload};
 const ORIGIN: Time = Time::from_nanos(1_000_000_000_000_000_000);
 /// Time for which the scheduler retains ended tasks. The replay removes each job as soon as it has ended.
 const HISTORY: Duration = Duration::from_secs(60);
+/// Number of jobs whose estimated starts are requested. Each request visits the whole queue.
+const MAX_ESTIMATES: usize = 2000;
 /// The ports of each agent, which gangs need for their rendezvous.
 const PORTS: &str = "ports:[31000-32000]";
 
@@ -64,6 +69,8 @@ struct Replay<'a> {
     framework_id: FrameworkId,
     inputs: VecDeque<Input>,
     runs: Vec<JobRun<'a>>,
+    /// The positions of the jobs whose estimated starts remain to be requested.
+    samples: VecDeque<usize>,
     running: BTreeMap<TaskId, TaskEnd>,
     ends: BTreeSet<(Time, TaskId)>,
 }
@@ -80,20 +87,12 @@ impl SimulatedCluster {
         if jobs.iter().any(|job| job.submitted - first > MAX_DURATION) {
             return Err(ReplayError::TooLong);
         }
-        let mut replay = Replay {
-            scheduler: Jobs::recover(Tables::default(), HISTORY, 1, ORIGIN),
-            now: ORIGIN,
-            framework_id: "".into(),
-            inputs: [Input::Cluster(self.description(workload))].into(),
-            runs: Vec::new(),
-            running: BTreeMap::new(),
-            ends: BTreeSet::new(),
-        };
-        replay.scheduler.set_share_settings(self.shares);
+        let mut replay = Replay::new(self, workload);
         let mut arrivals = jobs.into_iter().peekable();
         let arrival = |job: &&RecordedJob| ORIGIN + (job.submitted - first);
         loop {
             replay.settle();
+            replay.sample_estimates();
             let next_end = replay.ends.first().map(|(at, _)| *at);
             let events = [arrivals.peek().map(arrival), next_end, replay.scheduler.next_pass()];
             let Some(now) = events.into_iter().flatten().min() else { break };
@@ -140,6 +139,22 @@ fn job_name(position: usize) -> JobId {
 }
 
 impl<'a> Replay<'a> {
+    fn new(cluster: &SimulatedCluster, workload: &RecordedWorkload) -> Self {
+        let mut scheduler = Jobs::recover(Tables::default(), HISTORY, 1, ORIGIN);
+        scheduler.set_share_settings(cluster.shares);
+        let jobs = workload.jobs.len();
+        Self {
+            scheduler,
+            now: ORIGIN,
+            framework_id: "".into(),
+            inputs: [Input::Cluster(cluster.description(workload))].into(),
+            runs: Vec::new(),
+            samples: (0..jobs).step_by(1 + jobs / MAX_ESTIMATES).collect(),
+            running: BTreeMap::new(),
+            ends: BTreeSet::new(),
+        }
+    }
+
     fn submit(&mut self, job: &'a RecordedJob) {
         let name = job_name(self.runs.len());
         let scheduler = self.scheduler.at(self.now);
@@ -150,7 +165,23 @@ impl<'a> Replay<'a> {
             Ok(()) => scheduler.queue_view().why_impossible(&name).inspect(|_| scheduler.remove(&name)),
             Err(refusal) => Some(refusal.to_string()),
         };
-        self.runs.push(JobRun { job, submitted: self.now.since(ORIGIN), started: None, refusal });
+        self.runs.push(JobRun {
+            job,
+            submitted: self.now.since(ORIGIN),
+            started: None,
+            estimated: None,
+            refusal,
+        });
+    }
+
+    /// Records the starts that the owners of the newest jobs would be told.
+    fn sample_estimates(&mut self) {
+        while let Some(position) = self.samples.front().copied().filter(|next| *next < self.runs.len()) {
+            self.samples.pop_front();
+            let place = self.scheduler.queue_view().queue_place(&job_name(position));
+            let origin = Duration::from_nanos(ORIGIN.as_nanos()).as_secs_f64();
+            self.runs[position].estimated = place.and_then(|place| Some(place.estimated_start? - origin));
+        }
     }
 
     /// Runs the machine until it has nothing left to do at the present time.

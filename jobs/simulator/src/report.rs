@@ -13,11 +13,16 @@ const PERIODS: u32 = 24;
 /// Run time below which a job counts as this long in its slowdown, in seconds. Source: Feitelson and others, 1997.
 const SLOWDOWN_BOUND: f64 = 10.0;
 
+/// Time by which a job may start after its estimate without counting as late, in seconds.
+const ESTIMATE_TOLERANCE: f64 = 60.0;
+
 /// The fate of one job. Its times count from the first submission.
 pub(crate) struct JobRun<'a> {
     pub(crate) job: &'a RecordedJob,
     pub(crate) submitted: Duration,
     pub(crate) started: Option<Duration>,
+    /// The start that the scheduler has predicted at the submission, in seconds.
+    pub(crate) estimated: Option<f64>,
     /// The reason why the scheduler has not taken the job.
     pub(crate) refusal: Option<String>,
 }
@@ -50,6 +55,31 @@ impl WaitReport {
         report.mean_wait /= report.jobs.max(1) as f64;
         report.mean_bounded_slowdown /= report.jobs.max(1) as f64;
         report
+    }
+}
+
+/// The quality of the starts that were estimated at the submission, for a sample of the jobs that had to wait.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct EstimateReport {
+    /// Number of jobs in the sample.
+    pub jobs: usize,
+    /// The median distance between the estimated and the real start.
+    pub median_error: f64,
+    /// The fraction of the jobs that have started later than estimated, from 0 to 1.
+    pub late: f64,
+}
+
+impl EstimateReport {
+    fn of(runs: &[JobRun<'_>]) -> Option<Self> {
+        let delay = |run: &JobRun<'_>| Some(run.started?.as_secs_f64() - run.estimated?);
+        let mut delays: Vec<f64> = runs.iter().filter_map(delay).collect();
+        delays.sort_by(|one, other| one.abs().total_cmp(&other.abs()));
+        let late = delays.iter().filter(|delay| **delay > ESTIMATE_TOLERANCE).count();
+        Some(Self {
+            jobs: delays.len(),
+            median_error: delays.get(delays.len() / 2)?.abs(),
+            late: late as f64 / delays.len() as f64,
+        })
     }
 }
 
@@ -132,6 +162,8 @@ pub struct ReplayReport {
     pub periods: Vec<PeriodReport>,
     /// The teams, the one with the most use first.
     pub teams: Vec<TeamReport>,
+    /// Absent if no job of the sample has waited with an estimate.
+    pub estimates: Option<EstimateReport>,
     /// Number of records of the workload that describe no complete run.
     pub skipped: usize,
     /// Number of jobs that could not run on the simulated cluster.
@@ -158,6 +190,7 @@ impl ReplayReport {
                 .map(|number| PeriodReport::new(runs, cluster, part * number, part))
                 .collect(),
             teams,
+            estimates: EstimateReport::of(runs),
             skipped,
             not_run: runs.len() - total.waits.jobs,
             first_refusal: runs.iter().find_map(|run| run.refusal.clone()),

@@ -90,3 +90,61 @@ fn preempted_job_runs_again_after_a_service() {
     let report = replay(&cluster(1), vec![scavenger, service]);
     assert_eq!(["high", "low"].map(|team| longest_wait(&report, team)), [0.0, 7200.0]);
 }
+
+#[test]
+fn estimate_is_compared_with_the_real_start() {
+    let early = RecordedJob { run_time: Duration::from_secs(2 * 3600), ..job("a", 0, 5) };
+    let estimates = replay(&cluster(1), vec![early, job("b", 1, 1)]).estimates.unwrap();
+    assert_eq!(estimates.jobs, 1);
+    assert_eq!((estimates.median_error / 3600.0).round(), 3.0);
+    assert_eq!(estimates.late, 0.0);
+}
+
+/// Returns a job of eight hours for every second hour, which keep four agents busy, and some jobs for all six agents.
+fn small_and_large_jobs(large: usize) -> Vec<RecordedJob> {
+    let small = (0..60).map(|number| job(&format!("small{}", number % 3), 2 * number, 8));
+    small.chain(vec![RecordedJob { nodes: 6, ..job("large", 9, 1) }; large]).collect()
+}
+
+#[test]
+fn large_jobs_share_one_emptying_of_the_cluster() {
+    let report = replay(&cluster(6), small_and_large_jobs(12));
+    assert_eq!(longest_wait(&report, "large"), (7.0 + 11.0) * 3600.0);
+}
+
+#[test]
+fn series_of_large_jobs_ends_for_the_small_ones() {
+    let report = replay(&cluster(6), small_and_large_jobs(150));
+    assert!(longest_wait(&report, "small0") < 60.0 * 3600.0, "{:?}", report.teams);
+}
+
+/// Returns 150 jobs of about half a day.
+fn flood(team: &str, submitted_hours: u64) -> Vec<RecordedJob> {
+    (0..150).map(|number| job(team, submitted_hours, 9 + number % 7)).collect()
+}
+
+#[test]
+fn newcomer_starts_soon_among_several_old_floods() {
+    let jobs = [flood("a", 0), flood("b", 1), flood("c", 2), flood("d", 3), vec![job("new", 240, 1)]];
+    for (agents, hours) in [(1, 15.0), (4, 15.0), (12, 6.0)] {
+        let wait = longest_wait(&replay(&cluster(agents), jobs.concat()), "new");
+        assert!(wait <= hours * 3600.0, "with {agents} agents, it must get the next free one");
+    }
+}
+
+#[test]
+fn weights_hold_among_several_old_floods() {
+    let cluster = SimulatedCluster { weights: [("d".to_owned(), 3000)].into(), ..cluster(16) };
+    let jobs = [flood("a", 0), flood("b", 1), flood("c", 2), flood("d", 3), flood("d", 3), flood("d", 3)];
+    let report = replay(&cluster, jobs.concat());
+    let share = report.periods[..16].iter().filter_map(|period| period.shares.get("d")).sum::<f64>() / 16.0;
+    assert!((0.45..0.55).contains(&share), "{share}");
+}
+
+#[test]
+fn series_do_not_favor_the_team_with_the_largest_jobs() {
+    let large = |team, nodes| vec![RecordedJob { nodes, ..job(team, 0, 2) }; 100];
+    let report = replay(&cluster(8), [large("a", 7), large("b", 6)].concat());
+    let share = report.periods[..18].iter().filter_map(|period| period.shares.get("a")).sum::<f64>() / 18.0;
+    assert!((0.42..0.58).contains(&share), "{share}");
+}

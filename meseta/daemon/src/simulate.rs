@@ -190,6 +190,14 @@ fn summary(report: &ReplayReport) -> String {
         format!("longest wait:          {:.1} hours", total.waits.longest_wait / 3600.0),
         format!("mean bounded slowdown: {:.1}", total.waits.mean_bounded_slowdown),
     ];
+    if let Some(estimates) = &report.estimates {
+        lines.push(format!(
+            "estimated starts:      off by {:.1} hours in the median; {} of {} sampled jobs started later",
+            estimates.median_error / 3600.0,
+            percent(estimates.late),
+            estimates.jobs
+        ));
+    }
     if report.skipped > 0 {
         lines.push(format!("skipped:               {} records without a complete run", report.skipped));
     }

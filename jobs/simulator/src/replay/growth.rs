@@ -1,0 +1,123 @@
+//! Measures the scheduler's common operations on a full cluster, at a small size and at a hundred times that size.
+
+use std::time::Duration;
+
+use libactor::Clock;
+use protocol::TaskState;
+
+use super::{Replay, SimulatedCluster, job_name};
+use crate::{RecordedJob, RecordedWorkload};
+
+const SMALL: usize = 100;
+const LARGE: usize = 100 * SMALL;
+/// Number of measurements of each operation. Their median leaves out the sweeps.
+const ROUNDS: usize = 9;
+
+/// The number that grows.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Dimension {
+    Agents,
+    WaitingJobs,
+    WaitingSizes,
+    WaitingTeams,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Action {
+    Submit,
+    Cancel,
+    EndTask,
+    /// The first question for an estimated start after a change.
+    Estimate,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Cost {
+    time: Duration,
+    steps: u64,
+}
+
+fn job(dimension: Dimension, number: usize) -> RecordedJob {
+    let run_time = Duration::from_secs(86_400);
+    RecordedJob {
+        run_time,
+        time_limit: Some(run_time),
+        nodes: 1,
+        cpus: 1.0,
+        mem: if dimension == Dimension::WaitingSizes { 32.0 + number as f64 } else { 32.0 },
+        team: format!("t{}", if dimension == Dimension::WaitingTeams { number } else { 0 }),
+        user: "ann".to_owned(),
+        ..RecordedJob::default()
+    }
+}
+
+impl<'a> Replay<'a> {
+    fn wait(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            self.now = self.now + Duration::from_secs(1);
+            self.settle();
+        }
+    }
+
+    fn measure(&mut self, action: Action, further: &'a RecordedJob) -> Cost {
+        self.submit(further);
+        self.wait(31);
+        let newest = job_name(self.runs.len() - 1);
+        let clock = Clock::real();
+        let start = clock.now();
+        let first_step = self.scheduler.decision_steps();
+        match action {
+            Action::Submit => self.submit(further),
+            Action::Cancel => self.scheduler.at(self.now).remove(&newest),
+            Action::EndTask => {
+                let (task_id, _) = self.running.pop_first().unwrap();
+                self.report(task_id, TaskState::Finished);
+            }
+            Action::Estimate => assert!(self.scheduler.queue_view().queue_place(&newest).is_some()),
+        }
+        self.settle();
+        Cost { time: clock.now().since(start), steps: self.scheduler.decision_steps() - first_step }
+    }
+}
+
+fn costs(dimension: Dimension, size: usize, actions: &[Action]) -> Vec<Cost> {
+    let agents = if dimension == Dimension::Agents { size } else { SMALL };
+    let cluster =
+        SimulatedCluster { agents: vec!["cpus:1;mem:65536".parse().unwrap(); agents], ..Default::default() };
+    let jobs = (0..SMALL + size).map(|number| job(dimension, number)).collect();
+    let workload = RecordedWorkload { jobs, ..RecordedWorkload::default() };
+    let mut replay = Replay::new(&cluster, &workload);
+    replay.settle();
+    for job in &workload.jobs {
+        replay.submit(job);
+    }
+    replay.wait(30);
+    assert_eq!(replay.running.len(), agents);
+    let median = |action: &Action| {
+        let mut rounds: Vec<Cost> = (0..ROUNDS).map(|_| replay.measure(*action, &workload.jobs[0])).collect();
+        rounds.sort();
+        rounds[ROUNDS / 2]
+    };
+    actions.iter().map(median).collect()
+}
+
+#[test]
+#[ignore = "benchmark: compares the costs at two sizes"]
+fn changes_cost_no_more_steps_with_more_agents_or_jobs() {
+    use Dimension::{Agents, WaitingJobs, WaitingSizes, WaitingTeams};
+    let actions = [Action::Submit, Action::Cancel, Action::EndTask, Action::Estimate];
+    for dimension in [Agents, WaitingJobs, WaitingSizes, WaitingTeams] {
+        let pairs = costs(dimension, SMALL, &actions).into_iter().zip(costs(dimension, LARGE, &actions));
+        for (action, (small, large)) in actions.into_iter().zip(pairs) {
+            let ratio = large.time.div_duration_f64(small.time);
+            println!(
+                "{dimension:?}, {action:?}: {:.0?} and {:.0?}, ratio {ratio:.1}; {} and {} steps",
+                small.time, large.time, small.steps, large.steps
+            );
+            // The other costs are known to grow: see docs/internals/queue.md.
+            if dimension != WaitingTeams && action != Action::Estimate {
+                assert!(large.steps <= 2 * small.steps);
+            }
+        }
+    }
+}
