@@ -54,6 +54,10 @@ impl Jobs {
         if !current.is_size_open || !self.tables.jobs[name].released || self.tables.tasks.has_any(name) {
             return;
         }
+        // A new leader reviews all jobs before it has any agent.
+        if self.fleet.all().len() == 0 {
+            return self.queue.await_size(name);
+        }
         let version = self.sites().with_fair_size(JobVersion::clone(current));
         if version.is_size_open {
             self.queue.await_size(name);

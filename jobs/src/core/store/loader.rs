@@ -132,7 +132,8 @@ pub(crate) struct TableLoader {
 impl TableLoader {
     /// Adds a record. Its key starts with the name of its table.
     pub(crate) fn add(&mut self, key: &str, json: &[u8]) {
-        let restore = || serde_json::from_slice(json).map(|record| self.tables.restore(key, record));
+        let restore =
+            || serde_json::from_slice(json).map(|record| self.tables.restore(key, record, json.len()));
         let fault = match contain(restore) {
             Ok(Ok(true)) => return,
             Ok(Ok(false)) => "does not fit its key".to_owned(),

@@ -82,12 +82,15 @@ macro_rules! tables {
             pub(crate) const NAMES: &[&str] = &[$(stringify!($table)),*];
 
             /// Adds a record under the key with which it was written. Returns whether that key is
-            /// well-formed.
+            /// well-formed. `json_bytes` is the length of its JSON, including the name of its kind.
             #[must_use]
-            pub(crate) fn restore(&mut self, key: &str, record: StoredRecord) -> bool {
+            pub(crate) fn restore(&mut self, key: &str, record: StoredRecord, json_bytes: usize) -> bool {
                 let Some((table, key)) = key.split_once('/') else { return false };
                 match record {
-                    $(StoredRecord::$variant(value) => table == stringify!($table) && self.$table.restore(key, value),)*
+                    $(StoredRecord::$variant(value) => {
+                        let wrapping = concat!("{\"", stringify!($variant), "\":}").len();
+                        table == stringify!($table) && self.$table.restore(key, value, json_bytes.saturating_sub(wrapping))
+                    })*
                     StoredRecord::Accounting(_) | StoredRecord::EndedRow(_) => false,
                 }
             }

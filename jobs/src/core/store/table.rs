@@ -16,7 +16,11 @@ const RECORD_OVERHEAD_BYTES: u64 = 64;
 /// Returns the size for which a record is charged, in bytes.
 pub(in crate::core) fn record_bytes(key: &impl RecordKey, record: &impl Serialize) -> u64 {
     let json = serde_json::to_vec(record).expect("records must have only textual and numeric keys");
-    (key.to_string().len() + json.len()) as u64 + RECORD_OVERHEAD_BYTES
+    stored_bytes(key, json.len())
+}
+
+fn stored_bytes(key: &impl RecordKey, json_bytes: usize) -> u64 {
+    (key.to_string().len() + json_bytes) as u64 + RECORD_OVERHEAD_BYTES
 }
 
 /// A record whose size counts towards the limit of its team.
@@ -140,14 +144,18 @@ impl<K: RecordKey, V: ChargedRecord> Table<K, V> {
 
     /// Charges the present size of a record to its team, in place of the previous size.
     fn charge(&mut self, key: &K) {
+        let size = self.entries.get(key).map(|record| record_bytes(key, record) + record.memory_charge());
+        self.replace_size(key, size);
+    }
+
+    fn replace_size(&mut self, key: &K, size: Option<u64>) {
         self.edits += 1;
         let team = key.team();
         let own = self.teams.entry(team.clone()).or_insert(TeamRecords { sizes: BTreeMap::new(), bytes: 0 });
         let previous = own.sizes.remove(key).unwrap_or(0);
         own.bytes -= previous;
         self.total_bytes -= previous;
-        if let Some(record) = self.entries.get(key) {
-            let size = record_bytes(key, record) + record.memory_charge();
+        if let Some(size) = size {
             own.bytes += size;
             self.total_bytes += size;
             own.sizes.insert(key.clone(), size);
@@ -204,10 +212,11 @@ impl<K: RecordKey, V: ChargedRecord> Table<K, V> {
         self.entries.values_mut()
     }
 
-    /// Adds a stored record. Returns whether its key is well-formed.
-    pub(in crate::core) fn restore(&mut self, key: &str, value: V) -> bool {
+    /// Adds a stored record, without serializing it again for its size. Returns whether its key is well-formed.
+    pub(in crate::core) fn restore(&mut self, key: &str, value: V, json_bytes: usize) -> bool {
         let Some(key) = K::parse(key) else { return false };
-        self.insert_in_memory(key, value);
+        self.replace_size(&key, Some(stored_bytes(&key, json_bytes) + value.memory_charge()));
+        self.entries.insert(key, value);
         true
     }
 

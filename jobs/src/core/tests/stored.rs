@@ -62,3 +62,12 @@ fn defaults_of_stored_jobs_stay_the_same() {
     let spec = super::submission("web", "service", lines).spec;
     assert_eq!(json!(spec), json!({ "name": "web", "type": "service", "command": "x" }));
 }
+
+#[test]
+fn new_leader_charges_the_same_size_for_a_record() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("a", "batch", "command='x'", 1);
+    let before = cluster.jobs.tables.versions.total_bytes();
+    cluster.fail_over();
+    assert_eq!(cluster.jobs.tables.versions.total_bytes(), before);
+}
