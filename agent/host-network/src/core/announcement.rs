@@ -4,11 +4,18 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use containerizer::network::cluster::SegmentTag;
+use libactor::Time;
 use protocol::TeamName;
 use protocol::serving::Serving;
 use serde::{Deserialize, Serialize};
 
-use super::limits::{ENTRY_BYTES, PAGE_BYTES, SEGMENT_BYTES};
+use super::interest::{NetworkTopic, PeerInterest};
+use super::limits::{ENTRY_BYTES, PAGE_BYTES, SEGMENT_BYTES, TOPIC_BYTES};
+
+pub(super) fn short_hash(text: &str) -> u64 {
+    let digest = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
+    u64::from_be_bytes(*digest.as_ref().first_chunk().expect("a digest must have 32 bytes"))
+}
 
 /// The short form of a service's key in the directory. It has a meaning only together with a team.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -16,8 +23,7 @@ pub(crate) struct ServiceTag(u64);
 
 impl ServiceTag {
     pub(crate) fn of(key: &str) -> Self {
-        let digest = ring::digest::digest(&ring::digest::SHA256, key.as_bytes());
-        Self(u64::from_be_bytes(*digest.as_ref().first_chunk().expect("a digest must have 32 bytes")))
+        Self(short_hash(key))
     }
 }
 
@@ -43,33 +49,63 @@ pub(crate) struct ClockReading {
     pub(crate) nanos: u64,
 }
 
-/// A part of a host's containers.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ContainerPage {
-    pub(crate) number: usize,
-    /// The number of pages of this version.
-    pub(crate) count: usize,
+/// The newest reading of the receiver's clock that the sender has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ClockEcho {
+    pub(crate) reading: ClockReading,
+    /// The time since the reading has arrived. Absent if the sender has not accepted that announcement.
+    pub(crate) held_nanos: Option<u64>,
+}
+
+impl ClockEcho {
+    /// Returns a time that the receiver's clock had reached when the echo was sent.
+    pub(super) fn sent_after(self, now: Time) -> Time {
+        Time::from_nanos(self.reading.nanos.saturating_add(self.held_nanos.unwrap_or(0))).min(now)
+    }
+}
+
+/// The list that a host announces.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct HostListing {
+    /// The topics of the containers, including those that have ended recently.
+    pub(crate) topics: BTreeSet<NetworkTopic>,
     pub(crate) containers: Vec<AnnouncedContainer>,
 }
 
-impl ContainerPage {
+/// A part of a host's list.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ListingPage {
+    pub(crate) number: usize,
+    /// The number of pages of this version.
+    pub(crate) count: usize,
+    pub(crate) part: HostListing,
+}
+
+impl ListingPage {
     /// Splits a list into at least one page.
-    pub(super) fn split(containers: &[AnnouncedContainer]) -> Vec<Self> {
+    pub(super) fn split(whole: HostListing) -> Vec<Self> {
         let mut parts = Vec::new();
-        let mut part = Vec::new();
+        let mut part = HostListing::default();
         let mut bytes = 0;
-        for container in containers {
-            let size = ENTRY_BYTES + container.team.as_str().len() + SEGMENT_BYTES * container.segments.len();
+        let mut make_room = |part: &mut HostListing, size: usize| {
             if bytes + size > PAGE_BYTES {
-                parts.push(std::mem::take(&mut part));
+                parts.push(std::mem::take(part));
                 bytes = 0;
             }
-            part.push(container.clone());
             bytes += size;
+        };
+        for topic in whole.topics {
+            make_room(&mut part, TOPIC_BYTES);
+            part.topics.insert(topic);
+        }
+        for container in whole.containers {
+            let size = ENTRY_BYTES + container.team.as_str().len() + SEGMENT_BYTES * container.segments.len();
+            make_room(&mut part, size);
+            part.containers.push(container);
         }
         parts.push(part);
         let count = parts.len();
-        parts.into_iter().enumerate().map(|(number, containers)| Self { number, count, containers }).collect()
+        parts.into_iter().enumerate().map(|(number, part)| Self { number, count, part }).collect()
     }
 }
 
@@ -78,15 +114,16 @@ impl ContainerPage {
 pub(crate) struct HostAnnouncement {
     /// The sender's clock.
     pub(crate) sent: ClockReading,
-    /// A time that the receiver's clock had reached when this was sent: its last reading, and the time since that has
-    /// arrived. So a delayed or replayed announcement cannot appear fresh. Absent at the first contact.
-    pub(crate) echo: Option<ClockReading>,
-    /// The version of the sender's containers within its run. Absent while it waits for its executors.
+    /// Prevents a delayed or replayed announcement from appearing fresh. Absent at the first contact.
+    pub(crate) echo: Option<ClockEcho>,
+    /// The version of the sender's list within its run. Absent while it waits for its executors.
     pub(crate) version: Option<u64>,
-    /// The version of the receiver's containers that the sender has, within the run of the echo.
+    /// The version of the receiver's list that the sender has, within the run of the echo.
     pub(crate) acknowledged: Option<u64>,
+    /// The facts that the sender needs from the receiver.
+    pub(crate) interest: PeerInterest,
     /// Whether the receiver should answer at once.
     pub(crate) wants_reply: bool,
     /// Present until the receiver has acknowledged the version.
-    pub(crate) page: Option<ContainerPage>,
+    pub(crate) page: Option<ListingPage>,
 }

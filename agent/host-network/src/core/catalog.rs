@@ -1,12 +1,16 @@
 //! The directory with indexes for lookups.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
+use containerizer::network::cluster::ClusterOutline;
 use protocol::directory::{COMMON_SEGMENT, ListedHost, ListedService, NetworkDirectory};
 use protocol::{AgentId, TeamName};
 
 use super::announcement::{AnnouncedContainer, ServiceTag};
+use super::desired::outline;
+use super::interest::NetworkTopic;
 use super::local::LocalContainer;
 
 /// The names that only the containers of one team can use.
@@ -20,6 +24,34 @@ struct TeamNames {
     tags: BTreeMap<ServiceTag, String>,
     /// The addresses of the names in `VIP_n` labels.
     labeled: BTreeMap<String, Ipv4Addr>,
+    /// The number of service ports and VIPs.
+    ports: usize,
+}
+
+/// The keys of services by the hosts that use them.
+#[derive(Debug, Default)]
+struct ServiceAudiences {
+    /// The services that clients outside of containers may use.
+    of_all_hosts: Vec<String>,
+    /// The other services, by the topics of their instances and of their permitted clients.
+    by_topic: BTreeMap<NetworkTopic, Vec<String>>,
+}
+
+impl ServiceAudiences {
+    fn add(&mut self, key: &str, service: &ListedService) {
+        let has_labels = !service.virtual_ports.is_empty();
+        if service.is_public
+            || !service.published_ports.is_empty()
+            || (has_labels && service.team.is_default())
+        {
+            return self.of_all_hosts.push(key.to_owned());
+        }
+        let segments = service.segments.iter().map(|name| NetworkTopic::segment(&service.team, name));
+        let teams = service.open_to.iter().chain(has_labels.then_some(&service.team)).map(NetworkTopic::team);
+        for topic in segments.chain(teams).chain([NetworkTopic::service(key)]) {
+            self.by_topic.entry(topic).or_default().push(key.to_owned());
+        }
+    }
 }
 
 /// The directory as one host uses it.
@@ -28,6 +60,8 @@ pub(crate) struct NameCatalog {
     pub(crate) directory: NetworkDirectory,
     /// The entry of this host.
     pub(crate) own: ListedHost,
+    pub(super) outline: Arc<ClusterOutline>,
+    audiences: ServiceAudiences,
     teams: BTreeMap<TeamName, TeamNames>,
     /// The keys of services by their full names.
     full_names: BTreeMap<String, String>,
@@ -39,8 +73,11 @@ impl NameCatalog {
         let own = directory.hosts.get(agent_id)?.clone();
         let mut teams = BTreeMap::<TeamName, TeamNames>::new();
         let mut full_names = BTreeMap::new();
+        let mut audiences = ServiceAudiences::default();
         for (key, service) in &directory.services {
+            audiences.add(key, service);
             let team = teams.entry(service.team.clone()).or_default();
+            team.ports += service.published_ports.len() + service.virtual_ports.len();
             team.labeled.extend(
                 service.virtual_ports.iter().filter_map(|port| Some((port.name.clone()?, port.address))),
             );
@@ -60,7 +97,20 @@ impl NameCatalog {
                 group.entry(alias.clone()).or_insert_with(|| key.clone());
             }
         }
-        Some(Self { directory, own, teams, full_names })
+        let mut catalog = Self { directory, own, outline: Arc::default(), audiences, teams, full_names };
+        catalog.outline = Arc::new(outline(&catalog));
+        Some(catalog)
+    }
+
+    /// Returns the keys of the services that a host with these topics uses.
+    pub(super) fn services_for(&self, topics: &BTreeSet<NetworkTopic>) -> BTreeSet<String> {
+        let of_topics = topics.iter().filter_map(|topic| self.audiences.by_topic.get(topic)).flatten();
+        of_topics.chain(&self.audiences.of_all_hosts).cloned().collect()
+    }
+
+    /// Returns the number of service ports and VIPs of a team that has a service.
+    pub(super) fn port_count(&self, team: &TeamName) -> usize {
+        self.teams[team].ports
     }
 
     /// Returns the other hosts. An earlier agent of this host may still be listed, and is not among them.

@@ -5,12 +5,13 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 
 use containerizer::network::Subnet;
 use containerizer::network::cluster::{
-    Audience, HostNetwork, NetworkMember, PeerHost, PortTargets, PublishedPort, TeamPort,
+    Audience, ClusterOutline, HostNetwork, NetworkMember, PeerHost, PortTargets, PublishedPort, TeamPort,
 };
 use protocol::TeamName;
 use protocol::directory::{LabeledTarget, ListedHost, ListedService};
 
 use super::announcement::AnnouncedContainer;
+use super::catalog::NameCatalog;
 use super::limits::MAX_TEAM_RULES;
 use super::view::NetworkView;
 
@@ -31,10 +32,22 @@ fn peer(host: &ListedHost) -> Option<PeerHost> {
     Some(PeerHost { subnet: kernel_subnet(host)?, address: ipv4(host.address)?, public_key })
 }
 
+/// Returns the part of the kernel's state that follows from the directory alone.
+pub(super) fn outline(catalog: &NameCatalog) -> ClusterOutline {
+    let services = catalog.directory.services.values();
+    // The address of a named label refuses the ports that no label has.
+    let labels = services.clone().flat_map(|service| &service.virtual_ports);
+    let named = labels.filter(|port| port.name.is_some()).map(|port| port.address);
+    let members = services.filter(|service| !service.names.is_empty()).map(|service| service.address);
+    ClusterOutline {
+        peers: catalog.peers().filter_map(peer).collect(),
+        virtual_addresses: named.chain(members).collect(),
+    }
+}
+
 /// Bounds the rules of each team, so that no team delays the changes of the others.
 struct RuleBudget<'a> {
-    /// The number of service ports and VIPs of each team.
-    ports: BTreeMap<&'a TeamName, usize>,
+    catalog: &'a NameCatalog,
     /// Differs between hosts and ports, so that all instances get connections.
     offset: usize,
 }
@@ -42,7 +55,7 @@ struct RuleBudget<'a> {
 impl RuleBudget<'_> {
     /// Returns the backends for one port of a team.
     fn choose<T: Copy>(&self, team: &TeamName, port: u16, all: &[T]) -> Vec<T> {
-        let share = (MAX_TEAM_RULES / self.ports[team]).max(1);
+        let share = (MAX_TEAM_RULES / self.catalog.port_count(team)).max(1);
         if team.is_default() || all.len() <= share {
             return all.to_vec();
         }
@@ -64,12 +77,11 @@ impl NetworkView {
             address: ipv4(own.address)?,
             private_key: own.identity.wireguard.then_some(private_key),
             mtu,
-            peers: self.catalog.peers().filter_map(peer).collect(),
+            outline: self.catalog.outline.clone(),
             lost_subnets: self
-                .catalog
-                .peers()
-                .filter(|host| self.is_lost(host))
-                .filter_map(kernel_subnet)
+                .lost_subnets
+                .iter()
+                .filter_map(|lost| Subnet::new(lost.network(), lost.prefix_len()))
                 .collect(),
             members: self.containers.values().map(|one| (one.address, self.member(one))).collect(),
             virtual_addresses: self.virtual_addresses(),
@@ -84,14 +96,8 @@ impl NetworkView {
         backends.any(|backend| !self.catalog.own.subnet.contains(backend.ip()))
     }
 
-    /// Reports whether the scheduler and this host agree that the containers of a peer are gone.
-    fn is_lost(&self, peer: &ListedHost) -> bool {
-        self.catalog.directory.lost_subnets.contains(&peer.subnet)
-            && self.containers.range(peer.subnet.network()..=peer.subnet.broadcast()).next().is_none()
-    }
-
     fn services(&self) -> impl Iterator<Item = &ListedService> {
-        self.catalog.directory.services.values()
+        self.services.iter().filter_map(|key| self.catalog.directory.services.get(key))
     }
 
     fn member(&self, container: &AnnouncedContainer) -> NetworkMember {
@@ -109,22 +115,14 @@ impl NetworkView {
     }
 
     fn virtual_addresses(&self) -> BTreeMap<Ipv4Addr, Vec<Ipv4Addr>> {
-        // The address of a named label refuses the ports that no label has.
-        let labels = self.services().flat_map(|service| &service.virtual_ports);
-        let named = labels.filter(|port| port.name.is_some()).map(|port| (port.address, Vec::new()));
         let members = self.services().filter(|service| !service.names.is_empty());
-        named.chain(members.map(|service| (service.address, self.backends(service)))).collect()
+        members.map(|service| (service.address, self.backends(service))).collect()
     }
 
     fn rule_budget(&self) -> RuleBudget<'_> {
-        let mut ports = BTreeMap::new();
-        for service in self.services() {
-            *ports.entry(&service.team).or_default() +=
-                service.published_ports.len() + service.virtual_ports.len();
-        }
         let subnet = self.catalog.own.subnet;
         let offset = subnet.network().to_bits().unbounded_shr(u32::from(32 - subnet.prefix_len()));
-        RuleBudget { ports, offset: offset as usize }
+        RuleBudget { catalog: &self.catalog, offset: offset as usize }
     }
 
     /// Returns the ports of `VIP_n` labels. The services of a team that have the same label share its connections.

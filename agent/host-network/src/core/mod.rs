@@ -1,6 +1,7 @@
 //! The machine of one host: combines the directory, the local containers and the announcements of the other hosts.
 //!
-//! It trusts the list of another host according to that host's standing:
+//! It exchanges changes only with *related* hosts, and heartbeats only where a host uses the instances of another one.
+//! It trusts the instances of another host according to that host's standing:
 //!
 //! ```text
 //!            the lease ends, but the host's kernel responds
@@ -13,22 +14,28 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `catalog`, `local`, `peer` | the three sources of facts |
-//! | `announcement` | the message between hosts |
+//! | `catalog`, `local`, `peers` | the three sources of facts |
+//! | `interest`, `peer` | the facts that two hosts need from each other |
+//! | `gate` | the peers for which a new process or a new container waits |
+//! | `announcement`, `channel` | the message between hosts, and its delivery |
 //! | `view` | the result, from which `names` answers DNS, and `desired` derives the state of the kernel |
 
 mod announcement;
 mod catalog;
+mod channel;
 mod desired;
+mod gate;
+mod interest;
 pub(crate) mod limits;
 mod local;
 mod names;
 mod peer;
+mod peers;
 #[cfg(test)]
 mod tests;
 mod view;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -39,10 +46,11 @@ use protocol::ContainerId;
 pub(crate) use announcement::HostAnnouncement;
 pub(crate) use catalog::NameCatalog;
 pub(crate) use desired::kernel_subnet;
-use limits::{BATCH, SETTLING, STALL, TICK};
+use gate::ReportGate;
+use limits::{BATCH, SETTLING, STALL, SWEEP_HOSTS, TICK};
 use local::LocalHost;
 pub(crate) use local::{LocalContainer, ServingReport};
-use peer::PeerExchange;
+use peers::PeerTable;
 pub(crate) use view::NetworkView;
 
 /// The facts that reach the machine. Hosts are named by their subnets.
@@ -76,14 +84,17 @@ pub(crate) enum Output {
 pub(crate) struct NetworkMachine {
     catalog: Arc<NameCatalog>,
     local: LocalHost,
-    peers: BTreeMap<Ipv4Net, PeerExchange>,
+    peers: PeerTable,
+    gate: ReportGate,
     /// The number of the last list of local containers.
     serial: Option<u64>,
     /// The time at which the first list of local containers has arrived.
     started_at: Time,
-    /// Whether the executors and the peers have reported since the start, or have had the time to.
-    is_settled: bool,
-    /// Whether the published view is outdated.
+    /// The number of the last list for which the executors and the peers have reported, or have had the time to.
+    settled_serial: Option<u64>,
+    /// Whether the directory or the local topics have changed since the interests were derived.
+    has_outdated_interests: bool,
+    /// Whether the local list or the published view may be outdated.
     has_changed: bool,
     reviewed_at: Time,
     /// The time before which no peer is demoted, because its announcements may wait in this host's socket.
@@ -95,47 +106,51 @@ pub(crate) struct NetworkMachine {
 impl NetworkMachine {
     /// Creates the machine of a new process. `run` must be random.
     pub(crate) fn new(now: Time, run: u64, catalog: Arc<NameCatalog>) -> Self {
-        let mut machine = Self {
-            catalog: catalog.clone(),
-            local: LocalHost { run, ..LocalHost::default() },
-            peers: BTreeMap::new(),
+        let mut local = LocalHost::new(run);
+        local.renew_interests(&catalog);
+        Self {
+            local,
+            peers: PeerTable::new(now, &catalog),
+            catalog,
+            gate: ReportGate::default(),
             serial: None,
             started_at: now,
-            is_settled: false,
+            settled_serial: None,
+            has_outdated_interests: false,
             has_changed: true,
             reviewed_at: now,
             patient_until: now,
             is_catching_up: false,
-        };
-        machine.set_directory(now, catalog);
-        machine
+        }
     }
 
     /// Returns the current view.
     pub(crate) fn view(&self) -> Arc<NetworkView> {
-        let given_up = &self.catalog.directory.lost_subnets;
-        let peers =
-            self.peers.values().filter(|peer| !(peer.is_dead() && given_up.contains(&peer.listed.subnet)));
-        let containers = peers.flat_map(PeerExchange::containers).chain(self.local.describe());
-        Arc::new(NetworkView::new(self.catalog.clone(), self.serial.filter(|_| self.is_settled), containers))
+        Arc::new(NetworkView::new(
+            self.catalog.clone(),
+            self.settled_serial,
+            self.local.services.clone(),
+            self.peers.dead().clone(),
+            self.peers.containers().chain(self.local.describe()),
+        ))
     }
 
     fn set_directory(&mut self, now: Time, catalog: Arc<NameCatalog>) {
-        let mut previous = std::mem::take(&mut self.peers);
-        for listed in catalog.peers() {
-            let known = previous.remove(&listed.subnet).filter(|peer| peer.listed == *listed);
-            self.peers.insert(listed.subnet, known.unwrap_or_else(|| PeerExchange::new(now, listed.clone())));
-        }
+        self.peers.set_directory(now, &catalog);
         self.catalog = catalog;
+        self.has_outdated_interests = true;
         self.has_changed = true;
     }
 
     fn set_containers(&mut self, now: Time, serial: u64, containers: BTreeMap<ContainerId, LocalContainer>) {
         if self.serial.replace(serial).is_none() {
             self.started_at = now;
+            let hosts = self.catalog.peers().map(|host| host.subnet);
+            let awaited: BTreeSet<_> = hosts.filter(|host| !self.peers.is_synchronized(*host)).collect();
+            let sweep = BATCH * (awaited.len() / SWEEP_HOSTS) as u32;
+            self.gate.wait_for(awaited, now + sweep + SETTLING);
         }
-        self.local.reports.retain(|id, _| containers.contains_key(id));
-        self.local.containers = containers;
+        self.has_outdated_interests |= self.local.set_containers(now, containers);
         self.has_changed = true;
     }
 
@@ -151,8 +166,19 @@ impl NetworkMachine {
 
     fn receive(&mut self, now: Time, from: Ipv4Net, announcement: HostAnnouncement, out: &mut Vec<Output>) {
         let may_reply = !self.is_catching_up && !self.has_stalled(now);
-        if let Some(peer) = self.peers.get_mut(&from) {
-            self.has_changed |= peer.receive(now, &self.local, announcement, may_reply, out);
+        self.peers.receive(now, &self.local, from, announcement, may_reply, out);
+        if self.peers.is_synchronized(from) {
+            self.has_changed |= self.gate.record_report(from);
+        }
+    }
+
+    fn renew_interests(&mut self, now: Time) {
+        self.has_outdated_interests |= self.local.expire_topics(now);
+        if std::mem::take(&mut self.has_outdated_interests) {
+            let topics = self.local.renew_interests(&self.catalog);
+            let awaited = self.peers.reconsider(now, &self.local, &topics);
+            self.gate.wait_for(awaited, now + SETTLING);
+            self.has_changed = true;
         }
     }
 
@@ -164,13 +190,15 @@ impl NetworkMachine {
             Some(_) => self.has_changed,
             None => is_overdue || !self.local.awaits_executors(),
         };
-        if is_due {
-            self.local.renew_version();
+        if is_due && self.local.renew_version() {
+            self.peers.notify_related(now);
+            if self.local.topics_version == self.local.version {
+                self.peers.start_sweep();
+            }
         }
-        if !self.is_settled && self.local.version.is_some() {
-            self.is_settled = is_overdue || self.peers.values().all(PeerExchange::has_reported);
-            self.has_changed |= self.is_settled;
-        }
+        let settled = self.gate.advance(now, self.local.version.and(self.serial));
+        self.has_changed |= settled != self.settled_serial;
+        self.settled_serial = settled;
     }
 }
 
@@ -184,16 +212,13 @@ impl Machine for NetworkMachine {
             Input::Attached { serial, containers } => self.set_containers(now, serial, containers),
             Input::Reported { container_id, report } => self.record_report(container_id, report),
             Input::Received { from, announcement } => self.receive(now, from, announcement, out),
-            Input::Responded { host, at } => {
-                if let Some(peer) = self.peers.get_mut(&host) {
-                    peer.responded_at = peer.responded_at.max(Some(at));
-                }
-            }
+            Input::Responded { host, at } => self.peers.record_response(host, at),
         }
     }
 
     fn deadline(&self) -> Option<Time> {
-        self.serial.map(|_| self.reviewed_at + if self.has_changed { BATCH } else { TICK })
+        let has_work = self.has_changed || self.peers.has_changed || self.peers.is_sweeping();
+        self.serial.map(|_| self.reviewed_at + if has_work { BATCH } else { TICK })
     }
 
     fn tick(&mut self, now: Time, out: &mut Vec<Output>) {
@@ -206,22 +231,27 @@ impl Machine for NetworkMachine {
             self.patient_until = now + STALL;
         }
         self.reviewed_at = now;
+        self.renew_interests(now);
         self.settle(now);
-        for peer in self.peers.values_mut() {
-            self.has_changed |= peer.judge(now, now >= self.patient_until);
+        self.peers.review(now, &self.local, |peer| {
+            peer.judge(now, now >= self.patient_until);
             if !self.is_catching_up {
                 peer.contact(now, &self.local, out);
             }
-        }
+        });
+        self.has_changed |= std::mem::take(&mut self.peers.has_changed);
         if std::mem::take(&mut self.has_changed) {
             out.push(Output::Publish(self.view()));
         }
     }
 
     fn check(&self) {
-        self.peers.values().for_each(PeerExchange::check);
+        self.peers.check();
         let is_attached = |id| self.local.containers.contains_key(id);
         assert!(self.local.reports.keys().all(is_attached), "a report must end with its container");
-        assert!(!self.is_settled || self.local.version.is_some(), "a settled host must announce itself");
+        assert!(
+            self.settled_serial.is_none() || self.local.version.is_some(),
+            "a settled host must announce itself"
+        );
     }
 }

@@ -1,59 +1,57 @@
-//! The exchange with one other host.
+//! The relation with one other host: the facts that each side needs, when to send them, and how far to trust them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use libactor::Time;
 use protocol::directory::ListedHost;
 use protocol::serving::Serving;
 
 use super::Output;
-use super::announcement::{AnnouncedContainer, ClockReading, ContainerPage, HostAnnouncement};
+use super::announcement::{AnnouncedContainer, ClockEcho, HostAnnouncement};
+use super::channel::PeerChannel;
+use super::interest::{NetworkTopic, PeerInterest};
 use super::limits::{
-    DEADLY_SILENCE, HEARTBEAT, IDLE_HEARTBEAT, LEASE, MAX_PAGES, MAX_SILENCE, PROBE_INTERVAL, RETRY_PERIOD,
-    SUSPICION, TICK,
+    BACKOFF_DIVISOR, DEADLY_SILENCE, HEARTBEAT, IDLE_HEARTBEAT, LEASE, MAX_BACKOFF, MAX_SILENCE,
+    PROBE_INTERVAL, RETRY_PERIOD, SUSPICION, TICK,
 };
 use super::local::LocalHost;
 
-/// How far the last list of a peer can be trusted. Better states compare as greater.
+/// How far the instances of a peer can be trusted. Better states compare as greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum PeerStanding {
-    /// The host has been lost for longer than an idle host pauses between announcements.
+    /// The scheduler has given the host up, and this host agrees.
     Dead,
-    /// The host is dead, or cut off.
+    /// The host is dead or cut off, or this host does not use its instances.
     Lost,
     /// The host's kernel responds, but its network process does not.
     Silent,
     Current,
 }
 
-/// The exchange with one process of a peer.
-#[derive(Debug)]
-struct PeerRun {
-    /// The peer's clock in its newest announcement.
-    reading: ClockReading,
-    received_at: Time,
-    /// The newest version that the peer has named.
-    version: Option<u64>,
-    /// The pages of that version, until all have arrived.
-    pages: BTreeMap<usize, Vec<AnnouncedContainer>>,
-    /// The newest version whose pages have all arrived.
-    complete: Option<u64>,
-    /// The version of this host's containers that the peer has.
-    acknowledged: Option<u64>,
-}
-
 /// Another host of the network.
 #[derive(Debug)]
 pub(super) struct PeerExchange {
     pub(super) listed: ListedHost,
-    added_at: Time,
-    run: Option<PeerRun>,
-    containers: Vec<AnnouncedContainer>,
-    standing: PeerStanding,
-    /// The latest time at which the containers are known to have been as listed.
-    confirmed_at: Option<Time>,
+    /// Whether the directory lists the peer's subnet as lost.
+    pub(super) is_given_up: bool,
+    /// Whether the peer's part of the view may have changed.
+    pub(super) has_changed: bool,
     /// The start of the latest probe that the peer's kernel has answered.
     pub(super) responded_at: Option<Time>,
+    channel: PeerChannel,
+    topics: BTreeSet<NetworkTopic>,
+    /// Absent while the hosts are unrelated, because the peer then does not report changes.
+    containers: Option<Vec<AnnouncedContainer>>,
+    /// Whether a round trip has confirmed the containers since the hosts became related.
+    is_visible: bool,
+    own_interest: PeerInterest,
+    /// The peer's interest in this host. It outlasts any silence, as the rules in the peer's kernel do.
+    peer_interest: PeerInterest,
+    standing: PeerStanding,
+    /// The time from which this host has expected regular announcements.
+    watched_since: Option<Time>,
+    /// The time of the first announcement that still needs a reply.
+    waiting_since: Option<Time>,
     probed_at: Time,
     sent_at: Time,
     sent_version: Option<u64>,
@@ -61,14 +59,22 @@ pub(super) struct PeerExchange {
 
 impl PeerExchange {
     pub(super) fn new(now: Time, listed: ListedHost) -> Self {
+        let mut channel = PeerChannel::default();
+        channel.request_round_trip(now);
         Self {
             listed,
-            added_at: now,
-            run: None,
-            containers: Vec::new(),
-            standing: PeerStanding::Lost,
-            confirmed_at: None,
+            is_given_up: false,
+            has_changed: false,
             responded_at: None,
+            channel,
+            topics: BTreeSet::new(),
+            containers: None,
+            is_visible: false,
+            own_interest: PeerInterest::Topics,
+            peer_interest: PeerInterest::Topics,
+            standing: PeerStanding::Lost,
+            watched_since: None,
+            waiting_since: None,
             probed_at: Time::default(),
             sent_at: Time::default(),
             sent_version: None,
@@ -79,23 +85,70 @@ impl PeerExchange {
         self.standing == PeerStanding::Dead
     }
 
-    pub(super) fn has_reported(&self) -> bool {
-        self.confirmed_at.is_some()
+    pub(super) fn is_synchronized(&self) -> bool {
+        self.channel.is_synchronized()
     }
 
-    /// Returns the containers as far as they can be trusted.
-    pub(super) fn containers(&self) -> impl Iterator<Item = AnnouncedContainer> {
-        self.containers.iter().cloned().map(|container| match self.standing {
-            PeerStanding::Current => container,
-            PeerStanding::Silent => {
+    /// Reports whether either host needs the containers of the other. Both then exchange their lists, because the
+    /// receiver of a connection checks its sender too.
+    pub(super) fn is_related(&self) -> bool {
+        self.own_interest.max(self.peer_interest) > PeerInterest::Topics
+    }
+
+    pub(super) fn topics(&self) -> &BTreeSet<NetworkTopic> {
+        &self.topics
+    }
+
+    /// Returns the containers as far as they can be trusted, and concern this host.
+    pub(super) fn containers(&self, local: &LocalHost) -> Vec<AnnouncedContainer> {
+        let trusted = |container: AnnouncedContainer| {
+            let is_used = container
+                .service
+                .is_some_and(|tag| local.interests.contains_key(&NetworkTopic::Service(tag)));
+            if !is_used || self.standing <= PeerStanding::Lost {
+                // It retains its team, because it may still be the client of others.
+                AnnouncedContainer { service: None, serving: Serving::NotReady, ..container }
+            } else if self.standing == PeerStanding::Silent {
                 AnnouncedContainer { serving: container.serving.min(Serving::Unconfirmed), ..container }
+            } else {
+                container
             }
-            // They retain their team, because they may still be the clients of others.
-            PeerStanding::Lost | PeerStanding::Dead => AnnouncedContainer { service: None, ..container },
-        })
+        };
+        self.containers
+            .iter()
+            .filter(|_| self.is_visible && !self.is_dead())
+            .flatten()
+            .cloned()
+            .map(trusted)
+            .collect()
     }
 
-    /// Handles an authentic announcement, and returns whether it has completed a new list of containers.
+    /// Derives this host's interest from the peer's topics, and returns whether the interest has grown.
+    pub(super) fn reconsider(&mut self, now: Time, local: &LocalHost) -> bool {
+        let previous = self.own_interest;
+        self.set_interests(now, local.interest_in(&self.listed, &self.topics), self.peer_interest);
+        self.has_changed = true;
+        self.own_interest > previous
+    }
+
+    fn set_interests(&mut self, now: Time, own: PeerInterest, of_peer: PeerInterest) {
+        let was_related = self.is_related();
+        if own != self.own_interest {
+            self.channel.request_round_trip(now);
+        }
+        self.own_interest = own;
+        self.peer_interest = of_peer;
+        if !self.is_related() {
+            self.containers = None;
+        } else if !was_related && self.containers.is_none() {
+            self.channel.request_list(now);
+        }
+        let is_visible = self.is_related() && (self.is_visible || self.is_synchronized());
+        self.has_changed |= is_visible != self.is_visible;
+        self.is_visible = is_visible;
+    }
+
+    /// Handles an authentic announcement. Returns the previous topics if it has completed a list.
     pub(super) fn receive(
         &mut self,
         now: Time,
@@ -103,172 +156,184 @@ impl PeerExchange {
         message: HostAnnouncement,
         may_reply: bool,
         out: &mut Vec<Output>,
-    ) -> bool {
-        let echo = message.echo.filter(|echo| echo.run == local.run);
-        let Some(sent_after) = echo.map(|echo| Time::from_nanos(echo.nanos).min(now)) else {
+    ) -> Option<BTreeSet<NetworkTopic>> {
+        let Some(echo) = message.echo.filter(|echo| echo.reading.run == local.run) else {
             // This may be a replay, so it changes nothing. A living peer answers the reply with a valid echo.
             let announcement = HostAnnouncement {
-                echo: Some(message.sent),
+                echo: Some(ClockEcho { reading: message.sent, held_nanos: None }),
                 acknowledged: None,
-                ..self.announcement(now, local, true)
+                wants_reply: true,
+                ..self.channel.header(now, local, self.own_interest)
             };
             out.push(Output::Send { to: self.listed.subnet, announcement });
-            return false;
+            return None;
         };
-        if self.is_outdated(&message, sent_after) {
-            return false;
+        if self.channel.is_outdated(now, &message, echo) {
+            return None;
         }
-        self.run.take_if(|run| run.reading.run != message.sent.run);
-        let run = self.run.get_or_insert_with(|| PeerRun::new(now, message.sent));
+        // A new process cannot derive its interest before it has both lists, and its kernel still has the old rules.
+        let is_informed = message.version.is_some() && message.acknowledged.is_some();
+        let peer_interest =
+            if is_informed { message.interest } else { message.interest.max(self.peer_interest) };
         let wants_reply = message.wants_reply;
-        let completed = run.receive(now, message);
-        if run.complete.is_some() && run.complete == run.version {
-            self.confirmed_at = self.confirmed_at.max(Some(sent_after));
+        let mut own_interest = self.own_interest;
+        let mut previous_topics = None;
+        if let Some(listing) = self.channel.receive(now, message, echo) {
+            // A host speaks only for its own addresses, which also bounds the list.
+            let own = listing.containers.into_iter().filter(|one| self.listed.subnet.contains(&one.address));
+            let by_address: BTreeMap<_, _> = own.map(|container| (container.address, container)).collect();
+            self.containers = Some(by_address.into_values().collect());
+            previous_topics = Some(std::mem::replace(&mut self.topics, listing.topics));
+            own_interest = local.interest_in(&self.listed, &self.topics);
+            self.has_changed = true;
         }
-        if may_reply && (wants_reply || completed.is_some()) {
-            self.send(now, local, false, out);
+        self.set_interests(now, own_interest, peer_interest);
+        self.judge(now, false);
+        self.waiting_since = None;
+        if may_reply && (wants_reply || previous_topics.is_some() || self.has_unsent_request()) {
+            self.send(now, local, self.has_unsent_request(), out);
         }
-        let Some(containers) = completed else { return false };
-        // A host speaks only for its own addresses, which also bounds the list.
-        let own = containers.into_iter().filter(|container| self.listed.subnet.contains(&container.address));
-        let by_address: BTreeMap<_, _> = own.map(|container| (container.address, container)).collect();
-        self.containers = by_address.into_values().collect();
-        true
+        previous_topics
     }
 
-    fn is_outdated(&self, message: &HostAnnouncement, sent_after: Time) -> bool {
-        match &self.run {
-            Some(run) if run.reading.run == message.sent.run => {
-                message.sent.nanos < run.reading.nanos || message.version < run.version
-            }
-            Some(_) | None => Some(sent_after) <= self.confirmed_at,
-        }
-    }
-
-    /// Updates the standing, and returns whether that affects the view.
-    pub(super) fn judge(&mut self, now: Time, may_demote: bool) -> bool {
-        let standing = match self.confirmed_at.map(|at| now.since(at)) {
+    /// Updates the standing.
+    pub(super) fn judge(&mut self, now: Time, may_demote: bool) {
+        let is_used = self.own_interest == PeerInterest::Instances;
+        let is_watched = is_used || self.is_given_up || self.peer_interest == PeerInterest::Instances;
+        self.watched_since = is_watched.then(|| self.watched_since.unwrap_or(now));
+        let standing = match self.channel.confirmed_at().filter(|_| is_used).map(|at| now.since(at)) {
             Some(age) if age < LEASE => PeerStanding::Current,
-            Some(age) if age < MAX_SILENCE && self.responded_at.is_some_and(|at| now.since(at) < LEASE) => {
-                // A host that was lost may have rebooted, so only an announcement brings it back.
-                self.standing.min(PeerStanding::Silent)
+            // A host that was lost may have rebooted, so only an announcement brings it back.
+            Some(age)
+                if age < MAX_SILENCE
+                    && self.standing > PeerStanding::Lost
+                    && self.responded_at.is_some_and(|at| now.since(at) < LEASE) =>
+            {
+                PeerStanding::Silent
             }
-            Some(age) if age >= DEADLY_SILENCE => PeerStanding::Dead,
+            Some(_) | None if self.dead_at().is_some_and(|at| now >= at) => PeerStanding::Dead,
             Some(_) | None => PeerStanding::Lost,
         };
-        if standing == self.standing || (standing < self.standing && !may_demote) {
-            return false;
+        let is_postponed =
+            standing < self.standing && !may_demote && (is_used || standing == PeerStanding::Dead);
+        if standing == self.standing || is_postponed {
+            return;
         }
-        let matters = self.has_instances() || self.is_dead() || standing == PeerStanding::Dead;
-        self.standing = standing;
-        if matters {
+        if is_used || self.is_dead() || standing == PeerStanding::Dead {
             tracing::info!(host = %self.listed.address, ?standing, "standing of a host changed");
         }
-        matters
+        self.standing = standing;
+        self.has_changed = true;
     }
 
-    fn has_instances(&self) -> bool {
-        self.containers.iter().any(|container| container.service.is_some())
+    /// Returns the time from which this host agrees with the scheduler that the peer has died.
+    fn dead_at(&self) -> Option<Time> {
+        let watched_since = self.watched_since.filter(|_| self.is_given_up)?;
+        Some(self.channel.confirmed_at().map_or(watched_since, |at| at.max(watched_since) + DEADLY_SILENCE))
+    }
+
+    /// Returns the time from which an announcement of the peer is overdue.
+    fn suspect_at(&self) -> Option<Time> {
+        let confirmed_at = self.channel.confirmed_at()?;
+        if self.own_interest == PeerInterest::Instances {
+            return Some(confirmed_at + SUSPICION);
+        }
+        self.is_given_up.then_some(confirmed_at + IDLE_HEARTBEAT)
+    }
+
+    fn is_suspect(&self, now: Time) -> bool {
+        self.suspect_at().is_some_and(|at| now >= at)
+    }
+
+    fn has_unsent_request(&self) -> bool {
+        self.sent_at < self.channel.requested_at()
+    }
+
+    /// Returns the oldest version of this host's list that suffices for the peer.
+    fn owed_version(&self, local: &LocalHost) -> Option<u64> {
+        if self.is_related() { local.version } else { local.topics_version }
+    }
+
+    fn needs_reply(&self, now: Time, local: &LocalHost) -> bool {
+        !self.is_synchronized() || self.channel.lacks(self.owed_version(local)) || self.is_suspect(now)
+    }
+
+    /// Returns the time of the next announcement. Absent if the hosts have nothing to exchange.
+    fn send_at(&self, now: Time, local: &LocalHost) -> Option<Time> {
+        if self.has_unsent_request() || self.sent_version < self.owed_version(local) {
+            return Some(now);
+        }
+        let is_recent = |at: Time| now.since(at) < RETRY_PERIOD;
+        let interval = if self.needs_reply(now, local) {
+            let since = self.waiting_since.unwrap_or(now);
+            if !self.is_related() {
+                (self.sent_at.since(since) / BACKOFF_DIVISOR).clamp(TICK, MAX_BACKOFF)
+            } else if is_recent(since) {
+                TICK
+            } else {
+                IDLE_HEARTBEAT
+            }
+        } else if self.peer_interest == PeerInterest::Instances
+            && self.channel.received_at().is_some_and(is_recent)
+        {
+            HEARTBEAT
+        } else if self.own_interest.max(self.peer_interest) == PeerInterest::Instances {
+            IDLE_HEARTBEAT
+        } else {
+            return None;
+        };
+        Some(self.sent_at + interval)
+    }
+
+    /// Returns the time from which [`Self::judge`] or [`Self::contact`] may have work.
+    pub(super) fn deadline(&self, now: Time, local: &LocalHost) -> Option<Time> {
+        let suspect_at = self.suspect_at().filter(|at| *at > now || self.standing > PeerStanding::Lost);
+        let dead_at = self.dead_at().filter(|_| !self.is_dead());
+        [self.send_at(now, local), suspect_at, dead_at].into_iter().flatten().min()
     }
 
     /// Sends the announcements and the probe that are due.
     pub(super) fn contact(&mut self, now: Time, local: &LocalHost, out: &mut Vec<Output>) {
-        let is_suspect =
-            self.confirmed_at.is_none_or(|at| now.since(at) >= SUSPICION && self.has_instances());
-        if is_suspect && self.standing > PeerStanding::Lost && now.since(self.probed_at) >= PROBE_INTERVAL {
+        if self.is_suspect(now)
+            && self.standing > PeerStanding::Lost
+            && now.since(self.probed_at) >= PROBE_INTERVAL
+        {
             self.probed_at = now;
             out.push(Output::Probe { host: self.listed.subnet, address: self.listed.address, at: now });
         }
-        let last_sign = self.run.as_ref().map_or(self.added_at, |run| run.received_at);
-        let is_responsive = now.since(last_sign) < RETRY_PERIOD;
-        let interval = if is_responsive && (is_suspect || self.lacks_version(local)) {
-            TICK
-        } else if is_responsive && local.has_instances() {
-            HEARTBEAT
-        } else {
-            IDLE_HEARTBEAT
-        };
-        if now.since(self.sent_at) >= interval || self.sent_version != local.version {
-            self.send(now, local, is_suspect || self.lacks_version(local), out);
+        if self.send_at(now, local).is_some_and(|at| now >= at) {
+            self.send(now, local, self.needs_reply(now, local), out);
         }
-    }
-
-    fn lacks_version(&self, local: &LocalHost) -> bool {
-        self.run.as_ref().is_some_and(|run| run.acknowledged < local.version)
     }
 
     fn send(&mut self, now: Time, local: &LocalHost, wants_reply: bool, out: &mut Vec<Output>) {
-        self.sent_at = now;
+        self.sent_at = now.max(self.channel.requested_at());
         self.sent_version = local.version;
+        self.waiting_since = wants_reply.then(|| self.waiting_since.unwrap_or(now));
         let to = self.listed.subnet;
-        if !self.lacks_version(local) {
-            return out.push(Output::Send { to, announcement: self.announcement(now, local, wants_reply) });
+        let header = self.channel.header(now, local, self.own_interest);
+        if !self.channel.lacks(local.version) {
+            return out.push(Output::Send { to, announcement: HostAnnouncement { wants_reply, ..header } });
         }
         for page in &local.pages {
-            let header = self.announcement(now, local, wants_reply && page.number + 1 == page.count);
-            out.push(Output::Send {
-                to,
-                announcement: HostAnnouncement { page: Some(page.clone()), ..header },
-            });
-        }
-    }
-
-    fn announcement(&self, now: Time, local: &LocalHost, wants_reply: bool) -> HostAnnouncement {
-        HostAnnouncement {
-            sent: ClockReading { run: local.run, nanos: now.as_nanos() },
-            echo: self.run.as_ref().map(|run| run.echo(now)),
-            version: local.version,
-            acknowledged: self.run.as_ref().and_then(|run| run.complete),
-            wants_reply,
-            page: None,
+            let wants_reply = wants_reply && page.number + 1 == page.count;
+            let announcement = HostAnnouncement { wants_reply, page: Some(page.clone()), ..header };
+            out.push(Output::Send { to, announcement });
         }
     }
 
     pub(super) fn check(&self) {
         let is_own = |container: &AnnouncedContainer| self.listed.subnet.contains(&container.address);
-        assert!(self.containers.iter().all(is_own), "a peer must speak only for its subnet");
-        assert!(self.standing == PeerStanding::Lost || self.has_reported(), "trust must rest on a report");
-        assert!(self.run.as_ref().is_none_or(|run| run.pages.len() <= MAX_PAGES), "pages must be bounded");
-    }
-}
-
-impl PeerRun {
-    fn new(now: Time, reading: ClockReading) -> Self {
-        Self {
-            reading,
-            received_at: now,
-            version: None,
-            pages: BTreeMap::new(),
-            complete: None,
-            acknowledged: None,
-        }
-    }
-
-    fn echo(&self, now: Time) -> ClockReading {
-        let held = now.as_nanos().saturating_sub(self.received_at.as_nanos());
-        ClockReading { run: self.reading.run, nanos: self.reading.nanos.saturating_add(held) }
-    }
-
-    /// Returns the peer's containers if this announcement has their last missing page.
-    fn receive(&mut self, now: Time, message: HostAnnouncement) -> Option<Vec<AnnouncedContainer>> {
-        if message.sent != self.reading {
-            self.reading = message.sent;
-            self.received_at = now;
-        }
-        self.acknowledged = message.acknowledged;
-        if message.version != self.version {
-            self.version = message.version;
-            self.pages.clear();
-        }
-        let ContainerPage { number, count, containers } = message.page?;
-        if self.complete == self.version || number >= count || count > MAX_PAGES {
-            return None;
-        }
-        self.pages.insert(number, containers);
-        if self.pages.len() < count {
-            return None;
-        }
-        self.complete = self.version;
-        Some(std::mem::take(&mut self.pages).into_values().flatten().collect())
+        assert!(self.containers.iter().flatten().all(is_own), "a peer must speak only for its subnet");
+        assert!(
+            self.standing <= PeerStanding::Lost || self.channel.confirmed_at().is_some(),
+            "trust must rest on a report"
+        );
+        assert!(
+            self.is_related() || self.containers.is_none(),
+            "a list must be dropped when its updates end"
+        );
+        assert!(!self.is_visible || self.containers.is_some(), "a visible peer must have a list");
+        self.channel.check();
     }
 }

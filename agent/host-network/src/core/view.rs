@@ -1,9 +1,10 @@
 //! The network at one moment, as one host sees it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use ipnet::Ipv4Net;
 use protocol::directory::ListedService;
 use protocol::serving::Serving;
 
@@ -14,10 +15,14 @@ use super::catalog::NameCatalog;
 #[derive(Debug)]
 pub(crate) struct NetworkView {
     pub(crate) catalog: Arc<NameCatalog>,
-    /// The number of the newest [`Input::Attached`](super::Input::Attached) that this view includes. Absent while a new
+    /// The number of the newest [`Input::Attached`](super::Input::Attached) whose tasks may start. Absent while a new
     /// process still collects reports: the kernel then has the better state.
     pub(crate) serial: Option<u64>,
-    /// The containers of all hosts.
+    /// The keys of the services that this host uses.
+    pub(super) services: BTreeSet<String>,
+    /// The subnets of the peers that both the scheduler and this host consider dead.
+    pub(super) lost_subnets: BTreeSet<Ipv4Net>,
+    /// The containers of this host and of the related ones.
     pub(super) containers: BTreeMap<Ipv4Addr, AnnouncedContainer>,
     /// The addresses of the instances behind each virtual address.
     instances: BTreeMap<Ipv4Addr, Vec<Ipv4Addr>>,
@@ -27,6 +32,8 @@ impl NetworkView {
     pub(super) fn new(
         catalog: Arc<NameCatalog>,
         serial: Option<u64>,
+        services: BTreeSet<String>,
+        lost_subnets: BTreeSet<Ipv4Net>,
         containers: impl Iterator<Item = AnnouncedContainer>,
     ) -> Self {
         let containers: BTreeMap<_, _> = containers.map(|container| (container.address, container)).collect();
@@ -36,7 +43,7 @@ impl NetworkView {
                 instances.entry(service.address).or_default().push(container.address);
             }
         }
-        Self { catalog, serial, containers, instances }
+        Self { catalog, serial, services, lost_subnets, containers, instances }
     }
 
     /// Returns the instances of a service, whether they are ready or not.

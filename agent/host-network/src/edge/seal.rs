@@ -18,7 +18,7 @@ use crate::core::{HostAnnouncement, Input, NameCatalog};
 use crate::limits::MAX_DATAGRAM_BYTES;
 
 /// Separates these keys from those that WireGuard derives from the same secret.
-const PURPOSE: &[u8] = b"meseta announcements 1";
+const PURPOSE: &[u8] = b"meseta announcements 2";
 
 pub(crate) fn public_key(private_key: [u8; 32]) -> [u8; 32] {
     x25519(private_key, X25519_BASEPOINT_BYTES)

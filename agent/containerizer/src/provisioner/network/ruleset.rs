@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 use linux::netlink::{APPEND, CREATE, nested, text};
 use nix::libc;
@@ -24,7 +25,8 @@ struct ChainContent {
     rules: Vec<Vec<u8>>,
 }
 
-struct AddressSet {
+/// The content of a set or of a map.
+pub(super) struct AddressSet {
     is_map: bool,
     /// In a map, each address leads to a chain.
     elements: BTreeMap<Ipv4Addr, Option<String>>,
@@ -34,7 +36,7 @@ struct AddressSet {
 #[derive(Default)]
 pub(super) struct Ruleset {
     chains: BTreeMap<String, ChainContent>,
-    sets: BTreeMap<String, AddressSet>,
+    sets: BTreeMap<String, Arc<AddressSet>>,
 }
 
 impl Ruleset {
@@ -52,14 +54,18 @@ impl Ruleset {
 
     /// Defines a set of addresses.
     pub(super) fn set(&mut self, name: &str, addresses: impl IntoIterator<Item = Ipv4Addr>) {
-        let elements = addresses.into_iter().map(|address| (address, None)).collect();
-        self.sets.insert(name.to_owned(), AddressSet { is_map: false, elements });
+        self.share(name, &AddressSet::of(addresses));
+    }
+
+    /// Defines a set that successive rulesets share, so that a change need not compare its elements.
+    pub(super) fn share(&mut self, name: &str, set: &Arc<AddressSet>) {
+        self.sets.insert(name.to_owned(), set.clone());
     }
 
     /// Defines a map from addresses to chains, for [`Term::Dispatch`].
     pub(super) fn map(&mut self, name: &str, chains: BTreeMap<Ipv4Addr, String>) {
         let elements = chains.into_iter().map(|(address, chain)| (address, Some(chain))).collect();
-        self.sets.insert(name.to_owned(), AddressSet { is_map: true, elements });
+        self.sets.insert(name.to_owned(), Arc::new(AddressSet { is_map: true, elements }));
     }
 
     /// Gives a table this content. If its current content is not known, the table is replaced.
@@ -83,7 +89,10 @@ impl Ruleset {
             batch.push(libc::NFT_MSG_DELRULE, 0, &[text(2, name)]);
         }
         for (name, set) in &self.sets {
-            set.push_changes(name, current.sets.get(name), batch);
+            let installed = current.sets.get(name);
+            if !installed.is_some_and(|installed| Arc::ptr_eq(installed, set)) {
+                set.push_changes(name, installed.map(Arc::as_ref), batch);
+            }
         }
         for (name, chain) in self.chains.iter().filter(|(name, chain)| !current.has_chain(name, chain)) {
             for rule in &chain.rules {
@@ -104,6 +113,17 @@ impl Ruleset {
 }
 
 impl AddressSet {
+    pub(super) fn of(addresses: impl IntoIterator<Item = Ipv4Addr>) -> Arc<Self> {
+        Arc::new(Self {
+            is_map: false,
+            elements: addresses.into_iter().map(|address| (address, None)).collect(),
+        })
+    }
+
+    pub(super) fn contains(&self, address: Ipv4Addr) -> bool {
+        self.elements.contains_key(&address)
+    }
+
     fn push_changes(&self, name: &str, current: Option<&Self>, batch: &mut TableBatch<'_>) {
         if current.is_none() {
             let mut attributes =

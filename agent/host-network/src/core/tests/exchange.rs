@@ -3,12 +3,12 @@
 use protocol::serving::Serving;
 
 use super::world::{HostCondition, NetworkWorld};
-use super::{address, catalog, directory, instance};
+use super::{address, catalog, instance, public_directory};
 use crate::core::{Input, LocalContainer};
 
 /// Returns three hosts, of which the last one has the only instance.
 fn with_database() -> NetworkWorld {
-    let mut world = NetworkWorld::new(1, 3);
+    let mut world = NetworkWorld::new(1, &public_directory(3));
     world.set(2, 0, Serving::Ready);
     world.run(1000);
     leads_to_database(&world);
@@ -27,6 +27,16 @@ fn restart_of_any_process_interrupts_nothing() {
     for host in 0..3 {
         world.restart(host);
         world.run_checking(3000, leads_to_database);
+    }
+}
+
+#[test]
+fn setting_the_time_of_day_interrupts_nothing() {
+    let mut world = with_database();
+    for host in 0..3 {
+        world.hosts[host].epoch = world.hosts[host].epoch.with_time_of_day(libactor::Time::default());
+        world.run_checking(3000, leads_to_database);
+        assert_eq!(world.hosts[0].view.containers[&address(2, 0)].serving, Serving::Ready);
     }
 }
 
@@ -93,7 +103,7 @@ fn foreign_addresses_and_foreign_teams_get_no_connections() {
 #[test]
 fn removed_host_leaves_nothing() {
     let mut world = with_database();
-    world.hosts[0].deliver(0, Input::Directory(catalog(0, directory(2))));
+    world.hosts[0].deliver(0, Input::Directory(catalog(0, public_directory(2))));
     world.run(1000);
     assert!(world.hosts[0].view.containers.is_empty());
 }
@@ -116,7 +126,7 @@ fn subnet_is_lost_only_while_the_scheduler_and_this_host_agree() {
     use HostCondition::{CutOff, Running};
     let mut world = with_database();
     for (is_given_up, condition, lost) in [(false, CutOff, 0), (true, CutOff, 1), (true, Running, 0)] {
-        let mut directory = directory(3);
+        let mut directory = public_directory(3);
         directory.lost_subnets.extend(is_given_up.then(|| super::subnet(2)));
         world.hosts[0].deliver(world.millis, Input::Directory(catalog(0, directory)));
         world.hosts[2].condition = condition;

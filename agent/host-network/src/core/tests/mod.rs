@@ -2,7 +2,9 @@
 
 mod exchange;
 mod names;
+mod relations;
 mod rules;
+mod scale;
 mod seals;
 mod simulation;
 mod world;
@@ -16,14 +18,19 @@ use protocol::directory::{
     COMMON_SEGMENT, HostIdentity, ListedHost, ListedService, NetworkDirectory, ServiceMembership,
 };
 
-use super::{LocalContainer, NameCatalog};
+use super::announcement::AnnouncedContainer;
+use super::{LocalContainer, NameCatalog, NetworkView};
 
 /// The key of the service whose instances the tests start.
 const DB: &str = "shop/db@alice";
 const DB_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 192, 0, 1);
 
 fn address(host: usize, index: u8) -> Ipv4Addr {
-    Ipv4Addr::new(10, 193, host as u8, index + 2)
+    Ipv4Addr::new(10, 193 + (host / 256) as u8, host as u8, index + 2)
+}
+
+fn host_of(address: Ipv4Addr) -> usize {
+    (address.to_bits() - subnet(0).network().to_bits()) as usize / 256
 }
 
 fn subnet(host: usize) -> Ipv4Net {
@@ -36,7 +43,7 @@ fn agent_id(host: usize) -> AgentId {
 
 fn directory(hosts: usize) -> NetworkDirectory {
     let listed = |host| ListedHost {
-        address: ([192, 0, 2, host as u8], 5051).into(),
+        address: ([198, 18, (host / 256) as u8, host as u8], 5051).into(),
         subnet: subnet(host),
         identity: HostIdentity::default(),
     };
@@ -58,6 +65,28 @@ fn directory(hosts: usize) -> NetworkDirectory {
         range: "10.192.0.0/12".parse().unwrap(),
         hosts: (0..hosts).map(|host| (agent_id(host), listed(host))).collect(),
         services: [(DB.to_owned(), service)].into(),
+    }
+}
+
+/// Returns a directory whose service all hosts use.
+fn public_directory(hosts: usize) -> NetworkDirectory {
+    let mut directory = directory(hosts);
+    directory.services.get_mut(DB).unwrap().is_public = true;
+    directory
+}
+
+/// Returns the view of a host that uses all services.
+fn view_of(directory: NetworkDirectory, containers: impl Iterator<Item = AnnouncedContainer>) -> NetworkView {
+    let services = directory.services.keys().cloned().collect();
+    NetworkView::new(catalog(0, directory), None, services, [].into(), containers)
+}
+
+/// Returns the container of a batch job.
+fn task(host: usize, team: &str) -> LocalContainer {
+    LocalContainer {
+        address: address(host, 100),
+        team: team.parse().unwrap(),
+        membership: ServiceMembership::default(),
     }
 }
 

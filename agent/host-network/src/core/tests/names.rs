@@ -8,7 +8,7 @@ use protocol::serving::Serving;
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
 
 use super::world::NetworkWorld;
-use super::{DB, DB_ADDRESS, address, catalog, directory, instance};
+use super::{DB, DB_ADDRESS, address, directory, instance, view_of};
 use crate::core::names::NameMeaning::{Addresses, Foreign, Missing, Pointer};
 use crate::core::{LocalContainer, NetworkView};
 
@@ -19,7 +19,7 @@ fn client(team: &str, group: &str) -> LocalContainer {
 
 /// Returns a view in which instance 0 is ready, and instance 1 is being replaced.
 fn view() -> Arc<NetworkView> {
-    let mut world = NetworkWorld::new(1, 2);
+    let mut world = NetworkWorld::new(1, &directory(2));
     world.set(1, 0, Serving::Ready);
     world.set(1, 1, Serving::Withdrawn);
     world.set(0, 1, Serving::NotReady);
@@ -104,7 +104,7 @@ fn services_of_one_team_share_a_label() {
         }];
         directory.services.insert(key.into(), service);
     }
-    let view = NetworkView::new(catalog(0, directory), None, std::iter::empty());
+    let view = view_of(directory, std::iter::empty());
     assert_eq!(view.resolve(&client("alice", ""), name), Addresses(vec![labeled]));
     assert_eq!(view.resolve(&client("carol", ""), name), Missing);
     let ports = view.desired_state([0; 32], None).unwrap().team_ports;

@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use protocol::directory::{AgentServicePort, PortTransport};
 use protocol::serving::Serving;
 
-use super::{DB, address, catalog, directory};
-use crate::core::NetworkView;
+use super::{DB, address, directory, view_of};
 use crate::core::announcement::{AnnouncedContainer, ServiceTag};
 use crate::core::limits::MAX_TEAM_RULES;
 
@@ -30,7 +29,7 @@ fn many_ports_of_a_team_share_a_bounded_number_of_rules() {
             loopback: false,
         };
         directory.services.get_mut(DB).unwrap().published_ports = (0..ports).map(published).collect();
-        let view = NetworkView::new(catalog(0, directory), None, (0..200).map(instance));
+        let view = view_of(directory, (0..200).map(instance));
         let ports = view.desired_state([0; 32], None).unwrap().service_ports;
         let backends: Vec<_> = ports.into_iter().flat_map(|port| port.targets.backends).collect();
         assert_eq!(backends.len(), expected);

@@ -6,7 +6,10 @@ use protocol::serving::Serving;
 
 use super::{DB, address, catalog, directory, subnet};
 use crate::core::HostAnnouncement;
-use crate::core::announcement::{AnnouncedContainer, ClockReading, ContainerPage, ServiceTag};
+use crate::core::announcement::{
+    AnnouncedContainer, ClockEcho, ClockReading, HostListing, ListingPage, ServiceTag,
+};
+use crate::core::interest::{NetworkTopic, PeerInterest};
 use crate::edge::seal::{PeerKeys, public_key};
 use crate::limits::MAX_DATAGRAM_BYTES;
 
@@ -30,9 +33,20 @@ fn largest_announcement() -> HostAnnouncement {
         is_internal: true,
     };
     let sent = ClockReading { run: u64::MAX, nanos: u64::MAX };
-    let page = ContainerPage::split(&vec![container; 250]).into_iter().next();
+    let echo = Some(ClockEcho { reading: sent, held_nanos: Some(u64::MAX) });
+    let topics = (0..92).map(|number| NetworkTopic::service(&number.to_string())).collect();
+    let page =
+        ListingPage::split(HostListing { topics, containers: vec![container; 250] }).into_iter().next();
     let version = Some(u64::MAX);
-    HostAnnouncement { sent, echo: Some(sent), version, acknowledged: version, wants_reply: true, page }
+    HostAnnouncement {
+        sent,
+        echo,
+        interest: PeerInterest::Instances,
+        version,
+        acknowledged: version,
+        wants_reply: true,
+        page,
+    }
 }
 
 #[test]

@@ -6,8 +6,8 @@ use std::ops::Range;
 
 use protocol::serving::Serving;
 
-use super::address;
 use super::world::{HostCondition, NetworkWorld};
+use super::{address, directory, public_directory};
 
 const HOSTS: usize = 4;
 const INSTANCES_OF_HOST: u8 = 3;
@@ -96,9 +96,46 @@ fn inject(world: &mut NetworkWorld) {
 }
 
 #[test]
+fn relations_follow_the_directory_despite_faults_and_end_without_a_trace() {
+    for seed in seeds() {
+        let mut world = NetworkWorld::new(seed, &directory(HOSTS));
+        let mut checker = StalenessChecker::default();
+        let mut without_service = directory(HOSTS);
+        without_service.services.clear();
+        let directories = [directory(HOSTS), public_directory(HOSTS), without_service];
+        world.loss = world.random.below(300);
+        world.replays = world.random.below(300);
+        for _ in 0..world.random.below(60) {
+            inject(&mut world);
+            if world.random.chance(300) {
+                let chosen = world.random.below(3) as usize;
+                world.set_directory(&directories[chosen]);
+            }
+            let pause = 20 + world.random.below(500);
+            world.run_checking(pause, |world| checker.check(world, seed));
+        }
+
+        // No heartbeat remains that could repair a lost update.
+        world.set_directory(&directories[2]);
+        world.hosts.iter_mut().for_each(|host| host.condition = HostCondition::Running);
+        world.run(3000);
+        world.loss = 0;
+        world.replays = 0;
+        world.run(12_000);
+        world.datagrams = 0;
+        world.run(3000);
+        assert_eq!(world.datagrams, 0, "seed {seed}");
+        for host in world.hosts.iter().filter(|host| !host.states.is_empty()) {
+            let attached = world.hosts.iter().flat_map(|host| host.states.keys());
+            assert!(attached.eq(host.view.containers.keys()), "seed {seed}");
+        }
+    }
+}
+
+#[test]
 fn virtual_addresses_leave_unready_instances_within_two_seconds() {
     for seed in seeds() {
-        let mut world = NetworkWorld::new(seed, HOSTS);
+        let mut world = NetworkWorld::new(seed, &public_directory(HOSTS));
         let mut checker = StalenessChecker::default();
         world.loss = world.random.below(200);
         world.replays = world.random.below(200);

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use libactor::{Machine, Random, Time};
 use protocol::ContainerId;
+use protocol::directory::NetworkDirectory;
 use protocol::serving::Serving;
 
-use super::{DB_ADDRESS, catalog, directory, instance, subnet};
+use super::{DB_ADDRESS, catalog, host_of, instance, subnet};
 use crate::core::{Input, LocalContainer, NetworkMachine, NetworkView, Output, ServingReport};
 
 const STEP_MILLIS: u64 = 20;
@@ -28,9 +29,9 @@ pub(super) enum HostCondition {
 
 pub(super) struct SimulatedNetworkHost {
     pub(super) condition: HostCondition,
-    machine: NetworkMachine,
+    pub(super) machine: NetworkMachine,
     /// The start of this process's clock, which is unrelated to all others.
-    epoch: Time,
+    pub(super) epoch: Time,
     pub(super) started_millis: u64,
     containers: BTreeMap<ContainerId, LocalContainer>,
     pub(super) states: BTreeMap<Ipv4Addr, Serving>,
@@ -50,6 +51,8 @@ pub(super) struct NetworkWorld {
     /// The share of datagrams that arrive up to ten seconds later, whether they were lost or not, in thousandths.
     pub(super) replays: u64,
     pub(super) datagrams: usize,
+    /// The number of published views, plus their containers and virtual addresses.
+    pub(super) entries: usize,
 }
 
 fn container_id(address: Ipv4Addr) -> ContainerId {
@@ -57,9 +60,17 @@ fn container_id(address: Ipv4Addr) -> ContainerId {
 }
 
 impl NetworkWorld {
-    pub(super) fn new(seed: u64, count: usize) -> Self {
+    pub(super) fn new(seed: u64, directory: &NetworkDirectory) -> Self {
+        Self::with_directories(seed, directory.hosts.len(), |_| directory.clone())
+    }
+
+    pub(super) fn with_directories(
+        seed: u64,
+        count: usize,
+        directory_of: impl Fn(usize) -> NetworkDirectory,
+    ) -> Self {
         let host = |number| {
-            let machine = NetworkMachine::new(Time::default(), 0, catalog(number, directory(count)));
+            let machine = NetworkMachine::new(Time::default(), 0, catalog(number, directory_of(number)));
             SimulatedNetworkHost {
                 condition: HostCondition::Running,
                 view: machine.view(),
@@ -73,24 +84,37 @@ impl NetworkWorld {
             }
         };
         let hosts = (0..count).map(host).collect();
-        let mut world =
-            Self { hosts, random: Random::new(seed), millis: 0, loss: 0, replays: 0, datagrams: 0 };
+        let mut world = Self {
+            hosts,
+            random: Random::new(seed),
+            millis: 0,
+            loss: 0,
+            replays: 0,
+            datagrams: 0,
+            entries: 0,
+        };
         (0..count).for_each(|number| world.restart(number));
         world
     }
 
     /// Replaces the process of a host. Its kernel and its containers remain.
     pub(super) fn restart(&mut self, number: usize) {
-        let catalog = catalog(number, directory(self.hosts.len()));
+        let catalog = self.hosts[number].machine.catalog.clone();
         let host = &mut self.hosts[number];
         host.condition = HostCondition::Running;
         host.epoch = Time::default() + Duration::from_secs(1000 + self.random.below(1000));
         host.started_millis = self.millis;
         host.machine = NetworkMachine::new(host.now(self.millis), self.random.next_u64(), catalog);
         for inputs in host.inbox.values_mut() {
-            inputs.retain(|input| matches!(input, Input::Received { .. }));
+            inputs.retain(|input| matches!(input, Input::Received { .. } | Input::Directory(_)));
         }
         host.report(self.millis);
+    }
+
+    pub(super) fn set_directory(&mut self, directory: &NetworkDirectory) {
+        for (number, host) in self.hosts.iter_mut().enumerate() {
+            host.deliver(self.millis, Input::Directory(catalog(number, directory.clone())));
+        }
     }
 
     pub(super) fn set(&mut self, host: usize, index: u8, serving: Serving) {
@@ -132,7 +156,7 @@ impl NetworkWorld {
         let arrival = self.millis + self.random.below(2 * STEP_MILLIS);
         match output {
             Output::Send { to, announcement } => {
-                let to = usize::from(to.network().octets()[2]);
+                let to = host_of(to.network());
                 let input = Input::Received { from: subnet(from), announcement };
                 self.datagrams += 1;
                 if self.hosts[from].is_reachable() && self.random.chance(self.replays) {
@@ -144,14 +168,16 @@ impl NetworkWorld {
                 }
             }
             Output::Probe { host, at, .. } => {
-                if self.transmits(from, host.network().octets()[2].into()) {
+                if self.transmits(from, host_of(host.network())) {
                     self.hosts[from].deliver(arrival, Input::Responded { host, at });
                 }
             }
             Output::Publish(view) => {
                 if view.serial.is_some() {
                     let desired = view.desired_state([0; 32], None).unwrap();
-                    self.hosts[from].backends.clone_from(&desired.virtual_addresses[&DB_ADDRESS]);
+                    self.hosts[from].backends =
+                        desired.virtual_addresses.get(&DB_ADDRESS).cloned().unwrap_or_default();
+                    self.entries += 1 + desired.members.len() + desired.virtual_addresses.len();
                 }
                 self.hosts[from].view = view;
             }

@@ -10,6 +10,7 @@ use protocol::TeamName;
 use protocol::directory::PROXY_USER;
 
 use super::layout::{self, FROM_VXLAN, INTERFACE_PREFIX, TO_VXLAN, VXLAN_PORT};
+use super::outline::AdmittedOutline;
 use super::state::{Audience, HostNetwork, SegmentTag};
 use super::surroundings::Surroundings;
 use crate::network::bridge::{BRIDGE_PREFIX, LOOPBACK};
@@ -47,9 +48,15 @@ const GROUPS: AddressRange = AddressRange { address: IpAddr::V4(Ipv4Addr::new(22
 const FROM_NETWORK: Term<'static> = Term::InputInterface(INTERFACE_PREFIX, true);
 const INTO_NETWORK: Term<'static> = Term::OutputInterface(INTERFACE_PREFIX, true);
 
-pub(super) fn add_rules(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundings) {
+pub(super) fn add_rules(
+    rules: &mut Ruleset,
+    network: &HostNetwork,
+    outline: &AdmittedOutline,
+    host: &Surroundings,
+) {
     rules.append(REFUSE, &[&[Term::Protocol(TCP), Term::Reset], &[Term::Reject]]);
-    rules.set(SUBNETS, network.peers.iter().map(|peer| peer.subnet.address).chain([network.subnet.address]));
+    rules.share(SUBNETS, &outline.subnets);
+    rules.share(VXLAN_HOSTS, &outline.vxlan_hosts);
     let of_teams = network.team_ports.iter().map(|port| port.address);
     let exclusive =
         of_teams.filter(|address| network.virtual_addresses.get(address).is_none_or(Vec::is_empty));
@@ -82,8 +89,6 @@ fn reject_forgeries(rules: &mut Ruleset, network: &HostNetwork) {
 /// The payload admits no datagram: with `UDP_SEGMENT`, the rules see only the first of several. The tables of all agents
 /// on this host see each datagram, so each table marks those of its own peers, and drops those that none has marked.
 fn guard_tunnels(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundings) {
-    let unencrypted = host.remote_peers(network).into_iter().filter(|peer| peer.public_key.is_none());
-    rules.set(VXLAN_HOSTS, unencrypted.map(|peer| *peer.address.ip()));
     rules.set(HOST_ADDRESSES, host.addresses.iter().copied());
     let mark = Term::SetPriority(TUNNEL_PRIORITY);
     let unmarked = Term::LacksPriority(TUNNEL_PRIORITY);
@@ -280,7 +285,7 @@ fn add_permissions(rules: &mut Ruleset, network: &HostNetwork) {
         &[
             &[Term::InSet(Destination, PUBLIC_MEMBERS), Term::Accept],
             &[Term::InSet(Destination, MEMBERS), Term::Jump(REFUSE)],
-            // The receiver may be so new that it is unknown here. The client will repeat its packet.
+            // The receiver is on an unrelated host, or so new that it is unknown here. The client will repeat its packet.
             &[Term::Drop],
         ],
     );

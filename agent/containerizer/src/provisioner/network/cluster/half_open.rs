@@ -9,6 +9,7 @@ use std::net::{IpAddr, SocketAddr, SocketAddrV4, UdpSocket};
 
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
 
+use super::outline::AdmittedOutline;
 use super::state::HostNetwork;
 use crate::network::conntrack::{self, TrackedFlow};
 use crate::network::nftables::{IpVersion, TCP};
@@ -26,7 +27,7 @@ struct Challenge {
 
 impl Challenge {
     /// Returns the packet for a connection with a container that another host no longer has.
-    fn of(flow: &TrackedFlow, network: &HostNetwork) -> Option<Self> {
+    fn of(flow: &TrackedFlow, network: &HostNetwork, outline: &AdmittedOutline) -> Option<Self> {
         let (SocketAddr::V4(client), SocketAddr::V4(server), IpAddr::V4(responder)) =
             (flow.source, flow.destination, flow.responder.ip())
         else {
@@ -35,12 +36,15 @@ impl Challenge {
         if !flow.is_established {
             return None;
         }
-        if network.lost_subnets.iter().any(|subnet| subnet.contains(*client.ip())) {
+        let is_lost = |address| network.lost_subnets.iter().any(|subnet| subnet.contains(address));
+        if is_lost(*client.ip()) {
             return Some(Self { from: client, to: server });
         }
-        let is_missing = !network.members.contains_key(&responder)
-            && network.peers.iter().any(|peer| peer.subnet.contains(responder));
-        is_missing.then_some(Self { from: server, to: client })
+        // Root and the ingress also connect to the containers of unrelated hosts, which never were members here.
+        let was_member = *server.ip() != responder || network.members.contains_key(client.ip());
+        let is_missing =
+            was_member && !network.members.contains_key(&responder) && outline.belongs_to_peer(responder);
+        (is_missing || is_lost(responder)).then_some(Self { from: server, to: client })
     }
 
     fn encode(&self) -> Vec<u8> {
@@ -82,10 +86,10 @@ impl ChallengeRounds {
         }
     }
 
-    pub(super) fn send_next(&mut self, network: &HostNetwork) {
+    pub(super) fn send_next(&mut self, network: &HostNetwork, outline: &AdmittedOutline) {
         let Some(remaining) = self.0.checked_sub(1) else { return };
         self.0 = remaining;
-        match challenge(network) {
+        match challenge(network, outline) {
             Ok(0) => self.0 = 0,
             Ok(_) => {}
             Err(error) => tracing::warn!(%error, "cannot end the idle connections with a lost container"),
@@ -94,8 +98,8 @@ impl ChallengeRounds {
 }
 
 /// Challenges the connections with missing containers, and returns their number.
-fn challenge(network: &HostNetwork) -> io::Result<usize> {
-    let flows = conntrack::find_flows(IpVersion::V4, |flow| Challenge::of(flow, network).is_some())?;
+fn challenge(network: &HostNetwork, outline: &AdmittedOutline) -> io::Result<usize> {
+    let flows = conntrack::find_flows(IpVersion::V4, |flow| Challenge::of(flow, network, outline).is_some())?;
     if flows.is_empty() {
         return Ok(0);
     }
@@ -103,7 +107,7 @@ fn challenge(network: &HostNetwork) -> io::Result<usize> {
     // A raw socket sends like a socket for datagrams.
     let sender = UdpSocket::from(socket(AddressFamily::Inet, SockType::Raw, flags, SockProtocol::Raw)?);
     let mut outcome = Ok(flows.len());
-    for packet in flows.iter().filter_map(|flow| Challenge::of(flow, network)) {
+    for packet in flows.iter().filter_map(|flow| Challenge::of(flow, network, outline)) {
         if let Err(error) = sender.send_to(&packet.encode(), packet.to) {
             outcome = Err(error);
         }

@@ -6,8 +6,10 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
+use std::ops::Bound;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use linux::netlink::route;
 use nix::fcntl::{FcntlArg, fcntl};
@@ -18,6 +20,7 @@ use super::diagnosis::{PROBLEMS, RECORD, recorded_problems};
 use super::flows::Frontends;
 use super::half_open::ChallengeRounds;
 use super::hub::{RootlessHub, seen_from_hub};
+use super::outline::AdmittedOutline;
 use super::state::{HostNetwork, PeerHost};
 use super::surroundings::Surroundings;
 use super::tunnels::TunnelPlan;
@@ -53,8 +56,10 @@ struct ClaimedSubnet {
     is_recorded: bool,
     /// The peers that this process has added to the tunnels.
     connected: BTreeSet<PeerHost>,
-    /// Selects the peer whose routes are renewed next, in case that another program has removed them.
-    turn: usize,
+    /// The interfaces of the plan. Absent until all its peers are connected.
+    interfaces: Option<Vec<String>>,
+    /// The peer whose routes were renewed last. The peers take turns, in case that another program has removed routes.
+    renewed: Option<PeerHost>,
     /// Absent if the content of the table is not known.
     installed: Option<InstalledRules>,
     /// The backends that the tracked flows have.
@@ -65,6 +70,7 @@ struct ClaimedSubnet {
 /// The content of the table, and the inputs from which it follows.
 struct InstalledRules {
     network: HostNetwork,
+    outline: Arc<AdmittedOutline>,
     host: Surroundings,
     rules: Ruleset,
 }
@@ -123,17 +129,22 @@ impl ClusterKernel {
         let host = Surroundings::read(desired, outer_host)
             .during("cannot read the addresses and ports of this host")?;
         let mut conflicts = Vec::new();
-        let mut network = host.admit(desired, &mut conflicts).during("cannot use this agent's subnet")?;
+        let previous = self.claimed.as_ref().and_then(|claimed| Some(&claimed.installed.as_ref()?.outline));
+        let outline =
+            AdmittedOutline::renew(previous, desired, &host).during("cannot use this agent's subnet")?;
+        let mut network = desired.clone();
+        outline.admit(&mut network, &mut conflicts);
+        host.admit(&mut network, &mut conflicts);
         mapped::resolve(&mut network.team_ports, &host).during("cannot read the mapped ports")?;
-        let plan = TunnelPlan::new(&network, &host);
+        let plan = TunnelPlan::new(&network, &outline, &host);
         let current = self.claimed.take().filter(|claimed| claimed.plan.subnet == desired.subnet);
         let claimed = current.map_or_else(|| self.take_over(desired.subnet), Ok)?;
         let claimed = self.claimed.insert(claimed);
         // The rules come first, because they guard the tunnels.
-        claimed.set_rules(network, host)?;
+        claimed.set_rules(network, outline, host)?;
         forwarding::enable(IpVersion::V4).during("cannot switch forwarding on")?;
         if let Some(installed) = &claimed.installed {
-            claimed.challenges.send_next(&installed.network);
+            claimed.challenges.send_next(&installed.network, &installed.outline);
         }
         if let Err(error) = claimed.set_tunnels(plan, desired.private_key, &self.record, &mut conflicts) {
             conflicts.push(NetworkConflict::NoTunnel(error.to_string()));
@@ -202,7 +213,8 @@ impl ClusterKernel {
             plan,
             is_recorded: true,
             connected: BTreeSet::new(),
-            turn: 0,
+            interfaces: None,
+            renewed: None,
             installed: None,
             frontends: Frontends::default(),
             challenges: ChallengeRounds::default(),
@@ -211,7 +223,12 @@ impl ClusterKernel {
 }
 
 impl ClaimedSubnet {
-    fn set_rules(&mut self, network: HostNetwork, host: Surroundings) -> Result<(), StepError> {
+    fn set_rules(
+        &mut self,
+        network: HostNetwork,
+        outline: Arc<AdmittedOutline>,
+        host: Surroundings,
+    ) -> Result<(), StepError> {
         let table = layout::table(network.subnet);
         if !has_rules(IpVersion::V4, &table, Chain::RAW).during("cannot read nftables")? {
             if self.installed.is_some() {
@@ -220,16 +237,16 @@ impl ClaimedSubnet {
             self.installed = None;
             self.frontends = Frontends::default();
         }
-        if self
-            .installed
-            .as_ref()
-            .is_some_and(|installed| installed.network == network && installed.host == host)
-        {
+        if self.installed.as_ref().is_some_and(|installed| {
+            Arc::ptr_eq(&installed.outline, &outline)
+                && installed.network == network
+                && installed.host == host
+        }) {
             return Ok(());
         }
         let mut rules = Ruleset::default();
-        filter::add_rules(&mut rules, &network, &host);
-        translation::add_rules(&mut rules, &network, &host);
+        filter::add_rules(&mut rules, &network, &outline, &host);
+        translation::add_rules(&mut rules, &network, &outline, &host);
         let previous = self.installed.take();
         rules
             .install(&table, previous.as_ref().map(|installed| &installed.rules))
@@ -240,7 +257,7 @@ impl ClaimedSubnet {
             .during("cannot delete tracked connections (with the kernel's nf_conntrack_netlink)")?;
         self.challenges.plan(&network, previous.as_ref().map(|installed| &installed.network));
         self.frontends = frontends;
-        self.installed = Some(InstalledRules { network, host, rules });
+        self.installed = Some(InstalledRules { network, outline, host, rules });
         Ok(())
     }
 
@@ -253,18 +270,28 @@ impl ClaimedSubnet {
     ) -> Result<(), StepError> {
         if plan != self.plan {
             self.plan.shrink_to(&plan).during("cannot remove a tunnel")?;
-            self.plan = plan;
+            self.interfaces = None;
             self.is_recorded = false;
         }
+        // An equal plan is replaced too, so that the next comparison of the peers ends at their pointer.
+        self.plan = plan;
         if !self.is_recorded {
             match files::write_json(record, &self.plan) {
                 Ok(()) => self.is_recorded = true,
                 Err(error) => conflicts.push(NetworkConflict::NotRecorded(error.to_string())),
             }
         }
-        self.plan.establish(private_key, &mut self.connected)?;
-        self.turn = (self.turn + 1) % self.connected.len().max(1);
-        self.connected.iter().nth(self.turn).map_or(Ok(()), |peer| self.plan.add_peer(peer))
+        let is_up = |name: &String| route::is_connected(name).is_ok_and(|is_connected| is_connected);
+        self.interfaces.take_if(|names| !names.iter().all(is_up));
+        if self.interfaces.is_some() {
+            self.plan.add_rule()?;
+        } else {
+            self.plan.establish(private_key, &mut self.connected)?;
+            self.interfaces = Some(self.plan.interfaces());
+        }
+        let later = (self.renewed.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        self.renewed = self.connected.range(later).next().or(self.connected.first()).copied();
+        self.renewed.map_or(Ok(()), |peer| self.plan.add_peer(&peer))
     }
 }
 

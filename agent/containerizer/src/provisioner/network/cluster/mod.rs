@@ -6,6 +6,7 @@
 //! | module | content |
 //! |---|---|
 //! | `surroundings`, `firewall`, `mapped`, `conflict` | the addresses, ports and rules that other programs have on this host |
+//! | `outline` | the hosts and virtual addresses of the whole cluster, as far as this host can use them |
 //! | `tunnels` | VXLAN, WireGuard and routes |
 //! | `hub` | the replacement of the host's network for agents without root |
 //! | `filter` | the rules that separate teams and reject forged packets |
@@ -26,6 +27,7 @@ mod hub;
 mod kernel;
 pub(super) mod layout;
 mod mapped;
+mod outline;
 mod probes;
 mod state;
 mod surroundings;
@@ -43,5 +45,6 @@ pub(super) use kernel::remove_subnet_locks;
 pub use linux::netlink::wireguard::is_supported as supports_wireguard;
 pub use probes::{PROBE_REPLY, PROBE_REQUEST, probe_own_containers, probe_peers};
 pub use state::{
-    Audience, HostNetwork, NetworkMember, PeerHost, PortTargets, PublishedPort, SegmentTag, TeamPort,
+    Audience, ClusterOutline, HostNetwork, NetworkMember, PeerHost, PortTargets, PublishedPort, SegmentTag,
+    TeamPort,
 };

@@ -139,7 +139,7 @@ pub fn probe_peers(directory: &Path, task_port: Option<u16>) -> io::Result<Vec<S
     let table = layout::table(plan.subnet);
     let members = read_members(&table)?;
     let service_ports = read_service_ports(&table)?;
-    let mut peers = Vec::from_iter(&plan.peers);
+    let mut peers = Vec::from_iter(plan.peers.iter());
     peers.sort_by_key(|peer| (peer.subnet < plan.subnet, peer.subnet));
     let mut probes = Vec::new();
     for peer in peers.into_iter().take(MAX_PEERS) {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::sync::Arc;
 
 use protocol::TeamName;
 use protocol::directory::PortTransport;
@@ -22,18 +23,27 @@ pub struct HostNetwork {
     pub private_key: Option<[u8; 32]>,
     /// The MTU of the network between the hosts, in bytes. Absent to follow this host's interfaces.
     pub mtu: Option<u32>,
-    /// The other agents, including those on this host.
-    pub peers: Vec<PeerHost>,
+    /// The hosts and services of the whole cluster. They cost no work for as long as the pointer stays the same.
+    pub outline: Arc<ClusterOutline>,
     /// The subnets of the peers that have died. Connections with their containers are reset.
     pub lost_subnets: BTreeSet<Subnet>,
-    /// The containers of all agents, ready or not.
+    /// The containers of this agent and of those with which it may have traffic, ready or not.
     pub members: BTreeMap<Ipv4Addr, NetworkMember>,
-    /// The ready containers behind each virtual address, for all ports. Without any, connections are refused.
+    /// The ready containers behind the virtual addresses that this agent uses, for all ports.
     pub virtual_addresses: BTreeMap<Ipv4Addr, Vec<Ipv4Addr>>,
     /// The ports of `VIP_n` labels, which take precedence over the virtual addresses.
     pub team_ports: Vec<TeamPort>,
     /// The ports of this host that lead to containers.
     pub service_ports: Vec<PublishedPort>,
+}
+
+/// The facts that change only with the directory.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct ClusterOutline {
+    /// The other agents, including those on this host.
+    pub peers: Vec<PeerHost>,
+    /// All virtual addresses. Connections to those without a ready container are refused.
+    pub virtual_addresses: BTreeSet<Ipv4Addr>,
 }
 
 /// Another agent of the network.

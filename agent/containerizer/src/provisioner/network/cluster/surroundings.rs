@@ -11,7 +11,6 @@ use super::conflict::NetworkConflict;
 use super::firewall;
 use super::state::{HostNetwork, PeerHost, PortTargets};
 use crate::isolation::ports::sockets::{self, Table};
-use crate::network::Subnet;
 
 /// A socket of the host on the number of a service port.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,7 +21,7 @@ struct HostSocket {
 }
 
 /// The facts about the host on which the rules depend.
-#[derive(PartialEq, Eq)]
+#[derive(Default, PartialEq, Eq)]
 pub(super) struct Surroundings {
     /// The addresses of the host's interfaces.
     pub(super) addresses: BTreeSet<Ipv4Addr>,
@@ -45,15 +44,7 @@ impl Surroundings {
         address.is_loopback() || self.addresses.contains(&address)
     }
 
-    /// Returns the agents on other hosts. A peer keeps its key only if this host uses WireGuard too.
-    pub(super) fn remote_peers(&self, network: &HostNetwork) -> BTreeSet<PeerHost> {
-        let remote = network.peers.iter().filter(|peer| !self.shares_host(network, peer));
-        remote
-            .map(|peer| PeerHost { public_key: network.private_key.and(peer.public_key), ..*peer })
-            .collect()
-    }
-
-    fn shares_host(&self, network: &HostNetwork, peer: &PeerHost) -> bool {
+    pub(super) fn shares_host(&self, network: &HostNetwork, peer: &PeerHost) -> bool {
         peer.address.ip() == network.address.ip() || self.is_local(*peer.address.ip())
     }
 
@@ -64,47 +55,12 @@ impl Surroundings {
         same.map(|socket| socket.address).collect()
     }
 
-    /// Returns the network without the parts that would take traffic from the hosts, and lists those as conflicts.
-    ///
-    /// # Errors
-    /// The agent's own subnet is such a part.
-    pub(super) fn admit(
-        &self,
-        desired: &HostNetwork,
-        conflicts: &mut Vec<NetworkConflict>,
-    ) -> Result<HostNetwork, NetworkConflict> {
-        let mut taken = self.addresses.clone();
-        taken.remove(&desired.subnet.gateway());
-        for peer in desired.peers.iter().filter(|peer| self.shares_host(desired, peer)) {
-            taken.remove(&peer.subnet.gateway());
-        }
-        taken.insert(*desired.address.ip());
-        taken.extend(desired.peers.iter().map(|peer| *peer.address.ip()));
-        let overlap = |subnet: Subnet| {
-            let next = taken.range(subnet.address..).next();
-            next.is_some_and(|address| subnet.contains(*address)).then_some(NetworkConflict::Overlap(subnet))
-        };
-        if let Some(conflict) = overlap(desired.subnet) {
-            return Err(conflict);
-        }
-        let in_use = |address: Ipv4Addr| {
-            (address.is_loopback() || taken.contains(&address))
-                .then_some(NetworkConflict::AddressInUse(address))
-        };
-        let mut passes = |conflict: Option<NetworkConflict>| {
-            let is_free = conflict.is_none();
-            conflicts.extend(conflict);
-            is_free
-        };
-        let mut network = desired.clone();
-        network.peers.retain(|peer| passes(overlap(peer.subnet)));
-        network.virtual_addresses.retain(|address, _| passes(in_use(*address)));
-        network.team_ports.retain(|port| passes(in_use(port.address)));
+    /// Removes the service ports that would take traffic from the host, and lists the conflicts of ports.
+    pub(super) fn admit(&self, network: &mut HostNetwork, conflicts: &mut Vec<NetworkConflict>) {
         network.service_ports.retain(|port| !self.listeners(&port.targets).contains(&Ipv4Addr::UNSPECIFIED));
         for socket in &self.sockets {
             conflicts.push(NetworkConflict::PortInUse(SocketAddr::new(socket.address.into(), socket.port)));
         }
-        Ok(network)
     }
 }
 

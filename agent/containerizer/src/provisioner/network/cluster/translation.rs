@@ -7,6 +7,7 @@ use protocol::TeamName;
 
 use super::filter::{ENTRANCES, REFUSE};
 use super::layout::{self, INTERFACE_PREFIX};
+use super::outline::AdmittedOutline;
 use super::state::{HostNetwork, PortTargets, PublishedPort, TeamPort};
 use super::surroundings::Surroundings;
 use crate::network::bridge::{BRIDGE_PREFIX, LOOPBACK};
@@ -16,6 +17,8 @@ use crate::network::ruleset::Ruleset;
 
 /// The map from virtual addresses to their chains.
 const VIRTUAL_ADDRESSES: &str = "virtual_addresses";
+/// The set of all virtual addresses of the cluster.
+const LISTED_ADDRESSES: &str = "listed_addresses";
 /// The map from this agent's containers to the chains with the ports of their teams.
 const TEAM_PORTS: &str = "team_ports";
 const SERVICE_PORTS: &str = "service_ports";
@@ -26,9 +29,16 @@ const FOR_OUTSIDER: &str = "for_outsider";
 /// The chain for containers whose connections have led back to themselves.
 const HAIRPIN: &str = "hairpin";
 
-pub(super) fn add_rules(rules: &mut Ruleset, network: &HostNetwork, host: &Surroundings) {
+pub(super) fn add_rules(
+    rules: &mut Ruleset,
+    network: &HostNetwork,
+    outline: &AdmittedOutline,
+    host: &Surroundings,
+) {
     let from_own = Term::From(network.subnet.range());
     let to_virtual = Term::Dispatch(Destination, VIRTUAL_ADDRESSES);
+    let to_listed = Term::InSet(Destination, LISTED_ADDRESSES);
+    rules.share(LISTED_ADDRESSES, &outline.virtual_addresses);
     rules.hook(
         Chain::LATE_PREROUTING,
         &[
@@ -36,6 +46,7 @@ pub(super) fn add_rules(rules: &mut Ruleset, network: &HostNetwork, host: &Surro
             &[Term::ToThisHost(true), Term::NotTo(LOOPBACK), Term::Jump(SERVICE_PORTS)],
             &[Term::Dispatch(Source, TEAM_PORTS)],
             &[from_own, to_virtual],
+            &[from_own, to_listed, Term::Jump(REFUSE)],
             &[
                 Term::InputInterface(BRIDGE_PREFIX, true),
                 Term::InputInterface(INTERFACE_PREFIX, false),
@@ -46,6 +57,12 @@ pub(super) fn add_rules(rules: &mut Ruleset, network: &HostNetwork, host: &Surro
     rules.hook(
         Chain::LATE_OUTPUT,
         &[&[Term::ToThisHost(true), Term::Jump(SERVICE_PORTS)], &[Term::Jump(FOR_OUTSIDER)]],
+    );
+    // Outsiders are refused only after all translations, because another agent on this host may use the address.
+    rules.hook(Chain::LOCAL, &[&[to_listed, Term::Unsolicited, Term::Jump(REFUSE)]]);
+    rules.hook(
+        Chain::FORWARD,
+        &[&[Term::InputInterface(BRIDGE_PREFIX, true), to_listed, Term::Unsolicited, Term::Jump(REFUSE)]],
     );
     let of_default_team = ports_chain(&TeamName::default());
     rules.append(&of_default_team, &[]);
@@ -86,8 +103,8 @@ fn balance_port(rules: &mut Ruleset, chain: &str, targets: &PortTargets) {
 
 fn add_virtual_addresses(rules: &mut Ruleset, network: &HostNetwork) {
     let mut chains = BTreeMap::new();
-    for (address, backends) in &network.virtual_addresses {
-        let chain = if backends.is_empty() { REFUSE.to_owned() } else { format!("virtual_{address}") };
+    for (address, backends) in network.virtual_addresses.iter().filter(|(_, backends)| !backends.is_empty()) {
+        let chain = format!("virtual_{address}");
         balance(rules, &chain, &[], backends.iter().map(|backend| Term::Redirect((*backend).into(), None)));
         chains.insert(*address, chain);
     }

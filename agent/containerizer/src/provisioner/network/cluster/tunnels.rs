@@ -7,12 +7,14 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::sync::Arc;
 
 use linux::netlink::tunnel::{MAIN_TABLE, SourceRule, TunnelRoute, VxlanInterface, VxlanPeer};
 use linux::netlink::{route, wireguard};
 use serde::{Deserialize, Serialize};
 
 use super::layout::{self, VXLAN_PORT, VXLAN_SOURCE_PORTS, identifier, wireguard_port};
+use super::outline::AdmittedOutline;
 use super::state::{HostNetwork, PeerHost};
 use super::surroundings::Surroundings;
 use crate::host::context::{During, StepError};
@@ -41,22 +43,22 @@ pub(crate) struct TunnelPlan {
     /// The port of the agent.
     port: u16,
     mtu: Option<u32>,
-    pub(super) peers: BTreeSet<PeerHost>,
+    pub(super) peers: Arc<BTreeSet<PeerHost>>,
 }
 
 impl TunnelPlan {
-    pub(super) fn new(network: &HostNetwork, host: &Surroundings) -> Self {
+    pub(super) fn new(network: &HostNetwork, outline: &AdmittedOutline, host: &Surroundings) -> Self {
         Self {
             outer_address: host.addresses.get(network.address.ip()).copied(),
             port: network.address.port(),
             mtu: network.mtu,
-            peers: host.remote_peers(network),
+            peers: outline.remote_peers.clone(),
             subnet: network.subnet,
         }
     }
 
     pub(super) fn empty(subnet: Subnet) -> Self {
-        Self { subnet, outer_address: None, port: 0, mtu: None, peers: BTreeSet::new() }
+        Self { subnet, outer_address: None, port: 0, mtu: None, peers: Arc::default() }
     }
 
     fn interface(&self, kind: TunnelKind) -> String {
@@ -110,6 +112,22 @@ impl TunnelPlan {
         Ok(())
     }
 
+    /// Returns the names of the interfaces that the peers need.
+    pub(super) fn interfaces(&self) -> Vec<String> {
+        TunnelKind::ALL
+            .into_iter()
+            .filter(|kind| self.needs(*kind))
+            .map(|kind| self.interface(kind))
+            .collect()
+    }
+
+    pub(super) fn add_rule(&self) -> Result<(), StepError> {
+        if self.peers.is_empty() {
+            return Ok(());
+        }
+        self.rule().add().during("cannot add a routing rule")
+    }
+
     /// Creates the missing interfaces, and adds the peers that are not `connected` yet.
     pub(super) fn establish(
         &self,
@@ -129,11 +147,9 @@ impl TunnelPlan {
                 self.add_interface(kind, private_key.filter(|_| kind == TunnelKind::Wireguard))?;
             }
         }
-        if !self.peers.is_empty() {
-            self.rule().add().during("cannot add a routing rule")?;
-        }
+        self.add_rule()?;
         let mut outcome = Ok(());
-        for peer in &self.peers - &*connected {
+        for peer in &*self.peers - &*connected {
             let added = self.add_peer(&peer);
             connected.extend(added.is_ok().then_some(peer));
             outcome = outcome.and(added);

@@ -16,8 +16,8 @@ use tempfile::TempDir;
 use crate::host::namespace::{NOBODY, in_namespace, on_own_thread};
 use crate::network::Subnet;
 use crate::network::cluster::{
-    Audience, ClusterKernel, HostNetwork, NetworkConflict, NetworkMember, PeerHost, PortTargets,
-    PublishedPort, SegmentTag, attachment, layout,
+    Audience, ClusterKernel, ClusterOutline, HostNetwork, NetworkConflict, NetworkMember, PeerHost,
+    PortTargets, PublishedPort, SegmentTag, attachment, layout,
 };
 
 pub(super) const VIRTUAL: Ipv4Addr = Ipv4Addr::new(10, 192, 0, 1);
@@ -156,6 +156,7 @@ pub(super) struct KernelAgent {
     pub(super) private_key: Option<[u8; 32]>,
     pub(super) kernel: ClusterKernel,
     pub(super) directory: TempDir,
+    outline: Arc<ClusterOutline>,
 }
 
 impl KernelAgent {
@@ -209,6 +210,7 @@ impl TestSwitch {
                 private_key: None,
                 kernel,
                 directory,
+                outline: Arc::default(),
             });
         }
         let desired = HostNetwork {
@@ -216,7 +218,7 @@ impl TestSwitch {
             address: agents[0].entry.address,
             private_key: None,
             mtu: None,
-            peers: Vec::new(),
+            outline: Arc::default(),
             lost_subnets: [].into(),
             members: [].into(),
             virtual_addresses: [].into(),
@@ -253,9 +255,17 @@ impl TestSwitch {
     pub(super) fn apply_on(&mut self, agent: usize) -> Vec<NetworkConflict> {
         let mut peers: Vec<_> = self.agents.iter().map(|agent| agent.entry).collect();
         let PeerHost { subnet, address, .. } = peers.remove(agent);
-        let KernelAgent { host, kernel, private_key, .. } = &mut self.agents[agent];
+        let KernelAgent { host, kernel, private_key, outline, .. } = &mut self.agents[agent];
+        let current = ClusterOutline {
+            peers,
+            virtual_addresses: self.desired.virtual_addresses.keys().copied().collect(),
+        };
+        if **outline != current {
+            *outline = Arc::new(current);
+        }
+        let outline = outline.clone();
         let desired =
-            HostNetwork { subnet, address, private_key: *private_key, peers, ..self.desired.clone() };
+            HostNetwork { subnet, address, private_key: *private_key, outline, ..self.desired.clone() };
         host.run(|| kernel.apply(&desired)).unwrap()
     }
 

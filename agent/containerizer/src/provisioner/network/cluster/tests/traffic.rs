@@ -150,6 +150,22 @@ fn ports_of_a_team_lead_to_all_kinds_of_networks_and_capture_no_other_team() {
     assert_eq!(other.network.call(ROUTER, 1), "outside");
     assert_eq!(other.network.call(host_address(0), 31002), "near");
     assert_eq!(bridged.call(far.address, PORT), "refused");
+    site.balance(&[]);
+    assert_eq!(bridged.call(VIRTUAL, PORT), "refused");
+}
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
+fn host_reaches_a_virtual_address_that_only_one_of_its_agents_uses() {
+    let mut site = TestSwitch::new(&[0, 0, 1]);
+    let web = site.start(2, "shop", "web");
+    for agent in 0..2 {
+        site.balance(&[]);
+        assert_eq!(site.hosts[0].call(VIRTUAL, PORT), "refused");
+        site.desired.virtual_addresses.insert(VIRTUAL, vec![web.address]);
+        site.apply_on(agent);
+        assert_eq!(site.hosts[0].call(VIRTUAL, PORT), "web");
+    }
 }
 
 #[test]
