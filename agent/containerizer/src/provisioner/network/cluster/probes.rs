@@ -21,6 +21,7 @@ use super::translation::PUBLIC_PORT_PREFIX;
 use super::tunnels::{TunnelPlan, endpoint};
 use crate::host::files;
 use crate::host::namespace::in_namespace;
+use crate::network::Subnet;
 use crate::network::container::ContainerNetwork;
 use crate::network::nftables::{TCP, list_chains, read_objects};
 use crate::plan::layout::records;
@@ -33,7 +34,7 @@ pub const PROBE_REPLY: &[u8] = b"meseta";
 const ECHO_REQUEST: [u8; 8] = [8, 0, 0xf7, 0xff, 0, 0, 0, 0];
 /// The offset of the type in a received ICMP packet whose IP header has no options.
 const ICMP_TYPE_OFFSET: usize = 20;
-/// Maximum number of peers that one agent probes. Each takes those that follow its own subnet, so all are covered.
+/// Maximum number of peers that one agent probes for each of the two reasons in [`choose_peers`].
 const MAX_PEERS: usize = 4;
 /// Maximum number of containers, and of service ports, that are probed on each peer.
 const MAX_TARGETS: usize = 3;
@@ -139,10 +140,8 @@ pub fn probe_peers(directory: &Path, task_port: Option<u16>) -> io::Result<Vec<S
     let table = layout::table(plan.subnet);
     let members = read_members(&table)?;
     let service_ports = read_service_ports(&table)?;
-    let mut peers = Vec::from_iter(plan.peers.iter());
-    peers.sort_by_key(|peer| (peer.subnet < plan.subnet, peer.subnet));
     let mut probes = Vec::new();
-    for peer in peers.into_iter().take(MAX_PEERS) {
+    for peer in choose_peers(plan.subnet, &plan.peers, &members) {
         probes.extend(probes_of(peer, &members, &service_ports, task_port));
     }
     let outcomes: Vec<bool> = scope(|scope| {
@@ -165,6 +164,22 @@ pub fn probe_peers(directory: &Path, task_port: Option<u16>) -> io::Result<Vec<S
         format!("gets no answer from {} for {}", of_host[0].host, traffic.join(", "))
     };
     Ok(blocked.chunk_by(|one, next| one.host == next.host).map(describe).collect())
+}
+
+/// Returns the peers that follow this agent's subnet, so that the agents together cover all hosts, and the next peers with
+/// known containers, because only those show whether a host forwards packets.
+fn choose_peers<'a>(
+    own: Subnet,
+    all: &'a BTreeSet<PeerHost>,
+    members: &[Ipv4Addr],
+) -> BTreeSet<&'a PeerHost> {
+    let mut peers = Vec::from_iter(all);
+    peers.sort_by_key(|peer| (peer.subnet < own, peer.subnet));
+    let members = BTreeSet::from_iter(members.iter().copied());
+    let related = peers.iter().filter(|peer| {
+        members.range(peer.subnet.address..).next().is_some_and(|first| peer.subnet.contains(*first))
+    });
+    peers.iter().take(MAX_PEERS).chain(related.take(MAX_PEERS)).copied().collect()
 }
 
 fn probes_of(
@@ -199,7 +214,7 @@ fn probes_of(
     all
 }
 
-/// Returns the containers of all hosts, as this host's rules know them.
+/// Returns the containers in this host's rules: its own, and those of the related hosts.
 fn read_members(table: &str) -> io::Result<Vec<Ipv4Addr>> {
     let mut all = Vec::new();
     for part in read_objects(table, libc::NFT_MSG_GETSETELEM, DUMP, &[text(2, MEMBERS)])? {
@@ -264,4 +279,21 @@ pub fn probe_own_containers(work_dir: &Path, masters: &[String]) -> io::Result<V
         }
     }
     Ok(blocked)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn doctor_probes_the_next_peers_and_the_next_ones_with_known_containers() {
+        let subnet = |number| Subnet::new([10, 200, number, 0].into(), 24).unwrap();
+        let address = "192.0.2.1:5051".parse().unwrap();
+        let peers =
+            (1..20).map(|number| PeerHost { subnet: subnet(number), address, public_key: None }).collect();
+        let members = [0, 2, 9, 11, 13, 15].map(|number| Ipv4Addr::new(10, 200, number, 2));
+        let chosen: Vec<_> =
+            choose_peers(subnet(0), &peers, &members).iter().map(|peer| peer.subnet).collect();
+        assert_eq!(chosen, [1, 2, 3, 4, 9, 11, 13].map(subnet));
+    }
 }
