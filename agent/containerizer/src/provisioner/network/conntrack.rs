@@ -68,6 +68,20 @@ pub(super) struct TrackedFlow {
 }
 
 impl TrackedFlow {
+    /// Returns an open TCP connection that is not translated.
+    #[cfg(test)]
+    pub(super) fn established(source: SocketAddr, destination: SocketAddr) -> Self {
+        Self {
+            protocol: super::nftables::TCP,
+            source,
+            destination,
+            responder: destination,
+            has_reply: true,
+            is_established: true,
+            key: Vec::new(),
+        }
+    }
+
     fn parse(body: &[u8]) -> Option<Self> {
         let attributes = body.get(HEADER_BYTES..)?;
         let tuple = find(attributes, CTA_TUPLE_ORIG)?;

@@ -4,8 +4,9 @@
 //! host lacks the sequence number for a reset of its own. So the host sends a SYN-ACK in the name of the other side, which
 //! TCP answers with an acknowledgement (RFC 5961, section 4). If the other side is alive after all, the connection continues.
 
+use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr, SocketAddrV4, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4, UdpSocket};
 
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
 
@@ -27,7 +28,12 @@ struct Challenge {
 
 impl Challenge {
     /// Returns the packet for a connection with a container that another host no longer has.
-    fn of(flow: &TrackedFlow, network: &HostNetwork, outline: &AdmittedOutline) -> Option<Self> {
+    fn of(
+        flow: &TrackedFlow,
+        network: &HostNetwork,
+        outline: &AdmittedOutline,
+        rounds: &ChallengeRounds,
+    ) -> Option<Self> {
         let (SocketAddr::V4(client), SocketAddr::V4(server), IpAddr::V4(responder)) =
             (flow.source, flow.destination, flow.responder.ip())
         else {
@@ -41,7 +47,9 @@ impl Challenge {
             return Some(Self { from: client, to: server });
         }
         // Root and the ingress also connect to the containers of unrelated hosts, which never were members here.
-        let was_member = *server.ip() != responder || network.members.contains_key(client.ip());
+        let was_member = *server.ip() != responder
+            || network.members.contains_key(client.ip())
+            || rounds.former_members.contains_key(&responder);
         let is_missing =
             was_member && !network.members.contains_key(&responder) && outline.belongs_to_peer(responder);
         (is_missing || is_lost(responder)).then_some(Self { from: server, to: client })
@@ -72,9 +80,13 @@ fn checksum(bytes: &[u8]) -> u16 {
     !sum
 }
 
-/// The number of passes in which connections remain to be challenged.
+/// The passes in which connections remain to be challenged.
 #[derive(Default)]
-pub(super) struct ChallengeRounds(u8);
+pub(super) struct ChallengeRounds {
+    remaining: u8,
+    /// The containers that have left the members, each with its remaining passes.
+    former_members: BTreeMap<Ipv4Addr, u8>,
+}
 
 impl ChallengeRounds {
     /// Plans challenges if a host was given up, or if a service has other instances than before.
@@ -82,24 +94,39 @@ impl ChallengeRounds {
         if previous.is_none_or(|old| {
             old.lost_subnets != network.lost_subnets || old.virtual_addresses != network.virtual_addresses
         }) {
-            self.0 = ROUNDS;
+            self.remaining = ROUNDS;
+        }
+        if let Some(old) = previous
+            && self.remaining > 0
+        {
+            let removed = old.members.keys().filter(|address| !network.members.contains_key(address));
+            self.former_members.extend(removed.map(|address| (*address, self.remaining)));
         }
     }
 
     pub(super) fn send_next(&mut self, network: &HostNetwork, outline: &AdmittedOutline) {
-        let Some(remaining) = self.0.checked_sub(1) else { return };
-        self.0 = remaining;
-        match challenge(network, outline) {
-            Ok(0) => self.0 = 0,
+        let Some(remaining) = self.remaining.checked_sub(1) else { return };
+        self.remaining = remaining;
+        match challenge(network, outline, self) {
+            Ok(0) => *self = Self::default(),
             Ok(_) => {}
             Err(error) => tracing::warn!(%error, "cannot end the idle connections with a lost container"),
         }
+        self.former_members.retain(|_, passes| {
+            *passes -= 1;
+            *passes > 0
+        });
     }
 }
 
 /// Challenges the connections with missing containers, and returns their number.
-fn challenge(network: &HostNetwork, outline: &AdmittedOutline) -> io::Result<usize> {
-    let flows = conntrack::find_flows(IpVersion::V4, |flow| Challenge::of(flow, network, outline).is_some())?;
+fn challenge(
+    network: &HostNetwork,
+    outline: &AdmittedOutline,
+    rounds: &ChallengeRounds,
+) -> io::Result<usize> {
+    let flows =
+        conntrack::find_flows(IpVersion::V4, |flow| Challenge::of(flow, network, outline, rounds).is_some())?;
     if flows.is_empty() {
         return Ok(0);
     }
@@ -107,10 +134,62 @@ fn challenge(network: &HostNetwork, outline: &AdmittedOutline) -> io::Result<usi
     // A raw socket sends like a socket for datagrams.
     let sender = UdpSocket::from(socket(AddressFamily::Inet, SockType::Raw, flags, SockProtocol::Raw)?);
     let mut outcome = Ok(flows.len());
-    for packet in flows.iter().filter_map(|flow| Challenge::of(flow, network, outline)) {
+    for packet in flows.iter().filter_map(|flow| Challenge::of(flow, network, outline, rounds)) {
         if let Err(error) = sender.send_to(&packet.encode(), packet.to) {
             outcome = Err(error);
         }
     }
     outcome
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::super::state::{Audience, ClusterOutline, NetworkMember, PeerHost};
+    use super::super::surroundings::Surroundings;
+    use super::*;
+
+    #[test]
+    fn direct_connection_of_the_host_is_challenged_only_if_its_responder_was_a_member() {
+        let peer = PeerHost {
+            subnet: "10.200.1.0/24".parse().unwrap(),
+            address: "192.0.2.2:5051".parse().unwrap(),
+            public_key: None,
+        };
+        let network = HostNetwork {
+            subnet: "10.200.0.0/24".parse().unwrap(),
+            address: "192.0.2.1:5051".parse().unwrap(),
+            private_key: None,
+            mtu: None,
+            outline: Arc::new(ClusterOutline { peers: vec![peer], ..ClusterOutline::default() }),
+            lost_subnets: [].into(),
+            members: [].into(),
+            virtual_addresses: [].into(),
+            team_ports: Vec::new(),
+            service_ports: Vec::new(),
+        };
+        let instance = Ipv4Addr::new(10, 200, 1, 2);
+        let member = NetworkMember {
+            team: "alice".parse().unwrap(),
+            segments: [].into(),
+            is_internal: false,
+            open_to: Audience::All,
+        };
+        let mut previous = network.clone();
+        previous.members.insert(instance, member);
+        previous.virtual_addresses.insert([10, 192, 0, 1].into(), vec![instance]);
+        let outline = AdmittedOutline::renew(None, &network, &Surroundings::default()).unwrap();
+        let mut rounds = ChallengeRounds::default();
+        rounds.plan(&network, Some(&previous));
+        // A further change of the rules must not end the challenges.
+        rounds.plan(&network, Some(&network));
+        let is_challenged = |server: Ipv4Addr| {
+            let flow =
+                TrackedFlow::established((network.subnet.gateway(), 40_000).into(), (server, 80).into());
+            Challenge::of(&flow, &network, &outline, &rounds).is_some()
+        };
+        assert!(is_challenged(instance));
+        assert!(!is_challenged([10, 200, 1, 3].into()));
+    }
 }
