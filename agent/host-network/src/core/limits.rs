@@ -10,7 +10,7 @@ pub(crate) const TICK: Duration = Duration::from_millis(100);
 pub(crate) const BATCH: Duration = Duration::from_millis(25);
 /// Interval of the announcements to a peer that uses this host's instances.
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(400);
-/// Interval of the announcements in the other direction, and of those to a related peer that is silent.
+/// Interval of the announcements in the other direction, and of those to a peer that is silent.
 pub(crate) const IDLE_HEARTBEAT: Duration = Duration::from_secs(2);
 /// Age of a peer's announcement from which a new one is requested, and the peer's kernel is probed.
 pub(crate) const SUSPICION: Duration = Duration::from_millis(700);
@@ -26,16 +26,12 @@ pub(crate) const MAX_SILENCE: Duration = Duration::from_secs(60);
 pub(crate) const STALL: Duration = Duration::from_millis(400);
 /// Maximum time for which a new process or a new container waits for the reports of executors and peers.
 pub(crate) const SETTLING: Duration = Duration::from_secs(1);
-/// An announcement to an unrelated peer is repeated after the time without a reply, divided by this number.
-pub(crate) const BACKOFF_DIVISOR: u32 = 8;
-/// Maximum interval of these repetitions.
-pub(crate) const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// Number of peers that a sweep contacts in each [`BATCH`]: about 5,000 a second, so that it delays no heartbeat.
 pub(crate) const SWEEP_HOSTS: usize = 128;
 /// Time for which a host retains a topic without containers, so that short tasks and restarts cause no sweeps.
 pub(crate) const TOPIC_RETENTION: Duration = Duration::from_secs(300);
-/// Maximum number of such topics.
-pub(crate) const MAX_RETAINED_TOPICS: usize = 1024;
+/// Maximum number of such topics. They are part of each list that the host sends, and all other hosts store them.
+pub(crate) const MAX_RETAINED_TOPICS: usize = 128;
 
 /// Maximum size of an encoded topic, in bytes.
 pub(crate) const TOPIC_BYTES: usize = 10;

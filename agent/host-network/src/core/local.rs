@@ -54,6 +54,10 @@ pub(super) struct LocalHost {
     pub(super) services: BTreeSet<String>,
     /// The topics that make a peer related.
     pub(super) interests: BTreeMap<NetworkTopic, PeerInterest>,
+    /// The revision of the last published view.
+    pub(super) published_revision: u64,
+    /// The revision of the view that the kernel has. Zero while it may have the rules of an earlier process.
+    pub(super) applied_revision: u64,
     topics: BTreeSet<NetworkTopic>,
     /// The ends of the topics that have no container.
     retained: Timers<NetworkTopic>,
@@ -135,7 +139,9 @@ impl LocalHost {
     }
 
     pub(super) fn interest_in(&self, peer: &ListedHost, topics: &BTreeSet<NetworkTopic>) -> PeerInterest {
-        // The rules of all agents on a host check the connections of that host's users.
+        // The rules of all agents on a host check the connections of that host's users, and drop those to unknown
+        // containers instead of refusing them. `Surroundings::shares_host` also compares the addresses of the interfaces,
+        // which the core lacks. Without them, a forbidden connection between such agents merely fails later.
         let shares_host = self.address == Some(peer.address.ip());
         let least = if shares_host { PeerInterest::Containers } else { PeerInterest::Topics };
         topics.iter().filter_map(|topic| self.interests.get(topic).copied()).fold(least, PeerInterest::max)

@@ -66,6 +66,8 @@ pub(crate) enum Input {
     Received { from: Ipv4Net, announcement: HostAnnouncement },
     /// The kernel of a host has answered the probe of this time.
     Responded { host: Ipv4Net, at: Time },
+    /// This host's kernel has the rules of the view with this revision.
+    Applied { revision: u64 },
 }
 
 /// The commands of the machine.
@@ -128,6 +130,7 @@ impl NetworkMachine {
     pub(crate) fn view(&self) -> Arc<NetworkView> {
         Arc::new(NetworkView::new(
             self.catalog.clone(),
+            self.local.published_revision,
             self.settled_serial,
             self.local.services.clone(),
             self.peers.dead().clone(),
@@ -158,6 +161,11 @@ impl NetworkMachine {
         if self.local.containers.contains_key(&container_id) {
             self.has_changed |= self.local.reports.insert(container_id, report) != Some(report);
         }
+    }
+
+    fn record_applied(&mut self, now: Time, revision: u64) {
+        self.local.applied_revision = revision;
+        self.peers.withdraw_interests(now, &self.local);
     }
 
     fn has_stalled(&self, now: Time) -> bool {
@@ -213,6 +221,7 @@ impl Machine for NetworkMachine {
             Input::Reported { container_id, report } => self.record_report(container_id, report),
             Input::Received { from, announcement } => self.receive(now, from, announcement, out),
             Input::Responded { host, at } => self.peers.record_response(host, at),
+            Input::Applied { revision } => self.record_applied(now, revision),
         }
     }
 
@@ -241,6 +250,7 @@ impl Machine for NetworkMachine {
         });
         self.has_changed |= std::mem::take(&mut self.peers.has_changed);
         if std::mem::take(&mut self.has_changed) {
+            self.local.published_revision += 1;
             out.push(Output::Publish(self.view()));
         }
     }

@@ -11,8 +11,8 @@ use super::announcement::{AnnouncedContainer, ClockEcho, HostAnnouncement};
 use super::channel::PeerChannel;
 use super::interest::{NetworkTopic, PeerInterest};
 use super::limits::{
-    BACKOFF_DIVISOR, DEADLY_SILENCE, HEARTBEAT, IDLE_HEARTBEAT, LEASE, MAX_BACKOFF, MAX_SILENCE,
-    PROBE_INTERVAL, RETRY_PERIOD, SUSPICION, TICK,
+    DEADLY_SILENCE, HEARTBEAT, IDLE_HEARTBEAT, LEASE, MAX_SILENCE, PROBE_INTERVAL, RETRY_PERIOD, SUSPICION,
+    TICK,
 };
 use super::local::LocalHost;
 
@@ -44,6 +44,13 @@ pub(super) struct PeerExchange {
     containers: Option<Vec<AnnouncedContainer>>,
     /// Whether a round trip has confirmed the containers since the hosts became related.
     is_visible: bool,
+    /// The interest that follows from the topics of both hosts.
+    derived_interest: PeerInterest,
+    /// The revision of the first view that no longer lets local containers connect to those of the peer.
+    closing_revision: u64,
+    /// Whether the peer has yet to confirm or withdraw the interest of its previous process.
+    has_inherited_interest: bool,
+    /// The interest that this host announces.
     own_interest: PeerInterest,
     /// The peer's interest in this host. It outlasts any silence, as the rules in the peer's kernel do.
     peer_interest: PeerInterest,
@@ -70,6 +77,9 @@ impl PeerExchange {
             topics: BTreeSet::new(),
             containers: None,
             is_visible: false,
+            derived_interest: PeerInterest::Topics,
+            closing_revision: 0,
+            has_inherited_interest: false,
             own_interest: PeerInterest::Topics,
             peer_interest: PeerInterest::Topics,
             standing: PeerStanding::Lost,
@@ -126,12 +136,32 @@ impl PeerExchange {
     /// Derives this host's interest from the peer's topics, and returns whether the interest has grown.
     pub(super) fn reconsider(&mut self, now: Time, local: &LocalHost) -> bool {
         let previous = self.own_interest;
-        self.set_interests(now, local.interest_in(&self.listed, &self.topics), self.peer_interest);
+        self.derive_interest(local);
+        self.set_interests(now, local, self.peer_interest);
         self.has_changed = true;
         self.own_interest > previous
     }
 
-    fn set_interests(&mut self, now: Time, own: PeerInterest, of_peer: PeerInterest) {
+    /// Returns the revision that the kernel must reach before this host may withdraw its interest.
+    pub(super) fn awaited_revision(&self, local: &LocalHost) -> Option<u64> {
+        (self.closing_revision > local.applied_revision).then_some(self.closing_revision)
+    }
+
+    fn derive_interest(&mut self, local: &LocalHost) {
+        let interest = local.interest_in(&self.listed, &self.topics);
+        if interest == PeerInterest::Topics && interest < self.derived_interest {
+            self.closing_revision = local.published_revision + 1;
+        }
+        self.derived_interest = interest;
+    }
+
+    fn set_interests(&mut self, now: Time, local: &LocalHost, of_peer: PeerInterest) {
+        // A host accepts the packets of unknown containers, so the relation must outlast the rules in the sender's kernel.
+        let own = if self.awaited_revision(local).is_some() || self.has_inherited_interest {
+            self.derived_interest.max(PeerInterest::Containers)
+        } else {
+            self.derived_interest
+        };
         let was_related = self.is_related();
         if own != self.own_interest {
             self.channel.request_round_trip(now);
@@ -175,8 +205,14 @@ impl PeerExchange {
         let is_informed = message.version.is_some() && message.acknowledged.is_some();
         let peer_interest =
             if is_informed { message.interest } else { message.interest.max(self.peer_interest) };
+        // A new process learns from the interest of its peers which of them the old rules may concern, and stays related
+        // to these peers until it has applied its first view.
+        self.has_inherited_interest =
+            message.interest == PeerInterest::Topics && peer_interest > PeerInterest::Topics;
+        if message.interest > PeerInterest::Topics {
+            self.closing_revision = self.closing_revision.max(1);
+        }
         let wants_reply = message.wants_reply;
-        let mut own_interest = self.own_interest;
         let mut previous_topics = None;
         if let Some(listing) = self.channel.receive(now, message, echo) {
             // A host speaks only for its own addresses, which also bounds the list.
@@ -184,10 +220,10 @@ impl PeerExchange {
             let by_address: BTreeMap<_, _> = own.map(|container| (container.address, container)).collect();
             self.containers = Some(by_address.into_values().collect());
             previous_topics = Some(std::mem::replace(&mut self.topics, listing.topics));
-            own_interest = local.interest_in(&self.listed, &self.topics);
+            self.derive_interest(local);
             self.has_changed = true;
         }
-        self.set_interests(now, own_interest, peer_interest);
+        self.set_interests(now, local, peer_interest);
         self.judge(now, false);
         self.waiting_since = None;
         if may_reply && (wants_reply || previous_topics.is_some() || self.has_unsent_request()) {
@@ -265,14 +301,7 @@ impl PeerExchange {
         }
         let is_recent = |at: Time| now.since(at) < RETRY_PERIOD;
         let interval = if self.needs_reply(now, local) {
-            let since = self.waiting_since.unwrap_or(now);
-            if !self.is_related() {
-                (self.sent_at.since(since) / BACKOFF_DIVISOR).clamp(TICK, MAX_BACKOFF)
-            } else if is_recent(since) {
-                TICK
-            } else {
-                IDLE_HEARTBEAT
-            }
+            if self.waiting_since.is_none_or(is_recent) { TICK } else { IDLE_HEARTBEAT }
         } else if self.peer_interest == PeerInterest::Instances
             && self.channel.received_at().is_some_and(is_recent)
         {

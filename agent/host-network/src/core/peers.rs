@@ -22,13 +22,15 @@ pub(super) struct PeerTable {
     /// The related peers, with their parts of the view.
     related: BTreeMap<Ipv4Net, Vec<AnnouncedContainer>>,
     dead: BTreeSet<Ipv4Net>,
+    /// The peers that stay related until this host's kernel has newer rules.
+    awaiting_kernel: BTreeSet<Ipv4Net>,
     /// A peer with which there is nothing to exchange has no timer.
     timers: Timers<Ipv4Net>,
     /// The last peer of the sweep, which contacts all peers in portions.
     swept: Ipv4Net,
     /// The number of peers that remain in the sweep.
     unswept: usize,
-    /// Whether the containers or the dead hosts differ from the published view.
+    /// Whether the containers or the dead hosts differ from the published view, or a peer waits for the next view.
     pub(super) has_changed: bool,
     /// The number of times that a peer was handled.
     #[cfg(test)]
@@ -71,6 +73,7 @@ impl PeerTable {
                 }
                 self.related.remove(subnet);
                 self.dead.remove(subnet);
+                self.awaiting_kernel.remove(subnet);
                 self.timers.cancel(subnet);
             }
             remains
@@ -111,6 +114,10 @@ impl PeerTable {
             self.timers.cancel(&host);
         }
         self.has_changed |= if peer.is_dead() { self.dead.insert(host) } else { self.dead.remove(&host) };
+        if let Some(revision) = peer.awaited_revision(local) {
+            self.awaiting_kernel.insert(host);
+            self.has_changed |= revision > local.published_revision;
+        }
         if peer.is_related() {
             let published = self.related.entry(host).or_default();
             if std::mem::take(&mut peer.has_changed) {
@@ -163,6 +170,13 @@ impl PeerTable {
         let needs_more = |peer: &mut PeerExchange| peer.reconsider(now, local) && !peer.is_dead();
         hosts.retain(|host| self.visit(now, local, *host, needs_more) == Some(true));
         hosts
+    }
+
+    /// Withdraws the interests whose rules the kernel no longer has.
+    pub(super) fn withdraw_interests(&mut self, now: Time, local: &LocalHost) {
+        for host in std::mem::take(&mut self.awaiting_kernel) {
+            self.visit(now, local, host, |peer| peer.reconsider(now, local));
+        }
     }
 
     /// Includes the related peers in the next review.

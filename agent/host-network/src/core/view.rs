@@ -15,6 +15,8 @@ use super::catalog::NameCatalog;
 #[derive(Debug)]
 pub(crate) struct NetworkView {
     pub(crate) catalog: Arc<NameCatalog>,
+    /// The position among the published views of this process, from 1.
+    pub(crate) revision: u64,
     /// The number of the newest [`Input::Attached`](super::Input::Attached) whose tasks may start. Absent while a new
     /// process still collects reports: the kernel then has the better state.
     pub(crate) serial: Option<u64>,
@@ -31,6 +33,7 @@ pub(crate) struct NetworkView {
 impl NetworkView {
     pub(super) fn new(
         catalog: Arc<NameCatalog>,
+        revision: u64,
         serial: Option<u64>,
         services: BTreeSet<String>,
         lost_subnets: BTreeSet<Ipv4Net>,
@@ -43,7 +46,7 @@ impl NetworkView {
                 instances.entry(service.address).or_default().push(container.address);
             }
         }
-        Self { catalog, serial, services, lost_subnets, containers, instances }
+        Self { catalog, revision, serial, services, lost_subnets, containers, instances }
     }
 
     /// Returns the instances of a service, whether they are ready or not.

@@ -5,12 +5,14 @@ use std::sync::{Arc, Mutex};
 
 use containerizer::host::StepError;
 use containerizer::network::cluster::{ClusterKernel, NetworkConflict};
+use libactor::shell::ShellHandle;
 use libactor::sync::lock;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use super::peers::feed;
 use crate::control::{HostSettings, NumberedOutcome, OrderOutcome};
-use crate::core::NetworkView;
+use crate::core::{Input, NetworkView};
 use crate::limits::REPAIR_INTERVAL;
 
 /// The only writer of the network's devices, routes and rules. All methods block.
@@ -57,18 +59,24 @@ impl KernelWriter {
 pub(super) async fn follow(
     writer: Arc<Mutex<KernelWriter>>,
     mut views: watch::Receiver<Arc<NetworkView>>,
+    shell: ShellHandle<Input>,
     applied: watch::Sender<NumberedOutcome>,
 ) {
     loop {
         let view = views.borrow_and_update().clone();
         if let Some(serial) = view.serial {
+            let revision = view.revision;
             let writer = writer.clone();
             let change = tokio::task::spawn_blocking(move || lock(&writer).apply(&view));
             let outcome = change.await.unwrap_or_else(|error| OrderOutcome::failed(&error));
             if let Some(problem) = outcome.problem.as_ref().filter(|_| applied.borrow().outcome != outcome) {
                 tracing::error!(%problem, "cannot change the network of the host; retrying");
             }
+            let has_succeeded = outcome.problem.is_none();
             applied.send_replace(NumberedOutcome { serial, outcome });
+            if has_succeeded {
+                feed(&shell, Input::Applied { revision }).await;
+            }
         }
         tokio::select! {
             Ok(()) = views.changed() => {}

@@ -68,7 +68,7 @@ impl RunningNetwork {
         libactor::task::retain_blocking_thread();
         let writer = Arc::new(Mutex::new(KernelWriter::new(&files.path, private_key, &settings)));
         let (reporter, applied) = watch::channel(NumberedOutcome::default());
-        libactor::task::spawn(kernel::follow(writer.clone(), views.clone(), reporter));
+        libactor::task::spawn(kernel::follow(writer.clone(), views.clone(), shell.clone(), reporter));
         tracing::info!(%address, "network process started");
         Ok(Self { settings, shell, keys, views, containers, writer, applied, serial: 0 })
     }

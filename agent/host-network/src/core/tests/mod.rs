@@ -78,7 +78,7 @@ fn public_directory(hosts: usize) -> NetworkDirectory {
 /// Returns the view of a host that uses all services.
 fn view_of(directory: NetworkDirectory, containers: impl Iterator<Item = AnnouncedContainer>) -> NetworkView {
     let services = directory.services.keys().cloned().collect();
-    NetworkView::new(catalog(0, directory), None, services, [].into(), containers)
+    NetworkView::new(catalog(0, directory), 1, None, services, [].into(), containers)
 }
 
 /// Returns the container of a batch job.

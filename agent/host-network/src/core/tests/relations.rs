@@ -88,6 +88,54 @@ fn receiver_can_check_the_clients_of_a_host_whose_rules_are_outdated() {
     world.run_checking(TOPIC_RETENTION.as_millis() as u64 + 5000, has_client);
 }
 
+/// Closes the service to a client whose host cannot change its rules, and checks that the relation lasts as long as these.
+fn check_relation_outlasts_rules(fault: fn(&mut NetworkWorld)) {
+    let mut world = unrelated_hosts();
+    start_client(&mut world, "carol");
+    world.run(500);
+    world.hosts[0].rejects_rules = true;
+    let mut closed = directory(3);
+    closed.services.get_mut(DB).unwrap().open_to.clear();
+    world.set_directory(&closed);
+    let has_client = |world: &NetworkWorld| world.hosts[2].view.containers.contains_key(&address(0, 100));
+    for _ in 0..2 {
+        fault(&mut world);
+        world.run_checking(10_000, |world| {
+            assert!(has_client(world));
+            assert!(world.hosts[1].view.containers.is_empty());
+        });
+    }
+    world.repair_kernel(0);
+    world.run(500);
+    assert!(!has_client(&world));
+}
+
+#[test]
+fn host_withdraws_its_interest_only_after_its_kernel_has_dropped_the_rules() {
+    check_relation_outlasts_rules(|_| {});
+}
+
+#[test]
+fn new_process_retains_the_previous_interest_until_it_has_replaced_the_rules() {
+    check_relation_outlasts_rules(|world| world.restart(0));
+}
+
+#[test]
+fn service_that_started_during_a_long_partition_is_usable_soon_after_its_end() {
+    for partition_millis in [100_000, 105_000] {
+        let mut world = NetworkWorld::new(1, &directory(2));
+        // The client shares no segment with the service, so the service's host has no interest in the other one.
+        start_client(&mut world, "carol");
+        world.run(2000);
+        world.hosts[1].condition = HostCondition::CutOff;
+        world.set(1, 0, Serving::Ready);
+        world.run(partition_millis);
+        world.hosts[1].condition = HostCondition::Running;
+        world.run(2500);
+        assert_eq!(world.hosts[0].backends, [address(1, 0)]);
+    }
+}
+
 #[test]
 fn relation_ends_some_time_after_the_last_client() {
     let mut world = unrelated_hosts();

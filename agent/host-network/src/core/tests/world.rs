@@ -40,6 +40,8 @@ pub(super) struct SimulatedNetworkHost {
     pub(super) view: Arc<NetworkView>,
     /// The destinations of the service's virtual address in the kernel.
     pub(super) backends: Vec<Ipv4Addr>,
+    /// Whether changes of the kernel fail.
+    pub(super) rejects_rules: bool,
 }
 
 pub(super) struct NetworkWorld {
@@ -81,6 +83,7 @@ impl NetworkWorld {
                 states: BTreeMap::new(),
                 inbox: BTreeMap::new(),
                 backends: Vec::new(),
+                rejects_rules: false,
             }
         };
         let hosts = (0..count).map(host).collect();
@@ -135,6 +138,12 @@ impl NetworkWorld {
         host.report(self.millis);
     }
 
+    /// Lets changes of a host's kernel succeed again, and repeats the last one.
+    pub(super) fn repair_kernel(&mut self, number: usize) {
+        self.hosts[number].rejects_rules = false;
+        self.execute(number, Output::Publish(self.hosts[number].view.clone()));
+    }
+
     pub(super) fn run(&mut self, millis: u64) {
         self.run_checking(millis, |_| {});
     }
@@ -173,7 +182,8 @@ impl NetworkWorld {
                 }
             }
             Output::Publish(view) => {
-                if view.serial.is_some() {
+                if view.serial.is_some() && !self.hosts[from].rejects_rules {
+                    self.hosts[from].deliver(self.millis, Input::Applied { revision: view.revision });
                     let desired = view.desired_state([0; 32], None).unwrap();
                     self.hosts[from].backends =
                         desired.virtual_addresses.get(&DB_ADDRESS).cloned().unwrap_or_default();
