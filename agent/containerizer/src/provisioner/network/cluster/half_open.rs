@@ -96,11 +96,9 @@ impl ChallengeRounds {
         }) {
             self.remaining = ROUNDS;
         }
-        if let Some(old) = previous
-            && self.remaining > 0
-        {
+        if let Some(old) = previous {
             let removed = old.members.keys().filter(|address| !network.members.contains_key(address));
-            self.former_members.extend(removed.map(|address| (*address, self.remaining)));
+            self.former_members.extend(removed.map(|address| (*address, ROUNDS)));
         }
     }
 
@@ -178,12 +176,13 @@ mod tests {
         };
         let mut previous = network.clone();
         previous.members.insert(instance, member);
-        previous.virtual_addresses.insert([10, 192, 0, 1].into(), vec![instance]);
+        let mut replaced = network.clone();
+        replaced.virtual_addresses.insert([10, 192, 0, 1].into(), vec![[10, 200, 1, 4].into()]);
         let outline = AdmittedOutline::renew(None, &network, &Surroundings::default()).unwrap();
         let mut rounds = ChallengeRounds::default();
         rounds.plan(&network, Some(&previous));
-        // A further change of the rules must not end the challenges.
-        rounds.plan(&network, Some(&network));
+        // After a reboot, the member vanishes before its replacement starts the challenges.
+        rounds.plan(&replaced, Some(&network));
         let is_challenged = |server: Ipv4Addr| {
             let flow =
                 TrackedFlow::established((network.subnet.gateway(), 40_000).into(), (server, 80).into());
