@@ -11,36 +11,27 @@ use api::job_file::JobId;
 use api::usage::{EndedTask, MeasuredUse, RequestedResources, UsageFilter};
 use protocol::TeamName;
 use rusqlite::types::FromSql;
-use rusqlite::{Connection, ErrorCode, OpenFlags, OptionalExtension, Row, Statement, params};
+use rusqlite::{Connection, ErrorCode, OpenFlags, OptionalExtension, Row, params};
 use serde::de::{DeserializeOwned, IntoDeserializer, value};
 use serde::{Deserialize, Serialize};
 
 use crate::job_rows::{self, ArchivedRow};
 use crate::limits::{MAX_EXPIRY_STEP, PAGE_RECORDS};
+use crate::shared::{NO_TEAM, SharedValues};
 
-/// Readers do not block the writer, a commit is durable before the master reports it, and a replaced record leaves the
-/// size of its team.
+/// Readers do not block the writer, and a commit is durable before the master reports it.
 const SETTINGS: &str =
-    "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA journal_size_limit = 8000000;
-    PRAGMA recursive_triggers = ON;";
-
-/// The team of a job's row, as the index `jobs_by_team` has it.
-const TEAM_OF_JOB: &str = "coalesce(document ->> 'team', 'default')";
+    "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA journal_size_limit = 8000000;";
 
 /// Records that a team has lost its records up to a time.
-const MARK_TRIMMED: &str = "INSERT INTO teams VALUES (?1, 0, 0, ?2)
-    ON CONFLICT DO UPDATE SET trimmed_before = max(trimmed_before, ?2)";
+const MARK_TRIMMED: &str = "UPDATE teams SET trimmed_before = max(trimmed_before, ?2) WHERE id = ?1";
 
-/// Inserts a record, unless the task has a newer one.
-const INSERT: &str = "INSERT OR REPLACE INTO tasks
-    SELECT ?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, ?15, ?16, ?17, ?18, ?19, ?20, ?21, ?22, ?23, ?24,
-        ?25, ?26, ?27, ?28, ?29, ?30, ?31
-    WHERE NOT EXISTS (SELECT * FROM tasks WHERE launched_at = ?21 AND id = ?2 AND revision > ?1)";
+/// Finds the record of a task.
+const SAME_TASK: &str = "launched_at = ?1 AND substr(id, -4) = substr(?2, -4) AND +id = ?2";
 
-const SELECT: &str = "SELECT * FROM tasks INDEXED BY tasks_by_end
-    WHERE (ended_at, id) > (?1, ?2) AND launched_at < ?3 AND (?4 IS NULL OR team = ?4)
-        AND (?5 IS NULL OR coalesce(submitter, account) = ?5) AND (?6 IS NULL OR instr(job, ?6) = 1)
-    ORDER BY ended_at, id";
+/// The conditions of a scan, apart from the job. The plus keeps SQLite from choosing the index of the launches.
+const FILTER: &str = "ended_at >= ?1 AND (ended_at > ?1 OR id > ?2) AND +launched_at < ?3
+    AND (?4 IS NULL OR team = ?4) AND (?5 IS NULL OR coalesce(submitter, account) = ?5)";
 
 /// A failure of the database.
 #[derive(Debug, thiserror::Error)]
@@ -167,15 +158,13 @@ impl Database {
     /// Inserts all records of a batch, or none.
     pub(crate) fn insert(&mut self, batch: &RecordBatch) -> Result<(), DatabaseError> {
         let transaction = self.0.transaction()?;
-        let mut statement = transaction.prepare(INSERT)?;
-        for record in &batch.records {
-            write_row(&mut statement, record)?;
-        }
-        drop(statement);
-        job_rows::insert(&transaction, &batch.rows)?;
+        let mut shared = SharedValues::new(&transaction)?;
+        insert_tasks(&transaction, &mut shared, &batch.records)?;
+        job_rows::insert(&transaction, &mut shared, &batch.rows)?;
         for (team, end) in &batch.trimmed {
-            transaction.execute(MARK_TRIMMED, params![team.as_str(), end])?;
+            transaction.execute(MARK_TRIMMED, params![shared.team(team.as_str())?, end])?;
         }
+        drop(shared);
         let Coverage { complete, lost_before } = batch.coverage;
         transaction.execute(
             "UPDATE coverage SET complete = max(complete, ?1), lost_before = max(lost_before, ?2)",
@@ -218,8 +207,16 @@ impl Database {
         let until = filter.until.unwrap_or(f64::MAX);
         let team = filter.team.as_ref().map(|team| team.as_str());
         let job = filter.job.as_ref().map(JobId::base);
-        let mut statement = self.0.prepare(SELECT)?;
-        let mut rows = statement.query(params![start.ended_at, start.id, until, team, filter.user, job])?;
+        // SQLite uses no index for a condition that is optional.
+        let indexed = match (job, team) {
+            (Some(_), _) => "job_base = ?6",
+            (None, Some(_)) => "team = ?6",
+            (None, None) => "?6 IS NULL",
+        };
+        let query = format!("SELECT * FROM tasks WHERE {indexed} AND {FILTER} ORDER BY ended_at, id");
+        let mut statement = self.0.prepare(&query)?;
+        let mut rows =
+            statement.query(params![start.ended_at, start.id, until, team, filter.user, job.or(team)])?;
         while let Some(row) = rows.next()? {
             let task = read_row(row)?.task;
             let wanted = filter.job.as_ref().map(|job| job.or_team(&task.team).canonical());
@@ -233,7 +230,7 @@ impl Database {
 
     /// Removes the oldest records that ended before a time, in seconds since 1970.
     pub(crate) fn expire(&self, before: f64) -> Result<(), DatabaseError> {
-        for table in ["tasks", "jobs"] {
+        for table in ["attempts", "jobs"] {
             let query = format!(
                 "DELETE FROM {table} WHERE ended_at < min(?1, (SELECT min(ended_at) FROM {table}) + ?2)"
             );
@@ -254,23 +251,18 @@ impl Database {
     pub(crate) fn trim(&mut self, max_bytes: u64) -> Result<usize, DatabaseError> {
         let mut removed = 0;
         while self.bytes()? > max_bytes {
-            let query = "SELECT name, min(records / 2, ?1) FROM teams
+            let query = "SELECT id, min(records / 2, ?1) FROM teams
                 WHERE records > 0 AND (SELECT sum(records) FROM teams) > ?1 / 2 ORDER BY bytes DESC, name LIMIT 1";
-            let read = |row: &Row<'_>| Ok((row.get::<_, String>(0)?, row.get::<_, i64>(1)?));
+            let read = |row: &Row<'_>| Ok((row.get::<_, i64>(0)?, row.get::<_, i64>(1)?));
             let Some((team, count)) = self.0.query_row(query, [PAGE_RECORDS as i64], read).optional()? else {
                 break;
             };
-            let query = format!(
-                "SELECT ended_at FROM tasks INDEXED BY tasks_by_team WHERE team = ?1
-                UNION ALL SELECT ended_at FROM jobs INDEXED BY jobs_by_team WHERE {TEAM_OF_JOB} = ?1
-                ORDER BY ended_at LIMIT 1 OFFSET ?2"
-            );
-            let last: f64 = self.0.query_row(&query, params![team, count], |row| row.get(0))?;
+            let query = "SELECT ended_at FROM attempts WHERE team = ?1
+                UNION ALL SELECT ended_at FROM jobs WHERE team = ?1 ORDER BY ended_at LIMIT 1 OFFSET ?2";
+            let last: f64 = self.0.query_row(query, params![team, count], |row| row.get(0))?;
             let transaction = self.0.transaction()?;
-            for (table, owner) in [("tasks", "team"), ("jobs", TEAM_OF_JOB)] {
-                let query = format!(
-                    "DELETE FROM {table} INDEXED BY {table}_by_team WHERE {owner} = ?1 AND ended_at <= ?2"
-                );
+            for table in ["attempts", "jobs"] {
+                let query = format!("DELETE FROM {table} WHERE team = ?1 AND ended_at <= ?2");
                 removed += transaction.execute(&query, params![team, last])?;
             }
             transaction.execute(MARK_TRIMMED, params![team, last])?;
@@ -294,18 +286,52 @@ pub(crate) fn unsigned(number: i64) -> u64 {
     number.try_into().unwrap_or(0)
 }
 
-fn write_row(statement: &mut Statement<'_>, record: &NumberedTask) -> rusqlite::Result<usize> {
-    let task = &record.task;
-    let kind = task.kind.to_string();
-    statement.execute(params![
-        signed(record.revision),
-        task.id.as_str(),
-        task.job.as_str(),
-        task.index,
-        task.team.as_str(),
-        task.submitter,
-        task.account,
-        kind,
+/// Inserts each record, unless its task has a newer one.
+fn insert_tasks(
+    connection: &Connection,
+    shared: &mut SharedValues<'_>,
+    records: &[NumberedTask],
+) -> Result<(), DatabaseError> {
+    let mut remove_older =
+        connection.prepare(&format!("DELETE FROM attempts WHERE {SAME_TASK} AND revision <= ?3"))?;
+    let mut newer = connection.prepare(&format!("SELECT 1 FROM attempts WHERE {SAME_TASK}"))?;
+    let mut insert =
+        connection.prepare("INSERT INTO attempts VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)")?;
+    for NumberedTask { revision, task } in records {
+        remove_older.execute(params![task.launched_at, task.id.as_str(), signed(*revision)])?;
+        if newer.exists(params![task.launched_at, task.id.as_str()])? {
+            continue;
+        }
+        let team = shared.team(task.team.as_str())?;
+        let (job_base, job_suffix) = task.job.split_at(task.job.base().len());
+        insert.execute(params![
+            signed(*revision),
+            team,
+            shared.acquire(team, &settings_of(task))?,
+            shared.acquire(NO_TEAM, &[task.agent_id.as_str(), &task.host])?,
+            task.id.as_str(),
+            job_base,
+            job_suffix,
+            task.index,
+            task.submitted_at,
+            task.launched_at,
+            task.started_at,
+            task.ended_at,
+            task.used.cpu_ms.map(signed),
+            task.used.peak_mem_bytes.map(signed),
+            task.used.gpu_percent,
+            task.used.peak_gpu_mem_bytes.map(signed),
+        ])?;
+    }
+    Ok(())
+}
+
+/// Returns the values that many tasks have in common, in the order in which the view `tasks` expects them.
+fn settings_of(task: &EndedTask) -> impl Serialize {
+    (
+        &task.submitter,
+        &task.account,
+        task.kind.to_string(),
         task.class.to_string(),
         task.priority,
         task.role.as_str(),
@@ -314,22 +340,12 @@ fn write_row(statement: &mut Statement<'_>, record: &NumberedTask) -> rusqlite::
         task.resources.cpus,
         task.resources.mem,
         task.resources.gpus,
-        task.resources.all,
-        task.agent_id.as_str(),
-        task.host,
-        task.submitted_at,
-        task.launched_at,
-        task.started_at,
-        task.ended_at,
+        &task.resources.all,
         task.state.name(),
-        task.reason,
+        &task.reason,
         task.exit_status,
         task.failed,
-        task.used.cpu_ms.map(signed),
-        task.used.peak_mem_bytes.map(signed),
-        task.used.gpu_percent,
-        task.used.peak_gpu_mem_bytes.map(signed),
-    ])
+    )
 }
 
 /// Reads the columns of a row from left to right. A search by their names would take most of a report's time.

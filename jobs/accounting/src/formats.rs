@@ -15,8 +15,9 @@ pub fn formats(list: &mut impl FormatList) {
     // Older releases insert rows by position, so a table cannot even get another column. Further tables do no harm.
     let code = include_str!("schema.sql").lines().filter_map(|line| line.split("--").next());
     let words: Vec<&str> = code.flat_map(str::split_whitespace).collect();
-    for statement in words.join(" ").replace("; END", " END").split_terminator(';').map(str::trim) {
-        let start = statement.split(" (").next().unwrap_or_default();
+    for statement in words.join(" ").split("CREATE ").skip(1).map(str::trim) {
+        // For example, `TABLE IF NOT EXISTS jobs`.
+        let start = statement.split(' ').take(5).collect::<Vec<_>>().join(" ");
         list.constant(&format!("accounting: {start}"), statement);
     }
 }

@@ -1,26 +1,58 @@
 //! The table of ended batch jobs and array tasks. All functions block.
 
-use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use api::jobs::{JobRow, RowFilter};
-use rusqlite::{Connection, params};
+use api::jobs::{JobRow, JobSelector, RowFilter};
+use protocol::Ranges;
+use rusqlite::types::Value as SqlValue;
+use rusqlite::{Connection, Params, Row, params, params_from_iter};
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
 use crate::database::{Database, DatabaseError, signed, unsigned};
-use crate::limits::{MAX_RECENT_ROWS, PAGE_RECORDS};
+use crate::limits::{MAX_CANDIDATE_ROWS, PAGE_RECORDS};
+use crate::shared::SharedValues;
 
-/// Inserts a row, unless its number has a later one.
-const INSERT: &str = "INSERT OR REPLACE INTO jobs
-    SELECT ?2 ->> 'number', ?2 ->> 'job_number', ?1, ?2 ->> 'ended_at', ?2 ->> 'title', ?2 ->> 'submitter',
-        ?2 ->> 'user', ?2
-    WHERE NOT EXISTS (SELECT * FROM jobs WHERE number = ?2 ->> 'number' AND revision > ?1)";
+/// The fields that differ between most rows, as JSON pointers. They are the first columns of the table.
+const OWN_FIELDS: [&str; 14] = [
+    "/number",
+    "/job_number",
+    TASK_INDEX,
+    "/array/0/offset",
+    "/name",
+    "/title",
+    "/hosts/0",
+    "/submitted_at",
+    "/started_at",
+    "/ended_at",
+    "/used/cpu_ms",
+    "/used/peak_mem_bytes",
+    "/used/gpu_percent",
+    "/used/peak_gpu_mem_bytes",
+];
+const TASK_INDEX: &str = "/array/0/first";
 
-/// Selects the rows in a range of numbers. The lists of titles and of users are arrays in JSON.
-const SELECT: &str = "SELECT document FROM jobs WHERE number BETWEEN ?1 AND ?2 AND +ended_at >= ?3
+/// Selects the columns for [`read_document`].
+const SELECT: &str = "SELECT jobs.*, document FROM jobs JOIN shared ON shared.id = settings";
+
+/// Admits the rows in a range of numbers. The lists of titles and of users are arrays in JSON.
+const FILTER: &str = "number BETWEEN ?1 AND ?2 AND +ended_at >= ?3
     AND (?4 = '[]' OR title IN (SELECT value FROM json_each(?4)))
-    AND (?5 = '[]' OR submitter IN (SELECT value FROM json_each(?5)) OR account IN (SELECT value FROM json_each(?5)))
-    ORDER BY number";
+    AND (?5 = '[]' OR document ->> 'submitter' IN (SELECT value FROM json_each(?5))
+        OR document ->> 'user' IN (SELECT value FROM json_each(?5)))";
+
+/// Finds the rows with any of some titles.
+const SELECT_TITLED: &str =
+    "SELECT number FROM jobs WHERE title IN (SELECT value FROM json_each(?1)) LIMIT ?2";
+
+/// Finds the rows that array tasks share, in the job to which a number may belong.
+const SELECT_GROUPS: &str = "SELECT number FROM jobs
+    WHERE job_number = (SELECT max(job_number) FROM jobs WHERE job_number <= ?1) AND task_index IS NULL";
+
+/// Finds the first and the last row in a range of an array's indices. The numbers rise with the indices.
+const SELECT_BOUNDS: &str = "SELECT
+    (SELECT number FROM jobs WHERE job_number = ?1 AND task_index BETWEEN ?2 AND ?3 ORDER BY task_index),
+    (SELECT number FROM jobs WHERE job_number = ?1 AND task_index BETWEEN ?2 AND ?3 ORDER BY task_index DESC)";
 
 /// Finds the rows that have ended recently. One long job among them must not cause a scan of all later numbers.
 const SELECT_RECENT: &str = "SELECT number FROM jobs INDEXED BY jobs_by_end WHERE ended_at >= ?1 LIMIT ?2";
@@ -44,12 +76,62 @@ impl ArchivedRow {
     }
 }
 
-pub(crate) fn insert(connection: &Connection, rows: &[ArchivedRow]) -> rusqlite::Result<()> {
-    let mut statement = connection.prepare(INSERT)?;
-    for row in rows {
-        statement.execute(params![signed(row.revision), row.document])?;
+/// Inserts each row, unless its number has a newer one.
+pub(crate) fn insert(
+    connection: &Connection,
+    shared: &mut SharedValues<'_>,
+    rows: &[ArchivedRow],
+) -> Result<(), DatabaseError> {
+    let mut remove_older = connection.prepare("DELETE FROM jobs WHERE number = ?1 AND revision <= ?2")?;
+    let mut newer = connection.prepare("SELECT 1 FROM jobs WHERE number = ?1")?;
+    let mut insert =
+        connection.prepare("INSERT INTO jobs VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)")?;
+    let defaults = serde_json::to_value(JobRow::default())?;
+    for ArchivedRow { revision, document } in rows {
+        let row: JobRow = serde_json::from_str(document)?;
+        remove_older.execute([signed(row.number), signed(*revision)])?;
+        if newer.exists([signed(row.number)])? {
+            continue;
+        }
+        let mut fields: Map<String, Value> = serde_json::from_str(document)?;
+        fields.retain(|name, value| defaults.get(name) != Some(value));
+        let mut settings = Value::Object(fields);
+        let is_one_task = matches!(&row.array[..], [part] if part.length == 1);
+        let own = OWN_FIELDS.map(|field| {
+            settings.pointer_mut(field).filter(|_| field != TASK_INDEX || is_one_task).and_then(take_column)
+        });
+        let team = shared.team(row.team.unwrap_or_default().as_str())?;
+        let last =
+            [signed(*revision), team, shared.acquire(team, &settings)?].map(|number| Some(number.into()));
+        insert.execute(params_from_iter(own.iter().chain(&last)))?;
     }
     Ok(())
+}
+
+/// Replaces a field with null and returns its value, if a column can hold that value exactly.
+fn take_column(field: &mut Value) -> Option<SqlValue> {
+    let column = match &*field {
+        Value::String(text) => SqlValue::Text(text.clone()),
+        Value::Number(number) if number.is_f64() => SqlValue::Real(number.as_f64()?),
+        other => SqlValue::Integer(other.as_i64()?),
+    };
+    *field = Value::Null;
+    Some(column)
+}
+
+/// Joins the columns of a row with its shared fields.
+fn read_document(row: &Row<'_>) -> Result<Value, DatabaseError> {
+    let mut document: Value = serde_json::from_str(&row.get::<_, String>("document")?)?;
+    for (column, field) in OWN_FIELDS.into_iter().enumerate() {
+        let Some(field) = document.pointer_mut(field) else { continue };
+        match row.get(column)? {
+            SqlValue::Text(text) => *field = text.into(),
+            SqlValue::Real(number) => *field = number.into(),
+            SqlValue::Integer(number) => *field = number.into(),
+            SqlValue::Null | SqlValue::Blob(_) => {}
+        }
+    }
+    Ok(document)
 }
 
 impl Database {
@@ -64,39 +146,56 @@ impl Database {
 
     /// Returns the rows after a revision, up to another one.
     pub(crate) fn rows_between(&self, after: u64, last: u64) -> Result<Vec<ArchivedRow>, DatabaseError> {
-        let mut statement =
-            self.0.prepare("SELECT revision, document FROM jobs WHERE revision > ?1 AND revision <= ?2")?;
-        let rows = statement.query_map([signed(after), signed(last)], |row| {
-            Ok(ArchivedRow { revision: unsigned(row.get(0)?), document: row.get(1)? })
+        let mut statement = self.0.prepare(&format!("{SELECT} WHERE revision > ?1 AND revision <= ?2"))?;
+        let rows = statement.query_and_then([signed(after), signed(last)], |row| {
+            Ok(ArchivedRow {
+                revision: unsigned(row.get("revision")?),
+                document: read_document(row)?.to_string(),
+            })
         })?;
-        Ok(rows.collect::<Result<_, _>>()?)
+        rows.collect()
     }
 
-    /// Returns ranges of numbers that contain all rows which a filter may admit.
-    fn candidates(&self, filter: &RowFilter) -> Result<protocol::Ranges, DatabaseError> {
-        let highest = |query: &str, number: u64| -> rusqlite::Result<u64> {
-            let found: Option<i64> = self.0.query_row(query, [signed(number)], |row| row.get(0))?;
-            Ok(found.map_or(0, unsigned))
-        };
-        let mut ranges = BTreeSet::new();
-        for selector in &filter.jobs {
-            // A cancelled array task can be in any earlier row of its job.
-            let job = highest("SELECT max(job_number) FROM jobs WHERE job_number <= ?1", selector.number)?;
-            let last = highest("SELECT max(number) FROM jobs WHERE job_number = ?1", job)?;
-            let own = highest("SELECT max(number) FROM jobs WHERE number = ?1", selector.number)?;
-            ranges.insert(if own > 0 { (own, own) } else { (job, last) });
-        }
-        if filter.jobs.is_empty() {
-            let mut statement = self.0.prepare(SELECT_RECENT)?;
-            let parameters = params![filter.since.unwrap_or(0.0), MAX_RECENT_ROWS as i64];
-            for number in statement.query_map(parameters, |row| row.get(0).map(unsigned))? {
-                ranges.insert(number.map(|number| (number, number))?);
-            }
-            if ranges.len() == MAX_RECENT_ROWS {
-                ranges.insert((0, u64::MAX));
+    /// Returns the numbers that a query selects.
+    fn numbers(&self, query: &str, parameters: impl Params) -> rusqlite::Result<Ranges> {
+        let mut statement = self.0.prepare(query)?;
+        let numbers = statement.query_map(parameters, |row| row.get(0).map(unsigned))?;
+        numbers.map(|number| number.map(|number| (number, number))).collect()
+    }
+
+    /// Returns ranges of numbers that contain all rows of some jobs or array tasks.
+    fn candidates_of_jobs(&self, selectors: &[JobSelector]) -> rusqlite::Result<Ranges> {
+        let all_indices = Ranges::from_iter([(0, u32::MAX.into())]);
+        let mut bounds = self.0.prepare(SELECT_BOUNDS)?;
+        let mut ranges = Vec::new();
+        for selector in selectors {
+            ranges.push((selector.number, selector.number));
+            ranges.extend(self.numbers(SELECT_GROUPS, [signed(selector.number)])?.iter());
+            for (first, last) in selector.indices.as_ref().unwrap_or(&all_indices).iter() {
+                let parameters = [selector.number, first, last].map(signed);
+                if let (Some(lowest), Some(highest)) = bounds.query_row(parameters, |row| row.try_into())? {
+                    ranges.push((unsigned(lowest), unsigned(highest)));
+                }
             }
         }
         Ok(ranges.into_iter().collect())
+    }
+
+    /// Returns ranges of numbers that contain all rows which a filter may admit.
+    fn candidates(&self, filter: &RowFilter) -> Result<Ranges, DatabaseError> {
+        if !filter.jobs.is_empty() {
+            return Ok(self.candidates_of_jobs(&filter.jobs)?);
+        }
+        let limit = signed(MAX_CANDIDATE_ROWS);
+        if !filter.titles.is_empty() {
+            let titled =
+                self.numbers(SELECT_TITLED, params![serde_json::to_string(&filter.titles)?, limit])?;
+            if titled.count() < MAX_CANDIDATE_ROWS {
+                return Ok(titled);
+            }
+        }
+        let recent = self.numbers(SELECT_RECENT, params![filter.since.unwrap_or(0.0), limit])?;
+        Ok(if recent.count() < MAX_CANDIDATE_ROWS { recent } else { Ranges::from_iter([(0, u64::MAX)]) })
     }
 
     /// Visits the rows that a filter may admit, in the order of their numbers. `users` replaces those of the filter.
@@ -110,12 +209,12 @@ impl Database {
         let users = serde_json::to_string(users)?;
         let start = filter.after.unwrap_or(0).saturating_add(1);
         let since = filter.since.unwrap_or(0.0);
-        let mut statement = self.0.prepare(SELECT)?;
+        let mut statement = self.0.prepare(&format!("{SELECT} WHERE {FILTER} ORDER BY number"))?;
         for (first, last) in self.candidates(filter)?.iter().filter(|(_, last)| *last >= start) {
             let mut rows =
                 statement.query(params![signed(first.max(start)), signed(last), since, titles, users])?;
             while let Some(row) = rows.next()? {
-                if visit(serde_json::from_str(&row.get::<_, String>(0)?)?).is_break() {
+                if visit(serde_json::from_value(read_document(row)?)?).is_break() {
                     return Ok(());
                 }
             }

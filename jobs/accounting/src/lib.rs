@@ -3,7 +3,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `database`, `job_rows` | the tables; the only users of SQLite |
+//! | `database`, `job_rows`, `shared` | the tables; the only users of SQLite |
 //! | `archivist` | moves records from the replicated outbox to the database, and fills gaps from other masters |
 //! | `report`, `oversized` | the sums of records, and the jobs that ask for too much |
 //! | `service`, `http` | runs the archivist on a node, and serves clients and other masters |
@@ -19,6 +19,7 @@ mod limits;
 mod oversized;
 mod report;
 mod service;
+mod shared;
 #[cfg(test)]
 mod tests;
 

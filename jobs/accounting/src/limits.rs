@@ -26,5 +26,5 @@ pub(crate) const MAX_OVERSIZED: usize = 20;
 pub(crate) const MAX_READERS: usize = 4;
 /// Time that a client waits for its turn to read.
 pub(crate) const READER_WAIT: Duration = Duration::from_secs(30);
-/// Number of jobs that have ended since a time, up to which a list finds them by their ends instead of by a scan.
-pub(crate) const MAX_RECENT_ROWS: usize = 100_000;
+/// Number of rows up to which a list finds them by their titles or their ends instead of by a scan.
+pub(crate) const MAX_CANDIDATE_ROWS: u64 = 100_000;

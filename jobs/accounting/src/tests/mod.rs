@@ -1,5 +1,6 @@
 //! Tests with real databases.
 
+mod costs;
 mod replication;
 mod reports;
 
@@ -7,7 +8,9 @@ use access::{AccessPolicy, Subject};
 use api::job_file::{JobId, JobKind};
 use api::usage::{EndedTask, MeasuredUse, RequestedResources, UsageFilter};
 use protocol::{JobClass, TaskState};
+use tempfile::TempDir;
 
+use crate::database::{Database, NumberedTask, RecordBatch};
 use crate::http::RecordSelection;
 
 const HOUR: f64 = 3600.0;
@@ -54,6 +57,14 @@ fn task(job: &str, number: u32) -> EndedTask {
             peak_gpu_mem_bytes: Some(1 << 33),
         },
     }
+}
+
+fn database(tasks: impl IntoIterator<Item = EndedTask>) -> (TempDir, Database) {
+    let directory = tempfile::tempdir().unwrap();
+    let mut database = Database::open(&directory.path().join("db")).unwrap();
+    let records = tasks.into_iter().map(|task| NumberedTask { revision: 1, task }).collect();
+    database.insert(&RecordBatch { records, ..RecordBatch::default() }).unwrap();
+    (directory, database)
 }
 
 fn everything() -> RecordSelection {

@@ -3,20 +3,11 @@
 use access::{Level, Subject};
 use api::usage::{EndedTask, MeasuredResource, MeasuredUse, UsageFilter, UsageGrouping, UsagePeriod};
 use serde_json::json;
-use tempfile::TempDir;
 
-use super::{HOUR, MARCH, everything, task};
+use super::{HOUR, MARCH, database, everything, task};
 use crate::database::{Database, NumberedTask, RecordBatch};
 use crate::http::RecordSelection;
 use crate::job_rows::ArchivedRow;
-
-fn database(tasks: impl IntoIterator<Item = EndedTask>) -> (TempDir, Database) {
-    let directory = tempfile::tempdir().unwrap();
-    let mut database = Database::open(&directory.path().join("db")).unwrap();
-    let records = tasks.into_iter().map(|task| NumberedTask { revision: 1, task }).collect();
-    database.insert(&RecordBatch { records, ..RecordBatch::default() }).unwrap();
-    (directory, database)
-}
 
 fn jobs(selection: &RecordSelection, database: &Database) -> Vec<String> {
     selection.page(database, None).unwrap().tasks.iter().map(|task| task.job.to_string()).collect()

@@ -12,7 +12,7 @@ use libactor::security::write_private;
 
 /// The format that this program reads and writes. Raise it only for a change that makes all existing state unusable;
 /// compatible additions raise the protocol version instead.
-pub const STATE_FORMAT: u32 = 4;
+pub const STATE_FORMAT: u32 = 5;
 
 /// The kind of state in a directory. Several kinds can share one directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
