@@ -12,6 +12,7 @@
 //! ```
 
 use std::io;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::mpsc::sync_channel;
 use std::thread;
@@ -130,15 +131,21 @@ impl Resolver for SystemResolver {
         config: &Config,
         timeout: NextTimeout,
     ) -> Result<ResolvedSocketAddrs, Error> {
+        let limit = timeout.not_zero().filter(|_| needs_lookup(uri));
         let uri = uri.clone();
         let config = config.clone();
         // Without a timeout, the library starts no thread.
         let look_up = move || DefaultResolver::default().resolve(&uri, &config, NextTimeout::default());
-        let Some(limit) = timeout.not_zero() else { return look_up() };
+        let Some(limit) = limit else { return look_up() };
         let (sender, receiver) = sync_channel(1);
         thread::Builder::new().spawn(move || drop(sender.send(look_up())))?;
         receiver.recv_timeout(*limit).map_err(|_| Error::Timeout(timeout.reason))?
     }
+}
+
+/// Reports whether the host of a URL is a name. Parsing an IP address cannot hang, and so needs no thread.
+fn needs_lookup(uri: &Uri) -> bool {
+    uri.host().is_some_and(|host| host.trim_matches(['[', ']']).parse::<IpAddr>().is_err())
 }
 
 /// Resolves every host name to the address of one server.
@@ -179,4 +186,16 @@ pub fn system_tls() -> Result<TlsConfig, CertificatesError> {
         RootCerts::from(certificates.collect::<Vec<_>>())
     });
     Ok(TlsConfig::builder().root_certs(roots).build())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_host_names_need_a_thread_for_their_lookup() {
+        for (url, expected) in
+            [("http://10.0.0.1:5050", false), ("http://[::1]:5050", false), ("http://m1", true)]
+        {
+            assert_eq!(super::needs_lookup(&url.parse().unwrap()), expected, "{url}");
+        }
+    }
 }
