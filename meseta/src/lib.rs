@@ -29,8 +29,7 @@ pub fn main(plugins: Plugins) -> ExitCode {
     }
     // Not for helpers: the signals that tasks send to them, or that they pass on, are no faults of theirs.
     daemon::report_faults();
-    let root = commands();
-    let line = match CommandLine::read(&root, arguments) {
+    let line = match CommandLine::read(commands, arguments) {
         Ok(line) => line,
         Err(error) => return cli::exit::report("", &error),
     };
@@ -38,7 +37,7 @@ pub fn main(plugins: Plugins) -> ExitCode {
     if let Some(status) = daemon::run(&line, &program) {
         return status;
     }
-    let installation = Installation { root, configured_masters: daemon::configured_masters };
+    let installation = Installation { root: commands, configured_masters: daemon::configured_masters };
     let result = line.parse::<UserCommand>().and_then(|command| command.run(&installation));
     result.unwrap_or_else(|error| cli::exit::report(line.typed_name(), &error))
 }

@@ -18,9 +18,8 @@ pub fn main() -> ExitCode {
     if let Some(status) = crate::tasks::run_slurm_command(&arguments, || None) {
         return status;
     }
-    let root = commands();
-    match CommandLine::read(&root, arguments) {
-        Ok(line) => run(&line, root).unwrap_or_else(|error| report(line.typed_name(), &error)),
+    match CommandLine::read(commands, arguments) {
+        Ok(line) => run(&line).unwrap_or_else(|error| report(line.typed_name(), &error)),
         Err(error) => report("", &error),
     }
 }
@@ -37,7 +36,7 @@ fn commands() -> Command {
     root
 }
 
-fn run(line: &CommandLine, root: Command) -> Result<ExitCode> {
+fn run(line: &CommandLine) -> Result<ExitCode> {
     if line.name() == "doctor" {
         return line.parse_arguments::<DoctorArgs>()?.run(|_| Vec::new());
     }
@@ -47,7 +46,7 @@ fn run(line: &CommandLine, root: Command) -> Result<ExitCode> {
              cluster from here, see 'meseta help context'",
         ));
     }
-    line.parse::<UserCommand>()?.run(&Installation { root, configured_masters: || None })
+    line.parse::<UserCommand>()?.run(&Installation { root: commands, configured_masters: || None })
 }
 
 #[cfg(test)]
@@ -55,13 +54,13 @@ mod tests {
     use super::*;
 
     fn read(line: &str) -> CommandLine {
-        CommandLine::read(&commands(), line.split(' ').map(Into::into)).unwrap()
+        CommandLine::read(commands, line.split(' ').map(Into::into)).unwrap()
     }
 
     #[test]
     fn commands_of_daemons_report_that_they_need_linux() {
         for line in ["meseta local --run true", "meseta agent --work_dir=/w", "meseta init"] {
-            let error = run(&read(line), commands()).unwrap_err();
+            let error = run(&read(line)).unwrap_err();
             assert!(error.to_string().contains("needs Linux"), "{line}: {error}");
         }
     }
@@ -72,6 +71,6 @@ mod tests {
             assert!(UserCommand::has_subcommand(read(line).name()), "{line}");
             read(line).parse::<UserCommand>().unwrap();
         }
-        assert_eq!(run(&read("meseta version"), commands()).unwrap(), ExitCode::SUCCESS);
+        assert_eq!(run(&read("meseta version")).unwrap(), ExitCode::SUCCESS);
     }
 }

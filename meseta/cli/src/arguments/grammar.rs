@@ -81,18 +81,9 @@ pub fn select(root: &Command, words: Vec<String>) -> anyhow::Result<Selection> {
 /// # Errors
 /// No such command or verb exists.
 pub fn locate(root: &Command, mut words: Vec<String>) -> anyhow::Result<Option<Selection>> {
-    let mut position = 0;
-    while let Some(word) = words.get(position)
-        && matches!(word.split('=').next(), Some("--master" | "--context"))
-    {
-        position += if word.contains('=') { 1 } else { 2 };
-    }
-    if position >= words.len() {
-        return Ok(None);
-    }
+    let Some(position) = position_of_command(&words) else { return Ok(None) };
     let typed = words.remove(position);
-    let short_form = SHORT_FORMS.iter().find(|(short, _)| *short == typed);
-    let mut long_form = short_form.map_or(typed.as_str(), |(_, long)| long).split(' ');
+    let mut long_form = long_form_of(&typed);
     let noun = long_form.next().unwrap_or_default();
     let command = root.find_subcommand(noun).or_else(|| root.find_subcommand(noun.strip_suffix('s')?));
     let mut command = command.ok_or_else(|| unknown_command(root, &typed, &words[position..]))?;
@@ -118,6 +109,27 @@ pub fn locate(root: &Command, mut words: Vec<String>) -> anyhow::Result<Option<S
         path.push(command.get_name().to_owned());
     }
     Ok(Some(Selection { path, arguments: words }))
+}
+
+/// Returns the name of the command in a command line, with a short form expanded. The command may not exist.
+pub fn noun(words: &[String]) -> Option<&str> {
+    long_form_of(&words[position_of_command(words)?]).next()
+}
+
+/// Returns the index of the first word after the flags that select a cluster.
+fn position_of_command(words: &[String]) -> Option<usize> {
+    let mut position = 0;
+    while let Some(word) = words.get(position)
+        && matches!(word.split('=').next(), Some("--master" | "--context"))
+    {
+        position += if word.contains('=') { 1 } else { 2 };
+    }
+    (position < words.len()).then_some(position)
+}
+
+fn long_form_of(typed: &str) -> impl Iterator<Item = &str> {
+    let short_form = SHORT_FORMS.iter().find(|(short, _)| *short == typed);
+    short_form.map_or(typed, |(_, long)| long).split(' ')
 }
 
 /// Returns the last command of a path.

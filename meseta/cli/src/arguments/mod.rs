@@ -18,12 +18,14 @@ pub(crate) mod tests;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::path::Path;
 
 use clap::{ArgMatches, Command, FromArgMatches};
 
 use self::grammar::Selection;
 pub use self::spelling::read_value;
 use crate::exit::usage;
+use crate::tasks::TaskCommand;
 
 /// Name of the program in messages and manual pages.
 pub(crate) const PROGRAM: &str = "meseta";
@@ -41,13 +43,28 @@ impl CommandLine {
     /// Finds the command that the arguments of a process select. The first argument is the name of the program.
     /// `--help` and `--version` select the commands `help` and `version`.
     ///
+    /// `root` builds the tree of all commands. That takes milliseconds, so frequent commands do without it.
+    ///
     /// # Errors
-    /// The tree `root` has no such command.
-    pub fn read(root: &Command, arguments: impl IntoIterator<Item = OsString>) -> anyhow::Result<Self> {
+    /// The tree has no such command.
+    pub fn read(
+        root: fn() -> Command,
+        arguments: impl IntoIterator<Item = OsString>,
+    ) -> anyhow::Result<Self> {
         let mut arguments = arguments.into_iter();
         let program = arguments.next().unwrap_or_default();
-        let words = arguments.map(|argument| argument.to_string_lossy().into_owned()).collect();
-        let words = old_names::expand(root, program.as_ref(), words)?;
+        let words: Vec<_> = arguments.map(|argument| argument.to_string_lossy().into_owned()).collect();
+        // Help, and the advice about an unknown verb, need the whole tree.
+        if let Some(part) = partial_tree(&words)
+            && let Ok(line) = Self::select(&part, program.as_ref(), words.clone())
+        {
+            return Ok(line);
+        }
+        Self::select(&root(), program.as_ref(), words)
+    }
+
+    fn select(root: &Command, program: &Path, words: Vec<String>) -> anyhow::Result<Self> {
+        let words = old_names::expand(root, program, words)?;
         let typed = grammar::select(root, words)?;
         let typed_name = typed.path[0].clone();
         let selection = applications::redirect(root, typed);
@@ -99,12 +116,21 @@ impl CommandLine {
 
     fn matches(&self, environment: &BTreeMap<String, String>) -> anyhow::Result<ArgMatches> {
         let root = Command::new(PROGRAM).subcommand(self.definition.clone());
-        let command = grammar::descend(&root, self.path());
+        let command = grammar::descend(&self.definition, &self.path()[1..]);
         let respelled = spelling::respell(command, self.arguments(), environment)?;
-        let parser = spelling::for_parsing(root.clone()).no_binary_name(true);
+        let parser = spelling::for_parsing(root).no_binary_name(true);
         let parsed = parser.try_get_matches_from(self.path().iter().chain(&respelled.words));
         parsed.map_err(|error| usage(errors::describe(&error, command, self.path(), &respelled.variables)))
     }
+}
+
+/// Returns the part of the tree that a command line needs, if its command is a frequent one.
+fn partial_tree(words: &[String]) -> Option<Command> {
+    let definitions = match grammar::noun(words)? {
+        "version" => vec![Command::new("version")],
+        name => TaskCommand::frequent_definitions(name)?,
+    };
+    Some(Command::new(PROGRAM).subcommands(definitions))
 }
 
 fn environment() -> BTreeMap<String, String> {

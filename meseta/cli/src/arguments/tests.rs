@@ -14,7 +14,7 @@ pub fn root() -> Command {
 }
 
 fn read(line: &str) -> anyhow::Result<CommandLine> {
-    CommandLine::read(&root(), [PROGRAM].into_iter().chain(line.split_whitespace()).map(Into::into))
+    CommandLine::read(root, [PROGRAM].into_iter().chain(line.split_whitespace()).map(Into::into))
 }
 
 /// Parses a command line without the environment of the process.
@@ -42,6 +42,27 @@ fn respelled(line: &str, variables: &[(&str, &str)]) -> String {
 fn definitions_are_consistent() {
     spelling::for_parsing(root()).debug_assert();
     spelling::for_display(root()).debug_assert();
+}
+
+#[test]
+fn frequent_commands_do_not_build_the_whole_tree() {
+    for typed in ["version", "--version", "submit -- true", "--master a:1 run true", "status web", "ls"] {
+        let arguments = [PROGRAM].into_iter().chain(typed.split(' ')).map(Into::into);
+        let line = CommandLine::read(|| panic!("the whole tree was built"), arguments).unwrap();
+        UserCommand::from_arg_matches(&line.matches(&BTreeMap::new()).unwrap()).unwrap();
+    }
+}
+
+#[test]
+fn partial_trees_have_the_definitions_of_the_whole_tree() {
+    let root = root();
+    let describe =
+        |command: &Command| format!("{:?}", command.clone().about("").long_about("").display_order(0));
+    for part in root.get_subcommands().filter_map(|command| partial_tree(&[command.get_name().to_owned()])) {
+        for command in part.get_subcommands() {
+            assert_eq!(describe(command), describe(root.find_subcommand(command.get_name()).unwrap()));
+        }
+    }
 }
 
 #[test]

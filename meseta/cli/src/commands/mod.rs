@@ -39,8 +39,8 @@ use crate::tasks::TaskCommand;
 /// The facts about the whole program that some commands need.
 #[derive(Clone, Debug)]
 pub struct Installation {
-    /// The tree of all commands, including those of the daemons.
-    pub root: clap::Command,
+    /// Builds the tree of all commands, including those of the daemons.
+    pub root: fn() -> clap::Command,
     pub configured_masters: ConfiguredMasters,
 }
 
@@ -158,14 +158,14 @@ impl UserCommand {
             Self::Keys(verb) => verb.run(),
             Self::Auth(verb) => verb.run(),
             Self::Completion(arguments) => Ok(arguments.run()),
-            Self::Man(arguments) => arguments.run(&installation.root),
+            Self::Man(arguments) => arguments.run(&(installation.root)()),
             Self::Version => {
                 print(concat!("meseta ", env!("CARGO_PKG_VERSION"), "\n"));
                 Ok(ExitCode::SUCCESS)
             }
-            Self::Help(arguments) => arguments.run(&installation.root),
+            Self::Help(arguments) => arguments.run(&(installation.root)()),
             Self::Resolve(arguments) => arguments.run(),
-            Self::Candidates(arguments) => Ok(arguments.run(&installation.root)),
+            Self::Candidates(arguments) => Ok(arguments.run(&(installation.root)())),
         }
     }
 }

@@ -45,7 +45,7 @@ mod workplace;
 
 use std::process::ExitCode;
 
-use clap::Subcommand;
+use clap::{Args, Command, Subcommand};
 
 pub use self::job::job_listing;
 pub(crate) use self::lookup::{check_agent_name, search};
@@ -132,6 +132,28 @@ pub enum JobVerb {
 }
 
 impl TaskCommand {
+    /// Returns the definitions that a command needs, if scripts run that command in bulk. The derived code can only
+    /// define all commands at once, and clap's `defer` would hide the flags from [`crate::arguments`].
+    pub(crate) fn frequent_definitions(name: &str) -> Option<Vec<Command>> {
+        let command = Command::new(name.to_owned());
+        Some(match name {
+            "submit" => vec![
+                submit::SubmitArgs::augment_args(command),
+                application::UpArgs::augment_args(Command::new("up")),
+            ],
+            "run" => vec![run::RunArgs::augment_args(command)],
+            "job" => vec![JobVerb::augment_subcommands(
+                command.subcommand_required(true).arg_required_else_help(true),
+            )],
+            "queue" => vec![job::JobViewArgs::augment_args(command)],
+            "ps" => vec![ps::PsArgs::augment_args(command)],
+            "logs" => vec![logs::LogsArgs::augment_args(command)],
+            "step" => vec![step::StepArgs::augment_args(command)],
+            "kill" => vec![kill::KillArgs::augment_args(command)],
+            _ => return None,
+        })
+    }
+
     /// Executes the command, and returns its exit status.
     ///
     /// # Errors

@@ -26,8 +26,8 @@ pub(super) struct SlurmFrontend;
 /// Returns the settings of a command without flags, which variables such as `MESOS_MASTER` still change.
 fn settings() -> Result<SchedulerArgs> {
     let root =
-        clap::Command::new(PROGRAM).subcommand(SchedulerArgs::augment_args(clap::Command::new("slurm")));
-    CommandLine::read(&root, [PROGRAM, "slurm"].map(Into::into))?.parse_arguments()
+        || clap::Command::new(PROGRAM).subcommand(SchedulerArgs::augment_args(clap::Command::new("slurm")));
+    CommandLine::read(root, [PROGRAM, "slurm"].map(Into::into))?.parse_arguments()
 }
 
 impl Frontend for SlurmFrontend {
