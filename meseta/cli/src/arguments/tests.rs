@@ -66,6 +66,34 @@ fn partial_trees_have_the_definitions_of_the_whole_tree() {
 }
 
 #[test]
+fn partial_trees_select_the_same_commands_as_the_whole_tree() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("compose.yaml");
+    std::fs::write(&file, "services: {}").unwrap();
+    let file = file.to_str().unwrap();
+    let root = root();
+    let verbs = root.find_subcommand("job").unwrap().get_subcommands();
+    let mut commands: Vec<_> = verbs.map(|verb| format!("job {}", verb.get_name())).collect();
+    commands.extend(root.get_subcommands().map(|command| command.get_name().to_owned()));
+    commands.extend(grammar::SHORT_FORMS.iter().map(|(short, _)| (*short).to_owned()));
+    for command in commands {
+        for arguments in ["", file, &format!("--file {file}"), "web", "-- true", "--help"] {
+            let typed = format!("{command} {arguments}");
+            let words: Vec<_> = typed.split_whitespace().map(str::to_owned).collect();
+            let Some(part) = partial_tree(&words) else { continue };
+            let select = |tree| CommandLine::select(tree, Path::new(PROGRAM), words.clone());
+            // After an error, `CommandLine::read` retries with the whole tree.
+            if let Ok(line) = select(&part) {
+                assert_eq!(line.selection, select(&root).unwrap().selection, "{typed}");
+            }
+        }
+    }
+    for verb in ["submit", "plan"] {
+        assert_eq!(read(&format!("job {verb} {file}")).unwrap().name(), "up", "{verb}");
+    }
+}
+
+#[test]
 fn spellings_lead_to_their_commands() {
     for (typed, expected) in [
         ("", "help"),

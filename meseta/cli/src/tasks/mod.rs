@@ -136,15 +136,15 @@ impl TaskCommand {
     /// define all commands at once, and clap's `defer` would hide the flags from [`crate::arguments`].
     pub(crate) fn frequent_definitions(name: &str) -> Option<Vec<Command>> {
         let command = Command::new(name.to_owned());
+        // `submit` and `plan` select `up` for an application, also as verbs of `job`.
+        let up = || application::UpArgs::augment_args(Command::new("up"));
         Some(match name {
-            "submit" => vec![
-                submit::SubmitArgs::augment_args(command),
-                application::UpArgs::augment_args(Command::new("up")),
-            ],
+            "submit" => vec![submit::SubmitArgs::augment_args(command), up()],
             "run" => vec![run::RunArgs::augment_args(command)],
-            "job" => vec![JobVerb::augment_subcommands(
-                command.subcommand_required(true).arg_required_else_help(true),
-            )],
+            "job" => vec![
+                JobVerb::augment_subcommands(command.subcommand_required(true).arg_required_else_help(true)),
+                up(),
+            ],
             "queue" => vec![job::JobViewArgs::augment_args(command)],
             "ps" => vec![ps::PsArgs::augment_args(command)],
             "logs" => vec![logs::LogsArgs::augment_args(command)],
