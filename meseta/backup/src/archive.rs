@@ -25,7 +25,7 @@ use crate::{BackupError, BackupKeys};
 
 /// Version of the layout. A release that adds a file raises it.
 pub(crate) const FORMAT: u32 = 4;
-/// Oldest version that can be read. Versions 1 and 2 belong to builds before the first release.
+/// Oldest version that can be read. Versions 1 to 3 belong to builds before the first release.
 const OLDEST_FORMAT: u32 = 4;
 const MANIFEST: &str = "manifest.json";
 const REGISTRY: &str = "registry";
