@@ -7,9 +7,9 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use api::job_file::JobId;
+use api::job_file::{JobId, JobKind};
 use api::usage::{EndedTask, MeasuredUse, RequestedResources, UsageFilter};
-use protocol::TeamName;
+use protocol::{AgentId, JobClass, Role, TaskState, TeamName};
 use rusqlite::types::FromSql;
 use rusqlite::{Connection, ErrorCode, OpenFlags, OptionalExtension, Row, params};
 use serde::de::{DeserializeOwned, IntoDeserializer, value};
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::job_rows::{self, ArchivedRow};
 use crate::limits::{MAX_EXPIRY_STEP, PAGE_RECORDS};
-use crate::shared::{NO_TEAM, SharedValues};
+use crate::shared::{NO_TEAM, SharedCache, SharedValues};
 
 /// Readers do not block the writer, and a commit is durable before the master reports it.
 const SETTINGS: &str =
@@ -29,9 +29,14 @@ const MARK_TRIMMED: &str = "UPDATE teams SET trimmed_before = max(trimmed_before
 /// Finds the record of a task.
 const SAME_TASK: &str = "launched_at = ?1 AND substr(id, -4) = substr(?2, -4) AND +id = ?2";
 
-/// The conditions of a scan, apart from the job. The plus keeps SQLite from choosing the index of the launches.
-const FILTER: &str = "ended_at >= ?1 AND (ended_at > ?1 OR id > ?2) AND +launched_at < ?3
-    AND (?4 IS NULL OR team = ?4) AND (?5 IS NULL OR coalesce(submitter, account) = ?5)";
+/// Selects the columns for [`TaskReader`]. The view `tasks` would parse the shared values again for each row.
+const SELECT: &str = "SELECT revision, settings, agent, attempts.id, job_base || job_suffix, task_index, teams.name,
+        submitted_at, launched_at, started_at, ended_at, cpu_ms, peak_mem_bytes, gpu_percent, peak_gpu_mem_bytes
+    FROM attempts JOIN teams ON teams.id = team";
+
+/// The conditions of a scan, apart from the job and the user. The plus keeps SQLite from choosing the index of the launches.
+const FILTER: &str = "ended_at >= ?1 AND (ended_at > ?1 OR attempts.id > ?2) AND +launched_at < ?3
+    AND (?4 IS NULL OR teams.name = ?4)";
 
 /// A failure of the database.
 #[derive(Debug, thiserror::Error)]
@@ -42,7 +47,7 @@ pub(crate) enum DatabaseError {
     File(#[from] io::Error),
     #[error("a record has an invalid value: {0}")]
     Value(#[from] value::Error),
-    #[error("the row of a job is invalid: {0}")]
+    #[error("a record has invalid JSON: {0}")]
     Row(#[from] serde_json::Error),
 }
 
@@ -179,11 +184,12 @@ impl Database {
             RecordBatch { coverage: self.coverage()?, trimmed: self.trimmed()?, ..RecordBatch::default() };
         batch.coverage.complete = batch.coverage.complete.min(self.end_of_row_page(revision)?);
         let mut statement =
-            self.0.prepare("SELECT * FROM tasks WHERE revision > ?1 AND revision <= ?2 ORDER BY revision")?;
+            self.0.prepare(&format!("{SELECT} WHERE revision > ?1 AND revision <= ?2 ORDER BY revision"))?;
+        let mut reader = TaskReader::new(&self.0)?;
         let mut rows = statement.query([signed(revision), signed(batch.coverage.complete)])?;
         let mut last = revision;
         while let Some(row) = rows.next()? {
-            let record = read_row(row)?;
+            let record = reader.read(row)?;
             if batch.records.len() >= PAGE_RECORDS && record.revision > last {
                 batch.coverage.complete = last;
                 break;
@@ -209,16 +215,19 @@ impl Database {
         let job = filter.job.as_ref().map(JobId::base);
         // SQLite uses no index for a condition that is optional.
         let indexed = match (job, team) {
-            (Some(_), _) => "job_base = ?6",
-            (None, Some(_)) => "team = ?6",
-            (None, None) => "?6 IS NULL",
+            (Some(_), _) => "job_base = ?5",
+            (None, Some(_)) => "teams.name = ?5",
+            (None, None) => "?5 IS NULL",
         };
-        let query = format!("SELECT * FROM tasks WHERE {indexed} AND {FILTER} ORDER BY ended_at, id");
+        let query = format!("{SELECT} WHERE {indexed} AND {FILTER} ORDER BY ended_at, attempts.id");
+        let mut reader = TaskReader::new(&self.0)?;
         let mut statement = self.0.prepare(&query)?;
-        let mut rows =
-            statement.query(params![start.ended_at, start.id, until, team, filter.user, job.or(team)])?;
+        let mut rows = statement.query(params![start.ended_at, start.id, until, team, job.or(team)])?;
         while let Some(row) = rows.next()? {
-            let task = read_row(row)?.task;
+            let task = reader.read(row)?.task;
+            if filter.user.as_deref().is_some_and(|user| user != task.user()) {
+                continue;
+            }
             let wanted = filter.job.as_ref().map(|job| job.or_team(&task.team).canonical());
             let is_wanted = wanted.is_none_or(|job| task.job == job || task.job.parent() == Some(job));
             if is_wanted && visit(task).is_break() {
@@ -326,7 +335,7 @@ fn insert_tasks(
     Ok(())
 }
 
-/// Returns the values that many tasks have in common, in the order in which the view `tasks` expects them.
+/// Returns the values that many tasks have in common, in the order of [`TaskSettings`] and of the view `tasks`.
 fn settings_of(task: &EndedTask) -> impl Serialize {
     (
         &task.submitter,
@@ -346,6 +355,28 @@ fn settings_of(task: &EndedTask) -> impl Serialize {
         task.exit_status,
         task.failed,
     )
+}
+
+/// The array that [`settings_of`] returns, decoded by position.
+#[derive(Clone, Deserialize)]
+struct TaskSettings {
+    submitter: Option<String>,
+    account: String,
+    kind: JobKind,
+    class: JobClass,
+    priority: i32,
+    role: Role,
+    nodes: Option<u32>,
+    time_limit_secs: Option<f64>,
+    cpus: f64,
+    mem: f64,
+    gpus: f64,
+    resources: String,
+    #[serde(with = "api::text::task_state")]
+    state: TaskState,
+    reason: Option<String>,
+    exit_status: Option<i32>,
+    failed: bool,
 }
 
 /// Reads the columns of a row from left to right. A search by their names would take most of a report's time.
@@ -373,44 +404,58 @@ impl ColumnReader<'_> {
     }
 }
 
-fn read_row(row: &Row<'_>) -> Result<NumberedTask, DatabaseError> {
-    let mut next = ColumnReader { row, position: 0 };
-    let revision = unsigned(next.value()?);
-    let task = EndedTask {
-        id: next.parsed()?,
-        job: next.parsed()?,
-        index: next.value()?,
-        team: next.parsed()?,
-        submitter: next.value()?,
-        account: next.value()?,
-        kind: next.parsed()?,
-        class: next.parsed()?,
-        priority: next.value()?,
-        role: next.parsed()?,
-        nodes: next.value()?,
-        time_limit_secs: next.value()?,
-        resources: RequestedResources {
-            cpus: next.value()?,
-            mem: next.value()?,
-            gpus: next.value()?,
-            all: next.value()?,
-        },
-        agent_id: next.parsed()?,
-        host: next.value()?,
-        submitted_at: next.value()?,
-        launched_at: next.value()?,
-        started_at: next.value()?,
-        ended_at: next.value()?,
-        state: api::text::task_state::deserialize(next.text()?)?,
-        reason: next.value()?,
-        exit_status: next.value()?,
-        failed: next.value()?,
-        used: MeasuredUse {
-            cpu_ms: next.amount()?,
-            peak_mem_bytes: next.amount()?,
-            gpu_percent: next.value()?,
-            peak_gpu_mem_bytes: next.amount()?,
-        },
-    };
-    Ok(NumberedTask { revision, task })
+/// Joins the rows of one query with their shared values.
+struct TaskReader<'a> {
+    settings: SharedCache<'a, TaskSettings>,
+    agents: SharedCache<'a, (AgentId, String)>,
+}
+
+impl<'a> TaskReader<'a> {
+    fn new(connection: &'a Connection) -> rusqlite::Result<Self> {
+        Ok(Self { settings: SharedCache::new(connection)?, agents: SharedCache::new(connection)? })
+    }
+
+    fn read(&mut self, row: &Row<'_>) -> Result<NumberedTask, DatabaseError> {
+        let mut next = ColumnReader { row, position: 0 };
+        let revision = unsigned(next.value()?);
+        let settings = self.settings.value(next.value()?)?;
+        let (agent_id, host) = self.agents.value(next.value()?)?;
+        let task = EndedTask {
+            id: next.parsed()?,
+            job: next.parsed()?,
+            index: next.value()?,
+            team: next.parsed()?,
+            submitter: settings.submitter,
+            account: settings.account,
+            kind: settings.kind,
+            class: settings.class,
+            priority: settings.priority,
+            role: settings.role,
+            nodes: settings.nodes,
+            time_limit_secs: settings.time_limit_secs,
+            resources: RequestedResources {
+                cpus: settings.cpus,
+                mem: settings.mem,
+                gpus: settings.gpus,
+                all: settings.resources,
+            },
+            agent_id,
+            host,
+            submitted_at: next.value()?,
+            launched_at: next.value()?,
+            started_at: next.value()?,
+            ended_at: next.value()?,
+            state: settings.state,
+            reason: settings.reason,
+            exit_status: settings.exit_status,
+            failed: settings.failed,
+            used: MeasuredUse {
+                cpu_ms: next.amount()?,
+                peak_mem_bytes: next.amount()?,
+                gpu_percent: next.value()?,
+                peak_gpu_mem_bytes: next.amount()?,
+            },
+        };
+        Ok(NumberedTask { revision, task })
+    }
 }

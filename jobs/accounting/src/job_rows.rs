@@ -1,5 +1,6 @@
 //! The table of ended batch jobs and array tasks. All functions block.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use api::jobs::{JobRow, JobSelector, RowFilter};
@@ -41,13 +42,15 @@ const FILTER: &str = "number BETWEEN ?1 AND ?2 AND +ended_at >= ?3
     AND (?5 = '[]' OR document ->> 'submitter' IN (SELECT value FROM json_each(?5))
         OR document ->> 'user' IN (SELECT value FROM json_each(?5)))";
 
-/// Finds the rows with any of some titles.
-const SELECT_TITLED: &str =
-    "SELECT number FROM jobs WHERE title IN (SELECT value FROM json_each(?1)) LIMIT ?2";
+/// Finds the rows with any of some titles that have ended since a time.
+const SELECT_TITLED: &str = "SELECT number FROM jobs INDEXED BY jobs_by_title
+    WHERE title IN (SELECT value FROM json_each(?1)) AND ended_at >= ?2 LIMIT ?3";
 
-/// Finds the rows that array tasks share, in the job to which a number may belong.
-const SELECT_GROUPS: &str = "SELECT number FROM jobs
-    WHERE job_number = (SELECT max(job_number) FROM jobs WHERE job_number <= ?1) AND task_index IS NULL";
+/// Finds the job to which a number may belong.
+const SELECT_JOB: &str = "SELECT max(job_number) FROM jobs WHERE job_number <= ?1";
+
+/// Finds the rows that the array tasks of a job share.
+const SELECT_GROUPS: &str = "SELECT number FROM jobs WHERE job_number = ?1 AND task_index IS NULL";
 
 /// Finds the first and the last row in a range of an array's indices. The numbers rise with the indices.
 const SELECT_BOUNDS: &str = "SELECT
@@ -167,10 +170,17 @@ impl Database {
     fn candidates_of_jobs(&self, selectors: &[JobSelector]) -> rusqlite::Result<Ranges> {
         let all_indices = Ranges::from_iter([(0, u32::MAX.into())]);
         let mut bounds = self.0.prepare(SELECT_BOUNDS)?;
+        let mut find_job = self.0.prepare(SELECT_JOB)?;
+        let mut jobs = BTreeSet::new();
         let mut ranges = Vec::new();
         for selector in selectors {
             ranges.push((selector.number, selector.number));
-            ranges.extend(self.numbers(SELECT_GROUPS, [signed(selector.number)])?.iter());
+            let job: Option<i64> = find_job.query_row([signed(selector.number)], |row| row.get(0))?;
+            if let Some(job) = job
+                && jobs.insert(job)
+            {
+                ranges.extend(self.numbers(SELECT_GROUPS, [job])?.iter());
+            }
             for (first, last) in selector.indices.as_ref().unwrap_or(&all_indices).iter() {
                 let parameters = [selector.number, first, last].map(signed);
                 if let (Some(lowest), Some(highest)) = bounds.query_row(parameters, |row| row.try_into())? {
@@ -186,15 +196,16 @@ impl Database {
         if !filter.jobs.is_empty() {
             return Ok(self.candidates_of_jobs(&filter.jobs)?);
         }
+        let since = filter.since.unwrap_or(0.0);
         let limit = signed(MAX_CANDIDATE_ROWS);
         if !filter.titles.is_empty() {
             let titled =
-                self.numbers(SELECT_TITLED, params![serde_json::to_string(&filter.titles)?, limit])?;
+                self.numbers(SELECT_TITLED, params![serde_json::to_string(&filter.titles)?, since, limit])?;
             if titled.count() < MAX_CANDIDATE_ROWS {
                 return Ok(titled);
             }
         }
-        let recent = self.numbers(SELECT_RECENT, params![filter.since.unwrap_or(0.0), limit])?;
+        let recent = self.numbers(SELECT_RECENT, params![since, limit])?;
         Ok(if recent.count() < MAX_CANDIDATE_ROWS { recent } else { Ranges::from_iter([(0, u64::MAX)]) })
     }
 

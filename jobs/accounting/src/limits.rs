@@ -28,3 +28,5 @@ pub(crate) const MAX_READERS: usize = 4;
 pub(crate) const READER_WAIT: Duration = Duration::from_secs(30);
 /// Number of rows up to which a list finds them by their titles or their ends instead of by a scan.
 pub(crate) const MAX_CANDIDATE_ROWS: u64 = 100_000;
+/// Size of the shared values of one type above which a scan empties its cache, in bytes of JSON.
+pub(crate) const MAX_CACHED_BYTES: usize = 4 << 20;

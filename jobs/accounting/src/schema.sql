@@ -15,9 +15,11 @@ CREATE TABLE IF NOT EXISTS shared (
     id INTEGER PRIMARY KEY,
     team INTEGER NOT NULL,
     uses INTEGER NOT NULL,
-    document TEXT NOT NULL,
-    UNIQUE (team, document)
+    hash INTEGER NOT NULL,
+    document TEXT NOT NULL
 ) STRICT;
+-- An index of the documents themselves would take an overflow page for each one above about 1,000 bytes.
+CREATE INDEX IF NOT EXISTS shared_by_hash ON shared (team, hash);
 
 -- The ended tasks. `settings` and `agent` refer to `shared`. `job_base` is the name without the team and the run.
 CREATE TABLE IF NOT EXISTS attempts (
@@ -45,7 +47,7 @@ CREATE INDEX IF NOT EXISTS attempts_by_end ON attempts (ended_at);
 CREATE INDEX IF NOT EXISTS attempts_by_team ON attempts (team, ended_at);
 CREATE INDEX IF NOT EXISTS attempts_by_job ON attempts (job_base, ended_at);
 
--- The ended tasks with all their values, for reports and for the queries of operators.
+-- The ended tasks with all their values, for the queries of operators.
 CREATE VIEW IF NOT EXISTS tasks AS SELECT
     revision,
     attempts.id AS id,
@@ -109,7 +111,7 @@ CREATE INDEX IF NOT EXISTS jobs_by_revision ON jobs (revision);
 CREATE INDEX IF NOT EXISTS jobs_by_end ON jobs (ended_at);
 CREATE INDEX IF NOT EXISTS jobs_by_team ON jobs (team, ended_at);
 CREATE INDEX IF NOT EXISTS jobs_by_task ON jobs (job_number, task_index);
-CREATE INDEX IF NOT EXISTS jobs_by_title ON jobs (title);
+CREATE INDEX IF NOT EXISTS jobs_by_title ON jobs (title, ended_at);
 
 CREATE TRIGGER IF NOT EXISTS attempt_added AFTER INSERT ON attempts BEGIN
     UPDATE teams SET records = records + 1, bytes = bytes + 180 + 3 * octet_length(new.job_base) WHERE id = new.team;
@@ -129,6 +131,7 @@ CREATE TRIGGER IF NOT EXISTS job_removed AFTER DELETE ON jobs BEGIN
     UPDATE shared SET uses = uses - 1 WHERE id = old.settings;
     DELETE FROM shared WHERE id = old.settings AND uses = 0;
 END;
+-- A document is charged twice, because it can leave half of its page empty.
 CREATE TRIGGER IF NOT EXISTS shared_added AFTER INSERT ON shared BEGIN
     UPDATE teams SET bytes = bytes + 2 * octet_length(new.document) WHERE id = new.team;
 END;

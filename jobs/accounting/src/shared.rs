@@ -1,9 +1,15 @@
 //! The values that many records have in common. Each is stored once, and records refer to its ID.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use ring::digest::{SHA256, digest};
 use rusqlite::{Connection, OptionalExtension, Statement, params};
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use crate::database::DatabaseError;
+use crate::limits::MAX_CACHED_BYTES;
 
 /// Stands in for the ID of a team if all teams use a value.
 pub(crate) const NO_TEAM: i64 = 0;
@@ -13,6 +19,7 @@ pub(crate) struct SharedValues<'a> {
     find_team: Statement<'a>,
     add_team: Statement<'a>,
     add_use: Statement<'a>,
+    add_value: Statement<'a>,
 }
 
 impl<'a> SharedValues<'a> {
@@ -21,9 +28,9 @@ impl<'a> SharedValues<'a> {
             find_team: connection.prepare("SELECT id FROM teams WHERE name = ?1")?,
             add_team: connection.prepare("INSERT INTO teams (name) VALUES (?1)")?,
             add_use: connection.prepare(
-                "INSERT INTO shared (team, uses, document) VALUES (?1, 1, ?2)
-                ON CONFLICT DO UPDATE SET uses = uses + 1 RETURNING id",
+                "UPDATE shared SET uses = uses + 1 WHERE team = ?1 AND hash = ?2 AND document = ?3 RETURNING id",
             )?,
+            add_value: connection.prepare("INSERT INTO shared (team, uses, hash, document) VALUES (?1, 1, ?2, ?3)")?,
         })
     }
 
@@ -37,6 +44,46 @@ impl<'a> SharedValues<'a> {
 
     /// Returns the ID of a value for one new record. A trigger releases the value when that record is removed.
     pub(crate) fn acquire(&mut self, team: i64, value: &impl Serialize) -> Result<i64, DatabaseError> {
-        Ok(self.add_use.query_one(params![team, serde_json::to_string(value)?], |row| row.get(0))?)
+        let document = serde_json::to_string(value)?;
+        let key = params![team, hash(&document), document];
+        match self.add_use.query_one(key, |row| row.get(0)).optional()? {
+            Some(id) => Ok(id),
+            None => Ok(self.add_value.insert(key)?),
+        }
+    }
+}
+
+/// Returns the stored hash of a document. It is cryptographic, so that no team can create many documents with one hash.
+fn hash(document: &str) -> i64 {
+    let digest = digest(&SHA256, document.as_bytes());
+    i64::from_be_bytes(*digest.as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
+}
+
+/// Reads and caches shared values of one type. It serves only one query, because the IDs of removed values are reused.
+pub(crate) struct SharedCache<'a, T> {
+    find: Statement<'a>,
+    values: BTreeMap<i64, T>,
+    document_bytes: usize,
+}
+
+impl<'a, T: Clone + DeserializeOwned> SharedCache<'a, T> {
+    pub(crate) fn new(connection: &'a Connection) -> rusqlite::Result<Self> {
+        let find = connection.prepare("SELECT document FROM shared WHERE id = ?1")?;
+        Ok(Self { find, values: BTreeMap::new(), document_bytes: 0 })
+    }
+
+    pub(crate) fn value(&mut self, id: i64) -> Result<T, DatabaseError> {
+        if self.document_bytes > MAX_CACHED_BYTES {
+            self.values.clear();
+            self.document_bytes = 0;
+        }
+        match self.values.entry(id) {
+            Entry::Occupied(entry) => Ok(entry.get().clone()),
+            Entry::Vacant(entry) => {
+                let document: String = self.find.query_row([id], |row| row.get(0))?;
+                self.document_bytes += document.len();
+                Ok(entry.insert(serde_json::from_str(&document)?).clone())
+            }
+        }
     }
 }

@@ -11,6 +11,7 @@ use super::{HOUR, MARCH, database, everything, task};
 use crate::database::{Database, NumberedTask, RecordBatch};
 use crate::http::RecordSelection;
 use crate::job_rows::ArchivedRow;
+use crate::limits::MAX_CACHED_BYTES;
 
 /// The size of a task in the help of `--accounting_max_size`, in bytes. A megabyte of that flag has 2^20 bytes.
 const STATED_BYTES: u64 = (350 << 20) / 1_000_000;
@@ -129,11 +130,54 @@ fn work_for_one_job_does_not_read_the_other_records() {
         // This job follows the large array, and has not ended.
         (numbered("25000"), 0),
         (RowFilter { titles: vec!["small".to_owned()], ..RowFilter::default() }, 2),
+        (RowFilter { titles: vec!["large".to_owned()], since: Some(2.0 * MARCH), ..RowFilter::default() }, 0),
     ] {
         assert_reads_few_pages(database, |database| {
             assert_eq!(everything().rows(database, &filter).unwrap().rows.len(), count);
         });
     }
+}
+
+#[test]
+fn team_is_charged_for_the_space_of_long_values() {
+    let empty = database([]).1.bytes().unwrap();
+    for length in [900, 1950, 4000] {
+        let (_directory, database) = database((0..200).map(|number| task_with_long_value(number, length)));
+        let charged: u32 = database.0.query_row("SELECT bytes FROM teams", [], |row| row.get(0)).unwrap();
+        let used = database.bytes().unwrap() - empty;
+        assert!(used < u64::from(charged) * 11 / 10, "length {length}: {used} used, {charged} charged");
+    }
+}
+
+fn task_with_long_value(number: u32, length: usize) -> EndedTask {
+    EndedTask { reason: Some(format!("{number:length$}")), ..task("a@ml", number) }
+}
+
+#[test]
+fn values_with_the_same_hash_are_not_merged() {
+    let (_directory, mut database) = database([task("a", 0)]);
+    database.0.execute("UPDATE shared SET document = replace(document, 'node1', 'node2')", []).unwrap();
+    let records = vec![NumberedTask { revision: 2, task: task("a", 1) }];
+    database.insert(&RecordBatch { records, ..RecordBatch::default() }).unwrap();
+    let tasks = everything().page(&database, None).unwrap().tasks;
+    assert_eq!([&tasks[0].host, &tasks[1].host], ["node2", "node1"]);
+}
+
+#[test]
+fn scan_reads_more_values_than_its_cache_holds() {
+    let tasks: Vec<_> = (0..110).map(|number| task_with_long_value(number, MAX_CACHED_BYTES / 100)).collect();
+    let (_directory, database) = database(tasks.clone());
+    assert_eq!(everything().page(&database, None).unwrap().tasks, tasks);
+}
+
+#[test]
+fn view_for_operators_has_the_values_of_a_record() {
+    let task = task("a@ml", 1);
+    let (_directory, database) = database([task.clone()]);
+    let query = "SELECT account, gpus, host, exit_status FROM tasks WHERE team = 'ml'";
+    let found: (String, f64, String, Option<i32>) =
+        database.0.query_row(query, [], |row| row.try_into()).unwrap();
+    assert_eq!(found, (task.account, task.resources.gpus, task.host, task.exit_status));
 }
 
 #[test]
