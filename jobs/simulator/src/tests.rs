@@ -148,3 +148,22 @@ fn series_do_not_favor_the_team_with_the_largest_jobs() {
     let share = report.periods[..18].iter().filter_map(|period| period.shares.get("a")).sum::<f64>() / 18.0;
     assert!((0.42..0.58).contains(&share), "{share}");
 }
+
+#[test]
+fn new_member_starts_soon_beside_the_floods_of_the_own_and_other_teams() {
+    let newcomer = RecordedJob { user: "new".to_owned(), ..job("a", 240, 1) };
+    let jobs = [flood("a", 0), flood("b", 1), flood("c", 2), flood("d", 3), vec![newcomer]];
+    let report = replay(&cluster(4), jobs.concat());
+    let later = report.periods[1..].iter().find(|period| period.waits.jobs == 1).unwrap();
+    assert!(later.waits.longest_wait <= 24.0 * 3600.0, "{later:?}");
+}
+
+#[test]
+fn series_skips_a_job_that_waits_for_a_task_without_a_time_limit() {
+    let endless = RecordedJob { time_limit: None, ..job("small", 0, 500) };
+    let large = |team, submitted, nodes| RecordedJob { nodes, ..job(team, submitted, 1) };
+    let small = [job("small", 2, 9), job("small", 2, 9)];
+    let jobs = [endless, job("small", 0, 5), large("a", 1, 7), large("small", 2, 8), large("a", 2, 7)];
+    let report = replay(&cluster(8), [&jobs[..], &small].concat());
+    assert_eq!(longest_wait(&report, "a"), 4.0 * 3600.0);
+}

@@ -46,6 +46,10 @@ impl QueueTurn {
         self.seniority.firm_since != NEVER
     }
 
+    pub(super) fn age(&self) -> Duration {
+        self.seniority.age.0
+    }
+
     pub(super) fn is_promoted(&self) -> bool {
         !self.seniority.age.0.is_zero()
     }

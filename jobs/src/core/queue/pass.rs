@@ -85,6 +85,7 @@ struct Waiter<'a> {
     allowances: &'a [Allowance],
     opening: LimitOpening,
     is_firm: bool,
+    may_become_firm: bool,
 }
 
 impl<'a> Waiter<'a> {
@@ -388,8 +389,18 @@ impl QueuePass {
             return is_within_limits;
         }
         let opening = view.limit_opening(demand, &reached);
-        let waiter =
-            Waiter { demand, placer: &placer, allowances: &allowances, opening, is_firm: turn.is_firm() };
+        // A firm reservation would let a further promotion escape its pause. Only a gang cannot start without one.
+        let is_further = turn.is_promoted()
+            && view.queue.promotions.count(&demand.standing().account.member, self.now) > 0;
+        let may_become_firm = !turn.is_firm() && (!is_further || demand.shape().members > 1);
+        let waiter = Waiter {
+            demand,
+            placer: &placer,
+            allowances: &allowances,
+            opening,
+            is_firm: turn.is_firm(),
+            may_become_firm,
+        };
         // Agents do not idle for a job at its limit, unless backfill or possible victims have filled that limit.
         let is_ready = reached.is_empty() || opening.is_by_preemption;
         let had_agents = turn.is_firm() || self.previous.of(name).is_some();
@@ -438,7 +449,7 @@ impl QueuePass {
             let starts = reservation.agents.values().sum::<u64>() / demand.shape().members as u64;
             self.clear_limits(host, waiter, starts, start);
             if reservation.has_idle_resources
-                && !waiter.is_firm
+                && waiter.may_become_firm
                 && self.skipped_tier != Some(demand.standing().tier)
             {
                 host.editor().make_firm(demand.name());

@@ -5,7 +5,8 @@
 //!
 //! - A job is promoted only if it has waited more days than its owner has promoted tasks.
 //! - Fair share decides about the resources that a *further* promotion releases, which is any but the owner's first.
-//! - The same holds for all promotions of a *flood* of jobs, while a *newcomer* waits, who has hardly used the cluster.
+//! - The same holds for all promotions of a *flood* of jobs, while a *newcomer* waits, who has hardly used the cluster,
+//!   or the old job of an owner without a flood.
 //! - An owner who *dominates* the recent use gets one promotion, and none for a flood.
 
 use std::collections::BTreeMap;
@@ -36,12 +37,12 @@ pub(super) struct Promotions {
     by_member: BTreeMap<ShareKey, Vec<PromotedTask>>,
     /// The time until which nobody gets a further promotion.
     paused_until: Time,
-    /// The time until which floods yield to newcomers.
+    /// The time until which floods yield to newcomers and to old jobs.
     floods_yield_until: Time,
 }
 
 impl Promotions {
-    fn count(&self, member: &ShareKey, now: Time) -> u32 {
+    pub(super) fn count(&self, member: &ShareKey, now: Time) -> u32 {
         self.by_member.get(member).into_iter().flatten().filter(|one| one.until > now).count() as u32
     }
 
@@ -90,28 +91,54 @@ impl PromotionBudget {
 pub(super) struct Contenders {
     levels: BTreeMap<ShareKey, u128>,
     sum: u128,
-    /// The lowest level with a job for one agent. The end of a single task seldom makes room for a gang.
+    /// The lowest level of a team with a job for one agent. The end of a single task seldom makes room for a gang.
     lowest: u128,
+    /// The same for the members of each team.
+    lowest_in_team: BTreeMap<ShareKey, u128>,
+    /// Whether such a job is due for the first promotion of an owner without a flood.
+    has_old_job: bool,
 }
 
 impl Contenders {
     pub(super) fn new<'a>(view: &QueueView<'_>, waiting: impl Iterator<Item = &'a Demand> + Clone) -> Self {
+        let waiting = waiting.filter(|demand| view.known_outlook(demand) != Some(false));
         let mut teams = waiting.clone().map(|demand| &demand.standing().account.team);
         let is_one_team = teams.next().is_none_or(|first| teams.all(|team| team == first));
         let mut levels = BTreeMap::new();
         let mut lowest = u128::MAX;
+        let mut lowest_in_team = BTreeMap::new();
+        let mut has_old_job = false;
         for demand in waiting {
             let account = &demand.standing().account;
-            let key = if is_one_team { &account.member } else { &account.team };
-            let level = *levels.entry(key.clone()).or_insert_with(|| {
-                let both = view.share_levels(account, |_| 0);
-                if is_one_team { both.member } else { both.team }
-            });
+            let own = view.share_levels(account, |_| 0);
+            if is_one_team {
+                levels.insert(account.member.clone(), own.member);
+            } else {
+                levels.insert(account.team.clone(), own.team);
+            }
             if demand.shape().members == 1 {
-                lowest = lowest.min(level);
+                lowest = lowest.min(own.team);
+                let in_team = lowest_in_team.entry(account.team.clone()).or_insert(u128::MAX);
+                *in_team = own.member.min(*in_team);
+                has_old_job |= view.turn_of(demand).age() >= AGE_STEP
+                    && !view.queue.has_flood(&account.member)
+                    && view.queue.promotions.count(&account.member, view.now) == 0;
             }
         }
-        Self { lowest, sum: levels.values().copied().fold(0, u128::saturating_add), levels }
+        Self {
+            lowest,
+            lowest_in_team,
+            has_old_job,
+            sum: levels.values().copied().fold(0, u128::saturating_add),
+            levels,
+        }
+    }
+
+    fn has_newcomer(&self, view: &QueueView<'_>, beside: &ShareAccount) -> bool {
+        let own = view.share_levels(beside, |_| 0);
+        let teammate = self.lowest_in_team.get(&beside.team);
+        own.team / NEWCOMER_PART > self.lowest
+            || teammate.is_some_and(|level| own.member / NEWCOMER_PART > *level)
     }
 
     pub(super) fn budget(&self, view: &QueueView<'_>, account: &ShareAccount) -> PromotionBudget {
@@ -120,8 +147,8 @@ impl Contenders {
         let is_dominant =
             self.levels.len() > 1 && level.is_some_and(|level| *level > self.sum / DOMINANT_PART);
         let is_flood = view.queue.has_flood(&account.member);
-        let meets_newcomer = level.is_some_and(|level| level / NEWCOMER_PART > self.lowest);
-        let yields = meets_newcomer && view.now < promotions.floods_yield_until;
+        let yields = view.now < promotions.floods_yield_until
+            && (self.has_old_job || self.has_newcomer(view, account));
         let max = if is_flood && (is_dominant || yields) {
             0
         } else if is_dominant || view.now < promotions.paused_until {

@@ -44,14 +44,16 @@ impl QueueView<'_> {
         (self.now < series.until && demand.tenure < Tenure::Unknown).then_some(series)
     }
 
-    /// Reports whether a job will lack nothing but agents at a time.
+    /// Reports whether a job can start by a time.
     fn is_ready_at(&self, demand: &Demand, time: Time) -> bool {
         let allowances = self.allowances(&demand.group);
         let reached: Vec<_> = allowances.iter().filter(|one| self.starts_within(demand, one) == 0).collect();
         let placer = Placer::new(&self.sites, demand.version(), self.tables.tasks(demand.name()));
+        let search = HostSearch::new(self, demand, &placer);
         self.takes_turn(demand)
             && self.limit_opening(demand, &reached).at <= time
-            && HostSearch::new(self, demand, &placer).fits_eventually()
+            && search.fits_eventually()
+            && search.reserve(None, true).is_some_and(|one| one.start <= time)
     }
 
     /// Returns the large job that uses the agents of a large job after it.
@@ -74,9 +76,11 @@ impl QueueView<'_> {
         candidates.into_iter().find(|next| {
             let _focus = self.focus.on(next.name());
             AgentKind::of(next) == kind
+                && next.shape().members < 2 * started.shape().members
+                && next.tenure < Tenure::Unknown
                 && self.known_outlook(next) != Some(false)
                 && self.is_large(next)
-                && self.is_ready_at(next, started.tenure.end(self.now))
+                && self.is_ready_at(next, started.tenure.end(self.now).max(series.until))
         })
     }
 }
