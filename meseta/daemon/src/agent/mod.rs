@@ -255,8 +255,7 @@ async fn serve(
     containers.settings.gpu = detected.settings;
     let mut config = agent_config(&flags, &node, work_dir, &containers.settings.gpu)?;
     config.host_problem = detected.problem;
-    containers.settings.gpu.total = config.info.resources.clone();
-    divide_ports(&mut containers, &config.info, &node, &source.route_targets(&masters));
+    inform_isolators(&mut containers, &config.info, &node, &source.route_targets(&masters));
     config.containers = Some(recovery::settings_to_record(&containers));
     config.executor_key = signing_keys.as_ref().map(signing::SigningKeys::key);
     return_large_allocations();
@@ -318,8 +317,9 @@ fn detect_masters(
     Ok(libprocess::detect::start(node, source, masters, accepts_mesos, memory)?)
 }
 
-/// Informs the isolators of the ports that the agent offers, and of those that it and its masters need.
-fn divide_ports(containers: &mut ProcessConfig, info: &AgentInfo, node: &Node, masters: &[Address]) {
+/// Informs the isolators of the resources that the agent offers, and of the ports that it and its masters need.
+fn inform_isolators(containers: &mut ProcessConfig, info: &AgentInfo, node: &Node, masters: &[Address]) {
+    containers.settings.gpu.total = info.resources.clone();
     let ports = &mut containers.settings.ports;
     ports.offered = info.resources.ranges("ports");
     ports.reserved =
