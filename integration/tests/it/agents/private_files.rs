@@ -18,7 +18,9 @@ fn accessible(directory: &Path, found: &mut Vec<PathBuf>) {
         if path.is_symlink() || path.ends_with("slaves") || path.ends_with("executors.sock") {
             continue;
         }
-        if mode(&path) & 0o077 != 0 {
+        // The commands of all users read the addresses of the masters from this file, which contains nothing else.
+        let forbidden = if path.ends_with("masters.json") { 0o033 } else { 0o077 };
+        if mode(&path) & forbidden != 0 {
             found.push(path.clone());
         }
         if path.is_dir() {
