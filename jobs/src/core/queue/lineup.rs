@@ -117,25 +117,15 @@ impl Lineup {
     /// Lines up jobs that are the first of their groups.
     pub(super) fn new<'a>(view: &QueueView<'_>, heads: impl Iterator<Item = &'a Demand> + Clone) -> Self {
         let mut lineup = Self::default();
-        let mut standings = Vec::new();
-        for demand in heads.clone() {
-            lineup.numbers.entry(LaneKey::of(demand)).or_insert_with(|| {
-                standings.push(&demand.group.standing);
-                standings.len() - 1
-            });
-        }
         let contenders = Contenders::new(view, heads.clone());
-        for standing in standings {
-            let budget = contenders.budget(view, &standing.account);
-            lineup.lanes.push(OwnerLane {
-                standing: standing.clone(),
-                turns: BTreeSet::new(),
-                budget,
-                listed: None,
-            });
-        }
         for demand in heads {
-            lineup.lanes[lineup.numbers[&LaneKey::of(demand)]].add(view.turn_of(demand));
+            let lane = *lineup.numbers.entry(LaneKey::of(demand)).or_insert(lineup.lanes.len());
+            if lane == lineup.lanes.len() {
+                let standing = demand.group.standing.clone();
+                let budget = contenders.budget(view, &standing.account);
+                lineup.lanes.push(OwnerLane { standing, turns: BTreeSet::new(), budget, listed: None });
+            }
+            lineup.lanes[lane].add(view.turn_of(demand));
         }
         for lane in 0..lineup.lanes.len() {
             lineup.list(view, lane);
