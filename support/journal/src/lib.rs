@@ -196,22 +196,20 @@ impl Journal {
         let sequence = self.next_sequence;
         let values = split(sequence, record, self.config.value_bytes);
         let count = u16::try_from(values.len()).expect("the record length was checked");
-        let mut batch = sled::Batch::default();
-        let mut batched = 0;
+        let mut unsynced_bytes = 0;
+        // A batch of sled would cost another write to the disk, and readers detect an incomplete record anyway.
         for value in values {
-            if batched >= self.config.max_unsynced_bytes() {
-                self.db.apply_batch(std::mem::take(&mut batch)).map_err(to_io)?;
+            if unsynced_bytes >= self.config.max_unsynced_bytes() {
                 self.flush()?;
-                batched = 0;
+                unsynced_bytes = 0;
             }
             assert!(
                 value.bytes.len() <= self.config.value_bytes,
                 "larger values would go into files that sled never syncs"
             );
-            batched += value.bytes.len();
-            batch.insert(&key(sequence, value.part), value.bytes);
+            unsynced_bytes += value.bytes.len();
+            self.db.insert(key(sequence, value.part), value.bytes).map_err(to_io)?;
         }
-        self.db.apply_batch(batch).map_err(to_io)?;
         self.next_sequence += 1;
         Ok((sequence, count))
     }
@@ -280,13 +278,9 @@ impl Journal {
     /// # Errors
     /// The write failed.
     pub fn remove_discarded(&mut self, max: usize) -> io::Result<bool> {
-        let mut batch = sled::Batch::default();
         let count = max.min(self.discarded.len());
         for (sequence, part) in self.discarded.drain(..count) {
-            batch.remove(&key(sequence, part));
-        }
-        if count > 0 {
-            self.db.apply_batch(batch).map_err(to_io)?;
+            self.db.remove(key(sequence, part)).map_err(to_io)?;
         }
         Ok(!self.discarded.is_empty())
     }
