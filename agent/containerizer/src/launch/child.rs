@@ -144,9 +144,16 @@ pub(super) fn prepare(
     })
 }
 
+/// Moves this process, which must have only one thread, into cgroups.
 pub(super) fn join_cgroups(cgroups: &[PathBuf]) -> Result<(), LaunchError> {
     for path in cgroups {
-        let joined = std::fs::write(path.join("cgroup.procs"), "0");
+        let join = |name: &str| File::options().write(true).open(path.join(name))?.write_all(b"0");
+        // To move a process, the kernel blocks all forks and exits of the host, and may wait several milliseconds for
+        // that lock. A thread moves itself without the lock, but only cgroup v1 allows that.
+        let joined = match join("tasks") {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => join("cgroup.procs"),
+            joined => joined,
+        };
         joined.map_err(|source| LaunchError::Cgroup { path: path.clone(), source })?;
     }
     Ok(())

@@ -126,6 +126,7 @@ struct Logger {
     /// Receives a copy of what a pipe contains.
     copy_input: io::PipeWriter,
     copy_output: io::PipeReader,
+    /// Grows with the reads, because most containers write little at a time.
     buffer: Vec<u8>,
     events: Epoll,
     /// Registered with `events`.
@@ -164,7 +165,7 @@ impl Logger {
         let (copy_output, copy_input) = io::pipe()?;
         #[allow(clippy::disallowed_methods, reason = "the logger has no node")]
         let started = Instant::now();
-        let buffer = vec![0; READ_BYTES];
+        let buffer = Vec::new();
         let states = [PipeState::Empty; 2];
         Ok(Self { writer, pipes, states, copy_input, copy_output, buffer, events, _signal: signal, started })
     }
@@ -225,6 +226,7 @@ impl Logger {
             Ok(0) => PipeState::Closed,
             Ok(length) => {
                 let now = self.now();
+                self.buffer.resize(self.buffer.len().max(length), 0);
                 let bytes = &mut self.buffer[..length];
                 self.copy_output.read_exact(bytes)?;
                 let accepted = self.writer.append(stream, bytes, now);
