@@ -28,7 +28,7 @@ pub(crate) fn run(
     };
     let result = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         // The process exits afterwards: the kernel releases everything faster than destructors do.
-        Ok(runtime) => ManuallyDrop::new(runtime).block_on(with_reaper),
+        Ok(runtime) => ManuallyDrop::new(runtime).block_on(std::pin::pin!(with_reaper)),
         Err(error) => Err(error.into()),
     };
     result.unwrap_or_else(|error| {

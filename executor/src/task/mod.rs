@@ -10,8 +10,8 @@
 //! Mesos knows it under two names. The *command executor* runs a lone command in its own container. The *default
 //! executor* runs pods, with a nested container for each command, and exits when its last pod has ended.
 //!
-//! Each container reports TASK_STARTING and TASK_RUNNING after the launch. The exit of the command's first process
-//! determines the terminal state:
+//! Each container reports TASK_STARTING and TASK_RUNNING after the launch. For the built-in scheduler, a command that
+//! starts at once omits TASK_STARTING. The exit of the command's first process determines the terminal state:
 //!
 //! | cause | state | message |
 //! |---|---|---|
@@ -41,6 +41,7 @@ mod tests;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
+use std::pin::Pin;
 use std::process::ExitStatus;
 use std::sync::Arc;
 
@@ -224,8 +225,9 @@ async fn run_session(
 ) -> Outcome {
     let (session, first) = match transport {
         Transport::SharedNode(node) => {
-            let run = edge::run_session(&node, session, Input::Start, callbacks, watchdog, &mut calls);
-            return Box::pin(run).await;
+            let calls = &mut calls;
+            return on_heap(|| edge::run_session(&node, session, Input::Start, callbacks, watchdog, calls))
+                .await;
         }
         Transport::OwnNode => (session, Input::Start),
         Transport::Pipe(stream, listener) => {
@@ -240,9 +242,18 @@ async fn run_session(
             }
         }
     };
-    let on_node = with_node(edge::node_config(session.config()), async |node| {
-        edge::run_session(node, session, first, callbacks, watchdog, &mut calls).await
-    });
-    // Boxed, because most executors never get here, and should not need the stack for it.
-    Box::pin(LocalSet::new().run_until(on_node)).await
+    let on_node = || async move {
+        let run = with_node(edge::node_config(session.config()), async |node| {
+            edge::run_session(node, session, first, callbacks, watchdog, &mut calls).await
+        });
+        LocalSet::new().run_until(run).await
+    };
+    on_heap(on_node).await
+}
+
+/// Creates and polls a large future outside of the caller's stack frame. Each executor touches all pages of that frame,
+/// even if it never needs the future.
+#[inline(never)]
+fn on_heap<'a, F: Future + 'a>(create: impl FnOnce() -> F) -> Pin<Box<dyn Future<Output = F::Output> + 'a>> {
+    Box::pin(create())
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use driver::seed;
 use libactor::{Clock, Machine};
+use protocol::container::TaskRuntime;
 use protocol::pod::MemberPolicy;
 use protocol::task::{ExecutorReport, TaskOrder};
 use protocol::{Capability, ContainerId, Reason, Source, TaskId, TaskInfo, TaskState, TaskStatus, Uuid};
@@ -33,6 +34,16 @@ pub(super) enum TaskSite {
     Nested(Arc<PodSite>),
 }
 
+impl TaskSite {
+    /// Reports whether a launch waits for nothing, so that its result is sent together with TASK_STARTING.
+    fn starts_at_once(&self) -> bool {
+        match self {
+            Self::Own(site) => !matches!(site.context.runtime, TaskRuntime::Docker { .. }),
+            Self::Nested(_) => false,
+        }
+    }
+}
+
 pub(super) struct Runner {
     driver: ExecutorDriver,
     site: TaskSite,
@@ -42,6 +53,8 @@ pub(super) struct Runner {
     clock: Clock,
     /// Whether the framework has the capability TASK_KILLING_STATE.
     reports_killing: bool,
+    /// Whether the framework receives TASK_STARTING.
+    reports_starting: bool,
     /// Whether a shutdown callback is running. It returns when all tasks have ended.
     shutting_down: bool,
     tasks: Vec<Lifecycle>,
@@ -85,6 +98,7 @@ impl Runner {
             shutdown_grace,
             clock,
             reports_killing: false,
+            reports_starting: true,
             shutting_down: false,
             tasks: Vec::new(),
             orders: BTreeMap::new(),
@@ -141,6 +155,8 @@ impl Runner {
         match callback {
             Callback::Registered { framework, .. } => {
                 self.reports_killing = framework.can(Capability::TaskKillingState);
+                // Each update costs two writes of the agent and a round trip. Frameworks of Mesos may rely on this one.
+                self.reports_starting = !(framework.is_built_in() && self.site.starts_at_once());
             }
             Callback::Launch(task) => self.add_task(vec![task], out),
             Callback::LaunchGroup(containers) => self.add_task(containers, out),
@@ -276,7 +292,12 @@ impl Runner {
             // Each update carries the last check results.
             deferred.remove(&status.task_id);
         }
-        if status.state != TaskState::Killing || self.reports_killing {
+        let is_reported = match status.state {
+            TaskState::Starting => self.reports_starting,
+            TaskState::Killing => self.reports_killing,
+            _ => true,
+        };
+        if is_reported {
             self.driver.send_status_update(status);
         }
     }

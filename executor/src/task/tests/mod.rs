@@ -85,9 +85,13 @@ impl TestRunner {
     }
 
     /// Launches a task and leaves all updates to the caller.
-    async fn launch(mut self, task: TaskInfo) -> Self {
+    async fn launch(self, task: TaskInfo) -> Self {
         let mut framework = FrameworkInfo::new("test");
         framework.capabilities.insert(Capability::TaskKillingState);
+        self.launch_for(framework, task).await
+    }
+
+    async fn launch_for(mut self, framework: FrameworkInfo, task: TaskInfo) -> Self {
         self.call(Callback::Registered {
             executor: ExecutorInfo::new("e", CommandInfo::shell("")),
             framework,
@@ -434,4 +438,13 @@ async fn as_a_subreaper() {
     let (status, sandbox) = runner.ended().await;
     assert_eq!(status.state, TaskState::Finished);
     assert!(!has_processes(sandbox.path()));
+}
+
+#[tokio::test]
+async fn command_of_the_built_in_scheduler_costs_two_updates() {
+    let framework = FrameworkInfo { planning: true, ..FrameworkInfo::new("jobs") };
+    let mut runner = TestRunner::start(TaskScope::Marked).launch_for(framework, shell("true")).await;
+    runner.running().await;
+    let (status, _sandbox) = runner.ended().await;
+    assert_eq!(status.state, TaskState::Finished);
 }
