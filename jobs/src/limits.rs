@@ -31,6 +31,11 @@ pub(crate) const MAX_STORED_BYTES: u64 = 384 << 20;
 pub(crate) const ADMIN_RESERVE_BYTES: u64 = 64 << 20;
 /// Maximum size of the descriptions of a gang's containers, which are all launched at once, in bytes.
 pub(crate) const MAX_GANG_BYTES: u64 = 128 << 20;
+/// Number of members up to which each member of a gang receives the list of all hosts, and the history retains that list.
+/// The list must fit into a variable and into a record, and its copies grow with the square of the gang's size.
+pub(crate) const MAX_LISTED_HOSTS: u32 = 1000;
+/// Number of a pool's tasks for which its submission checks that they fit together.
+pub(crate) const MAX_CHECKED_POOL_TASKS: u32 = 1000;
 /// Estimated size of one host in the variables that list the members of a gang, in bytes.
 pub(crate) const GANG_HOST_BYTES: u64 = 64;
 /// Number of attempts to fit a task on an agent, after which a submission stops searching for its number of nodes.

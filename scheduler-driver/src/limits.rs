@@ -5,8 +5,9 @@ use std::time::Duration;
 /// Maximum number of queued callbacks before offers, messages and repeated updates are shed.
 pub const MAX_CALLBACKS: usize = 4_096;
 /// Maximum number of queued callbacks. Callbacks that cannot be shed (updates of the master, lost agents, connection
-/// changes) may fill the queue up to this length; one more ends the driver with an error.
-pub const MAX_CALLBACKS_HARD: usize = 2 * MAX_CALLBACKS;
+/// changes) may fill the queue up to this length; one more ends the driver with an error. The master refuses a gang
+/// with one update for each of its tasks, so the queue has room for the tasks of the largest call.
+pub const MAX_CALLBACKS_HARD: usize = 16 * MAX_CALLBACKS;
 /// Maximum number of the framework's calls that wait for the session. One more ends the driver with an error.
 pub const MAX_CALLS: usize = 65_536;
 /// Delay before the first retry of a failed subscription; doubled with each retry. Mesos waits 2 seconds.

@@ -2,6 +2,8 @@
 
 #[cfg(test)]
 mod growth;
+#[cfg(test)]
+mod large_gangs;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

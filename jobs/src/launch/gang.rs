@@ -10,6 +10,7 @@ use protocol::Scalar;
 
 use super::TaskContext;
 use super::environment::Variables;
+use crate::limits::MAX_LISTED_HOSTS;
 use crate::usage::size_of_instance;
 
 /// The variable with which a plain gang allows MPI programs that run alone on each node.
@@ -27,8 +28,10 @@ impl TaskContext<'_> {
     pub(super) fn add_gang(&self, all: &mut Variables, nodes: &[AllocatedNode]) {
         let spec = &self.version.spec;
         let rank = spec.rank(self.task.position) as usize;
-        let hosts: Vec<&str> = nodes.iter().map(|node| node.host.as_str()).collect();
-        all.set("MESETA_HOSTS", hosts.join(","));
+        if nodes.len() <= MAX_LISTED_HOSTS as usize {
+            let hosts: Vec<&str> = nodes.iter().map(|node| node.host.as_str()).collect();
+            all.set("MESETA_HOSTS", hosts.join(","));
+        }
         if spec.array().is_none() {
             all.set("MESETA_COUNT", nodes.len());
         }

@@ -11,7 +11,7 @@ use super::submissions::is_scaling;
 use crate::core::answers::Refusal;
 use crate::core::store::{AppGroup, ChargedRecord, JobRecord, JobVersion, VersionKey, record_bytes};
 use crate::limits::{
-    ADMIN_RESERVE_BYTES, GANG_HOST_BYTES, MAX_GANG_BYTES, MAX_JOBS, MAX_STORED_BYTES,
+    ADMIN_RESERVE_BYTES, GANG_HOST_BYTES, MAX_GANG_BYTES, MAX_JOBS, MAX_LISTED_HOSTS, MAX_STORED_BYTES,
     MAX_TEAM_RUNS_PER_MINUTE,
 };
 
@@ -161,8 +161,8 @@ fn check_gang_size(version: &JobVersion, environment_bytes: u64) -> Result<(), R
     let Some(gang) = spec.gang() else { return Ok(()) };
     let nodes = u64::from(gang.nodes);
     let containers = nodes * (1 + spec.task.sidecars.len() as u64);
-    let bytes =
-        containers * (record_bytes(&spec.name, version) + environment_bytes + nodes * GANG_HOST_BYTES);
+    let host_bytes = if gang.nodes <= MAX_LISTED_HOSTS { nodes * GANG_HOST_BYTES } else { 0 };
+    let bytes = containers * (record_bytes(&spec.name, version) + environment_bytes + host_bytes);
     if bytes > MAX_GANG_BYTES {
         return Err(Refusal::Invalid(format!(
             "the descriptions of the {containers} containers of '{}' exceed {MAX_GANG_BYTES} bytes together; use fewer \

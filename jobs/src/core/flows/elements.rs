@@ -15,7 +15,7 @@ use crate::core::store::{
     Attempt, ElementNotes, ElementResult, JobResult, StopCause, TaskKey, each_position, elements_of, only,
     positions_of,
 };
-use crate::limits::MAX_CANCELLED_RANGES;
+use crate::limits::{MAX_CANCELLED_RANGES, MAX_LISTED_HOSTS};
 
 /// The exit status of a cancelled task: that after SIGTERM.
 const CANCELLED_STATUS: i32 = SIGNALED + 15;
@@ -41,11 +41,14 @@ impl Jobs {
             return;
         }
         let mut notes = ElementNotes::clone(&task.element);
-        notes.hosts.insert(spec.rank(task.position), task.host.clone());
+        if spec.rank(task.position) < MAX_LISTED_HOSTS {
+            notes.hosts.insert(spec.rank(task.position), task.host.clone());
+        }
         notes.add_use(task.final_report.as_deref().copied().unwrap_or_default().used);
-        if let Some(heir) = self.tables.members_beside(key, task.position).pop() {
+        let heir = self.visit_members(key, task.position).next_back().map(|(heir, _)| heir.clone());
+        if let Some(heir) = heir {
             let inherited = &mut self.tables.tasks.edit(&heir).element;
-            inherited.hosts.append(&mut notes.hosts);
+            inherited.hosts.extend(notes.hosts);
             inherited.add_use(notes.used);
             inherited.late.add(&notes.late);
         } else {

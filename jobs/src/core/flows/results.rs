@@ -12,6 +12,31 @@ use crate::core::store::{
 use crate::limits::RANK_PATIENCE;
 
 impl Jobs {
+    /// Returns the active members of a task's gang, and counts their visits as steps.
+    pub(super) fn visit_members(
+        &self,
+        key: &TaskKey,
+        position: u32,
+    ) -> impl DoubleEndedIterator<Item = (&TaskKey, &Attempt)> + use<'_> {
+        self.tables.members(key, position).inspect(|_| self.fleet.count_steps(1))
+    }
+
+    /// Returns the active members of a task's gang, unless they have received a change that always goes to all of them.
+    /// Only the first and the last member are tested, because each member's end asks again. A member that a recovery has added
+    /// between them gets the change when it has become one of the two.
+    fn members_without(
+        &self,
+        key: &TaskKey,
+        position: u32,
+        has_change: impl Fn(&Attempt) -> bool,
+    ) -> Vec<TaskKey> {
+        let mut members = self.visit_members(key, position);
+        if [members.next(), members.next_back()].into_iter().flatten().all(|(_, member)| has_change(member)) {
+            return Vec::new();
+        }
+        self.visit_members(key, position).map(|(member, _)| member.clone()).collect()
+    }
+
     /// Decides the result of a job that needs no further task. This cannot wait for the next review, because a stop
     /// could arrive first.
     pub(super) fn conclude_if_complete(&mut self, name: &JobId) {
@@ -52,20 +77,21 @@ impl Jobs {
             || !self.tables.jobs[name].tally.done.intersection(&ranks).is_empty();
         let earlier = pending.filter(|earlier| !earlier.yields_to(own.end));
         let deciding = MemberEnd { may_have_run, ..earlier.unwrap_or(own) };
-        let others = self.tables.members_beside(key, task.position);
+        let has_others = self.visit_members(key, task.position).next().is_some();
         let succeeds = deciding.is_success() && spec.ends_with_rank_0() && spec.rank(deciding.position) == 0;
+        // No other rank can have caused the failure of a command that has never run.
+        let has_run = !deciding.end.is_failed_launch || deciding.exit_status.is_some();
+        // Only the ends of the other ranks show whether a command has started that must not start twice.
+        let needs_proof = spec.placement.queue.no_requeue && !may_have_run && !deciding.end.is_failure();
+        let must_wait = (succeeds || needs_proof || (deciding.end.is_failure() && has_run)) && has_others;
+        let pending = must_wait.then_some(&deciding);
+        let others =
+            self.members_without(key, task.position, |member| member.element.pending_end.as_ref() == pending);
         let is_killed =
             |member| self.tables.tasks[member].stop.is_some_and(|stop| stop.cause == StopCause::Kill);
         if succeeds && others.iter().any(is_killed) {
             return self.abort_gang(key, task.position);
         }
-        // No other rank can have caused the failure of a command that has never run.
-        let has_run = !deciding.end.is_failed_launch || deciding.exit_status.is_some();
-        // Only the ends of the other ranks show whether a command has started that must not start twice.
-        let needs_proof = spec.placement.queue.no_requeue && !may_have_run && !deciding.end.is_failure();
-        let must_wait =
-            (succeeds || needs_proof || (deciding.end.is_failure() && has_run)) && !others.is_empty();
-        let pending = must_wait.then_some(&deciding);
         let delay = if succeeds && spec.steps().is_none() { RANK_PATIENCE } else { Duration::ZERO };
         for member in &others {
             if self.tables.tasks[member].element.pending_end.as_ref() != pending {
@@ -86,9 +112,7 @@ impl Jobs {
         let has_other_succeeded =
             spec.members() == 1 && last.element.is_completed() && end.effect() != EndEffect::Success;
         let counts = last.element.result.is_some() && !has_other_succeeded;
-        if counts
-            || spec.kind() != JobKind::Batch
-            || !self.tables.members_beside(key, last.position).is_empty()
+        if counts || spec.kind() != JobKind::Batch || self.visit_members(key, last.position).next().is_some()
         {
             return;
         }
@@ -158,7 +182,12 @@ impl Jobs {
         let tally = &mut self.tables.jobs.edit(&key.job).tally;
         tally.succeeded = tally.succeeded.saturating_sub(tally.done.intersection(&positions).count());
         tally.done.subtract(&positions);
-        for member in self.tables.members_beside(key, position) {
+        let stops_with_all = |member: &Attempt| {
+            member.stop.is_some_and(|stop| {
+                matches!(stop.cause, StopCause::OtherRank | StopCause::Preemption | StopCause::Requeue { .. })
+            })
+        };
+        for member in self.members_without(key, position, stops_with_all) {
             self.stop_task(&member, StopCause::OtherRank);
         }
     }

@@ -1,6 +1,7 @@
 //! The test whether an instance fits on an agent. Starts, reservations, plans and explanations all use [`Placer`].
 
-use std::collections::BTreeMap;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 
 use api::job_file::{JobKind, JobSpec, PARTITION_ATTRIBUTE, Rule};
@@ -330,7 +331,12 @@ impl Placer {
         let mut drafts: BTreeMap<Vec<Option<String>>, GangDraft<'a>> = BTreeMap::new();
         hosts.find_map(|host| {
             let values = clusters.clone().map(|constraint| constraint.value(host.info())).collect();
-            let new = || GangDraft { placer: self.clone(), chosen: Vec::new(), deferred: Vec::new() };
+            let new = || GangDraft {
+                placer: self.clone(),
+                chosen: Vec::new(),
+                deferred: BTreeMap::new(),
+                offered: 0,
+            };
             let draft = drafts.entry(values).or_insert_with(new);
             draft.add(host, count);
             (draft.chosen.len() == count).then(|| std::mem::take(&mut draft.chosen))
@@ -342,20 +348,53 @@ impl Placer {
 struct GangDraft<'a> {
     placer: Placer,
     chosen: Vec<&'a Host>,
-    /// Agents that an even spread may admit once other groups have got members.
-    deferred: Vec<&'a Host>,
+    /// Agents that an even spread may admit once other groups have got members, by their groups.
+    deferred: BTreeMap<Vec<Option<String>>, VecDeque<DeferredHost<'a>>>,
+    /// Number of agents that were added.
+    offered: usize,
+}
+
+struct DeferredHost<'a> {
+    /// The position among the added agents.
+    number: usize,
+    host: &'a Host,
 }
 
 impl<'a> GangDraft<'a> {
     fn add(&mut self, host: &'a Host, count: usize) {
-        self.deferred.push(host);
-        let mut next = self.placer.check_constraints(host).is_ok().then(|| self.deferred.len() - 1);
-        while let Some(index) = next.filter(|_| self.chosen.len() < count) {
-            let host = self.deferred.remove(index);
-            self.placer.count(host, true);
-            self.chosen.push(host);
-            next = self.deferred.iter().position(|host| self.placer.check_constraints(host).is_ok());
+        self.offered += 1;
+        if self.placer.check_constraints(host).is_err() {
+            let constraints = self.placer.version.spec.placement.constraints.iter();
+            let groups = constraints
+                .map(|one| one.value(host.info()).filter(|_| matches!(one.rule, Rule::GroupBy(_))));
+            self.deferred
+                .entry(groups.collect())
+                .or_default()
+                .push_back(DeferredHost { number: self.offered, host });
+            return;
         }
+        let mut next = Some(host);
+        while let Some(host) = next.filter(|_| self.chosen.len() < count) {
+            // Further members remove no obstacle other than an uneven spread.
+            if self.placer.check_constraints(host).is_ok() {
+                self.placer.count(host, true);
+                self.chosen.push(host);
+            }
+            next = self.take_deferred();
+        }
+    }
+
+    /// Removes the first deferred agent whose groups have the fewest members.
+    fn take_deferred(&mut self) -> Option<&'a Host> {
+        let mut open: Vec<_> = self.deferred.iter_mut().filter(|(_, hosts)| !hosts.is_empty()).collect();
+        for (index, counts) in self.placer.counts.iter().enumerate() {
+            let fewest = LazyCell::new(|| counts.values().min());
+            open.retain(|(groups, _)| {
+                groups[index].as_ref().is_none_or(|group| counts.get(group) <= *fewest)
+            });
+        }
+        let (_, hosts) = open.into_iter().min_by_key(|(_, hosts)| hosts[0].number)?;
+        hosts.pop_front().map(|first| first.host)
     }
 }
 

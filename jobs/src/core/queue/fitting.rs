@@ -17,7 +17,7 @@ use crate::core::answers::Refusal;
 use crate::core::fleet::{Host, Load};
 use crate::core::placement::Placer;
 use crate::core::store::{JobVersion, Wanted};
-use crate::limits::MAX_SPREAD_EXAMINATIONS;
+use crate::limits::{MAX_CHECKED_POOL_TASKS, MAX_SPREAD_EXAMINATIONS};
 
 const TOO_FEW_AGENTS: &str =
     "too few agents are connected to choose the number of nodes; name that number, or try again later";
@@ -95,7 +95,7 @@ impl QueueView<'_> {
     /// Checks that idle agents would have room for all tasks of a pool at once. Only the first ones of a huge pool count.
     fn check_pool_size(&self, demand: &Demand) -> Result<(), Refusal> {
         let size = demand.version().spec.size();
-        let wanted = size.min(MAX_NODES);
+        let wanted = size.min(MAX_CHECKED_POOL_TASKS);
         for limit in self.allowances(&demand.group) {
             let whole = Allowance { needed: limit.needed.saturating_mul(size.into()), ..limit };
             if whole.key.counted != Counted::RunningJobs && whole.exceeds_max() {

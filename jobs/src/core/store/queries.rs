@@ -91,13 +91,21 @@ impl Tables {
 
     /// Returns the active tasks that were launched together with a task, which itself may have ended.
     pub(in crate::core) fn members_beside(&self, key: &TaskKey, position: u32) -> Vec<TaskKey> {
+        self.members(key, position).map(|(key, _)| key.clone()).collect()
+    }
+
+    /// Returns the same tasks as [`Self::members_beside`], one at a time.
+    pub(in crate::core) fn members(
+        &self,
+        key: &TaskKey,
+        position: u32,
+    ) -> impl DoubleEndedIterator<Item = (&TaskKey, &Attempt)> + use<'_> {
         let spec = &self.current(&key.job).spec;
         // The members of a gang have adjacent serial numbers.
         let distance = u64::from(spec.members() - 1);
         let at = |serial| TaskKey { job: key.job.clone(), serial };
         let near = self.tasks.range(at(key.serial.saturating_sub(distance))..=at(key.serial + distance));
-        let members = near.filter(|(_, task)| spec.element(task.position) == spec.element(position));
-        members.map(|(key, _)| key.clone()).collect()
+        near.filter(move |(_, task)| spec.element(task.position) == spec.element(position))
     }
 
     /// Returns the most recently launched task of a job that has failed, or whose launch has.

@@ -31,7 +31,11 @@ const UNRECORDED: &str = "AdminComment AssocID AveCPU AveCPUFreq AveDiskRead Ave
 const FIELDS: &[ReportField<ShownJob>] = &[
     field("Account", 10, ShownJob::team),
     field("AllocCPUS", 10, ShownJob::cpus),
-    field("AllocNodes", 10, |job| job.row.hosts.len().to_string()),
+    field(
+        "AllocNodes",
+        10,
+        |job| if job.row.hosts.is_empty() { "0".into() } else { job.row.nodes.to_string() },
+    ),
     field("AllocTRES", 10, |job| job.row.started_at.map(|_| job.trackable()).unwrap_or_default()),
     field("Cluster", 10, |_| CLUSTER_NAME.into()),
     field("Comment", 14, |job| job.row.comment.clone().unwrap_or_default()),
