@@ -34,8 +34,6 @@ struct QueuePass {
     cursors: FamilyCursors,
     first_step: u64,
     launched: usize,
-    /// Number of roles that the pass has used, up to its last launch.
-    roles: usize,
     /// The size of the descriptions of the launched tasks.
     bytes: u64,
     /// The last tier in which a job has got no reservation. Those of later jobs in that tier must remain open to it.
@@ -48,12 +46,16 @@ struct QueuePass {
 }
 
 impl QueuePass {
-    fn is_full(&self, steps: u64) -> bool {
-        let is_slow = self.launched > 0 && steps - self.first_step > MAX_PASS_STEPS;
-        is_slow
-            || self.launched >= TASKS_PER_TURN
+    fn is_full(&self, view: &QueueView<'_>) -> bool {
+        let is_slow = self.launched > 0 && view.fleet.steps() - self.first_step > MAX_PASS_STEPS;
+        is_slow || self.has_filled_turn(view)
+    }
+
+    /// Reports whether the pass has launched as much as one turn may.
+    fn has_filled_turn(&self, view: &QueueView<'_>) -> bool {
+        self.launched >= TASKS_PER_TURN
             || self.bytes >= LAUNCH_BYTES_PER_TURN
-            || self.roles >= MAX_PASS_ROLES
+            || view.queue.plan.used_roles.len() >= MAX_PASS_ROLES
     }
 
     /// Counts an attempt to reserve agents, unless the job's owner or the whole pass has had enough of them.
@@ -189,7 +191,6 @@ pub(in crate::core) fn run_pass(host: &mut impl PassHost) {
         cursors: FamilyCursors::default(),
         first_step: host.view().fleet.steps(),
         launched: 0,
-        roles: 0,
         bytes: 0,
         skipped_tier: None,
         attempts: BTreeMap::new(),
@@ -201,7 +202,7 @@ pub(in crate::core) fn run_pass(host: &mut impl PassHost) {
     // An expensive pass delays the next one, so that no queue can occupy the thread.
     let steps = (host.view().fleet.steps() - pass.first_step).saturating_sub(FREE_STEPS);
     let mut pause = PAUSE_PER_STEP.saturating_mul(steps.try_into().unwrap_or(u32::MAX)).min(MAX_PASS_PAUSE);
-    if pass.is_full(host.view().fleet.steps()) {
+    if pass.is_full(&host.view()) {
         if steps + FREE_STEPS <= MAX_PASS_STEPS {
             pause = FULL_TURN_PAUSE;
         }
@@ -237,7 +238,7 @@ impl QueuePass {
                     .iter()
                     .any(|one| one.group.standing.preempts(demand.standing()));
                 if is_outranked
-                    || self.is_full(self.first_step)
+                    || self.has_filled_turn(&host.view())
                     || !host.view().takes_turn(&demand)
                     || !self.start(host, &demand)
                 {
@@ -273,7 +274,7 @@ impl QueuePass {
 
     fn serve_lineup(&mut self, host: &mut impl PassHost) {
         let mut lineup = self.line_up(&host.view());
-        while !self.is_full(host.view().fleet.steps())
+        while !self.is_full(&host.view())
             && let Some(turn) = lineup.next_turn(&host.view())
         {
             let Some(demand) = host.view().queue.demands.get(&turn.rank.job).cloned() else { continue };
@@ -330,8 +331,7 @@ impl QueuePass {
         if view.known_outlook(demand) == Some(false) || view.pause_of(demand).is_some() {
             return false;
         }
-        let mut reached = view.allowances(&demand.group);
-        reached.retain(|allowance| view.starts_within(demand, allowance) == 0);
+        let reached = view.reached_limits(demand);
         if !reached.iter().all(Allowance::is_headroom) {
             return false;
         }
@@ -354,7 +354,6 @@ impl QueuePass {
         }
         self.launched += placements.len();
         host.editor().queue.plan.used_roles.insert(demand.standing().role.clone());
-        self.roles = host.view().queue.plan.used_roles.len();
 
         self.previous.forget(name);
         self.bytes += host.start_tasks(demand.version(), placements);
@@ -376,8 +375,7 @@ impl QueuePass {
     fn plan_start(&mut self, host: &mut impl PassHost, turn: &QueueTurn, demand: &Demand) -> bool {
         let view = host.view();
         let name = demand.name();
-        let allowances = view.allowances(&demand.group);
-        let reached: Vec<_> = allowances.iter().filter(|one| view.starts_within(demand, one) == 0).collect();
+        let reached = view.reached_limits(demand);
         let is_within_limits = reached.iter().all(|allowance| allowance.is_headroom());
         let has_borrowed = view.queue.plan.borrowed.values().any(|group| Arc::ptr_eq(group, &demand.group));
         if has_borrowed || view.known_outlook(demand) == Some(false) {
@@ -393,6 +391,7 @@ impl QueuePass {
         let is_further = turn.is_promoted()
             && view.queue.promotions.count(&demand.standing().account.member, self.now) > 0;
         let may_become_firm = !turn.is_firm() && (!is_further || demand.shape().members > 1);
+        let allowances = view.allowances(&demand.group);
         let waiter = Waiter {
             demand,
             placer: &placer,

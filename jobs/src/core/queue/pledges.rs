@@ -56,6 +56,13 @@ impl QueueView<'_> {
         allowance.available().saturating_sub(kept).max(allowance.assured) / allowance.needed
     }
 
+    /// Returns the limits that allow no start of a job now.
+    pub(super) fn reached_limits(&self, demand: &Demand) -> Vec<Allowance> {
+        let mut reached = self.allowances(&demand.group);
+        reached.retain(|allowance| self.starts_within(demand, allowance) == 0);
+        reached
+    }
+
     /// Returns the first releases within the limit of a resource, by their times. They add up to `wanted` if possible.
     pub(super) fn limit_releases(
         &self,
@@ -112,7 +119,7 @@ impl QueueView<'_> {
     }
 
     /// Returns the time at which the limits that a job has reached let it start.
-    pub(super) fn limit_opening(&self, demand: &Demand, reached: &[&Allowance]) -> LimitOpening {
+    pub(super) fn limit_opening(&self, demand: &Demand, reached: &[Allowance]) -> LimitOpening {
         let without_preemption = |at| LimitOpening { at, is_by_preemption: false };
         let openings = reached.iter().map(|allowance| {
             if allowance.exceeds_max() {

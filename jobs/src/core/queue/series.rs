@@ -46,8 +46,7 @@ impl QueueView<'_> {
 
     /// Reports whether a job can start by a time.
     fn is_ready_at(&self, demand: &Demand, time: Time) -> bool {
-        let allowances = self.allowances(&demand.group);
-        let reached: Vec<_> = allowances.iter().filter(|one| self.starts_within(demand, one) == 0).collect();
+        let reached = self.reached_limits(demand);
         let placer = Placer::new(&self.sites, demand.version(), self.tables.tasks(demand.name()));
         let search = HostSearch::new(self, demand, &placer);
         self.takes_turn(demand)
