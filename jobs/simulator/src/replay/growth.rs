@@ -31,7 +31,7 @@ enum Action {
     Estimate,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy)]
 struct Cost {
     time: Duration,
     steps: u64,
@@ -95,8 +95,10 @@ fn costs(dimension: Dimension, size: usize, actions: &[Action]) -> Vec<Cost> {
     assert_eq!(replay.running.len(), agents);
     let median = |action: &Action| {
         let mut rounds: Vec<Cost> = (0..ROUNDS).map(|_| replay.measure(*action, &workload.jobs[0])).collect();
-        rounds.sort();
-        rounds[ROUNDS / 2]
+        rounds.sort_by_key(|cost| cost.time);
+        let time = rounds[ROUNDS / 2].time;
+        rounds.sort_by_key(|cost| cost.steps);
+        Cost { time, ..rounds[ROUNDS / 2] }
     };
     actions.iter().map(median).collect()
 }
@@ -115,9 +117,16 @@ fn changes_cost_no_more_steps_with_more_agents_or_jobs() {
                 small.time, large.time, small.steps, large.steps
             );
             // The other costs are known to grow: see docs/internals/queue.md.
-            if dimension != WaitingTeams && action != Action::Estimate {
+            if action != Action::Estimate {
                 assert!(large.steps <= 2 * small.steps);
             }
         }
     }
+}
+
+#[test]
+fn start_of_the_next_job_costs_no_more_steps_with_more_waiting_teams() {
+    let [small, large] =
+        [300, 2000].map(|teams| costs(Dimension::WaitingTeams, teams, &[Action::EndTask])[0].steps);
+    assert!(large <= small + small / 10, "{small} and {large}");
 }

@@ -1,5 +1,7 @@
 //! Passes the events of the driver to the parts, and the needs of the parts to the subscription.
 
+use std::collections::BTreeSet;
+
 use api::events::EventKind;
 use protocol::task::ExecutorReport;
 use protocol::{FrameworkId, Owner, Role, TaskState};
@@ -179,9 +181,9 @@ impl Jobs {
         self.reconcile();
     }
 
-    fn role_uses(&self) -> Vec<RoleUse> {
+    /// Adds the uses of roles for storage to other uses, and returns the permitted ones.
+    fn with_storage_uses(&self, mut uses: BTreeSet<RoleUse>) -> Vec<RoleUse> {
         let new = |role: &Role, owner| self.subscription.role_use(role, owner, RoleNeed::Storage);
-        let mut uses = self.queue.role_uses(&self.subscription);
         for (_, claim) in self.tables.released_volumes() {
             let owner = Owner { submitter: claim.reserver.principal.clone(), ..Owner::default() };
             uses.insert(new(&claim.reserver.role, owner));
@@ -206,7 +208,7 @@ impl Jobs {
         }
         // The master stores each change, and limits those that wait for that. One change for each write stays below
         // that limit.
-        if self.subscription.has_stale_roles() && !self.held.is_writing() && self.choose_roles() {
+        if !self.held.is_writing() && self.revise_roles() {
             self.held.require_write();
             self.subscription.repeat_description();
         }
@@ -222,10 +224,31 @@ impl Jobs {
         }
     }
 
+    /// Returns the roles that the last pass has used, as far as the master still accepts them.
+    fn required_roles(&self) -> BTreeSet<Role> {
+        self.queue
+            .required_roles()
+            .iter()
+            .filter(|role| self.queue_view().is_permitted(role))
+            .cloned()
+            .collect()
+    }
+
+    /// Changes the roles of the framework if they are outdated. Returns whether they have changed.
+    fn revise_roles(&mut self) -> bool {
+        if self.subscription.has_stale_roles() {
+            return self.choose_roles();
+        }
+        self.subscription.lacks_room_for(self.queue.required_roles())
+            && self
+                .subscription
+                .exchange_roles(&self.required_roles(), &self.with_storage_uses(BTreeSet::new()))
+    }
+
     /// Chooses the roles of the framework. Returns whether they have changed.
     fn choose_roles(&mut self) -> bool {
-        let mut required = self.queue.required_roles().clone();
-        required.retain(|role| self.queue_view().is_permitted(role));
-        self.subscription.choose_roles(&required, self.role_uses())
+        let uses = self.with_storage_uses(self.queue.role_uses(&self.subscription));
+        self.fleet.count_steps(uses.len());
+        self.subscription.choose_roles(&self.required_roles(), uses)
     }
 }

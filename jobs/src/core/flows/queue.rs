@@ -149,7 +149,7 @@ impl Jobs {
             self.queue.set_salt(self.random.next_u64());
             run_pass(self);
             for role in self.queue.required_roles() {
-                self.subscription.want_role(role);
+                self.subscription.expect_role(role);
             }
             let request = self.queue_editor().publish_reservations();
             self.held.extend(request.map(Output::Call));

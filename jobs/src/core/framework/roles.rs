@@ -73,6 +73,27 @@ impl Subscription {
         has_changed
     }
 
+    /// Reports whether the framework has no room for a role that it needs.
+    pub(crate) fn lacks_room_for(&self, required: &BTreeSet<Role>) -> bool {
+        self.roles.len() >= MAX_ROLES && !required.iter().all(|role| self.has_role(role))
+    }
+
+    /// Adds roles in place of others, without a new choice among all waiting jobs. Returns whether the roles have changed.
+    pub(crate) fn exchange_roles(&mut self, required: &BTreeSet<Role>, storage: &[RoleUse]) -> bool {
+        let missing: Vec<&Role> = required.iter().filter(|role| !self.has_role(role)).collect();
+        let storage: BTreeSet<&Role> = storage.iter().map(|one| &one.role).collect();
+        let mut spare: Vec<_> =
+            self.roles.iter().filter(|(role, _)| !role.is_default() && !required.contains(*role)).collect();
+        spare.sort_by_key(|(role, state)| (storage.contains(role), state.is_revived));
+        let dropped: Vec<Role> =
+            spare.into_iter().take(missing.len()).map(|(role, _)| role.clone()).collect();
+        for (old, new) in dropped.iter().zip(missing) {
+            self.roles.remove(old);
+            self.roles.insert(new.clone(), SubscribedRole::default());
+        }
+        !dropped.is_empty()
+    }
+
     /// Notes that the framework needs a role.
     pub(crate) fn want_role(&mut self, role: &Role) {
         self.has_stale_roles |= !self.roles.contains_key(role);

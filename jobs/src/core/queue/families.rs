@@ -10,14 +10,24 @@ use std::sync::Arc;
 
 use super::JobQueue;
 use super::bookings::Tenure;
+use super::crowds::{CrowdCursors, Crowds, LeastNeed};
+use super::handles::QueueView;
+use super::lineup::{Lineup, QueueTurn};
+use super::promotions::Contenders;
+use super::reservations::QueuePlan;
 use super::waiting::{Demand, GroupKey, Rank, WaitingGroup};
 use crate::core::fleet::Load;
+use crate::limits::{FAMILY_DEPTH, MAX_UNRANKED_MEMBERS};
 
 /// The properties that the groups of a family have in common.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct FamilyKey(Arc<GroupKey>);
 
 impl FamilyKey {
+    pub(super) fn common(&self) -> &GroupKey {
+        &self.0
+    }
+
     fn of(group: &GroupKey) -> Self {
         let mut key = group.clone();
         key.shape.load = Load { mem: 0, disk: 0, ..key.shape.load };
@@ -36,6 +46,11 @@ struct Family {
 }
 
 impl Family {
+    fn least_need(&self) -> Option<LeastNeed> {
+        let (tenure, _) = self.by_tenure.first()?;
+        Some(LeastNeed { load: *self.by_load.keys().next()?, tenure: *tenure })
+    }
+
     /// Returns the smallest job and the shortest one.
     fn extremes(&self) -> impl Iterator<Item = &Rank> {
         let shortest = self.by_tenure.first().map(|(_, load)| &self.by_load[load]);
@@ -45,7 +60,12 @@ impl Family {
 
 /// An index of all groups.
 #[derive(Debug, Default)]
-pub(super) struct Families(BTreeMap<FamilyKey, Family>);
+pub(super) struct Families {
+    all: BTreeMap<FamilyKey, Family>,
+    crowds: Crowds,
+    /// The contenders of the pass that has last ranked all families. A quick pass sees too few of them.
+    contenders: Option<Arc<Contenders>>,
+}
 
 impl Families {
     /// Changes the jobs of a group, and keeps the index current.
@@ -56,7 +76,8 @@ impl Families {
         change: impl FnOnce(&mut WaitingGroup),
     ) {
         let load = key.shape.load;
-        let family = self.0.entry(group.family.clone()).or_default();
+        self.crowds.unrank(&group.family);
+        let family = self.all.entry(group.family.clone()).or_default();
         if let Some((head, (tenure, _))) = group.by_rank.first().zip(group.by_tenure.first()) {
             family.heads.remove(head);
             family.by_load.remove(&load);
@@ -68,64 +89,160 @@ impl Families {
             family.by_load.insert(load, shortest.clone());
             family.by_tenure.insert((*tenure, load));
         } else if family.heads.is_empty() {
-            self.0.remove(&group.family);
+            self.all.remove(&group.family);
+            self.crowds.remove(&group.family);
         }
     }
 
     pub(super) fn key_of(&self, group: &GroupKey) -> FamilyKey {
         let key = FamilyKey::of(group);
-        self.0.get_key_value(&key).map_or(key, |(known, _)| known.clone())
+        self.all.get_key_value(&key).map_or(key, |(known, _)| known.clone())
     }
 
-    /// Returns the number of groups.
-    pub(super) fn groups(&self) -> usize {
-        self.0.values().map(|family| family.heads.len()).sum()
+    /// Discards the order of the crowds, before a pass that tries all groups.
+    pub(super) fn unrank_all(&mut self) {
+        self.crowds.unrank_all();
+        self.contenders = None;
+    }
+
+    pub(super) fn check(&self, groups: usize) {
+        let heads: usize = self.all.values().map(|family| family.heads.len()).sum();
+        assert_eq!(heads, groups, "each group must be in one family");
+        self.crowds.check(self.all.iter().map(|(key, family)| (key, family.least_need())));
     }
 }
 
 /// The jobs that a pass adds to its lineup.
 #[derive(Default)]
-pub(super) struct Candidates<'a> {
+struct Candidates<'a> {
     /// The first jobs of their groups.
-    pub(super) heads: Vec<&'a Demand>,
+    heads: Vec<&'a Demand>,
     /// Later jobs, which only start if they fit at once.
-    pub(super) backfill: Vec<&'a Demand>,
+    backfill: Vec<&'a Demand>,
 }
 
-/// The last group that a pass has lined up, for each family of which it has left groups out.
+/// The part of the queue that a pass or a forecast has lined up.
 #[derive(Default)]
-pub(super) struct FamilyCursors(BTreeMap<FamilyKey, Rank>);
+pub(super) struct FamilyCursors {
+    /// The last group that is lined up, for each family of which groups are left out.
+    last: BTreeMap<FamilyKey, Rank>,
+    /// Absent if so few members wait that all families are lined up.
+    crowds: Option<CrowdCursors>,
+    /// The families that have found no room, in the order of their turns.
+    without_room: Vec<FamilyKey>,
+    /// The families with a job that waits for something else.
+    hindered: BTreeSet<FamilyKey>,
+    /// The contenders, if all groups are lined up.
+    contenders: Option<Arc<Contenders>>,
+}
 
 impl FamilyCursors {
-    /// Returns the first `depth` groups of each family, and the extremes of the larger families.
-    pub(super) fn begin<'a>(&mut self, queue: &'a JobQueue, depth: usize) -> Candidates<'a> {
+    /// Lines up the first `depth` groups of the first families, and the jobs that have claims to agents in a plan.
+    pub(super) fn line_up(&mut self, view: &QueueView<'_>, plan: &QueuePlan, depth: usize) -> Lineup {
+        let queue = view.queue;
+        let families = &queue.families;
+        let is_crowded = queue.backlogs.len() > MAX_UNRANKED_MEMBERS;
+        let candidates = if is_crowded {
+            let first = self.crowds.insert(CrowdCursors::default()).begin(&families.crowds);
+            self.open(queue, first.iter().map(|key| (key, &families.all[key])), depth)
+        } else {
+            self.open(queue, families.all.iter(), depth)
+        };
+        // Jobs retain their claims to agents, however far back in their families they are.
+        let firm = queue.firm_jobs.keys().filter_map(|name| Some(&queue.demands.get(name)?.group));
+        let reserved = plan.reservations.iter().map(|one| &one.group);
+        let claimants = firm.chain(reserved).chain(plan.borrowed.values());
+        let claimants =
+            claimants.filter_map(|key| queue.demands.get(&queue.groups.get(key)?.by_rank.first()?.job));
+        let heads = candidates.heads.iter().copied().chain(claimants);
+
+        let known = families.contenders.clone().filter(|_| is_crowded);
+        let contenders = known.unwrap_or_else(|| Contenders::for_promotions(view, heads.clone()));
+        self.contenders = (is_crowded && depth == usize::MAX).then(|| contenders.clone());
+        let mut lineup = Lineup::new(view, contenders, heads);
+        for demand in candidates.backfill {
+            lineup.insert(view, demand, QueueTurn::of_rank(&demand.rank, true));
+        }
+        lineup
+    }
+
+    /// Returns the first `depth` groups of some families, and the extremes of the larger families.
+    fn open<'a, 'k>(
+        &mut self,
+        queue: &'a JobQueue,
+        families: impl Iterator<Item = (&'k FamilyKey, &'a Family)>,
+        depth: usize,
+    ) -> Candidates<'a> {
         let demand_of = |rank: &Rank| &queue.demands[&rank.job];
         let mut candidates = Candidates::default();
-        for (key, family) in &queue.families.0 {
+        for (key, family) in families {
             candidates.heads.extend(family.heads.iter().take(depth).map(demand_of));
             if let Some(last) = candidates.heads.last().filter(|_| family.heads.len() > depth) {
-                self.0.insert(key.clone(), last.rank.clone());
+                self.last.insert(key.clone(), last.rank.clone());
                 candidates.backfill.extend(family.extremes().map(demand_of));
             }
         }
         candidates
     }
 
-    /// Returns the first job of the next group in the family of a group.
-    pub(super) fn advance<'a>(&mut self, queue: &'a JobQueue, group: &GroupKey) -> Option<&'a Demand> {
-        let key = self.unfinished_family(group)?;
-        let next = queue.families.0.get(&key)?.heads.range((Excluded(&self.0[&key]), Unbounded)).next()?;
-        self.0.insert(key, next.clone());
-        Some(&queue.demands[&next.job])
+    /// Lines up the next family of a crowd, in place of a group that needs no room.
+    pub(super) fn advance_crowd(&mut self, view: &QueueView<'_>, lineup: &mut Lineup, group: &GroupKey) {
+        let Some(cursors) = &mut self.crowds else { return };
+        let families = &view.queue.families;
+        let further = cursors.advance(&families.crowds, &FamilyKey::of(group));
+        let candidates =
+            self.open(view.queue, further.iter().map(|key| (key, &families.all[key])), FAMILY_DEPTH);
+        for demand in candidates.heads {
+            lineup.insert(view, demand, view.turn_of(demand));
+        }
+        for demand in candidates.backfill {
+            lineup.insert(view, demand, QueueTurn::of_rank(&demand.rank, true));
+        }
+    }
+
+    /// Notes that a group lacks only room, as the rest of its crowd does.
+    pub(super) fn note_lack_of_room(&mut self, queue: &JobQueue, group: &GroupKey) {
+        if self.crowds.is_some() {
+            self.without_room.push(queue.groups[group].family.clone());
+        }
+    }
+
+    /// Notes that a group waits for a reason of its own.
+    pub(super) fn note_hindrance(&mut self, queue: &mut JobQueue, group: &GroupKey) {
+        if self.crowds.is_some() {
+            let family = &queue.groups[group].family;
+            queue.families.crowds.unrank(family);
+            self.hindered.insert(family.clone());
+        }
+    }
+
+    /// Retains the order of a pass for the next ones.
+    pub(super) fn rank(self, families: &mut Families) {
+        let mut seen = self.hindered;
+        let first_turns = self.without_room.into_iter().filter(|key| seen.insert(key.clone()));
+        let needs =
+            first_turns.filter_map(|key| families.all.get(&key)?.least_need().map(|need| (key, need)));
+        families.crowds.rank(needs.collect());
+        families.contenders = self.contenders.or(families.contenders.take());
+    }
+
+    /// Lines up the next group of a family, in place of one that needs no room.
+    pub(super) fn advance_family(&mut self, view: &QueueView<'_>, lineup: &mut Lineup, group: &GroupKey) {
+        let Some(key) = self.unfinished_family(group) else { return };
+        let Some(family) = view.queue.families.all.get(&key) else { return };
+        if let Some(next) = family.heads.range((Excluded(&self.last[&key]), Unbounded)).next() {
+            self.last.insert(key, next.clone());
+            lineup.follow_with(view.turn_of(&view.queue.demands[&next.job]));
+        }
     }
 
     /// Returns the present extremes of the family of a group, if the pass has left a part of that family out.
     pub(super) fn extremes<'a>(&self, queue: &'a JobQueue, group: &GroupKey) -> Vec<&'a Rank> {
-        let family = self.unfinished_family(group).and_then(|key| queue.families.0.get(&key));
+        let family = self.unfinished_family(group).and_then(|key| queue.families.all.get(&key));
         family.into_iter().flat_map(Family::extremes).collect()
     }
 
     fn unfinished_family(&self, group: &GroupKey) -> Option<FamilyKey> {
-        (!self.0.is_empty()).then(|| FamilyKey::of(group)).filter(|key| self.0.contains_key(key))
+        (!self.last.is_empty()).then(|| FamilyKey::of(group)).filter(|key| self.last.contains_key(key))
     }
 }

@@ -16,6 +16,7 @@ use super::JobQueue;
 use super::bookings::Tenure;
 use super::handles::QueueView;
 use super::lineup::{Lineup, QueueTurn};
+use super::promotions::Contenders;
 use super::quotas::{Allowance, Counted, LimitKey, ONE_JOB};
 use super::search::HostSearch;
 use super::waiting::{Demand, GroupKey, Shape};
@@ -264,7 +265,8 @@ impl Forecast {
         let mut forecaster =
             Forecaster { view, numbers: BTreeMap::new(), supplies: Vec::new(), groups: BTreeMap::new() };
         let mut forecast = Self::default();
-        let mut lineup = Lineup::new(view, queue.heads().chain(further));
+        let heads = queue.heads().chain(further);
+        let mut lineup = Lineup::new(view, Contenders::for_promotions(view, heads.clone()), heads);
         let mut started: BTreeMap<&JobId, u64> = BTreeMap::new();
         while let Some(turn) = lineup.next_turn(view) {
             let Some(demand) = queue.demands.get(&turn.rank.job).or(further) else { continue };

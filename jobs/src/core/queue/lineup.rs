@@ -102,6 +102,7 @@ impl LaneKey {
 /// Yields turns in the order of the queue, which changes with each start.
 #[derive(Default)]
 pub(super) struct Lineup {
+    contenders: Arc<Contenders>,
     lanes: Vec<OwnerLane>,
     /// The position of each lane in `lanes`.
     numbers: BTreeMap<LaneKey, usize>,
@@ -115,16 +116,14 @@ pub(super) struct Lineup {
 
 impl Lineup {
     /// Lines up jobs that are the first of their groups.
-    pub(super) fn new<'a>(view: &QueueView<'_>, heads: impl Iterator<Item = &'a Demand> + Clone) -> Self {
-        let mut lineup = Self::default();
-        let contenders = Contenders::new(view, heads.clone());
+    pub(super) fn new<'a>(
+        view: &QueueView<'_>,
+        contenders: Arc<Contenders>,
+        heads: impl Iterator<Item = &'a Demand>,
+    ) -> Self {
+        let mut lineup = Self { contenders, ..Self::default() };
         for demand in heads {
-            let lane = *lineup.numbers.entry(LaneKey::of(demand)).or_insert(lineup.lanes.len());
-            if lane == lineup.lanes.len() {
-                let standing = demand.group.standing.clone();
-                let budget = contenders.budget(view, &standing.account);
-                lineup.lanes.push(OwnerLane { standing, turns: BTreeSet::new(), budget, listed: None });
-            }
+            let lane = lineup.lane_of(view, demand);
             lineup.lanes[lane].add(view.turn_of(demand));
         }
         for lane in 0..lineup.lanes.len() {
@@ -133,12 +132,22 @@ impl Lineup {
         lineup
     }
 
-    /// Adds a turn for an owner who has been lined up.
-    pub(super) fn insert(&mut self, view: &QueueView<'_>, demand: &Demand, turn: QueueTurn) {
-        if let Some(&lane) = self.numbers.get(&LaneKey::of(demand)) {
-            self.lanes[lane].add(turn);
-            self.list(view, lane);
+    /// Returns the position of a job's lane, and adds that lane if it is missing.
+    fn lane_of(&mut self, view: &QueueView<'_>, demand: &Demand) -> usize {
+        let lane = *self.numbers.entry(LaneKey::of(demand)).or_insert(self.lanes.len());
+        if lane == self.lanes.len() {
+            let standing = demand.group.standing.clone();
+            let budget = self.contenders.budget(view, &standing.account);
+            self.lanes.push(OwnerLane { standing, turns: BTreeSet::new(), budget, listed: None });
         }
+        lane
+    }
+
+    /// Adds a turn for any owner.
+    pub(super) fn insert(&mut self, view: &QueueView<'_>, demand: &Demand, turn: QueueTurn) {
+        let lane = self.lane_of(view, demand);
+        self.lanes[lane].add(turn);
+        self.list(view, lane);
     }
 
     /// Moves a lane to its present place in the order.

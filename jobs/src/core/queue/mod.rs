@@ -25,7 +25,7 @@
 //! | module | content |
 //! |---|---|
 //! | `handles` | `QueueView` and `QueueEditor` |
-//! | `waiting`, `families` | demands, and their indexes |
+//! | `waiting`, `families`, `crowds` | demands, and their indexes |
 //! | `lineup`, `shares`, `promotions`, `series` | the order: fair share, and its exceptions for old and for large jobs |
 //! | `pass`, `search`, `bookings` | the tasks that start now, their agents, and their resources |
 //! | `reservations`, `preemption` | agents and victims for jobs that must wait |
@@ -38,6 +38,7 @@ mod agent_demand;
 mod bookings;
 mod causes;
 mod conflicts;
+mod crowds;
 mod families;
 mod fitting;
 mod forecast;
@@ -107,6 +108,7 @@ pub struct JobQueue {
     families: families::Families,
     /// Number of waiting jobs of each member.
     backlogs: BTreeMap<ShareKey, usize>,
+    arrivals: promotions::Arrivals,
     promotions: promotions::Promotions,
     /// The jobs with a firm reservation, each with its series if it has inherited the reservation.
     firm_jobs: BTreeMap<JobId, Option<series::Series>>,
@@ -239,7 +241,12 @@ impl QueueView<'_> {
         let grouped: usize = queue.groups.values().map(|group| group.by_rank.len()).sum();
         assert_eq!(grouped, queue.demands.len(), "each demand must be in one group");
         assert_eq!(grouped, queue.backlogs.values().sum::<usize>(), "each demand must be in one backlog");
-        assert_eq!(queue.families.groups(), queue.groups.len(), "each group must be in one family");
+        queue.families.check(queue.groups.len());
+        let mut arrivals = promotions::Arrivals::default();
+        for demand in queue.demands.values() {
+            arrivals.add(demand);
+        }
+        assert_eq!(queue.arrivals, arrivals, "each demand must have one arrival");
         let booked = queue
             .bookings
             .keys()

@@ -212,6 +212,7 @@ pub(in crate::core) fn run_pass(host: &mut impl PassHost) {
     }
 
     let queue = host.editor().queue;
+    pass.cursors.rank(&mut queue.families);
     queue.next_pass_at = now + pause;
     queue.needs_pass = false;
     queue.has_stale_forecast = true;
@@ -248,32 +249,50 @@ impl QueuePass {
         }
     }
 
-    fn line_up(&mut self, view: &QueueView<'_>) -> Lineup {
-        let queue = view.queue;
-        let candidates =
-            self.cursors.begin(queue, if queue.has_tried_all { FAMILY_DEPTH } else { usize::MAX });
-        // Jobs retain their claims to agents, however far back in their families they are.
-        let firm = queue.firm_jobs.keys().filter_map(|name| Some(&queue.demands.get(name)?.group));
-        let reserved = self.previous.reservations.iter().map(|one| &one.group);
-        let claimants = firm.chain(reserved).chain(self.previous.borrowed.values());
-        let claimants =
-            claimants.filter_map(|key| queue.demands.get(&queue.groups.get(key)?.by_rank.first()?.job));
-        let mut lineup = Lineup::new(view, candidates.heads.iter().copied().chain(claimants));
-        for demand in candidates.backfill {
-            lineup.insert(view, demand, QueueTurn::of_rank(&demand.rank, true));
+    fn line_up(&mut self, host: &mut impl PassHost) -> Lineup {
+        if host.view().queue.has_tried_all {
+            return self.cursors.line_up(&host.view(), &self.previous, FAMILY_DEPTH);
         }
-        lineup
+        host.editor().queue.families.unrank_all();
+        self.cursors.line_up(&host.view(), &self.previous, usize::MAX)
     }
 
-    /// Lines up the next group of a family, in place of one that needs no room.
-    fn advance_family(&mut self, view: &QueueView<'_>, lineup: &mut Lineup, demand: &Demand) {
-        if let Some(next) = self.cursors.advance(view.queue, &demand.group) {
-            lineup.follow_with(view.turn_of(next));
+    /// Lines up another owner beside a job that waits for something other than room.
+    fn pass_over(&mut self, host: &mut impl PassHost, lineup: &mut Lineup, demand: &Demand) {
+        self.cursors.note_hindrance(host.editor().queue, &demand.group);
+        self.cursors.advance_crowd(&host.view(), lineup, &demand.group);
+    }
+
+    /// Lines up the jobs that may fit although the first job of a group has not started.
+    fn continue_after_wait(
+        &mut self,
+        host: &mut impl PassHost,
+        lineup: &mut Lineup,
+        demand: &Demand,
+        is_within_limits: bool,
+    ) {
+        let view = host.view();
+        let never_fits = view.known_outlook(demand) == Some(false);
+        if never_fits {
+            self.cursors.advance_family(&view, lineup, &demand.group);
+        }
+        let shortest = view.queue.groups[&demand.group].shortest();
+        if let Some(rank) = shortest.filter(|rank| view.queue.demands[&rank.job].tenure < demand.tenure) {
+            lineup.follow_with(QueueTurn::of_rank(rank, true));
+        }
+        if never_fits
+            || !is_within_limits
+            || view.pause_of(demand).is_some()
+            || view.queue.plan.is_preempting(&demand.group)
+        {
+            self.pass_over(host, lineup, demand);
+        } else {
+            self.cursors.note_lack_of_room(view.queue, &demand.group);
         }
     }
 
     fn serve_lineup(&mut self, host: &mut impl PassHost) {
-        let mut lineup = self.line_up(&host.view());
+        let mut lineup = self.line_up(host);
         while !self.is_full(&host.view())
             && let Some(turn) = lineup.next_turn(&host.view())
         {
@@ -281,7 +300,8 @@ impl QueuePass {
             let _focus = host.view().focus.on(demand.name());
             if !host.view().takes_turn(&demand) {
                 if !turn.is_backfill {
-                    self.advance_family(&host.view(), &mut lineup, &demand);
+                    self.cursors.advance_family(&host.view(), &mut lineup, &demand.group);
+                    self.pass_over(host, &mut lineup, &demand);
                 }
                 continue;
             }
@@ -292,7 +312,8 @@ impl QueuePass {
                     lineup.use_promotion();
                 }
                 host.view().continue_after_start(&mut lineup, &turn, &demand);
-                self.advance_family(&host.view(), &mut lineup, &demand);
+                self.cursors.advance_family(&host.view(), &mut lineup, &demand.group);
+                self.cursors.advance_crowd(&host.view(), &mut lineup, &demand.group);
                 for rank in self.cursors.extremes(host.view().queue, &demand.group) {
                     lineup.follow_with(QueueTurn::of_rank(rank, true));
                 }
@@ -310,15 +331,7 @@ impl QueuePass {
                     self.repeat_at(host.view().queue.recovers_until);
                     return;
                 }
-                if host.view().known_outlook(&demand) == Some(false) {
-                    self.advance_family(&host.view(), &mut lineup, &demand);
-                }
-                let shortest = host.view().queue.groups[&demand.group].shortest();
-                if let Some(rank) =
-                    shortest.filter(|rank| host.view().queue.demands[&rank.job].tenure < demand.tenure)
-                {
-                    lineup.follow_with(QueueTurn::of_rank(rank, true));
-                }
+                self.continue_after_wait(host, &mut lineup, &demand, is_within_limits);
             }
         }
     }

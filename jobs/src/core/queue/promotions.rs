@@ -10,6 +10,7 @@
 //! - An owner who *dominates* the recent use gets one promotion, and none for a flood.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use libactor::Time;
@@ -19,7 +20,9 @@ use super::handles::{QueueEditor, QueueView};
 use super::waiting::Demand;
 use crate::core::fleet::ShareAccount;
 use crate::core::store::{ShareKey, TaskKey};
-use crate::limits::{AGE_STEP, DOMINANT_PART, FLOOD_JOBS, MAX_AGE_STEPS, NEWCOMER_PART, PROMOTION_PAUSE};
+use crate::limits::{
+    AGE_STEP, DOMINANT_PART, FLOOD_JOBS, MAX_AGE_STEPS, NEWCOMER_PART, PROMOTION_PAUSE, SWEEP_INTERVAL,
+};
 
 /// A task that has started ahead of its owner's share.
 #[derive(Debug)]
@@ -74,6 +77,34 @@ impl Promotions {
     }
 }
 
+/// Number of waiting jobs by the hour in which they have entered the queue.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Arrivals(BTreeMap<u64, usize>);
+
+fn hour_of(time: Time) -> u64 {
+    Duration::from_nanos(time.as_nanos()).as_secs() / 3600
+}
+
+impl Arrivals {
+    pub(super) fn add(&mut self, demand: &Demand) {
+        *self.0.entry(hour_of(demand.rank.queued_at)).or_default() += 1;
+    }
+
+    pub(super) fn remove(&mut self, demand: &Demand) {
+        let hour = hour_of(demand.rank.queued_at);
+        let jobs = self.0.get_mut(&hour).expect("each demand must have an arrival");
+        *jobs -= 1;
+        if *jobs == 0 {
+            self.0.remove(&hour);
+        }
+    }
+
+    /// Reports whether a job may be due for a promotion before the next sweep, until which crowds retain their contenders.
+    fn may_have_old_job(&self, now: Time) -> bool {
+        self.0.keys().next().is_some_and(|first| *first <= hour_of(now + SWEEP_INTERVAL - AGE_STEP))
+    }
+}
+
 /// The number of promoted tasks that an owner has, and may have.
 #[derive(Clone, Copy)]
 pub(super) struct PromotionBudget {
@@ -88,6 +119,7 @@ impl PromotionBudget {
 }
 
 /// The recent use of the teams that have waiting jobs, or of the members if there is only one such team.
+#[derive(Debug, Default)]
 pub(super) struct Contenders {
     levels: BTreeMap<ShareKey, u128>,
     sum: u128,
@@ -100,6 +132,18 @@ pub(super) struct Contenders {
 }
 
 impl Contenders {
+    /// Returns the contenders if any job may be old enough for a promotion, and otherwise none.
+    pub(super) fn for_promotions<'a>(
+        view: &QueueView<'_>,
+        waiting: impl Iterator<Item = &'a Demand> + Clone,
+    ) -> Arc<Self> {
+        if view.queue.arrivals.may_have_old_job(view.now) {
+            Arc::new(Self::new(view, waiting))
+        } else {
+            Arc::default()
+        }
+    }
+
     pub(super) fn new<'a>(view: &QueueView<'_>, waiting: impl Iterator<Item = &'a Demand> + Clone) -> Self {
         let waiting = waiting.filter(|demand| view.known_outlook(demand) != Some(false));
         let mut teams = waiting.clone().map(|demand| &demand.standing().account.team);
@@ -108,9 +152,10 @@ impl Contenders {
         let mut lowest = u128::MAX;
         let mut lowest_in_team = BTreeMap::new();
         let mut has_old_job = false;
+        let mut by_account = BTreeMap::new();
         for demand in waiting {
             let account = &demand.standing().account;
-            let own = view.share_levels(account, |_| 0);
+            let own = *by_account.entry(account).or_insert_with(|| view.share_levels(account, |_| 0));
             if is_one_team {
                 levels.insert(account.member.clone(), own.member);
             } else {
@@ -125,6 +170,7 @@ impl Contenders {
                     && view.queue.promotions.count(&account.member, view.now) == 0;
             }
         }
+        view.fleet.count_steps(by_account.len());
         Self {
             lowest,
             lowest_in_team,

@@ -8,6 +8,7 @@ use libactor::Time;
 use super::bookings::Tenure;
 use super::handles::{QueueEditor, QueueView};
 use super::lineup::Lineup;
+use super::promotions::Contenders;
 use super::reservations::AgentKind;
 use super::search::HostSearch;
 use super::waiting::Demand;
@@ -61,7 +62,8 @@ impl QueueView<'_> {
             return None;
         }
         let kind = AgentKind::of(started);
-        let mut lineup = Lineup::new(self, self.queue.heads());
+        let contenders = Contenders::new(self, self.queue.heads());
+        let mut lineup = Lineup::new(self, contenders.into(), self.queue.heads());
         let mut candidates = Vec::new();
         while let Some(turn) = lineup.next_turn(self) {
             let next = &self.queue.demands[&turn.rank.job];

@@ -463,3 +463,53 @@ fn large_service_that_cannot_start_takes_no_room_from_an_exclusive_job() {
     cluster.submit("sim", "batch", "command='x';queue.exclusive=true", 5);
     assert_eq!(cluster.launched[1].resources.cpus().to_string(), "4");
 }
+
+/// Submits a job for each of many users. The name of a user is also the name and the command of the job.
+fn submit_for_users(cluster: &mut ModelCluster, users: std::ops::Range<usize>, lines: &str) {
+    let job = |user| {
+        let name = format!("u{user:04}");
+        submission(&name, "batch", &format!("command='{name}';user='{name}';{lines}"))
+    };
+    cluster.jobs.at(cluster.now).submit(users.map(job).collect()).unwrap();
+    cluster.run(1);
+}
+
+#[test]
+fn crowd_fills_all_free_resources_in_the_order_of_fair_share() {
+    let cluster = &mut ModelCluster::new(1);
+    let lines = "resources={cpus=0.05,mem=32}";
+    submit(cluster, "first", "user='u0003';resources.cpus=4");
+    submit_for_users(cluster, 0..400, lines);
+    end(cluster, "first", TaskState::Finished);
+    end(cluster, "u0000", TaskState::Finished);
+    let expected: Vec<_> = (1..82).filter(|user| *user != 3).map(|user| format!("u{user:04}")).collect();
+    assert_eq!(cluster.census(command), expected.join(" "));
+}
+
+#[test]
+fn small_and_short_jobs_at_the_back_of_a_crowd_are_backfilled() {
+    for lines in ["resources={cpus=1,mem=100};time_limit='1h'", "resources={cpus=1,mem=2000};time_limit='1m'"]
+    {
+        let cluster = &mut ModelCluster::new(1);
+        submit(cluster, "first", "resources={cpus=1,mem=4000};time_limit='10m'");
+        submit(cluster, "second", "resources={cpus=3,mem=32};time_limit='10m'");
+        submit_for_users(cluster, 0..300, "resources={cpus=1,mem=7000};time_limit='1h'");
+        submit_for_users(cluster, 300..301, "resources={cpus=1,mem=1500};time_limit='1h'");
+        submit_for_users(cluster, 301..303, lines);
+        end(cluster, "second", TaskState::Finished);
+        assert_eq!(cluster.census(command), "first u0301 u0302");
+    }
+}
+
+#[test]
+fn owners_at_a_limit_do_not_block_their_crowd() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.roles.limits.insert("lab".into(), [("cpus".to_owned(), Scalar::from_units(2))].into());
+    submit(cluster, "first", "resources.cpus=4");
+    submit_for_users(cluster, 0..300, "role='lab';resources.cpus=2");
+    submit_for_users(cluster, 300..301, "resources.cpus=2");
+    end(cluster, "first", TaskState::Finished);
+    assert_eq!(cluster.census(command), "u0000 u0300");
+    end(cluster, "u0000", TaskState::Finished);
+    assert_eq!(cluster.census(command), "u0001 u0300");
+}
