@@ -87,6 +87,10 @@ pub(crate) const FORECAST_AGE_PER_STEP: Duration = Duration::from_micros(50);
 pub(crate) const MAX_FORECAST_AGE: Duration = Duration::from_secs(30);
 /// Number of visits after which a forecast no longer alternates between owners.
 pub(crate) const MAX_FORECAST_STEPS: u64 = 1_000_000;
+/// Number of the first jobs of the queue that a question about one job predicts.
+pub(crate) const FORECAST_JOBS: usize = 2000;
+/// Number of agents with GPUs, and of those without, that such a question inspects.
+pub(crate) const FORECAST_AGENTS: usize = 2000;
 /// Number of the first groups for which a forecast inspects the agents.
 pub(crate) const FORECAST_SHAPES: usize = 32;
 /// Number of agents that a start or a reservation compares, beyond those that it needs.

@@ -94,6 +94,9 @@ impl Caller<'_> {
             elements = elements.intersection(&between(0, last.number.saturating_sub(last.job_number + 1)));
         }
         if filter.admits_state(RowState::Pending) {
+            if filter.jobs.is_empty() && self.jobs.queue().waits_for_resources(name) {
+                self.jobs.queue_view().predict_whole_queue();
+            }
             rows.extend(self.jobs.explainer().pending_rows(name, &common, &elements));
         }
         let is_listed =

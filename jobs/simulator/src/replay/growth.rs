@@ -116,7 +116,7 @@ fn changes_cost_no_more_steps_with_more_agents_or_jobs() {
                 "{dimension:?}, {action:?}: {:.0?} and {:.0?}, ratio {ratio:.1}; {} and {} steps",
                 small.time, large.time, small.steps, large.steps
             );
-            // The other costs are known to grow: see docs/internals/queue.md.
+            // An estimate grows up to its horizon, which lies between the two sizes.
             if action != Action::Estimate {
                 assert!(large.steps <= 2 * small.steps);
             }

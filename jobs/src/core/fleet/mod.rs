@@ -202,6 +202,13 @@ impl Partition {
     }
 }
 
+/// The usable agents that have room first.
+pub(super) struct EarlyHosts<'a> {
+    pub(super) hosts: Vec<&'a Host>,
+    /// The first end of a task on any other agent.
+    pub(super) until: Time,
+}
+
 /// The scheduler's picture of the agents.
 #[derive(Debug, Default)]
 pub(super) struct Fleet {
@@ -277,6 +284,24 @@ impl Fleet {
     pub(super) fn hosts(&self, order: HostOrder, need: Load) -> impl Iterator<Item = &Host> {
         let partitions = &self.partitions[usize::from(need.gpus > 0)..];
         partitions.iter().flat_map(move |partition| partition.agents(order, need)).map(|id| self.visit(id))
+    }
+
+    /// Returns up to `count` agents with GPUs and as many without: the emptiest ones, and those whose tasks end next.
+    pub(super) fn early_hosts(&self, count: usize) -> EarlyHosts<'_> {
+        let mut early = EarlyHosts { hosts: Vec::new(), until: NEVER };
+        for partition in &self.partitions {
+            let mut ids: BTreeSet<_> =
+                partition.agents(HostOrder::Emptiest, Load::default()).take(count / 2).collect();
+            for id in partition.agents(HostOrder::NextEnd, Load::default()) {
+                if ids.len() == count && !ids.contains(id) {
+                    early.until = early.until.min(self.hosts[id].next_end());
+                    break;
+                }
+                ids.insert(id);
+            }
+            early.hosts.extend(ids.into_iter().map(|id| self.visit(id)));
+        }
+        early
     }
 
     /// Returns the usable agents by their values of a field.

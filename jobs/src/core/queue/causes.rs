@@ -14,7 +14,7 @@ use super::waiting::Demand;
 use crate::core::answers::Wait;
 use crate::core::fleet::{Host, HostOrder, Obstacle, UNKNOWN};
 use crate::core::placement::Placer;
-use crate::limits::MAX_EXPLAINED_AGENTS;
+use crate::limits::{FORECAST_JOBS, MAX_EXPLAINED_AGENTS};
 use crate::time::{format_briefly, from_seconds};
 
 /// An agent on which the next task of a job does not fit.
@@ -362,6 +362,10 @@ impl<'v> QueueView<'v> {
             return wait;
         }
         let place = place();
+        if !place.reserved && self.is_beyond_horizon(&place) {
+            wait.message += &format!("; not among the first {FORECAST_JOBS} jobs in the queue");
+            return wait;
+        }
         wait.message += &format!("; number {} in the queue", place.position);
         if let Some(ahead) = self.demand_before(place.position) {
             wait.message += &format!(", behind {}", self.describe_predecessor(demand, ahead));

@@ -3,7 +3,11 @@
 //!
 //! The forecast starts the jobs in the order of the queue, and lets each task use its whole time limit. It follows the
 //! amounts of the cluster, of each limit, and of the agents that suit the first shapes. It ignores backfill.
+//!
+//! Only the list of the queue needs the whole forecast. A question about one job predicts the first jobs on the agents that
+//! have room first. Beyond that *horizon*, a job counts as the last one or has no estimate.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
@@ -14,16 +18,18 @@ use libactor::Time;
 
 use super::JobQueue;
 use super::bookings::Tenure;
+use super::families::FamilyCursors;
 use super::handles::QueueView;
 use super::lineup::{Lineup, QueueTurn};
 use super::promotions::Contenders;
 use super::quotas::{Allowance, Counted, LimitKey, ONE_JOB};
 use super::search::HostSearch;
 use super::waiting::{Demand, GroupKey, Shape};
-use crate::core::fleet::{NEVER, UNKNOWN};
+use crate::core::fleet::{EarlyHosts, Host, NEVER, UNKNOWN};
 use crate::core::placement::Placer;
 use crate::limits::{
-    FORECAST_AGE_PER_STEP, FORECAST_SHAPES, FREE_STEPS, MAX_FORECAST_AGE, MAX_FORECAST_STEPS,
+    FAMILY_DEPTH, FORECAST_AGE_PER_STEP, FORECAST_AGENTS, FORECAST_JOBS, FORECAST_SHAPES, FREE_STEPS,
+    MAX_FORECAST_AGE, MAX_FORECAST_STEPS,
 };
 use crate::time::seconds;
 
@@ -110,27 +116,52 @@ struct ExpectedStart {
 
 /// The expected order of the waiting jobs.
 #[derive(Debug, Default)]
-pub(super) struct Forecast {
+struct Forecast {
+    /// Whether jobs beyond the horizon are missing.
+    is_cut_short: bool,
+    /// Whether the queue has changed since the forecast was made.
+    is_stale: bool,
     order: Vec<JobId>,
     starts: BTreeMap<JobId, ExpectedStart>,
     /// The time from which a change of the queue discards the forecast.
     expires_at: Time,
 }
 
+/// The extent of a forecast.
+#[derive(Clone, Copy, PartialEq)]
+enum Horizon {
+    Near,
+    Whole,
+}
+
+/// The forecasts that questions have needed since the last change.
+#[derive(Debug, Default)]
+pub(super) struct Forecasts {
+    near: OnceCell<Forecast>,
+    whole: OnceCell<Forecast>,
+}
+
 struct Forecaster<'a> {
+    /// The agents within the horizon, unless these are all agents.
+    early: Option<&'a [&'a Host]>,
     view: &'a QueueView<'a>,
     numbers: BTreeMap<Supply<'a>, usize>,
     supplies: Vec<Availability>,
     groups: BTreeMap<&'a GroupKey, GroupNeeds>,
 }
 
-impl HostSearch<'_> {
+impl<'a> HostSearch<'a> {
     /// Returns the times at which places for the task become free.
-    fn places(self) -> Availability {
+    fn places(self, early: Option<&[&'a Host]>) -> Availability {
         let shape = self.demand.shape();
         let most = if shape.members > 1 { 1 } else { u64::MAX };
         let mut places = Availability::default();
-        for host in self.suitable_hosts() {
+        let is_suitable = |host: &&Host| self.admits(host) && self.can_use(host, || host.total.clone());
+        let hosts: Vec<&Host> = match early {
+            Some(hosts) => hosts.iter().copied().filter(is_suitable).collect(),
+            None => self.suitable_hosts().collect(),
+        };
+        for host in hosts {
             self.fleet().count_steps(host.bookings.len());
             let mut load = host.free_load;
             let mut counted = self.copies_in(host, load, || host.free.clone()).min(most);
@@ -147,9 +178,9 @@ impl HostSearch<'_> {
         places
     }
 
-    fn cluster_supply(self, name: &str) -> Availability {
+    fn cluster_supply(self, name: &str, early: Option<&[&'a Host]>) -> Availability {
         let mut supply = Availability::default();
-        for host in self.fleet().all_usable() {
+        for host in early.map_or_else(|| self.fleet().all_usable().collect(), <[_]>::to_vec) {
             self.fleet().count_steps(host.bookings.len());
             supply.add(self.view.now, host.free.scalar(name).millis());
             for release in host.releases(self.demand.standing(), self.view.now) {
@@ -193,6 +224,7 @@ impl<'a> Forecaster<'a> {
             return known.clone();
         }
         let view = self.view;
+        let early = self.early;
         let _focus = view.focus.on(demand.name());
         let shape = demand.shape();
         let placer = Placer::new(&view.sites, demand.version(), view.tables.tasks(demand.name()));
@@ -205,9 +237,9 @@ impl<'a> Forecaster<'a> {
         let needs = can_start.then(|| {
             let mut needs = Vec::new();
             for name in shape.size.iter().map(|resource| &*resource.name) {
-                needs.push(
-                    self.need(Supply::Cluster(name), demand.group.need(name), || search.cluster_supply(name)),
-                );
+                needs.push(self.need(Supply::Cluster(name), demand.group.need(name), || {
+                    search.cluster_supply(name, early)
+                }));
             }
             for limit in allowances.iter().filter(|limit| limit.assured < limit.needed) {
                 needs.push(
@@ -215,7 +247,7 @@ impl<'a> Forecaster<'a> {
                 );
             }
             if is_early || self.numbers.contains_key(&Supply::Places(shape)) {
-                needs.push(self.need(Supply::Places(shape), shape.members as u64, || search.places()));
+                needs.push(self.need(Supply::Places(shape), shape.members as u64, || search.places(early)));
             }
             needs
         });
@@ -259,17 +291,36 @@ impl Forecast {
     }
 
     /// Predicts the queue. With a `further` job that was not submitted, the prediction ends at that job.
-    fn new<'a>(view: &'a QueueView<'a>, further: Option<&'a Demand>) -> Self {
+    fn new<'a>(view: &'a QueueView<'a>, horizon: Horizon, further: Option<&'a Demand>) -> Self {
         let queue = view.queue;
         let first_step = view.fleet.steps();
-        let mut forecaster =
-            Forecaster { view, numbers: BTreeMap::new(), supplies: Vec::new(), groups: BTreeMap::new() };
+        let is_near = horizon == Horizon::Near;
+        let early: Option<EarlyHosts<'_>> = (is_near && view.fleet.usable_agents() > FORECAST_AGENTS)
+            .then(|| view.fleet.early_hosts(FORECAST_AGENTS));
+        let until = early.as_ref().map_or(NEVER, |early| early.until.max(view.now));
+        let early = early.as_ref().map(|early| early.hosts.as_slice());
+        let mut forecaster = Forecaster {
+            early,
+            view,
+            numbers: BTreeMap::new(),
+            supplies: Vec::new(),
+            groups: BTreeMap::new(),
+        };
         let mut forecast = Self::default();
-        let heads = queue.heads().chain(further);
-        let mut lineup = Lineup::new(view, Contenders::for_promotions(view, heads.clone()), heads);
+        let mut cursors = FamilyCursors::default();
+        let mut lineup = view.line_up_forecast(&mut cursors, horizon, further);
         let mut started: BTreeMap<&JobId, u64> = BTreeMap::new();
         while let Some(turn) = lineup.next_turn(view) {
             let Some(demand) = queue.demands.get(&turn.rank.job).or(further) else { continue };
+            if turn.is_backfill
+                || (forecast.starts.contains_key(demand.name()) && !started.contains_key(demand.name()))
+            {
+                continue;
+            }
+            if is_near && forecast.order.len() == FORECAST_JOBS {
+                forecast.is_cut_short = true;
+                break;
+            }
             let GroupNeeds { reason, needs } = forecaster.needs_of(demand);
             // The tasks of an array alternate with other jobs. Growing portions approximate that in a few steps.
             let before = started.remove(demand.name()).unwrap_or(0);
@@ -277,7 +328,9 @@ impl Forecast {
             let count = before.max(1).min(all - before);
             let start = needs.map_or(NEVER, |needs| forecaster.start(demand, &needs, count, before == 0));
             if before == 0 {
-                forecast.push(&turn, start, reason);
+                forecast.push(&turn, if start <= until { start } else { NEVER }, reason);
+                cursors.advance_family(view, &mut lineup, &demand.group);
+                cursors.advance_crowd(view, &mut lineup, &demand.group);
             }
             if !queue.demands.contains_key(demand.name()) {
                 break;
@@ -287,11 +340,7 @@ impl Forecast {
             }
             // Each charge sorts the members of a team again. Far back in a huge queue, that is not worth its time.
             if start < NEVER && view.fleet.steps() - first_step < MAX_FORECAST_STEPS {
-                let length =
-                    if let Tenure::Limited(length) = demand.tenure { length } else { ASSUMED_TENURE };
-                let tasks = u128::from(count) * demand.shape().members as u128;
-                let cost = u128::from(queue.settings.cost(&demand.shape().size));
-                lineup.expect_use(demand.standing(), (cost * tasks).saturating_mul(length.as_millis()));
+                lineup.expect_use(demand.standing(), queue.expected_use(demand, count));
             }
             let mut later = queue.groups[&demand.group].by_rank.range((Excluded(&demand.rank), Unbounded));
             if start < NEVER && before + count < all {
@@ -309,21 +358,66 @@ impl Forecast {
 }
 
 impl JobQueue {
+    /// Returns the use of `count` starts of a job, in thousandths of a CPU times milliseconds.
+    fn expected_use(&self, demand: &Demand, count: u64) -> u128 {
+        let length = if let Tenure::Limited(length) = demand.tenure { length } else { ASSUMED_TENURE };
+        let tasks = u128::from(count) * demand.shape().members as u128;
+        let cost = u128::from(self.settings.cost(&demand.shape().size));
+        (cost * tasks).saturating_mul(length.as_millis())
+    }
+
     /// Discards the forecast if the queue has changed, and the forecast has been used for long enough.
     pub(in crate::core) fn expire_forecast(&mut self, now: Time) {
-        if self.has_stale_forecast && self.forecast.get().is_none_or(|forecast| forecast.expires_at <= now) {
-            self.forecast.take();
-            self.has_stale_forecast = false;
+        let has_changed = std::mem::take(&mut self.has_stale_forecast);
+        for cell in [&mut self.forecasts.near, &mut self.forecasts.whole] {
+            let Some(forecast) = cell.get_mut() else { continue };
+            forecast.is_stale |= has_changed;
+            if forecast.is_stale && forecast.expires_at <= now {
+                cell.take();
+            }
         }
     }
 }
 
 impl QueueView<'_> {
-    fn forecast(&self) -> &Forecast {
-        self.queue.forecast.get_or_init(|| Forecast::new(self, None))
+    fn line_up_forecast(
+        &self,
+        cursors: &mut FamilyCursors,
+        horizon: Horizon,
+        further: Option<&Demand>,
+    ) -> Lineup {
+        if horizon == Horizon::Whole || self.queue.groups.len() <= FORECAST_JOBS {
+            let heads = self.queue.heads().chain(further);
+            return Lineup::new(self, Contenders::for_promotions(self, heads.clone()), heads);
+        }
+        let mut lineup = cursors.line_up(self, &self.queue.plan, FAMILY_DEPTH);
+        if let Some(demand) = further {
+            lineup.insert(self, demand, self.turn_of(demand));
+        }
+        lineup
     }
 
-    /// Returns the place of a job. A job that is newer than the forecast counts as the last one.
+    /// Returns the forecast for a question about one job. That is the whole one only if a list has needed it.
+    fn forecast(&self) -> &Forecast {
+        let Forecasts { near, whole } = &self.queue.forecasts;
+        whole.get().unwrap_or_else(|| near.get_or_init(|| Forecast::new(self, Horizon::Near, None)))
+    }
+
+    fn whole_forecast(&self) -> &Forecast {
+        self.queue.forecasts.whole.get_or_init(|| Forecast::new(self, Horizon::Whole, None))
+    }
+
+    /// Lets the following questions have no horizon, because a list asks them for all jobs.
+    pub(crate) fn predict_whole_queue(&self) {
+        self.whole_forecast();
+    }
+
+    /// Reports whether a place only states that the job is not among the first ones.
+    pub(super) fn is_beyond_horizon(&self, place: &QueuePlace) -> bool {
+        place.position > FORECAST_JOBS && self.forecast().is_cut_short
+    }
+
+    /// Returns the place of a job. A job that is newer than the forecast, or beyond its horizon, counts as the last one.
     fn place_in(&self, forecast: &Forecast, name: &JobId) -> QueuePlace {
         let expected = forecast.starts.get(name);
         let reservation = self.queue.plan.of(name);
@@ -349,8 +443,9 @@ impl QueueView<'_> {
 
     /// Returns the place that a job would get if it were submitted.
     pub(super) fn place_of_further(&self, demand: &Demand) -> QueuePlace {
-        self.queue_place(demand.name())
-            .unwrap_or_else(|| self.place_in(&Forecast::new(self, Some(demand)), demand.name()))
+        self.queue_place(demand.name()).unwrap_or_else(|| {
+            self.place_in(&Forecast::new(self, Horizon::Near, Some(demand)), demand.name())
+        })
     }
 
     pub(super) fn expects_promotion(&self, name: &JobId) -> bool {
@@ -364,7 +459,7 @@ impl QueueView<'_> {
 
     /// Returns at most `count` of the jobs that wait for resources, after the first `skip` places of the queue.
     pub fn queue(&self, skip: usize, count: usize) -> Vec<QueueEntry> {
-        let forecast = self.forecast();
+        let forecast = self.whole_forecast();
         let demands =
             forecast.order.iter().skip(skip).take(count).filter_map(|name| self.queue.demands.get(name));
         let entries = demands.map(|demand| QueueEntry {

@@ -63,7 +63,6 @@ mod timeline;
 mod waiting;
 mod whole_agents;
 
-use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -138,7 +137,7 @@ pub struct JobQueue {
     /// Varies the ports of tasks and the IDs of volumes.
     salt: u64,
 
-    forecast: OnceCell<forecast::Forecast>,
+    forecasts: forecast::Forecasts,
     has_stale_forecast: bool,
 }
 
@@ -301,7 +300,7 @@ impl QueueEditor<'_> {
         self.clear_rates();
 
         affected.extend(self.queue.demands.keys().cloned());
-        self.queue.forecast.take();
+        self.queue.forecasts = forecast::Forecasts::default();
         self.queue.needs_pass = true;
         affected
     }

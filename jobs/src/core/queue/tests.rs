@@ -121,3 +121,44 @@ fn later_job_backfills_only_if_it_ends_before_the_reservation() {
         });
     }
 }
+
+/// Adds waiting jobs that need an agent with two CPUs for an hour. `vary` changes each job by its number.
+fn add_jobs(editor: &mut QueueEditor<'_>, count: usize, vary: fn(&mut JobVersion, usize)) {
+    let sample = JobVersion::sample("type='batch';resources.cpus=2;time_limit='1h'");
+    for number in 0..count {
+        let mut version = JobVersion::clone(&sample);
+        version.spec.name = format!("j{number:05}").into();
+        version.job_number = 1000 + number as u64;
+        vary(&mut version, number);
+        let version = Arc::new(version);
+        editor.tables.add_sample_job(&version);
+        editor.replace_demand(&version.spec.name, Some(Wanted::one(version.clone())));
+    }
+}
+
+/// Returns the steps for the places of the second and the last waiting job. Only one of the agents suits the jobs.
+fn cost_of_places(agents: usize, jobs: usize, vary: fn(&mut JobVersion, usize)) -> u64 {
+    let mut steps = 0;
+    with_editor(&[vec![2], vec![1; agents]].concat(), |editor| {
+        add_jobs(editor, jobs + 1, vary);
+        run_pass(editor);
+        let view = QueueEditor::view(editor);
+        let before = view.fleet.steps();
+        let names = view.queue.waiting_jobs();
+        let second = view.queue_place(&names[1]).unwrap();
+        assert!(second.position == 2 && second.estimated_start.is_some(), "{second:?}");
+        assert_eq!(view.queue_place(&names[jobs - 1]).unwrap().position, jobs);
+        steps = view.fleet.steps() - before;
+        assert!(view.queue(jobs - 1, 1)[0].place.estimated_start.is_some(), "the list has no horizon");
+    });
+    steps
+}
+
+#[test]
+fn place_of_one_job_costs_no_more_beyond_the_horizon() {
+    assert_eq!(cost_of_places(2100, 2100, |_, _| {}), cost_of_places(8000, 8000, |_, _| {}));
+    let own_team = |version: &mut JobVersion, number| {
+        version.spec.name = format!("j{number:05}@t{number:05}").into();
+    };
+    assert_eq!(cost_of_places(0, 2100, own_team), cost_of_places(0, 5000, own_team));
+}
