@@ -99,6 +99,8 @@ pub(crate) const COMPARED_AGENTS: usize = 32;
 pub(crate) const MAX_SORTED_AGENTS: usize = 256;
 /// Maximum number of agents whose obstacles an explanation lists.
 pub(crate) const MAX_EXPLAINED_AGENTS: usize = 256;
+/// Number of changes of agents after which a job is tested on all agents again, instead of on the changed ones.
+pub(crate) const MAX_AGENT_CHANGES: usize = 1024;
 /// Maximum number of reservations.
 pub(crate) const MAX_RESERVATIONS: usize = 32;
 /// Number of jobs of one member and tier for which a pass tries to reserve agents.

@@ -28,7 +28,7 @@ mod standing;
 mod tests;
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
@@ -45,6 +45,7 @@ pub use obstacles::Obstacle;
 pub(super) use standing::{Branch, LimitScope, ShareAccount, Standing, Tier};
 
 use super::store::TaskKey;
+use crate::limits::MAX_AGENT_CHANGES;
 
 /// A registered agent with its bookings.
 #[derive(Debug)]
@@ -230,6 +231,8 @@ pub(super) struct Fleet {
     free_load: Load,
     /// Counts the changes that affect whether a job can ever start.
     epoch: u64,
+    /// The agent of each of the last such changes, the newest first.
+    changed: VecDeque<AgentId>,
     /// Counts the visits of agents and jobs, which measure the work of decisions.
     steps: Cell<u64>,
 }
@@ -368,7 +371,9 @@ impl Fleet {
     }
 
     pub(super) fn book(&mut self, booking: &Arc<Booking>) {
-        self.epoch += u64::from(booking.end == NEVER);
+        if booking.end == NEVER {
+            self.note_change(&booking.agent_id);
+        }
         if !self.hosts.contains_key(&booking.agent_id) {
             self.away.entry(booking.agent_id.clone()).or_default().push(booking.clone());
         }
@@ -380,7 +385,9 @@ impl Fleet {
     }
 
     pub(super) fn unbook(&mut self, booking: &Arc<Booking>) {
-        self.epoch += u64::from(booking.end == NEVER);
+        if booking.end == NEVER {
+            self.note_change(&booking.agent_id);
+        }
         if let Some(bookings) = self.away.get_mut(&booking.agent_id) {
             bookings.retain(|other| !Arc::ptr_eq(other, booking));
             if bookings.is_empty() {
@@ -422,7 +429,6 @@ impl Fleet {
         if !host.is_usable {
             return;
         }
-        self.epoch += 1;
         self.usable = if change == IndexChange::Add { self.usable + 1 } else { self.usable - 1 };
         self.partitions[usize::from(host.total_load.gpus > 0)].by_total.apply(change, host.total_load, id);
         let attributes = host.info().attributes.0.iter().map(|attribute| attribute.name.as_str());
@@ -435,6 +441,7 @@ impl Fleet {
                 self.by_field.remove(field);
             }
         }
+        self.note_change(id);
     }
 
     pub(super) fn check(&self) {
@@ -464,8 +471,23 @@ impl Fleet {
         self.epoch
     }
 
+    /// Notes a change that may concern all agents.
     pub(super) fn advance_epoch(&mut self) {
         self.epoch += 1;
+        self.changed.clear();
+    }
+
+    fn note_change(&mut self, id: &AgentId) {
+        self.epoch += 1;
+        self.changed.truncate(MAX_AGENT_CHANGES - 1);
+        self.changed.push_front(id.clone());
+    }
+
+    /// Returns the agent of each change since an epoch, if all of them are known.
+    pub(super) fn changes_since(&self, epoch: u64) -> Option<impl ExactSizeIterator<Item = &AgentId>> {
+        let count = usize::try_from(self.epoch - epoch).ok()?;
+        (count <= self.changed.len())
+            .then(|| self.changed.iter().take(count).inspect(|_| self.count_steps(1)))
     }
 
     pub(super) fn agent(&self, id: &AgentId) -> Option<&AgentCapacity> {

@@ -237,6 +237,7 @@ impl QueueView<'_> {
     pub(super) fn check_queue(&self) {
         let queue = self.queue;
         self.fleet.check();
+        self.check_outlooks();
         let grouped: usize = queue.groups.values().map(|group| group.by_rank.len()).sum();
         assert_eq!(grouped, queue.demands.len(), "each demand must be in one group");
         assert_eq!(grouped, queue.backlogs.values().sum::<usize>(), "each demand must be in one backlog");

@@ -18,6 +18,7 @@ use super::quotas::LimitKey;
 use super::search::HostSearch;
 use super::waiting::{Demand, GroupKey, Outlook};
 use crate::core::fleet::{Booking, Host, HostOrder, Load, NEVER, Standing, Tier, UNKNOWN};
+use crate::core::placement::Placer;
 use crate::core::volumes::is_ordinary;
 use crate::limits::{COMPARED_AGENTS, MAX_RESERVATIONS, MIN_SCAVENGED_TIME, RESERVED_PART};
 
@@ -187,6 +188,10 @@ impl<'a> HostSearch<'a> {
         NEVER
     }
 
+    fn suits_eventually(self, host: &Host) -> bool {
+        self.admits(host) && self.room_at(host) < NEVER
+    }
+
     fn opening(self, host: &'a Host) -> Option<Opening<'a>> {
         let at = self.after_maintenance(host, self.room_at(host).max(self.not_before));
         (at < NEVER).then_some(Opening { host, at })
@@ -337,8 +342,45 @@ impl<'a> HostSearch<'a> {
 impl QueueView<'_> {
     /// Returns the last result of [`HostSearch::fits_eventually`], if that is still valid.
     pub(super) fn known_outlook(&self, demand: &Demand) -> Option<bool> {
-        let outlook = self.queue.groups.get(&demand.group)?.outlook.get()?;
-        (outlook.epoch == self.fleet.epoch()).then_some(outlook.fits)
+        let known = &self.queue.groups.get(&demand.group)?.outlook;
+        let Outlook { epoch, fits } = known.get()?;
+        if epoch != self.fleet.epoch() {
+            known.set(
+                self.survives_changes(demand, epoch, fits)
+                    .then_some(Outlook { epoch: self.fleet.epoch(), fits }),
+            );
+        }
+        known.get().map(|outlook| outlook.fits)
+    }
+
+    /// Reports whether all agents that have changed since an epoch confirm the outlook of a job.
+    fn survives_changes(&self, demand: &Demand, epoch: u64, fits: bool) -> bool {
+        let Some(mut changed) = self.fleet.changes_since(epoch) else { return false };
+        // A new search for a job that fits ends at the first suitable agents, which is cheaper than many changes.
+        if !demand.judges_agents_alone() || (fits && changed.len() > demand.shape().members) {
+            return false;
+        }
+        let _focus = self.focus.on(demand.name());
+        let placer = Placer::new(&self.sites, demand.version(), []);
+        let search = HostSearch::new(self, demand, &placer);
+        changed.all(|id| self.fleet.get(id).is_some_and(|host| search.suits_eventually(host)) == fits)
+    }
+
+    /// Checks the outlooks that can outlast changes of agents, and that keep jobs from starting.
+    pub(super) fn check_outlooks(&self) {
+        for demand in self.queue.heads().filter(|demand| !self.tables.is_marked(demand.name())) {
+            let Some(outlook) = self.queue.groups[&demand.group].outlook.get() else { continue };
+            if !outlook.fits && outlook.epoch == self.fleet.epoch() && demand.judges_agents_alone() {
+                let placer = Placer::new(&self.sites, demand.version(), []);
+                let search = HostSearch::new(self, demand, &placer);
+                let suitable = self.fleet.all().filter(|host| search.suits_eventually(host));
+                assert!(
+                    suitable.count() < demand.shape().members,
+                    "{} fits despite its outlook",
+                    demand.name()
+                );
+            }
+        }
     }
 
     /// Reports whether a task may start now on resources that another job needs from `start` on: the task is more

@@ -171,6 +171,13 @@ impl Demand {
         &self.group.shape
     }
 
+    /// Reports whether the suitability of an agent depends on nothing but that agent.
+    pub(super) fn judges_agents_alone(&self) -> bool {
+        self.shape().job.is_none()
+            && self.shape().network_team.is_none()
+            && !counts_tasks(&self.version().spec)
+    }
+
     pub(super) fn next_position(&self) -> u32 {
         self.wanted.positions().next().unwrap_or(0)
     }

@@ -513,3 +513,23 @@ fn owners_at_a_limit_do_not_block_their_crowd() {
     end(cluster, "u0000", TaskState::Finished);
     assert_eq!(cluster.census(command), "u0001 u0300");
 }
+
+#[test]
+fn change_of_one_agent_repeats_no_search_of_all_agents() {
+    let cost = |agents: usize| {
+        let cluster = &mut ModelCluster::new(agents);
+        cluster.draining.insert("a2".into());
+        submit(cluster, "picky", "constraints=['hostname LIKE a2']");
+        let before = cluster.jobs.decision_steps();
+        cluster.draining.insert("a1".into());
+        cluster.run(1);
+        cluster.draining.pop_first();
+        cluster.run(1);
+        let steps = cluster.jobs.decision_steps() - before;
+        cluster.draining.clear();
+        cluster.run(1);
+        assert_eq!(cluster.hosts(), "a2");
+        steps
+    };
+    assert_eq!(cost(400), cost(4));
+}
