@@ -14,7 +14,9 @@ use crate::core::alarms::Alarm;
 use crate::core::fleet::{Standing, ip_of};
 use crate::core::focus::PanicSite;
 use crate::core::placement::Placement;
-use crate::core::queue::{BookingTerms, PassHost, QueueEditor, QueueView, ShareSettings, run_pass};
+use crate::core::queue::{
+    BookingTerms, PassHost, QueueEditor, QueueView, RoleChange, ShareSettings, run_pass,
+};
 use crate::core::store::{JobVersion, TaskKey, VersionKey, Wanted};
 use crate::core::{Jobs, Output};
 use crate::limits::{AGENTS_INTERVAL, WAITING_AGENTS_INTERVAL};
@@ -120,9 +122,13 @@ impl Jobs {
         }
         self.reconcile_returned(&returned);
         self.queue.note_rivals(update.used_by_others, update.has_rivals);
-        if update.roles.is_some_and(|roles| self.queue.replace_roles(roles)) {
-            self.subscription.reconsider_roles();
-            self.rebuild_queue();
+        match update.roles.and_then(|roles| self.queue_editor().replace_roles(roles)) {
+            Some(RoleChange::All) => {
+                self.subscription.reconsider_roles();
+                self.rebuild_queue();
+            }
+            Some(RoleChange::Jobs(names)) => self.reclassify(names),
+            None => {}
         }
         if self.recovery().hold().is_none() {
             let retention = self.clock.is_trusted().then_some(self.settings.history);
@@ -184,9 +190,21 @@ impl Jobs {
         self.queue_editor().book_with(key, terms);
     }
 
+    /// Derives the bookings and demands of some jobs again.
+    fn reclassify(&mut self, names: BTreeSet<JobId>) {
+        self.fleet.count_steps(names.len());
+        for name in names {
+            for key in self.tables.tasks.keys_of(&name) {
+                self.work_on(&name, |jobs| jobs.book_task(&key));
+            }
+            self.stale.insert(name);
+        }
+    }
+
     /// Derives all bookings and demands again, after a failover or a change of the rules by which they are classified.
     pub(in crate::core) fn rebuild_queue(&mut self) {
         let affected = self.queue_editor().clear_bookings();
+        self.fleet.count_steps(affected.len());
         self.stale.extend(affected);
         for key in self.tables.tasks.keys_where(|_| true) {
             self.work_on(&key.job, |jobs| jobs.book_task(&key));

@@ -99,6 +99,11 @@ impl Families {
         self.all.get_key_value(&key).map_or(key, |(known, _)| known.clone())
     }
 
+    /// Returns the first job of each group in some families.
+    pub(super) fn heads_where(&self, is_wanted: impl Fn(&GroupKey) -> bool) -> impl Iterator<Item = &Rank> {
+        self.all.iter().filter(move |(key, _)| is_wanted(key.common())).flat_map(|(_, family)| &family.heads)
+    }
+
     /// Discards the order of the crowds, before a pass that tries all groups.
     pub(super) fn unrank_all(&mut self) {
         self.crowds.unrank_all();

@@ -30,6 +30,7 @@
 //! | `pass`, `search`, `bookings` | the tasks that start now, their agents, and their resources |
 //! | `reservations`, `preemption` | agents and victims for jobs that must wait |
 //! | `quotas`, `pledges` | limits, and the parts of them that are reserved for waiting jobs |
+//! | `role_changes` | the jobs that a new weight or quota concerns |
 //! | `gpus`, `partitions`, `whole_agents`, `fitting` | jobs that depend on the kinds and sizes of agents |
 //! | `conflicts`, `rivals` | refused launches, and the turns of other frameworks |
 //! | `causes`, `forecast`, `plan`, `timeline`, `agent_demand` | explanations and estimates for users |
@@ -54,6 +55,7 @@ mod promotions;
 mod quotas;
 mod reservations;
 mod rivals;
+mod role_changes;
 mod search;
 mod series;
 mod shares;
@@ -77,6 +79,7 @@ pub use causes::UnfitAgent;
 pub use handles::QueueView;
 pub(super) use handles::{QueueEditor, QueueInputs};
 pub(super) use pass::{PassHost, run_pass};
+pub(super) use role_changes::RoleChange;
 pub(crate) use shares::ShareBalance;
 pub use shares::ShareSettings;
 
@@ -216,11 +219,6 @@ impl JobQueue {
     /// Returns whether the settings have changed, so that all tasks must be booked again.
     pub(super) fn replace_settings(&mut self, settings: ShareSettings) -> bool {
         std::mem::replace(&mut self.settings, settings) != settings
-    }
-
-    /// Returns whether the roles have changed, so that all tasks must be booked again.
-    pub(super) fn replace_roles(&mut self, roles: RolePolicy) -> bool {
-        std::mem::replace(&mut self.roles, roles) != self.roles
     }
 
     /// Removes what no job needs any more. The pass applies the ages and shares, which change without any event.

@@ -110,6 +110,12 @@ impl Consumption {
         self.0.get(scope).into_iter().flat_map(|used| used.bookings.values()).collect()
     }
 
+    pub(super) fn booked_with(&self, standing: &Standing) -> impl Iterator<Item = &BookingKey> + use<'_> {
+        let of_team = self.0.get(&LimitScope::Team(standing.owner.team.clone()));
+        let bookings = of_team.and_then(|used| used.bookings.get(standing));
+        bookings.into_iter().flat_map(BTreeMap::keys).map(|(_, key)| key)
+    }
+
     pub(super) fn add(&mut self, booking: &Arc<Booking>) {
         for scope in &booking.standing.scopes {
             let used = self.0.entry(scope.clone()).or_default();

@@ -533,3 +533,22 @@ fn change_of_one_agent_repeats_no_search_of_all_agents() {
     };
     assert_eq!(cost(400), cost(4));
 }
+
+#[test]
+fn change_of_a_quota_or_a_weight_concerns_only_the_jobs_of_its_role() {
+    let cost = |waiting: usize| {
+        let cluster = &mut ModelCluster::new(1);
+        let huge = |number| submission(&format!("j{number}"), "batch", "command='x';resources.cpus=9");
+        cluster.jobs.at(cluster.now).submit((0..waiting).map(huge).collect()).unwrap();
+        submit(cluster, "a", "role='lab/x';array='1-9';resources.cpus=1");
+        let before = cluster.jobs.decision_steps();
+        for cpus in [3, 2, 4] {
+            cluster.roles.limits.insert("lab".into(), [("cpus".to_owned(), Scalar::from_units(cpus))].into());
+            cluster.roles.weights.insert("lab".into(), 1000 * cpus);
+            end(cluster, "a", TaskState::Finished);
+            assert_eq!(cluster.running.len() as u64, cpus);
+        }
+        cluster.jobs.decision_steps() - before
+    };
+    assert_eq!(cost(500), cost(5));
+}
