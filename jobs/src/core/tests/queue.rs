@@ -552,3 +552,20 @@ fn change_of_a_quota_or_a_weight_concerns_only_the_jobs_of_its_role() {
     };
     assert_eq!(cost(500), cost(5));
 }
+
+#[test]
+fn next_job_of_a_series_keeps_its_agents_after_a_failover() {
+    let cluster = &mut reserved_cluster();
+    submit(cluster, "next", "user='ann';nodes=2;resources.cpus=4;time_limit='1h'");
+    submit(cluster, "small", "user='bob';resources.cpus=1;time_limit='2h'");
+    cluster.run(100);
+    end(cluster, "first", TaskState::Finished);
+    assert_eq!(cluster.census(command), "gang gang");
+    cluster.fail_over();
+    cluster.run(20);
+    for (ending, expected) in [("gang", "next next"), ("next", "small")] {
+        end(cluster, ending, TaskState::Finished);
+        end(cluster, ending, TaskState::Finished);
+        assert_eq!(cluster.census(command), expected);
+    }
+}
