@@ -158,7 +158,10 @@ impl<'a> Replay<'a> {
     }
 
     fn submit(&mut self, job: &'a RecordedJob) {
-        let name = job_name(self.runs.len());
+        self.submit_as(job_name(self.runs.len()), job);
+    }
+
+    fn submit_as(&mut self, name: JobId, job: &'a RecordedJob) {
         let scheduler = self.scheduler.at(self.now);
         let result = job.file(&name).map_err(Into::into).and_then(|file| Ok(file.to_spec()?));
         let refusal = match result
@@ -242,7 +245,7 @@ impl<'a> Replay<'a> {
     fn start(&mut self, task: &TaskInfo) {
         let (name, _) =
             self.scheduler.tables().task(&task.task_id).expect("a launched task must have a record");
-        let job: usize = name.parse().expect("the name of a job must be its position");
+        let job: usize = name.base().parse().expect("the name of a job must be its position");
         self.runs[job].started = Some(self.now.since(ORIGIN));
         let end = TaskEnd { at: self.now + self.runs[job].job.run_time, state: TaskState::Finished, job };
         self.schedule_end(task.task_id.clone(), end);

@@ -59,6 +59,14 @@ impl<'a> Replay<'a> {
         }
     }
 
+    fn median(&mut self, action: Action, further: &'a RecordedJob) -> Cost {
+        let mut rounds: Vec<Cost> = (0..ROUNDS).map(|_| self.measure(action, further)).collect();
+        rounds.sort_by_key(|cost| cost.time);
+        let time = rounds[ROUNDS / 2].time;
+        rounds.sort_by_key(|cost| cost.steps);
+        Cost { time, ..rounds[ROUNDS / 2] }
+    }
+
     fn measure(&mut self, action: Action, further: &'a RecordedJob) -> Cost {
         self.submit(further);
         self.wait(31);
@@ -93,14 +101,7 @@ fn costs(dimension: Dimension, size: usize, actions: &[Action]) -> Vec<Cost> {
     }
     replay.wait(30);
     assert_eq!(replay.running.len(), agents);
-    let median = |action: &Action| {
-        let mut rounds: Vec<Cost> = (0..ROUNDS).map(|_| replay.measure(*action, &workload.jobs[0])).collect();
-        rounds.sort_by_key(|cost| cost.time);
-        let time = rounds[ROUNDS / 2].time;
-        rounds.sort_by_key(|cost| cost.steps);
-        Cost { time, ..rounds[ROUNDS / 2] }
-    };
-    actions.iter().map(median).collect()
+    actions.iter().map(|action| replay.median(*action, &workload.jobs[0])).collect()
 }
 
 #[test]
@@ -129,4 +130,91 @@ fn start_of_the_next_job_costs_no_more_steps_with_more_waiting_teams() {
     let [small, large] =
         [300, 2000].map(|teams| costs(Dimension::WaitingTeams, teams, &[Action::EndTask])[0].steps);
     assert!(large <= small + small / 10, "{small} and {large}");
+}
+
+/// Runs a part of a benchmark, and prints its time and the resident memory after it.
+fn timed(title: &str, part: impl FnOnce()) {
+    let clock = Clock::real();
+    let start = clock.now();
+    part();
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
+    let kibibytes: u64 = resident.trim_end_matches("kB").trim().parse().unwrap();
+    println!("{title}: {:.1?}, {} MiB resident", clock.now().since(start), kibibytes / 1024);
+}
+
+impl<'a> Replay<'a> {
+    /// Submits a number of jobs, which repeat the given ones, in their teams. It ends when the store is nearly full.
+    fn submit_many(&mut self, jobs: &'a [RecordedJob], count: usize) {
+        for (number, job) in jobs.iter().cycle().take(count).enumerate() {
+            self.submit_as(format!("{}@{}", job_name(self.runs.len()), job.team).into(), job);
+            if let Some(refusal) = &self.runs[self.runs.len() - 1].refusal {
+                println!("refused after {number} jobs: {refusal}");
+                // Later measurements need room for their own jobs.
+                for name in self.scheduler.tables().jobs.keys().rev().take(1000).cloned().collect::<Vec<_>>()
+                {
+                    self.scheduler.at(self.now).remove(&name);
+                }
+                break;
+            }
+            if number % 1000 == 0 {
+                self.settle();
+            }
+        }
+        self.settle();
+    }
+
+    /// Lets time pass until a number of tasks run.
+    fn await_tasks(&mut self, count: usize) {
+        for _ in 0..1000 {
+            if self.running.len() < count {
+                self.wait(1);
+            }
+        }
+        assert_eq!(self.running.len(), count);
+    }
+}
+
+/// `MESETA_SCALE_PERCENT` reduces all sizes.
+#[test]
+#[ignore = "benchmark: needs several gigabytes of memory"]
+fn scheduler_works_at_the_design_scale() {
+    let percent: usize = std::env::var("MESETA_SCALE_PERCENT").map_or(100, |text| text.parse().unwrap());
+    let agents = 500 * percent;
+    let waiting = 10_000 * percent;
+    let teams = 100 * percent;
+    let nodes = 100 * percent;
+    let cluster =
+        SimulatedCluster { agents: vec!["cpus:1;mem:65536".parse().unwrap(); agents], ..Default::default() };
+    let jobs = (0..teams).map(|number| job(Dimension::WaitingTeams, number)).collect();
+    let workload = RecordedWorkload { jobs, ..RecordedWorkload::default() };
+    let gang = RecordedJob { nodes: nodes as u32, ..workload.jobs[0].clone() };
+    let mut replay = Replay::new(&cluster, &workload);
+    timed(&format!("register {agents} agents"), || replay.settle());
+    timed(&format!("start a job on {nodes} nodes"), || {
+        replay.submit(&gang);
+        replay.await_tasks(nodes);
+    });
+    let members = std::mem::take(&mut replay.running);
+    timed("fill the other agents", || {
+        replay.submit_many(&workload.jobs, agents - nodes);
+        replay.await_tasks(agents - nodes);
+    });
+    timed(&format!("submit {waiting} jobs of {teams} teams"), || replay.submit_many(&workload.jobs, waiting));
+    println!("{} jobs wait", replay.scheduler.queue().queue_len());
+    timed("a minute with a sweep", || replay.wait(60));
+    timed("list the queue", || assert_eq!(replay.scheduler.queue_view().queue(0, 10).len(), 10));
+    timed("end the large job, with a turn after every 100 members", || {
+        for (number, task_id) in members.into_keys().enumerate() {
+            replay.report(task_id, TaskState::Finished);
+            if number % 100 == 0 {
+                replay.settle();
+            }
+        }
+    });
+    timed("fill its agents", || replay.await_tasks(agents));
+    for action in [Action::Submit, Action::Cancel, Action::EndTask, Action::Estimate] {
+        let cost = replay.median(action, &workload.jobs[0]);
+        println!("{action:?}: {:.1?}, {} steps", cost.time, cost.steps);
+    }
 }
