@@ -179,6 +179,12 @@ pub(crate) const KILL_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of the reconciliation of all tasks, and of the removal of old history.
 pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// Number of visits of records and agents up to which a job is reviewed after every change.
+pub(crate) const FREE_REVIEW_VISITS: u64 = 2000;
+/// Pause after a more expensive review, for each of its visits. It is several times as long as a lookup in a large map.
+pub(crate) const REVIEW_PAUSE_PER_VISIT: Duration = Duration::from_nanos(500);
+/// Longest pause after a review. It can delay the kills of that job, and the starts of all jobs.
+pub(crate) const MAX_REVIEW_PAUSE: Duration = Duration::from_millis(500);
 /// Time that a new instance waits for resources before an old one is stopped to make room.
 pub(crate) const ROOM_DELAY: Duration = Duration::from_secs(5);
 /// Time that tasks wait for the first task of their version to report the digests of its images. That task

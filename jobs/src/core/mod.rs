@@ -116,7 +116,7 @@ use inputs::InputMemory;
 use panics::PanicMemory;
 use placement::Roster;
 use queue::JobQueue;
-use reconcile::ReviewMemory;
+use reconcile::{ReviewMemory, ReviewPacing};
 use recovery::RecoveryMemory;
 use routing::{IngressMemory, RoutingMemory};
 use store::{Revisions, WriteGate};
@@ -226,6 +226,7 @@ pub struct Jobs {
     rosters: BTreeMap<JobId, Roster>,
     queue: JobQueue,
     reviews: ReviewMemory,
+    pacing: ReviewPacing,
     recovery: RecoveryMemory,
     pub(crate) inputs: InputMemory,
     indexes: JobIndexes,
@@ -287,6 +288,7 @@ impl Jobs {
             rosters: BTreeMap::new(),
             queue: JobQueue::new(now, !tables.numbers.is_empty()),
             reviews: ReviewMemory::default(),
+            pacing: ReviewPacing::default(),
             recovery: RecoveryMemory::default(),
             inputs: InputMemory::default(),
             indexes: JobIndexes::default(),
@@ -457,8 +459,10 @@ impl Machine for Jobs {
 
     fn check(&self) {
         assert_eq!(self.tables.task_keys().len(), self.tables.tasks.len(), "each task must have one key");
+        self.tables.check_indexes();
         self.queue_view().check_queue();
         for (name, job) in self.tables.jobs.iter().filter(|(name, _)| !self.tables.is_marked(name)) {
+            self.job(name).check_steady_plan();
             let needs_lease = job.is_active() && self.current(name).lease.is_some();
             assert_eq!(
                 job.lease_ends_at.is_some(),

@@ -85,6 +85,8 @@ pub struct ModelCluster {
     pub(crate) windows: BTreeMap<AgentId, Unavailability>,
     /// Number of launches that the master has refused.
     pub(crate) conflicts: usize,
+    /// The growth of [`Jobs::visits`] during inputs and ticks, without that during the checks of invariants.
+    pub(crate) visits: u64,
     /// The lowest number of serving tasks since a test has reset it.
     pub(crate) min_serving: usize,
     /// The highest number of running tasks since a test has reset it.
@@ -185,6 +187,7 @@ impl ModelCluster {
             gpus: BTreeMap::new(),
             windows: BTreeMap::new(),
             conflicts: 0,
+            visits: 0,
             min_serving: 0,
             max_running: 0,
             launch_failure: None,
@@ -339,8 +342,10 @@ impl ModelCluster {
     /// Runs the machine until it has nothing left to do at the present time.
     pub fn settle(&mut self) {
         while !self.inputs.is_empty() || self.jobs.deadline().is_some_and(|due| due <= self.now) {
+            let before = self.jobs.visits();
             let mut out = self.handle_inputs();
             self.jobs.tick(self.now, &mut out);
+            self.visits += self.jobs.visits() - before;
             self.jobs.check();
             for output in out {
                 self.observe(|observer| (observer.output)(&output));

@@ -33,7 +33,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 use api::cluster::{AgentCapacity, Silence};
-use api::job_file::{Constraint, Rule};
+use api::job_file::{Constraint, JobId, Rule};
 use libactor::Time;
 use protocol::{AgentId, AgentInfo, Resources};
 
@@ -44,7 +44,7 @@ pub(super) use obstacles::GpuShortage;
 pub use obstacles::Obstacle;
 pub(super) use standing::{Branch, LimitScope, ShareAccount, Standing, Tier};
 
-use super::store::TaskKey;
+use super::store::{JobKey, TaskKey};
 
 /// A registered agent with its bookings.
 #[derive(Debug)]
@@ -211,6 +211,8 @@ pub(super) struct Fleet {
     excluded: BTreeSet<AgentId>,
     /// The master's opinion about the hosts that do not respond.
     silences: BTreeMap<AgentId, Silence>,
+    /// The tasks on agents that are draining or silent.
+    endangered: BTreeSet<TaskKey>,
     /// The agents without GPUs, and those with GPUs.
     partitions: [Partition; 2],
     /// The agents by the value of each field that a constraint can name.
@@ -298,6 +300,27 @@ impl Fleet {
         if let Some(capacity) = capacity {
             self.insert(id, capacity);
         }
+        self.index_endangered(id);
+    }
+
+    fn endangers_tasks(&self, id: &AgentId) -> bool {
+        self.silences.contains_key(id) || self.agent(id).is_some_and(|agent| agent.draining)
+    }
+
+    fn index_endangered(&mut self, id: &AgentId) {
+        let tasks: Vec<TaskKey> = self.tasks_on(id).cloned().collect();
+        if self.endangers_tasks(id) {
+            self.endangered.extend(tasks);
+        } else {
+            for key in &tasks {
+                self.endangered.remove(key);
+            }
+        }
+    }
+
+    /// Returns the tasks of a job whose agents are draining or silent.
+    pub(super) fn endangered_tasks(&self, name: &JobId) -> impl Iterator<Item = &TaskKey> + use<'_> {
+        self.endangered.range(TaskKey::all_of(name)).inspect(|_| self.count_steps(1))
     }
 
     pub(super) fn exclude(&mut self, id: &AgentId, is_excluded: bool) {
@@ -344,6 +367,11 @@ impl Fleet {
 
     pub(super) fn book(&mut self, booking: &Arc<Booking>) {
         self.epoch += u64::from(booking.end == NEVER);
+        if let BookingKey::Task(key) = &booking.key
+            && self.endangers_tasks(&booking.agent_id)
+        {
+            self.endangered.insert(key.clone());
+        }
         if !self.hosts.contains_key(&booking.agent_id) {
             self.away.entry(booking.agent_id.clone()).or_default().push(booking.clone());
         }
@@ -356,6 +384,9 @@ impl Fleet {
 
     pub(super) fn unbook(&mut self, booking: &Arc<Booking>) {
         self.epoch += u64::from(booking.end == NEVER);
+        if let BookingKey::Task(key) = &booking.key {
+            self.endangered.remove(key);
+        }
         if let Some(bookings) = self.away.get_mut(&booking.agent_id) {
             bookings.retain(|other| !Arc::ptr_eq(other, booking));
             if bookings.is_empty() {
@@ -429,6 +460,9 @@ impl Fleet {
             );
         }
         assert_eq!(count, self.usable, "each usable agent must be indexed once");
+        let agents = self.hosts.keys().chain(self.away.keys()).filter(|id| self.endangers_tasks(id));
+        let endangered: BTreeSet<TaskKey> = agents.flat_map(|id| self.tasks_on(id)).cloned().collect();
+        assert_eq!(endangered, self.endangered, "the tasks on draining and silent agents must be indexed");
     }
 
     pub(super) fn free_load(&self) -> Load {
@@ -482,7 +516,12 @@ impl Fleet {
     pub(super) fn replace_silences(&mut self, silences: BTreeMap<AgentId, Silence>) -> BTreeSet<AgentId> {
         let old = std::mem::replace(&mut self.silences, silences);
         let all = old.keys().chain(self.silences.keys());
-        all.filter(|id| old.get(*id) != self.silences.get(*id)).cloned().collect()
+        let changed: BTreeSet<AgentId> =
+            all.filter(|id| old.get(*id) != self.silences.get(*id)).cloned().collect();
+        for id in &changed {
+            self.index_endangered(id);
+        }
+        changed
     }
 
     pub(super) fn is_connected(&self, id: &AgentId) -> bool {

@@ -93,6 +93,7 @@ impl Jobs {
             self.tables.tasks.of(name).filter(|(key, _)| key.serial <= last_task).map(|(_, task)| task);
         let mut open = older.filter(|task| task.confirmed_limit < change.serial).peekable();
         if open.peek().is_none() {
+            drop(open);
             self.tables.jobs.edit(name).limit_delivery = None;
             if self.tables.tasks.has_any(name) {
                 self.record_event(name, "has its new time limit in all running tasks".to_owned());

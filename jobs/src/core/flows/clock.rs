@@ -34,6 +34,7 @@ impl Jobs {
         self.queue.move_times(convert);
         self.check_stored_times(CLOCK_TOLERANCE);
         self.rebuild_queue();
+        self.stale.extend(self.pacing.end_pauses());
         // Each alarm does what is due, and sets itself again.
         let never = Time::from_nanos(u64::MAX);
         let alarms: Vec<_> = std::iter::from_fn(|| self.timers.pop(never)).collect();

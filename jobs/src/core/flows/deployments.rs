@@ -101,7 +101,7 @@ impl Jobs {
     pub(in crate::core) fn check_deployments(&self) {
         for (id, deployment) in self.tables.deployments.iter() {
             let is_due = self.changed_deployments.contains(id)
-                || deployment.jobs.keys().any(|name| self.stale.contains(name));
+                || deployment.jobs.keys().any(|name| self.awaits_review(name));
             assert!(is_due || !self.has_finished(deployment), "the deployment {id} must end");
         }
     }

@@ -6,12 +6,13 @@ use protocol::{TaskState, TaskStatus};
 
 use crate::core::Jobs;
 use crate::core::attempts::message_of;
+use crate::core::reconcile::LostTask;
 use crate::core::store::{Attempt, ElementResult, RecordKey, StopCause, TaskKey};
 
 impl Jobs {
     /// Gives up the lost tasks that have replacements, or need none.
     pub(super) fn abandon_lost(&mut self, name: &JobId) {
-        for key in self.tables.tasks.keys_of_where(name, |task| task.unreachable_since.is_some()) {
+        for key in self.tables.exceptional_keys(name, |task| task.unreachable_since.is_some()) {
             let is_back = self.fleet.is_connected(&self.tables.tasks[&key].agent_id);
             let task = self.tables.tasks.edit_in_memory(&key);
             task.agent_returned_at = is_back
@@ -24,9 +25,14 @@ impl Jobs {
             self.end_task(&key);
         }
         let job = self.job(name);
-        let lost = job.attempts().filter(|task| job.is_lost(task)).map(|task| task.position).collect();
-        if self.reviews.replace_lost(name, lost) {
-            self.rebook_job(name);
+        let keys = self.tables.exceptional_keys(name, |task| job.is_lost(task));
+        let lost =
+            keys.iter().map(|key| LostTask { position: self.tables.tasks[key].position, serial: key.serial });
+        for LostTask { serial, .. } in self.reviews.replace_lost(name, lost.collect()) {
+            let key = TaskKey { job: name.clone(), serial };
+            if self.tables.tasks.contains_key(&key) {
+                self.book_task(&key);
+            }
         }
     }
 

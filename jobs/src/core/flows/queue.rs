@@ -145,7 +145,11 @@ impl Jobs {
         if !self.subscription.is_connected() || self.held.is_writing() || !self.queue.needs_pass() {
             return;
         }
+        if self.pacing.delays_pass(self.clock.now()) {
+            return;
+        }
         if !self.queue.postpone_pass(self.clock.now()) {
+            self.review_before_pass();
             self.queue.set_salt(self.random.next_u64());
             run_pass(self);
             for role in self.queue.required_roles() {
@@ -226,7 +230,8 @@ impl Jobs {
 
     /// Returns the next time at which a job may start without any input. A simulation can skip the other timers.
     pub fn next_pass(&self) -> Option<Time> {
-        self.queue.pass_due().filter(|time| *time > self.clock.now())
+        let times = self.queue.pass_due().into_iter().chain(self.pacing.next_review());
+        times.filter(|time| *time > self.clock.now()).min()
     }
 
     /// Sets the partition of the batch jobs that name none. Call it before the first input.

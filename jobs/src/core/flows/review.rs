@@ -14,46 +14,75 @@ use crate::core::store::{Outcome, StopCause, Wanted};
 impl Jobs {
     pub(in crate::core) fn review_stale(&mut self) {
         while let Some(name) = self.stale.pop_first() {
-            self.touch_deployment(&name);
-            if !self.tables.jobs.contains_key(&name) {
+            if let Some(time) = self.pacing.postpone(&name, self.clock.now()) {
+                self.timers.set(Alarm::Review(name), time);
                 continue;
             }
-            let _focus = self.focus.on(&name);
-            if self.tables.is_marked(&name) {
-                self.review_marked(&name);
-                continue;
-            }
-            self.volumes.disks.wake_disks(&self.tables, &name);
-            if self.tables.is_frozen(&name) || self.recovery().suspends(&name) {
-                self.note_secrets_of_suspended(&name);
-                self.rosters.remove(&name);
-                self.set_demand(&name, None);
-                self.update_listing(&name);
-                self.track_shortage(&name);
-                self.update_catalog(&name);
-                self.touch_job(&name);
-                continue;
-            }
-            let wanted = self.review(&name).map(|wanted| self.job(&name).limit_until_resolved(wanted));
-            self.set_demand(&name, wanted.filter(|wanted| wanted.count > 0));
-            let places = self.job(&name).kept_places();
-            self.queue_editor().keep_places(&name, places);
-            self.send_kills(&name);
-            self.deliver_limit(&name);
-            self.update_listing(&name);
-            self.stale.extend(self.inputs.configuration.take_followers(&self.tables, &name));
-            self.update_catalog(&name);
-            self.track_shortage(&name);
-            if let Some(time) = self.job(&name).next_review() {
-                self.timers.set(Alarm::Review(name.clone()), time);
-            } else {
-                self.timers.cancel(&Alarm::Review(name.clone()));
-            }
-            self.touch_job(&name);
-            let job = &self.tables.jobs[&name];
-            if job.purge && job.ended_at.is_some() {
-                self.forget(&name);
-            }
+            let before = self.visits();
+            self.review_job(&name);
+            self.pacing.note_review(&name, self.visits() - before, self.clock.now());
+        }
+    }
+
+    /// Brings the demands of all jobs up to date, despite their pauses.
+    pub(super) fn review_before_pass(&mut self) {
+        while self.pacing.next_review().is_some() {
+            self.stale.extend(self.pacing.take_postponed());
+            self.review_stale();
+            self.advance_network();
+        }
+        self.pacing.note_pass(self.clock.now());
+    }
+
+    /// Returns the number of records, agents and demands that the scheduler has visited so far.
+    pub fn visits(&self) -> u64 {
+        self.tables.visits() + self.fleet.steps()
+    }
+
+    pub(super) fn awaits_review(&self, name: &JobId) -> bool {
+        self.stale.contains(name) || self.pacing.is_postponed(name)
+    }
+
+    fn review_job(&mut self, name: &JobId) {
+        self.touch_deployment(name);
+        if !self.tables.jobs.contains_key(name) {
+            return;
+        }
+        let _focus = self.focus.on(name);
+        if self.tables.is_marked(name) {
+            self.review_marked(name);
+            return;
+        }
+        self.volumes.disks.wake_disks(&self.tables, name);
+        if self.tables.is_frozen(name) || self.recovery().suspends(name) {
+            self.note_secrets_of_suspended(name);
+            self.rosters.remove(name);
+            self.set_demand(name, None);
+            self.update_listing(name);
+            self.track_shortage(name);
+            self.update_catalog(name);
+            self.touch_job(name);
+            return;
+        }
+        let wanted = self.review(name).map(|wanted| self.job(name).limit_until_resolved(wanted));
+        self.set_demand(name, wanted.filter(|wanted| wanted.count > 0));
+        let places = self.job(name).kept_places();
+        self.queue_editor().keep_places(name, places);
+        self.send_kills(name);
+        self.deliver_limit(name);
+        self.update_listing(name);
+        self.stale.extend(self.inputs.configuration.take_followers(&self.tables, name));
+        self.update_catalog(name);
+        self.track_shortage(name);
+        if let Some(time) = self.job(name).next_review() {
+            self.timers.set(Alarm::Review(name.clone()), time);
+        } else {
+            self.timers.cancel(&Alarm::Review(name.clone()));
+        }
+        self.touch_job(name);
+        let job = &self.tables.jobs[name];
+        if job.purge && job.ended_at.is_some() {
+            self.forget(name);
         }
     }
 
@@ -158,7 +187,7 @@ impl Jobs {
     pub(in crate::core) fn check_posts(&self) {
         for name in self.rosters.keys() {
             let mut agents = BTreeSet::new();
-            for task in self.tasks(name).filter(|task| !task.is_stopping() && !self.stale.contains(name)) {
+            for task in self.tasks(name).filter(|task| !task.is_stopping() && !self.awaits_review(name)) {
                 assert!(agents.insert(&task.agent_id), "{name} must have one task on {}", task.agent_id);
             }
         }

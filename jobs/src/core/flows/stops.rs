@@ -125,7 +125,7 @@ impl Jobs {
     pub(super) fn send_kills(&mut self, name: &JobId) {
         let is_marked = self.tables.is_marked(name);
         let is_due = |task: &Attempt| task.stop.is_some_and(|stop| stop.kill_at <= self.clock.now());
-        for key in self.tables.tasks.keys_of_where(name, is_due) {
+        for key in self.tables.exceptional_keys(name, is_due) {
             let pause = if !is_marked && self.finishes_streams(&key) {
                 STREAM_CHECK_INTERVAL
             } else if self.subscription.reaches(&self.tables.tasks[&key]) {

@@ -53,6 +53,8 @@ pub(in crate::core) struct Placer {
     /// Number of tasks by value, for each constraint.
     counts: Vec<BTreeMap<String, usize>>,
     by_agent: BTreeMap<AgentId, usize>,
+    /// Whether the index of the records has the tasks on each agent, in place of `by_agent`.
+    reads_index: bool,
     /// Agents on which the job's launches keep failing.
     pub(crate) barred: Vec<AgentId>,
     volume_group: VolumeGroup,
@@ -73,6 +75,7 @@ impl Placer {
             version: version.clone(),
             counts,
             by_agent: BTreeMap::new(),
+            reads_index: false,
             barred: sites.faults.barred_agents(&spec.name).to_vec(),
             volume_group: sites.volumes.volume_group(spec),
             required_protocol: OnceLock::new(),
@@ -98,6 +101,16 @@ impl Placer {
             }
         }
         placer
+    }
+
+    /// Returns a placer for tasks that are recorded as soon as they are placed. It visits the active tasks of the job
+    /// only if a constraint depends on them.
+    pub(crate) fn for_launches(sites: &Sites<'_>, version: &Arc<JobVersion>) -> Self {
+        let spec = &version.spec;
+        if counts_tasks(spec) || spec.is_on_every_agent() {
+            return Self::new(sites, version, sites.tables.tasks(&spec.name));
+        }
+        Self { reads_index: true, ..Self::new(sites, version, []) }
     }
 
     /// Counts a task. An even spread concerns only the tasks that stay.
@@ -146,7 +159,10 @@ impl Placer {
     }
 
     /// Returns the number of counted tasks on an agent.
-    pub(crate) fn tasks_on(&self, host: &Host) -> usize {
+    pub(crate) fn tasks_on(&self, sites: &Sites<'_>, host: &Host) -> usize {
+        if self.reads_index {
+            return sites.tables.count_ordinary_on(&self.version.spec.name, self.version.template, &host.id);
+        }
         self.by_agent.get(&host.id).copied().unwrap_or(0)
     }
 

@@ -335,7 +335,7 @@ impl QueuePass {
         if !reached.iter().all(Allowance::is_headroom) {
             return false;
         }
-        let new_placer = || Placer::new(&view.sites, demand.version(), view.tables.tasks(name));
+        let new_placer = || Placer::for_launches(&view.sites, demand.version());
         let placer = self.placers.entry(name.clone()).or_insert_with(new_placer);
         let found = HostSearch::new(&view, demand, placer).each_instance().find_map(HostSearch::place);
         let Some(placements) = found else { return false };
@@ -383,7 +383,7 @@ impl QueuePass {
         if has_borrowed || view.known_outlook(demand) == Some(false) {
             return is_within_limits;
         }
-        let new_placer = || Placer::new(&view.sites, demand.version(), view.tables.tasks(name));
+        let new_placer = || Placer::for_launches(&view.sites, demand.version());
         let placer = self.placers.remove(name).unwrap_or_else(new_placer);
         if !HostSearch::new(&view, demand, &placer).fits_eventually() {
             return is_within_limits;

@@ -183,7 +183,7 @@ impl<'a> HostSearch<'a> {
                 && host.capacity.unavailability.is_some_and(is_ahead),
             wastes_gpus: self.demand.shape().load.gpus == 0 && host.total_load.gpus > 0,
             splits_gpu: self.splits_gpu(host),
-            neighbors: if self.demand.spreads() { self.placer.tasks_on(host) } else { 0 },
+            neighbors: if self.demand.spreads() { self.placer.tasks_on(&self.view.sites, host) } else { 0 },
         }
     }
 

@@ -5,7 +5,7 @@ use protocol::{Ranges, TaskState};
 
 use super::JobView;
 use super::plan::{AwaitedChange, Plan, PlanStep};
-use crate::core::store::{JobResult, Outcome, Wanted, elements_of, max_active, positions_of};
+use crate::core::store::{JobResult, Outcome, Wanted, elements_at, max_active, positions_of};
 use crate::limits::MAX_RETRYING;
 
 impl JobView<'_> {
@@ -44,8 +44,9 @@ impl JobView<'_> {
     fn wanted_elements(&self, batch: &BatchSpec, mut elements: Ranges) -> Wanted {
         let spec = self.spec;
         // A gang starts again only after all its members have ended.
-        let present =
-            elements_of(spec, self.attempts().filter(|task| batch.gang.is_some() || !self.is_lost(task)));
+        let held =
+            self.tables.held_positions(self.name, None, |task| batch.gang.is_some() || !self.is_lost(task));
+        let present = elements_at(spec, &held);
         let delayed = self.record.retries.iter().filter(|(_, retry)| retry.at > self.now);
         elements.subtract(&present);
         elements.subtract(&delayed.map(|(element, _)| (*element, *element)).collect());

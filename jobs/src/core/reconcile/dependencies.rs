@@ -160,9 +160,7 @@ impl Tables {
         let Some(array) = spec.array() else { return Some(false) };
         let elements = array.elements_with(indices);
         let has_open = !elements.intersection(&self.open_elements(name)).is_empty();
-        if (has_open && job.is_active())
-            || !elements.intersection(&elements_of(spec, self.tasks(name))).is_empty()
-        {
+        if (has_open && job.is_active()) || !elements.intersection(&self.active_elements(name)).is_empty() {
             return None;
         }
         Some(!has_open && job.tally.failed_indices.intersection(indices).is_empty())
@@ -186,7 +184,7 @@ impl Tables {
             failed.add(&std::mem::take(&mut unfinished));
         }
         // After a late result, the replacement may still write to the same files.
-        let stopping = self.tasks(other).filter(|task| task.is_stopping());
+        let stopping = self.exceptional_tasks(other).filter(|task| task.is_stopping());
         unfinished.add(&matching(elements_of(&self.current(other).spec, stopping)));
         Counterparts { unfinished, failed }
     }
@@ -231,12 +229,12 @@ impl JobView<'_> {
 
     /// Cancels the elements whose counterparts have failed. Returns the open elements that wait for no counterpart.
     pub(super) fn follow_same_indices(&self, plan: &mut Plan) -> Ranges {
-        let mut open = self.tables.open_elements(self.name);
+        let mut open = self.record.open_elements(self.spec);
         let mut blocked = Ranges::default();
         for dependency in same_indices(self.spec) {
             let Counterparts { unfinished, failed } = self.tables.counterparts(self.spec, &dependency.job);
             let mut failed = failed.intersection(&open);
-            failed.subtract(&elements_of(self.spec, self.attempts()));
+            failed.subtract(&self.tables.active_elements(self.name));
             if !failed.is_empty() {
                 let message =
                     format!("the task with the same index in '{}' has not succeeded", dependency.job);

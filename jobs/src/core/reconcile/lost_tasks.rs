@@ -1,13 +1,12 @@
 //! Tasks on unreachable agents. A *lost* task may be replaced, but continues if its agent returns first. Once it has a
 //! replacement, it is *abandoned*: it is killed if it returns, and only its success still counts.
 
-use std::collections::BTreeSet;
-
 use api::job_file::JobKind;
 use libactor::Time;
+use protocol::Ranges;
 
 use super::JobView;
-use crate::core::store::{Attempt, TaskKey};
+use crate::core::store::{Attempt, TaskKey, only};
 use crate::limits::RETURN_PATIENCE;
 
 impl JobView<'_> {
@@ -39,9 +38,13 @@ impl JobView<'_> {
         self.lost_at(task).is_some_and(|at| at <= self.now)
     }
 
+    pub(super) fn is_live(&self, task: &Attempt) -> bool {
+        !task.is_stopping() && !self.is_lost(task)
+    }
+
     /// Returns the lost tasks to give up. `fits_again` reports whether the reachable agents suffice for a gang.
     pub(in crate::core) fn replaced_tasks(&self, fits_again: impl FnOnce() -> bool) -> Vec<TaskKey> {
-        let mut lost = self.tables.tasks.keys_of_where(self.name, |task| self.is_lost(task));
+        let mut lost = self.tables.exceptional_keys(self.name, |task| self.is_lost(task));
         let version = self.version;
         // The replacement of a task with a network disk needs the position and the disk of that task.
         if lost.is_empty()
@@ -52,21 +55,20 @@ impl JobView<'_> {
             return lost;
         }
         let spec = &version.spec;
-        let live = self.attempts().filter(|task| !task.is_stopping() && !self.is_lost(task));
-        let mut taken = BTreeSet::new();
+        let mut taken = Ranges::default();
         let are_all_replaced = if spec.kind() == JobKind::Service {
             // No other agent replaces a task that serves its host.
-            spec.is_on_every_agent() || live.count() >= self.size() as usize
+            spec.is_on_every_agent() || self.staying_instances() >= self.size()
         } else if spec.gang().is_some() {
             // The other members must end before a gang can start again.
             fits_again()
         } else {
-            taken.extend(live.map(|task| task.position));
+            taken = self.tables.held_positions(self.name, None, |task| self.is_live(task));
             false
         };
         lost.retain(|key| {
             let task = &self.tables.tasks[key];
-            are_all_replaced || task.is_stopping() || taken.contains(&task.position)
+            are_all_replaced || task.is_stopping() || taken.contains(&only(task.position))
         });
         lost
     }

@@ -7,11 +7,18 @@ use api::job_file::JobId;
 use super::plan::AwaitedChange;
 use crate::core::store::Tables;
 
+/// An unreachable task that may be replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::core) struct LostTask {
+    pub(crate) position: u32,
+    pub(crate) serial: u64,
+}
+
 /// The tasks that the last reviews have found to need replacements, and the changes that jobs await.
 #[derive(Debug, Default)]
 pub(in crate::core) struct ReviewMemory {
-    /// The positions of lost tasks that wait for a replacement or for their agent.
-    pub(super) lost: BTreeMap<JobId, BTreeSet<u32>>,
+    /// The lost tasks that wait for a replacement or for their agent.
+    lost: BTreeMap<JobId, BTreeSet<LostTask>>,
     /// Services with instances on draining agents.
     pub(super) moving: BTreeSet<JobId>,
     /// The jobs that await the result of another job, by the name of that job.
@@ -29,13 +36,18 @@ impl ReviewMemory {
         self.moving.iter()
     }
 
-    /// Replaces the positions of a job's lost tasks. Returns whether they have changed.
-    pub(crate) fn replace_lost(&mut self, name: &JobId, positions: BTreeSet<u32>) -> bool {
-        let have_changed = self.lost.remove(name).unwrap_or_default() != positions;
-        if !positions.is_empty() {
-            self.lost.insert(name.clone(), positions);
+    /// Replaces the lost tasks of a job. Returns those that were added or removed.
+    pub(crate) fn replace_lost(&mut self, name: &JobId, tasks: BTreeSet<LostTask>) -> BTreeSet<LostTask> {
+        let changed = &self.lost.remove(name).unwrap_or_default() ^ &tasks;
+        if !tasks.is_empty() {
+            self.lost.insert(name.clone(), tasks);
         }
-        have_changed
+        changed
+    }
+
+    pub(super) fn has_lost_task(&self, name: &JobId, position: u32) -> bool {
+        let all = LostTask { position, serial: 0 }..=LostTask { position, serial: u64::MAX };
+        self.lost.get(name).is_some_and(|tasks| tasks.range(all).next().is_some())
     }
 
     pub(crate) fn start_move(&mut self, name: &JobId) {

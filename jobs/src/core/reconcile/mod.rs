@@ -20,7 +20,7 @@
 //! `flows/runs.rs` applies `plan_run` outside of a review, when the run of a parent has ended.
 //!
 //! `restarts`, `lost_tasks` and `idleness` classify attempts for these decisions. `explain` and `rows`
-//! describe a job to users. `memory` has the findings that outlast a review.
+//! describe a job to users. `memory` has the findings that outlast a review, and `pacing` decides when reviews take place.
 
 mod batch;
 mod before_update;
@@ -30,6 +30,7 @@ mod explain;
 mod idleness;
 mod lost_tasks;
 mod memory;
+mod pacing;
 mod plan;
 mod restarts;
 mod rollout;
@@ -46,7 +47,8 @@ use api::job_file::{JobId, JobSpec};
 use libactor::Time;
 
 pub(super) use dependencies::{has_conditions, problem_with_tasks, same_indices};
-pub(super) use memory::ReviewMemory;
+pub(super) use memory::{LostTask, ReviewMemory};
+pub(super) use pacing::ReviewPacing;
 pub(super) use plan::{Plan, PlanStep, RolloutFailure};
 
 use super::placement::{Roster, Sites};
@@ -112,6 +114,17 @@ impl<'v> JobView<'v> {
     /// Returns the attempts that have not ended, the oldest first.
     pub(super) fn attempts(&self) -> impl Iterator<Item = &'v Attempt> + use<'v> {
         self.tables.tasks(self.name)
+    }
+
+    /// Returns the attempts that are being stopped or are unreachable.
+    fn exceptional_attempts(&self) -> impl Iterator<Item = &'v Attempt> + use<'v> {
+        self.tables.exceptional_tasks(self.name)
+    }
+
+    /// Returns the attempts on agents that are draining or silent.
+    pub(super) fn endangered_attempts(&self) -> impl Iterator<Item = &'v Attempt> + use<'v> {
+        let tasks = &self.tables.tasks;
+        self.sites.fleet.endangered_tasks(self.name).filter_map(|key| tasks.get(key))
     }
 
     pub(super) fn has_attempts(&self) -> bool {

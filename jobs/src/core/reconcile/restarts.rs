@@ -10,7 +10,7 @@ use super::JobView;
 use crate::core::answers::Wait;
 use crate::core::attempts::instance_key;
 use crate::core::store::{
-    Attempt, AttemptEnd, EndEffect, InstanceEnd, JobRecord, JobResult, Outcome, RestartCount, Retry,
+    Attempt, AttemptEnd, EndEffect, InstanceEnd, JobRecord, JobResult, Outcome, RestartCount, Retry, only,
 };
 use crate::limits::{MAX_RETRYING, SHORT_RUN};
 
@@ -139,9 +139,8 @@ impl JobView<'_> {
         if vacant.is_empty() {
             return vacant;
         }
-        for task in self.attempts().filter(|task| task.template == template && self.stays(task)) {
-            vacant.remove(&task.position);
-        }
+        let held = self.staying_positions(template);
+        vacant.retain(|position| !held.contains(&only(*position)));
         vacant
     }
 
@@ -159,6 +158,9 @@ impl JobView<'_> {
     /// Returns the keys of the failing instances that have now been ready for long enough.
     pub(super) fn recovered_instances(&self) -> Vec<u64> {
         let retries = &self.record.retries;
+        if !retries.values().any(|retry| retry.is_failing) {
+            return Vec::new();
+        }
         let steady = self
             .attempts()
             .filter(|task| task.ready_since.is_some_and(|since| since + SHORT_RUN <= self.now));
@@ -179,8 +181,6 @@ impl JobView<'_> {
     /// Returns how often a task at a position has been started before.
     pub(in crate::core) fn restart_count(&self, position: u32) -> u32 {
         let ended = self.tables.ended_runs(self.name, position);
-        let replaces_lost =
-            self.reviews.lost.get(self.name).is_some_and(|positions| positions.contains(&position));
-        ended.saturating_add(replaces_lost.into())
+        ended.saturating_add(self.reviews.has_lost_task(self.name, position).into())
     }
 }

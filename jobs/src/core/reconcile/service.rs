@@ -5,11 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api::job_file::{JobSpec, Rule, ServiceSpec, UpdatePolicy};
+use protocol::Ranges;
 
 use super::JobView;
 use super::plan::{Plan, PlanStep};
 use super::rollout::RolloutProgress;
-use crate::core::store::{Attempt, InstanceEnd, JobVersion, StopCause, TaskKey, Wanted, free_positions};
+use crate::core::store::{
+    Attempt, InstanceEnd, JobVersion, StopCause, TaskKey, Wanted, free_positions, positions_of_tasks,
+};
 
 /// An entry of the table of tasks.
 type Keyed<'a> = (&'a TaskKey, &'a Attempt);
@@ -73,16 +76,62 @@ impl JobView<'_> {
     pub(in crate::core) fn plan_service(&self, service: &ServiceSpec) -> Plan {
         let mut plan = match self.roster {
             Some(roster) => self.plan_posts(roster),
-            None => self.plan_instances(&service.update),
+            None => self.plan_steady(&service.update).unwrap_or_else(|| self.plan_instances(&service.update)),
         };
         plan.steps.extend(self.recovered_instances().into_iter().map(PlanStep::EndFailures));
         plan
     }
 
+    /// Plans a service that has no instance to stop, without a visit of its ordinary instances.
+    fn plan_steady(&self, update: &UpdatePolicy) -> Option<Plan> {
+        let template = self.version.template;
+        let size = self.size() as usize;
+        let live = self.staying_instances() as usize;
+        let has_old = self.tables.count_ordinary(self.name, Some(template))
+            < self.tables.count_ordinary(self.name, None)
+            || self.exceptional_attempts().any(|task| task.template != template);
+        if !self.record.released || self.fallback().is_some() || has_old || live > size || self.has_moving() {
+            return None;
+        }
+        if self.has_numbered_instances()
+            && !free_positions(self.size(), []).contains(&self.staying_positions(template))
+        {
+            return None;
+        }
+        let stopping = self.exceptional_attempts().filter(|task| task.is_stopping() && !self.is_lost(task));
+        let leaving = if self.spec.is_exclusive() { stopping.count() } else { 0 };
+        let max_total = Bounds::of(self.spec, update, size).max_total;
+        Some(Plan { steps: Vec::new(), wanted: Some(self.missing_instances(live, leaving, max_total)) })
+    }
+
+    /// Checks that the plan for a steady service is the one that a visit of all instances gives.
+    pub(in crate::core) fn check_steady_plan(&self) {
+        let Some(service) = self.spec.service().filter(|_| self.roster.is_none()) else { return };
+        let Some(steady) = self.plan_steady(&service.update) else { return };
+        let whole = self.plan_instances(&service.update);
+        let starts = |plan: Plan| plan.wanted.map(|wanted| (wanted.count, wanted.positions));
+        assert_eq!(steady.steps, whole.steps, "{} must have nothing to stop", self.name);
+        assert_eq!(starts(steady), starts(whole), "{} must start its missing instances", self.name);
+    }
+
+    fn has_moving(&self) -> bool {
+        self.endangered_attempts().any(|task| self.must_move(task))
+    }
+
+    /// Returns the positions of the instances of a template that need no replacement.
+    pub(super) fn staying_positions(&self, template: u64) -> Ranges {
+        if self.has_moving() {
+            return positions_of_tasks(
+                self.attempts().filter(|task| task.template == template && self.stays(task)),
+            );
+        }
+        self.tables.held_positions(self.name, Some(template), |task| self.is_live(task))
+    }
+
     fn plan_instances(&self, update: &UpdatePolicy) -> Plan {
         let mut steps = Vec::new();
         let mut census = self.census();
-        if self.attempts().any(|task| self.must_move(task)) {
+        if self.has_moving() {
             steps.push(PlanStep::NoteMove);
             let moved = self.finish_moves(update, &census);
             census.subtract_moved(&moved);
@@ -118,6 +167,7 @@ impl JobView<'_> {
         stop.extend(stops(self.spare_instances(old, &mut available, min_ready), StopCause::Update));
         if self.lacks_room()
             && stop.is_empty()
+            && old.len() + moving.len() > 0
             && update.min_healthy.is_none()
             && *leaving == 0
             && available == new.len() + old.len() + moving.len()
@@ -129,11 +179,16 @@ impl JobView<'_> {
         }
         // A move needs a further instance even if updates have no surge.
         let max_total = if moving.is_empty() { max_total } else { max_total.max(size + 1) };
-        let total = new.len() + old.len() + moving.len() + leaving;
+        let others = old.len() + moving.len() + leaving;
+        Plan { steps: stop, wanted: Some(self.missing_instances(new.len(), others, max_total)) }
+    }
+
+    /// Returns the instances of the current version that can start beside the `new` ones and the `others`.
+    fn missing_instances(&self, new: usize, others: usize, max_total: usize) -> Wanted {
         // Finished instances have no tasks, but count among the idle ones.
         let max_total = max_total + self.count_ended(InstanceEnd::Finished);
-        let count = size.saturating_sub(new.len()).min(max_total.saturating_sub(total));
-        Plan { steps: stop, wanted: Some(self.wanted_instances(self.version, count)) }
+        let count = (self.size() as usize).saturating_sub(new).min(max_total.saturating_sub(new + others));
+        self.wanted_instances(self.version, count)
     }
 
     /// Runs some new instances beside a full set of old ones.
@@ -165,17 +220,20 @@ impl JobView<'_> {
         // A delayed instance uses its part of the surge, or else a broken update would try one position after another.
         let delayed = self.idle_positions(version.template);
         let count = count.saturating_sub(delayed.len());
-        let holds_position = |task: &&Attempt| {
-            version.spec.is_exclusive() || (task.template == version.template && self.stays(task))
+        let held = if version.spec.is_exclusive() {
+            self.tables.held_positions(self.name, None, |_| true)
+        } else {
+            self.staying_positions(version.template)
         };
         let size = self.size().min(if version.spec.lifecycle.single { 1 } else { u32::MAX });
-        let held = self.attempts().filter(holds_position).map(|task| task.position);
-        let positions = free_positions(size, held.chain(delayed));
+        let mut positions = free_positions(size, delayed);
+        positions.subtract(&held);
         Wanted { count: count.min(positions.count() as usize), positions, version: version.clone() }
     }
 
     pub(in crate::core) fn staying_instances(&self) -> u32 {
-        self.attempts().filter(|task| !task.is_stopping() && !self.is_lost(task)).count() as u32
+        let awaited = self.exceptional_attempts().filter(|task| self.is_live(task)).count();
+        (self.tables.count_ordinary(self.name, None) + awaited) as u32
     }
 
     /// Returns the number of tasks that the job should have now.
@@ -211,7 +269,7 @@ impl JobView<'_> {
 
     /// Reports whether an instance needs no replacement of the same version.
     pub(super) fn stays(&self, task: &Attempt) -> bool {
-        !task.is_stopping() && !self.is_lost(task) && !self.must_move(task)
+        self.is_live(task) && !self.must_move(task)
     }
 
     /// Returns the instances on draining agents that can stop: those that have ready replacements. Only if these find no
@@ -247,7 +305,11 @@ impl JobView<'_> {
 
     /// Reports whether an instance must stop because its number matters, and is beyond the size of the service.
     fn is_misplaced(&self, task: &Attempt) -> bool {
-        task.position >= self.size() && (self.spec.task.is_stateful() || self.version.is_pool())
+        task.position >= self.size() && self.has_numbered_instances()
+    }
+
+    fn has_numbered_instances(&self) -> bool {
+        self.spec.task.is_stateful() || self.version.is_pool()
     }
 
     fn census(&self) -> Census<'_> {

@@ -57,11 +57,15 @@ impl JobView<'_> {
         let is_replacing =
             job.rollout.is_some() || self.reviews.moving.contains(self.name) || self.roster.is_some();
         let is_failing = self.is_failing();
-        let of_tasks = self.attempts().flat_map(|task| {
+        let of_exceptions = self
+            .exceptional_attempts()
+            .flat_map(|task| [task.stop.map(|stop| stop.kill_at), self.lost_at(task)]);
+        let maturing = (is_replacing || is_failing).then(|| self.attempts());
+        let of_tasks = maturing.into_iter().flatten().flat_map(|task| {
             let ready_since = task.ready_since.filter(|_| is_replacing);
             let settles_at = ready_since.zip(update).map(|(since, update)| since + update.min_healthy_time.0);
             let recovers_at = task.ready_since.filter(|_| is_failing).map(|since| since + SHORT_RUN);
-            [task.stop.map(|stop| stop.kill_at), self.lost_at(task), settles_at, recovers_at]
+            [settles_at, recovers_at]
         });
         let update_deadline =
             job.rollout.as_ref().zip(update).map(|(rollout, update)| rollout.progress_at + update.deadline.0);
@@ -82,7 +86,8 @@ impl JobView<'_> {
         ];
         let launching = [self.version].into_iter().chain(self.fallback());
         let of_digests = launching.map(|version| self.digest_deadline(version));
-        let times = of_tasks.chain(of_job).chain(of_digests).flatten().chain(job.retry_times());
+        let times =
+            of_tasks.chain(of_exceptions).chain(of_job).chain(of_digests).flatten().chain(job.retry_times());
         times.filter(|time| *time > self.now).min()
     }
 

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `records`, `table`, `keys` | the tables, in the order in which they are written |
 //! | `job`, `attempt`, `volumes`, `events`, `cluster` | the records |
+//! | `indexes`, `task_index` | the summaries that tables maintain, so that questions need no scan |
 //! | `causes` | the causes for which attempts end, with their effects |
 //! | `queries`, `positions` | the questions that the records alone answer |
 //! | `digests`, `environments` | the builds of images and the variables that versions share |
@@ -22,6 +23,7 @@ mod digests;
 mod environments;
 mod events;
 mod gate;
+mod indexes;
 mod job;
 mod keys;
 mod loader;
@@ -30,6 +32,7 @@ mod queries;
 mod records;
 mod revisions;
 mod table;
+mod task_index;
 #[cfg(test)]
 mod tests;
 mod times;
@@ -58,12 +61,13 @@ pub(super) use job::{
     InstanceEnd, JobRecovery, LimitDelivery, Outcome, RecordedEvent, RestartCount, Retry, Rollout,
     SeenInputs, SettledDependency, Tally,
 };
-pub(super) use keys::RecordKey;
+pub(super) use keys::{JobKey, RecordKey};
 pub use keys::{TaskKey, VersionKey, VolumeKey};
 pub(super) use loader::JobRecordKey;
 pub(crate) use loader::TableLoader;
 pub(super) use positions::{
-    Wanted, each_position, elements_of, free_positions, max_active, only, positions_of, retry_key,
+    Wanted, each_position, elements_at, elements_of, free_positions, max_active, only, positions_of,
+    positions_of_tasks, retry_key,
 };
 pub use records::{RecordChange, StoredRecord, Tables};
 pub(super) use revisions::Revisions;

@@ -63,3 +63,13 @@ pub(in crate::core) fn max_active(spec: &JobSpec) -> usize {
 pub(in crate::core) fn elements_of<'a>(spec: &JobSpec, tasks: impl Iterator<Item = &'a Attempt>) -> Ranges {
     tasks.map(|task| u64::from(spec.element(task.position))).map(|element| (element, element)).collect()
 }
+
+/// Returns the elements to which some positions belong.
+pub(in crate::core) fn elements_at(spec: &JobSpec, positions: &Ranges) -> Ranges {
+    let members = u64::from(spec.members());
+    positions.iter().map(|(first, last)| (first / members, last / members)).collect()
+}
+
+pub(in crate::core) fn positions_of_tasks<'a>(tasks: impl Iterator<Item = &'a Attempt>) -> Ranges {
+    tasks.map(|task| (task.position.into(), task.position.into())).collect()
+}

@@ -10,9 +10,18 @@ use super::attempt::Attempt;
 use super::cluster::Quarantine;
 use super::job::{JobRecord, JobResult, JobVersion};
 use super::keys::{TaskKey, VersionKey};
-use super::positions::free_positions;
+use super::positions::{elements_at, free_positions};
 use super::records::Tables;
 use crate::launch::fingerprint;
+
+impl JobRecord {
+    /// Returns the elements for which the tally has no result. `spec` is the current description of the job.
+    pub(in crate::core) fn open_elements(&self, spec: &JobSpec) -> Ranges {
+        let mut positions = free_positions(spec.size(), []);
+        positions.subtract(&self.tally.done);
+        elements_at(spec, &positions)
+    }
+}
 
 impl Tables {
     /// Returns the current version of an existing job.
@@ -82,11 +91,7 @@ impl Tables {
 
     /// Returns the elements of a batch job for which its tally has no result.
     pub(in crate::core) fn open_elements(&self, name: &JobId) -> Ranges {
-        let spec = &self.current(name).spec;
-        let members = u64::from(spec.members());
-        let mut positions = free_positions(spec.size(), []);
-        positions.subtract(&self.jobs[name].tally.done);
-        positions.iter().map(|(first, last)| (first / members, last / members)).collect()
+        self.jobs[name].open_elements(&self.current(name).spec)
     }
 
     /// Returns the active tasks that were launched together with a task, which itself may have ended.

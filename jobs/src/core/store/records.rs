@@ -18,6 +18,7 @@ use super::events::{EventId, LoggedEvent, NoticeKey, ReceiverKey, ReceiverRecord
 use super::job::{JobRecord, JobVersion, PanicMark};
 use super::keys::{RecordKey, TaskKey, VersionKey, VolumeKey};
 use super::table::{ChargedRecord, Table};
+use super::task_index::TaskIndex;
 use super::unreadable::UnreadableJobs;
 use super::volumes::{DiskClaim, UnownedVolume, VolumeClaim};
 use crate::limits::PATTERN_BYTES_PER_STORED_BYTE;
@@ -50,7 +51,7 @@ impl From<JobRow> for RecordChange {
 /// Declares the tables, in the order in which their records are written: a record refers only to earlier
 /// ones.
 macro_rules! tables {
-    ($($(#[$doc:meta])* $table:ident: $variant:ident($key:ty => $value:ty),)*) => {
+    ($($(#[$doc:meta])* $table:ident: $variant:ident($key:ty => $value:ty $(, $index:ty)?),)*) => {
         /// A record of any table.
         #[derive(Clone, Debug, Serialize, Deserialize)]
         pub enum StoredRecord {
@@ -66,7 +67,7 @@ macro_rules! tables {
         /// All durable state.
         #[derive(Debug, Default)]
         pub struct Tables {
-            $($(#[$doc])* pub $table: Table<$key, $value>,)*
+            $($(#[$doc])* pub $table: Table<$key, $value $(, $index)?>,)*
             /// The key of each active task.
             pub(super) task_keys: BTreeMap<TaskId, TaskKey>,
             /// The accounting records for the next write.
@@ -110,6 +111,15 @@ macro_rules! tables {
             /// Returns a number that grows whenever a record may have changed.
             pub(crate) fn edits(&self) -> u64 {
                 [$(self.$table.edits()),*].into_iter().sum()
+            }
+
+            /// Returns the number of records that scans have visited so far. It measures their cost without a clock.
+            pub fn visits(&self) -> u64 {
+                [$(self.$table.visits()),*].into_iter().sum()
+            }
+
+            pub(in crate::core) fn check_indexes(&self) {
+                $(self.$table.check_index();)*
             }
 
             pub(super) fn have_changed(&self) -> bool {
@@ -157,7 +167,7 @@ tables! {
     /// Tasks that have recently ended.
     ended: Ended(TaskKey => Attempt),
     /// Tasks that have not ended.
-    tasks: Task(TaskKey => Attempt),
+    tasks: Task(TaskKey => Attempt, TaskIndex),
     /// Marathon's unfinished deployments by ID. Their keys name the team as those of jobs do.
     deployments: Deployment(JobId => Deployment),
     /// Marathon's groups by name and team.

@@ -1,5 +1,6 @@
 //! An ordered map that remembers which entries have to be stored, and how much space each team uses.
 
+use std::cell::{Cell, Ref, RefCell};
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::ops::Deref;
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use api::job_file::JobId;
 use protocol::TeamName;
 use serde::Serialize;
 
+use super::indexes::{NoIndex, RecordIndex};
 use super::keys::{JobKey, RecordKey};
 
 /// Size of a stored record besides its key and its JSON, in bytes.
@@ -45,9 +47,16 @@ struct TeamRecords<K> {
     bytes: u64,
 }
 
+/// The records that were lent for an edit, and whose entries in the index may therefore be outdated.
+#[derive(Debug)]
+enum Unindexed<K, F> {
+    One { key: K, old_facts: F },
+    All,
+}
+
 /// Records by key. Everybody may read them as a map, but only the machine changes them.
 #[derive(Debug)]
-pub struct Table<K, V> {
+pub struct Table<K, V, I: RecordIndex<K, V> = NoIndex> {
     entries: BTreeMap<K, V>,
     changed: BTreeSet<K>,
     /// Number of changes, including those that are not stored.
@@ -55,9 +64,14 @@ pub struct Table<K, V> {
     teams: BTreeMap<TeamName, TeamRecords<K>>,
     /// Sum of the sizes of all teams.
     total_bytes: u64,
+    /// The table cannot see the end of an edit, so the next access updates the index, even if that access only reads.
+    index: RefCell<I>,
+    unindexed: RefCell<Option<Unindexed<K, I::Facts>>>,
+    /// Number of records that scans have visited.
+    visits: Cell<u64>,
 }
 
-impl<K, V> Default for Table<K, V> {
+impl<K, V, I: RecordIndex<K, V>> Default for Table<K, V, I> {
     fn default() -> Self {
         Self {
             entries: BTreeMap::new(),
@@ -65,11 +79,14 @@ impl<K, V> Default for Table<K, V> {
             edits: 0,
             teams: BTreeMap::new(),
             total_bytes: 0,
+            index: RefCell::default(),
+            unindexed: RefCell::new(None),
+            visits: Cell::new(0),
         }
     }
 }
 
-impl<K, V> Deref for Table<K, V> {
+impl<K, V, I: RecordIndex<K, V>> Deref for Table<K, V, I> {
     type Target = BTreeMap<K, V>;
 
     fn deref(&self) -> &Self::Target {
@@ -77,22 +94,76 @@ impl<K, V> Deref for Table<K, V> {
     }
 }
 
-impl<V> Table<JobId, V> {
+impl<K: Ord, V, I: RecordIndex<K, V>> Table<K, V, I> {
+    /// Returns the index of the present records.
+    pub(in crate::core) fn summary(&self) -> Ref<'_, I> {
+        self.update_index();
+        self.index.borrow()
+    }
+
+    fn update_index(&self) {
+        match self.unindexed.take() {
+            Some(Unindexed::One { key, old_facts }) => {
+                let facts = I::facts(&self.entries[&key]);
+                if facts != old_facts {
+                    let mut index = self.index.borrow_mut();
+                    index.remove(&key, old_facts);
+                    index.add(&key, facts);
+                }
+            }
+            Some(Unindexed::All) => *self.index.borrow_mut() = self.derive_index(),
+            None => {}
+        }
+    }
+
+    fn derive_index(&self) -> I {
+        let mut index = I::default();
+        for (key, record) in &self.entries {
+            index.add(key, I::facts(record));
+        }
+        index
+    }
+
+    pub(super) fn check_index(&self) {
+        assert_eq!(*self.summary(), self.derive_index(), "an index must describe the records");
+    }
+
+    /// Returns an existing record as a part of a scan.
+    pub(in crate::core) fn visit(&self, key: &K) -> &V {
+        self.count_visits(1);
+        &self.entries[key]
+    }
+
+    /// Returns all records in ascending order. Unlike the method of the map, it counts the visits.
+    pub fn values(&self) -> impl DoubleEndedIterator<Item = &V> + ExactSizeIterator + Clone {
+        self.entries.values().inspect(|_| self.count_visits(1))
+    }
+
+    fn count_visits(&self, records: usize) {
+        self.visits.set(self.visits.get() + records as u64);
+    }
+
+    pub(super) fn visits(&self) -> u64 {
+        self.visits.get()
+    }
+}
+
+impl<V, I: RecordIndex<JobId, V>> Table<JobId, V, I> {
     /// Returns the names in a team that start with a text, in ascending order.
     pub fn names_in<'a>(
         &'a self,
         team: &TeamName,
         start: &str,
-    ) -> impl Iterator<Item = &'a JobId> + use<'a, V> {
+    ) -> impl Iterator<Item = &'a JobId> + use<'a, V, I> {
         let range = JobId::from(start)..JobId::from(format!("{start}{}", char::MAX));
         self.teams.get(team).map(|own| own.sizes.range(range)).into_iter().flatten().map(|(name, _)| name)
     }
 }
 
-impl<K: JobKey, V: ChargedRecord> Table<K, V> {
+impl<K: JobKey, V: ChargedRecord, I: RecordIndex<K, V>> Table<K, V, I> {
     /// Returns the records of a job in ascending order.
-    pub fn of(&self, job: &JobId) -> btree_map::Range<'_, K, V> {
-        self.entries.range(K::all_of(job))
+    pub fn of(&self, job: &JobId) -> impl DoubleEndedIterator<Item = (&K, &V)> + Clone + use<'_, K, V, I> {
+        self.entries.range(K::all_of(job)).inspect(|_| self.count_visits(1))
     }
 
     /// Reports whether a job has any record.
@@ -115,14 +186,14 @@ impl<K: JobKey, V: ChargedRecord> Table<K, V> {
     }
 }
 
-impl<K: RecordKey, V: ChargedRecord> Table<K, V> {
+impl<K: RecordKey, V: ChargedRecord, I: RecordIndex<K, V>> Table<K, V, I> {
     /// Returns the teams that have a record.
     pub fn teams(&self) -> impl ExactSizeIterator<Item = &TeamName> {
         self.teams.keys()
     }
 
     pub(in crate::core) fn keys_in(&self, team: &TeamName) -> impl Iterator<Item = &K> {
-        self.teams.get(team).into_iter().flat_map(|own| own.sizes.keys())
+        self.teams.get(team).into_iter().flat_map(|own| own.sizes.keys()).inspect(|_| self.count_visits(1))
     }
 
     pub(in crate::core) fn count_in(&self, team: &TeamName) -> u64 {
@@ -166,17 +237,19 @@ impl<K: RecordKey, V: ChargedRecord> Table<K, V> {
 
     /// Returns copies of some keys, so that the caller can change the table while it visits them.
     pub(in crate::core) fn keys_where(&self, is_wanted: impl Fn(&V) -> bool) -> Vec<K> {
+        self.count_visits(self.entries.len());
         self.entries.iter().filter(|(_, record)| is_wanted(record)).map(|(key, _)| key.clone()).collect()
     }
 
     pub(in crate::core) fn insert(&mut self, key: K, value: V) {
         self.changed.insert(key.clone());
-        self.entries.insert(key.clone(), value);
-        self.charge(&key);
+        self.insert_in_memory(key, value);
     }
 
     pub(in crate::core) fn remove(&mut self, key: &K) -> Option<V> {
+        self.update_index();
         let value = self.entries.remove(key)?;
+        self.index.get_mut().remove(key, I::facts(&value));
         self.changed.insert(key.clone());
         self.charge(key);
         Some(value)
@@ -203,12 +276,16 @@ impl<K: RecordKey, V: ChargedRecord> Table<K, V> {
     /// Returns an existing record for a change that need not survive a failover.
     pub(in crate::core) fn edit_in_memory(&mut self, key: &K) -> &mut V {
         self.edits += 1;
-        self.entries.get_mut(key).expect("an edited record must exist")
+        self.update_index();
+        let record = self.entries.get_mut(key).expect("an edited record must exist");
+        *self.unindexed.get_mut() = Some(Unindexed::One { key: key.clone(), old_facts: I::facts(record) });
+        record
     }
 
     /// Returns all records for changes that need not survive a failover.
     pub(in crate::core) fn edit_all_in_memory(&mut self) -> btree_map::ValuesMut<'_, K, V> {
         self.edits += 1;
+        *self.unindexed.get_mut() = Some(Unindexed::All);
         self.entries.values_mut()
     }
 
@@ -217,12 +294,18 @@ impl<K: RecordKey, V: ChargedRecord> Table<K, V> {
         let Some(key) = K::parse(key) else { return false };
         self.replace_size(&key, Some(stored_bytes(&key, json_bytes) + value.memory_charge()));
         self.entries.insert(key, value);
+        *self.unindexed.get_mut() = Some(Unindexed::All);
         true
     }
 
     /// Adds a record without writing it.
     pub(in crate::core) fn insert_in_memory(&mut self, key: K, value: V) {
-        self.entries.insert(key.clone(), value);
+        self.update_index();
+        let facts = I::facts(&value);
+        if let Some(old) = self.entries.insert(key.clone(), value) {
+            self.index.get_mut().remove(&key, I::facts(&old));
+        }
+        self.index.get_mut().add(&key, facts);
         self.charge(&key);
     }
 

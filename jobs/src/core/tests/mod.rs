@@ -9,6 +9,7 @@ mod backoff;
 mod batch;
 mod clocks;
 mod configuration;
+mod costs;
 mod credentials;
 mod digests;
 mod disks;

@@ -1,0 +1,209 @@
+//! A summary of each job's active tasks, so that a review visits only the tasks that need attention.
+//!
+//! A task is *ordinary* unless it is being stopped or is unreachable. The index counts the ordinary tasks, and lists the others.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use api::job_file::JobId;
+use protocol::{AgentId, Ranges};
+
+use super::attempt::Attempt;
+use super::indexes::{RecordIndex, count_down};
+use super::keys::{JobKey, TaskKey, VersionKey};
+use super::positions::{elements_at, positions_of_tasks};
+use super::records::Tables;
+
+/// Positions, each of which may occur several times.
+#[derive(Debug, Default, PartialEq)]
+struct PositionSet {
+    /// The last position of each range, by its first one. No two ranges touch.
+    ranges: BTreeMap<u64, u64>,
+    /// Number of occurrences beyond the first.
+    duplicates: BTreeMap<u64, usize>,
+}
+
+impl PositionSet {
+    fn add(&mut self, position: u64) {
+        let first = match self.ranges.range(..=position).next_back() {
+            Some((_, last)) if *last >= position => {
+                *self.duplicates.entry(position).or_default() += 1;
+                return;
+            }
+            Some((first, last)) if last + 1 == position => *first,
+            Some(_) | None => position,
+        };
+        let last = self.ranges.remove(&(position + 1)).unwrap_or(position);
+        self.ranges.insert(first, last);
+    }
+
+    fn remove(&mut self, position: u64) {
+        if count_down(&mut self.duplicates, &position) {
+            return;
+        }
+        let Some((&first, &last)) = self.ranges.range(..=position).next_back() else { return };
+        self.ranges.remove(&first);
+        if first < position {
+            self.ranges.insert(first, position - 1);
+        }
+        if position < last {
+            self.ranges.insert(position + 1, last);
+        }
+    }
+}
+
+/// The ordinary tasks of one template of a job.
+#[derive(Debug, Default, PartialEq)]
+struct Cohort {
+    tasks: usize,
+    serving: usize,
+    positions: PositionSet,
+    by_agent: BTreeMap<AgentId, usize>,
+}
+
+/// The index of the table of active tasks.
+#[derive(Debug, Default, PartialEq)]
+pub struct TaskIndex {
+    /// The number in a key is that of the template.
+    cohorts: BTreeMap<VersionKey, Cohort>,
+    exceptional: BTreeSet<TaskKey>,
+}
+
+/// The indexed properties of an ordinary task.
+#[derive(Debug, PartialEq)]
+pub struct OrdinaryTask {
+    template: u64,
+    position: u32,
+    agent_id: AgentId,
+    is_serving: bool,
+}
+
+impl RecordIndex<TaskKey, Attempt> for TaskIndex {
+    type Facts = Option<OrdinaryTask>;
+
+    fn facts(task: &Attempt) -> Self::Facts {
+        (!task.is_stopping() && task.unreachable_since.is_none()).then(|| OrdinaryTask {
+            template: task.template,
+            position: task.position,
+            agent_id: task.agent_id.clone(),
+            is_serving: task.is_serving(),
+        })
+    }
+
+    fn add(&mut self, key: &TaskKey, facts: Self::Facts) {
+        let Some(task) = facts else {
+            self.exceptional.insert(key.clone());
+            return;
+        };
+        let cohort = self.cohorts.entry(VersionKey::new(&key.job, task.template)).or_default();
+        cohort.tasks += 1;
+        cohort.serving += usize::from(task.is_serving);
+        cohort.positions.add(task.position.into());
+        *cohort.by_agent.entry(task.agent_id).or_default() += 1;
+    }
+
+    fn remove(&mut self, key: &TaskKey, facts: Self::Facts) {
+        let Some(task) = facts else {
+            self.exceptional.remove(key);
+            return;
+        };
+        let template = VersionKey::new(&key.job, task.template);
+        let Some(cohort) = self.cohorts.get_mut(&template) else { return };
+        cohort.tasks -= 1;
+        cohort.serving -= usize::from(task.is_serving);
+        cohort.positions.remove(task.position.into());
+        count_down(&mut cohort.by_agent, &task.agent_id);
+        if cohort.tasks == 0 {
+            self.cohorts.remove(&template);
+        }
+    }
+}
+
+/// Returns the keys for one template of a job, or for all of them.
+fn cohort_keys(name: &JobId, template: Option<u64>) -> RangeInclusive<VersionKey> {
+    VersionKey::new(name, template.unwrap_or(0))..=VersionKey::new(name, template.unwrap_or(u64::MAX))
+}
+
+impl Tables {
+    /// Returns the tasks of a job that are being stopped or are unreachable, the oldest first.
+    pub(in crate::core) fn exceptional_tasks(
+        &self,
+        name: &JobId,
+    ) -> impl Iterator<Item = &Attempt> + use<'_> {
+        self.exceptional_keys(name, |_| true).into_iter().map(|key| &self.tasks[&key])
+    }
+
+    /// Returns the keys of some of those tasks.
+    pub(in crate::core) fn exceptional_keys(
+        &self,
+        name: &JobId,
+        is_wanted: impl Fn(&Attempt) -> bool,
+    ) -> Vec<TaskKey> {
+        let index = self.tasks.summary();
+        let keys = index.exceptional.range(TaskKey::all_of(name));
+        keys.filter(|key| is_wanted(self.tasks.visit(key))).cloned().collect()
+    }
+
+    /// Returns the number of a job's ordinary tasks, of one template or of all.
+    pub(in crate::core) fn count_ordinary(&self, name: &JobId, template: Option<u64>) -> usize {
+        self.tasks.summary().cohorts.range(cohort_keys(name, template)).map(|(_, cohort)| cohort.tasks).sum()
+    }
+
+    /// Returns the number of the ordinary tasks of a template on one agent.
+    pub(in crate::core) fn count_ordinary_on(
+        &self,
+        name: &JobId,
+        template: u64,
+        agent_id: &AgentId,
+    ) -> usize {
+        let index = self.tasks.summary();
+        let cohort = index.cohorts.get(&VersionKey::new(name, template));
+        cohort.and_then(|cohort| cohort.by_agent.get(agent_id)).copied().unwrap_or(0)
+    }
+
+    /// Returns the number of a job's tasks that should get traffic.
+    pub(in crate::core) fn count_serving(&self, name: &JobId) -> usize {
+        let index = self.tasks.summary();
+        let ordinary: usize =
+            index.cohorts.range(cohort_keys(name, None)).map(|(_, cohort)| cohort.serving).sum();
+        ordinary + self.exceptional_keys(name, Attempt::is_serving).len()
+    }
+
+    /// Returns the positions of all ordinary tasks, and of the exceptional ones that count.
+    pub(in crate::core) fn held_positions(
+        &self,
+        name: &JobId,
+        template: Option<u64>,
+        counts: impl Fn(&Attempt) -> bool,
+    ) -> Ranges {
+        let own = self.exceptional_tasks(name).filter(|task| template.is_none_or(|own| own == task.template));
+        let mut positions = positions_of_tasks(own.filter(|task| counts(task)));
+        for (_, cohort) in self.tasks.summary().cohorts.range(cohort_keys(name, template)) {
+            positions.add(&cohort.positions.ranges.iter().map(|(first, last)| (*first, *last)).collect());
+        }
+        positions
+    }
+
+    /// Returns the elements of an existing batch job that have an active task.
+    pub(in crate::core) fn active_elements(&self, name: &JobId) -> Ranges {
+        elements_at(&self.current(name).spec, &self.held_positions(name, None, |_| true))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn position_stays_until_its_last_occurrence_is_removed() {
+        let mut set = PositionSet::default();
+        for position in [0, 2, 1, 1, 5] {
+            set.add(position);
+        }
+        set.remove(1);
+        assert_eq!(set.ranges, [(0, 2), (5, 5)].into());
+        set.remove(1);
+        set.remove(5);
+        assert_eq!(set.ranges, [(0, 0), (2, 2)].into());
+    }
+}

@@ -1,0 +1,83 @@
+//! The work for one change, at a small and at a much larger size.
+
+use std::time::Duration;
+
+use protocol::TaskState;
+
+use super::{ModelCluster, id};
+use crate::limits::{MAX_REVIEW_PAUSE, RETURN_PATIENCE};
+
+const TINY: &str = "resources.cpus=0.01;resources.mem=32";
+
+impl ModelCluster {
+    /// Returns the number of visits that an action causes, including the ticks after it.
+    fn cost_of(&mut self, action: impl FnOnce(&mut Self)) -> u64 {
+        let before = self.visits;
+        action(self);
+        self.settle();
+        self.visits - before
+    }
+
+    fn with_service(instances: usize) -> Self {
+        let mut cluster = Self::new(8);
+        cluster.submit("web", "service", &format!("command='x';instances={instances};{TINY}"), 2);
+        cluster.advance(Duration::from_secs(20));
+        assert!(cluster.jobs.tables.jobs["web"].rollout.is_none());
+        cluster
+    }
+}
+
+#[track_caller]
+fn assert_flat(cost_at: impl Fn(usize) -> u64) {
+    let small = cost_at(8);
+    let large = cost_at(400);
+    assert!(large <= small + 50, "the cost has grown from {small} to {large}");
+}
+
+#[test]
+fn end_of_an_array_task_visits_no_other_task() {
+    assert_flat(|size| {
+        let mut cluster = ModelCluster::new(8);
+        cluster.submit("sim", "batch", &format!("command='x';array='0-9999%{size}';{TINY}"), 3);
+        let cost =
+            cluster.cost_of(|cluster| cluster.report(&cluster.first_task(), TaskState::Finished, |_| {}));
+        assert_eq!(cluster.launched.len(), size + 1);
+        cost
+    });
+}
+
+#[test]
+fn replacement_of_an_instance_visits_no_other_instance() {
+    for state in [TaskState::Failed, TaskState::Unreachable] {
+        assert_flat(|size| {
+            let mut cluster = ModelCluster::with_service(size);
+            let cost = cluster.cost_of(|cluster| {
+                cluster.report(&cluster.first_task(), state, |_| {});
+                cluster.settle();
+                cluster.advance(RETURN_PATIENCE);
+            });
+            assert_eq!(cluster.launched.len(), size + 1);
+            cost
+        });
+    }
+}
+
+#[test]
+fn events_of_a_large_update_share_a_review_and_do_not_starve_the_queue() {
+    let mut cluster = ModelCluster::with_service(900);
+    cluster.pulls_hang = true;
+    cluster.submit("web", "service", &format!("command='y';instances=900;update.max_surge=1;{TINY}"), 2);
+    let repeat_state = |cluster: &mut ModelCluster| cluster.report_running([cluster.first_task()]);
+    cluster.cost_of(repeat_state);
+    let further: u64 = (0..10).map(|_| cluster.cost_of(repeat_state)).sum();
+    assert!(further < 900, "{further}");
+    assert!(cluster.jobs.pacing.is_postponed(&id("web")));
+    cluster.submit("other", "batch", &format!("command='x';{TINY}"), 0);
+    for _ in 0..10 {
+        repeat_state(&mut cluster);
+        cluster.advance(Duration::from_millis(2));
+    }
+    assert_eq!(cluster.jobs.tasks(&id("other")).count(), 1);
+    cluster.advance(MAX_REVIEW_PAUSE);
+    assert!(!cluster.jobs.pacing.is_postponed(&id("web")));
+}
