@@ -179,6 +179,8 @@ pub(crate) const KILL_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of the reconciliation of all tasks, and of the removal of old history.
 pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// Number of waiting and ended jobs that a new leader reviews in one turn. They delay requests by some milliseconds.
+pub(crate) const FIRST_REVIEWS_PER_TURN: usize = 500;
 /// Number of visits of records and agents up to which a job is reviewed after every change.
 pub(crate) const FREE_REVIEW_VISITS: u64 = 2000;
 /// Pause after a more expensive review, for each of its visits. It is several times as long as a lookup in a large map.

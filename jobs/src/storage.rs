@@ -20,6 +20,10 @@ fn encode(record: &impl serde::Serialize) -> Bytes {
     serde_json::to_vec(record).expect("records must have only textual and numeric keys").into()
 }
 
+fn hash_of(key: &str) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(key)
+}
+
 /// Converts between records and transactions.
 #[derive(Debug, Default)]
 pub struct RecordStorage {
@@ -37,6 +41,7 @@ impl RecordStorage {
     pub fn load(entries: Vec<StoreEntry>) -> (Self, Tables) {
         let mut storage = Self::default();
         let mut loader = TableLoader::default();
+        let mut sizes = Vec::with_capacity(entries.len());
         for StoreEntry { key, value, version } in entries {
             let Some(own_key) = key.strip_prefix(PREFIX) else { continue };
             if key == FENCE {
@@ -44,13 +49,15 @@ impl RecordStorage {
                 continue;
             }
             loader.add(own_key, &value);
-            storage.count(&key, Some(&value));
+            sizes.push((hash_of(&key), entry_bytes(&key, &value)));
         }
+        storage.sizes = sizes.into_iter().collect();
+        storage.bytes = storage.sizes.values().sum();
         (storage, loader.finish())
     }
 
     fn count(&mut self, key: &str, value: Option<&Bytes>) {
-        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(key);
+        let hash = hash_of(key);
         self.bytes -= self.sizes.remove(&hash).unwrap_or(0);
         if let Some(size) = value.map(|value| entry_bytes(key, value)) {
             self.bytes += size;

@@ -67,7 +67,7 @@ use std::time::Duration;
 
 use access::{AccessPolicy, Acls};
 use api::cluster::ClusterUpdate;
-use api::job_file::JobId;
+use api::job_file::{JobId, JobKind};
 use libactor::{Machine, Random, RequestId, Time, Timers};
 use protocol::messages::Call;
 use protocol::rate_budget::RateBudgets;
@@ -292,7 +292,7 @@ impl Jobs {
             recovery: RecoveryMemory::default(),
             inputs: InputMemory::default(),
             indexes: JobIndexes::default(),
-            stale: tables.jobs.keys().cloned().collect(),
+            stale: BTreeSet::new(),
             is_due: true,
             serves_admin: false,
             deployment_ids: BTreeMap::new(),
@@ -309,31 +309,46 @@ impl Jobs {
 
     /// Builds the indexes, the queue and the alarms.
     fn derive_from_records(&mut self) {
-        for name in self.tables.jobs.keys_where(|job| job.ended_at.is_none()) {
-            self.work_on(&name, |jobs| jobs.indexes.claims.update_claims(&jobs.tables, &name));
-        }
         self.tables.finish_disk_releases();
         self.event_writer().index_events();
         self.routing.network.index_network(&self.tables);
         self.index_deployments();
-        for name in self.tables.jobs.keys_where(|_| true) {
-            self.work_on(&name, |jobs| jobs.indexes.history.index_job(&jobs.tables, &name));
-        }
         self.check_stored_times(MAX_CLOCK_SKEW);
         self.rebuild_queue();
         self.extend_deadlines();
-        for name in self.tables.jobs.keys_where(JobRecord::is_active) {
-            self.work_on(&name, |jobs| jobs.grant_lease(&name));
-            self.work_on(&name, |jobs| jobs.start_autoscaler(&name));
-        }
-        for name in self.stale.clone() {
-            self.work_on(&name, |jobs| jobs.panic_if_planted(&name, PanicSite::Load));
-            self.work_on(&name, |jobs| jobs.update_catalog(&name));
+        for name in self.tables.jobs.keys_where(|_| true) {
+            self.load_job(&name);
         }
         for id in self.tables.quarantines.keys_where(|_| true) {
             self.apply_quarantine(&id);
         }
         self.schedule_sweep();
+    }
+
+    /// Adds a stored job to the indexes, and plans its first review.
+    fn load_job(&mut self, name: &JobId) {
+        let job = &self.tables.jobs[name];
+        let version = self.tables.version(name, job.version).clone();
+        let is_active = job.is_active();
+        let is_scaled = job.scaled_to.is_some();
+        if job.ended_at.is_none() {
+            self.work_on(name, |jobs| jobs.indexes.claims.update_claims(&jobs.tables, &version));
+        }
+        self.work_on(name, |jobs| jobs.indexes.history.index_job(&jobs.tables, name));
+        if is_active && version.lease.is_some() {
+            self.work_on(name, |jobs| jobs.grant_lease(name));
+        }
+        if is_scaled {
+            self.work_on(name, |jobs| jobs.start_autoscaler(name));
+        }
+        self.work_on(name, |jobs| jobs.panic_if_planted(name, PanicSite::Load));
+        self.work_on(name, |jobs| jobs.update_catalog(name));
+        // The first directory of the network must have all services.
+        if version.spec.kind() == JobKind::Batch && !self.tables.tasks.has_any(name) {
+            self.pacing.defer_first_review(name);
+        } else {
+            self.stale.insert(name.clone());
+        }
     }
 
     /// Sets the time for the following changes and questions.
@@ -395,7 +410,7 @@ impl Machine for Jobs {
     }
 
     fn deadline(&self) -> Option<Time> {
-        if self.is_due {
+        if self.is_due || self.pacing.has_unreviewed() {
             Some(Time::default())
         } else {
             self.timers.next().map(|alarm| self.wake_time(alarm))
@@ -436,6 +451,7 @@ impl Machine for Jobs {
                 Alarm::Sweep => self.sweep(),
             }
         }
+        self.stale.extend(self.pacing.take_first_reviews());
         self.review_stale();
         self.ensure_framework();
         self.advance_network();

@@ -211,6 +211,7 @@ async fn panic_during_loading_marks_its_job_without_resetting_the_delay() {
     let delay = supervisor.record(panic.clone());
     let mut tables = Tables::default();
     assert!(tables.restore("jobs/sim", crate::core::StoredRecord::Job(Default::default()), 0));
+    tables.finish_restore();
     assert_eq!(supervisor.mark_job(&mut tables).len(), 1);
     assert_eq!(supervisor.record(panic), 2 * delay);
 }

@@ -58,7 +58,7 @@ pub(crate) struct ShelfKey {
 pub(crate) type Shelf = BTreeMap<ListCursor, JobId>;
 
 /// The facts under which a job is indexed at present.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(in crate::core) struct CatalogEntry {
     cursor: ListCursor,
     state: JobState,
@@ -248,11 +248,12 @@ impl JobCatalog {
     }
 
     pub(in crate::core) fn replace_entry(&mut self, name: &JobId, entry: CatalogEntry) {
-        if self.entries.get(name) != Some(&entry) {
-            self.remove(name);
-            self.apply(name, &entry, true);
-            self.entries.insert(name.clone(), entry);
+        match self.entries.insert(name.clone(), entry.clone()) {
+            Some(old) if old == entry => return,
+            Some(old) => self.apply(name, &old, false),
+            None => {}
         }
+        self.apply(name, &entry, true);
     }
 }
 

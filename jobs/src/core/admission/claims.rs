@@ -100,8 +100,8 @@ impl ClaimIndex {
     }
 
     /// Replaces the claims of a job by those of its current version.
-    pub(crate) fn update_claims(&mut self, tables: &Tables, name: &JobId) {
-        let version = tables.current(name);
+    pub(crate) fn update_claims(&mut self, tables: &Tables, version: &JobVersion) {
+        let name = &version.spec.name;
         let mut claims = requested_claims(version);
         claims.extend(version.service_ports.iter().copied().map(TrafficClaim::Port));
         let holding = Holding { claimant: tables.claimant(version), claims: claims.into_iter().collect() };

@@ -79,8 +79,9 @@ impl HistoryIndex {
 
     /// Adds a job to the index, after it has got a version or has ended.
     pub(crate) fn index_job(&mut self, tables: &Tables, name: &JobId) {
-        let version = tables.current(name);
-        if tables.jobs[name].ended_at.is_some() {
+        let job = &tables.jobs[name];
+        let version = tables.version(name, job.version);
+        if job.ended_at.is_some() {
             self.ended.insert(name);
         }
         if version.number > 1 {

@@ -119,6 +119,10 @@ impl Jobs {
 
     /// Stops the running and the waiting jobs after an administrator has removed their framework.
     fn handle_teardown(&mut self) {
+        while self.pacing.has_unreviewed() {
+            self.stale.extend(self.pacing.take_first_reviews());
+            self.review_stale();
+        }
         for name in self.queue.waiting_jobs() {
             self.decide(&name, JobResult::Stopped, REMOVED.to_owned());
         }

@@ -12,6 +12,10 @@ use crate::core::store::{Attempt, ElementResult, RecordKey, StopCause, TaskKey};
 impl Jobs {
     /// Gives up the lost tasks that have replacements, or need none.
     pub(super) fn abandon_lost(&mut self, name: &JobId) {
+        if !self.tables.tasks.has_any(name) {
+            self.reviews.replace_lost(name, Default::default());
+            return;
+        }
         for key in self.tables.exceptional_keys(name, |task| task.unreachable_since.is_some()) {
             let is_back = self.fleet.is_connected(&self.tables.tasks[&key].agent_id);
             let task = self.tables.tasks.edit_in_memory(&key);

@@ -51,7 +51,7 @@ impl Jobs {
     /// Completes the size of a batch job that was submitted before its first suitable agent.
     pub(super) fn settle_size(&mut self, name: &JobId) {
         let current = self.current(name);
-        if !current.is_size_open || !self.tables.jobs[name].released || self.tables.tasks.has_any(name) {
+        if !self.tables.jobs[name].released || self.tables.tasks.has_any(name) {
             return;
         }
         // A new leader reviews all jobs before it has any agent.
@@ -222,7 +222,10 @@ impl Jobs {
 
     /// Returns the needs of the queue, and the idle agents. Jobs that are held or wait for other jobs have no demand.
     pub(crate) fn agent_demand(&self) -> AgentDemand {
-        if self.queue.awaits_agents(self.clock.now()) || self.recovery().hold().is_some() {
+        if self.queue.awaits_agents(self.clock.now())
+            || self.pacing.has_unreviewed()
+            || self.recovery().hold().is_some()
+        {
             return AgentDemand { settling: true, ..AgentDemand::default() };
         }
         self.queue_view().demand_for_agents()

@@ -64,9 +64,11 @@ impl Jobs {
             self.touch_job(name);
             return;
         }
-        let wanted = self.review(name).map(|wanted| self.job(name).limit_until_resolved(wanted));
+        let wanted = self.review(name);
+        let job = self.job(name);
+        let wanted = wanted.map(|wanted| job.limit_until_resolved(wanted));
+        let places = job.kept_places();
         self.set_demand(name, wanted.filter(|wanted| wanted.count > 0));
-        let places = self.job(name).kept_places();
         self.queue_editor().keep_places(name, places);
         self.send_kills(name);
         self.deliver_limit(name);
@@ -88,16 +90,20 @@ impl Jobs {
 
     fn review(&mut self, name: &JobId) -> Option<Wanted> {
         self.panic_if_planted(name, PanicSite::Review);
-        self.apply(name, self.job(name).plan_lease());
+        let job = self.job(name);
+        let is_service = job.spec.kind() == JobKind::Service;
+        self.apply(name, job.plan_lease());
         self.abandon_lost(name);
         self.bar_agents(name);
         self.reviews.end_move(name);
-        self.apply(name, self.job(name).plan_roster());
+        if is_service || self.rosters.contains_key(name) {
+            self.apply(name, self.job(name).plan_roster());
+        }
         if !self.is_active(name) {
             self.wind_down(name);
             return None;
         }
-        if self.current(name).spec.kind() == JobKind::Service {
+        if is_service {
             self.review_inputs(name);
         }
         if !self.tables.jobs[name].released {
@@ -116,7 +122,9 @@ impl Jobs {
                 self.apply(name, job.plan_service(job.spec.service()?))
             }
             Workload::Batch(batch) => {
-                self.settle_size(name);
+                if version.is_size_open {
+                    self.settle_size(name);
+                }
                 self.apply(name, self.job(name).plan_batch(batch))
             }
             Workload::Scheduled { schedule, .. } => {

@@ -102,7 +102,7 @@ impl Jobs {
         self.tables.jobs.edit(name).switch_to(&version, running.as_deref(), self.clock.now());
         self.tables.jobs.edit(name).scaled_to = scaled_to;
         self.start_autoscaler(name);
-        self.indexes.claims.update_claims(&self.tables, name);
+        self.indexes.claims.update_claims(&self.tables, &version);
         self.update_listing(name);
         self.release_equal_versions(&version);
         self.rebook_job(name);

@@ -81,7 +81,7 @@ impl<'v> StateSnapshot<'v> {
             roster: self.sites.rosters.get(name),
             reviews: self.reviews,
             waiting_since: self.queue.waiting_since(name),
-            shuns_agents: self.queue.shuns_agents(name),
+            shuns_agents: !record.retries.is_empty() && self.queue.shuns_agents(name),
             awaits_agents: self.queue.awaits_agents(self.now),
             now: self.now,
         }
@@ -133,7 +133,7 @@ impl<'v> JobView<'v> {
 
     /// Returns the last working version, if its tasks differ from those of the current one.
     pub(super) fn fallback(&self) -> Option<&'v Arc<JobVersion>> {
-        self.tables.fallback(self.name)
+        self.record.stable.and_then(|_| self.tables.fallback(self.name))
     }
 
     /// Reports whether tasks have waited for resources for so long that the cluster probably has no room for them.

@@ -160,6 +160,7 @@ impl TableLoader {
 
     /// Returns tables in which no record refers to a missing one.
     pub(crate) fn finish(mut self) -> Tables {
+        self.tables.finish_restore();
         self.substitute_tasks_and_volumes();
         self.substitute_jobs();
         self.substitute_versions();

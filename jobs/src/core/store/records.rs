@@ -82,7 +82,7 @@ macro_rules! tables {
             /// The names of all tables.
             pub(crate) const NAMES: &[&str] = &[$(stringify!($table)),*];
 
-            /// Adds a record under the key with which it was written. Returns whether that key is
+            /// Collects a record under the key with which it was written. Returns whether that key is
             /// well-formed. `json_bytes` is the length of its JSON, including the name of its kind.
             #[must_use]
             pub(crate) fn restore(&mut self, key: &str, record: StoredRecord, json_bytes: usize) -> bool {
@@ -94,6 +94,11 @@ macro_rules! tables {
                     })*
                     StoredRecord::Accounting(_) | StoredRecord::EndedRow(_) => false,
                 }
+            }
+
+            /// Adds the records that [`Self::restore`] has collected.
+            pub(crate) fn finish_restore(&mut self) {
+                $(self.$table.finish_restore();)*
             }
 
             /// Adds a key to the next write, which stores the present record or removes the key.

@@ -18,11 +18,11 @@ const RECORD_OVERHEAD_BYTES: u64 = 64;
 /// Returns the size for which a record is charged, in bytes.
 pub(in crate::core) fn record_bytes(key: &impl RecordKey, record: &impl Serialize) -> u64 {
     let json = serde_json::to_vec(record).expect("records must have only textual and numeric keys");
-    stored_bytes(key, json.len())
+    stored_bytes(&key.to_string(), json.len())
 }
 
-fn stored_bytes(key: &impl RecordKey, json_bytes: usize) -> u64 {
-    (key.to_string().len() + json_bytes) as u64 + RECORD_OVERHEAD_BYTES
+fn stored_bytes(key: &str, json_bytes: usize) -> u64 {
+    (key.len() + json_bytes) as u64 + RECORD_OVERHEAD_BYTES
 }
 
 /// A record whose size counts towards the limit of its team.
@@ -47,6 +47,13 @@ struct TeamRecords<K> {
     bytes: u64,
 }
 
+#[derive(Debug)]
+struct RestoredRecord<K, V> {
+    key: K,
+    value: V,
+    bytes: u64,
+}
+
 /// The records that were lent for an edit, and whose entries in the index may therefore be outdated.
 #[derive(Debug)]
 enum Unindexed<K, F> {
@@ -58,6 +65,8 @@ enum Unindexed<K, F> {
 #[derive(Debug)]
 pub struct Table<K, V, I: RecordIndex<K, V> = NoIndex> {
     entries: BTreeMap<K, V>,
+    /// Empty except while the records are loaded.
+    restored: Vec<RestoredRecord<K, V>>,
     changed: BTreeSet<K>,
     /// Number of changes, including those that are not stored.
     edits: u64,
@@ -75,6 +84,7 @@ impl<K, V, I: RecordIndex<K, V>> Default for Table<K, V, I> {
     fn default() -> Self {
         Self {
             entries: BTreeMap::new(),
+            restored: Vec::new(),
             changed: BTreeSet::new(),
             edits: 0,
             teams: BTreeMap::new(),
@@ -289,13 +299,30 @@ impl<K: RecordKey, V: ChargedRecord, I: RecordIndex<K, V>> Table<K, V, I> {
         self.entries.values_mut()
     }
 
-    /// Adds a stored record, without serializing it again for its size. Returns whether its key is well-formed.
+    /// Collects a stored record for [`Self::finish_restore`], without serializing it again for its size. Returns whether
+    /// its key is well-formed.
     pub(in crate::core) fn restore(&mut self, key: &str, value: V, json_bytes: usize) -> bool {
+        let bytes = stored_bytes(key, json_bytes) + value.memory_charge();
         let Some(key) = K::parse(key) else { return false };
-        self.replace_size(&key, Some(stored_bytes(&key, json_bytes) + value.memory_charge()));
-        self.entries.insert(key, value);
-        *self.unindexed.get_mut() = Some(Unindexed::All);
+        self.restored.push(RestoredRecord { key, value, bytes });
         true
+    }
+
+    /// Adds the collected records. A map that is built at once needs no searches, and has full nodes.
+    pub(super) fn finish_restore(&mut self) {
+        let restored = std::mem::take(&mut self.restored);
+        let mut by_team: BTreeMap<TeamName, Vec<_>> = BTreeMap::new();
+        for record in &restored {
+            by_team.entry(record.key.team()).or_default().push((record.key.clone(), record.bytes));
+        }
+        for (team, sizes) in by_team {
+            let own = self.teams.entry(team).or_insert(TeamRecords { sizes: BTreeMap::new(), bytes: 0 });
+            own.sizes.append(&mut sizes.into_iter().collect());
+            own.bytes = own.sizes.values().sum();
+        }
+        self.total_bytes = self.teams.values().map(|own| own.bytes).sum();
+        self.entries.append(&mut restored.into_iter().map(|record| (record.key, record.value)).collect());
+        *self.unindexed.get_mut() = Some(Unindexed::All);
     }
 
     /// Adds a record without writing it.

@@ -2,10 +2,14 @@
 
 use std::time::Duration;
 
+use libactor::Machine;
 use protocol::TaskState;
 
 use super::{ModelCluster, id};
-use crate::limits::{MAX_REVIEW_PAUSE, RETURN_PATIENCE};
+use crate::core::Jobs;
+use crate::limits::{FIRST_REVIEWS_PER_TURN, MAX_REVIEW_PAUSE, RETURN_PATIENCE};
+use crate::model::HISTORY;
+use crate::storage::RecordStorage;
 
 const TINY: &str = "resources.cpus=0.01;resources.mem=32";
 
@@ -80,4 +84,27 @@ fn events_of_a_large_update_share_a_review_and_do_not_starve_the_queue() {
     assert_eq!(cluster.jobs.tasks(&id("other")).count(), 1);
     cluster.advance(MAX_REVIEW_PAUSE);
     assert!(!cluster.jobs.pacing.is_postponed(&id("web")));
+}
+
+#[test]
+fn new_leader_reviews_waiting_jobs_in_portions_and_starts_them_in_order() {
+    let mut cluster = ModelCluster::new(1);
+    let agents = std::mem::take(&mut cluster.agents);
+    cluster.run(1);
+    // The oldest job has the last name, and is therefore reviewed last.
+    cluster.submit("z", "batch", "command='oldest';resources.cpus=4", 1);
+    for number in 0..5 * FIRST_REVIEWS_PER_TURN {
+        cluster.submit(&format!("j{number}"), "batch", "command='x';resources.cpus=4", 0);
+    }
+    cluster.settle();
+    let (_, tables) = RecordStorage::load(cluster.store.values().cloned().collect());
+    let mut leader = Jobs::recover(tables, HISTORY, 1, cluster.now);
+    leader.tick(cluster.now, &mut Vec::new());
+    assert_eq!(leader.queue.queue_len(), FIRST_REVIEWS_PER_TURN);
+
+    cluster.agents = agents;
+    cluster.list_agents();
+    cluster.fail_over();
+    assert_eq!(cluster.census(super::command), "oldest");
+    assert_eq!(cluster.jobs.queue.queue_len(), 5 * FIRST_REVIEWS_PER_TURN);
 }

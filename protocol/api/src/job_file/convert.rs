@@ -2,6 +2,8 @@
 
 use std::mem::take;
 
+use protocol::version::{BASELINE_PROTOCOL, PROTOCOL};
+
 use super::fields::{FieldGroup, FieldGroups, GangFields, HeaderFields, ScaleFields};
 use super::validate::{self, Validity, require};
 use super::{
@@ -114,6 +116,10 @@ impl JobSpec {
 
     /// Returns the oldest protocol version that knows all fields that the job sets.
     pub fn required_protocol(&self) -> u32 {
+        // The copy and its inspection are a large part of the cost of a waiting job.
+        if PROTOCOL == BASELINE_PROTOCOL {
+            return PROTOCOL;
+        }
         protocol::version::required_protocol(&self.to_file())
     }
 

@@ -3,7 +3,7 @@
 use std::borrow::Borrow;
 use std::fmt;
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use protocol::TeamName;
 use serde::{Deserialize, Serialize};
@@ -30,7 +30,8 @@ impl JobId {
 
     /// Returns the team that owns the job. A name without a valid team is one of the team `default`.
     pub fn team(&self) -> TeamName {
-        self.named_team().and_then(|team| team.parse().ok()).unwrap_or_default()
+        static DEFAULT: LazyLock<TeamName> = LazyLock::new(TeamName::default);
+        self.named_team().and_then(|team| team.parse().ok()).unwrap_or_else(|| DEFAULT.clone())
     }
 
     /// Returns the text that names the team, if there is one.
@@ -102,7 +103,7 @@ impl JobId {
 
     /// Returns the name for places that allow no slash, such as task IDs and DNS: `shop-web` for `shop/web@ml`.
     pub fn without_slashes(&self) -> String {
-        self.in_team(&TeamName::default()).replace(['/', RUN_SEPARATOR], "-")
+        [self.base(), self.run_suffix()].concat().replace(['/', RUN_SEPARATOR], "-")
     }
 
     /// Returns `shop_web`, which starts the IDs of volumes and of Marathon's tasks.
