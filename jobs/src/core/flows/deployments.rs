@@ -85,7 +85,7 @@ impl Jobs {
     /// clients take its absence for success.
     fn has_finished(&self, deployment: &Deployment) -> bool {
         let is_settled = |job: &JobRecord| job.rollout.is_none() && !job.is_stopping();
-        deployment.jobs.keys().filter_map(|name| self.tables.jobs.get(name)).all(is_settled)
+        deployment.jobs.keys().filter_map(|name| self.tables.jobs.get(name)).map(Box::as_ref).all(is_settled)
     }
 
     /// Ends the deployments that have finished.

@@ -7,7 +7,7 @@ use protocol::TeamName;
 use crate::core::Jobs;
 use crate::core::admission::HistoryKey;
 use crate::core::alarms::Alarm;
-use crate::core::store::{Attempt, JobRecord, JobVersion};
+use crate::core::store::{Attempt, JobVersion};
 use crate::limits::{HISTORY_BYTES, RETRY_INTERVAL, SWEEP_INTERVAL};
 
 impl Jobs {
@@ -32,7 +32,7 @@ impl Jobs {
     /// Stores the result of an ended job in the jobs that wait for it, before it is removed or its name is reused. The
     /// members of `application` are started together, so they wait for the next job with that name instead.
     pub(super) fn settle_followers(&mut self, name: &JobId, application: Option<&str>) {
-        if self.tables.jobs.get(name).is_none_or(JobRecord::is_active) {
+        if self.tables.jobs.get(name).is_none_or(|job| job.is_active()) {
             return;
         }
         let followers: Vec<JobId> = self.indexes.history.followers(name).cloned().collect();

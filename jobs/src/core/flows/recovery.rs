@@ -12,7 +12,7 @@ use protocol::{Reason, TaskState, TaskStatus};
 
 use crate::core::answers::Refusal;
 use crate::core::recovery::RecoveryMemory;
-use crate::core::store::{FrameworkRecord, JobRecord, JobRecovery, TaskKey};
+use crate::core::store::{FrameworkRecord, JobRecovery, TaskKey};
 use crate::core::volumes::claim_of;
 use crate::core::{Jobs, Output};
 use crate::launch::stable_hash;
@@ -212,7 +212,7 @@ impl Jobs {
             self.settle(name, Some(choice));
         }
         self.extend_deadlines();
-        for name in self.tables.jobs.keys_where(JobRecord::is_active) {
+        for name in self.tables.jobs.keys_where(|job| job.is_active()) {
             self.grant_lease(&name);
         }
         self.review_stale();

@@ -98,7 +98,7 @@ impl Jobs {
 
     /// Counts the result of a run, and starts the jobs that have waited for it.
     pub fn count_run(&mut self, name: &JobId, succeeded: bool) {
-        let JobRecord { tally, timetable, .. } = self.tables.jobs.edit(name);
+        let JobRecord { tally, timetable, .. } = self.tables.jobs.edit(name).as_mut();
         if succeeded {
             tally.succeeded += 1;
             timetable.last_success = Some(self.clock.now());

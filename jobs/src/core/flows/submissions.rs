@@ -96,7 +96,7 @@ impl Jobs {
             let digits: usize = if team.is_default() { 5 } else { 12 };
             let tag = format!("{:0digits$x}", self.random.below(1 << (4 * digits)));
             let job = JobRecord { tag, owner: version.principal.clone(), ..JobRecord::default() };
-            self.tables.jobs.insert(name.clone(), job);
+            self.tables.jobs.insert(name.clone(), Box::new(job));
         }
         self.tables.versions.insert(VersionKey::new(name, version.number), version.clone());
         self.tables.jobs.edit(name).switch_to(&version, running.as_deref(), self.clock.now());

@@ -8,7 +8,7 @@ use super::PlanStep::{
 };
 use super::plan::AwaitedChange;
 use super::{Plan, RolloutFailure};
-use crate::core::store::{JobRecord, JobResult, JobVersion, Rollout, StopCause, VersionKey, Wanted};
+use crate::core::store::{JobResult, JobVersion, Rollout, StopCause, VersionKey, Wanted};
 use crate::core::tests::sample::SampleState;
 
 impl SampleState {
@@ -119,7 +119,7 @@ fn dependency_fails_delays_or_releases_a_job() {
     let mut state = SampleState::new("type='batch';after=['first']");
     state.record().released = false;
     assert!(matches!(state.job().plan_release(None).steps[..], [PlanStep::Conclude(_)]));
-    state.tables.jobs.insert("first".into(), JobRecord::default());
+    state.tables.jobs.insert("first".into(), Box::default());
     assert_eq!(state.job().plan_release(None).steps, [Await(AwaitedChange::Result("first".into()))]);
     assert!(starts(&state.plan_batch()).is_empty());
     state.tables.jobs.edit(&"first".into()).stable = Some(0);
@@ -138,7 +138,7 @@ fn schedule_follows_its_rule_for_overlapping_runs() {
     ] {
         let mut state =
             SampleState::new(&format!("type='scheduled';schedule={{interval='1m',overlap='{overlap}'}}"));
-        state.tables.jobs.insert("sample:1".into(), JobRecord::default());
+        state.tables.jobs.insert("sample:1".into(), Box::default());
         state.record().timetable.next = Some(now);
         let steps = state.plan_schedule().unwrap().steps;
         assert_eq!(steps[0], SetNextRun(next));

@@ -248,7 +248,7 @@ impl TableLoader {
             if job.ended_at.is_some() {
                 job.outcome.get_or_insert(Outcome { result: JobResult::Stopped, reason: String::new() });
             }
-            self.tables.jobs.insert_in_memory(name.clone(), job);
+            self.tables.jobs.insert_in_memory(name.clone(), Box::new(job));
             self.impair(&name, record, Impairment::Frozen);
         }
     }

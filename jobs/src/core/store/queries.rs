@@ -46,7 +46,7 @@ impl Tables {
 
     /// Reports whether a job exists, and has no result yet.
     pub fn is_active(&self, name: &JobId) -> bool {
-        self.jobs.get(name).is_some_and(JobRecord::is_active)
+        self.jobs.get(name).is_some_and(|job| job.is_active())
     }
 
     /// Returns the active tasks of a job, the oldest first.

@@ -163,8 +163,8 @@ tables! {
     environments: Environment(EnvironmentKey => api::jobs::SubmitterEnvironment),
     /// The retained versions of all jobs.
     versions: Version(VersionKey => Arc<JobVersion>),
-    /// The jobs, including the runs of scheduled jobs.
-    jobs: Job(JobId => JobRecord),
+    /// The jobs, including the runs of scheduled jobs. They are boxed, because about half of the slots in a map are empty.
+    jobs: Job(JobId => Box<JobRecord>),
     /// The persistent volumes of instances, and those that wait for their destruction.
     volumes: Volume(VolumeKey => VolumeClaim),
     /// Unreachable tasks that were replaced. They are killed if they return.
@@ -206,7 +206,7 @@ impl ChargedRecord for libactor::Time {}
 impl ChargedRecord for ReceiverRecord {}
 impl ChargedRecord for FrameworkRecord {}
 impl ChargedRecord for api::jobs::SubmitterEnvironment {}
-impl ChargedRecord for JobRecord {}
+impl ChargedRecord for Box<JobRecord> {}
 impl ChargedRecord for VolumeClaim {}
 impl ChargedRecord for UnownedVolume {}
 impl ChargedRecord for Attempt {}

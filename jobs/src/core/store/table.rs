@@ -68,6 +68,8 @@ pub struct Table<K, V, I: RecordIndex<K, V> = NoIndex> {
     /// Empty except while the records are loaded.
     restored: Vec<RestoredRecord<K, V>>,
     changed: BTreeSet<K>,
+    /// The changed records that were not edited since their insertion, so that their sizes are known.
+    measured: BTreeSet<K>,
     /// Number of changes, including those that are not stored.
     edits: u64,
     teams: BTreeMap<TeamName, TeamRecords<K>>,
@@ -86,6 +88,7 @@ impl<K, V, I: RecordIndex<K, V>> Default for Table<K, V, I> {
             entries: BTreeMap::new(),
             restored: Vec::new(),
             changed: BTreeSet::new(),
+            measured: BTreeSet::new(),
             edits: 0,
             teams: BTreeMap::new(),
             total_bytes: 0,
@@ -253,6 +256,7 @@ impl<K: RecordKey, V: ChargedRecord, I: RecordIndex<K, V>> Table<K, V, I> {
 
     pub(in crate::core) fn insert(&mut self, key: K, value: V) {
         self.changed.insert(key.clone());
+        self.measured.insert(key.clone());
         self.insert_in_memory(key, value);
     }
 
@@ -287,6 +291,7 @@ impl<K: RecordKey, V: ChargedRecord, I: RecordIndex<K, V>> Table<K, V, I> {
     pub(in crate::core) fn edit_in_memory(&mut self, key: &K) -> &mut V {
         self.edits += 1;
         self.update_index();
+        self.measured.remove(key);
         let record = self.entries.get_mut(key).expect("an edited record must exist");
         *self.unindexed.get_mut() = Some(Unindexed::One { key: key.clone(), old_facts: I::facts(record) });
         record
@@ -296,6 +301,7 @@ impl<K: RecordKey, V: ChargedRecord, I: RecordIndex<K, V>> Table<K, V, I> {
     pub(in crate::core) fn edit_all_in_memory(&mut self) -> btree_map::ValuesMut<'_, K, V> {
         self.edits += 1;
         *self.unindexed.get_mut() = Some(Unindexed::All);
+        self.measured.clear();
         self.entries.values_mut()
     }
 
@@ -347,7 +353,8 @@ impl<K: RecordKey, V: ChargedRecord, I: RecordIndex<K, V>> Table<K, V, I> {
     /// Returns the changed keys in descending order, so that a run precedes its scheduled job.
     pub(super) fn take_changed_keys(&mut self) -> Vec<K> {
         let keys = std::mem::take(&mut self.changed);
-        for key in &keys {
+        let measured = std::mem::take(&mut self.measured);
+        for key in keys.difference(&measured) {
             self.charge(key);
         }
         keys.into_iter().rev().collect()

@@ -29,7 +29,8 @@ impl Tables {
 
     pub(in crate::core) fn add_sample_job(&mut self, version: &Arc<JobVersion>) {
         self.versions.insert(VersionKey::new(&version.spec.name, 1), version.clone());
-        self.jobs.insert(version.spec.name.clone(), JobRecord { version: 1, ..JobRecord::default() });
+        self.jobs
+            .insert(version.spec.name.clone(), Box::new(JobRecord { version: 1, ..JobRecord::default() }));
     }
 }
 

@@ -7,6 +7,7 @@ use protocol::time_limit::WarningSignal;
 use protocol::upload::ChunkHash;
 use protocol::{JobClass, TeamName};
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
 use super::{
     Array, AutoscaleSpec, BeforeUpdate, ChangeReaction, CheckSpec, CommandLine, Constraint, Dependency,
@@ -16,6 +17,17 @@ use super::{
     is_default, parse,
 };
 use crate::notifications::NotifyRule;
+
+/// The fields whose defaults contain a [`Written`] value. Such a field can equal its default, and yet have another text.
+const WITH_WRITTEN_DEFAULTS: [&str; 3] = ["resources", "restart", "update"];
+
+fn add_written<T: Default + PartialEq + Serialize>(fields: &mut Map<String, Value>, field: &str, value: &T) {
+    if WITH_WRITTEN_DEFAULTS.contains(&field) || !is_default(value) {
+        let name = if field == "kind" { "type" } else { field };
+        let json = serde_json::to_value(value).expect("all maps of a job must have textual keys");
+        fields.insert(name.to_owned(), json);
+    }
+}
 
 /// Some fields of a job file.
 pub(super) trait FieldGroup {
@@ -61,6 +73,15 @@ macro_rules! job_fields {
         /// The fields of a [`JobFile`] in their groups.
         pub(super) struct FieldGroups {
             $(pub(super) $group: $name,)+
+        }
+
+        impl JobFile {
+            /// Returns the JSON of the fields whose JSON may differ from that of their defaults.
+            pub(super) fn written_fields(&self) -> Map<String, Value> {
+                let mut fields = Map::new();
+                $($(add_written(&mut fields, stringify!($field), &self.$field);)+)+
+                fields
+            }
         }
 
         impl From<JobFile> for FieldGroups {

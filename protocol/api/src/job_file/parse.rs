@@ -44,7 +44,7 @@ impl JobFile {
 
     /// Returns the job as JSON, without the fields that have their defaults.
     pub fn to_json(&self) -> Value {
-        let mut own = self.to_complete_json();
+        let mut own = Value::Object(self.written_fields());
         remove_defaults(&mut own, &DEFAULTS);
         self.restore_written_size(&mut own);
         own
@@ -83,8 +83,11 @@ fn json_error(text: &str, error: &serde_json::Error) -> JobFileError {
 fn remove_defaults(value: &mut Value, default: &Value) {
     match value {
         Value::Object(fields) => fields.retain(|name, field| {
-            let differs = *field != default[name];
-            remove_defaults(field, &default[name]);
+            let default = &default[name];
+            let differs = field != default;
+            if differs {
+                remove_defaults(field, default);
+            }
             differs
         }),
         Value::Array(items) => {
@@ -122,4 +125,25 @@ fn show(value: &Value) -> String {
     let mut value = value.clone();
     remove_defaults(&mut value, &Value::Null);
     if value.is_null() { "none".to_owned() } else { value.to_string() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn brief_json_has_each_field_whose_text_differs_from_the_default() {
+        let text = "name='a'\ntype='service'\ncommand='x'\nresources.mem='128MB'\nrestart.delay='1000ms'\n\
+                    update.deadline='600s'\nenv.A=''\ntty=true\nforce_pull=false";
+        let file = JobFile::parse_incomplete(text).unwrap();
+        let mut expected = file.to_complete_json();
+        remove_defaults(&mut expected, &DEFAULTS);
+        assert_eq!(file.to_json(), expected);
+
+        let compared = JobFile::default().written_fields();
+        for (name, default) in DEFAULTS.as_object().unwrap() {
+            let has_values = default.as_object().is_some_and(|fields| !fields.is_empty());
+            assert_eq!(compared.contains_key(name), has_values, "{name}");
+        }
+    }
 }
