@@ -322,6 +322,9 @@ impl Jobs {
         for id in self.tables.quarantines.keys_where(|_| true) {
             self.apply_quarantine(&id);
         }
+        for team in self.tables.environments.teams() {
+            self.indexes.history.note_removal(team.clone());
+        }
         self.schedule_sweep();
     }
 
@@ -331,6 +334,7 @@ impl Jobs {
         let version = self.tables.version(name, job.version).clone();
         let is_active = job.is_active();
         let is_scaled = job.scaled_to.is_some();
+        self.indexes.history.note_history(name.team(), version.lease, self.clock.now());
         if job.ended_at.is_none() {
             self.work_on(name, |jobs| jobs.indexes.claims.update_claims(&jobs.tables, &version));
         }

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use access::AccessPolicy;
 use api::job_file::JobId;
@@ -60,11 +61,38 @@ pub(in crate::core) struct HistoryIndex {
     prerequisites: BTreeSet<Prerequisite>,
     /// Teams that have got further records since the last tick.
     grown: BTreeSet<TeamName>,
+    /// The ended attached jobs by their owners.
+    attached: BTreeMap<Option<String>, BTreeSet<JobId>>,
+    /// The teams whose history a sweep must measure, each with the time at which its newest record becomes removable.
+    recent: BTreeMap<TeamName, Time>,
+    /// Teams that have lost versions since the last sweep, and may therefore have unused environments.
+    shrunk: BTreeSet<TeamName>,
 }
 
 impl HistoryIndex {
     pub(crate) fn note_growth(&mut self, team: TeamName) {
         self.grown.insert(team);
+    }
+
+    /// Notes that a record of a job with this lease has entered the history of a team.
+    pub(crate) fn note_history(&mut self, team: TeamName, lease: Option<Duration>, now: Time) {
+        let until = self.recent.entry(team).or_default();
+        *until = (*until).max(now + lease.unwrap_or_default().max(MIN_HISTORY));
+    }
+
+    /// Returns the teams whose removable history may have grown since the last call.
+    pub(crate) fn take_recent_teams(&mut self, now: Time) -> BTreeSet<TeamName> {
+        let teams = self.recent.keys().cloned().collect();
+        self.recent.retain(|_, until| now < *until);
+        teams
+    }
+
+    pub(crate) fn note_removal(&mut self, team: TeamName) {
+        self.shrunk.insert(team);
+    }
+
+    pub(crate) fn take_shrunk_teams(&mut self) -> BTreeSet<TeamName> {
+        std::mem::take(&mut self.shrunk)
     }
 
     pub(crate) fn take_grown_teams(&mut self) -> BTreeSet<TeamName> {
@@ -83,6 +111,9 @@ impl HistoryIndex {
         let version = tables.version(name, job.version);
         if job.ended_at.is_some() {
             self.ended.insert(name);
+            if version.lease.is_some() {
+                self.attached.entry(job.owner.clone()).or_default().insert(name.clone());
+            }
         }
         if version.number > 1 {
             self.revised.insert(name);
@@ -96,6 +127,10 @@ impl HistoryIndex {
     pub(crate) fn unindex_job(&mut self, tables: &Tables, name: &JobId) {
         let Some(version) = tables.find_current(name) else { return };
         self.ended.remove(name);
+        let owner = &tables.jobs[name].owner;
+        if self.attached.get_mut(owner).is_some_and(|names| names.remove(name) && names.is_empty()) {
+            self.attached.remove(owner);
+        }
         self.revised.remove(name);
         for job in prerequisites(&version.spec) {
             self.prerequisites.remove(&Prerequisite { job: job.clone(), follower: name.clone() });
@@ -109,6 +144,10 @@ impl HistoryIndex {
         let mut ended = tables.jobs.keys_where(|job| job.ended_at.is_some());
         ended.retain(|name| !tables.is_marked(name));
         assert_eq!(indexed, ended, "the index must have the ended jobs");
+        ended.retain(|name| tables.current(name).lease.is_some());
+        let attached: BTreeSet<_> =
+            self.attached.values().flatten().filter(|name| !tables.is_marked(name)).collect();
+        assert!(attached.into_iter().eq(&ended), "the index must have the ended attached jobs");
     }
 }
 
@@ -206,17 +245,15 @@ impl Retention<'_> {
     /// Returns the ended attached jobs beyond the newest ones of each owner. A client that was disconnected
     /// may still ask for the result, so each job stays at least for the length of its lease.
     fn surplus_attached_jobs(&self) -> Vec<JobId> {
-        let mut ended: Vec<_> =
-            self.history_index.ended.all().map(|name| (name, &self.tables.jobs[name])).collect();
-        ended.sort_by_key(|(_, job)| Reverse(job.ended_at));
-        let mut counts: BTreeMap<Option<&str>, usize> = BTreeMap::new();
         let mut surplus = Vec::new();
-        for (name, job) in ended {
-            let Some(lease) = self.tables.current(name).lease else { continue };
-            let count = counts.entry(job.owner.as_deref()).or_default();
-            *count += 1;
-            if *count > MAX_ENDED_ATTACHED && job.ended_at.is_some_and(|end| end + lease <= self.now) {
-                surplus.push(name.clone());
+        for names in self.history_index.attached.values().filter(|names| names.len() > MAX_ENDED_ATTACHED) {
+            let mut ended: Vec<_> = names.iter().map(|name| (name, self.tables.jobs.visit(name))).collect();
+            ended.sort_by_key(|(_, job)| Reverse(job.ended_at));
+            for (name, job) in ended.into_iter().skip(MAX_ENDED_ATTACHED) {
+                let lease = self.tables.current(name).lease.unwrap_or_default();
+                if job.ended_at.is_some_and(|end| end + lease <= self.now) {
+                    surplus.push(name.clone());
+                }
             }
         }
         surplus
@@ -238,6 +275,20 @@ impl Retention<'_> {
 
     /// Returns the records of a team that can be removed. A job follows its tasks and its older versions.
     fn history_of(&self, team: &TeamName) -> Vec<HistoryItem> {
+        let mut items = self.past_work_of(team);
+        for (key, last_use) in self.tables.idle_environments(team) {
+            let bytes = self.tables.environments.bytes_of(&key);
+            items.push(HistoryItem {
+                key: HistoryKey::Environment(key),
+                at: last_use.unwrap_or_default(),
+                bytes,
+            });
+        }
+        items
+    }
+
+    /// Returns those records without the environments, whose search also visits the waiting jobs.
+    fn past_work_of(&self, team: &TeamName) -> Vec<HistoryItem> {
         let tables = self.tables;
         // The client of an attached job has yet to read its results.
         let is_unread = |name: &JobId, end: Time| {
@@ -260,17 +311,13 @@ impl Retention<'_> {
             }
         }
         for name in self.history_index.ended.of(team).filter(|name| !self.is_needed(name)) {
-            if let Some(at) = tables.jobs[name].ended_at.filter(|end| !is_unread(name, *end)) {
+            if let Some(at) = tables.jobs.visit(name).ended_at.filter(|end| !is_unread(name, *end)) {
                 let keys =
                     self.tables.used_versions(name).into_iter().map(|number| VersionKey::new(name, number));
                 let bytes =
                     tables.jobs.bytes_of(name) + keys.map(|key| tables.versions.bytes_of(&key)).sum::<u64>();
                 add(HistoryKey::Job(name.clone()), at, bytes);
             }
-        }
-        for (key, last_use) in self.tables.idle_environments(team) {
-            let bytes = tables.environments.bytes_of(&key);
-            add(HistoryKey::Environment(key), last_use.unwrap_or_default(), bytes);
         }
         items
     }
@@ -289,7 +336,10 @@ impl Retention<'_> {
 
     /// Returns the older part of a team's ended work. Accounting has the records of its tasks.
     pub(crate) fn older_work(&self, team: &TeamName) -> Vec<HistoryKey> {
-        let mut items = self.history_of(team);
+        if self.tables.bytes_in(team) <= RECENT_WORK_BYTES {
+            return Vec::new();
+        }
+        let mut items = self.past_work_of(team);
         items.retain(|item| {
             let is_over = |name: &JobId| {
                 let Some(version) = self.tables.find_current(name) else { return true };
@@ -311,13 +361,18 @@ impl Retention<'_> {
 
     /// Returns the oldest history of a team, without which the rest has at most this size.
     pub(crate) fn beyond_size(&self, team: &TeamName, max_bytes: u64) -> Vec<HistoryKey> {
+        let environments = self.tables.environments.bytes_in(team);
+        if self.tables.bytes_in(team) <= max_bytes
+            || total_bytes(&self.past_work_of(team)) + environments <= max_bytes
+        {
+            return Vec::new();
+        }
         oldest_beyond(self.history_of(team), max_bytes)
     }
 
     /// Returns the jobs that have ended up to a time, and the surplus attached ones.
     pub(crate) fn expired_jobs(&self, horizon: Time) -> Vec<JobId> {
-        let is_old = |name: &&JobId| self.tables.jobs[*name].ended_at.is_some_and(|end| end <= horizon);
-        self.history_index.ended.all().filter(is_old).cloned().chain(self.surplus_attached_jobs()).collect()
+        [self.tables.jobs.ended_until(horizon), self.surplus_attached_jobs()].concat()
     }
 
     pub(super) fn removable_bytes(&self, team: &TeamName) -> u64 {

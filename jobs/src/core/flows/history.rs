@@ -23,6 +23,7 @@ impl Jobs {
         self.tables.ended.remove_all_of(name);
         self.tables.versions.remove_all_of(name);
         self.tables.jobs.remove(name);
+        self.indexes.history.note_removal(name.team());
         self.touch_deployment(name);
         self.indexes.catalog.remove(name);
         self.indexes.claims.release(name);
@@ -53,6 +54,12 @@ impl Jobs {
         }
     }
 
+    /// Lets the next sweeps measure the history of the team of an existing job.
+    pub(in crate::core) fn note_history(&mut self, name: &JobId) {
+        let lease = self.current(name).lease;
+        self.indexes.history.note_history(name.team(), lease, self.clock.now());
+    }
+
     pub(in crate::core) fn schedule_sweep(&mut self) {
         let interval = self.settings.history.clamp(RETRY_INTERVAL, SWEEP_INTERVAL);
         self.timers.set(Alarm::Sweep, self.clock.now() + interval);
@@ -65,11 +72,13 @@ impl Jobs {
         }
         let horizon =
             if self.clock.is_trusted() { self.clock.now() - self.settings.history } else { Time::default() };
-        let is_old = |end: Option<Time>| end.is_some_and(|end| end <= horizon);
         let teams: Vec<TeamName> = self.tables.jobs.teams().cloned().collect();
         for team in &teams {
             self.stop_orphans(team);
             self.remove_history(self.retention().beyond_limit(team));
+        }
+        for team in &self.indexes.history.take_recent_teams(self.clock.now()) {
+            self.indexes.history.note_removal(team.clone());
             if team.is_default() {
                 self.remove_history(self.retention().beyond_size(team, HISTORY_BYTES));
             }
@@ -80,9 +89,13 @@ impl Jobs {
                 self.forget(&name);
             }
         }
-        self.tables.ended.retain(|task| !is_old(task.ended_at()));
+        for key in self.tables.ended.ended_until(horizon) {
+            self.tables.ended.remove(&key);
+        }
         self.tables.abandoned.retain(|task| self.tables.frameworks.contains_key(&task.framework_id));
-        self.tables.sweep_environments();
+        for team in self.indexes.history.take_shrunk_teams() {
+            self.tables.sweep_environments(&team);
+        }
         self.sweep_faults();
         let directory = self.policy.directory.clone();
         self.event_writer().sweep_receivers(|team| directory.is_dissolved(team));
@@ -109,7 +122,10 @@ impl Jobs {
         for key in keys {
             match key {
                 HistoryKey::Task(key) => drop(self.tables.ended.remove(&key)),
-                HistoryKey::Version(key) => drop(self.tables.versions.remove(&key)),
+                HistoryKey::Version(key) => {
+                    self.tables.versions.remove(&key);
+                    self.indexes.history.note_removal(key.job.team());
+                }
                 HistoryKey::Job(name) => self.forget(&name),
                 HistoryKey::Environment(key) => drop(self.tables.environments.remove(&key)),
             }

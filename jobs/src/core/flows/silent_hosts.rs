@@ -99,7 +99,10 @@ impl Jobs {
         for key in &active {
             self.tables.tasks.edit_in_memory(key).confirmed = false;
         }
-        let abandoned = self.tables.abandoned.values().filter(|task| agents.contains(&task.agent_id));
+        let abandoned = agents
+            .iter()
+            .flat_map(|id| self.tables.abandoned.keys_on(id))
+            .map(|id| &self.tables.abandoned[&id]);
         let tasks: Vec<_> = active.iter().map(|key| &self.tables.tasks[key]).chain(abandoned).collect();
         if !tasks.is_empty() {
             self.subscription.add_tasks(tasks);

@@ -107,6 +107,9 @@ impl Jobs {
         self.release_equal_versions(&version);
         self.rebook_job(name);
         self.indexes.history.note_growth(team);
+        if version.number > 1 {
+            self.note_history(name);
+        }
         match &running {
             Some(old) => self.start_limit_delivery(&version, old),
             None => self.grant_lease(name),

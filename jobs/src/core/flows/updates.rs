@@ -171,6 +171,7 @@ impl Jobs {
             let excused = jobs.tables.retry_of(name, task.position).map_or(0, |retry| retry.excused);
             task.judge(EndCircumstances { spec, current, excused, may_launch_again, now })
         });
+        self.note_history(name);
         task.revision = self.revisions.advance();
         // A user must be able to stop a job that was marked because of a panic in that step.
         let cause = EndCause::Stopped(StopCause::JobStopped);

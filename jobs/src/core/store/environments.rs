@@ -1,19 +1,46 @@
 //! The records with the environments of submitters, which versions share.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use api::jobs::SubmitterEnvironment;
 use libactor::Time;
 use protocol::TeamName;
 
 use super::cluster::EnvironmentKey;
+use super::indexes::{RecordIndex, count_down};
 use super::job::JobVersion;
+use super::keys::VersionKey;
 use super::records::Tables;
 
 impl JobVersion {
     pub(in crate::core) fn environment_keys(&self) -> impl Iterator<Item = EnvironmentKey> {
         let digests = self.environment.iter().flat_map(|environment| &environment.digests);
         digests.map(|digest| EnvironmentKey { team: self.spec.name.team(), digest: digest.clone() })
+    }
+}
+
+/// Number of the versions that refer to each part of an environment.
+#[derive(Debug, Default, PartialEq)]
+pub struct EnvironmentUses(BTreeMap<EnvironmentKey, usize>);
+
+impl RecordIndex<VersionKey, Arc<JobVersion>> for EnvironmentUses {
+    type Facts = Vec<EnvironmentKey>;
+
+    fn facts(version: &Arc<JobVersion>) -> Self::Facts {
+        version.environment_keys().collect()
+    }
+
+    fn add(&mut self, _: &VersionKey, parts: Self::Facts) {
+        for part in parts {
+            *self.0.entry(part).or_default() += 1;
+        }
+    }
+
+    fn remove(&mut self, _: &VersionKey, parts: Self::Facts) {
+        for part in parts {
+            count_down(&mut self.0, &part);
+        }
     }
 }
 
@@ -55,15 +82,13 @@ impl Tables {
         idle
     }
 
-    /// Removes the environments of the jobs that have left the history.
-    pub(in crate::core) fn sweep_environments(&mut self) {
-        let teams: Vec<TeamName> = self.environments.teams().cloned().collect();
-        for team in teams {
-            for (key, _) in
-                self.idle_environments(&team).into_iter().filter(|(_, last_use)| last_use.is_none())
-            {
-                self.environments.remove(&key);
-            }
+    /// Removes the environments of a team's jobs that have left the history.
+    pub(in crate::core) fn sweep_environments(&mut self, team: &TeamName) {
+        let is_unused = |key: &&EnvironmentKey| !self.versions.summary().0.contains_key(*key);
+        let unused: Vec<EnvironmentKey> =
+            self.environments.keys_in(team).filter(is_unused).cloned().collect();
+        for key in unused {
+            self.environments.remove(&key);
         }
     }
 

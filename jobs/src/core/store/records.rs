@@ -6,6 +6,7 @@ use std::sync::Arc;
 use api::job_file::JobId;
 use api::jobs::JobRow;
 use api::usage::{EndedTask, JOB_OUTBOX, OUTBOX};
+use libactor::Time;
 use protocol::{AgentId, FrameworkId, TaskId};
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +15,9 @@ use super::cluster::{
     AppGroup, Deployment, EnvironmentKey, FrameworkRecord, NumberCounter, Quarantine, ShareKey, ShareRecord,
     SubnetLease,
 };
+use super::environments::EnvironmentUses;
 use super::events::{EventId, LoggedEvent, NoticeKey, ReceiverKey, ReceiverRecord, Shortage};
+use super::indexes::KeyIndex;
 use super::job::{JobRecord, JobVersion, PanicMark};
 use super::keys::{RecordKey, TaskKey, VersionKey, VolumeKey};
 use super::table::{ChargedRecord, Table};
@@ -162,15 +165,15 @@ tables! {
     /// The parts of the submitters' environments. Only launches may read them.
     environments: Environment(EnvironmentKey => api::jobs::SubmitterEnvironment),
     /// The retained versions of all jobs.
-    versions: Version(VersionKey => Arc<JobVersion>),
+    versions: Version(VersionKey => Arc<JobVersion>, EnvironmentUses),
     /// The jobs, including the runs of scheduled jobs. They are boxed, because about half of the slots in a map are empty.
-    jobs: Job(JobId => Box<JobRecord>),
+    jobs: Job(JobId => Box<JobRecord>, KeyIndex<Time, JobId>),
     /// The persistent volumes of instances, and those that wait for their destruction.
-    volumes: Volume(VolumeKey => VolumeClaim),
+    volumes: Volume(VolumeKey => VolumeClaim, KeyIndex<AgentId, VolumeKey>),
     /// Unreachable tasks that were replaced. They are killed if they return.
-    abandoned: Abandoned(TaskId => Attempt),
+    abandoned: Abandoned(TaskId => Attempt, KeyIndex<AgentId, TaskId>),
     /// Tasks that have recently ended.
-    ended: Ended(TaskKey => Attempt),
+    ended: Ended(TaskKey => Attempt, KeyIndex<Time, TaskKey>),
     /// Tasks that have not ended.
     tasks: Task(TaskKey => Attempt, TaskIndex),
     /// Marathon's unfinished deployments by ID. Their keys name the team as those of jobs do.
@@ -188,7 +191,7 @@ tables! {
     /// The volumes that wait for their jobs, by the hashes of their IDs. Their agents may be away at the submission.
     unowned_volumes: UnownedVolume(u64 => UnownedVolume),
     /// The times at which disks were released, by the hashes of their IDs. The ledgers of agents may still name them.
-    disk_releases: DiskRelease(u64 => libactor::Time),
+    disk_releases: DiskRelease(u64 => Time),
     /// The network disks of instances, and those that wait for their deletion.
     disks: Disk(VolumeKey => DiskClaim),
     /// The counter of job numbers.
@@ -202,7 +205,7 @@ tables! {
 }
 
 impl ChargedRecord for LoggedEvent {}
-impl ChargedRecord for libactor::Time {}
+impl ChargedRecord for Time {}
 impl ChargedRecord for ReceiverRecord {}
 impl ChargedRecord for FrameworkRecord {}
 impl ChargedRecord for api::jobs::SubmitterEnvironment {}

@@ -4,10 +4,14 @@ use std::time::Duration;
 
 use libactor::Machine;
 use protocol::TaskState;
+use scheduler_driver::core::Callback;
 
 use super::{ModelCluster, id};
 use crate::core::Jobs;
-use crate::limits::{FIRST_REVIEWS_PER_TURN, MAX_REVIEW_PAUSE, RETURN_PATIENCE};
+use crate::core::store::VolumeKey;
+use crate::limits::{
+    FIRST_REVIEWS_PER_TURN, MAX_REVIEW_PAUSE, MIN_HISTORY, RECENT_WORK_BYTES, RETURN_PATIENCE, SWEEP_INTERVAL,
+};
 use crate::model::HISTORY;
 use crate::storage::RecordStorage;
 
@@ -107,4 +111,51 @@ fn new_leader_reviews_waiting_jobs_in_portions_and_starts_them_in_order() {
     cluster.fail_over();
     assert_eq!(cluster.census(super::command), "oldest");
     assert_eq!(cluster.jobs.queue.queue_len(), 5 * FIRST_REVIEWS_PER_TURN);
+}
+
+#[test]
+fn sweep_does_not_visit_a_history_that_has_not_changed() {
+    assert_flat(|size| {
+        let mut cluster = ModelCluster::new(8);
+        let padding = "a".repeat(RECENT_WORK_BYTES as usize / 300);
+        cluster.submit(
+            "waiting",
+            "batch",
+            &format!("command='x';resources.cpus=9;env.A='{padding}{padding}'"),
+            0,
+        );
+        for number in 0..size {
+            cluster.submit(
+                &format!("j{number}"),
+                "batch",
+                &format!("command='exit 0';env.A='{padding}';{TINY}"),
+                0,
+            );
+        }
+        cluster.run(4);
+        cluster.advance(MIN_HISTORY);
+        assert!(cluster.jobs.tables.jobs.len() > size / 2);
+        cluster.cost_of(|cluster| cluster.advance(SWEEP_INTERVAL))
+    });
+}
+
+#[test]
+fn loss_and_return_of_an_agent_visit_no_volumes_or_abandoned_tasks_of_others() {
+    assert_flat(|size| {
+        let mut cluster = ModelCluster::new(2);
+        let spare = cluster.agents.pop_last().unwrap();
+        cluster.submit("db", "service", "command='x';volumes=[{path='data',size=10}]", 5);
+        let tables = &mut cluster.jobs.tables;
+        let task = tables.tasks.values().next().unwrap().clone();
+        let claim = tables.volumes.values().next().unwrap().clone();
+        for position in 1..size as u32 {
+            tables.abandoned.insert(format!("db.{position}").into(), task.clone());
+            tables.volumes.insert(VolumeKey::of_instance(&id("db"), position), claim.clone());
+        }
+        cluster.cost_of(|cluster| {
+            cluster.notify(Callback::AgentLost(spare.0.clone()));
+            cluster.agents.extend([spare]);
+            cluster.list_agents();
+        })
+    });
 }

@@ -32,8 +32,7 @@ impl VolumeView<'_> {
 
     /// Returns the volumes of one agent, which need not be registered.
     pub fn volumes_on(&self, id: &AgentId) -> Vec<VolumeSummary> {
-        let claims = self.tables.volumes.iter().filter(|(_, claim)| claim.agent_id == *id);
-        self.describe_volumes(id, claims.map(|(key, _)| key).collect())
+        self.describe_volumes(id, self.tables.volumes.keys_on(id).iter().collect())
     }
 
     fn describe_volumes(&self, agent_id: &AgentId, claims: Vec<&VolumeKey>) -> Vec<VolumeSummary> {

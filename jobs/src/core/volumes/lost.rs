@@ -21,12 +21,13 @@ impl VolumeView<'_> {
         agents.filter(|id| self.fleet.agent(id).is_none()).cloned().collect()
     }
 
-    /// Returns the questions about the agents with volumes that are not registered, or have just been `lost`.
+    /// Returns the questions about the agents with volumes that are not registered, or else about one that has just been `lost`.
     pub(in crate::core) fn agent_probes(&self, lost: Option<&AgentId>) -> Vec<ReconcileTask> {
-        let mut agents = self.absent_volume_agents();
-        agents.extend(
-            lost.filter(|id| self.tables.volumes.values().any(|claim| claim.agent_id == **id)).cloned(),
-        );
+        let agents = match lost {
+            Some(id) if self.tables.volumes.keys_on(id).is_empty() => BTreeSet::new(),
+            Some(id) => BTreeSet::from([id.clone()]),
+            None => self.absent_volume_agents(),
+        };
         agents.into_iter().map(|id| ReconcileTask { task_id: PROBE_ID.into(), agent_id: Some(id) }).collect()
     }
 

@@ -93,13 +93,11 @@ impl ClusterNetwork {
             .filter(|host| host.identity.wireguard)
             .map(|host| host.identity.public_key)
             .collect();
-        let with_abandoned: BTreeSet<AgentId> =
-            tables.abandoned.values().map(|task| task.agent_id.clone()).collect();
         let earlier = std::mem::take(&mut self.absent);
         for id in tables.subnets.keys_where(|_| true).into_iter().filter(|id| !applicants.contains_key(id)) {
             let lease = &tables.subnets[&id];
             let since = earlier.get(&id).map_or(now, |since| now.min(*since));
-            let is_empty = fleet.tasks_on(&id).next().is_none() && !with_abandoned.contains(&id);
+            let is_empty = fleet.tasks_on(&id).next().is_none() && tables.abandoned.keys_on(&id).is_empty();
             let has_successor =
                 addresses.contains(&lease.host.address) || keys.contains(&lease.host.identity.public_key);
             match lease.released_at {

@@ -105,7 +105,8 @@ impl<'v> VolumeView<'v> {
             return Err(Obstacle::DiskZone);
         }
         // A replaced task must not get its disk back when its agent returns.
-        for task in self.tables.abandoned.values().filter(|task| task.agent_id == *agent_id) {
+        for id in self.tables.abandoned.keys_on(agent_id) {
+            let task = &self.tables.abandoned[&id];
             let record = task.record_key.as_deref().and_then(TaskKey::parse);
             if record.is_some_and(|record| VolumeKey::of_instance(&record.job, task.position) == key) {
                 return Err(Obstacle::Volume(task.host.clone()));
