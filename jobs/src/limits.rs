@@ -341,6 +341,10 @@ pub(crate) const SUBNET_GRACE: Duration = Duration::from_secs(60);
 pub(crate) const SUBNET_REST: Duration = Duration::from_secs(3600);
 /// Time after which an update of the directory is repeated.
 pub(crate) const DIRECTORY_ROUND: Duration = Duration::from_secs(1);
+/// Number of agents up to which each change of an agent updates the directory at once.
+pub(crate) const FREE_DIRECTORY_AGENTS: usize = 100;
+/// Time for which such changes are collected, for each further agent, up to one round. An update encodes all agents.
+pub(crate) const DIRECTORY_PAUSE_PER_AGENT: Duration = Duration::from_micros(100);
 /// Size of the updates of the directory in one round, in bytes. Further agents wait for the next round.
 pub(crate) const DIRECTORY_BYTES_PER_ROUND: usize = 8 << 20;
 /// Maximum number of a team's services, aliases, VIPs and permitted teams in the directory. A VIP that lists the

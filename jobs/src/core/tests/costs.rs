@@ -159,3 +159,19 @@ fn loss_and_return_of_an_agent_visit_no_volumes_or_abandoned_tasks_of_others() {
         })
     });
 }
+
+#[test]
+fn agents_that_join_a_large_cluster_share_an_update_of_the_directory() {
+    let mut cluster = ModelCluster::new(250);
+    let late: Vec<_> = (0..10).filter_map(|_| cluster.agents.pop_last()).collect();
+    cluster.submit("web", "service", "command='x';network='cluster'", 5);
+    let cost = cluster.cost_of(|cluster| {
+        for agent in late {
+            cluster.agents.extend([agent]);
+            cluster.advance(Duration::ZERO);
+        }
+        cluster.run(1);
+    });
+    assert_eq!(cluster.jobs.tables.subnets.len(), 250);
+    assert!(cost < 6 * 250, "{cost}");
+}

@@ -16,6 +16,7 @@ mod subnets;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
+use std::ops::Range;
 
 use access::AccessPolicy;
 use api::job_file::JobId;
@@ -33,7 +34,7 @@ pub(in crate::core) use services::{full_name, is_listed, max_backends};
 use crate::core::alarms::Alarm;
 use crate::core::fleet::Fleet;
 use crate::core::store::Tables;
-use crate::limits::SUBNET_GRACE;
+use crate::limits::{DIRECTORY_PAUSE_PER_AGENT, DIRECTORY_ROUND, FREE_DIRECTORY_AGENTS, SUBNET_GRACE};
 
 /// The state of the network that a new leader derives from the records.
 #[derive(Debug, Default)]
@@ -51,6 +52,10 @@ pub(in crate::core) struct ClusterNetwork {
     directory: NetworkDirectory,
     /// Whether the inputs of the directory have changed since the last publication.
     is_outdated: bool,
+    /// The same for the agents, which change all the time in a large cluster.
+    have_agents_changed: bool,
+    /// The time after the last update in which the changes of agents are collected.
+    pause: Range<Time>,
     publication: publication::Publication,
 }
 
@@ -73,6 +78,23 @@ impl ClusterNetwork {
         self.is_outdated = true;
     }
 
+    /// Reports whether an update is due, and starts the pause after it. An update concerns all agents, because each has a
+    /// copy of the directory.
+    fn start_update(&mut self, fleet: &Fleet, timers: &mut Timers<Alarm>, now: Time) -> bool {
+        if !self.is_outdated && !self.have_agents_changed {
+            return false;
+        }
+        if !self.is_outdated && self.pause.contains(&now) {
+            timers.set_at_latest(Alarm::Subnets, self.pause.end);
+            return false;
+        }
+        self.is_outdated = false;
+        self.have_agents_changed = false;
+        let further = fleet.all().len().saturating_sub(FREE_DIRECTORY_AGENTS) as u32;
+        self.pause = now..now + (DIRECTORY_PAUSE_PER_AGENT * further).min(DIRECTORY_ROUND);
+        true
+    }
+
     /// Brings the directory up to date. Returns whether an agent has joined the network.
     pub(crate) fn update_directory(
         &mut self,
@@ -83,7 +105,7 @@ impl ClusterNetwork {
         timers: &mut Timers<Alarm>,
         now: Time,
     ) -> bool {
-        if !std::mem::take(&mut self.is_outdated) {
+        if !self.start_update(fleet, timers, now) {
             return false;
         }
         self.release_addresses(tables);
@@ -121,6 +143,6 @@ impl ClusterNetwork {
 
     /// Lets the next update compare the agents with their subnets.
     pub(crate) fn reconsider_agents(&mut self) {
-        self.is_outdated = true;
+        self.have_agents_changed = true;
     }
 }

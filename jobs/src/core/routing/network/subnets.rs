@@ -43,11 +43,12 @@ impl ClusterNetwork {
     pub(crate) fn give_up_host(&mut self, tables: &mut Tables, id: &AgentId) {
         if tables.subnets.get(id).is_some_and(|lease| !lease.is_lost) {
             tables.subnets.edit(id).is_lost = true;
-            self.is_outdated = true;
+            self.reconsider_agents();
         }
     }
 
     pub(super) fn update_subnets(&mut self, tables: &mut Tables, fleet: &Fleet, now: Time) -> bool {
+        fleet.count_steps(fleet.all().len());
         let mut has_joined = false;
         let range = self.cluster_range(tables);
         let entry = |host: &Host| Some((host.id.clone(), self.applicant(tables, &host.capacity).ok()?));
