@@ -56,18 +56,30 @@ fn end_of_an_array_task_visits_no_other_task() {
 
 #[test]
 fn replacement_of_an_instance_visits_no_other_instance() {
-    for state in [TaskState::Failed, TaskState::Unreachable] {
-        assert_flat(|size| {
-            let mut cluster = ModelCluster::with_service(size);
-            let cost = cluster.cost_of(|cluster| {
-                cluster.report(&cluster.first_task(), state, |_| {});
-                cluster.settle();
-                cluster.advance(RETURN_PATIENCE);
-            });
-            assert_eq!(cluster.launched.len(), size + 1);
-            cost
+    assert_flat(|size| {
+        let mut cluster = ModelCluster::with_service(size);
+        let cost = cluster.cost_of(|cluster| {
+            cluster.report(&cluster.first_task(), TaskState::Failed, |_| {});
+            cluster.run(3);
         });
-    }
+        assert_eq!(cluster.launched.len(), size + 1);
+        cost
+    });
+}
+
+#[test]
+fn loss_of_an_array_task_visits_no_other_task() {
+    assert_flat(|size| {
+        let mut cluster = ModelCluster::new(8);
+        cluster.submit("sim", "batch", &format!("command='x';array='1-{size}';{TINY}"), 3);
+        let cost = cluster.cost_of(|cluster| {
+            cluster.report(&cluster.first_task(), TaskState::Unreachable, |_| {});
+            cluster.settle();
+            cluster.advance(RETURN_PATIENCE);
+        });
+        assert_eq!(cluster.launched.len(), size + 1);
+        cost
+    });
 }
 
 #[test]
@@ -173,5 +185,6 @@ fn agents_that_join_a_large_cluster_share_an_update_of_the_directory() {
         cluster.run(1);
     });
     assert_eq!(cluster.jobs.tables.subnets.len(), 250);
-    assert!(cost < 6 * 250, "{cost}");
+    // An update visits each agent four times.
+    assert!(cost < 3 * 4 * 250, "{cost}");
 }
