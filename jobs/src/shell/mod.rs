@@ -14,6 +14,7 @@ mod server;
 mod supervisor;
 #[cfg(test)]
 mod tests;
+mod watches;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

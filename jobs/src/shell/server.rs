@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 
 use super::JobsConfig;
 use super::logins::HolderIndex;
+use super::watches::{WaitingWatch, WaitingWatches};
 use crate::core::{
     CertificateCondition, CertificateNeeds, Input, Jobs, MasterContact, Output, SchedulerPanic,
 };
@@ -50,14 +51,6 @@ pub(super) enum ServerInput {
     },
 }
 
-/// A request that waits for a change of its job.
-struct WaitingWatch {
-    errand: Errand,
-    since: Time,
-    /// The time at which it is answered unless the job changes.
-    due: Time,
-}
-
 pub(super) struct JobsServer {
     pub(super) jobs: Jobs,
     pub(super) holders: Arc<Mutex<HolderIndex>>,
@@ -66,7 +59,7 @@ pub(super) struct JobsServer {
     courier: Arc<crate::delivery::Courier>,
     address: SocketAddr,
     adapters: Vec<Box<dyn Adapter>>,
-    watchers: Vec<WaitingWatch>,
+    pub(super) watches: WaitingWatches,
     /// Responses that wait until the state that they show is durable.
     responses: BTreeMap<RequestId, ErrandReply>,
     last_request: u64,
@@ -92,7 +85,7 @@ impl JobsServer {
             courier: config.courier.clone(),
             address,
             adapters: config.adapters.iter().map(|factory| (factory.create)()).collect(),
-            watchers: Vec::new(),
+            watches: WaitingWatches::default(),
             responses: BTreeMap::new(),
             last_request: 0,
             panic: None,
@@ -107,7 +100,7 @@ impl JobsServer {
             Err(panic) => return report_panic(errand.on_panic.take(), &panic.message),
         };
         if let Some(remaining) = remaining {
-            self.watchers.push(WaitingWatch { errand, since, due: now + remaining });
+            self.watches.add(&mut self.jobs, WaitingWatch { errand, since }, now + remaining);
             return;
         }
         let responds_at_once = errand.timing.responds_at_once;
@@ -231,8 +224,7 @@ impl Machine for JobsServer {
 
     fn deadline(&self) -> Option<Time> {
         let of_adapters = self.adapters.iter().filter_map(|adapter| adapter.deadline());
-        let of_watchers = self.watchers.iter().map(|watcher| watcher.due);
-        of_adapters.chain(of_watchers).chain(self.jobs.deadline()).min()
+        of_adapters.chain(self.watches.deadline()).chain(self.jobs.deadline()).min()
     }
 
     fn tick(&mut self, now: Time, out: &mut Vec<Output>) {
@@ -241,7 +233,7 @@ impl Machine for JobsServer {
             adapter.tick(now);
         }
         self.jobs.tick(now, out);
-        for WaitingWatch { errand, since, .. } in std::mem::take(&mut self.watchers) {
+        for WaitingWatch { errand, since } in self.watches.take_affected(&mut self.jobs, now) {
             if self.panic.is_none() && !errand.is_abandoned() {
                 self.attend(errand, since, now, out);
             }
@@ -251,6 +243,7 @@ impl Machine for JobsServer {
 
     fn check(&self) {
         self.jobs.check();
+        self.watches.check();
     }
 }
 

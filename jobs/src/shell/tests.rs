@@ -68,6 +68,7 @@ impl Fixture {
         let mut out = Vec::new();
         while self.server.deadline().is_some_and(|due| due <= self.now) {
             self.server.tick(self.now, &mut out);
+            self.server.check();
         }
         self.is_writing |= out.iter().any(|output| matches!(output, Output::Persist(_)));
     }
@@ -115,6 +116,22 @@ fn watch_returns_as_soon_as_the_end_of_its_job_is_durable() {
     assert_eq!(watch.response(), None);
     fixture.finish_write();
     assert_eq!(watch.response().unwrap().summary.state, JobState::Stopped);
+}
+
+#[test]
+fn change_of_a_job_visits_only_its_own_watches() {
+    for count in [1, 100] {
+        let mut fixture = Fixture::new();
+        let _watches: Vec<_> = (0..count).map(|_| fixture.watch_for_next_change()).collect();
+        let JobsServer { jobs, watches, .. } = &mut fixture.server;
+        let spec = JobSpec::parse("name = 'other'\ntype = 'batch'\ncommand = 'x'").unwrap();
+        jobs.submit(vec![Submission { spec, ..Submission::default() }]).unwrap();
+        jobs.tick(fixture.now, &mut Vec::new());
+        assert_eq!(watches.take_affected(jobs, fixture.now).len(), 0);
+        jobs.remove(&"sim".into());
+        jobs.tick(fixture.now, &mut Vec::new());
+        assert_eq!(watches.take_affected(jobs, fixture.now).len(), count);
+    }
 }
 
 #[test]

@@ -23,6 +23,7 @@ impl Jobs {
         self.tables.ended.remove_all_of(name);
         self.tables.versions.remove_all_of(name);
         self.tables.jobs.remove(name);
+        self.revisions.note_change(name);
         self.indexes.history.note_removal(name.team());
         self.touch_deployment(name);
         self.indexes.catalog.remove(name);

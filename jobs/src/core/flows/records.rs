@@ -1,5 +1,6 @@
 //! The records as the edge reads them, and their revisions.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::job_file::JobId;
@@ -44,7 +45,17 @@ impl Jobs {
         changed.into_iter().map(|(_, task)| task).collect()
     }
 
+    /// Lets [`Self::take_changed_jobs`] report the next change of an existing job.
+    pub(crate) fn watch_job(&mut self, name: &JobId) {
+        self.revisions.watch(name);
+    }
+
+    pub(crate) fn take_changed_jobs(&mut self) -> BTreeSet<JobId> {
+        self.revisions.take_changed()
+    }
+
     pub(super) fn touch_job(&mut self, name: &JobId) {
+        self.revisions.note_change(name);
         self.tables.jobs.edit_in_memory(name).revision = self.revisions.advance();
     }
 
