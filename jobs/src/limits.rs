@@ -194,6 +194,14 @@ pub(crate) const KILL_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of the reconciliation of all tasks, and of the removal of old history.
 pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// Number of waiting and ended jobs that a new leader reviews in one turn. They delay requests by some milliseconds.
+pub(crate) const FIRST_REVIEWS_PER_TURN: usize = 500;
+/// Number of visits of records and agents up to which a job is reviewed after every change.
+pub(crate) const FREE_REVIEW_VISITS: u64 = 2000;
+/// Pause after a more expensive review, for each of its visits. It is several times as long as a lookup in a large map.
+pub(crate) const REVIEW_PAUSE_PER_VISIT: Duration = Duration::from_nanos(500);
+/// Longest pause after a review. It can delay the kills of that job, and the starts of all jobs.
+pub(crate) const MAX_REVIEW_PAUSE: Duration = Duration::from_millis(500);
 /// Time that a new instance waits for resources before an old one is stopped to make room.
 pub(crate) const ROOM_DELAY: Duration = Duration::from_secs(5);
 /// Time that tasks wait for the first task of their version to report the digests of its images. That task
@@ -348,6 +356,10 @@ pub(crate) const SUBNET_GRACE: Duration = Duration::from_secs(60);
 pub(crate) const SUBNET_REST: Duration = Duration::from_secs(3600);
 /// Time after which an update of the directory is repeated.
 pub(crate) const DIRECTORY_ROUND: Duration = Duration::from_secs(1);
+/// Number of agents up to which each change of an agent updates the directory at once.
+pub(crate) const FREE_DIRECTORY_AGENTS: usize = 100;
+/// Time for which such changes are collected, for each further agent, up to one round. An update encodes all agents.
+pub(crate) const DIRECTORY_PAUSE_PER_AGENT: Duration = Duration::from_micros(100);
 /// Size of the updates of the directory in one round, in bytes. Further agents wait for the next round.
 pub(crate) const DIRECTORY_BYTES_PER_ROUND: usize = 8 << 20;
 /// Maximum number of a team's services, aliases, VIPs and permitted teams in the directory. A VIP that lists the

@@ -85,7 +85,7 @@ impl Jobs {
     /// clients take its absence for success.
     fn has_finished(&self, deployment: &Deployment) -> bool {
         let is_settled = |job: &JobRecord| job.rollout.is_none() && !job.is_stopping();
-        deployment.jobs.keys().filter_map(|name| self.tables.jobs.get(name)).all(is_settled)
+        deployment.jobs.keys().filter_map(|name| self.tables.jobs.get(name)).map(Box::as_ref).all(is_settled)
     }
 
     /// Ends the deployments that have finished.
@@ -101,7 +101,7 @@ impl Jobs {
     pub(in crate::core) fn check_deployments(&self) {
         for (id, deployment) in self.tables.deployments.iter() {
             let is_due = self.changed_deployments.contains(id)
-                || deployment.jobs.keys().any(|name| self.stale.contains(name));
+                || deployment.jobs.keys().any(|name| self.awaits_review(name));
             assert!(is_due || !self.has_finished(deployment), "the deployment {id} must end");
         }
     }

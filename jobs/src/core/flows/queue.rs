@@ -53,7 +53,7 @@ impl Jobs {
     /// Completes the size of a batch job that was submitted before its first suitable agent.
     pub(super) fn settle_size(&mut self, name: &JobId) {
         let current = self.current(name);
-        if !current.is_size_open || !self.tables.jobs[name].released || self.tables.tasks.has_any(name) {
+        if !self.tables.jobs[name].released || self.tables.tasks.has_any(name) {
             return;
         }
         // A new leader reviews all jobs before it has any agent.
@@ -151,7 +151,11 @@ impl Jobs {
         if !self.subscription.is_connected() || self.held.is_writing() || !self.queue.needs_pass() {
             return;
         }
+        if self.pacing.delays_pass(self.clock.now()) {
+            return;
+        }
         if !self.queue.postpone_pass(self.clock.now()) {
+            self.review_before_pass();
             self.queue.set_salt(self.random.next_u64());
             run_pass(self);
             for role in self.queue.required_roles() {
@@ -236,7 +240,10 @@ impl Jobs {
 
     /// Returns the needs of the queue, and the idle agents. Jobs that are held or wait for other jobs have no demand.
     pub(crate) fn agent_demand(&self) -> AgentDemand {
-        if self.queue.awaits_agents(self.clock.now()) || self.recovery().hold().is_some() {
+        if self.queue.awaits_agents(self.clock.now())
+            || self.pacing.has_unreviewed()
+            || self.recovery().hold().is_some()
+        {
             return AgentDemand { settling: true, ..AgentDemand::default() };
         }
         self.queue_view().demand_for_agents()
@@ -244,7 +251,8 @@ impl Jobs {
 
     /// Returns the next time at which a job may start without any input. A simulation can skip the other timers.
     pub fn next_pass(&self) -> Option<Time> {
-        self.queue.pass_due().filter(|time| *time > self.clock.now())
+        let times = self.queue.pass_due().into_iter().chain(self.pacing.next_review());
+        times.filter(|time| *time > self.clock.now()).min()
     }
 
     /// Sets the partition of the batch jobs that name none. Call it before the first input.

@@ -83,6 +83,7 @@ impl Jobs {
                     jobs.record_event(name, note);
                 }
             });
+            self.note_history(name);
             self.indexes.claims.release(name);
             self.work_on(name, |jobs| jobs.indexes.history.index_job(&jobs.tables, name));
             self.held.push(Output::Notify(JobEvent::Ended(self.current(name).clone())));
@@ -125,7 +126,7 @@ impl Jobs {
     pub(super) fn send_kills(&mut self, name: &JobId) {
         let is_marked = self.tables.is_marked(name);
         let is_due = |task: &Attempt| task.stop.is_some_and(|stop| stop.kill_at <= self.clock.now());
-        for key in self.tables.tasks.keys_of_where(name, is_due) {
+        for key in self.tables.exceptional_keys(name, is_due) {
             let pause = if !is_marked && self.finishes_streams(&key) {
                 STREAM_CHECK_INTERVAL
             } else if self.subscription.reaches(&self.tables.tasks[&key]) {

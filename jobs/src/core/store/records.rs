@@ -6,6 +6,7 @@ use std::sync::Arc;
 use api::job_file::JobId;
 use api::jobs::JobRow;
 use api::usage::{EndedTask, JOB_OUTBOX, OUTBOX};
+use libactor::Time;
 use protocol::{AgentId, FrameworkId, TaskId};
 use serde::{Deserialize, Serialize};
 
@@ -14,10 +15,13 @@ use super::cluster::{
     AppGroup, Deployment, EnvironmentKey, FrameworkRecord, NumberCounter, Quarantine, ShareKey, ShareRecord,
     SubnetLease,
 };
+use super::environments::EnvironmentUses;
 use super::events::{EventId, LoggedEvent, NoticeKey, ReceiverKey, ReceiverRecord, Shortage};
+use super::indexes::KeyIndex;
 use super::job::{JobRecord, JobVersion, PanicMark};
 use super::keys::{RecordKey, TaskKey, VersionKey, VolumeKey};
 use super::table::{ChargedRecord, Table};
+use super::task_index::TaskIndex;
 use super::unreadable::UnreadableJobs;
 use super::volumes::{DiskClaim, UnownedVolume, VolumeClaim};
 use crate::limits::PATTERN_BYTES_PER_STORED_BYTE;
@@ -50,7 +54,7 @@ impl From<JobRow> for RecordChange {
 /// Declares the tables, in the order in which their records are written: a record refers only to earlier
 /// ones.
 macro_rules! tables {
-    ($($(#[$doc:meta])* $table:ident: $variant:ident($key:ty => $value:ty),)*) => {
+    ($($(#[$doc:meta])* $table:ident: $variant:ident($key:ty => $value:ty $(, $index:ty)?),)*) => {
         /// A record of any table.
         #[derive(Clone, Debug, Serialize, Deserialize)]
         pub enum StoredRecord {
@@ -66,7 +70,7 @@ macro_rules! tables {
         /// All durable state.
         #[derive(Debug, Default)]
         pub struct Tables {
-            $($(#[$doc])* pub $table: Table<$key, $value>,)*
+            $($(#[$doc])* pub $table: Table<$key, $value $(, $index)?>,)*
             /// The key of each active task.
             pub(super) task_keys: BTreeMap<TaskId, TaskKey>,
             /// The accounting records for the next write.
@@ -81,7 +85,7 @@ macro_rules! tables {
             /// The names of all tables.
             pub(crate) const NAMES: &[&str] = &[$(stringify!($table)),*];
 
-            /// Adds a record under the key with which it was written. Returns whether that key is
+            /// Collects a record under the key with which it was written. Returns whether that key is
             /// well-formed. `json_bytes` is the length of its JSON, including the name of its kind.
             #[must_use]
             pub(crate) fn restore(&mut self, key: &str, record: StoredRecord, json_bytes: usize) -> bool {
@@ -93,6 +97,11 @@ macro_rules! tables {
                     })*
                     StoredRecord::Accounting(_) | StoredRecord::EndedRow(_) => false,
                 }
+            }
+
+            /// Adds the records that [`Self::restore`] has collected.
+            pub(crate) fn finish_restore(&mut self) {
+                $(self.$table.finish_restore();)*
             }
 
             /// Adds a key to the next write, which stores the present record or removes the key.
@@ -110,6 +119,15 @@ macro_rules! tables {
             /// Returns a number that grows whenever a record may have changed.
             pub(crate) fn edits(&self) -> u64 {
                 [$(self.$table.edits()),*].into_iter().sum()
+            }
+
+            /// Returns the number of records that scans have visited so far. It measures their cost without a clock.
+            pub fn visits(&self) -> u64 {
+                [$(self.$table.visits()),*].into_iter().sum()
+            }
+
+            pub(in crate::core) fn check_indexes(&self) {
+                $(self.$table.check_index();)*
             }
 
             pub(super) fn have_changed(&self) -> bool {
@@ -147,17 +165,17 @@ tables! {
     /// The parts of the submitters' environments. Only launches may read them.
     environments: Environment(EnvironmentKey => api::jobs::SubmitterEnvironment),
     /// The retained versions of all jobs.
-    versions: Version(VersionKey => Arc<JobVersion>),
-    /// The jobs, including the runs of scheduled jobs.
-    jobs: Job(JobId => JobRecord),
+    versions: Version(VersionKey => Arc<JobVersion>, EnvironmentUses),
+    /// The jobs, including the runs of scheduled jobs. They are boxed, because about half of the slots in a map are empty.
+    jobs: Job(JobId => Box<JobRecord>, KeyIndex<Time, JobId>),
     /// The persistent volumes of instances, and those that wait for their destruction.
-    volumes: Volume(VolumeKey => VolumeClaim),
+    volumes: Volume(VolumeKey => VolumeClaim, KeyIndex<AgentId, VolumeKey>),
     /// Unreachable tasks that were replaced. They are killed if they return.
-    abandoned: Abandoned(TaskId => Attempt),
+    abandoned: Abandoned(TaskId => Attempt, KeyIndex<AgentId, TaskId>),
     /// Tasks that have recently ended.
-    ended: Ended(TaskKey => Attempt),
+    ended: Ended(TaskKey => Attempt, KeyIndex<Time, TaskKey>),
     /// Tasks that have not ended.
-    tasks: Task(TaskKey => Attempt),
+    tasks: Task(TaskKey => Attempt, TaskIndex),
     /// Marathon's unfinished deployments by ID. Their keys name the team as those of jobs do.
     deployments: Deployment(JobId => Deployment),
     /// Marathon's groups by name and team.
@@ -173,7 +191,7 @@ tables! {
     /// The volumes that wait for their jobs, by the hashes of their IDs. Their agents may be away at the submission.
     unowned_volumes: UnownedVolume(u64 => UnownedVolume),
     /// The times at which disks were released, by the hashes of their IDs. The ledgers of agents may still name them.
-    disk_releases: DiskRelease(u64 => libactor::Time),
+    disk_releases: DiskRelease(u64 => Time),
     /// The network disks of instances, and those that wait for their deletion.
     disks: Disk(VolumeKey => DiskClaim),
     /// The counter of job numbers.
@@ -187,11 +205,11 @@ tables! {
 }
 
 impl ChargedRecord for LoggedEvent {}
-impl ChargedRecord for libactor::Time {}
+impl ChargedRecord for Time {}
 impl ChargedRecord for ReceiverRecord {}
 impl ChargedRecord for FrameworkRecord {}
 impl ChargedRecord for api::jobs::SubmitterEnvironment {}
-impl ChargedRecord for JobRecord {}
+impl ChargedRecord for Box<JobRecord> {}
 impl ChargedRecord for VolumeClaim {}
 impl ChargedRecord for UnownedVolume {}
 impl ChargedRecord for Attempt {}
