@@ -31,6 +31,11 @@ pub(crate) const MAX_STORED_BYTES: u64 = 384 << 20;
 pub(crate) const ADMIN_RESERVE_BYTES: u64 = 64 << 20;
 /// Maximum size of the descriptions of a gang's containers, which are all launched at once, in bytes.
 pub(crate) const MAX_GANG_BYTES: u64 = 128 << 20;
+/// Number of members up to which each member of a gang receives the list of all hosts, and the history retains that list.
+/// The list must fit into a variable and into a record, and its copies grow with the square of the gang's size.
+pub(crate) const MAX_LISTED_HOSTS: u32 = 1000;
+/// Number of a pool's tasks for which its submission checks that they fit together.
+pub(crate) const MAX_CHECKED_POOL_TASKS: u32 = 1000;
 /// Estimated size of one host in the variables that list the members of a gang, in bytes.
 pub(crate) const GANG_HOST_BYTES: u64 = 64;
 /// Number of attempts to fit a task on an agent, after which a submission stops searching for its number of nodes.
@@ -82,6 +87,10 @@ pub(crate) const FORECAST_AGE_PER_STEP: Duration = Duration::from_micros(50);
 pub(crate) const MAX_FORECAST_AGE: Duration = Duration::from_secs(30);
 /// Number of visits after which a forecast no longer alternates between owners.
 pub(crate) const MAX_FORECAST_STEPS: u64 = 1_000_000;
+/// Number of the first jobs of the queue that a question about one job predicts.
+pub(crate) const FORECAST_JOBS: usize = 2000;
+/// Number of agents with GPUs, and of those without, that such a question inspects.
+pub(crate) const FORECAST_AGENTS: usize = 2000;
 /// Number of the first groups for which a forecast inspects the agents.
 pub(crate) const FORECAST_SHAPES: usize = 32;
 /// Number of agents that a start or a reservation compares, beyond those that it needs.
@@ -90,6 +99,8 @@ pub(crate) const COMPARED_AGENTS: usize = 32;
 pub(crate) const MAX_SORTED_AGENTS: usize = 256;
 /// Maximum number of agents whose obstacles an explanation lists.
 pub(crate) const MAX_EXPLAINED_AGENTS: usize = 256;
+/// Number of changes of agents after which a job is tested on all agents again, instead of on the changed ones.
+pub(crate) const MAX_AGENT_CHANGES: usize = 1024;
 /// Maximum number of reservations.
 pub(crate) const MAX_RESERVATIONS: usize = 32;
 /// Number of jobs of one member and tier for which a pass tries to reserve agents.
@@ -133,6 +144,10 @@ pub(crate) const SERIES_PER_DRAIN: u32 = 6;
 pub(crate) const MAX_SERIES: Duration = Duration::from_secs(2 * 86_400);
 /// Number of groups of a family that find no room, after which a quick pass skips the others.
 pub(crate) const FAMILY_DEPTH: usize = MAX_OWN_RESERVATIONS;
+/// Number of members with waiting jobs up to which each pass tries the jobs of all of them.
+pub(crate) const MAX_UNRANKED_MEMBERS: usize = 256;
+/// Number of families of a crowd that find no room, after which a quick pass skips the others.
+pub(crate) const CROWD_DEPTH: usize = MAX_RESERVATIONS;
 /// Time after the end of a promoted task in which fair share can give its resources to the next job.
 pub(crate) const PROMOTION_PAUSE: Duration = Duration::from_secs(10);
 /// Default of `--service_ports`. It ends below the ports of PyTorch, those that agents offer, and the ephemeral ones.
@@ -179,6 +194,14 @@ pub(crate) const KILL_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of the reconciliation of all tasks, and of the removal of old history.
 pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// Number of waiting and ended jobs that a new leader reviews in one turn. They delay requests by some milliseconds.
+pub(crate) const FIRST_REVIEWS_PER_TURN: usize = 500;
+/// Number of visits of records and agents up to which a job is reviewed after every change.
+pub(crate) const FREE_REVIEW_VISITS: u64 = 2000;
+/// Pause after a more expensive review, for each of its visits. It is several times as long as a lookup in a large map.
+pub(crate) const REVIEW_PAUSE_PER_VISIT: Duration = Duration::from_nanos(500);
+/// Longest pause after a review. It can delay the kills of that job, and the starts of all jobs.
+pub(crate) const MAX_REVIEW_PAUSE: Duration = Duration::from_millis(500);
 /// Time that a new instance waits for resources before an old one is stopped to make room.
 pub(crate) const ROOM_DELAY: Duration = Duration::from_secs(5);
 /// Time that tasks wait for the first task of their version to report the digests of its images. That task
@@ -333,6 +356,10 @@ pub(crate) const SUBNET_GRACE: Duration = Duration::from_secs(60);
 pub(crate) const SUBNET_REST: Duration = Duration::from_secs(3600);
 /// Time after which an update of the directory is repeated.
 pub(crate) const DIRECTORY_ROUND: Duration = Duration::from_secs(1);
+/// Number of agents up to which each change of an agent updates the directory at once.
+pub(crate) const FREE_DIRECTORY_AGENTS: usize = 100;
+/// Time for which such changes are collected, for each further agent, up to one round. An update encodes all agents.
+pub(crate) const DIRECTORY_PAUSE_PER_AGENT: Duration = Duration::from_micros(100);
 /// Size of the updates of the directory in one round, in bytes. Further agents wait for the next round.
 pub(crate) const DIRECTORY_BYTES_PER_ROUND: usize = 8 << 20;
 /// Maximum number of a team's services, aliases, VIPs and permitted teams in the directory. A VIP that lists the

@@ -28,12 +28,12 @@ mod standing;
 mod tests;
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 use api::cluster::{AgentCapacity, Silence};
-use api::job_file::{Constraint, Rule};
+use api::job_file::{Constraint, JobId, Rule};
 use libactor::Time;
 use protocol::{AgentId, AgentInfo, Resources};
 
@@ -44,7 +44,8 @@ pub(super) use obstacles::GpuShortage;
 pub use obstacles::Obstacle;
 pub(super) use standing::{Branch, LimitScope, ShareAccount, Standing, Tier};
 
-use super::store::TaskKey;
+use super::store::{JobKey, TaskKey};
+use crate::limits::MAX_AGENT_CHANGES;
 
 /// A registered agent with its bookings.
 #[derive(Debug)]
@@ -202,6 +203,13 @@ impl Partition {
     }
 }
 
+/// The usable agents that have room first.
+pub(super) struct EarlyHosts<'a> {
+    pub(super) hosts: Vec<&'a Host>,
+    /// The first end of a task on any other agent.
+    pub(super) until: Time,
+}
+
 /// The scheduler's picture of the agents.
 #[derive(Debug, Default)]
 pub(super) struct Fleet {
@@ -211,6 +219,8 @@ pub(super) struct Fleet {
     excluded: BTreeSet<AgentId>,
     /// The master's opinion about the hosts that do not respond.
     silences: BTreeMap<AgentId, Silence>,
+    /// The tasks on agents that are draining or silent.
+    endangered: BTreeSet<TaskKey>,
     /// The agents without GPUs, and those with GPUs.
     partitions: [Partition; 2],
     /// The agents by the value of each field that a constraint can name.
@@ -223,6 +233,8 @@ pub(super) struct Fleet {
     free_load: Load,
     /// Counts the changes that affect whether a job can ever start.
     epoch: u64,
+    /// The agent of each of the last such changes, the newest first.
+    changed: VecDeque<AgentId>,
     /// Counts the visits of agents and jobs, which measure the work of decisions.
     steps: Cell<u64>,
 }
@@ -279,6 +291,24 @@ impl Fleet {
         partitions.iter().flat_map(move |partition| partition.agents(order, need)).map(|id| self.visit(id))
     }
 
+    /// Returns up to `count` agents with GPUs and as many without: the emptiest ones, and those whose tasks end next.
+    pub(super) fn early_hosts(&self, count: usize) -> EarlyHosts<'_> {
+        let mut early = EarlyHosts { hosts: Vec::new(), until: NEVER };
+        for partition in &self.partitions {
+            let mut ids: BTreeSet<_> =
+                partition.agents(HostOrder::Emptiest, Load::default()).take(count / 2).collect();
+            for id in partition.agents(HostOrder::NextEnd, Load::default()) {
+                if ids.len() == count && !ids.contains(id) {
+                    early.until = early.until.min(self.hosts[id].next_end());
+                    break;
+                }
+                ids.insert(id);
+            }
+            early.hosts.extend(ids.into_iter().map(|id| self.visit(id)));
+        }
+        early
+    }
+
     /// Returns the usable agents by their values of a field.
     pub(super) fn by_value(&self, field: &str) -> &BTreeMap<String, BTreeSet<AgentId>> {
         static NONE: BTreeMap<String, BTreeSet<AgentId>> = BTreeMap::new();
@@ -298,6 +328,27 @@ impl Fleet {
         if let Some(capacity) = capacity {
             self.insert(id, capacity);
         }
+        self.index_endangered(id);
+    }
+
+    fn endangers_tasks(&self, id: &AgentId) -> bool {
+        self.silences.contains_key(id) || self.agent(id).is_some_and(|agent| agent.draining)
+    }
+
+    fn index_endangered(&mut self, id: &AgentId) {
+        let tasks: Vec<TaskKey> = self.tasks_on(id).cloned().collect();
+        if self.endangers_tasks(id) {
+            self.endangered.extend(tasks);
+        } else {
+            for key in &tasks {
+                self.endangered.remove(key);
+            }
+        }
+    }
+
+    /// Returns the tasks of a job whose agents are draining or silent.
+    pub(super) fn endangered_tasks(&self, name: &JobId) -> impl Iterator<Item = &TaskKey> + use<'_> {
+        self.endangered.range(TaskKey::all_of(name)).inspect(|_| self.count_steps(1))
     }
 
     pub(super) fn exclude(&mut self, id: &AgentId, is_excluded: bool) {
@@ -343,7 +394,14 @@ impl Fleet {
     }
 
     pub(super) fn book(&mut self, booking: &Arc<Booking>) {
-        self.epoch += u64::from(booking.end == NEVER);
+        if booking.end == NEVER {
+            self.note_change(&booking.agent_id);
+        }
+        if let BookingKey::Task(key) = &booking.key
+            && self.endangers_tasks(&booking.agent_id)
+        {
+            self.endangered.insert(key.clone());
+        }
         if !self.hosts.contains_key(&booking.agent_id) {
             self.away.entry(booking.agent_id.clone()).or_default().push(booking.clone());
         }
@@ -355,7 +413,12 @@ impl Fleet {
     }
 
     pub(super) fn unbook(&mut self, booking: &Arc<Booking>) {
-        self.epoch += u64::from(booking.end == NEVER);
+        if booking.end == NEVER {
+            self.note_change(&booking.agent_id);
+        }
+        if let BookingKey::Task(key) = &booking.key {
+            self.endangered.remove(key);
+        }
         if let Some(bookings) = self.away.get_mut(&booking.agent_id) {
             bookings.retain(|other| !Arc::ptr_eq(other, booking));
             if bookings.is_empty() {
@@ -397,7 +460,6 @@ impl Fleet {
         if !host.is_usable {
             return;
         }
-        self.epoch += 1;
         self.usable = if change == IndexChange::Add { self.usable + 1 } else { self.usable - 1 };
         self.partitions[usize::from(host.total_load.gpus > 0)].by_total.apply(change, host.total_load, id);
         let attributes = host.info().attributes.0.iter().map(|attribute| attribute.name.as_str());
@@ -410,6 +472,7 @@ impl Fleet {
                 self.by_field.remove(field);
             }
         }
+        self.note_change(id);
     }
 
     pub(super) fn check(&self) {
@@ -429,6 +492,9 @@ impl Fleet {
             );
         }
         assert_eq!(count, self.usable, "each usable agent must be indexed once");
+        let agents = self.hosts.keys().chain(self.away.keys()).filter(|id| self.endangers_tasks(id));
+        let endangered: BTreeSet<TaskKey> = agents.flat_map(|id| self.tasks_on(id)).cloned().collect();
+        assert_eq!(endangered, self.endangered, "the tasks on draining and silent agents must be indexed");
     }
 
     pub(super) fn free_load(&self) -> Load {
@@ -439,8 +505,23 @@ impl Fleet {
         self.epoch
     }
 
+    /// Notes a change that may concern all agents.
     pub(super) fn advance_epoch(&mut self) {
         self.epoch += 1;
+        self.changed.clear();
+    }
+
+    fn note_change(&mut self, id: &AgentId) {
+        self.epoch += 1;
+        self.changed.truncate(MAX_AGENT_CHANGES - 1);
+        self.changed.push_front(id.clone());
+    }
+
+    /// Returns the agent of each change since an epoch, if all of them are known.
+    pub(super) fn changes_since(&self, epoch: u64) -> Option<impl ExactSizeIterator<Item = &AgentId>> {
+        let count = usize::try_from(self.epoch - epoch).ok()?;
+        (count <= self.changed.len())
+            .then(|| self.changed.iter().take(count).inspect(|_| self.count_steps(1)))
     }
 
     pub(super) fn agent(&self, id: &AgentId) -> Option<&AgentCapacity> {
@@ -482,7 +563,12 @@ impl Fleet {
     pub(super) fn replace_silences(&mut self, silences: BTreeMap<AgentId, Silence>) -> BTreeSet<AgentId> {
         let old = std::mem::replace(&mut self.silences, silences);
         let all = old.keys().chain(self.silences.keys());
-        all.filter(|id| old.get(*id) != self.silences.get(*id)).cloned().collect()
+        let changed: BTreeSet<AgentId> =
+            all.filter(|id| old.get(*id) != self.silences.get(*id)).cloned().collect();
+        for id in &changed {
+            self.index_endangered(id);
+        }
+        changed
     }
 
     pub(super) fn is_connected(&self, id: &AgentId) -> bool {

@@ -14,7 +14,9 @@ use crate::core::alarms::Alarm;
 use crate::core::fleet::{Standing, ip_of};
 use crate::core::focus::PanicSite;
 use crate::core::placement::Placement;
-use crate::core::queue::{BookingTerms, PassHost, QueueEditor, QueueView, ShareSettings, run_pass};
+use crate::core::queue::{
+    BookingTerms, PassHost, QueueEditor, QueueView, RoleChange, ShareSettings, run_pass,
+};
 use crate::core::store::{JobVersion, TaskKey, VersionKey, Wanted};
 use crate::core::{Jobs, Output};
 use crate::limits::{AGENTS_INTERVAL, WAITING_AGENTS_INTERVAL};
@@ -51,7 +53,7 @@ impl Jobs {
     /// Completes the size of a batch job that was submitted before its first suitable agent.
     pub(super) fn settle_size(&mut self, name: &JobId) {
         let current = self.current(name);
-        if !current.is_size_open || !self.tables.jobs[name].released || self.tables.tasks.has_any(name) {
+        if !self.tables.jobs[name].released || self.tables.tasks.has_any(name) {
             return;
         }
         // A new leader reviews all jobs before it has any agent.
@@ -120,9 +122,13 @@ impl Jobs {
         }
         self.reconcile_returned(&returned);
         self.queue.note_rivals(update.used_by_others, update.has_rivals);
-        if update.roles.is_some_and(|roles| self.queue.replace_roles(roles)) {
-            self.subscription.reconsider_roles();
-            self.rebuild_queue();
+        match update.roles.and_then(|roles| self.queue_editor().replace_roles(roles)) {
+            Some(RoleChange::All) => {
+                self.subscription.reconsider_roles();
+                self.rebuild_queue();
+            }
+            Some(RoleChange::Jobs(names)) => self.reclassify(names),
+            None => {}
         }
         if self.recovery().hold().is_none() {
             let retention = self.clock.is_trusted().then_some(self.settings.history);
@@ -145,11 +151,15 @@ impl Jobs {
         if !self.subscription.is_connected() || self.held.is_writing() || !self.queue.needs_pass() {
             return;
         }
+        if self.pacing.delays_pass(self.clock.now()) {
+            return;
+        }
         if !self.queue.postpone_pass(self.clock.now()) {
+            self.review_before_pass();
             self.queue.set_salt(self.random.next_u64());
             run_pass(self);
             for role in self.queue.required_roles() {
-                self.subscription.want_role(role);
+                self.subscription.expect_role(role);
             }
             let request = self.queue_editor().publish_reservations();
             self.held.extend(request.map(Output::Call));
@@ -184,9 +194,21 @@ impl Jobs {
         self.queue_editor().book_with(key, terms);
     }
 
+    /// Derives the bookings and demands of some jobs again.
+    fn reclassify(&mut self, names: BTreeSet<JobId>) {
+        self.fleet.count_steps(names.len());
+        for name in names {
+            for key in self.tables.tasks.keys_of(&name) {
+                self.work_on(&name, |jobs| jobs.book_task(&key));
+            }
+            self.stale.insert(name);
+        }
+    }
+
     /// Derives all bookings and demands again, after a failover or a change of the rules by which they are classified.
     pub(in crate::core) fn rebuild_queue(&mut self) {
         let affected = self.queue_editor().clear_bookings();
+        self.fleet.count_steps(affected.len());
         self.stale.extend(affected);
         for key in self.tables.tasks.keys_where(|_| true) {
             self.work_on(&key.job, |jobs| jobs.book_task(&key));
@@ -218,7 +240,10 @@ impl Jobs {
 
     /// Returns the needs of the queue, and the idle agents. Jobs that are held or wait for other jobs have no demand.
     pub(crate) fn agent_demand(&self) -> AgentDemand {
-        if self.queue.awaits_agents(self.clock.now()) || self.recovery().hold().is_some() {
+        if self.queue.awaits_agents(self.clock.now())
+            || self.pacing.has_unreviewed()
+            || self.recovery().hold().is_some()
+        {
             return AgentDemand { settling: true, ..AgentDemand::default() };
         }
         self.queue_view().demand_for_agents()
@@ -226,7 +251,8 @@ impl Jobs {
 
     /// Returns the next time at which a job may start without any input. A simulation can skip the other timers.
     pub fn next_pass(&self) -> Option<Time> {
-        self.queue.pass_due().filter(|time| *time > self.clock.now())
+        let times = self.queue.pass_due().into_iter().chain(self.pacing.next_review());
+        times.filter(|time| *time > self.clock.now()).min()
     }
 
     /// Sets the partition of the batch jobs that name none. Call it before the first input.

@@ -96,17 +96,20 @@ impl Jobs {
             let digits: usize = if team.is_default() { 5 } else { 12 };
             let tag = format!("{:0digits$x}", self.random.below(1 << (4 * digits)));
             let job = JobRecord { tag, owner: version.principal.clone(), ..JobRecord::default() };
-            self.tables.jobs.insert(name.clone(), job);
+            self.tables.jobs.insert(name.clone(), Box::new(job));
         }
         self.tables.versions.insert(VersionKey::new(name, version.number), version.clone());
         self.tables.jobs.edit(name).switch_to(&version, running.as_deref(), self.clock.now());
         self.tables.jobs.edit(name).scaled_to = scaled_to;
         self.start_autoscaler(name);
-        self.indexes.claims.update_claims(&self.tables, name);
+        self.indexes.claims.update_claims(&self.tables, &version);
         self.update_listing(name);
         self.release_equal_versions(&version);
         self.rebook_job(name);
         self.indexes.history.note_growth(team);
+        if version.number > 1 {
+            self.note_history(name);
+        }
         match &running {
             Some(old) => self.start_limit_delivery(&version, old),
             None => self.grant_lease(name),

@@ -1,6 +1,7 @@
 //! The test whether an instance fits on an agent. Starts, reservations, plans and explanations all use [`Placer`].
 
-use std::collections::BTreeMap;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 
 use api::job_file::{JobKind, JobSpec, PARTITION_ATTRIBUTE, Rule};
@@ -53,6 +54,8 @@ pub(in crate::core) struct Placer {
     /// Number of tasks by value, for each constraint.
     counts: Vec<BTreeMap<String, usize>>,
     by_agent: BTreeMap<AgentId, usize>,
+    /// Whether the index of the records has the tasks on each agent, in place of `by_agent`.
+    reads_index: bool,
     /// Agents on which the job's launches keep failing.
     pub(crate) barred: Vec<AgentId>,
     volume_group: VolumeGroup,
@@ -73,6 +76,7 @@ impl Placer {
             version: version.clone(),
             counts,
             by_agent: BTreeMap::new(),
+            reads_index: false,
             barred: sites.faults.barred_agents(&spec.name).to_vec(),
             volume_group: sites.volumes.volume_group(spec),
             required_protocol: OnceLock::new(),
@@ -98,6 +102,16 @@ impl Placer {
             }
         }
         placer
+    }
+
+    /// Returns a placer for tasks that are recorded as soon as they are placed. It visits the active tasks of the job
+    /// only if a constraint depends on them.
+    pub(crate) fn for_launches(sites: &Sites<'_>, version: &Arc<JobVersion>) -> Self {
+        let spec = &version.spec;
+        if counts_tasks(spec) || spec.is_on_every_agent() {
+            return Self::new(sites, version, sites.tables.tasks(&spec.name));
+        }
+        Self { reads_index: true, ..Self::new(sites, version, []) }
     }
 
     /// Counts a task. An even spread concerns only the tasks that stay.
@@ -146,7 +160,10 @@ impl Placer {
     }
 
     /// Returns the number of counted tasks on an agent.
-    pub(crate) fn tasks_on(&self, host: &Host) -> usize {
+    pub(crate) fn tasks_on(&self, sites: &Sites<'_>, host: &Host) -> usize {
+        if self.reads_index {
+            return sites.tables.count_ordinary_on(&self.version.spec.name, self.version.template, &host.id);
+        }
         self.by_agent.get(&host.id).copied().unwrap_or(0)
     }
 
@@ -330,7 +347,12 @@ impl Placer {
         let mut drafts: BTreeMap<Vec<Option<String>>, GangDraft<'a>> = BTreeMap::new();
         hosts.find_map(|host| {
             let values = clusters.clone().map(|constraint| constraint.value(host.info())).collect();
-            let new = || GangDraft { placer: self.clone(), chosen: Vec::new(), deferred: Vec::new() };
+            let new = || GangDraft {
+                placer: self.clone(),
+                chosen: Vec::new(),
+                deferred: BTreeMap::new(),
+                offered: 0,
+            };
             let draft = drafts.entry(values).or_insert_with(new);
             draft.add(host, count);
             (draft.chosen.len() == count).then(|| std::mem::take(&mut draft.chosen))
@@ -342,20 +364,53 @@ impl Placer {
 struct GangDraft<'a> {
     placer: Placer,
     chosen: Vec<&'a Host>,
-    /// Agents that an even spread may admit once other groups have got members.
-    deferred: Vec<&'a Host>,
+    /// Agents that an even spread may admit once other groups have got members, by their groups.
+    deferred: BTreeMap<Vec<Option<String>>, VecDeque<DeferredHost<'a>>>,
+    /// Number of agents that were added.
+    offered: usize,
+}
+
+struct DeferredHost<'a> {
+    /// The position among the added agents.
+    number: usize,
+    host: &'a Host,
 }
 
 impl<'a> GangDraft<'a> {
     fn add(&mut self, host: &'a Host, count: usize) {
-        self.deferred.push(host);
-        let mut next = self.placer.check_constraints(host).is_ok().then(|| self.deferred.len() - 1);
-        while let Some(index) = next.filter(|_| self.chosen.len() < count) {
-            let host = self.deferred.remove(index);
-            self.placer.count(host, true);
-            self.chosen.push(host);
-            next = self.deferred.iter().position(|host| self.placer.check_constraints(host).is_ok());
+        self.offered += 1;
+        if self.placer.check_constraints(host).is_err() {
+            let constraints = self.placer.version.spec.placement.constraints.iter();
+            let groups = constraints
+                .map(|one| one.value(host.info()).filter(|_| matches!(one.rule, Rule::GroupBy(_))));
+            self.deferred
+                .entry(groups.collect())
+                .or_default()
+                .push_back(DeferredHost { number: self.offered, host });
+            return;
         }
+        let mut next = Some(host);
+        while let Some(host) = next.filter(|_| self.chosen.len() < count) {
+            // Further members remove no obstacle other than an uneven spread.
+            if self.placer.check_constraints(host).is_ok() {
+                self.placer.count(host, true);
+                self.chosen.push(host);
+            }
+            next = self.take_deferred();
+        }
+    }
+
+    /// Removes the first deferred agent whose groups have the fewest members.
+    fn take_deferred(&mut self) -> Option<&'a Host> {
+        let mut open: Vec<_> = self.deferred.iter_mut().filter(|(_, hosts)| !hosts.is_empty()).collect();
+        for (index, counts) in self.placer.counts.iter().enumerate() {
+            let fewest = LazyCell::new(|| counts.values().min());
+            open.retain(|(groups, _)| {
+                groups[index].as_ref().is_none_or(|group| counts.get(group) <= *fewest)
+            });
+        }
+        let (_, hosts) = open.into_iter().min_by_key(|(_, hosts)| hosts[0].number)?;
+        hosts.pop_front().map(|first| first.host)
     }
 }
 

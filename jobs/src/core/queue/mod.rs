@@ -25,11 +25,12 @@
 //! | module | content |
 //! |---|---|
 //! | `handles` | `QueueView` and `QueueEditor` |
-//! | `waiting`, `families` | demands, and their indexes |
+//! | `waiting`, `families`, `crowds` | demands, and their indexes |
 //! | `lineup`, `shares`, `promotions`, `series` | the order: fair share, and its exceptions for old and for large jobs |
 //! | `pass`, `search`, `bookings` | the tasks that start now, their agents, and their resources |
 //! | `reservations`, `preemption` | agents and victims for jobs that must wait |
 //! | `quotas`, `pledges` | limits, and the parts of them that are reserved for waiting jobs |
+//! | `role_changes` | the jobs that a new weight or quota concerns |
 //! | `gpus`, `partitions`, `whole_agents`, `fitting` | jobs that depend on the kinds and sizes of agents |
 //! | `conflicts`, `rivals` | refused launches, and the turns of other frameworks |
 //! | `causes`, `forecast`, `plan`, `timeline`, `agent_demand` | explanations and estimates for users |
@@ -38,6 +39,7 @@ mod agent_demand;
 mod bookings;
 mod causes;
 mod conflicts;
+mod crowds;
 mod families;
 mod fitting;
 mod forecast;
@@ -53,6 +55,7 @@ mod promotions;
 mod quotas;
 mod reservations;
 mod rivals;
+mod role_changes;
 mod search;
 mod series;
 mod shares;
@@ -62,7 +65,6 @@ mod timeline;
 mod waiting;
 mod whole_agents;
 
-use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -77,6 +79,7 @@ pub use causes::UnfitAgent;
 pub use handles::QueueView;
 pub(super) use handles::{QueueEditor, QueueInputs};
 pub(super) use pass::{PassHost, run_pass};
+pub(super) use role_changes::RoleChange;
 pub(crate) use shares::ShareBalance;
 pub use shares::ShareSettings;
 
@@ -107,6 +110,7 @@ pub struct JobQueue {
     families: families::Families,
     /// Number of waiting jobs of each member.
     backlogs: BTreeMap<ShareKey, usize>,
+    arrivals: promotions::Arrivals,
     promotions: promotions::Promotions,
     /// The jobs with a firm reservation, each with its series if it has inherited the reservation.
     firm_jobs: BTreeMap<JobId, Option<series::Series>>,
@@ -136,7 +140,7 @@ pub struct JobQueue {
     /// Varies the ports of tasks and the IDs of volumes.
     salt: u64,
 
-    forecast: OnceCell<forecast::Forecast>,
+    forecasts: forecast::Forecasts,
     has_stale_forecast: bool,
 }
 
@@ -217,11 +221,6 @@ impl JobQueue {
         std::mem::replace(&mut self.settings, settings) != settings
     }
 
-    /// Returns whether the roles have changed, so that all tasks must be booked again.
-    pub(super) fn replace_roles(&mut self, roles: RolePolicy) -> bool {
-        std::mem::replace(&mut self.roles, roles) != self.roles
-    }
-
     /// Removes what no job needs any more. The pass applies the ages and shares, which change without any event.
     pub(super) fn sweep_queue(&mut self, now: Time) {
         self.promotions.expire(now);
@@ -236,10 +235,16 @@ impl QueueView<'_> {
     pub(super) fn check_queue(&self) {
         let queue = self.queue;
         self.fleet.check();
+        self.check_outlooks();
         let grouped: usize = queue.groups.values().map(|group| group.by_rank.len()).sum();
         assert_eq!(grouped, queue.demands.len(), "each demand must be in one group");
         assert_eq!(grouped, queue.backlogs.values().sum::<usize>(), "each demand must be in one backlog");
-        assert_eq!(queue.families.groups(), queue.groups.len(), "each group must be in one family");
+        queue.families.check(queue.groups.len());
+        let mut arrivals = promotions::Arrivals::default();
+        for demand in queue.demands.values() {
+            arrivals.add(demand);
+        }
+        assert_eq!(queue.arrivals, arrivals, "each demand must have one arrival");
         let booked = queue
             .bookings
             .keys()
@@ -294,7 +299,7 @@ impl QueueEditor<'_> {
         self.clear_rates();
 
         affected.extend(self.queue.demands.keys().cloned());
-        self.queue.forecast.take();
+        self.queue.forecasts = forecast::Forecasts::default();
         self.queue.needs_pass = true;
         affected
     }

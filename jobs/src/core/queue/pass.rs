@@ -34,8 +34,6 @@ struct QueuePass {
     cursors: FamilyCursors,
     first_step: u64,
     launched: usize,
-    /// Number of roles that the pass has used, up to its last launch.
-    roles: usize,
     /// The size of the descriptions of the launched tasks.
     bytes: u64,
     /// The last tier in which a job has got no reservation. Those of later jobs in that tier must remain open to it.
@@ -48,12 +46,16 @@ struct QueuePass {
 }
 
 impl QueuePass {
-    fn is_full(&self, steps: u64) -> bool {
-        let is_slow = self.launched > 0 && steps - self.first_step > MAX_PASS_STEPS;
-        is_slow
-            || self.launched >= TASKS_PER_TURN
+    fn is_full(&self, view: &QueueView<'_>) -> bool {
+        let is_slow = self.launched > 0 && view.fleet.steps() - self.first_step > MAX_PASS_STEPS;
+        is_slow || self.has_filled_turn(view)
+    }
+
+    /// Reports whether the pass has launched as much as one turn may.
+    fn has_filled_turn(&self, view: &QueueView<'_>) -> bool {
+        self.launched >= TASKS_PER_TURN
             || self.bytes >= LAUNCH_BYTES_PER_TURN
-            || self.roles >= MAX_PASS_ROLES
+            || view.queue.plan.used_roles.len() >= MAX_PASS_ROLES
     }
 
     /// Counts an attempt to reserve agents, unless the job's owner or the whole pass has had enough of them.
@@ -189,7 +191,6 @@ pub(in crate::core) fn run_pass(host: &mut impl PassHost) {
         cursors: FamilyCursors::default(),
         first_step: host.view().fleet.steps(),
         launched: 0,
-        roles: 0,
         bytes: 0,
         skipped_tier: None,
         attempts: BTreeMap::new(),
@@ -201,7 +202,7 @@ pub(in crate::core) fn run_pass(host: &mut impl PassHost) {
     // An expensive pass delays the next one, so that no queue can occupy the thread.
     let steps = (host.view().fleet.steps() - pass.first_step).saturating_sub(FREE_STEPS);
     let mut pause = PAUSE_PER_STEP.saturating_mul(steps.try_into().unwrap_or(u32::MAX)).min(MAX_PASS_PAUSE);
-    if pass.is_full(host.view().fleet.steps()) {
+    if pass.is_full(&host.view()) {
         if steps + FREE_STEPS <= MAX_PASS_STEPS {
             pause = FULL_TURN_PAUSE;
         }
@@ -211,6 +212,7 @@ pub(in crate::core) fn run_pass(host: &mut impl PassHost) {
     }
 
     let queue = host.editor().queue;
+    pass.cursors.rank(&mut queue.families);
     queue.next_pass_at = now + pause;
     queue.needs_pass = false;
     queue.has_stale_forecast = true;
@@ -237,7 +239,7 @@ impl QueuePass {
                     .iter()
                     .any(|one| one.group.standing.preempts(demand.standing()));
                 if is_outranked
-                    || self.is_full(self.first_step)
+                    || self.has_filled_turn(&host.view())
                     || !host.view().takes_turn(&demand)
                     || !self.start(host, &demand)
                 {
@@ -247,40 +249,59 @@ impl QueuePass {
         }
     }
 
-    fn line_up(&mut self, view: &QueueView<'_>) -> Lineup {
-        let queue = view.queue;
-        let candidates =
-            self.cursors.begin(queue, if queue.has_tried_all { FAMILY_DEPTH } else { usize::MAX });
-        // Jobs retain their claims to agents, however far back in their families they are.
-        let firm = queue.firm_jobs.keys().filter_map(|name| Some(&queue.demands.get(name)?.group));
-        let reserved = self.previous.reservations.iter().map(|one| &one.group);
-        let claimants = firm.chain(reserved).chain(self.previous.borrowed.values());
-        let claimants =
-            claimants.filter_map(|key| queue.demands.get(&queue.groups.get(key)?.by_rank.first()?.job));
-        let mut lineup = Lineup::new(view, candidates.heads.iter().copied().chain(claimants));
-        for demand in candidates.backfill {
-            lineup.insert(view, demand, QueueTurn::of_rank(&demand.rank, true));
+    fn line_up(&mut self, host: &mut impl PassHost) -> Lineup {
+        if host.view().queue.has_tried_all {
+            return self.cursors.line_up(&host.view(), &self.previous, FAMILY_DEPTH);
         }
-        lineup
+        host.editor().queue.families.unrank_all();
+        self.cursors.line_up(&host.view(), &self.previous, usize::MAX)
     }
 
-    /// Lines up the next group of a family, in place of one that needs no room.
-    fn advance_family(&mut self, view: &QueueView<'_>, lineup: &mut Lineup, demand: &Demand) {
-        if let Some(next) = self.cursors.advance(view.queue, &demand.group) {
-            lineup.follow_with(view.turn_of(next));
+    /// Lines up another owner beside a job that waits for something other than room.
+    fn pass_over(&mut self, host: &mut impl PassHost, lineup: &mut Lineup, demand: &Demand) {
+        self.cursors.note_hindrance(host.editor().queue, &demand.group);
+        self.cursors.advance_crowd(&host.view(), lineup, &demand.group);
+    }
+
+    /// Lines up the jobs that may fit although the first job of a group has not started.
+    fn continue_after_wait(
+        &mut self,
+        host: &mut impl PassHost,
+        lineup: &mut Lineup,
+        demand: &Demand,
+        is_within_limits: bool,
+    ) {
+        let view = host.view();
+        let never_fits = view.known_outlook(demand) == Some(false);
+        if never_fits {
+            self.cursors.advance_family(&view, lineup, &demand.group);
+        }
+        let shortest = view.queue.groups[&demand.group].shortest();
+        if let Some(rank) = shortest.filter(|rank| view.queue.demands[&rank.job].tenure < demand.tenure) {
+            lineup.follow_with(QueueTurn::of_rank(rank, true));
+        }
+        if never_fits
+            || !is_within_limits
+            || view.pause_of(demand).is_some()
+            || view.queue.plan.is_preempting(&demand.group)
+        {
+            self.pass_over(host, lineup, demand);
+        } else {
+            self.cursors.note_lack_of_room(view.queue, &demand.group);
         }
     }
 
     fn serve_lineup(&mut self, host: &mut impl PassHost) {
-        let mut lineup = self.line_up(&host.view());
-        while !self.is_full(host.view().fleet.steps())
+        let mut lineup = self.line_up(host);
+        while !self.is_full(&host.view())
             && let Some(turn) = lineup.next_turn(&host.view())
         {
             let Some(demand) = host.view().queue.demands.get(&turn.rank.job).cloned() else { continue };
             let _focus = host.view().focus.on(demand.name());
             if !host.view().takes_turn(&demand) {
                 if !turn.is_backfill {
-                    self.advance_family(&host.view(), &mut lineup, &demand);
+                    self.cursors.advance_family(&host.view(), &mut lineup, &demand.group);
+                    self.pass_over(host, &mut lineup, &demand);
                 }
                 continue;
             }
@@ -291,7 +312,8 @@ impl QueuePass {
                     lineup.use_promotion();
                 }
                 host.view().continue_after_start(&mut lineup, &turn, &demand);
-                self.advance_family(&host.view(), &mut lineup, &demand);
+                self.cursors.advance_family(&host.view(), &mut lineup, &demand.group);
+                self.cursors.advance_crowd(&host.view(), &mut lineup, &demand.group);
                 for rank in self.cursors.extremes(host.view().queue, &demand.group) {
                     lineup.follow_with(QueueTurn::of_rank(rank, true));
                 }
@@ -309,15 +331,7 @@ impl QueuePass {
                     self.repeat_at(host.view().queue.recovers_until);
                     return;
                 }
-                if host.view().known_outlook(&demand) == Some(false) {
-                    self.advance_family(&host.view(), &mut lineup, &demand);
-                }
-                let shortest = host.view().queue.groups[&demand.group].shortest();
-                if let Some(rank) =
-                    shortest.filter(|rank| host.view().queue.demands[&rank.job].tenure < demand.tenure)
-                {
-                    lineup.follow_with(QueueTurn::of_rank(rank, true));
-                }
+                self.continue_after_wait(host, &mut lineup, &demand, is_within_limits);
             }
         }
     }
@@ -330,12 +344,11 @@ impl QueuePass {
         if view.known_outlook(demand) == Some(false) || view.pause_of(demand).is_some() {
             return false;
         }
-        let mut reached = view.allowances(&demand.group);
-        reached.retain(|allowance| view.starts_within(demand, allowance) == 0);
+        let reached = view.reached_limits(demand);
         if !reached.iter().all(Allowance::is_headroom) {
             return false;
         }
-        let new_placer = || Placer::new(&view.sites, demand.version(), view.tables.tasks(name));
+        let new_placer = || Placer::for_launches(&view.sites, demand.version());
         let placer = self.placers.entry(name.clone()).or_insert_with(new_placer);
         let found = HostSearch::new(&view, demand, placer).each_instance().find_map(HostSearch::place);
         let Some(placements) = found else { return false };
@@ -354,7 +367,6 @@ impl QueuePass {
         }
         self.launched += placements.len();
         host.editor().queue.plan.used_roles.insert(demand.standing().role.clone());
-        self.roles = host.view().queue.plan.used_roles.len();
 
         self.previous.forget(name);
         self.bytes += host.start_tasks(demand.version(), placements);
@@ -376,14 +388,13 @@ impl QueuePass {
     fn plan_start(&mut self, host: &mut impl PassHost, turn: &QueueTurn, demand: &Demand) -> bool {
         let view = host.view();
         let name = demand.name();
-        let allowances = view.allowances(&demand.group);
-        let reached: Vec<_> = allowances.iter().filter(|one| view.starts_within(demand, one) == 0).collect();
+        let reached = view.reached_limits(demand);
         let is_within_limits = reached.iter().all(|allowance| allowance.is_headroom());
         let has_borrowed = view.queue.plan.borrowed.values().any(|group| Arc::ptr_eq(group, &demand.group));
         if has_borrowed || view.known_outlook(demand) == Some(false) {
             return is_within_limits;
         }
-        let new_placer = || Placer::new(&view.sites, demand.version(), view.tables.tasks(name));
+        let new_placer = || Placer::for_launches(&view.sites, demand.version());
         let placer = self.placers.remove(name).unwrap_or_else(new_placer);
         if !HostSearch::new(&view, demand, &placer).fits_eventually() {
             return is_within_limits;
@@ -393,6 +404,7 @@ impl QueuePass {
         let is_further = turn.is_promoted()
             && view.queue.promotions.count(&demand.standing().account.member, self.now) > 0;
         let may_become_firm = !turn.is_firm() && (!is_further || demand.shape().members > 1);
+        let allowances = view.allowances(&demand.group);
         let waiter = Waiter {
             demand,
             placer: &placer,

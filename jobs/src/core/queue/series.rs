@@ -8,6 +8,7 @@ use libactor::Time;
 use super::bookings::Tenure;
 use super::handles::{QueueEditor, QueueView};
 use super::lineup::Lineup;
+use super::promotions::Contenders;
 use super::reservations::AgentKind;
 use super::search::HostSearch;
 use super::waiting::Demand;
@@ -46,8 +47,7 @@ impl QueueView<'_> {
 
     /// Reports whether a job can start by a time.
     fn is_ready_at(&self, demand: &Demand, time: Time) -> bool {
-        let allowances = self.allowances(&demand.group);
-        let reached: Vec<_> = allowances.iter().filter(|one| self.starts_within(demand, one) == 0).collect();
+        let reached = self.reached_limits(demand);
         let placer = Placer::new(&self.sites, demand.version(), self.tables.tasks(demand.name()));
         let search = HostSearch::new(self, demand, &placer);
         self.takes_turn(demand)
@@ -62,7 +62,8 @@ impl QueueView<'_> {
             return None;
         }
         let kind = AgentKind::of(started);
-        let mut lineup = Lineup::new(self, self.queue.heads());
+        let contenders = Contenders::new(self, self.queue.heads());
+        let mut lineup = Lineup::new(self, contenders.into(), self.queue.heads());
         let mut candidates = Vec::new();
         while let Some(turn) = lineup.next_turn(self) {
             let next = &self.queue.demands[&turn.rank.job];

@@ -160,6 +160,7 @@ impl TableLoader {
 
     /// Returns tables in which no record refers to a missing one.
     pub(crate) fn finish(mut self) -> Tables {
+        self.tables.finish_restore();
         self.substitute_tasks_and_volumes();
         self.substitute_jobs();
         self.substitute_versions();
@@ -247,7 +248,7 @@ impl TableLoader {
             if job.ended_at.is_some() {
                 job.outcome.get_or_insert(Outcome { result: JobResult::Stopped, reason: String::new() });
             }
-            self.tables.jobs.insert_in_memory(name.clone(), job);
+            self.tables.jobs.insert_in_memory(name.clone(), Box::new(job));
             self.impair(&name, record, Impairment::Frozen);
         }
     }

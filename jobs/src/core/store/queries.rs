@@ -10,9 +10,18 @@ use super::attempt::Attempt;
 use super::cluster::Quarantine;
 use super::job::{JobRecord, JobResult, JobVersion};
 use super::keys::{TaskKey, VersionKey};
-use super::positions::free_positions;
+use super::positions::{elements_at, free_positions};
 use super::records::Tables;
 use crate::launch::fingerprint;
+
+impl JobRecord {
+    /// Returns the elements for which the tally has no result. `spec` is the current description of the job.
+    pub(in crate::core) fn open_elements(&self, spec: &JobSpec) -> Ranges {
+        let mut positions = free_positions(spec.size(), []);
+        positions.subtract(&self.tally.done);
+        elements_at(spec, &positions)
+    }
+}
 
 impl Tables {
     /// Returns the current version of an existing job.
@@ -37,7 +46,7 @@ impl Tables {
 
     /// Reports whether a job exists, and has no result yet.
     pub fn is_active(&self, name: &JobId) -> bool {
-        self.jobs.get(name).is_some_and(JobRecord::is_active)
+        self.jobs.get(name).is_some_and(|job| job.is_active())
     }
 
     /// Returns the active tasks of a job, the oldest first.
@@ -82,22 +91,26 @@ impl Tables {
 
     /// Returns the elements of a batch job for which its tally has no result.
     pub(in crate::core) fn open_elements(&self, name: &JobId) -> Ranges {
-        let spec = &self.current(name).spec;
-        let members = u64::from(spec.members());
-        let mut positions = free_positions(spec.size(), []);
-        positions.subtract(&self.jobs[name].tally.done);
-        positions.iter().map(|(first, last)| (first / members, last / members)).collect()
+        self.jobs[name].open_elements(&self.current(name).spec)
     }
 
     /// Returns the active tasks that were launched together with a task, which itself may have ended.
     pub(in crate::core) fn members_beside(&self, key: &TaskKey, position: u32) -> Vec<TaskKey> {
+        self.members(key, position).map(|(key, _)| key.clone()).collect()
+    }
+
+    /// Returns the same tasks as [`Self::members_beside`], one at a time.
+    pub(in crate::core) fn members(
+        &self,
+        key: &TaskKey,
+        position: u32,
+    ) -> impl DoubleEndedIterator<Item = (&TaskKey, &Attempt)> + use<'_> {
         let spec = &self.current(&key.job).spec;
         // The members of a gang have adjacent serial numbers.
         let distance = u64::from(spec.members() - 1);
         let at = |serial| TaskKey { job: key.job.clone(), serial };
         let near = self.tasks.range(at(key.serial.saturating_sub(distance))..=at(key.serial + distance));
-        let members = near.filter(|(_, task)| spec.element(task.position) == spec.element(position));
-        members.map(|(key, _)| key.clone()).collect()
+        near.filter(move |(_, task)| spec.element(task.position) == spec.element(position))
     }
 
     /// Returns the most recently launched task of a job that has failed, or whose launch has.

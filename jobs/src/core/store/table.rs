@@ -1,5 +1,6 @@
 //! An ordered map that remembers which entries have to be stored, and how much space each team uses.
 
+use std::cell::{Cell, Ref, RefCell};
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::ops::Deref;
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use api::job_file::JobId;
 use protocol::TeamName;
 use serde::Serialize;
 
+use super::indexes::{NoIndex, RecordIndex};
 use super::keys::{JobKey, RecordKey};
 
 /// Size of a stored record besides its key and its JSON, in bytes.
@@ -16,11 +18,11 @@ const RECORD_OVERHEAD_BYTES: u64 = 64;
 /// Returns the size for which a record is charged, in bytes.
 pub(in crate::core) fn record_bytes(key: &impl RecordKey, record: &impl Serialize) -> u64 {
     let json = serde_json::to_vec(record).expect("records must have only textual and numeric keys");
-    stored_bytes(key, json.len())
+    stored_bytes(&key.to_string(), json.len())
 }
 
-fn stored_bytes(key: &impl RecordKey, json_bytes: usize) -> u64 {
-    (key.to_string().len() + json_bytes) as u64 + RECORD_OVERHEAD_BYTES
+fn stored_bytes(key: &str, json_bytes: usize) -> u64 {
+    (key.len() + json_bytes) as u64 + RECORD_OVERHEAD_BYTES
 }
 
 /// A record whose size counts towards the limit of its team.
@@ -45,31 +47,59 @@ struct TeamRecords<K> {
     bytes: u64,
 }
 
+#[derive(Debug)]
+struct RestoredRecord<K, V> {
+    key: K,
+    value: V,
+    bytes: u64,
+}
+
+/// The records that were lent for an edit, and whose entries in the index may therefore be outdated.
+#[derive(Debug)]
+enum Unindexed<K, F> {
+    One { key: K, old_facts: F },
+    All,
+}
+
 /// Records by key. Everybody may read them as a map, but only the machine changes them.
 #[derive(Debug)]
-pub struct Table<K, V> {
+pub struct Table<K, V, I: RecordIndex<K, V> = NoIndex> {
     entries: BTreeMap<K, V>,
+    /// Empty except while the records are loaded.
+    restored: Vec<RestoredRecord<K, V>>,
     changed: BTreeSet<K>,
+    /// The changed records that were not edited since their insertion, so that their sizes are known.
+    measured: BTreeSet<K>,
     /// Number of changes, including those that are not stored.
     edits: u64,
     teams: BTreeMap<TeamName, TeamRecords<K>>,
     /// Sum of the sizes of all teams.
     total_bytes: u64,
+    /// The table cannot see the end of an edit, so the next access updates the index, even if that access only reads.
+    index: RefCell<I>,
+    unindexed: RefCell<Option<Unindexed<K, I::Facts>>>,
+    /// Number of records that scans have visited.
+    visits: Cell<u64>,
 }
 
-impl<K, V> Default for Table<K, V> {
+impl<K, V, I: RecordIndex<K, V>> Default for Table<K, V, I> {
     fn default() -> Self {
         Self {
             entries: BTreeMap::new(),
+            restored: Vec::new(),
             changed: BTreeSet::new(),
+            measured: BTreeSet::new(),
             edits: 0,
             teams: BTreeMap::new(),
             total_bytes: 0,
+            index: RefCell::default(),
+            unindexed: RefCell::new(None),
+            visits: Cell::new(0),
         }
     }
 }
 
-impl<K, V> Deref for Table<K, V> {
+impl<K, V, I: RecordIndex<K, V>> Deref for Table<K, V, I> {
     type Target = BTreeMap<K, V>;
 
     fn deref(&self) -> &Self::Target {
@@ -77,22 +107,76 @@ impl<K, V> Deref for Table<K, V> {
     }
 }
 
-impl<V> Table<JobId, V> {
+impl<K: Ord, V, I: RecordIndex<K, V>> Table<K, V, I> {
+    /// Returns the index of the present records.
+    pub(in crate::core) fn summary(&self) -> Ref<'_, I> {
+        self.update_index();
+        self.index.borrow()
+    }
+
+    fn update_index(&self) {
+        match self.unindexed.take() {
+            Some(Unindexed::One { key, old_facts }) => {
+                let facts = I::facts(&self.entries[&key]);
+                if facts != old_facts {
+                    let mut index = self.index.borrow_mut();
+                    index.remove(&key, old_facts);
+                    index.add(&key, facts);
+                }
+            }
+            Some(Unindexed::All) => *self.index.borrow_mut() = self.derive_index(),
+            None => {}
+        }
+    }
+
+    fn derive_index(&self) -> I {
+        let mut index = I::default();
+        for (key, record) in &self.entries {
+            index.add(key, I::facts(record));
+        }
+        index
+    }
+
+    pub(super) fn check_index(&self) {
+        assert_eq!(*self.summary(), self.derive_index(), "an index must describe the records");
+    }
+
+    /// Returns an existing record as a part of a scan.
+    pub(in crate::core) fn visit(&self, key: &K) -> &V {
+        self.count_visits(1);
+        &self.entries[key]
+    }
+
+    /// Returns all records in ascending order. Unlike the method of the map, it counts the visits.
+    pub fn values(&self) -> impl DoubleEndedIterator<Item = &V> + ExactSizeIterator + Clone {
+        self.entries.values().inspect(|_| self.count_visits(1))
+    }
+
+    fn count_visits(&self, records: usize) {
+        self.visits.set(self.visits.get() + records as u64);
+    }
+
+    pub(super) fn visits(&self) -> u64 {
+        self.visits.get()
+    }
+}
+
+impl<V, I: RecordIndex<JobId, V>> Table<JobId, V, I> {
     /// Returns the names in a team that start with a text, in ascending order.
     pub fn names_in<'a>(
         &'a self,
         team: &TeamName,
         start: &str,
-    ) -> impl Iterator<Item = &'a JobId> + use<'a, V> {
+    ) -> impl Iterator<Item = &'a JobId> + use<'a, V, I> {
         let range = JobId::from(start)..JobId::from(format!("{start}{}", char::MAX));
         self.teams.get(team).map(|own| own.sizes.range(range)).into_iter().flatten().map(|(name, _)| name)
     }
 }
 
-impl<K: JobKey, V: ChargedRecord> Table<K, V> {
+impl<K: JobKey, V: ChargedRecord, I: RecordIndex<K, V>> Table<K, V, I> {
     /// Returns the records of a job in ascending order.
-    pub fn of(&self, job: &JobId) -> btree_map::Range<'_, K, V> {
-        self.entries.range(K::all_of(job))
+    pub fn of(&self, job: &JobId) -> impl DoubleEndedIterator<Item = (&K, &V)> + Clone + use<'_, K, V, I> {
+        self.entries.range(K::all_of(job)).inspect(|_| self.count_visits(1))
     }
 
     /// Reports whether a job has any record.
@@ -115,14 +199,14 @@ impl<K: JobKey, V: ChargedRecord> Table<K, V> {
     }
 }
 
-impl<K: RecordKey, V: ChargedRecord> Table<K, V> {
+impl<K: RecordKey, V: ChargedRecord, I: RecordIndex<K, V>> Table<K, V, I> {
     /// Returns the teams that have a record.
     pub fn teams(&self) -> impl ExactSizeIterator<Item = &TeamName> {
         self.teams.keys()
     }
 
     pub(in crate::core) fn keys_in(&self, team: &TeamName) -> impl Iterator<Item = &K> {
-        self.teams.get(team).into_iter().flat_map(|own| own.sizes.keys())
+        self.teams.get(team).into_iter().flat_map(|own| own.sizes.keys()).inspect(|_| self.count_visits(1))
     }
 
     pub(in crate::core) fn count_in(&self, team: &TeamName) -> u64 {
@@ -166,17 +250,20 @@ impl<K: RecordKey, V: ChargedRecord> Table<K, V> {
 
     /// Returns copies of some keys, so that the caller can change the table while it visits them.
     pub(in crate::core) fn keys_where(&self, is_wanted: impl Fn(&V) -> bool) -> Vec<K> {
+        self.count_visits(self.entries.len());
         self.entries.iter().filter(|(_, record)| is_wanted(record)).map(|(key, _)| key.clone()).collect()
     }
 
     pub(in crate::core) fn insert(&mut self, key: K, value: V) {
         self.changed.insert(key.clone());
-        self.entries.insert(key.clone(), value);
-        self.charge(&key);
+        self.measured.insert(key.clone());
+        self.insert_in_memory(key, value);
     }
 
     pub(in crate::core) fn remove(&mut self, key: &K) -> Option<V> {
+        self.update_index();
         let value = self.entries.remove(key)?;
+        self.index.get_mut().remove(key, I::facts(&value));
         self.changed.insert(key.clone());
         self.charge(key);
         Some(value)
@@ -203,26 +290,55 @@ impl<K: RecordKey, V: ChargedRecord> Table<K, V> {
     /// Returns an existing record for a change that need not survive a failover.
     pub(in crate::core) fn edit_in_memory(&mut self, key: &K) -> &mut V {
         self.edits += 1;
-        self.entries.get_mut(key).expect("an edited record must exist")
+        self.update_index();
+        self.measured.remove(key);
+        let record = self.entries.get_mut(key).expect("an edited record must exist");
+        *self.unindexed.get_mut() = Some(Unindexed::One { key: key.clone(), old_facts: I::facts(record) });
+        record
     }
 
     /// Returns all records for changes that need not survive a failover.
     pub(in crate::core) fn edit_all_in_memory(&mut self) -> btree_map::ValuesMut<'_, K, V> {
         self.edits += 1;
+        *self.unindexed.get_mut() = Some(Unindexed::All);
+        self.measured.clear();
         self.entries.values_mut()
     }
 
-    /// Adds a stored record, without serializing it again for its size. Returns whether its key is well-formed.
+    /// Collects a stored record for [`Self::finish_restore`], without serializing it again for its size. Returns whether
+    /// its key is well-formed.
     pub(in crate::core) fn restore(&mut self, key: &str, value: V, json_bytes: usize) -> bool {
+        let bytes = stored_bytes(key, json_bytes) + value.memory_charge();
         let Some(key) = K::parse(key) else { return false };
-        self.replace_size(&key, Some(stored_bytes(&key, json_bytes) + value.memory_charge()));
-        self.entries.insert(key, value);
+        self.restored.push(RestoredRecord { key, value, bytes });
         true
+    }
+
+    /// Adds the collected records. A map that is built at once needs no searches, and has full nodes.
+    pub(super) fn finish_restore(&mut self) {
+        let restored = std::mem::take(&mut self.restored);
+        let mut by_team: BTreeMap<TeamName, Vec<_>> = BTreeMap::new();
+        for record in &restored {
+            by_team.entry(record.key.team()).or_default().push((record.key.clone(), record.bytes));
+        }
+        for (team, sizes) in by_team {
+            let own = self.teams.entry(team).or_insert(TeamRecords { sizes: BTreeMap::new(), bytes: 0 });
+            own.sizes.append(&mut sizes.into_iter().collect());
+            own.bytes = own.sizes.values().sum();
+        }
+        self.total_bytes = self.teams.values().map(|own| own.bytes).sum();
+        self.entries.append(&mut restored.into_iter().map(|record| (record.key, record.value)).collect());
+        *self.unindexed.get_mut() = Some(Unindexed::All);
     }
 
     /// Adds a record without writing it.
     pub(in crate::core) fn insert_in_memory(&mut self, key: K, value: V) {
-        self.entries.insert(key.clone(), value);
+        self.update_index();
+        let facts = I::facts(&value);
+        if let Some(old) = self.entries.insert(key.clone(), value) {
+            self.index.get_mut().remove(&key, I::facts(&old));
+        }
+        self.index.get_mut().add(&key, facts);
         self.charge(&key);
     }
 
@@ -237,7 +353,8 @@ impl<K: RecordKey, V: ChargedRecord> Table<K, V> {
     /// Returns the changed keys in descending order, so that a run precedes its scheduled job.
     pub(super) fn take_changed_keys(&mut self) -> Vec<K> {
         let keys = std::mem::take(&mut self.changed);
-        for key in &keys {
+        let measured = std::mem::take(&mut self.measured);
+        for key in keys.difference(&measured) {
             self.charge(key);
         }
         keys.into_iter().rev().collect()
