@@ -165,8 +165,9 @@ fn log_in(
     }
     let before = access.policy.directory.clone();
     access.policy.apply(change)?;
-    let remaining = &access.policy.directory.users[&login.name].logins;
-    for (name, user) in &before.users {
+    let remaining =
+        &access.policy.directory.users.get(&login.name).expect("a login must create its user").logins;
+    for (name, user) in before.users.iter() {
         for old in &user.logins {
             let is_replaced = *name == login.name && !remaining.contains(old);
             if is_replaced

@@ -6,6 +6,8 @@ use protocol::user::AGENT_USER;
 use protocol::{Ranges, Resource, Role, TeamName};
 use serde::{Deserialize, Serialize};
 
+use crate::shared_map::SharedMap;
+use crate::shared_teams::{SharedTeams, TeamField};
 use crate::team::{Privilege, Right, Team, User};
 
 /// Maximum number of users, including removed ones. Every agent receives the list.
@@ -19,9 +21,9 @@ const FIRST_FREE_PORT: u16 = 1024;
 #[serde(default, deny_unknown_fields)]
 pub struct Directory {
     /// The shared teams.
-    pub teams: BTreeMap<TeamName, Team>,
+    pub teams: SharedTeams,
     /// The users, by principal. Their names are also those of their personal teams.
-    pub users: BTreeMap<String, User>,
+    pub users: SharedMap<String, User>,
     /// Settings of the personal teams that have none of their own.
     pub personal_defaults: Team,
     /// Names of former shared teams. A principal of such a name must not inherit their history and sandboxes.
@@ -67,17 +69,16 @@ impl Directory {
 
     /// Returns all teams of a principal, including the personal one, with its right in each.
     pub fn teams_of(&self, principal: &str) -> BTreeMap<TeamName, Right> {
-        let names = self.teams.keys().cloned().chain([TeamName::personal(principal)]);
+        let groups = self.users.get(principal).into_iter().flat_map(|user| &user.groups);
+        let of_groups = groups.flat_map(|group| self.teams.with(TeamField::Group, group));
+        let shared = self.teams.with(TeamField::Member, principal).chain(of_groups);
+        let names = shared.cloned().chain([TeamName::personal(principal)]);
         names.filter_map(|name| self.right(principal, &name).map(|right| (name, right))).collect()
     }
 
     /// Reports whether a principal is in a team with the privilege to see the jobs and tasks of all teams.
     pub fn views_all(&self, principal: &str) -> bool {
-        let personal = TeamName::personal(principal);
-        let mut teams = self.teams.iter().chain([(&personal, self.team(&personal))]);
-        teams.any(|(name, team)| {
-            team.privileges.contains(&Privilege::ViewAll) && self.right(principal, name).is_some()
-        })
+        self.teams_of(principal).keys().any(|name| self.team(name).privileges.contains(&Privilege::ViewAll))
     }
 
     /// Returns the own Unix account of a principal. It is never root.
@@ -115,8 +116,7 @@ impl Directory {
             let is_personal = !self.teams.contains_key(&name) && !name.is_reserved();
             return if is_personal { name } else { TeamName::default() };
         }
-        let owner = self.teams.iter().find(|(_, team)| team.roles.iter().any(|own| role.is_in(own)));
-        owner.map(|(name, _)| name.clone()).unwrap_or_default()
+        self.teams.owners_of(role).next().cloned().unwrap_or_default()
     }
 
     /// Reports whether a resource is a volume or a dynamic reservation of a team.
@@ -129,7 +129,7 @@ impl Directory {
         let host = host.trim_end_matches('.').to_ascii_lowercase();
         let has = |team: &Team| team.host_names.iter().any(|pattern| covers_host_name(pattern, &host));
         let own = self.team(name);
-        has(own) || (own.host_names.is_empty() && !self.stored_teams().any(has))
+        has(own) || (own.host_names.is_empty() && !self.possible_route_owners().any(has))
     }
 
     /// Reports whether a team may claim a port at load balancers, unless a service has it already.
@@ -137,12 +137,13 @@ impl Directory {
         let wanted = Ranges::from_iter([(u64::from(port), u64::from(port))]);
         let has = |team: &Team| team.ports.contains(&wanted);
         let own = self.team(name);
-        has(own) || (own.ports.is_empty() && port >= FIRST_FREE_PORT && !self.stored_teams().any(has))
+        has(own)
+            || (own.ports.is_empty() && port >= FIRST_FREE_PORT && !self.possible_route_owners().any(has))
     }
 
-    fn stored_teams(&self) -> impl Iterator<Item = &Team> {
+    fn possible_route_owners(&self) -> impl Iterator<Item = &Team> {
         let personal = self.users.values().filter_map(|user| user.personal_team.as_deref());
-        self.teams.values().chain(personal).chain([&self.personal_defaults])
+        self.teams.with_routes().map(|(_, team)| team).chain(personal).chain([&self.personal_defaults])
     }
 }
 

@@ -9,7 +9,8 @@
 //! | [`level`] | levels and subjects |
 //! | [`action`] | actions, with the level that each of them needs |
 //! | [`acls`], `parse` | ACLs, and their JSON |
-//! | [`team`], `directory` | teams and users |
+//! | [`team`], `directory`, `shared_teams` | teams and users |
+//! | `shared_map` | the map with cheap copies that holds them, and other large tables of the master |
 //! | `policy`, [`policy_change`] | all of these together, as the registry stores and changes them |
 //! | [`decision`] | the decision, with its reason |
 //! | [`endpoint`] | requirements of HTTP endpoints |
@@ -57,6 +58,8 @@ mod provider_identity;
 mod provider_login;
 mod queue_bypass;
 pub mod realm;
+mod shared_map;
+mod shared_teams;
 pub mod shares;
 mod slots;
 mod task_rights;
@@ -82,6 +85,8 @@ pub use policy_change::{PolicyChange, PolicyRejection};
 pub use provider_identity::{IssuedLogin, ProviderIdentity};
 pub use provider_login::{CHOSEN_NAME_SUFFIX, ProviderLogin};
 pub use queue_bypass::check_queue_bypass;
+pub use shared_map::SharedMap;
+pub use shared_teams::SharedTeams;
 pub use slots::{PRINCIPAL_PARTS, RequestSlot, RequestSlots};
 pub use team::{Privilege, QueueLimits, Right, Team, TeamLimits, User};
 pub use time_shares::TimeShares;

@@ -9,10 +9,14 @@ use serde::{Deserialize, Serialize};
 use crate::directory::{Directory, MAX_USERS, covers_host_name, is_ordinary_account};
 use crate::policy::{AccessPolicy, Rules};
 use crate::provider_login::{CHOSEN_NAME_SUFFIX, ProviderLogin};
+use crate::shared_teams::TeamField;
 use crate::team::{QueueLimits, Right, Team, User};
 
 /// Maximum number of shared teams. Every agent receives the list.
-pub const MAX_TEAMS: usize = 2000;
+pub const MAX_TEAMS: usize = 10_000;
+/// Maximum number of members, groups, roles and accounts of all shared teams together. With names of 20 bytes, they
+/// take about 6 of the 16 MiB of the message that agents receive. Teams, users and tokens need the rest.
+const MAX_TEAM_ENTRIES: usize = 200_000;
 /// Maximum number of members of a team. Larger teams use the groups of an identity provider.
 pub const MAX_MEMBERS: usize = 1000;
 /// Maximum length of the name of a user, in bytes.
@@ -77,7 +81,8 @@ pub enum PolicyRejection {
     #[error("another team has one of these host names or ports: remove it there first")]
     RouteTaken,
     #[error(
-        "a cluster has at most {MAX_TEAMS} teams and {MAX_USERS} users, and a team {MAX_MEMBERS} members"
+        "a cluster has at most {MAX_TEAMS} teams and {MAX_USERS} users, a team {MAX_MEMBERS} members, and all teams \
+         together {MAX_TEAM_ENTRIES} members, groups, roles and accounts"
     )]
     TooMany,
     #[error("this user was removed from the cluster: an administrator can undo that with 'meseta user add'")]
@@ -116,8 +121,10 @@ impl AccessPolicy {
             PolicyChange::RemoveUser { name } => directory.remove_user(name)?,
             PolicyChange::LogIn(login) => directory.log_in(login)?,
         }
-        let has_large_team = directory.teams.values().any(|team| team.members.len() > MAX_MEMBERS);
-        if has_large_team || directory.teams.len() > MAX_TEAMS || directory.users.len() > MAX_USERS {
+        if directory.teams.entry_count() > MAX_TEAM_ENTRIES
+            || directory.teams.len() > MAX_TEAMS
+            || directory.users.len() > MAX_USERS
+        {
             return Err(PolicyRejection::TooMany);
         }
         self.directory = Arc::new(directory);
@@ -161,34 +168,39 @@ impl Directory {
     fn install_shared_team(&mut self, name: &TeamName, team: &Team) -> Result<(), PolicyRejection> {
         self.check_grants(name, team)?;
         let reserved = [Role::default(), Role::from(TeamName::users().as_str())];
-        let mut taken = self.other_teams(name).flat_map(|other| &other.roles).chain(&reserved);
-        let overlaps = |other: &Role| team.roles.iter().any(|role| role.is_in(other) || other.is_in(role));
-        if team.roles.is_empty() || taken.any(overlaps) {
+        let is_taken = |role: &Role| {
+            reserved.iter().any(|other| role.is_in(other)) || self.teams.is_role_taken(role, name)
+        };
+        if team.roles.is_empty() || team.roles.iter().any(is_taken) {
             return Err(PolicyRejection::RoleTaken);
         }
-        drop(taken);
+        if team.members.len() > MAX_MEMBERS {
+            return Err(PolicyRejection::TooMany);
+        }
         self.teams.insert(name.clone(), team.clone());
         for member in team.members.keys() {
             self.check_grantee(member)?;
-            if self.ensure_user(member)?.is_removed {
+            if self.is_removed(member) {
                 return Err(PolicyRejection::RemovedMember);
+            }
+            if !self.users.contains_key(member) {
+                self.ensure_user(member)?;
             }
         }
         Ok(())
-    }
-
-    fn other_teams(&self, name: &TeamName) -> impl Iterator<Item = &Team> {
-        self.teams.iter().filter(move |(other, _)| *other != name).map(|(_, team)| team)
     }
 
     fn check_grants(&self, name: &TeamName, team: &Team) -> Result<(), PolicyRejection> {
         if !team.accounts.iter().all(|account| is_ordinary_account(account)) {
             return Err(PolicyRejection::InvalidAccount);
         }
+        if !team.has_routes() {
+            return Ok(());
+        }
         let overlaps = |other: &String| {
             team.host_names.iter().any(|own| covers_host_name(own, other) || covers_host_name(other, own))
         };
-        for other in self.other_teams(name) {
+        for (_, other) in self.teams.with_routes().filter(|(other, _)| *other != name) {
             if other.host_names.iter().any(overlaps) || !other.ports.intersection(&team.ports).is_empty() {
                 return Err(PolicyRejection::RouteTaken);
             }
@@ -203,8 +215,11 @@ impl Directory {
         if name.len() > MAX_USER_BYTES || personal.as_str() != name || is_team {
             return Err(PolicyRejection::InvalidUserName);
         }
-        let account = self.account(name).map(str::to_owned);
-        Ok(self.users.entry(name.to_owned()).or_insert(User { account, ..User::default() }))
+        if !self.users.contains_key(name) {
+            let account = self.account(name).map(str::to_owned);
+            self.users.insert(name.to_owned(), User { account, ..User::default() });
+        }
+        Ok(self.users.get_or_default(name.to_owned()))
     }
 
     fn add_user(
@@ -227,8 +242,14 @@ impl Directory {
             user.account = Some(account.to_owned());
         }
         for (team, right) in teams {
-            let team = self.teams.get_mut(team).ok_or(PolicyRejection::UnknownTeam)?;
+            if !self.teams.contains_key(team) {
+                return Err(PolicyRejection::UnknownTeam);
+            }
+            let mut team = self.teams.edit(team.clone());
             team.members.insert(name.to_owned(), *right);
+            if team.members.len() > MAX_MEMBERS {
+                return Err(PolicyRejection::TooMany);
+            }
         }
         Ok(())
     }
@@ -238,8 +259,9 @@ impl Directory {
         user.is_removed = true;
         user.groups.clear();
         user.personal_team = None;
-        for team in self.teams.values_mut() {
-            team.members.remove(name);
+        let teams: Vec<TeamName> = self.teams.with(TeamField::Member, name).cloned().collect();
+        for team in teams {
+            self.teams.edit(team).members.remove(name);
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::directory::{MAX_USERS, is_ordinary_account};
 use crate::provider_identity::{IssuedLogin, ProviderIdentity};
+use crate::shared_teams::TeamField;
 use crate::{AccessToken, Directory, PolicyRejection};
 
 /// End of the names that people may have chosen themselves. Such a name proves nothing, so only a login creates the
@@ -45,10 +46,9 @@ impl Directory {
 
     /// Returns the groups that teams name, and as many others as a user has room for.
     pub fn groups_to_store(&self, mut groups: BTreeSet<String>) -> BTreeSet<String> {
-        let used: BTreeSet<&String> = self.teams.values().flat_map(|team| team.groups.keys()).collect();
         let mut unused_bytes = 0;
         groups.retain(|group| {
-            if used.contains(group) {
+            if self.teams.with(TeamField::Group, group).next().is_some() {
                 return true;
             }
             unused_bytes += group.len() + 1;
@@ -102,7 +102,7 @@ impl Directory {
     fn is_free_account(&self, account: &str) -> bool {
         is_ordinary_account(account)
             && self.users.values().all(|user| user.account.as_deref() != Some(account))
-            && self.teams.values().all(|team| !team.accounts.contains(account))
+            && self.teams.with(TeamField::Account, account).next().is_none()
     }
 }
 

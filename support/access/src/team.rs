@@ -82,6 +82,11 @@ pub struct Team {
 }
 
 impl Team {
+    /// Reports whether the team has host names or ports of its own at load balancers.
+    pub(crate) fn has_routes(&self) -> bool {
+        !self.host_names.is_empty() || !self.ports.is_empty()
+    }
+
     /// Returns the classes that the team's jobs may have.
     pub fn allowed_classes(&self) -> BTreeSet<JobClass> {
         self.classes

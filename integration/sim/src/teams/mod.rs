@@ -140,8 +140,10 @@ impl TeamsWorld {
                 new.host_names.insert(WEB_HOST.to_owned());
                 new.ports = [(WEB_PORT.into(), WEB_PORT.into())].into_iter().collect();
             }
-            let team = directory.teams.entry(name.parse().expect("the name must be valid")).or_insert(new);
+            let name = name.parse().expect("the name must be valid");
+            let mut team = directory.teams.get(&name).cloned().unwrap_or(new);
             team.members.insert(person.to_owned(), Right::Manage);
+            directory.teams.insert(name, team);
         }
         self.policy.directory = Arc::new(directory);
     }

@@ -23,7 +23,7 @@ fn start(kind: &str, lines: &str) -> ModelCluster {
 
 fn set_limits(cluster: &mut ModelCluster) {
     let mut policy = cluster.jobs.policy().clone();
-    let limits = &mut Arc::make_mut(&mut policy.directory).users.entry("ann".to_owned()).or_default().queue;
+    let limits = &mut Arc::make_mut(&mut policy.directory).users.get_or_default("ann".to_owned()).queue;
     limits.idle_gpu_secs = Some(40);
     limits.idle_session_secs = Some(40);
     cluster.jobs.set_policy(&policy);

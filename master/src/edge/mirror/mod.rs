@@ -5,7 +5,6 @@
 //! has changed, and a snapshot stays valid however long it is read.
 
 mod pending_changes;
-mod shared_map;
 #[cfg(test)]
 mod tests;
 pub(crate) mod totals;
@@ -22,8 +21,8 @@ use crate::core::frameworks::Framework;
 use crate::core::tasks::TaskRecord;
 use crate::core::{Change, Master};
 
+pub use access::SharedMap;
 use pending_changes::PendingChanges;
-pub use shared_map::SharedMap;
 use totals::Totals;
 
 /// Number of ids after which they are looked up. Not in Mesos: this takes about a millisecond.

@@ -2,6 +2,7 @@
 
 mod allowances;
 
+use std::ops::DerefMut;
 use std::sync::Arc;
 
 use access::{AccessPolicy, PolicyChange, Team};
@@ -39,8 +40,8 @@ impl ApiClient {
         self.cluster.jobs.set_policy(&self.policy);
     }
 
-    fn ml(&mut self) -> &mut Team {
-        Arc::make_mut(&mut self.policy.directory).teams.values_mut().next().unwrap()
+    fn ml(&mut self) -> impl DerefMut<Target = Team> {
+        Arc::make_mut(&mut self.policy.directory).teams.edit("ml".parse().unwrap())
     }
 
     #[track_caller]

@@ -1,13 +1,27 @@
 //! An ordered map whose copies share their content. Copying it copies two words; a change copies only the affected
 //! chunk, if another copy still uses it.
 
+use std::borrow::Borrow;
+use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
+
+use serde::ser::SerializeMap;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Maximum number of entries in a chunk. Not in Mesos: changing a shared chunk takes some microseconds.
 const MAX_CHUNK_ENTRIES: usize = 256;
+/// Number of entries by which a full chunk grows. Doubling would leave up to half of the memory unused.
+const CHUNK_GROWTH: usize = 16;
+
+#[cfg(test)]
+thread_local! {
+    /// Number of entries that iterators have returned.
+    pub(crate) static VISITED_ENTRIES: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
 
 /// An ordered map with cheap copies. Keys and values should be cheap to clone.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct SharedMap<K, V> {
     /// Sorted by key; no chunk is empty.
     chunks: Arc<Vec<Chunk<K, V>>>,
@@ -35,18 +49,43 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 
     /// Returns the value of a key.
-    pub fn get(&self, key: &K) -> Option<&V> {
+    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    where
+        K: Borrow<Q>,
+    {
         let part = self.chunks.get(self.chunk_of(key))?;
-        let at = part.binary_search_by(|(own, _)| own.cmp(key)).ok()?;
+        let at = part.binary_search_by(|(own, _)| own.borrow().cmp(key)).ok()?;
         Some(&part[at].1)
     }
 
     /// Returns the mutable value of a key.
-    pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+    pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
+    where
+        K: Borrow<Q>,
+    {
         let index = self.chunk_of(key);
-        let at = self.chunks.get(index)?.binary_search_by(|(own, _)| own.cmp(key)).ok()?;
+        let at = self.chunks.get(index)?.binary_search_by(|(own, _)| own.borrow().cmp(key)).ok()?;
         let part = Arc::make_mut(&mut Arc::make_mut(&mut self.chunks)[index]);
         Some(&mut part[at].1)
+    }
+
+    /// Reports whether a key has a value.
+    pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
+    where
+        K: Borrow<Q>,
+    {
+        self.get(key).is_some()
+    }
+
+    /// Returns the mutable value of a key, after inserting the default if there is none.
+    pub fn get_or_default(&mut self, key: K) -> &mut V
+    where
+        V: Default,
+    {
+        if !self.contains_key(&key) {
+            self.insert(key.clone(), V::default());
+        }
+        self.get_mut(&key).expect("the key must exist")
     }
 
     /// Inserts an entry and returns the replaced value.
@@ -63,10 +102,14 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         match part.binary_search_by(|(own, _)| own.cmp(&key)) {
             Ok(at) => Some(std::mem::replace(&mut part[at].1, value)),
             Err(at) => {
+                if part.len() == part.capacity() {
+                    part.reserve_exact(CHUNK_GROWTH.min(part.len()));
+                }
                 part.insert(at, (key, value));
                 self.len += 1;
                 if part.len() > MAX_CHUNK_ENTRIES {
                     let rest = part.split_off(MAX_CHUNK_ENTRIES / 2);
+                    part.shrink_to_fit();
                     parts.insert(index + 1, Arc::new(rest));
                 }
                 None
@@ -75,9 +118,12 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 
     /// Removes an entry.
-    pub fn remove(&mut self, key: &K) -> Option<V> {
+    pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
+    where
+        K: Borrow<Q>,
+    {
         let index = self.chunk_of(key);
-        let at = self.chunks.get(index)?.binary_search_by(|(own, _)| own.cmp(key)).ok()?;
+        let at = self.chunks.get(index)?.binary_search_by(|(own, _)| own.borrow().cmp(key)).ok()?;
         let parts = Arc::make_mut(&mut self.chunks);
         let part = Arc::make_mut(&mut parts[index]);
         let (_, value) = part.remove(at);
@@ -94,18 +140,83 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 
     /// Returns the entries sorted by key.
-    pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
-        self.chunks.iter().flat_map(|part| part.iter().map(|(key, value)| (key, value)))
+    pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> + Clone {
+        entries_of(&self.chunks, 0)
+    }
+
+    /// Returns the sorted entries from a key on. `is_before` must hold for exactly the smaller keys.
+    pub fn iter_from(&self, is_before: impl Fn(&K) -> bool) -> impl Iterator<Item = (&K, &V)> {
+        let index = self.chunks.partition_point(|part| part.last().is_some_and(|(last, _)| is_before(last)));
+        let skipped =
+            self.chunks.get(index).map_or(0, |part| part.partition_point(|(key, _)| is_before(key)));
+        entries_of(&self.chunks[index..], skipped)
+    }
+
+    /// Returns the sorted keys.
+    pub fn keys(&self) -> impl Iterator<Item = &K> {
+        self.iter().map(|(key, _)| key)
+    }
+
+    /// Returns the number of entries whose memory another copy does not share. Tests measure changes with it.
+    pub fn unshared_len(&self, other: &Self) -> usize {
+        let own = self.chunks.iter().filter(|part| !other.chunks.iter().any(|one| Arc::ptr_eq(part, one)));
+        own.map(|part| part.len()).sum()
     }
 
     /// Returns the values sorted by key.
-    pub fn values(&self) -> impl Iterator<Item = &V> {
+    pub fn values(&self) -> impl Iterator<Item = &V> + Clone {
         self.iter().map(|(_, value)| value)
     }
 
     /// Returns the index of the chunk for a key, or the number of chunks if the key is larger than all others.
-    fn chunk_of(&self, key: &K) -> usize {
-        self.chunks.partition_point(|part| part.last().is_some_and(|(last, _)| last < key))
+    fn chunk_of<Q: Ord + ?Sized>(&self, key: &Q) -> usize
+    where
+        K: Borrow<Q>,
+    {
+        self.chunks.partition_point(|part| part.last().is_some_and(|(last, _)| last.borrow() < key))
+    }
+}
+
+fn entries_of<K, V>(chunks: &[Chunk<K, V>], skipped: usize) -> impl Iterator<Item = (&K, &V)> + Clone {
+    chunks.iter().flat_map(|part| part.iter()).skip(skipped).map(|(key, value)| {
+        #[cfg(test)]
+        VISITED_ENTRIES.set(VISITED_ENTRIES.get() + 1);
+        (key, value)
+    })
+}
+
+impl<K: PartialEq, V: PartialEq> PartialEq for SharedMap<K, V> {
+    fn eq(&self, other: &Self) -> bool {
+        let pairs = self.chunks.iter().zip(other.chunks.iter());
+        let shared = pairs.take_while(|(own, other)| Arc::ptr_eq(own, other)).count();
+        self.len == other.len
+            && entries_of(&self.chunks[shared..], 0).eq(entries_of(&other.chunks[shared..], 0))
+    }
+}
+
+impl<K: Eq, V: Eq> Eq for SharedMap<K, V> {}
+
+impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for SharedMap<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(entries_of(&self.chunks, 0)).finish()
+    }
+}
+
+impl<K: Serialize, V: Serialize> Serialize for SharedMap<K, V> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(Some(self.len))?;
+        for (key, value) in entries_of(&self.chunks, 0) {
+            map.serialize_entry(key, value)?;
+        }
+        map.end()
+    }
+}
+
+impl<'de, K: Ord + Clone + Deserialize<'de>, V: Clone + Deserialize<'de>> Deserialize<'de>
+    for SharedMap<K, V>
+{
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Ok(BTreeMap::<K, V>::deserialize(deserializer)?.into_iter().collect())
     }
 }
 
@@ -121,8 +232,6 @@ impl<K: Ord + Clone, V: Clone> FromIterator<(K, V)> for SharedMap<K, V> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use libactor::Random;
 
     use super::*;
@@ -150,6 +259,7 @@ mod tests {
                 *map.get_mut(&key).unwrap() += 1;
             }
             assert_eq!((shared_map.get(&key), shared_map.len()), (map.get(&key), map.len()));
+            assert_eq!(shared_map.iter_from(|own| *own < key).next(), map.range(key..).next());
             if step % 5000 == 0 {
                 copies.push((shared_map.clone(), map.clone()));
             }
@@ -167,11 +277,22 @@ mod tests {
     }
 
     #[test]
+    fn growing_map_has_little_unused_memory() {
+        for stride in [1, 7919] {
+            let shared_map: SharedMap<u64, u64> = (0..10_000).map(|key| (key * stride % 10_000, 0)).collect();
+            let capacity: usize = shared_map.chunks.iter().map(|part| part.capacity()).sum();
+            assert!(capacity < 11_300, "{capacity}");
+            assert_eq!(shared_map, (0..10_000).map(|key| (key, 0)).collect());
+        }
+    }
+
+    #[test]
     fn copies_are_independent() {
         let mut shared_map: SharedMap<u64, u64> = (0..1000).map(|key| (key, 0)).collect();
         let copy = shared_map.clone();
         assert!(Arc::ptr_eq(&copy.chunks, &shared_map.chunks));
         *shared_map.get_mut(&500).unwrap() = 1;
+        assert_ne!(shared_map, copy);
         shared_map.remove(&1);
         shared_map.insert(5000, 1);
         assert_eq!((copy.len(), copy.get(&500), copy.get(&1)), (1000, Some(&0), Some(&0)));
