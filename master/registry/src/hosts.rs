@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use access::SharedMap;
 use libactor::login::KeyFingerprint;
 use protocol::{AgentId, AgentInfo, Attribute, AttributeValue, Attributes, FaultDomain};
 use serde::{Deserialize, Serialize};
@@ -43,9 +44,57 @@ impl std::fmt::Display for HostKey {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AgentHosts {
-    pins: BTreeMap<HostKey, Arc<HostPin>>,
+    pins: HostPins,
     /// Shared, so that changes are recognized by the pointer.
     pub assigned: Arc<AssignedAttributes>,
+}
+
+/// The pins, with an index of their host names. Copies are cheap.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "PinsByKey", into = "PinsByKey")]
+struct HostPins {
+    by_key: PinsByKey,
+    /// The names are in lowercase.
+    by_name: SharedMap<(Arc<str>, HostKey), ()>,
+}
+
+type PinsByKey = SharedMap<HostKey, Arc<HostPin>>;
+
+impl HostPins {
+    fn insert(&mut self, host: HostKey, pin: Arc<HostPin>) {
+        self.remove(&host);
+        self.by_name.insert((pin.hostname.to_ascii_lowercase().into(), host.clone()), ());
+        self.by_key.insert(host, pin);
+    }
+
+    fn remove(&mut self, host: &HostKey) {
+        if let Some(pin) = self.by_key.remove(host) {
+            self.by_name.remove(&(Arc::from(pin.hostname.to_ascii_lowercase()), host.clone()));
+        }
+    }
+
+    /// Returns the hosts with a name, which must be in lowercase.
+    fn named(&self, hostname: &str) -> impl Iterator<Item = (&HostKey, &Arc<HostPin>)> {
+        let entries = self.by_name.iter_from(move |(name, _)| **name < *hostname).map(|(entry, ())| entry);
+        let named = entries.take_while(move |(name, _)| **name == *hostname);
+        named.filter_map(|(_, host)| Some((host, self.by_key.get(host)?)))
+    }
+}
+
+impl From<PinsByKey> for HostPins {
+    fn from(by_key: PinsByKey) -> Self {
+        let mut pins = Self::default();
+        for (host, pin) in by_key.iter() {
+            pins.insert(host.clone(), pin.clone());
+        }
+        pins
+    }
+}
+
+impl From<HostPins> for PinsByKey {
+    fn from(pins: HostPins) -> Self {
+        pins.by_key
+    }
 }
 
 /// The description that a host has given of itself.
@@ -106,9 +155,17 @@ pub enum DescriptionRejection {
 }
 
 impl AgentHosts {
+    /// Compares the index of host names with the pins.
+    ///
+    /// # Panics
+    /// They differ.
+    pub fn check(&self) {
+        assert_eq!(self.pins, HostPins::from(self.pins.by_key.clone()), "the index must match the pins");
+    }
+
     /// Reports whether the description of a host is pinned.
     pub fn is_pinned(&self, host: &HostKey) -> bool {
-        self.pins.contains_key(host)
+        self.pins.by_key.contains_key(host)
     }
 
     /// Checks the description with which an agent registers.
@@ -118,7 +175,7 @@ impl AgentHosts {
     /// the name of another host.
     pub fn review(&self, node: AgentNode, info: &AgentInfo) -> Result<(), DescriptionRejection> {
         let host = &HostKey::from(node.key);
-        let Some(pin) = self.pins.get(host) else {
+        let Some(pin) = self.pins.by_key.get(host) else {
             self.check_free_name(&info.hostname, node.ip)?;
             let trusted = self.trusted_attributes(host, &info.attributes);
             let refused = info.attributes.0.iter().find(|one| !trusted.0.contains(one));
@@ -139,9 +196,8 @@ impl AgentHosts {
     /// Checks that a new key may use a host name. At the same address, the key belongs to a reinstalled host or to a
     /// second agent on that host.
     fn check_free_name(&self, hostname: &str, ip: Option<IpAddr>) -> Result<(), DescriptionRejection> {
-        let is_rival =
-            |pin: &HostPin| pin.hostname.eq_ignore_ascii_case(hostname) && (ip.is_none() || pin.ip != ip);
-        let rival = self.pins.iter().find(|(_, pin)| is_rival(pin));
+        let hostname = hostname.to_ascii_lowercase();
+        let rival = self.pins.named(&hostname).find(|(_, pin)| ip.is_none() || pin.ip != ip);
         rival.map_or(Ok(()), |(host, _)| Err(DescriptionRejection::NameTaken(host.clone())))
     }
 
@@ -150,7 +206,7 @@ impl AgentHosts {
     pub fn trusted_attributes(&self, host: &HostKey, declared: &Attributes) -> Attributes {
         let protected = &self.assigned.protected;
         let free = declared.0.iter().filter(|one| !protected.contains_key(&one.name));
-        let pinned = self.pins.get(host).into_iter().flat_map(|pin| pin.attributes.0.iter());
+        let pinned = self.pins.by_key.get(host).into_iter().flat_map(|pin| pin.attributes.0.iter());
         let retained =
             pinned.filter(|one| protected.get(&one.name).is_some_and(|all| !all.contains(&one.value)));
         self.with_assigned(host, free.chain(retained))
@@ -203,8 +259,12 @@ impl State {
     /// Returns the hosts that a name stands for: a key as messages show it, the ID of an agent or a part such as `S3`,
     /// or a host name.
     pub fn hosts_named(&self, name: &str) -> BTreeSet<HostKey> {
-        let pinned =
-            self.hosts.pins.iter().filter(|(key, pin)| pin.hostname == name || key.to_string() == name);
+        let pinned = self
+            .hosts
+            .pins
+            .by_key
+            .iter()
+            .filter(|(key, pin)| pin.hostname == name || key.to_string() == name);
         pinned.map(|(key, _)| key.clone()).chain(self.keys_of_agents(|id| id.is_named(name))).collect()
     }
 
@@ -222,7 +282,7 @@ impl State {
             domain: info.domain.clone(),
             attributes: info.attributes.clone(),
         };
-        if self.hosts.pins.get(&host).is_none_or(|known| **known != pin) {
+        if self.hosts.pins.by_key.get(&host).is_none_or(|known| **known != pin) {
             self.forget_absent_hosts();
             Arc::make_mut(&mut self.hosts).pins.insert(host, Arc::new(pin));
         }
@@ -245,23 +305,57 @@ impl State {
             HostChange::Join { host, token } => {
                 let attributes = assigned.tokens.get(token).ok_or(AccessRejection::UnknownToken)?;
                 // A joining node has not proven that the key is its own, so it must not change a known host.
-                if pins.contains_key(host) && !assigned.hosts.contains_key(host) {
+                if pins.by_key.contains_key(host) && !assigned.hosts.contains_key(host) {
                     return Err(AccessRejection::KnownHost);
                 }
                 assigned.hosts.entry(host.clone()).or_insert_with(|| attributes.clone());
             }
-            HostChange::Unpin { host } => drop(pins.remove(host)),
+            HostChange::Unpin { host } => pins.remove(host),
         }
         Ok(())
     }
 
     fn forget_absent_hosts(&mut self) {
-        let known = self.hosts.pins.len().max(self.hosts.assigned.hosts.len());
+        let known = self.hosts.pins.by_key.len().max(self.hosts.assigned.hosts.len());
         if known >= self.admitted.len() + self.unreachable.len() + MAX_ABSENT_HOSTS {
             let present = self.keys_of_agents(|_| true);
             let hosts = Arc::make_mut(&mut self.hosts);
-            hosts.pins.retain(|key, _| present.contains(key));
+            let before = hosts.pins.by_key.clone();
+            for host in before.keys().filter(|key| !present.contains(*key)) {
+                hosts.pins.remove(host);
+            }
             Arc::make_mut(&mut hosts.assigned).hosts.retain(|key, _| present.contains(key));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pin(state: &mut State, number: u16, hostname: String) {
+        let mut key = [0; 32];
+        key[..2].copy_from_slice(&number.to_le_bytes());
+        let node = AgentNode { key: KeyFingerprint::from_bytes(key), ip: None, name: None };
+        state.pin_host(node, &AgentInfo::new(hostname, 5051, protocol::Resources::default()));
+    }
+
+    #[test]
+    fn pinning_a_host_copies_and_compares_few_pins() {
+        for hosts in [50, 5000] {
+            let mut state = State::default();
+            for number in 0..hosts {
+                pin(&mut state, number, format!("Host{number}"));
+            }
+            let published = state.hosts.clone();
+            pin(&mut state, 7, "renamed".to_owned());
+            state.hosts.check();
+            let pins = &state.hosts.pins;
+            assert!(pins.by_key.unshared_len(&published.pins.by_key) <= 512);
+            assert!(pins.by_name.unshared_len(&published.pins.by_name) <= 512);
+            assert_eq!(pins.named("host1").count(), 1);
+            assert!(state.hosts.check_free_name("HOST1", None).is_err());
+            assert!(state.hosts.check_free_name("host7", None).is_ok());
         }
     }
 }

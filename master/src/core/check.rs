@@ -29,6 +29,8 @@ impl Master {
         self.check_offers();
         self.check_gangs();
         self.allocator.check();
+        self.hosts.check();
+        self.permissions.policy().directory.teams.check();
     }
 
     fn check_resources(&self, agent: &Agent) {
