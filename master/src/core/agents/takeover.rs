@@ -14,7 +14,6 @@
 //! Unreachable tasks that it did not name are gone.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use protocol::messages::{AgentEvent, Event};
 use protocol::{
@@ -107,6 +106,8 @@ impl Master {
         }
         if let Some(agent) = self.agents.get_mut(id) {
             kills.tasks.iter().for_each(|(key, orphan)| agent.add_orphan(key, orphan));
+            // Insertions in ascending order leave the nodes of a tree half empty.
+            agent.tasks = std::mem::take(&mut agent.tasks).into_iter().collect();
         }
         let used = self.agents.used_on(&self.frameworks, id);
         self.start_allocation(id, &used);
@@ -202,7 +203,6 @@ impl Master {
         new_agent: bool,
         kills: &mut Kills,
     ) {
-        task.agent_id = agent_id.clone();
         task.resources = self.interner.intern(task.resources);
         let Some(framework) = self.frameworks.get_mut(&task.framework_id) else { return };
         let Some(agent) = self.agents.get(agent_id) else { return };
@@ -229,8 +229,7 @@ impl Master {
         };
         let was_unreachable = unreachable.is_some();
         let (role, kill) = unreachable.map_or((role, None), |record| (record.role, record.kill));
-        let record =
-            TaskRecord { task: Arc::new(task), role, kill, preemption: None, unreachable_since: None };
+        let record = TaskRecord { kill, ..TaskRecord::new(task, &role, framework, agent) };
         // Later states follow as updates.
         let state = record.reported_state();
         // Another master may have reported the task as unreachable, or left a reconciliation unanswered.

@@ -157,6 +157,29 @@ impl Framework {
         named.chain(roles)
     }
 
+    /// Returns the description that agents receive. The built-in scheduler has a role for each team with waiting
+    /// jobs, so its list is long and changes often. It is left out: each task names its own role, and agents use
+    /// that of the framework only if there is exactly one.
+    pub(in crate::core) fn info_for_agents(&self) -> FrameworkInfo {
+        let info = &self.info;
+        if !info.is_built_in() || info.roles.len() == 1 {
+            return info.clone();
+        }
+        FrameworkInfo {
+            user: info.user.clone(),
+            name: info.name.clone(),
+            id: info.id.clone(),
+            roles: BTreeSet::new(),
+            hostname: info.hostname.clone(),
+            principal: info.principal.clone(),
+            webui_url: info.webui_url.clone(),
+            capabilities: info.capabilities.clone(),
+            labels: info.labels.clone(),
+            offer_filters: BTreeMap::new(),
+            ..*info
+        }
+    }
+
     /// Returns the framework as the allocator sees it.
     pub(in crate::core) fn demand(&self) -> FrameworkDemand {
         let amounts = |amounts: &BTreeMap<String, Scalar>| -> Quantities {

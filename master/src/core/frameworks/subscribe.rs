@@ -255,11 +255,10 @@ impl Master {
         framework.info = info;
         framework.set_options(options);
         let demand = framework.demand();
-        let info = framework.info.clone();
         self.allocator.update_framework(id, demand);
         self.confirm_subscription(turn, id, resubscribed);
         turn.changed(Change::FrameworkUpdated(id.clone()));
-        self.send_description_to_agents(turn, &info);
+        self.send_description_to_agents(turn, id);
     }
 
     /// Handles a new description without a subscription. Returns the response, unless the registry has to
@@ -329,7 +328,9 @@ impl Master {
             // A time before the start of this master is that of another clock.
             *remove_at = since.clamp(self.started_at, turn.now) + info.failover_timeout;
         }
+        let known_to_agents = framework.info_for_agents();
         framework.info = info.clone();
+        let concerns_agents = framework.info_for_agents() != known_to_agents;
         match options {
             Some(options) => framework.set_options(options),
             None => framework.suppressed.retain(|role| info.roles.contains(role)),
@@ -349,7 +350,9 @@ impl Master {
         self.start_failover_timer(id);
         if changed {
             turn.changed(Change::FrameworkUpdated(id.clone()));
-            self.send_description_to_agents(turn, &info);
+            if concerns_agents {
+                self.send_description_to_agents(turn, id);
+            }
         } else {
             turn.changed(Change::FrameworkState(id.clone()));
         }
@@ -357,8 +360,8 @@ impl Master {
 
     /// Sends the description of a framework to the agents that work for it. Their executors learn that it is
     /// connected.
-    fn send_description_to_agents(&self, turn: &mut Turn<'_>, info: &FrameworkInfo) {
-        let Some(id) = &info.id else { return };
+    fn send_description_to_agents(&self, turn: &mut Turn<'_>, id: &FrameworkId) {
+        let Some(info) = self.frameworks.get(id).map(Framework::info_for_agents) else { return };
         let agents = self.agents.registered().values();
         for agent in agents.filter(|agent| agent.connected && agent.works_for(id)) {
             turn.send_to_agent(agent.pid.clone(), AgentEvent::UpdateFramework { framework: info.clone() });

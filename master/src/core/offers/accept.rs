@@ -75,7 +75,8 @@ impl Master {
         if copies <= MAX_COPIED_DESCRIPTION_BYTES / MAX_FRAMEWORK_BYTES {
             return Ok(());
         }
-        let bytes = self.frameworks.get(id).map_or(0, |framework| framework_size(&framework.info));
+        let bytes =
+            self.frameworks.get(id).map_or(0, |framework| framework_size(&framework.info_for_agents()));
         let limit = MAX_COPIED_DESCRIPTION_BYTES / bytes.max(1);
         if copies > limit {
             return Err(Invalid(format!(

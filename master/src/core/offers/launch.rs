@@ -1,7 +1,5 @@
 //! Launching tasks on accepted offers.
 
-use std::sync::Arc;
-
 use protocol::messages::AgentEvent;
 use protocol::{ExecutorInfo, FrameworkId, Reason, Resources, Task, TaskInfo, TaskSpec, TaskState};
 
@@ -94,7 +92,7 @@ impl Master {
         }
         self.allocate_task(turn, framework_id, pool, &mut task, resources.task);
         let Some(framework) = self.frameworks.get(framework_id) else { return };
-        let framework = framework.info.clone();
+        let framework = framework.info_for_agents();
         self.send_to_agent(
             turn,
             &pool.agent_id,
@@ -135,7 +133,7 @@ impl Master {
             self.allocate_task(turn, framework_id, pool, task, resources);
         }
         let Some(framework) = self.frameworks.get(framework_id) else { return };
-        let framework = framework.info.clone();
+        let framework = framework.info_for_agents();
         let event = AgentEvent::RunTask { framework, task: TaskSpec::group(tasks), launch_executor };
         self.send_to_agent(turn, &pool.agent_id, event);
     }
@@ -174,19 +172,14 @@ impl Master {
         task: &mut TaskInfo,
         resources: Resources,
     ) {
+        let Some(framework) = self.frameworks.get(framework_id) else { return };
+        let Some(agent) = self.agents.get(&pool.agent_id) else { return };
         pool.consume(&mut *self.allocator, framework_id, &resources);
         task.resources = self.interner.intern(resources);
         task.allocated_to = Some(pool.role.clone());
-        let record = TaskRecord {
-            task: Arc::new(Task::new(framework_id.clone(), task, TaskState::Staging)),
-            role: pool.role.clone(),
-            kill: None,
-            preemption: None,
-            unreachable_since: None,
-        };
-        if let Some(framework) = self.frameworks.get(framework_id) {
-            self.permissions.charge_record(&framework.info, &record.task);
-        }
+        let launched = Task::new(framework_id.clone(), task, TaskState::Staging);
+        let record = TaskRecord::new(launched, &pool.role, framework, agent);
+        self.permissions.charge_record(&framework.info, &record.task);
         turn.changed(Change::TaskAdded(record.task.clone()));
         self.add_task(record);
     }

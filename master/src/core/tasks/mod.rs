@@ -17,11 +17,13 @@ mod status_updates;
 use std::sync::Arc;
 
 use protocol::{
-    AgentId, FrameworkId, FrameworkInfo, KillPolicy, OfferId, Reason, Resources, Role, Source, Task, TaskId,
-    TaskState, TaskStatus, UnixTime,
+    AgentId, ExecutorId, FrameworkId, FrameworkInfo, KillPolicy, OfferId, Reason, Resources, Role, Source,
+    Task, TaskId, TaskState, TaskStatus, UnixTime,
 };
 
 use super::Master;
+use super::agents::Agent;
+use super::frameworks::Framework;
 use super::limits::MAX_STATUSES_PER_TASK;
 use super::turn::Turn;
 
@@ -44,6 +46,28 @@ pub struct TaskRecord {
 }
 
 impl TaskRecord {
+    /// Creates the record of a task. Each decoded message has its own copies of IDs and roles, which would take a
+    /// fifth of the task's memory, so the record shares those of its framework and its agent.
+    pub(super) fn new(mut task: Task, role: &Role, framework: &Framework, agent: &Agent) -> Self {
+        let role = framework.info.roles.get(role).unwrap_or(role).clone();
+        task.framework_id = framework.id.clone();
+        task.agent_id = agent.id.clone();
+        share(&mut task.allocated_to, &role);
+        if task.executor_id.as_str() == task.task_id.as_str() {
+            let text: Arc<str> = task.task_id.as_str().into();
+            task.task_id = TaskId::new(text.clone());
+            task.executor_id = ExecutorId::new(text);
+        }
+        task.labels.shrink_to_fit();
+        let mut statuses = std::mem::take(&mut task.statuses);
+        for status in &mut statuses {
+            share_ids(status, &task);
+        }
+        statuses.shrink_to_fit();
+        task.statuses = statuses;
+        Self { task: Arc::new(task), role, kill: None, preemption: None, unreachable_since: None }
+    }
+
     /// Reports whether the task's resources count as used.
     pub fn uses_resources(&self) -> bool {
         uses_resources(self.task.state)
@@ -94,9 +118,25 @@ pub(super) fn visible_state(framework: &FrameworkInfo, state: TaskState) -> Task
     }
 }
 
+/// Frees a copy of a shared text in favor of the original, if they are equal.
+fn share<T: Clone + PartialEq>(copy: &mut Option<T>, original: &T) {
+    if copy.as_ref() == Some(original) {
+        *copy = Some(original.clone());
+    }
+}
+
+fn share_ids(status: &mut TaskStatus, task: &Task) {
+    if status.task_id == task.task_id {
+        status.task_id = task.task_id.clone();
+    }
+    share(&mut status.agent_id, &task.agent_id);
+    share(&mut status.executor_id, &task.executor_id);
+}
+
 /// Adds a status to the history of a task. The history has one entry for consecutive statuses with the same
 /// state, and a limited length.
-fn add_status(task: &mut Task, status: TaskStatus) {
+fn add_status(task: &mut Task, mut status: TaskStatus) {
+    share_ids(&mut status, task);
     match task.statuses.last_mut() {
         Some(last) if last.state == status.state => *last = status,
         _ => {
