@@ -15,7 +15,7 @@ use protocol::wire::Format;
 use super::filter::Filter;
 use super::operator::reads;
 use super::process_info::ProcessInfo;
-use super::sandboxes::found_tasks::FoundTasks;
+use super::sandboxes::found_tasks::{FoundTasks, narrow_to_id};
 use super::snapshot::Snapshot;
 use super::v0;
 use super::view::View;
@@ -145,10 +145,28 @@ impl Pages {
         drop(ticket);
         let gone = || io::Error::other("the master is stopping, or too many snapshots are requested");
         let snapshot = pages.view.snapshot_blocking().ok_or_else(gone)?;
-        let snapshot = rights.map_or(snapshot.clone(), |rights| rights.filter(&snapshot));
+        let snapshot = source_of_page(snapshot, page, &filter, rights.as_ref());
         let mut out = BufWriter::with_capacity(BUFFER, out);
         write_page(&mut out, &snapshot, &pages.process_info, page, &filter)?;
         out.flush()
+    }
+}
+
+/// Returns the part of a snapshot from which a page is written.
+pub(super) fn source_of_page(
+    all: Snapshot,
+    page: Page,
+    filter: &Filter,
+    rights: Option<&ViewRights>,
+) -> Snapshot {
+    if page == Page::FoundTasks
+        && let Some(narrowed) = narrow_to_id(&all, &filter.search, rights)
+    {
+        return narrowed;
+    }
+    match rights {
+        Some(rights) => rights.filter(&all),
+        None => all,
     }
 }
 

@@ -53,6 +53,10 @@ impl ViewRights {
         self.allows(ActionKind::ViewRole, Some(role.as_str()))
     }
 
+    pub(crate) fn task(&self, framework: &FrameworkView, view: &TaskView) -> bool {
+        self.0.task(&framework.info, &view.task)
+    }
+
     /// Returns the part of a snapshot that the subject may see.
     pub(crate) fn filter(&self, all: &Snapshot) -> Snapshot {
         let hidden_roles: BTreeSet<Role> = if self.0.policy().restrict(ActionKind::ViewRole) {

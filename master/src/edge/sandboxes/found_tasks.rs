@@ -4,16 +4,53 @@ use crate::edge::snapshot::{FrameworkView, Snapshot, TaskView};
 use crate::edge::v0::list::List;
 use crate::edge::v0::resources::amounts;
 use crate::edge::v0::tasks::all_tasks;
+use crate::edge::view_rights::ViewRights;
+use access::SharedMap;
 use api::tasks::{FoundTask, TaskQuery};
 use protocol::wire::v1;
-use protocol::{Task, UnixTime};
+use protocol::{Task, TaskId, UnixTime};
 use serde::ser::{Serialize, SerializeMap, Serializer};
 use std::cmp::Reverse;
+use std::sync::Arc;
 
 /// A task that a search has selected.
 struct Candidate<'a> {
     framework: &'a FrameworkView,
     view: &'a TaskView,
+}
+
+/// Returns a snapshot with only the visible tasks whose ID is the name in a query, if the query selects one of them.
+/// Only the tasks are filtered, so the result suits no other page than [`FoundTasks`].
+pub(crate) fn narrow_to_id(
+    all: &Snapshot,
+    query: &TaskQuery,
+    rights: Option<&ViewRights>,
+) -> Option<Snapshot> {
+    let id = TaskId::from(query.name.as_deref()?);
+    let narrow = |framework: &Arc<FrameworkView>| {
+        let found =
+            [&framework.tasks, &framework.unreachable_tasks, &framework.completed_tasks].map(|table| {
+                table.get(&id).filter(|view| rights.is_none_or(|rights| rights.task(framework, view)))
+            });
+        if found.iter().all(Option::is_none) {
+            return None;
+        }
+        let [tasks, unreachable_tasks, completed_tasks] =
+            found.map(|view| SharedMap::from_iter(view.map(|view| (id.clone(), view.clone()))));
+        Some(Arc::new(FrameworkView {
+            tasks,
+            unreachable_tasks,
+            completed_tasks,
+            ..FrameworkView::clone(framework)
+        }))
+    };
+    let narrowed = Snapshot {
+        frameworks: all.frameworks.values().filter_map(narrow).map(|view| (view.id.clone(), view)).collect(),
+        completed_frameworks: Arc::new(all.completed_frameworks.iter().filter_map(narrow).collect()),
+        usages: Arc::default(),
+        ..all.clone()
+    };
+    (!select(query, &narrowed).is_empty()).then_some(narrowed)
 }
 
 /// Returns the selected tasks, the newest first.
