@@ -83,10 +83,10 @@ pub const MAX_OWNERS_PER_FRAMEWORK: usize = 512;
 pub const MAX_ROLE_COMPONENTS: usize = 2_000;
 /// Roles of all frameworks of a team together. Each one can have filters on every agent. Not in Mesos.
 pub const MAX_ROLES_PER_TEAM: usize = 128;
-/// Roles with a weight. Not in Mesos.
-pub const MAX_WEIGHTS: usize = 10_000;
-/// Roles with a quota. Not in Mesos.
-pub const MAX_QUOTAS: usize = 10_000;
+/// Roles with a weight: enough for all shared and personal teams. Not in Mesos.
+pub const MAX_WEIGHTS: usize = 30_000;
+/// Roles with a quota: enough for all shared and personal teams. Not in Mesos.
+pub const MAX_QUOTAS: usize = 30_000;
 /// Requests of operators that wait for the registry, of each kind. Not in Mesos.
 pub const MAX_OPERATOR_REQUESTS: usize = 100;
 /// Minimum CPUs of an executor of task groups.
@@ -121,8 +121,9 @@ pub const MAX_GANG_BYTES: usize = 8 << 20;
 pub const MAX_PLANNING_STEPS: usize = 500_000;
 /// Time for the answer to an offer, after which any planning framework can take its resources. Not in Mesos.
 pub const OFFER_PROTECTION: Duration = Duration::from_secs(3);
-/// Changes of agents by which a planning framework can be behind, before it receives all agents again. Not in Mesos.
-pub const MAX_FEED_ENTRIES: usize = 16_384;
+/// Changes of agents by which a planning framework can be behind, before it receives all agents again. A shorter log
+/// would replace some changes by a much longer list. Not in Mesos.
+pub const MAX_FEED_ENTRIES: usize = MAX_AGENTS;
 /// Minimum time between SIGTERM and SIGKILL for a task that is preempted after a notice. Not in Mesos.
 pub const PREEMPTION_KILL_GRACE: Duration = Duration::from_secs(10);
 /// Length of the reason for a rejected task or a failed operation, in characters. Not in Mesos.
@@ -137,3 +138,10 @@ pub const SUSPICION_DELAY: Duration = Duration::from_secs(5);
 pub const MIN_DEADLY_SILENCE: Duration = Duration::from_secs(25);
 /// Time that the last agents get to return after many were silent. It covers their longest backoff. Not in Mesos.
 pub const OUTAGE_PATIENCE: Duration = Duration::from_secs(60);
+
+/// Returns the number of connections that a master accepts: one from each peer, besides the default of a node for its
+/// clients. Half of the open files are left for the connections that the master opens, and for its registry. Not in Mesos.
+pub fn max_connections(open_files: u64) -> usize {
+    use libactor::limits::{MAX_CONNECTIONS, MAX_PEERS};
+    usize::try_from(open_files / 2).unwrap_or(usize::MAX).clamp(MAX_CONNECTIONS, MAX_PEERS + MAX_CONNECTIONS)
+}

@@ -306,6 +306,7 @@ mod tests {
             role: None,
             https: None,
             workers: 0,
+            max_connections: 1,
         };
         // No host has 192.0.2.1 (RFC 5737).
         for (own, ip, advertise, expected) in [

@@ -201,6 +201,7 @@ async fn serve(
     let mut run = RecordedRun::begin(run_record(&flags, values, program), work_dir.path(), "master");
     survived.handle(&log);
     process::raise_open_file_limit();
+    listen.max_connections = master::core::limits::max_connections(process::open_file_limit());
     membership.choose_advertised_ip(&mut listen).await?;
     let policy = listen.policy.clone();
     let hostname = master.config.hostname.clone();

@@ -193,6 +193,8 @@ pub struct ListenConfig {
     pub https: Option<HttpsCertificate>,
     /// Number of threads for actors.
     pub workers: usize,
+    /// Maximum number of accepted connections.
+    pub max_connections: usize,
 }
 
 impl ListenConfig {
@@ -214,6 +216,7 @@ impl ListenConfig {
             role: None,
             https: None,
             workers: 0,
+            max_connections: libactor::limits::MAX_CONNECTIONS,
         })
     }
 
@@ -252,6 +255,7 @@ impl ListenConfig {
             http: self.http,
             version,
             workers: self.workers,
+            max_connections: self.max_connections,
             protocols: protocol::version::PROTOCOLS,
             ..NodeConfig::default()
         };

@@ -56,6 +56,11 @@ pub fn raise_open_file_limit() {
     }
 }
 
+/// Returns the limit of open files, or 0 if it cannot be read.
+pub fn open_file_limit() -> u64 {
+    getrlimit(Resource::RLIMIT_NOFILE).map_or(0, |(soft, _)| soft)
+}
+
 /// Returns a random number.
 ///
 /// # Errors
