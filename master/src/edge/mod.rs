@@ -37,6 +37,8 @@ mod response_structure;
 pub(crate) mod responses;
 pub(crate) mod routes;
 pub(crate) mod sandboxes;
+#[cfg(test)]
+mod scale_tests;
 pub(crate) mod scheduler;
 pub(crate) mod snapshot;
 pub(crate) mod store;

@@ -36,6 +36,8 @@ pub(crate) struct FakeAgent {
     pub(crate) pid: Pid,
     pub(crate) info: AgentInfo,
     pub(crate) tasks: BTreeMap<(FrameworkId, TaskId), TaskInfo>,
+    /// Descriptions of frameworks, from launches and updates.
+    pub(crate) descriptions: Vec<FrameworkInfo>,
 }
 
 pub(crate) struct FakeFramework {
@@ -116,7 +118,9 @@ impl TestCluster {
         match event {
             AgentEvent::Registered { agent_id, .. } => agent.info.id = Some(agent_id),
             AgentEvent::Ping { .. } => self.agent_call(to.clone(), AgentCall::Pong),
+            AgentEvent::UpdateFramework { framework } => agent.descriptions.push(framework),
             AgentEvent::RunTask { framework, task, .. } => {
+                agent.descriptions.push(framework.clone());
                 let id = framework.id.expect("it is set");
                 for container in task.into_containers() {
                     agent.tasks.insert((id.clone(), container.task_id.clone()), container);
@@ -155,7 +159,12 @@ impl TestCluster {
             ..AgentInfo::new(format!("h{}", self.agents.len()), 5051, resources.parse().expect("resources"))
         };
         let pid = self.peer("slave(1)");
-        self.agents.push(FakeAgent { pid: pid.clone(), info: info.clone(), tasks: BTreeMap::new() });
+        self.agents.push(FakeAgent {
+            pid: pid.clone(),
+            info: info.clone(),
+            tasks: BTreeMap::new(),
+            descriptions: Vec::new(),
+        });
         self.agent_call(pid, AgentCall::Register { agent: info, version: "1.0".into() });
     }
 

@@ -1,0 +1,130 @@
+//! Costs that must not grow with the number of tasks or teams.
+
+use api::tasks::TaskQuery;
+use protocol::messages::{AgentCall, Call};
+use protocol::validate::framework_size;
+use protocol::{
+    AgentId, Capability, CommandInfo, FrameworkInfo, Role, Task, TaskId, TaskInfo, TaskState, TaskStatus,
+};
+
+use super::filter::Filter;
+use super::pages::{Page, source_of_page};
+use super::test_cluster::TestCluster;
+use super::v0::tasks::all_tasks;
+use super::view_rights::tests::{SHOWN_ONLY, rights};
+use crate::core::limits::{MAX_COPIED_DESCRIPTION_BYTES, max_connections};
+use crate::core::tasks::TaskRecord;
+
+/// Returns a new leader whose agents have returned with 100 tasks each. As after decoding, these share no text.
+fn recovered_cluster(user: &str, agents: usize) -> TestCluster {
+    let mut cluster = TestCluster::new(1);
+    for _ in 0..agents {
+        cluster.add_agent("cpus:100");
+    }
+    cluster.fail_over(2);
+    let framework = FrameworkInfo { id: Some("F".into()), user: user.to_owned(), ..FrameworkInfo::new("f") };
+    for index in 0..agents {
+        let task = |number| {
+            let id = format!("task-{index}-{number}");
+            let resources = "cpus:1".parse().unwrap();
+            let info =
+                TaskInfo::command(id.as_str(), AgentId::from("S"), resources, CommandInfo::shell("true"));
+            Task {
+                executor_id: id.into(),
+                allocated_to: Some("*".into()),
+                ..Task::new("F".into(), &info, TaskState::Running)
+            }
+        };
+        let call = AgentCall::Reregister {
+            agent: cluster.agents[index].info.clone(),
+            version: "1.1".into(),
+            executors: Vec::new(),
+            tasks: (0..100).map(task).collect(),
+            frameworks: vec![framework.clone()],
+            operations: Vec::new(),
+            stamp: None,
+        };
+        cluster.agent_call(cluster.agents[index].pid.clone(), call);
+        cluster.mirror.sync_if_many(&cluster.master);
+    }
+    cluster
+}
+
+/// With a million tasks, each byte takes a megabyte. Put rarely used fields into a box.
+#[test]
+fn records_of_tasks_stay_small() {
+    assert!(size_of::<Task>() <= 304, "{}", size_of::<Task>());
+    assert!(size_of::<TaskRecord>() <= 88, "{}", size_of::<TaskRecord>());
+    assert!(size_of::<TaskStatus>() <= 264, "{}", size_of::<TaskStatus>());
+}
+
+#[test]
+fn tasks_hold_no_copies_of_ids_and_roles() {
+    let cluster = recovered_cluster("user", 1);
+    let framework = cluster.master.frameworks().values().next().unwrap();
+    let role = framework.info.roles.first().unwrap();
+    let record = framework.tasks.get(&TaskId::from("task-0-7")).unwrap();
+    let task = &record.task;
+    assert!(std::ptr::eq(task.framework_id.as_str(), framework.id.as_str()));
+    assert!(std::ptr::eq(task.executor_id.as_str(), task.task_id.as_str()));
+    assert!(std::ptr::eq(task.allocated_to.as_ref().unwrap().as_str(), role.as_str()));
+    assert!(std::ptr::eq(record.role.as_str(), role.as_str()));
+}
+
+#[test]
+fn search_for_an_id_visits_one_task_if_it_is_visible() {
+    let filter = Filter::searching(TaskQuery { name: Some("task-0-7".to_owned()), ..TaskQuery::default() });
+    for (user, agents, expected) in [("shown-user", 1, 1), ("shown-user", 100, 1), ("hidden-user", 1, 0)] {
+        let mut cluster = recovered_cluster(user, agents);
+        let all = cluster.mirror.snapshot(&cluster.master, cluster.now);
+        let source = source_of_page(all, Page::FoundTasks, &filter, Some(&rights(SHOWN_ONLY)));
+        assert_eq!(source.all_frameworks().flat_map(|one| all_tasks(one)).count(), expected);
+    }
+}
+
+#[test]
+fn agents_do_not_receive_the_roles_of_the_built_in_scheduler() {
+    for roles in [9, 900] {
+        let mut cluster = TestCluster::new(1);
+        cluster.add_agent("cpus:8;mem:8192");
+        cluster.add_framework(FrameworkInfo {
+            planning: true,
+            roles: (0..roles).map(|number| Role::from(format!("team-{number:030}"))).collect(),
+            capabilities: [Capability::MultiRole, Capability::PartitionAware].into(),
+            ..FrameworkInfo::new("jobs")
+        });
+        cluster.pass(1);
+        cluster.launch(0, "cpus:1;mem:32", None);
+        assert!(10_000 * framework_size(&cluster.agents[0].descriptions[0]) < MAX_COPIED_DESCRIPTION_BYTES);
+
+        let mut info = cluster.frameworks[0].info.clone();
+        let update = |info: &FrameworkInfo| Call::UpdateFramework {
+            framework: info.clone(),
+            suppressed_roles: Default::default(),
+            offer_constraints: Default::default(),
+        };
+        info.roles.insert("new".into());
+        cluster.scheduler_call(0, update(&info));
+        assert_eq!(cluster.master.frameworks().values().next().unwrap().info.roles, info.roles);
+        assert_eq!(cluster.agents[0].descriptions.len(), 1);
+        info.hostname = Some("elsewhere".to_owned());
+        cluster.scheduler_call(0, update(&info));
+        assert_eq!(cluster.agents[0].descriptions.len(), 2);
+
+        // A master that has lost its registry learns the framework from this description.
+        let mut empty = TestCluster::new(2);
+        cluster.frameworks[0].info = cluster.agents[0].descriptions[1].clone();
+        empty.agents = cluster.agents;
+        empty.frameworks = cluster.frameworks;
+        empty.reregister(0, false);
+        empty.pass(1);
+        libactor::Machine::check(&empty.master);
+        assert_eq!(empty.master.frameworks().values().next().unwrap().tasks.len(), 1);
+    }
+}
+
+#[test]
+fn default_file_limit_of_systemd_admits_50_000_agents() {
+    assert!(max_connections(524_288) >= 50_000 + libactor::limits::MAX_CONNECTIONS);
+    assert_eq!(max_connections(65_536), 32_768);
+}
