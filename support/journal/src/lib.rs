@@ -61,10 +61,10 @@ pub struct Config {
 }
 
 impl Config {
-    /// Maximum number of bytes written between two syncs. It is less than a segment: sled reuses a segment once its contents
+    /// Maximum number of values written between two syncs. They fill less than a segment: sled reuses a segment once its contents
     /// were replaced, even if the replacement has not reached the disk.
-    fn max_unsynced_bytes(&self) -> usize {
-        self.segment_bytes / 4
+    fn max_unsynced_values(&self) -> usize {
+        (self.segment_bytes / 4).div_ceil(self.value_bytes)
     }
 
     /// Maximum size of a record, in bytes.
@@ -196,22 +196,33 @@ impl Journal {
         let sequence = self.next_sequence;
         let values = split(sequence, record, self.config.value_bytes);
         let count = u16::try_from(values.len()).expect("the record length was checked");
-        let mut unsynced_bytes = 0;
-        // A batch of sled would cost another write to the disk, and readers detect an incomplete record anyway.
-        for value in values {
-            if unsynced_bytes >= self.config.max_unsynced_bytes() {
+        for (position, portion) in values.chunks(self.config.max_unsynced_values()).enumerate() {
+            if position > 0 {
                 self.flush()?;
-                unsynced_bytes = 0;
             }
+            self.insert(portion).map_err(to_io)?;
+        }
+        self.next_sequence += 1;
+        Ok((sequence, count))
+    }
+
+    /// Passes values to sled. A batch costs another write to the disk, so only the first record gets one: readers drop
+    /// an incomplete last record, but take a journal without any complete record for damaged.
+    fn insert(&self, values: &[Value]) -> sled::Result<()> {
+        let mut batch = (self.next_sequence == 1).then(sled::Batch::default);
+        for value in values {
             assert!(
                 value.bytes.len() <= self.config.value_bytes,
                 "larger values would go into files that sled never syncs"
             );
-            unsynced_bytes += value.bytes.len();
-            self.db.insert(key(sequence, value.part), value.bytes).map_err(to_io)?;
+            let key = key(value.sequence, value.part);
+            if let Some(batch) = &mut batch {
+                batch.insert(&key, value.bytes.as_slice());
+            } else {
+                self.db.insert(key, value.bytes.as_slice())?;
+            }
         }
-        self.next_sequence += 1;
-        Ok((sequence, count))
+        batch.map_or(Ok(()), |batch| self.db.apply_batch(batch))
     }
 
     /// Makes writes to a full disk wait for space instead of failing. `release` is called first: it releases other space, and
