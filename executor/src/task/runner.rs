@@ -16,6 +16,7 @@ use super::lifecycle::{Input, Lifecycle, Output};
 use super::nested::PodSite;
 use super::serving::ServingReporter;
 use crate::ExecutorDriver;
+use crate::checks::TaskChecks;
 use crate::container::link::{CommandEvent, CommandOrder, ExecutorLink};
 use crate::container::supervisor::{CommandSite, CommandSupervisor};
 use crate::core::Callback;
@@ -211,6 +212,9 @@ impl Runner {
                     continue;
                 }
             };
+            // The results of checks replace the stored TASK_RUNNING, so only TASK_STARTING retains the time of the start.
+            self.reports_starting |=
+                TaskChecks::from_task(&container).is_ok_and(|checks| checks != TaskChecks::default());
             self.serving.follow(&container, &self.clock);
             members.push((container_id, container));
         }

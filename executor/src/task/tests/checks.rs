@@ -429,3 +429,12 @@ async fn invalid_checks_are_reported() {
     assert!(message.contains("cannot execute '/no/such/program': No such file or directory"), "{message}");
     runner.killed_as_unhealthy().await;
 }
+
+#[tokio::test]
+async fn checked_command_of_the_built_in_scheduler_retains_its_start() {
+    let framework = FrameworkInfo { planning: true, ..FrameworkInfo::new("jobs") };
+    let task = checked_task(None, Some(general_check("true")));
+    let mut runner = TestRunner::start(TaskScope::Marked).launch_for(framework, task).await;
+    assert_eq!(runner.update().await.state, TaskState::Starting);
+    runner.destroyed().await;
+}
