@@ -6,7 +6,7 @@ use api::jobs::ServiceReach;
 
 use crate::core::answers::Refusal;
 use crate::core::routing::{CertificateNeeds, ClusterRange, PortSettings};
-use crate::core::store::{Attempt, TaskKey};
+use crate::core::store::TaskKey;
 use crate::core::{Jobs, MasterContact, Output};
 
 impl Jobs {
@@ -71,7 +71,7 @@ impl Jobs {
         let may_wait = task.ready_since.is_some()
             && !task.is_preempted()
             && self.ingress_view().is_used_by_ingress(task)
-            && (self.tasks(&key.job).any(Attempt::is_serving) || self.job(&key.job).may_sleep());
+            && (self.tables.count_serving(&key.job) > 0 || self.job(&key.job).may_sleep());
         if !may_wait {
             return false;
         }

@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, Ref, RefCell};
 use std::collections::{BTreeMap, BTreeSet, btree_map};
-use std::ops::Deref;
+use std::ops::{Deref, RangeBounds};
 use std::sync::Arc;
 
 use api::job_file::JobId;
@@ -60,6 +60,33 @@ enum Unindexed<K, F> {
     One { key: K, old_facts: F },
     All,
 }
+
+/// An iterator that counts the visits of a table's records.
+#[derive(Clone, Debug)]
+pub struct CountedScan<'a, T> {
+    records: T,
+    visits: &'a Cell<u64>,
+}
+
+impl<T: Iterator> Iterator for CountedScan<'_, T> {
+    type Item = T::Item;
+
+    fn next(&mut self) -> Option<T::Item> {
+        self.records.next().inspect(|_| self.visits.set(self.visits.get() + 1))
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        self.records.size_hint()
+    }
+}
+
+impl<T: DoubleEndedIterator> DoubleEndedIterator for CountedScan<'_, T> {
+    fn next_back(&mut self) -> Option<T::Item> {
+        self.records.next_back().inspect(|_| self.visits.set(self.visits.get() + 1))
+    }
+}
+
+impl<T: ExactSizeIterator> ExactSizeIterator for CountedScan<'_, T> {}
 
 /// Records by key. Everybody may read them as a map, but only the machine changes them.
 #[derive(Debug)]
@@ -148,11 +175,32 @@ impl<K: Ord, V, I: RecordIndex<K, V>> Table<K, V, I> {
     }
 
     /// Returns all records in ascending order. Unlike the method of the map, it counts the visits.
-    pub fn values(&self) -> impl DoubleEndedIterator<Item = &V> + ExactSizeIterator + Clone {
-        self.entries.values().inspect(|_| self.count_visits(1))
+    pub fn values(&self) -> CountedScan<'_, btree_map::Values<'_, K, V>> {
+        CountedScan { records: self.entries.values(), visits: &self.visits }
     }
 
-    fn count_visits(&self, records: usize) {
+    /// As [`Self::values`], for the keys.
+    pub fn keys(&self) -> CountedScan<'_, btree_map::Keys<'_, K, V>> {
+        CountedScan { records: self.entries.keys(), visits: &self.visits }
+    }
+
+    /// As [`Self::values`], with the keys.
+    pub fn iter(&self) -> CountedScan<'_, btree_map::Iter<'_, K, V>> {
+        CountedScan { records: self.entries.iter(), visits: &self.visits }
+    }
+
+    /// As [`Self::iter`], for a range of keys.
+    pub fn range<Q: Ord + ?Sized, R: RangeBounds<Q>>(
+        &self,
+        keys: R,
+    ) -> CountedScan<'_, btree_map::Range<'_, K, V>>
+    where
+        K: std::borrow::Borrow<Q>,
+    {
+        CountedScan { records: self.entries.range(keys), visits: &self.visits }
+    }
+
+    pub(super) fn count_visits(&self, records: usize) {
         self.visits.set(self.visits.get() + records as u64);
     }
 
@@ -176,7 +224,7 @@ impl<V, I: RecordIndex<JobId, V>> Table<JobId, V, I> {
 impl<K: JobKey, V: ChargedRecord, I: RecordIndex<K, V>> Table<K, V, I> {
     /// Returns the records of a job in ascending order.
     pub fn of(&self, job: &JobId) -> impl DoubleEndedIterator<Item = (&K, &V)> + Clone + use<'_, K, V, I> {
-        self.entries.range(K::all_of(job)).inspect(|_| self.count_visits(1))
+        self.range(K::all_of(job))
     }
 
     /// Reports whether a job has any record.
@@ -372,6 +420,15 @@ mod tests {
         fn memory_charge(&self) -> u64 {
             1000
         }
+    }
+
+    #[test]
+    fn each_kind_of_scan_counts_its_visits() {
+        let mut table = Table::<JobId, CostlyRecord>::default();
+        table.insert(JobId::from("a"), CostlyRecord);
+        assert!(table.iter().next().is_some() && table.keys().next().is_some());
+        assert!(table.values().next().is_some() && table.range(JobId::from("a")..).next_back().is_some());
+        assert_eq!(table.visits(), 4);
     }
 
     #[test]

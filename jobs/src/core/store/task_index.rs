@@ -56,7 +56,6 @@ impl PositionSet {
 #[derive(Debug, Default, PartialEq)]
 struct Cohort {
     tasks: usize,
-    serving: usize,
     positions: PositionSet,
     by_agent: BTreeMap<AgentId, usize>,
 }
@@ -67,50 +66,62 @@ pub struct TaskIndex {
     /// The number in a key is that of the template.
     cohorts: BTreeMap<VersionKey, Cohort>,
     exceptional: BTreeSet<TaskKey>,
+    /// Number of the tasks of each job that should get traffic.
+    serving: BTreeMap<JobId, usize>,
 }
 
 /// The indexed properties of an ordinary task.
 #[derive(Debug, PartialEq)]
-pub struct OrdinaryTask {
+struct OrdinaryTask {
     template: u64,
     position: u32,
     agent_id: AgentId,
+}
+
+/// The indexed properties of a task.
+#[derive(Debug, PartialEq)]
+pub struct IndexedTask {
+    ordinary: Option<OrdinaryTask>,
     is_serving: bool,
 }
 
 impl RecordIndex<TaskKey, Attempt> for TaskIndex {
-    type Facts = Option<OrdinaryTask>;
+    type Facts = IndexedTask;
 
     fn facts(task: &Attempt) -> Self::Facts {
-        (!task.is_stopping() && task.unreachable_since.is_none()).then(|| OrdinaryTask {
+        let ordinary = (!task.is_stopping() && task.unreachable_since.is_none()).then(|| OrdinaryTask {
             template: task.template,
             position: task.position,
             agent_id: task.agent_id.clone(),
-            is_serving: task.is_serving(),
-        })
+        });
+        IndexedTask { ordinary, is_serving: task.is_serving() }
     }
 
     fn add(&mut self, key: &TaskKey, facts: Self::Facts) {
-        let Some(task) = facts else {
+        if facts.is_serving {
+            *self.serving.entry(key.job.clone()).or_default() += 1;
+        }
+        let Some(task) = facts.ordinary else {
             self.exceptional.insert(key.clone());
             return;
         };
         let cohort = self.cohorts.entry(VersionKey::new(&key.job, task.template)).or_default();
         cohort.tasks += 1;
-        cohort.serving += usize::from(task.is_serving);
         cohort.positions.add(task.position.into());
         *cohort.by_agent.entry(task.agent_id).or_default() += 1;
     }
 
     fn remove(&mut self, key: &TaskKey, facts: Self::Facts) {
-        let Some(task) = facts else {
+        if facts.is_serving {
+            count_down(&mut self.serving, &key.job);
+        }
+        let Some(task) = facts.ordinary else {
             self.exceptional.remove(key);
             return;
         };
         let template = VersionKey::new(&key.job, task.template);
         let Some(cohort) = self.cohorts.get_mut(&template) else { return };
         cohort.tasks -= 1;
-        cohort.serving -= usize::from(task.is_serving);
         cohort.positions.remove(task.position.into());
         count_down(&mut cohort.by_agent, &task.agent_id);
         if cohort.tasks == 0 {
@@ -163,10 +174,7 @@ impl Tables {
 
     /// Returns the number of a job's tasks that should get traffic.
     pub(in crate::core) fn count_serving(&self, name: &JobId) -> usize {
-        let index = self.tasks.summary();
-        let ordinary: usize =
-            index.cohorts.range(cohort_keys(name, None)).map(|(_, cohort)| cohort.serving).sum();
-        ordinary + self.exceptional_keys(name, Attempt::is_serving).len()
+        self.tasks.summary().serving.get(name).copied().unwrap_or(0)
     }
 
     /// Returns the positions of all ordinary tasks, and of the exceptional ones that count.
@@ -179,6 +187,7 @@ impl Tables {
         let own = self.exceptional_tasks(name).filter(|task| template.is_none_or(|own| own == task.template));
         let mut positions = positions_of_tasks(own.filter(|task| counts(task)));
         for (_, cohort) in self.tasks.summary().cohorts.range(cohort_keys(name, template)) {
+            self.tasks.count_visits(cohort.positions.ranges.len());
             positions.add(&cohort.positions.ranges.iter().map(|(first, last)| (*first, *last)).collect());
         }
         positions

@@ -1,7 +1,7 @@
 //! Persistent volumes. Only their disk space is reserved, so that the other resources of a service can
 //! change.
 
-use std::collections::{BTreeMap, btree_map};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -126,7 +126,7 @@ pub(super) fn volume_on(
 
 impl Tables {
     /// Returns the volumes that wait for their destruction. They belong to no job.
-    pub(in crate::core) fn released_volumes(&self) -> btree_map::Range<'_, VolumeKey, VolumeClaim> {
+    pub(in crate::core) fn released_volumes(&self) -> impl Iterator<Item = (&VolumeKey, &VolumeClaim)> {
         self.volumes.range(VolumeKey::Released(String::new())..)
     }
 
