@@ -81,7 +81,10 @@ impl<'a> Replay<'a> {
                 let (task_id, _) = self.running.pop_first().unwrap();
                 self.report(task_id, TaskState::Finished);
             }
-            Action::Estimate => assert!(self.scheduler.queue_view().queue_place(&newest).is_some()),
+            Action::Estimate => {
+                assert!(self.scheduler.queue().waits_for_resources(&newest));
+                self.scheduler.queue_view().queue_place(&newest);
+            }
         }
         self.settle();
         Cost { time: clock.now().since(start), steps: self.scheduler.decision_steps() - first_step }
@@ -200,7 +203,9 @@ fn scheduler_works_at_the_design_scale() {
         replay.submit_many(&workload.jobs, agents - nodes);
         replay.await_tasks(agents - nodes);
     });
-    timed(&format!("submit {waiting} jobs of {teams} teams"), || replay.submit_many(&workload.jobs, waiting));
+    timed(&format!("submit up to {waiting} jobs of {teams} teams"), || {
+        replay.submit_many(&workload.jobs, waiting)
+    });
     println!("{} jobs wait", replay.scheduler.queue().queue_len());
     timed("a minute with a sweep", || replay.wait(60));
     timed("list the queue", || assert_eq!(replay.scheduler.queue_view().queue(0, 10).len(), 10));

@@ -17,7 +17,7 @@ struct MemberCost {
     variable_bytes: usize,
 }
 
-/// Runs a gang on all agents. Its first member ends in a state, and the others follow.
+/// Runs a gang on all agents. Its first member ends in a state, and the others follow in the same turn.
 fn run_gang(nodes: u32, first_end: TaskState, expected: JobResult) -> MemberCost {
     let agents = vec!["cpus:1;mem:1024".parse().unwrap(); nodes as usize];
     let cluster = SimulatedCluster { agents, ..SimulatedCluster::default() };
@@ -42,6 +42,7 @@ fn run_gang(nodes: u32, first_end: TaskState, expected: JobResult) -> MemberCost
         }
     }
     assert_eq!(replay.running.len(), nodes as usize);
+    assert!(variable_bytes > 0);
 
     replay.now = replay.now + Duration::from_secs(30);
     let mut state = first_end;
@@ -49,9 +50,10 @@ fn run_gang(nodes: u32, first_end: TaskState, expected: JobResult) -> MemberCost
         replay.report(task_id, std::mem::replace(&mut state, TaskState::Finished));
     }
     replay.settle();
+    let steps = replay.scheduler.visits() / u64::from(nodes);
     replay.scheduler.check();
     assert_eq!(replay.scheduler.tables().jobs[&job_name(0)].result(), Some(expected));
-    MemberCost { steps: replay.scheduler.decision_steps() / u64::from(nodes), variable_bytes }
+    MemberCost { steps, variable_bytes }
 }
 
 #[test]
@@ -63,7 +65,7 @@ fn member_of_the_largest_gang_costs_no_more_than_one_of_a_small_gang() {
 }
 
 #[test]
-fn ends_after_a_failed_member_do_not_visit_the_whole_gang() {
+fn ends_in_the_turn_of_a_failed_member_do_not_visit_the_whole_gang() {
     let [small, large] = [20, 500].map(|nodes| run_gang(nodes, TaskState::Failed, JobResult::Failed));
     assert!(large.steps <= small.steps + 1, "{} and {}", small.steps, large.steps);
 }

@@ -87,6 +87,13 @@ impl HistoryIndex {
         teams
     }
 
+    /// Converts all times to a clock that was set.
+    pub(crate) fn move_times(&mut self, convert: impl Fn(Time) -> Time) {
+        for until in self.recent.values_mut() {
+            *until = convert(*until);
+        }
+    }
+
     pub(crate) fn note_removal(&mut self, team: TeamName) {
         self.shrunk.insert(team);
     }
@@ -196,7 +203,8 @@ pub(in crate::core) struct Retention<'v> {
 }
 
 impl Tables {
-    /// Adds a task to the accounting, and to the history. Failed tasks stay longer than others.
+    /// Adds a task to the accounting, and to the history. Failed tasks stay longer than others, and so do the first
+    /// ranks of a gang, which usually have its output.
     pub(in crate::core) fn archive(&mut self, now: Time, key: &TaskKey, mut task: Attempt) {
         // The time limit, the class and the priority can change while a task continues.
         let current = self.current(&key.job);
@@ -213,7 +221,12 @@ impl Tables {
             return;
         }
         let mut keys = self.ended.keys_of(&key.job);
-        keys.sort_by_cached_key(|key| self.ended[key].has_failed());
+        let spec = &self.current(&key.job).spec;
+        keys.sort_by_cached_key(|key| {
+            let task = &self.ended[key];
+            let rank = spec.rank(task.position);
+            (task.has_failed(), key.serial.saturating_sub(rank.into()), Reverse(rank))
+        });
         keys.truncate(keys.len().saturating_sub(MAX_ENDED_TASKS));
         for key in keys {
             self.ended.remove(&key);

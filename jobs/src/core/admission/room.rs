@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api::job_file::JobId;
 use protocol::TeamName;
-use protocol::limits::MAX_TASK_BYTES;
+use protocol::limits::{MAX_TASK_BYTES, MAX_TASKS_IN_CALL};
 
 use super::Admission;
 use super::submissions::is_scaling;
@@ -161,6 +161,13 @@ fn check_gang_size(version: &JobVersion, environment_bytes: u64) -> Result<(), R
     let Some(gang) = spec.gang() else { return Ok(()) };
     let nodes = u64::from(gang.nodes);
     let containers = nodes * (1 + spec.task.sidecars.len() as u64);
+    if containers > MAX_TASKS_IN_CALL as u64 {
+        return Err(Refusal::Invalid(format!(
+            "'{}' has {containers} containers, but at most {MAX_TASKS_IN_CALL} can start together; use fewer nodes or \
+             sidecars",
+            spec.name
+        )));
+    }
     let host_bytes = if gang.nodes <= MAX_LISTED_HOSTS { nodes * GANG_HOST_BYTES } else { 0 };
     let bytes = containers * (record_bytes(&spec.name, version) + environment_bytes + host_bytes);
     if bytes > MAX_GANG_BYTES {

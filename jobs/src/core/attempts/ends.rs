@@ -275,7 +275,9 @@ impl MemberEnd {
 
     /// Reports whether the later end of another member decides in place of this one, which it may have caused.
     pub(crate) fn yields_to(&self, later: AttemptEnd) -> bool {
-        matches!(later.cause, EndCause::Cluster(_))
+        // Each change of the deciding end is written to all members, so the same fault does not replace it.
+        let is_same = later.cause == self.end.cause && later.is_failed_launch == self.end.is_failed_launch;
+        (matches!(later.cause, EndCause::Cluster(_)) && !is_same)
             || (self.is_success() && later.is_failure())
             || self.follows_limit(later.cause)
     }

@@ -45,7 +45,7 @@ impl Jobs {
             notes.hosts.insert(spec.rank(task.position), task.host.clone());
         }
         notes.add_use(task.final_report.as_deref().copied().unwrap_or_default().used);
-        let heir = self.visit_members(key, task.position).next_back().map(|(heir, _)| heir.clone());
+        let heir = self.tables.members(key, task.position).next_back().map(|(heir, _)| heir.clone());
         if let Some(heir) = heir {
             let inherited = &mut self.tables.tasks.edit(&heir).element;
             inherited.hosts.extend(notes.hosts);

@@ -34,8 +34,10 @@ impl Jobs {
         // A pool would replace a single task, so it is idle only as a whole.
         let members = if self.current(&key.job).is_pool() {
             self.tables.tasks.keys_of_where(&key.job, |task| !task.is_stopping())
-        } else {
+        } else if self.tables.members(&key, task.position).next().is_some_and(|(first, _)| *first == key) {
             self.tables.members_beside(&key, task.position)
+        } else {
+            Vec::new()
         };
         let idleness = task.idleness.as_deref();
         let warning =

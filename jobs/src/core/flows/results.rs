@@ -12,29 +12,21 @@ use crate::core::store::{
 use crate::limits::RANK_PATIENCE;
 
 impl Jobs {
-    /// Returns the active members of a task's gang, and counts their visits as steps.
-    pub(super) fn visit_members(
-        &self,
-        key: &TaskKey,
-        position: u32,
-    ) -> impl DoubleEndedIterator<Item = (&TaskKey, &Attempt)> + use<'_> {
-        self.tables.members(key, position).inspect(|_| self.fleet.count_steps(1))
-    }
-
     /// Returns the active members of a task's gang, unless they have received a change that always goes to all of them.
     /// Only the first and the last member are tested, because each member's end asks again. A member that a recovery has added
-    /// between them gets the change when it has become one of the two.
+    /// between them gets the change when it has become one of the two. `has_change` returns nothing for a member
+    /// that cannot get the change.
     fn members_without(
         &self,
         key: &TaskKey,
         position: u32,
-        has_change: impl Fn(&Attempt) -> bool,
+        has_change: impl Fn(&Attempt) -> Option<bool>,
     ) -> Vec<TaskKey> {
-        let mut members = self.visit_members(key, position);
-        if [members.next(), members.next_back()].into_iter().flatten().all(|(_, member)| has_change(member)) {
+        let mut tests = self.tables.members(key, position).filter_map(|(_, member)| has_change(member));
+        if ![tests.next(), tests.next_back()].contains(&Some(false)) {
             return Vec::new();
         }
-        self.visit_members(key, position).map(|(member, _)| member.clone()).collect()
+        self.tables.members(key, position).map(|(member, _)| member.clone()).collect()
     }
 
     /// Decides the result of a job that needs no further task. This cannot wait for the next review, because a stop
@@ -77,7 +69,7 @@ impl Jobs {
             || !self.tables.jobs[name].tally.done.intersection(&ranks).is_empty();
         let earlier = pending.filter(|earlier| !earlier.yields_to(own.end));
         let deciding = MemberEnd { may_have_run, ..earlier.unwrap_or(own) };
-        let has_others = self.visit_members(key, task.position).next().is_some();
+        let has_others = self.tables.members(key, task.position).next().is_some();
         let succeeds = deciding.is_success() && spec.ends_with_rank_0() && spec.rank(deciding.position) == 0;
         // No other rank can have caused the failure of a command that has never run.
         let has_run = !deciding.end.is_failed_launch || deciding.exit_status.is_some();
@@ -85,8 +77,9 @@ impl Jobs {
         let needs_proof = spec.placement.queue.no_requeue && !may_have_run && !deciding.end.is_failure();
         let must_wait = (succeeds || needs_proof || (deciding.end.is_failure() && has_run)) && has_others;
         let pending = must_wait.then_some(&deciding);
-        let others =
-            self.members_without(key, task.position, |member| member.element.pending_end.as_ref() == pending);
+        let others = self.members_without(key, task.position, |member| {
+            Some(member.element.pending_end.as_ref() == pending)
+        });
         let is_killed =
             |member| self.tables.tasks[member].stop.is_some_and(|stop| stop.cause == StopCause::Kill);
         if succeeds && others.iter().any(is_killed) {
@@ -112,7 +105,7 @@ impl Jobs {
         let has_other_succeeded =
             spec.members() == 1 && last.element.is_completed() && end.effect() != EndEffect::Success;
         let counts = last.element.result.is_some() && !has_other_succeeded;
-        if counts || spec.kind() != JobKind::Batch || self.visit_members(key, last.position).next().is_some()
+        if counts || spec.kind() != JobKind::Batch || self.tables.members(key, last.position).next().is_some()
         {
             return;
         }
@@ -183,9 +176,9 @@ impl Jobs {
         tally.succeeded = tally.succeeded.saturating_sub(tally.done.intersection(&positions).count());
         tally.done.subtract(&positions);
         let stops_with_all = |member: &Attempt| {
-            member.stop.is_some_and(|stop| {
-                matches!(stop.cause, StopCause::OtherRank | StopCause::Preemption | StopCause::Requeue { .. })
-            })
+            let Some(stop) = member.stop else { return Some(false) };
+            matches!(stop.cause, StopCause::OtherRank | StopCause::Preemption | StopCause::Requeue { .. })
+                .then_some(true)
         };
         for member in self.members_without(key, position, stops_with_all) {
             self.stop_task(&member, StopCause::OtherRank);

@@ -54,7 +54,7 @@ pub(in crate::core) struct Placer {
     /// Number of tasks by value, for each constraint.
     counts: Vec<BTreeMap<String, usize>>,
     by_agent: BTreeMap<AgentId, usize>,
-    /// Whether the index of the records has the tasks on each agent, in place of `by_agent`.
+    /// Whether [`Self::tasks_on`] reads the index of the records. `by_agent` then only separates the members of a gang.
     reads_index: bool,
     /// Agents on which the job's launches keep failing.
     pub(crate) barred: Vec<AgentId>,
@@ -146,7 +146,7 @@ impl Placer {
                 Rule::MaxPer(max) => here < max,
                 Rule::Cluster => here > 0 || counts.is_empty(),
                 Rule::GroupBy(groups) => {
-                    counts.values().all(|other| here <= *other)
+                    (here == 0 || counts.values().all(|other| here <= *other))
                         && here
                             < (spec.gang().map_or(spec.size(), |gang| gang.nodes) as usize).div_ceil(groups)
                 }

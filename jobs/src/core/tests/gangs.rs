@@ -238,3 +238,19 @@ fn gang_with_no_requeue_starts_again_only_if_no_rank_has_started() {
         assert_eq!(cluster.jobs.tables.ended_runs(&id("train"), 0), 0);
     }
 }
+
+#[test]
+fn gang_with_more_containers_than_one_call_can_launch_is_refused() {
+    let sidecars: Vec<_> = (0..5).map(|number| format!("{{name='s{number}',command='x'}}")).collect();
+    let lines = format!("command='x';nodes=10000;sidecars=[{}]", sidecars.join(","));
+    let refusal = ModelCluster::new(1).try_submit("sim", "batch", &lines).unwrap_err();
+    assert!(refusal.to_string().contains("at most 50000 can start together"), "{refusal}");
+}
+
+#[test]
+fn history_of_a_large_gang_retains_its_first_ranks() {
+    let cluster = &mut ModelCluster::new(1100);
+    cluster.submit("sim", "batch", "command='exit 0';nodes=1100", 3);
+    let ranks: Vec<u32> = cluster.jobs.tables.ended.values().map(|task| task.position).collect();
+    assert!(ranks.len() < 1100 && ranks.into_iter().take(1000).eq(0..1000));
+}
