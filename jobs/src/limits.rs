@@ -146,7 +146,8 @@ pub(crate) const MAX_SERIES: Duration = Duration::from_secs(2 * 86_400);
 pub(crate) const FAMILY_DEPTH: usize = MAX_OWN_RESERVATIONS;
 /// Number of members with waiting jobs up to which each pass tries the jobs of all of them.
 pub(crate) const MAX_UNRANKED_MEMBERS: usize = 256;
-/// Number of families of a crowd that find no room, after which a quick pass skips the others.
+/// Number of families of a crowd that find no room, after which a quick pass skips the others. The pass also
+/// tries as many teams.
 pub(crate) const CROWD_DEPTH: usize = MAX_RESERVATIONS;
 /// Time after the end of a promoted task in which fair share can give its resources to the next job.
 pub(crate) const PROMOTION_PAUSE: Duration = Duration::from_secs(10);

@@ -67,7 +67,7 @@ use std::time::Duration;
 
 use access::{AccessPolicy, Acls};
 use api::cluster::ClusterUpdate;
-use api::job_file::{JobId, JobKind};
+use api::job_file::JobId;
 use libactor::{Machine, Random, RequestId, Time, Timers};
 use protocol::messages::Call;
 use protocol::rate_budget::RateBudgets;
@@ -347,12 +347,7 @@ impl Jobs {
         }
         self.work_on(name, |jobs| jobs.panic_if_planted(name, PanicSite::Load));
         self.work_on(name, |jobs| jobs.update_catalog(name));
-        // The first directory of the network must have all services.
-        if version.spec.kind() == JobKind::Batch && !self.tables.tasks.has_any(name) {
-            self.pacing.defer_first_review(name);
-        } else {
-            self.stale.insert(name.clone());
-        }
+        self.review_in_portion(name.clone());
     }
 
     /// Sets the time for the following changes and questions.
@@ -414,7 +409,7 @@ impl Machine for Jobs {
     }
 
     fn deadline(&self) -> Option<Time> {
-        if self.is_due || self.pacing.has_unreviewed() {
+        if self.is_due || self.pacing.has_deferred() {
             Some(Time::default())
         } else {
             self.timers.next().map(|alarm| self.wake_time(alarm))
@@ -455,8 +450,9 @@ impl Machine for Jobs {
                 Alarm::Sweep => self.sweep(),
             }
         }
-        self.stale.extend(self.pacing.take_first_reviews());
+        self.stale.extend(self.pacing.take_portion());
         self.review_stale();
+        self.queue.set_incomplete(self.pacing.is_queue_incomplete());
         self.ensure_framework();
         self.advance_network();
         let first_launch = self.held.outputs().len();
@@ -466,7 +462,7 @@ impl Machine for Jobs {
         self.review_stale();
         self.advance_network();
         self.advance_disks();
-        let requests = self.subscription.request_offers(&self.queue.contested_roles());
+        let requests = self.subscription.request_offers(self.queue.contested_roles());
         self.held.extend(requests.into_iter().map(Output::Call));
         self.finish_deployments();
         self.trim_grown_teams();
@@ -499,6 +495,7 @@ impl Machine for Jobs {
             self.volume_view().check_volume_hosts();
         }
         self.check_posts();
+        self.pacing.check_pauses(self.timers.next());
         self.check_deployments();
         self.tables.check_elements();
         self.events.check_events(&self.tables);

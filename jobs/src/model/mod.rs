@@ -364,7 +364,7 @@ impl ModelCluster {
         }
     }
 
-    fn execute(&mut self, output: Output) {
+    pub(crate) fn execute(&mut self, output: Output) {
         match output {
             Output::Persist(changes) => self.persist(changes),
             Output::Subscribe(framework) => {

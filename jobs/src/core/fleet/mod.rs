@@ -35,7 +35,7 @@ use std::sync::Arc;
 use api::cluster::{AgentCapacity, Silence};
 use api::job_file::{Constraint, JobId, Rule};
 use libactor::Time;
-use protocol::{AgentId, AgentInfo, Resources};
+use protocol::{AgentId, AgentInfo, Resources, Role};
 
 pub(super) use bookings::{Booking, BookingKey, NEVER, Tenancy, UNKNOWN};
 pub(super) use gpus::{model_entry, plan_entries, share_prefix, shared_devices};
@@ -82,6 +82,12 @@ impl Host {
     /// Returns the resources that the services on every agent leave to other tasks.
     pub(super) fn beside_residents(&self) -> Resources {
         self.info().resources.clone() - self.residents().map(|booking| &booking.resources).sum()
+    }
+
+    /// Returns the roles of the reserved resources, other than those of volumes.
+    fn reservers(&self) -> impl Iterator<Item = &Role> {
+        let resources = self.info().resources.iter().filter(|one| one.disk.is_none());
+        resources.filter_map(|one| Some(&one.reservations.last()?.role))
     }
 
     fn count_free(&mut self) {
@@ -206,8 +212,15 @@ impl Partition {
 /// The usable agents that have room first.
 pub(super) struct EarlyHosts<'a> {
     pub(super) hosts: Vec<&'a Host>,
-    /// The first end of a task on any other agent.
-    pub(super) until: Time,
+    /// The first end of a task on any other agent without GPUs, and on any with GPUs.
+    other_ends: [Time; 2],
+}
+
+impl EarlyHosts<'_> {
+    /// Returns the time from which other agents may get room for a task of a size.
+    pub(super) fn until(&self, need: Load) -> Time {
+        self.other_ends[usize::from(need.gpus > 0)..].iter().copied().fold(NEVER, Time::min)
+    }
 }
 
 /// The scheduler's picture of the agents.
@@ -227,6 +240,8 @@ pub(super) struct Fleet {
     by_field: BTreeMap<String, AgentIndex<String>>,
     /// All registered agents, by their CPUs, memory and GPUs.
     by_hardware: AgentIndex<Resources>,
+    /// All registered agents, by the roles for which they have reserved resources.
+    by_reserver: AgentIndex<Role>,
     /// Number of usable agents.
     usable: usize,
     /// The free resources of the usable agents.
@@ -255,6 +270,11 @@ impl Fleet {
     /// Returns the registered agents in sets that have the same CPUs, memory and GPUs.
     pub(super) fn by_hardware(&self) -> impl Iterator<Item = impl Iterator<Item = &Host>> {
         self.by_hardware.0.values().map(|agents| agents.iter().map(|id| self.visit(id)))
+    }
+
+    /// Returns the roles for which any agent has reserved resources, in ascending order.
+    pub(super) fn reservers(&self) -> impl Iterator<Item = &Role> {
+        self.by_reserver.0.keys()
     }
 
     pub(super) fn all_usable(&self) -> impl Iterator<Item = &Host> {
@@ -293,13 +313,13 @@ impl Fleet {
 
     /// Returns up to `count` agents with GPUs and as many without: the emptiest ones, and those whose tasks end next.
     pub(super) fn early_hosts(&self, count: usize) -> EarlyHosts<'_> {
-        let mut early = EarlyHosts { hosts: Vec::new(), until: NEVER };
-        for partition in &self.partitions {
+        let mut early = EarlyHosts { hosts: Vec::new(), other_ends: [NEVER; 2] };
+        for (partition, other_end) in self.partitions.iter().zip(&mut early.other_ends) {
             let mut ids: BTreeSet<_> =
                 partition.agents(HostOrder::Emptiest, Load::default()).take(count / 2).collect();
             for id in partition.agents(HostOrder::NextEnd, Load::default()) {
                 if ids.len() == count && !ids.contains(id) {
-                    early.until = early.until.min(self.hosts[id].next_end());
+                    *other_end = self.hosts[id].next_end();
                     break;
                 }
                 ids.insert(id);
@@ -457,6 +477,9 @@ impl Fleet {
         let Some(host) = self.hosts.get(id) else { return };
         let hardware = host.info().resources.filtered(|one| ["cpus", "mem", "gpus"].contains(&&*one.name));
         self.by_hardware.apply(change, hardware, id);
+        for role in host.reservers() {
+            self.by_reserver.apply(change, role.clone(), id);
+        }
         if !host.is_usable {
             return;
         }
@@ -492,6 +515,8 @@ impl Fleet {
             );
         }
         assert_eq!(count, self.usable, "each usable agent must be indexed once");
+        let reservers: BTreeSet<&Role> = self.all().flat_map(Host::reservers).collect();
+        assert!(self.reservers().eq(reservers), "the roles with reserved resources must be indexed");
         let agents = self.hosts.keys().chain(self.away.keys()).filter(|id| self.endangers_tasks(id));
         let endangered: BTreeSet<TaskKey> = agents.flat_map(|id| self.tasks_on(id)).cloned().collect();
         assert_eq!(endangered, self.endangered, "the tasks on draining and silent agents must be indexed");

@@ -32,6 +32,7 @@ impl Jobs {
         let convert = |time: Time| now + time.since(unchanged) - unchanged.since(time);
         self.tables.move_delays(convert);
         self.queue.move_times(convert);
+        self.indexes.history.move_times(convert);
         self.check_stored_times(CLOCK_TOLERANCE);
         self.rebuild_queue();
         self.stale.extend(self.pacing.end_pauses());
@@ -41,7 +42,9 @@ impl Jobs {
         for alarm in alarms {
             self.timers.set(alarm, self.clock.now());
         }
-        self.stale.extend(self.tables.jobs.keys_where(|job| job.ended_at.is_none()));
+        for name in self.tables.jobs.keys_where(|job| job.ended_at.is_none()) {
+            self.review_in_portion(name);
+        }
     }
 
     /// Returns the reading of the clock at which the machine must handle an alarm, or notice that the clock

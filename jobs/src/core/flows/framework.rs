@@ -121,10 +121,7 @@ impl Jobs {
 
     /// Stops the running and the waiting jobs after an administrator has removed their framework.
     fn handle_teardown(&mut self) {
-        while self.pacing.has_unreviewed() {
-            self.stale.extend(self.pacing.take_first_reviews());
-            self.review_stale();
-        }
+        self.review_all();
         for name in self.queue.waiting_jobs() {
             self.decide(&name, JobResult::Stopped, REMOVED.to_owned());
         }
@@ -211,8 +208,8 @@ impl Jobs {
             return;
         }
         // The master stores each change, and limits those that wait for that. One change for each write stays below
-        // that limit.
-        if !self.held.is_writing() && self.revise_roles() {
+        // that limit. Each description goes to all agents with jobs, and no pass needs one while the queue is incomplete.
+        if !self.held.is_writing() && !self.pacing.is_queue_incomplete() && self.revise_roles() {
             self.held.require_write();
             self.subscription.repeat_description();
         }

@@ -12,6 +12,7 @@ use crate::core::store::{Attempt, ElementResult, RecordKey, StopCause, TaskKey};
 impl Jobs {
     /// Gives up the lost tasks that have replacements, or need none.
     pub(super) fn abandon_lost(&mut self, name: &JobId) {
+        // A new leader reviews very many jobs without tasks, for which the lookups below would add up.
         if !self.tables.tasks.has_any(name) {
             self.reviews.replace_lost(name, Default::default());
             return;

@@ -56,7 +56,7 @@ impl Jobs {
         if !self.tables.jobs[name].released || self.tables.tasks.has_any(name) {
             return;
         }
-        // A new leader reviews all jobs before it has any agent.
+        // A new leader reviews its first jobs before it has any agent.
         if self.fleet.all().len() == 0 {
             return self.queue.await_size(name);
         }
@@ -151,7 +151,11 @@ impl Jobs {
         if !self.subscription.is_connected() || self.held.is_writing() || !self.queue.needs_pass() {
             return;
         }
-        if self.pacing.delays_pass(self.clock.now()) {
+        if self.pacing.is_queue_incomplete() {
+            return;
+        }
+        if self.clock.now() < self.pacing.pass_waits_until() && !self.outdated_for_pass().is_empty() {
+            self.timers.set(Alarm::Pass, self.pacing.pass_waits_until());
             return;
         }
         if !self.queue.postpone_pass(self.clock.now()) {
@@ -194,6 +198,13 @@ impl Jobs {
         self.queue_editor().book_with(key, terms);
     }
 
+    /// Lets a task that was booked as lost count against limits and shares again, once it is reachable.
+    pub(super) fn book_if_returned(&mut self, key: &TaskKey) {
+        if self.tables.tasks[key].unreachable_since.is_none() && self.queue.is_booked_as_lost(key) {
+            self.book_task(key);
+        }
+    }
+
     /// Derives the bookings and demands of some jobs again.
     fn reclassify(&mut self, names: BTreeSet<JobId>) {
         self.fleet.count_steps(names.len());
@@ -209,7 +220,9 @@ impl Jobs {
     pub(in crate::core) fn rebuild_queue(&mut self) {
         let affected = self.queue_editor().clear_bookings();
         self.fleet.count_steps(affected.len());
-        self.stale.extend(affected);
+        for name in affected {
+            self.review_in_portion(name);
+        }
         for key in self.tables.tasks.keys_where(|_| true) {
             self.work_on(&key.job, |jobs| jobs.book_task(&key));
         }
@@ -219,7 +232,7 @@ impl Jobs {
         let change = self.queue_editor().replace_agent(id, capacity);
         self.stale.extend(change.affected);
         if change.has_new_state {
-            self.routing.network.reconsider_agents();
+            self.routing.network.note_agent(&self.tables, &self.fleet, id);
             self.follow_address(id);
         }
     }
@@ -241,7 +254,7 @@ impl Jobs {
     /// Returns the needs of the queue, and the idle agents. Jobs that are held or wait for other jobs have no demand.
     pub(crate) fn agent_demand(&self) -> AgentDemand {
         if self.queue.awaits_agents(self.clock.now())
-            || self.pacing.has_unreviewed()
+            || self.pacing.is_queue_incomplete()
             || self.recovery().hold().is_some()
         {
             return AgentDemand { settling: true, ..AgentDemand::default() };

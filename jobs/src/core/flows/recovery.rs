@@ -144,7 +144,7 @@ impl Jobs {
                 own.is_submitted = true;
                 own.is_fresh = true;
             }
-            self.stale.insert(name);
+            self.review_in_portion(name);
         }
     }
 
@@ -215,11 +215,11 @@ impl Jobs {
         for name in self.tables.jobs.keys_where(|job| job.is_active()) {
             self.grant_lease(&name);
         }
-        self.review_stale();
+        self.review_all();
         for name in &late {
             self.settle(name, Some(choice));
         }
-        self.review_stale();
+        self.review_all();
         self.stale.extend(self.recovery.replace_unsettled(BTreeSet::new()));
         self.reconcile_all();
     }

@@ -24,12 +24,58 @@ impl Jobs {
         }
     }
 
-    /// Brings the demands of all jobs up to date, despite their pauses.
-    pub(super) fn review_before_pass(&mut self) {
-        while self.pacing.next_review().is_some() {
-            self.stale.extend(self.pacing.take_postponed());
+    /// Plans the review of one of very many jobs. Only batch jobs without tasks can wait for a later turn: the first
+    /// directory of the network must have all services.
+    pub(in crate::core) fn review_in_portion(&mut self, name: JobId) {
+        let is_batch =
+            self.tables.find_current(&name).is_some_and(|version| version.spec.kind() == JobKind::Batch);
+        if is_batch && !self.tables.tasks.has_any(&name) {
+            let has_ended = self.tables.jobs[&name].ended_at.is_some();
+            self.pacing.defer(name, has_ended);
+        } else {
+            self.stale.insert(name);
+        }
+    }
+
+    /// Completes all outstanding reviews, despite pauses and portions.
+    pub(super) fn review_all(&mut self) {
+        loop {
+            self.stale.extend(self.pacing.take_portion());
+            self.stale.extend(self.pacing.end_pauses());
+            if self.stale.is_empty() {
+                return;
+            }
             self.review_stale();
+        }
+    }
+
+    /// Returns the postponed jobs for which a pass could launch too much, or whose released resources it could give away.
+    pub(super) fn outdated_for_pass(&self) -> Vec<JobId> {
+        let concerns_pass = |name: &&JobId| {
+            self.queue.waits_for_resources(name)
+                || self.queue.is_returning(name)
+                || (self.is_active(name)
+                    && (self.current(name).is_finite() || self.rosters.contains_key(*name)))
+        };
+        self.pacing.postponed().filter(concerns_pass).cloned().collect()
+    }
+
+    /// Brings the demands and the subnets up to date, despite their pauses.
+    pub(super) fn review_before_pass(&mut self) {
+        loop {
+            if self.queue.queue_len() > 0 {
+                self.routing.network.admit_applicants();
+            }
             self.advance_network();
+            let outdated = self.outdated_for_pass();
+            if outdated.is_empty() {
+                break;
+            }
+            for name in outdated {
+                self.pacing.end_pause(&name);
+                self.stale.insert(name);
+            }
+            self.review_stale();
         }
         self.pacing.note_pass(self.clock.now());
     }

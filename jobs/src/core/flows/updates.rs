@@ -142,6 +142,9 @@ impl Jobs {
         if affects_decisions && has_changed {
             self.tables.tasks.persist(key);
         }
+        if old.unreachable_since.is_some() {
+            self.book_if_returned(key);
+        }
         if has_changed || !old.confirmed {
             self.touch_task(key);
         }
@@ -260,6 +263,7 @@ impl Jobs {
                 self.end_task(key);
                 return;
             }
+            self.book_if_returned(key);
         }
         if has_ended(status.state) {
             self.tables.tasks.persist(key);

@@ -14,7 +14,7 @@ use super::waiting::Demand;
 use crate::core::answers::Wait;
 use crate::core::fleet::{Host, HostOrder, Obstacle, UNKNOWN};
 use crate::core::placement::Placer;
-use crate::limits::{FORECAST_JOBS, MAX_EXPLAINED_AGENTS};
+use crate::limits::MAX_EXPLAINED_AGENTS;
 use crate::time::{format_briefly, from_seconds};
 
 /// An agent on which the next task of a job does not fit.
@@ -355,17 +355,16 @@ impl<'v> QueueView<'v> {
         &self,
         mut wait: Wait,
         demand: &Demand,
-        place: impl FnOnce() -> QueuePlace,
+        place: impl FnOnce() -> Option<QueuePlace>,
     ) -> Wait {
         use WaitReason::{BusyAgents, Limit, Maintenance, Preempting, Reservation};
         if ![BusyAgents, Limit, Maintenance, Preempting, Reservation].contains(&wait.reason) {
             return wait;
         }
-        let place = place();
-        if !place.reserved && self.is_beyond_horizon(&place) {
-            wait.message += &format!("; not among the first {FORECAST_JOBS} jobs in the queue");
+        let Some(place) = place() else {
+            wait.message += "; its place in the long queue is not computed, see 'meseta queue'";
             return wait;
-        }
+        };
         wait.message += &format!("; number {} in the queue", place.position);
         if let Some(ahead) = self.demand_before(place.position) {
             wait.message += &format!(", behind {}", self.describe_predecessor(demand, ahead));
@@ -390,7 +389,7 @@ impl<'v> QueueView<'v> {
         }
         let placer = Placer::new(&self.sites, demand.version(), self.tables.tasks(name));
         let wait = HostSearch::new(self, demand, &placer).explain();
-        Some(self.with_place(wait, demand, || self.queue_place(name).unwrap_or_default()))
+        Some(self.with_place(wait, demand, || self.queue_place(name)))
     }
 
     /// Explains why a job would not start even if the present agents were idle.

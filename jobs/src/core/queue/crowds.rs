@@ -1,40 +1,43 @@
 //! A *crowd* has the families that differ only in their owners, and have found no room. If the first ones of them still
 //! find none, the others fit only if they are smaller or shorter.
 //!
-//! Fair share changes with time, so no index can have its exact order. A crowd has the order of the last pass that has tried
-//! all groups. A quick pass tries the front of each crowd in the exact order, together with all *unranked* families: those
-//! that have changed, and those that wait for something other than room. Source: Slurm's periodic calculation of priorities.
+//! A crowd has the two levels of fair share: it orders its teams, and the families of each team, by their levels at their
+//! last turns. The lineup compares the present levels, so it needs only the next family of each team that has had a turn, and
+//! the next teams. The start or the end of a task lines up its owner and its team wherever they are. A stored level therefore
+//! lacks only the use by running tasks since the last sweep. Source: Slurm's periodic calculation of priorities.
+//!
+//! Each pass also tries all *unranked* families: those that have changed, and those that wait for something other than room.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
+use std::sync::Arc;
+use std::time::Duration;
 
-use protocol::Role;
+use libactor::Time;
+use protocol::gpus::WHOLE_GPU;
+use protocol::{Role, TeamName};
 
 use super::bookings::Tenure;
 use super::families::FamilyKey;
+use super::handles::QueueView;
+use super::lineup::QueueTurn;
 use super::waiting::{GroupKey, Shape};
-use crate::core::fleet::{Load, Tier};
+use crate::core::fleet::{Fleet, Load, ShareAccount, Tier};
+use crate::core::store::ShareKey;
 use crate::limits::CROWD_DEPTH;
 
-/// The properties that the families of a crowd have in common.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// The properties that the families of a crowd have in common. They include all that decides about room for an owner.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct CrowdKey {
     tier: Tier,
     guarantor: Option<Role>,
+    /// The innermost role for which agents have reserved resources.
+    reserver: Option<Role>,
+    /// The team, if the tasks need parts of GPUs. A shared device belongs to one team.
+    gpu_team: Option<TeamName>,
     shape: Shape,
     has_limit: bool,
-}
-
-impl CrowdKey {
-    fn of(family: &FamilyKey) -> Self {
-        let GroupKey { standing, shape, has_limit, .. } = family.common();
-        Self {
-            tier: standing.tier,
-            guarantor: standing.guarantor.clone(),
-            shape: shape.clone(),
-            has_limit: *has_limit,
-        }
-    }
 }
 
 /// The size of the smallest job of a family, and the tenure of its shortest one.
@@ -44,55 +47,188 @@ pub(super) struct LeastNeed {
     pub(super) tenure: Tenure,
 }
 
-/// The place of a family in its crowd. The lowest number is first.
-#[derive(Clone, Copy, Debug)]
-struct Ticket {
-    number: i64,
+/// The order of the families of one team. The lowest value is first.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct MemberPlace {
+    inner_priority: Reverse<i32>,
+    level: u128,
+    queued_at: Time,
+    family: FamilyKey,
+}
+
+/// The order of families of different teams.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct TeamPlace {
+    level: u128,
+    member: Arc<MemberPlace>,
+}
+
+/// The order of the families with promoted jobs.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct PromotedPlace {
+    age: Reverse<Duration>,
+    team: TeamPlace,
+}
+
+/// The state of a family after the last pass in which it has had a turn.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Ticket {
+    place: TeamPlace,
+    promoted: Option<PromotedPlace>,
     need: LeastNeed,
+}
+
+impl Ticket {
+    pub(super) fn new(view: &QueueView<'_>, family: &FamilyKey, turn: &QueueTurn, need: LeastNeed) -> Self {
+        let levels = view.share_levels(family.account(), |_| 0);
+        let member = MemberPlace {
+            inner_priority: Reverse(family.common().standing.inner_priority),
+            level: levels.member,
+            queued_at: turn.rank.queued_at,
+            family: family.clone(),
+        };
+        let place = TeamPlace { level: levels.team, member: Arc::new(member) };
+        let promoted =
+            turn.is_promoted().then(|| PromotedPlace { age: Reverse(turn.age()), team: place.clone() });
+        Self { place, promoted, need }
+    }
+}
+
+/// Finds the families with the smallest job and with the shortest one.
+#[derive(Debug, Default, PartialEq)]
+struct NeedIndex {
+    by_load: BTreeSet<(Load, Arc<MemberPlace>)>,
+    by_tenure: BTreeSet<(Tenure, Arc<MemberPlace>)>,
+}
+
+impl NeedIndex {
+    fn insert(&mut self, Ticket { place, need, .. }: &Ticket) {
+        self.by_load.insert((need.load, place.member.clone()));
+        self.by_tenure.insert((need.tenure, place.member.clone()));
+    }
+
+    fn remove(&mut self, Ticket { place, need, .. }: &Ticket) {
+        self.by_load.remove(&(need.load, place.member.clone()));
+        self.by_tenure.remove(&(need.tenure, place.member.clone()));
+    }
+
+    fn extremes(&self) -> impl Iterator<Item = &FamilyKey> {
+        let smallest = self.by_load.first().map(|(_, place)| &place.family);
+        let shortest = self.by_tenure.first().map(|(_, place)| &place.family);
+        smallest.into_iter().chain(shortest)
+    }
+}
+
+/// The families of one team in one crowd.
+#[derive(Debug, Default, PartialEq)]
+struct CrowdTeam {
+    /// The team's level in its newest ticket.
+    level: u128,
+    members: BTreeSet<Arc<MemberPlace>>,
+    needs: NeedIndex,
+}
+
+impl CrowdTeam {
+    fn place(&self) -> Option<TeamPlace> {
+        Some(TeamPlace { level: self.level, member: self.members.first()?.clone() })
+    }
 }
 
 #[derive(Debug, Default, PartialEq)]
 struct Crowd {
-    by_number: BTreeMap<i64, FamilyKey>,
-    by_load: BTreeSet<(Load, i64)>,
-    by_tenure: BTreeSet<(Tenure, i64)>,
+    teams: BTreeMap<ShareKey, CrowdTeam>,
+    /// The first family of each team.
+    order: BTreeSet<TeamPlace>,
+    promoted: BTreeSet<PromotedPlace>,
+    needs: NeedIndex,
 }
 
 impl Crowd {
-    fn insert(&mut self, family: &FamilyKey, Ticket { number, need }: Ticket) {
-        self.by_number.insert(number, family.clone());
-        self.by_load.insert((need.load, number));
-        self.by_tenure.insert((need.tenure, number));
+    fn edit_team(&mut self, key: &ShareKey, change: impl FnOnce(&mut CrowdTeam)) {
+        let team = self.teams.entry(key.clone()).or_default();
+        if let Some(place) = team.place() {
+            self.order.remove(&place);
+        }
+        change(team);
+        self.order.extend(team.place());
+        if team.members.is_empty() {
+            self.teams.remove(key);
+        }
     }
+}
 
-    /// Returns the families with the smallest job and with the shortest one.
-    fn extremes(&self) -> impl Iterator<Item = &FamilyKey> {
-        let smallest = self.by_load.first().map(|(_, number)| number);
-        let shortest = self.by_tenure.first().map(|(_, number)| number);
-        smallest.into_iter().chain(shortest).map(|number| &self.by_number[number])
+fn remove_from<V: Ord>(sets: &mut BTreeMap<ShareKey, BTreeSet<V>>, key: &ShareKey, value: &V) {
+    if sets.get_mut(key).is_some_and(|set| set.remove(value) && set.is_empty()) {
+        sets.remove(key);
     }
 }
 
 /// An index of all families.
 #[derive(Debug, Default)]
 pub(super) struct Crowds {
-    crowds: BTreeMap<CrowdKey, Crowd>,
+    crowds: BTreeMap<Arc<CrowdKey>, Crowd>,
     tickets: BTreeMap<FamilyKey, Ticket>,
+    by_team: BTreeMap<ShareKey, BTreeSet<Arc<CrowdKey>>>,
+    /// The ranked families of each member.
+    by_member: BTreeMap<ShareKey, BTreeSet<FamilyKey>>,
     unranked: BTreeSet<FamilyKey>,
-    /// Number of tickets so far. A new ticket has this number at the back, and its negative at the front.
-    issued: i64,
+    /// The accounts whose tasks have started or ended since the last complete pass.
+    charged: BTreeSet<ShareAccount>,
+    /// The roles for which agents had reserved resources at the last pass.
+    reservers: BTreeSet<Role>,
 }
 
 impl Crowds {
+    fn key_of(&self, family: &FamilyKey) -> Arc<CrowdKey> {
+        let GroupKey { standing, shape, has_limit, .. } = family.common();
+        let key = CrowdKey {
+            tier: standing.tier,
+            guarantor: standing.guarantor.clone(),
+            reserver: standing.role.with_ancestors().find(|role| self.reservers.contains(role)),
+            gpu_team: (!shape.load.gpus.is_multiple_of(WHOLE_GPU)).then(|| standing.owner.team.clone()),
+            shape: shape.clone(),
+            has_limit: *has_limit,
+        };
+        self.crowds.get_key_value(&key).map_or_else(|| Arc::new(key), |(known, _)| known.clone())
+    }
+
+    pub(super) fn rank(&mut self, ticket: Ticket) {
+        let family = ticket.place.member.family.clone();
+        self.remove(&family);
+        let account = family.account();
+        let key = self.key_of(&family);
+        let crowd = self.crowds.entry(key.clone()).or_default();
+        crowd.needs.insert(&ticket);
+        crowd.promoted.extend(ticket.promoted.clone());
+        crowd.edit_team(&account.team, |team| {
+            team.level = ticket.place.level;
+            team.members.insert(ticket.place.member.clone());
+            team.needs.insert(&ticket);
+        });
+        self.by_team.entry(account.team.clone()).or_default().insert(key);
+        self.by_member.entry(account.member.clone()).or_default().insert(family.clone());
+        self.tickets.insert(family, ticket);
+    }
+
     pub(super) fn remove(&mut self, family: &FamilyKey) {
         self.unranked.remove(family);
-        let Some(Ticket { number, need }) = self.tickets.remove(family) else { return };
-        let key = CrowdKey::of(family);
+        let Some(ticket) = self.tickets.remove(family) else { return };
+        let account = family.account();
+        let key = self.key_of(family);
         let crowd = self.crowds.get_mut(&key).expect("each ticket must be of a crowd");
-        crowd.by_number.remove(&number);
-        crowd.by_load.remove(&(need.load, number));
-        crowd.by_tenure.remove(&(need.tenure, number));
-        if crowd.by_number.is_empty() {
+        crowd.needs.remove(&ticket);
+        if let Some(place) = &ticket.promoted {
+            crowd.promoted.remove(place);
+        }
+        crowd.edit_team(&account.team, |team| {
+            team.members.remove(&ticket.place.member);
+            team.needs.remove(&ticket);
+        });
+        remove_from(&mut self.by_member, &account.member, family);
+        if !crowd.teams.contains_key(&account.team) {
+            remove_from(&mut self.by_team, &account.team, &key);
+        }
+        if crowd.teams.is_empty() {
             self.crowds.remove(&key);
         }
     }
@@ -105,37 +241,35 @@ impl Crowds {
         }
     }
 
+    pub(super) fn has_ranked(&self) -> bool {
+        !self.tickets.is_empty()
+    }
+
     pub(super) fn unrank_all(&mut self) {
         self.crowds.clear();
+        self.by_team.clear();
+        self.by_member.clear();
+        self.charged.clear();
         self.unranked.extend(std::mem::take(&mut self.tickets).into_keys());
     }
 
-    fn issue(&mut self, family: &FamilyKey, ticket: Ticket) {
-        self.remove(family);
-        self.crowds.entry(CrowdKey::of(family)).or_default().insert(family, ticket);
-        self.tickets.insert(family.clone(), ticket);
+    /// Divides the crowds again if other roles have reserved resources now.
+    pub(super) fn follow_reservers(&mut self, fleet: &Fleet) {
+        if !fleet.reservers().eq(&self.reservers) {
+            self.unrank_all();
+            self.reservers = fleet.reservers().cloned().collect();
+        }
     }
 
-    /// Ranks the families that have found no room in a pass, which are in the order of their turns. An unranked family that
-    /// was behind the whole front of its crowd goes to the back.
-    pub(super) fn rank(&mut self, families: Vec<(FamilyKey, LeastNeed)>) {
-        let mut depths: BTreeMap<CrowdKey, usize> = BTreeMap::new();
-        let mut front = Vec::new();
-        for (family, need) in families {
-            let depth = depths.entry(CrowdKey::of(&family)).or_default();
-            let is_ranked = self.tickets.contains_key(&family);
-            if *depth < CROWD_DEPTH {
-                *depth += usize::from(is_ranked);
-                front.push((family, need));
-            } else if !is_ranked {
-                self.issued += 1;
-                self.issue(&family, Ticket { number: self.issued, need });
-            }
+    /// Notes that a task has started or ended. That changes two levels, and an end leaves room that suits its owner.
+    pub(super) fn note_charge(&mut self, account: &ShareAccount) {
+        if self.by_team.contains_key(&account.team) {
+            self.charged.insert(account.clone());
         }
-        for (family, need) in front.into_iter().rev() {
-            self.issued += 1;
-            self.issue(&family, Ticket { number: -self.issued, need });
-        }
+    }
+
+    pub(super) fn note_complete_pass(&mut self) {
+        self.charged.clear();
     }
 
     pub(super) fn check<'a>(
@@ -147,52 +281,163 @@ impl Crowds {
             self.tickets.len() + self.unranked.len(),
             "each family must be indexed once"
         );
-        let mut expected: BTreeMap<CrowdKey, Crowd> = BTreeMap::new();
+        let mut expected = Self { reservers: self.reservers.clone(), ..Self::default() };
         for (family, need) in families.filter(|(family, _)| !self.unranked.contains(family)) {
-            let ticket = self.tickets[family];
+            let mut ticket = self.tickets[family].clone();
             assert_eq!(Some(ticket.need), need, "a ticket must be current");
-            expected.entry(CrowdKey::of(family)).or_default().insert(family, ticket);
+            ticket.place.level = self.crowds[&self.key_of(family)].teams[&family.account().team].level;
+            expected.rank(ticket);
         }
-        assert_eq!(self.crowds, expected, "the crowds must match the tickets");
+        assert_eq!(self.crowds, expected.crowds, "the crowds must match the tickets");
+        assert_eq!(self.by_team, expected.by_team, "the crowds of each team must be indexed");
+        assert_eq!(self.by_member, expected.by_member, "the families of each member must be indexed");
     }
 }
 
-/// The families that a pass has lined up.
+/// Moves a cursor to the next value of a set that `accepts` takes, and returns that value.
+fn seek<'a, T: Ord + Clone>(
+    set: &'a BTreeSet<T>,
+    cursor: &mut Option<T>,
+    mut accepts: impl FnMut(&T) -> bool,
+) -> Option<&'a T> {
+    let start = cursor.clone().map_or(Unbounded, Excluded);
+    set.range((start, Unbounded)).find(|value| {
+        *cursor = Some((*value).clone());
+        accepts(value)
+    })
+}
+
+/// The families that a pass has drawn from the crowds.
+#[derive(Default)]
+struct DrawnFamilies {
+    all: BTreeSet<FamilyKey>,
+    /// The families that the lineup still lacks.
+    new: Vec<FamilyKey>,
+}
+
+impl DrawnFamilies {
+    /// Returns whether the family is new.
+    fn add(&mut self, family: &FamilyKey) -> bool {
+        let is_new = self.all.insert(family.clone());
+        if is_new {
+            self.new.push(family.clone());
+        }
+        is_new
+    }
+}
+
+/// The progress of a pass through one crowd.
+#[derive(Default)]
+struct CrowdCursor {
+    last_team: Option<TeamPlace>,
+    last_promoted: Option<PromotedPlace>,
+    /// The last family of each team that is lined up.
+    last_members: BTreeMap<ShareKey, Option<Arc<MemberPlace>>>,
+    /// The teams for which a further team is lined up.
+    followed: BTreeSet<ShareKey>,
+    /// Number of families that have found no room.
+    failures: usize,
+}
+
+impl CrowdCursor {
+    fn draw_member(&mut self, crowd: &Crowd, team: &ShareKey, drawn: &mut DrawnFamilies) {
+        let own = crowd.teams.get(team);
+        if let Some(own) = own {
+            let last = self.last_members.entry(team.clone()).or_default();
+            seek(&own.members, last, |place| drawn.add(&place.family));
+        }
+        for family in own.into_iter().flat_map(|own| own.needs.extremes()).chain(crowd.needs.extremes()) {
+            drawn.add(family);
+        }
+    }
+
+    fn draw_team(&mut self, crowd: &Crowd, drawn: &mut DrawnFamilies) {
+        let is_new = |place: &TeamPlace| !self.last_members.contains_key(&place.member.family.account().team);
+        if let Some(place) = seek(&crowd.order, &mut self.last_team, is_new) {
+            self.draw_member(crowd, &place.member.family.account().team, drawn);
+        }
+    }
+
+    fn draw_promoted(&mut self, crowd: &Crowd, drawn: &mut DrawnFamilies) {
+        seek(&crowd.promoted, &mut self.last_promoted, |place| drawn.add(&place.team.member.family));
+    }
+}
+
+/// The progress of a pass through all crowds.
 #[derive(Default)]
 pub(super) struct CrowdCursors {
-    /// The last ticket from the front of each crowd.
-    last: BTreeMap<CrowdKey, i64>,
-    lined_up: BTreeSet<FamilyKey>,
+    cursors: BTreeMap<Arc<CrowdKey>, CrowdCursor>,
+    drawn: DrawnFamilies,
+    /// The teams and members that are lined up in all of their crowds.
+    charged: BTreeSet<ShareKey>,
 }
 
 impl CrowdCursors {
-    /// Returns the unranked families, and the front and the extremes of each crowd.
-    pub(super) fn begin(&mut self, crowds: &Crowds) -> Vec<FamilyKey> {
-        self.lined_up.clone_from(&crowds.unranked);
+    /// Draws the unranked families, the front of each crowd, and the owners whose levels have changed.
+    pub(super) fn new(crowds: &Crowds) -> Self {
+        let mut all = Self::default();
+        for family in &crowds.unranked {
+            all.drawn.add(family);
+        }
         for (key, crowd) in &crowds.crowds {
-            self.lined_up.extend(crowd.by_number.values().take(CROWD_DEPTH).chain(crowd.extremes()).cloned());
-            if let Some(last) = crowd.by_number.keys().nth(CROWD_DEPTH - 1) {
-                self.last.insert(key.clone(), *last);
+            let cursor = all.cursors.entry(key.clone()).or_default();
+            for _ in 0..CROWD_DEPTH.min(crowd.order.len()) {
+                cursor.draw_team(crowd, &mut all.drawn);
+            }
+            for _ in 0..CROWD_DEPTH.min(crowd.promoted.len()) {
+                cursor.draw_promoted(crowd, &mut all.drawn);
             }
         }
-        self.lined_up.iter().cloned().collect()
+        for account in &crowds.charged {
+            all.draw_account(crowds, account);
+        }
+        all
     }
 
-    /// Returns the next family in the crowd of a family, and the new extremes of that crowd.
-    pub(super) fn advance(&mut self, crowds: &Crowds, family: &FamilyKey) -> Vec<FamilyKey> {
-        let key = CrowdKey::of(family);
-        let mut further = Vec::new();
-        let Some((crowd, last)) = crowds.crowds.get(&key).zip(self.last.get_mut(&key)) else {
-            return further;
-        };
-        for (number, next) in crowd.by_number.range((Excluded(*last), Unbounded)) {
-            *last = *number;
-            if self.lined_up.insert(next.clone()) {
-                further.push(next.clone());
-                break;
+    /// Returns the families that were drawn since the last call.
+    pub(super) fn take_drawn(&mut self) -> Vec<FamilyKey> {
+        std::mem::take(&mut self.drawn.new)
+    }
+
+    /// Draws the families that can be next in a crowd after one of a team.
+    fn draw_successors(&mut self, crowds: &Crowds, key: &Arc<CrowdKey>, team: &ShareKey) {
+        let Some((crowd, cursor)) = crowds.crowds.get(key).zip(self.cursors.get_mut(key)) else { return };
+        cursor.draw_member(crowd, team, &mut self.drawn);
+        cursor.draw_promoted(crowd, &mut self.drawn);
+        if cursor.followed.insert(team.clone()) {
+            cursor.draw_team(crowd, &mut self.drawn);
+        }
+    }
+
+    /// Draws an account whose stored levels are outdated, and its successors, in all crowds.
+    fn draw_account(&mut self, crowds: &Crowds, account: &ShareAccount) {
+        if self.charged.insert(account.member.clone()) {
+            for family in crowds.by_member.get(&account.member).into_iter().flatten() {
+                if !self.drawn.add(family) {
+                    self.draw_successors(crowds, &crowds.key_of(family), &account.team);
+                }
             }
         }
-        further.extend(crowd.extremes().filter(|next| self.lined_up.insert((*next).clone())).cloned());
-        further
+        if self.charged.insert(account.team.clone()) {
+            for key in crowds.by_team.get(&account.team).into_iter().flatten() {
+                self.draw_successors(crowds, key, &account.team);
+            }
+        }
+    }
+
+    /// Continues after a family that has started a task, or needs no room.
+    pub(super) fn advance(&mut self, crowds: &Crowds, family: &FamilyKey) {
+        self.draw_successors(crowds, &crowds.key_of(family), &family.account().team);
+        self.draw_account(crowds, family.account());
+    }
+
+    /// Continues in the team of a family that has found no room, unless enough families of its crowd have.
+    pub(super) fn advance_without_room(&mut self, crowds: &Crowds, family: &FamilyKey) {
+        let key = crowds.key_of(family);
+        let Some((crowd, cursor)) = crowds.crowds.get(&key).zip(self.cursors.get_mut(&key)) else { return };
+        cursor.failures += usize::from(crowds.tickets.contains_key(family));
+        if cursor.failures < CROWD_DEPTH {
+            cursor.draw_member(crowd, &family.account().team, &mut self.drawn);
+        }
     }
 }

@@ -4,19 +4,20 @@
 //! A pass tries the groups of a family in their order until a few have found no room, and then only the smallest job and
 //! the shortest one. After each sweep, one pass tries all groups. Source: the queue depth of Slurm's quick scheduler.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use super::JobQueue;
 use super::bookings::Tenure;
-use super::crowds::{CrowdCursors, Crowds, LeastNeed};
-use super::handles::QueueView;
+use super::crowds::{CrowdCursors, Crowds, LeastNeed, Ticket};
+use super::handles::{QueueEditor, QueueView};
 use super::lineup::{Lineup, QueueTurn};
 use super::promotions::Contenders;
 use super::reservations::QueuePlan;
 use super::waiting::{Demand, GroupKey, Rank, WaitingGroup};
-use crate::core::fleet::Load;
+use crate::core::fleet::{Load, ShareAccount};
 use crate::limits::{FAMILY_DEPTH, MAX_UNRANKED_MEMBERS};
 
 /// The properties that the groups of a family have in common.
@@ -26,6 +27,10 @@ pub(super) struct FamilyKey(Arc<GroupKey>);
 impl FamilyKey {
     pub(super) fn common(&self) -> &GroupKey {
         &self.0
+    }
+
+    pub(super) fn account(&self) -> &ShareAccount {
+        &self.0.standing.account
     }
 
     fn of(group: &GroupKey) -> Self {
@@ -62,9 +67,9 @@ impl Family {
 #[derive(Debug, Default)]
 pub(super) struct Families {
     all: BTreeMap<FamilyKey, Family>,
-    crowds: Crowds,
-    /// The contenders of the pass that has last ranked all families. A quick pass sees too few of them.
-    contenders: Option<Arc<Contenders>>,
+    pub(super) crowds: Crowds,
+    /// The contenders of a crowded queue, until the next sweep. A quick pass sees too few of them.
+    contenders: OnceCell<Arc<Contenders>>,
 }
 
 impl Families {
@@ -104,16 +109,23 @@ impl Families {
         self.all.iter().filter(move |(key, _)| is_wanted(key.common())).flat_map(|(_, family)| &family.heads)
     }
 
-    /// Discards the order of the crowds, before a pass that tries all groups.
+    /// Discards the order of the crowds, so that the next passes try all families.
     pub(super) fn unrank_all(&mut self) {
         self.crowds.unrank_all();
-        self.contenders = None;
+        self.contenders.take();
     }
 
     pub(super) fn check(&self, groups: usize) {
         let heads: usize = self.all.values().map(|family| family.heads.len()).sum();
         assert_eq!(heads, groups, "each group must be in one family");
         self.crowds.check(self.all.iter().map(|(key, family)| (key, family.least_need())));
+    }
+}
+
+impl JobQueue {
+    /// Reports whether so many members wait that a pass uses the crowds.
+    pub(super) fn is_crowded(&self) -> bool {
+        self.backlogs.len() > MAX_UNRANKED_MEMBERS
     }
 }
 
@@ -133,12 +145,10 @@ pub(super) struct FamilyCursors {
     last: BTreeMap<FamilyKey, Rank>,
     /// Absent if so few members wait that all families are lined up.
     crowds: Option<CrowdCursors>,
-    /// The families that have found no room, in the order of their turns.
-    without_room: Vec<FamilyKey>,
+    /// The families that have found no room, each with its first such turn.
+    without_room: BTreeMap<FamilyKey, QueueTurn>,
     /// The families with a job that waits for something else.
     hindered: BTreeSet<FamilyKey>,
-    /// The contenders, if all groups are lined up.
-    contenders: Option<Arc<Contenders>>,
 }
 
 impl FamilyCursors {
@@ -146,9 +156,9 @@ impl FamilyCursors {
     pub(super) fn line_up(&mut self, view: &QueueView<'_>, plan: &QueuePlan, depth: usize) -> Lineup {
         let queue = view.queue;
         let families = &queue.families;
-        let is_crowded = queue.backlogs.len() > MAX_UNRANKED_MEMBERS;
+        let is_crowded = queue.is_crowded();
         let candidates = if is_crowded {
-            let first = self.crowds.insert(CrowdCursors::default()).begin(&families.crowds);
+            let first = self.crowds.insert(CrowdCursors::new(&families.crowds)).take_drawn();
             self.open(queue, first.iter().map(|key| (key, &families.all[key])), depth)
         } else {
             self.open(queue, families.all.iter(), depth)
@@ -161,9 +171,11 @@ impl FamilyCursors {
             claimants.filter_map(|key| queue.demands.get(&queue.groups.get(key)?.by_rank.first()?.job));
         let heads = candidates.heads.iter().copied().chain(claimants);
 
-        let known = families.contenders.clone().filter(|_| is_crowded);
-        let contenders = known.unwrap_or_else(|| Contenders::for_promotions(view, heads.clone()));
-        self.contenders = (is_crowded && depth == usize::MAX).then(|| contenders.clone());
+        let contenders = if is_crowded {
+            families.contenders.get_or_init(|| Contenders::new(view, queue.heads()).into()).clone()
+        } else {
+            Contenders::new(view, heads.clone()).into()
+        };
         let mut lineup = Lineup::new(view, contenders, heads);
         for demand in candidates.backfill {
             lineup.insert(view, demand, QueueTurn::of_rank(&demand.rank, true));
@@ -190,11 +202,16 @@ impl FamilyCursors {
         candidates
     }
 
-    /// Lines up the next family of a crowd, in place of a group that needs no room.
+    /// Lines up the next families of a crowd, in place of a group that needs no room.
     pub(super) fn advance_crowd(&mut self, view: &QueueView<'_>, lineup: &mut Lineup, group: &GroupKey) {
         let Some(cursors) = &mut self.crowds else { return };
+        cursors.advance(&view.queue.families.crowds, &FamilyKey::of(group));
+        self.line_up_drawn(view, lineup);
+    }
+
+    fn line_up_drawn(&mut self, view: &QueueView<'_>, lineup: &mut Lineup) {
         let families = &view.queue.families;
-        let further = cursors.advance(&families.crowds, &FamilyKey::of(group));
+        let further = self.crowds.as_mut().map(CrowdCursors::take_drawn).unwrap_or_default();
         let candidates =
             self.open(view.queue, further.iter().map(|key| (key, &families.all[key])), FAMILY_DEPTH);
         for demand in candidates.heads {
@@ -206,9 +223,19 @@ impl FamilyCursors {
     }
 
     /// Notes that a group lacks only room, as the rest of its crowd does.
-    pub(super) fn note_lack_of_room(&mut self, queue: &JobQueue, group: &GroupKey) {
-        if self.crowds.is_some() {
-            self.without_room.push(queue.groups[group].family.clone());
+    pub(super) fn note_lack_of_room(
+        &mut self,
+        view: &QueueView<'_>,
+        lineup: &mut Lineup,
+        group: &GroupKey,
+        turn: &QueueTurn,
+    ) {
+        let Some(cursors) = &mut self.crowds else { return };
+        let family = &view.queue.groups[group].family;
+        if !self.without_room.contains_key(family) {
+            self.without_room.insert(family.clone(), turn.clone());
+            cursors.advance_without_room(&view.queue.families.crowds, family);
+            self.line_up_drawn(view, lineup);
         }
     }
 
@@ -221,14 +248,15 @@ impl FamilyCursors {
         }
     }
 
-    /// Retains the order of a pass for the next ones.
-    pub(super) fn rank(self, families: &mut Families) {
-        let mut seen = self.hindered;
-        let first_turns = self.without_room.into_iter().filter(|key| seen.insert(key.clone()));
-        let needs =
-            first_turns.filter_map(|key| families.all.get(&key)?.least_need().map(|need| (key, need)));
-        families.crowds.rank(needs.collect());
-        families.contenders = self.contenders.or(families.contenders.take());
+    /// Ranks the families that have lacked only room, by their levels after the pass.
+    pub(super) fn rank(self, editor: &mut QueueEditor<'_>) {
+        for (key, turn) in self.without_room.iter().filter(|(key, _)| !self.hindered.contains(key)) {
+            let Some(need) = editor.queue.families.all.get(key).and_then(Family::least_need) else {
+                continue;
+            };
+            let ticket = Ticket::new(&editor.view(), key, turn, need);
+            editor.queue.families.crowds.rank(ticket);
+        }
     }
 
     /// Lines up the next group of a family, in place of one that needs no room.

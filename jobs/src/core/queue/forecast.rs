@@ -5,7 +5,7 @@
 //! amounts of the cluster, of each limit, and of the agents that suit the first shapes. It ignores backfill.
 //!
 //! Only the list of the queue needs the whole forecast. A question about one job predicts the first jobs on the agents that
-//! have room first. Beyond that *horizon*, a job counts as the last one or has no estimate.
+//! have room first. Beyond that *horizon*, a job has no place or no estimate.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -117,8 +117,6 @@ struct ExpectedStart {
 /// The expected order of the waiting jobs.
 #[derive(Debug, Default)]
 struct Forecast {
-    /// Whether jobs beyond the horizon are missing.
-    is_cut_short: bool,
     /// Whether the queue has changed since the forecast was made.
     is_stale: bool,
     order: Vec<JobId>,
@@ -143,7 +141,9 @@ pub(super) struct Forecasts {
 
 struct Forecaster<'a> {
     /// The agents within the horizon, unless these are all agents.
-    early: Option<&'a [&'a Host]>,
+    early: Option<&'a EarlyHosts<'a>>,
+    /// Whether a gang has needed more than these agents, so that their use from then on is unknown.
+    is_exceeded: bool,
     view: &'a QueueView<'a>,
     numbers: BTreeMap<Supply<'a>, usize>,
     supplies: Vec<Availability>,
@@ -224,7 +224,7 @@ impl<'a> Forecaster<'a> {
             return known.clone();
         }
         let view = self.view;
-        let early = self.early;
+        let early = self.early.map(|early| early.hosts.as_slice());
         let _focus = view.focus.on(demand.name());
         let shape = demand.shape();
         let placer = Placer::new(&view.sites, demand.version(), view.tables.tasks(demand.name()));
@@ -257,12 +257,20 @@ impl<'a> Forecaster<'a> {
         group
     }
 
+    /// Returns a predicted start, or [`NEVER`] if agents beyond the horizon could change it.
+    fn within_horizon(&self, demand: &Demand, start: Time) -> Time {
+        let Some(early) = self.early else { return start };
+        let until = early.until(demand.shape().load).max(self.view.now);
+        if self.is_exceeded || start > until { NEVER } else { start }
+    }
+
     /// Starts `count` further tasks or gangs of a job, in as many waves as they need. Returns the time of their start.
     fn start(&mut self, demand: &Demand, needs: &[SupplyNeed], count: u64, is_first: bool) -> Time {
         let needs = needs.iter().filter(|need| is_first || !need.is_per_job);
         let at_once =
             needs.clone().map(|need| self.supplies[need.supply].total / need.amount).fold(count, u64::min);
         if at_once == 0 {
+            self.is_exceeded |= demand.shape().members > 1;
             return NEVER;
         }
         let times = needs.clone().map(|need| self.supplies[need.supply].earliest(need.amount * at_once));
@@ -297,10 +305,9 @@ impl Forecast {
         let is_near = horizon == Horizon::Near;
         let early: Option<EarlyHosts<'_>> = (is_near && view.fleet.usable_agents() > FORECAST_AGENTS)
             .then(|| view.fleet.early_hosts(FORECAST_AGENTS));
-        let until = early.as_ref().map_or(NEVER, |early| early.until.max(view.now));
-        let early = early.as_ref().map(|early| early.hosts.as_slice());
         let mut forecaster = Forecaster {
-            early,
+            early: early.as_ref(),
+            is_exceeded: false,
             view,
             numbers: BTreeMap::new(),
             supplies: Vec::new(),
@@ -318,7 +325,6 @@ impl Forecast {
                 continue;
             }
             if is_near && forecast.order.len() == FORECAST_JOBS {
-                forecast.is_cut_short = true;
                 break;
             }
             let GroupNeeds { reason, needs } = forecaster.needs_of(demand);
@@ -328,7 +334,7 @@ impl Forecast {
             let count = before.max(1).min(all - before);
             let start = needs.map_or(NEVER, |needs| forecaster.start(demand, &needs, count, before == 0));
             if before == 0 {
-                forecast.push(&turn, if start <= until { start } else { NEVER }, reason);
+                forecast.push(&turn, forecaster.within_horizon(demand, start), reason);
                 cursors.advance_family(view, &mut lineup, &demand.group);
                 cursors.advance_crowd(view, &mut lineup, &demand.group);
             }
@@ -366,6 +372,14 @@ impl JobQueue {
         (cost * tasks).saturating_mul(length.as_millis())
     }
 
+    /// Notes whether waiting jobs may be missing. Neither a forecast nor its contenders outlast that state.
+    pub(in crate::core) fn set_incomplete(&mut self, is_incomplete: bool) {
+        if std::mem::replace(&mut self.is_incomplete, is_incomplete) != is_incomplete {
+            self.forecasts = Forecasts::default();
+            self.families.unrank_all();
+        }
+    }
+
     /// Discards the forecast if the queue has changed, and the forecast has been used for long enough.
     pub(in crate::core) fn expire_forecast(&mut self, now: Time) {
         let has_changed = std::mem::take(&mut self.has_stale_forecast);
@@ -388,7 +402,7 @@ impl QueueView<'_> {
     ) -> Lineup {
         if horizon == Horizon::Whole || self.queue.groups.len() <= FORECAST_JOBS {
             let heads = self.queue.heads().chain(further);
-            return Lineup::new(self, Contenders::for_promotions(self, heads.clone()), heads);
+            return Lineup::new(self, Contenders::new(self, heads.clone()).into(), heads);
         }
         let mut lineup = cursors.line_up(self, &self.queue.plan, FAMILY_DEPTH);
         if let Some(demand) = further {
@@ -412,40 +426,43 @@ impl QueueView<'_> {
         self.whole_forecast();
     }
 
-    /// Reports whether a place only states that the job is not among the first ones.
-    pub(super) fn is_beyond_horizon(&self, place: &QueuePlace) -> bool {
-        place.position > FORECAST_JOBS && self.forecast().is_cut_short
-    }
-
-    /// Returns the place of a job. A job that is newer than the forecast, or beyond its horizon, counts as the last one.
-    fn place_in(&self, forecast: &Forecast, name: &JobId) -> QueuePlace {
-        let expected = forecast.starts.get(name);
+    /// Returns the place of a job, unless the job is newer than the forecast or beyond its horizon.
+    fn place_in(&self, forecast: &Forecast, name: &JobId) -> Option<QueuePlace> {
+        let expected = forecast.starts.get(name)?;
         let reservation = self.queue.plan.of(name);
-        let start = reservation.map(|one| one.start).or(expected.map(|expected| expected.at));
-        QueuePlace {
-            position: expected.map_or(self.queue.queue_len(), |expected| expected.position),
-            estimated_start: start.filter(|start| *start < UNKNOWN).map(|start| seconds(start.max(self.now))),
+        let start = reservation.map_or(expected.at, |one| one.start);
+        Some(QueuePlace {
+            position: expected.position,
+            estimated_start: (start < UNKNOWN).then(|| seconds(start.max(self.now))),
             reserved: reservation.is_some(),
-        }
+        })
     }
 
-    /// Returns the place of a job that waits for resources.
+    /// Returns the place of a job that waits for resources, if that place is known.
     pub fn queue_place(&self, name: &JobId) -> Option<QueuePlace> {
-        self.queue.waits_for_resources(name).then(|| self.place_in(self.forecast(), name))
+        if self.queue.is_incomplete || !self.queue.waits_for_resources(name) {
+            return None;
+        }
+        self.place_in(self.forecast(), name)
     }
 
     /// Returns the reason of a job that waits for resources, without a further inspection of the agents.
     pub(in crate::core) fn reason_in_queue(&self, name: &JobId) -> Option<WaitReason> {
-        self.queue
-            .waits_for_resources(name)
-            .then(|| self.forecast().starts.get(name).map_or(WaitReason::Resources, |start| start.reason))
+        let demand = self.queue.demands.get(name)?;
+        if let Some(expected) = self.forecast().starts.get(name) {
+            return Some(expected.reason);
+        }
+        let placer = Placer::new(&self.sites, demand.version(), []);
+        let wait = HostSearch::new(self, demand, &placer).explain_limits(1);
+        Some(wait.map_or(WaitReason::Resources, |wait| wait.reason))
     }
 
-    /// Returns the place that a job would get if it were submitted.
-    pub(super) fn place_of_further(&self, demand: &Demand) -> QueuePlace {
-        self.queue_place(demand.name()).unwrap_or_else(|| {
-            self.place_in(&Forecast::new(self, Horizon::Near, Some(demand)), demand.name())
-        })
+    /// Returns the place that a job would get if it were submitted, if that place is known.
+    pub(super) fn place_of_further(&self, demand: &Demand) -> Option<QueuePlace> {
+        if self.queue.is_incomplete || self.queue.waits_for_resources(demand.name()) {
+            return self.queue_place(demand.name());
+        }
+        self.place_in(&Forecast::new(self, Horizon::Near, Some(demand)), demand.name())
     }
 
     pub(super) fn expects_promotion(&self, name: &JobId) -> bool {
@@ -462,18 +479,20 @@ impl QueueView<'_> {
         let forecast = self.whole_forecast();
         let demands =
             forecast.order.iter().skip(skip).take(count).filter_map(|name| self.queue.demands.get(name));
-        let entries = demands.map(|demand| QueueEntry {
-            place: self.place_in(forecast, demand.name()),
-            class: demand.standing().tier.class,
-            user: Some(demand.standing().account.person.clone()),
-            time_limit_secs: demand.version().spec.time_limit().map(|limit| limit.as_secs()),
-            waiting: forecast.starts[demand.name()].reason,
-            team: demand.name().team(),
-            name: Some(demand.name().clone()),
-            number: demand.version().job_number,
-            tasks: demand.wanted.count,
-            resources: demand.shape().size.to_string(),
-            submitted_at: seconds(demand.rank.queued_at),
+        let entries = demands.filter_map(|demand| {
+            Some(QueueEntry {
+                place: self.place_in(forecast, demand.name())?,
+                class: demand.standing().tier.class,
+                user: Some(demand.standing().account.person.clone()),
+                time_limit_secs: demand.version().spec.time_limit().map(|limit| limit.as_secs()),
+                waiting: forecast.starts[demand.name()].reason,
+                team: demand.name().team(),
+                name: Some(demand.name().clone()),
+                number: demand.version().job_number,
+                tasks: demand.wanted.count,
+                resources: demand.shape().size.to_string(),
+                submitted_at: seconds(demand.rank.queued_at),
+            })
         });
         entries.collect()
     }

@@ -86,7 +86,7 @@ pub use shares::ShareSettings;
 use super::fleet::{Booking, BookingKey, Standing};
 use super::framework::{RoleNeed, RoleUse, Subscription};
 use super::placement::has_same_hardware;
-use super::store::ShareKey;
+use super::store::{ShareKey, TaskKey};
 use crate::limits::RESERVATION_RECOVERY;
 use conflicts::ConflictPause;
 use waiting::{Demand, GroupKey, WaitingGroup};
@@ -110,7 +110,6 @@ pub struct JobQueue {
     families: families::Families,
     /// Number of waiting jobs of each member.
     backlogs: BTreeMap<ShareKey, usize>,
-    arrivals: promotions::Arrivals,
     promotions: promotions::Promotions,
     /// The jobs with a firm reservation, each with its series if it has inherited the reservation.
     firm_jobs: BTreeMap<JobId, Option<series::Series>>,
@@ -142,6 +141,8 @@ pub struct JobQueue {
 
     forecasts: forecast::Forecasts,
     has_stale_forecast: bool,
+    /// Whether waiting jobs may be missing, because their reviews are outstanding.
+    is_incomplete: bool,
 }
 
 /// The effect of a change of an agent.
@@ -189,6 +190,15 @@ impl JobQueue {
         }
     }
 
+    /// Reports whether a service has the first claim to resources that it has released since the last pass.
+    pub(super) fn is_returning(&self, name: &JobId) -> bool {
+        self.returning.contains_key(name)
+    }
+
+    pub(super) fn is_booked_as_lost(&self, key: &TaskKey) -> bool {
+        self.bookings.get(&BookingKey::Task(key.clone())).is_some_and(|booking| booking.size.is_empty())
+    }
+
     pub(super) fn request_pass(&mut self) {
         self.needs_pass = true;
     }
@@ -227,6 +237,7 @@ impl JobQueue {
         self.open_sizes.retain(|name| self.demands.contains_key(name));
         self.standings.retain(|standing| Arc::strong_count(standing) > 1);
         self.has_tried_all = false;
+        self.families.unrank_all();
         self.needs_pass |= !self.demands.is_empty();
     }
 }
@@ -240,11 +251,6 @@ impl QueueView<'_> {
         assert_eq!(grouped, queue.demands.len(), "each demand must be in one group");
         assert_eq!(grouped, queue.backlogs.values().sum::<usize>(), "each demand must be in one backlog");
         queue.families.check(queue.groups.len());
-        let mut arrivals = promotions::Arrivals::default();
-        for demand in queue.demands.values() {
-            arrivals.add(demand);
-        }
-        assert_eq!(queue.arrivals, arrivals, "each demand must have one arrival");
         let booked = queue
             .bookings
             .keys()
@@ -297,6 +303,7 @@ impl QueueEditor<'_> {
             affected.insert(key.job().clone());
         }
         self.clear_rates();
+        self.queue.families.unrank_all();
 
         affected.extend(self.queue.demands.keys().cloned());
         self.queue.forecasts = forecast::Forecasts::default();

@@ -209,10 +209,11 @@ pub(in crate::core) fn run_pass(host: &mut impl PassHost) {
         pass.repeat_at(now + pause);
     } else {
         host.editor().queue.has_tried_all = true;
+        host.editor().queue.families.crowds.note_complete_pass();
     }
 
+    pass.cursors.rank(&mut host.editor());
     let queue = host.editor().queue;
-    pass.cursors.rank(&mut queue.families);
     queue.next_pass_at = now + pause;
     queue.needs_pass = false;
     queue.has_stale_forecast = true;
@@ -250,11 +251,18 @@ impl QueuePass {
     }
 
     fn line_up(&mut self, host: &mut impl PassHost) -> Lineup {
-        if host.view().queue.has_tried_all {
-            return self.cursors.line_up(&host.view(), &self.previous, FAMILY_DEPTH);
+        let QueueEditor { queue, fleet, .. } = host.editor();
+        if queue.is_crowded() {
+            queue.families.crowds.follow_reservers(fleet);
+            // The families that this pass leaves out still compete with other frameworks.
+            if queue.families.crowds.has_ranked() {
+                queue.plan.hungry_roles = std::mem::take(&mut self.previous.hungry_roles);
+            }
+        } else {
+            queue.families.unrank_all();
         }
-        host.editor().queue.families.unrank_all();
-        self.cursors.line_up(&host.view(), &self.previous, usize::MAX)
+        let depth = if queue.has_tried_all { FAMILY_DEPTH } else { usize::MAX };
+        self.cursors.line_up(&host.view(), &self.previous, depth)
     }
 
     /// Lines up another owner beside a job that waits for something other than room.
@@ -268,6 +276,7 @@ impl QueuePass {
         &mut self,
         host: &mut impl PassHost,
         lineup: &mut Lineup,
+        turn: &QueueTurn,
         demand: &Demand,
         is_within_limits: bool,
     ) {
@@ -287,7 +296,7 @@ impl QueuePass {
         {
             self.pass_over(host, lineup, demand);
         } else {
-            self.cursors.note_lack_of_room(view.queue, &demand.group);
+            self.cursors.note_lack_of_room(&view, lineup, &demand.group, turn);
         }
     }
 
@@ -331,7 +340,7 @@ impl QueuePass {
                     self.repeat_at(host.view().queue.recovers_until);
                     return;
                 }
-                self.continue_after_wait(host, &mut lineup, &demand, is_within_limits);
+                self.continue_after_wait(host, &mut lineup, &turn, &demand, is_within_limits);
             }
         }
     }

@@ -179,8 +179,12 @@ impl QueueView<'_> {
         let mut wait = if count > 0 { run.place_all(self, &demand, last_step) } else { None };
         let mut queue = None;
         if run.placed.is_empty() {
-            wait = wait
-                .map(|wait| self.with_place(wait, &demand, || *queue.insert(self.place_of_further(&demand))));
+            wait = wait.map(|wait| {
+                self.with_place(wait, &demand, || {
+                    queue = self.place_of_further(&demand);
+                    queue
+                })
+            });
         }
         let wait = wait.or_else(|| unmet.filter(|_| !exists && spec.application.is_none()));
         let mut placements = BTreeMap::new();

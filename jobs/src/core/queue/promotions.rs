@@ -10,7 +10,6 @@
 //! - An owner who *dominates* the recent use gets one promotion, and none for a flood.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use libactor::Time;
@@ -20,9 +19,7 @@ use super::handles::{QueueEditor, QueueView};
 use super::waiting::Demand;
 use crate::core::fleet::ShareAccount;
 use crate::core::store::{ShareKey, TaskKey};
-use crate::limits::{
-    AGE_STEP, DOMINANT_PART, FLOOD_JOBS, MAX_AGE_STEPS, NEWCOMER_PART, PROMOTION_PAUSE, SWEEP_INTERVAL,
-};
+use crate::limits::{AGE_STEP, DOMINANT_PART, FLOOD_JOBS, MAX_AGE_STEPS, NEWCOMER_PART, PROMOTION_PAUSE};
 
 /// A task that has started ahead of its owner's share.
 #[derive(Debug)]
@@ -77,34 +74,6 @@ impl Promotions {
     }
 }
 
-/// Number of waiting jobs by the hour in which they have entered the queue.
-#[derive(Debug, Default, PartialEq)]
-pub(super) struct Arrivals(BTreeMap<u64, usize>);
-
-fn hour_of(time: Time) -> u64 {
-    Duration::from_nanos(time.as_nanos()).as_secs() / 3600
-}
-
-impl Arrivals {
-    pub(super) fn add(&mut self, demand: &Demand) {
-        *self.0.entry(hour_of(demand.rank.queued_at)).or_default() += 1;
-    }
-
-    pub(super) fn remove(&mut self, demand: &Demand) {
-        let hour = hour_of(demand.rank.queued_at);
-        let jobs = self.0.get_mut(&hour).expect("each demand must have an arrival");
-        *jobs -= 1;
-        if *jobs == 0 {
-            self.0.remove(&hour);
-        }
-    }
-
-    /// Reports whether a job may be due for a promotion before the next sweep, until which crowds retain their contenders.
-    fn may_have_old_job(&self, now: Time) -> bool {
-        self.0.keys().next().is_some_and(|first| *first <= hour_of(now + SWEEP_INTERVAL - AGE_STEP))
-    }
-}
-
 /// The number of promoted tasks that an owner has, and may have.
 #[derive(Clone, Copy)]
 pub(super) struct PromotionBudget {
@@ -132,18 +101,6 @@ pub(super) struct Contenders {
 }
 
 impl Contenders {
-    /// Returns the contenders if any job may be old enough for a promotion, and otherwise none.
-    pub(super) fn for_promotions<'a>(
-        view: &QueueView<'_>,
-        waiting: impl Iterator<Item = &'a Demand> + Clone,
-    ) -> Arc<Self> {
-        if view.queue.arrivals.may_have_old_job(view.now) {
-            Arc::new(Self::new(view, waiting))
-        } else {
-            Arc::default()
-        }
-    }
-
     pub(super) fn new<'a>(view: &QueueView<'_>, waiting: impl Iterator<Item = &'a Demand> + Clone) -> Self {
         let waiting = waiting.filter(|demand| view.known_outlook(demand) != Some(false));
         let mut teams = waiting.clone().map(|demand| &demand.standing().account.team);

@@ -363,6 +363,11 @@ impl QueueView<'_> {
         let _focus = self.focus.on(demand.name());
         let placer = Placer::new(&self.sites, demand.version(), []);
         let search = HostSearch::new(self, demand, &placer);
+        // A new search is also cheaper if it has few agents to choose from.
+        let mut large_enough = self.fleet.hosts(HostOrder::Size, demand.shape().load);
+        if search.narrow_choice().is_some() || large_enough.nth(changed.len()).is_none() {
+            return false;
+        }
         changed.all(|id| self.fleet.get(id).is_some_and(|host| search.suits_eventually(host)) == fits)
     }
 

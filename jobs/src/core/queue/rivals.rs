@@ -66,8 +66,9 @@ impl JobQueue {
     }
 
     /// Returns the roles that need turns.
-    pub(in crate::core) fn contested_roles(&self) -> BTreeSet<Role> {
-        if self.rivalry.has_rivals { self.plan.hungry_roles.clone() } else { BTreeSet::new() }
+    pub(in crate::core) fn contested_roles(&self) -> &BTreeSet<Role> {
+        static NONE: BTreeSet<Role> = BTreeSet::new();
+        if self.rivalry.has_rivals { &self.plan.hungry_roles } else { &NONE }
     }
 }
 

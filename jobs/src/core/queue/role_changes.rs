@@ -41,6 +41,9 @@ impl QueueEditor<'_> {
         let old = std::mem::replace(&mut self.queue.roles, roles);
         self.queue.needs_pass = true;
         self.queue.forecasts = Forecasts::default();
+        if old.weights != self.queue.roles.weights {
+            self.queue.families.unrank_all();
+        }
         let queue = &*self.queue;
         let RolePolicy { listed, weights, limits, guarantees, priorities, preemptible, preemption_notice } =
             &queue.roles;

@@ -75,7 +75,7 @@ impl<'a> HostSearch<'a> {
     }
 
     /// Returns the few agents to which a volume or a constraint limits the task, if there is such a limit.
-    fn narrow_choice(self) -> Option<Vec<&'a Host>> {
+    pub(super) fn narrow_choice(self) -> Option<Vec<&'a Host>> {
         let fleet = self.fleet();
         if let Some(id) = self.post() {
             fleet.count_steps(1);

@@ -13,6 +13,7 @@ use crate::core::placement::Placement;
 use crate::core::store::{
     Attempt, JobVersion, StopCause, StopRequest, Tables, TaskKey, Wanted, free_positions,
 };
+use crate::limits::{FORECAST_AGENTS, FORECAST_JOBS};
 
 impl JobQueue {
     /// Returns the time at which a job with a reservation starts at the latest, if that is known.
@@ -147,7 +148,8 @@ fn cost_of_places(agents: usize, jobs: usize, vary: fn(&mut JobVersion, usize)) 
         let names = view.queue.waiting_jobs();
         let second = view.queue_place(&names[1]).unwrap();
         assert!(second.position == 2 && second.estimated_start.is_some(), "{second:?}");
-        assert_eq!(view.queue_place(&names[jobs - 1]).unwrap().position, jobs);
+        assert_eq!(view.queue_place(&names[FORECAST_JOBS - 1]).unwrap().position, FORECAST_JOBS);
+        assert!(view.queue_place(&names[jobs - 1]).is_none());
         steps = view.fleet.steps() - before;
         assert!(view.queue(jobs - 1, 1)[0].place.estimated_start.is_some(), "the list has no horizon");
     });
@@ -161,4 +163,48 @@ fn place_of_one_job_costs_no_more_beyond_the_horizon() {
         version.spec.name = format!("j{number:05}@t{number:05}").into();
     };
     assert_eq!(cost_of_places(0, 2100, own_team), cost_of_places(0, 5000, own_team));
+}
+
+#[test]
+fn job_beyond_the_horizon_has_no_place_until_the_queue_is_listed() {
+    with_editor(&[2], |editor| {
+        add_jobs(editor, FORECAST_JOBS + 100, |_, _| {});
+        run_pass(editor);
+        let view = QueueEditor::view(editor);
+        let name = &view.queue.waiting_jobs()[FORECAST_JOBS];
+        assert!(view.queue_place(name).is_none());
+        view.predict_whole_queue();
+        assert_eq!(view.queue_place(name).unwrap().position, FORECAST_JOBS + 1);
+    });
+}
+
+#[test]
+fn no_start_is_promised_behind_a_gang_that_exceeds_the_horizon() {
+    let nodes = FORECAST_AGENTS + 100;
+    with_editor(&vec![2; nodes], |editor| {
+        submit(editor, "first", "resources.cpus=2;time_limit='10h'");
+        submit(editor, "gang", &format!("nodes={nodes};resources.cpus=2;time_limit='1h'"));
+        submit(editor, "long", "resources.cpus=2;time_limit='24h'");
+        let view = QueueEditor::view(editor);
+        assert_eq!(view.queue_place(&"long".into()).unwrap().estimated_start, None);
+        assert!(view.queue(1, 1)[0].place.estimated_start > Some(11.0 * 3600.0));
+    });
+}
+
+#[test]
+fn job_that_is_larger_than_all_agents_visits_no_changed_agent() {
+    let cost = |changes: usize| {
+        let mut steps = 0;
+        with_editor(&[2], |editor| {
+            submit(editor, "huge", "resources.cpus=9");
+            for number in 0..changes {
+                editor.fleet.exclude(&"a0".into(), number % 2 == 0);
+            }
+            let before = editor.fleet.steps();
+            run_pass(editor);
+            steps = editor.fleet.steps() - before;
+        });
+        steps
+    };
+    assert_eq!(cost(2), cost(500));
 }

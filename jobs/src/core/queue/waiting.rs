@@ -343,7 +343,6 @@ impl QueueEditor<'_> {
         }
         queue.standings.insert(demand.group.standing.clone());
         *queue.backlogs.entry(demand.standing().account.member.clone()).or_default() += 1;
-        queue.arrivals.add(&demand);
         let new_group = || WaitingGroup::new(queue.families.key_of(&demand.group));
         let group = queue.groups.entry(demand.group.clone()).or_insert_with(new_group);
         queue.families.edit(&demand.group, group, |group| {
@@ -366,7 +365,6 @@ impl QueueEditor<'_> {
             group.by_rank.remove(&demand.rank);
             group.by_tenure.remove(&(demand.tenure, demand.rank.clone()));
         });
-        queue.arrivals.remove(&demand);
         group.tasks -= demand.wanted.count;
         if group.by_rank.is_empty() {
             queue.groups.remove(&demand.group);

@@ -1,13 +1,13 @@
-//! Bounds the part of the time that reviews take.
+//! Lets changes share expensive reviews, and divides the reviews of all jobs among turns.
 //!
 //! Some plans need all tasks of their job, such as that of an update. After such a review of a large job, the changes
 //! during a pause share the next review. The queue never decides on outdated demands: a pass either waits for the postponed
-//! reviews, or ends their pauses.
+//! reviews that concern it, or ends their pauses.
 //!
 //! A new leader reviews its waiting and ended batch jobs in portions, between which it serves requests. No pass runs
-//! before the last portion, so no job starts ahead of one that is not in the queue yet.
+//! before the last waiting job, so no job starts ahead of one that is not in the queue yet.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::job_file::JobId;
 use libactor::Time;
@@ -23,25 +23,30 @@ pub(in crate::core) struct ReviewPacing {
     postponed: BTreeSet<JobId>,
     /// The time until which a pass waits for those jobs. Only a pass advances it, so reviews cannot starve the queue.
     pass_waits_until: Time,
-    /// The stored jobs whose first review in this term is outstanding.
-    unreviewed: VecDeque<JobId>,
+    /// The unfinished jobs that wait for their portion.
+    deferred_waiting: BTreeSet<JobId>,
+    /// The ended jobs that do so. They have no demands, and are last.
+    deferred_ended: BTreeSet<JobId>,
 }
 
 impl ReviewPacing {
-    pub(crate) fn defer_first_review(&mut self, name: &JobId) {
-        self.unreviewed.push_back(name.clone());
+    pub(crate) fn defer(&mut self, name: JobId, has_ended: bool) {
+        let deferred = if has_ended { &mut self.deferred_ended } else { &mut self.deferred_waiting };
+        deferred.insert(name);
     }
 
-    pub(crate) fn has_unreviewed(&self) -> bool {
-        !self.unreviewed.is_empty()
+    pub(crate) fn has_deferred(&self) -> bool {
+        self.is_queue_incomplete() || !self.deferred_ended.is_empty()
     }
 
-    /// Removes and returns the next portion of those jobs.
-    pub(crate) fn take_first_reviews(&mut self) -> Vec<JobId> {
-        if self.unreviewed.len() <= FIRST_REVIEWS_PER_TURN {
-            return std::mem::take(&mut self.unreviewed).into();
-        }
-        self.unreviewed.drain(..FIRST_REVIEWS_PER_TURN).collect()
+    pub(crate) fn is_queue_incomplete(&self) -> bool {
+        !self.deferred_waiting.is_empty()
+    }
+
+    /// Removes and returns the next portion of the deferred jobs.
+    pub(crate) fn take_portion(&mut self) -> Vec<JobId> {
+        let next = || self.deferred_waiting.pop_first().or_else(|| self.deferred_ended.pop_first());
+        std::iter::from_fn(next).take(FIRST_REVIEWS_PER_TURN).collect()
     }
 
     /// Postpones the review of a job that has a pause, and returns the end of that pause.
@@ -53,8 +58,9 @@ impl ReviewPacing {
 
     /// Records a review with the number of records and agents that it has visited.
     pub(crate) fn note_review(&mut self, name: &JobId, visits: u64, now: Time) {
-        self.postponed.remove(name);
-        self.pauses.remove(name);
+        self.end_pause(name);
+        self.deferred_waiting.remove(name);
+        self.deferred_ended.remove(name);
         if visits > FREE_REVIEW_VISITS {
             let pause = REVIEW_PAUSE_PER_VISIT * u32::try_from(visits).unwrap_or(u32::MAX);
             self.pauses.insert(name.clone(), now + pause.min(MAX_REVIEW_PAUSE));
@@ -70,14 +76,26 @@ impl ReviewPacing {
         self.postponed.iter().filter_map(|name| self.pauses.get(name)).min().copied()
     }
 
-    pub(crate) fn delays_pass(&self, now: Time) -> bool {
-        self.has_unreviewed() || (!self.postponed.is_empty() && now < self.pass_waits_until)
+    pub(crate) fn pass_waits_until(&self) -> Time {
+        self.pass_waits_until
     }
 
-    /// Ends the pauses of the postponed jobs, and returns these jobs.
-    pub(crate) fn take_postponed(&mut self) -> BTreeSet<JobId> {
-        self.pauses.retain(|name, _| !self.postponed.contains(name));
-        std::mem::take(&mut self.postponed)
+    pub(crate) fn postponed(&self) -> impl Iterator<Item = &JobId> {
+        self.postponed.iter()
+    }
+
+    /// Ends the pause of a job that the caller reviews.
+    pub(crate) fn end_pause(&mut self, name: &JobId) {
+        self.postponed.remove(name);
+        self.pauses.remove(name);
+    }
+
+    /// Checks that the machine wakes up for each postponed review, given the time of its next alarm.
+    pub(crate) fn check_pauses(&self, next_alarm: Option<Time>) {
+        for name in &self.postponed {
+            let times = next_alarm.zip(self.pauses.get(name));
+            assert!(times.is_some_and(|(alarm, end)| alarm <= *end), "{name} must have a pause and an alarm");
+        }
     }
 
     pub(crate) fn note_pass(&mut self, now: Time) {
@@ -85,10 +103,10 @@ impl ReviewPacing {
         self.pass_waits_until = self.pauses.values().max().copied().unwrap_or(now);
     }
 
-    /// Ends all pauses, after the clock was set. Returns the postponed jobs.
+    /// Ends all pauses. Returns the postponed jobs.
     pub(crate) fn end_pauses(&mut self) -> BTreeSet<JobId> {
         self.pauses.clear();
         self.pass_waits_until = Time::default();
-        self.take_postponed()
+        std::mem::take(&mut self.postponed)
     }
 }

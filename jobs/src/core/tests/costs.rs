@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use libactor::Machine;
 use protocol::TaskState;
+use protocol::messages::Call;
 use scheduler_driver::core::Callback;
 
 use super::{ModelCluster, id};
-use crate::core::Jobs;
-use crate::core::store::VolumeKey;
+use crate::core::queue::BookingTerms;
+use crate::core::store::{StopCause, StopRequest, VolumeKey};
+use crate::core::{JobResult, Jobs};
 use crate::limits::{
     FIRST_REVIEWS_PER_TURN, MAX_REVIEW_PAUSE, MIN_HISTORY, RECENT_WORK_BYTES, RETURN_PATIENCE, SWEEP_INTERVAL,
 };
@@ -83,7 +85,7 @@ fn loss_of_an_array_task_visits_no_other_task() {
 }
 
 #[test]
-fn events_of_a_large_update_share_a_review_and_do_not_starve_the_queue() {
+fn events_of_a_large_update_share_a_review() {
     let mut cluster = ModelCluster::with_service(900);
     cluster.pulls_hang = true;
     cluster.submit("web", "service", &format!("command='y';instances=900;update.max_surge=1;{TINY}"), 2);
@@ -187,4 +189,226 @@ fn agents_that_join_a_large_cluster_share_an_update_of_the_directory() {
     assert_eq!(cluster.jobs.tables.subnets.len(), 250);
     // An update visits each agent four times.
     assert!(cost < 3 * 4 * 250, "{cost}");
+}
+
+#[test]
+fn agents_that_join_in_a_pause_get_tasks_only_with_a_subnet() {
+    let mut cluster = ModelCluster::new(120);
+    cluster.jobs.set_cluster_range("10.192.0.0/20".parse().unwrap());
+    let late: Vec<_> = (0..2).filter_map(|_| cluster.agents.pop_last()).collect();
+    // The range has 15 subnets.
+    cluster.without_network = cluster.agents.keys().skip(14).cloned().collect();
+    cluster.submit("sim", "batch", "command='x';network='cluster';array='1-20';resources.cpus=4", 3);
+    cluster.agents.pop_last();
+    cluster.advance(Duration::ZERO);
+    cluster.agents.extend(late);
+    cluster.advance(Duration::ZERO);
+    assert_eq!(cluster.launched.len(), 15);
+    assert!(cluster.launched.iter().all(|task| cluster.jobs.tables.subnets.contains_key(&task.agent_id)));
+}
+
+#[test]
+fn agent_that_joins_in_a_pause_gets_the_directory_at_once() {
+    let mut cluster = ModelCluster::new(120);
+    let late: Vec<_> = (0..2).filter_map(|_| cluster.agents.pop_last()).collect();
+    cluster.submit("web", "service", "command='x';network='cluster'", 3);
+    for (id, info) in late {
+        cluster.agents.insert(id.clone(), info);
+        cluster.advance(Duration::ZERO);
+        assert!(
+            cluster
+                .messages
+                .iter()
+                .any(|call| matches!(call, Call::Message { agent_id, .. } if *agent_id == id))
+        );
+    }
+}
+
+impl ModelCluster {
+    /// Adds four portions of jobs that fit no agent, each portion in its own role.
+    fn submit_portions(&mut self) {
+        for number in 0..4 * FIRST_REVIEWS_PER_TURN {
+            let lines = format!("command='x';resources.cpus=9;role='r{}'", number / FIRST_REVIEWS_PER_TURN);
+            self.submit(&format!("j{number:04}"), "batch", &lines, 0);
+        }
+        self.settle();
+    }
+
+    /// Replaces the machine, and runs only a number of its turns.
+    fn fail_over_for(&mut self, turns: usize) {
+        let (storage, tables) = RecordStorage::load(self.store.values().cloned().collect());
+        self.storage = storage;
+        self.jobs = Jobs::recover(tables, HISTORY, 1, self.now);
+        self.list_agents();
+        for _ in 0..turns {
+            let mut out = self.handle_inputs();
+            self.jobs.tick(self.now, &mut out);
+            for output in out {
+                self.execute(output);
+            }
+        }
+    }
+
+    /// Gives a job the longest pause, as after a very expensive review.
+    fn pause(&mut self, name: &str) {
+        self.jobs.pacing.note_review(&id(name), u64::MAX, self.now);
+    }
+
+    /// Returns a full agent, and a paused service that waits for a second instance.
+    fn with_paused_demand() -> Self {
+        let mut cluster = Self::new(1);
+        cluster.submit("first", "batch", "command='first';resources.cpus=2", 1);
+        cluster.submit("web", "service", "command='web';instances=2;resources.cpus=2", 2);
+        cluster.pause("web");
+        cluster
+    }
+}
+
+#[test]
+fn leader_of_a_restored_cluster_reviews_in_portions_too() {
+    let mut cluster = ModelCluster::new(1);
+    cluster.submit("web", "service", "command='x'", 2);
+    cluster.restore(cluster.store.clone());
+    cluster.confirm();
+    cluster.submit_portions();
+    cluster.fail_over_for(1);
+    assert_eq!(cluster.jobs.queue.queue_len(), FIRST_REVIEWS_PER_TURN);
+}
+
+#[test]
+fn incomplete_queue_has_no_places_and_changes_no_roles() {
+    let mut cluster = ModelCluster::new(1);
+    cluster.submit_portions();
+    cluster.fail_over_for(3);
+    assert!(cluster.jobs.subscription.is_connected() && !cluster.jobs.subscription.has_role(&"r1".into()));
+    assert!(cluster.jobs.queue_view().queue_place(&id("j0000")).is_none());
+    cluster.jobs.queue_view().predict_whole_queue();
+    cluster.settle();
+    assert!(cluster.jobs.subscription.has_role(&"r3".into()));
+    assert!(cluster.jobs.queue_view().queue_place(&id("j1999")).is_some());
+}
+
+#[test]
+fn ended_jobs_do_not_delay_the_first_pass() {
+    let mut cluster = ModelCluster::new(1);
+    let agents = std::mem::take(&mut cluster.agents);
+    cluster.submit_portions();
+    for name in cluster.jobs.queue.waiting_jobs() {
+        cluster.jobs.stop(&name);
+    }
+    cluster.submit("z", "batch", "command='x'", 1);
+    cluster.agents = agents;
+    cluster.fail_over_for(4);
+    assert!(cluster.jobs.pacing.has_deferred() && cluster.jobs.tables.tasks.has_any(&id("z")));
+}
+
+#[test]
+fn teardown_stops_the_jobs_of_later_portions() {
+    let mut cluster = ModelCluster::new(1);
+    cluster.submit_portions();
+    cluster.fail_over_for(1);
+    cluster.notify(Callback::Error("Framework has been removed".into()));
+    cluster.settle();
+    assert_eq!(cluster.result("j1999"), Some(JobResult::Stopped));
+}
+
+#[test]
+fn teardown_stops_a_paused_job_between_two_tasks() {
+    let mut cluster = ModelCluster::new(1);
+    cluster.submit("sim", "batch", "command='x';array='1-2%1'", 2);
+    cluster.pause("sim");
+    cluster.report(&cluster.first_task(), TaskState::Finished, |_| {});
+    cluster.notify(Callback::Error("Framework has been removed".into()));
+    cluster.run(1);
+    assert_eq!(cluster.result("sim"), Some(JobResult::Stopped));
+}
+
+#[test]
+fn pass_launches_nothing_for_a_paused_job_that_was_stopped_or_scaled_down() {
+    for is_stopped in [true, false] {
+        let mut cluster = ModelCluster::with_paused_demand();
+        if is_stopped {
+            cluster.jobs.stop(&id("web"));
+        } else {
+            cluster.submit("web", "service", "command='web';instances=1;resources.cpus=2", 0);
+        }
+        cluster.report(&cluster.first_task(), TaskState::Finished, |_| {});
+        cluster.settle();
+        assert!(!cluster.jobs.queue.needs_pass());
+        assert_eq!(cluster.launched.len(), 2);
+    }
+}
+
+#[test]
+fn overlapping_pauses_delay_a_pass_only_until_the_first_one_ends() {
+    let mut cluster = ModelCluster::with_paused_demand();
+    cluster.submit("other", "service", "command='x';resources.cpus=9", 0);
+    cluster.settle();
+    cluster.advance(MAX_REVIEW_PAUSE / 2);
+    cluster.pause("other");
+    cluster.jobs.stale.insert(id("other"));
+    cluster.report(&cluster.first_task(), TaskState::Finished, |_| {});
+    cluster.settle();
+    assert_eq!(cluster.launched.len(), 2);
+    cluster.now = cluster.now + MAX_REVIEW_PAUSE / 2;
+    cluster.settle();
+    assert_eq!(cluster.launched.len(), 3);
+}
+
+#[test]
+fn paused_service_without_a_demand_delays_no_pass() {
+    let mut cluster = ModelCluster::with_service(1);
+    cluster.pause("web");
+    for name in ["a", "b"] {
+        cluster.jobs.stale.insert(id("web"));
+        cluster.submit(name, "batch", "command='x'", 0);
+        cluster.settle();
+        assert!(cluster.jobs.tables.tasks.has_any(&id(name)) && cluster.jobs.pacing.is_postponed(&id("web")));
+    }
+}
+
+#[test]
+fn task_that_was_booked_as_lost_without_a_review_counts_again_after_its_return() {
+    let mut cluster = ModelCluster::with_service(1);
+    let key = cluster.jobs.tables.tasks.keys_of(&id("web")).remove(0);
+    cluster.report(&cluster.first_task(), TaskState::Unreachable, |_| {});
+    cluster.handle_inputs();
+    cluster.jobs.queue_editor().book_with(&key, BookingTerms { is_lost: true, is_protected: false });
+    cluster.report_running([cluster.first_task()]);
+    cluster.settle();
+    assert!(!cluster.jobs.queue.is_booked_as_lost(&key));
+}
+
+#[test]
+fn end_of_a_gang_member_visits_no_others_while_a_killed_one_remains() {
+    assert_flat(|size| {
+        let mut cluster = ModelCluster::new(size);
+        cluster.submit("sim", "batch", &format!("command='slow';nodes={size}"), 2);
+        let keys = cluster.jobs.tables.tasks.keys_of(&id("sim"));
+        for (rank, key) in keys.iter().enumerate() {
+            let cause = if rank == 0 { StopCause::Kill } else { StopCause::OtherRank };
+            cluster.jobs.tables.tasks.edit(key).stop = Some(StopRequest { cause, kill_at: cluster.now });
+        }
+        cluster.report(&cluster.jobs.tables.tasks[&keys[1]].id.clone(), TaskState::Killed, |_| {});
+        let before = cluster.jobs.visits();
+        cluster.handle_inputs();
+        cluster.jobs.visits() - before
+    });
+}
+
+#[test]
+fn loss_of_a_launch_is_written_to_the_members_of_a_gang_once() {
+    assert_flat(|size| {
+        let mut cluster = ModelCluster::new(size);
+        cluster.pulls_hang = true;
+        cluster.submit("sim", "batch", &format!("command='x';nodes={size};queue.no_requeue=true"), 1);
+        let mut before = 0;
+        for _ in 0..3 {
+            cluster.report(&cluster.first_task(), TaskState::Dropped, |_| {});
+            before = cluster.jobs.tables.tasks.edits();
+            cluster.handle_inputs();
+        }
+        assert!(cluster.jobs.tables.tasks.values().all(|task| task.element.pending_end.is_some()));
+        cluster.jobs.tables.tasks.edits() - before
+    });
 }

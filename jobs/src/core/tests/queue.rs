@@ -569,3 +569,119 @@ fn next_job_of_a_series_keeps_its_agents_after_a_failover() {
         assert_eq!(cluster.census(command), expected);
     }
 }
+
+const SMALL: &str = "resources={cpus=0.04,mem=32}";
+
+fn count_running(cluster: &ModelCluster, users: std::ops::Range<usize>) -> usize {
+    users.filter(|user| cluster.jobs.tables.tasks.has_any(&id(&format!("u{user:04}")))).count()
+}
+
+#[test]
+fn large_teams_in_a_crowd_divide_free_resources_by_their_weights() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.roles.weights.extend([("a".into(), 1000), ("b".into(), 3000)]);
+    submit(cluster, "first", "resources.cpus=4");
+    submit_for_users(cluster, 0..150, &format!("role='a';{SMALL}"));
+    submit_for_users(cluster, 150..300, &format!("role='b';{SMALL}"));
+    end(cluster, "first", TaskState::Finished);
+    assert_eq!([count_running(cluster, 0..25), count_running(cluster, 150..225)], [25, 75]);
+}
+
+#[test]
+fn second_job_does_not_move_its_owner_to_the_back_of_a_crowd() {
+    let cluster = &mut ModelCluster::new(1);
+    submit(cluster, "first", "resources.cpus=4");
+    submit_for_users(cluster, 0..60, SMALL);
+    submit_for_users(cluster, 60..400, SMALL);
+    submit(cluster, "second", &format!("user='u0050';{SMALL}"));
+    end(cluster, "first", TaskState::Finished);
+    assert_eq!(count_running(cluster, 0..60), 60);
+}
+
+#[test]
+fn resources_of_a_role_do_not_idle_behind_a_crowd() {
+    let cluster = &mut ModelCluster::with_agent("cpus:1;cpus(lab):1;mem:8192;disk:1000;ports:[31000-31099]");
+    submit(cluster, "first", "resources.cpus=1;time_limit='1h'");
+    let lines = "resources.cpus=1;time_limit='1m'";
+    submit_for_users(cluster, 0..300, lines);
+    submit_for_users(cluster, 300..302, &format!("role='lab/x';{lines}"));
+    end(cluster, "u0300", TaskState::Finished);
+    assert_eq!(cluster.census(command), "first u0301");
+}
+
+#[test]
+fn array_behind_a_crowd_continues_its_backfill_after_each_end() {
+    let cluster = &mut ModelCluster::new(1);
+    submit(cluster, "first", "resources={cpus=3,mem=4000};time_limit='10m'");
+    submit(cluster, "whole", "resources.cpus=4;time_limit='1h'");
+    submit_for_users(cluster, 0..300, "resources={cpus=1,mem=32};time_limit='1h'");
+    submit_for_users(cluster, 300..301, "resources={cpus=1,mem=7000};time_limit='1m'");
+    submit(cluster, "sweep", "user='ann';array='1-9';resources={cpus=1,mem=100};time_limit='2m'");
+    for _ in 0..3 {
+        end(cluster, "sweep", TaskState::Finished);
+        assert_eq!(cluster.census(command), "first sweep");
+    }
+}
+
+#[test]
+fn roles_behind_the_front_of_a_crowd_keep_competing_with_other_frameworks() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.used_by_others.insert("a0".into(), "cpus:4".parse().unwrap());
+    submit_for_users(cluster, 0..300, SMALL);
+    submit_for_users(cluster, 300..301, &format!("role='lab';{SMALL}"));
+    submit_for_users(cluster, 301..302, SMALL);
+    assert!(cluster.revived.contains(&protocol::Role::from("lab")));
+}
+
+#[test]
+fn crowds_start_the_same_jobs_as_passes_that_try_all_groups() {
+    let starts = |teams: u64, tries_all: bool| {
+        let cluster = &mut ModelCluster::new(1);
+        let mut random = libactor::Random::new(teams);
+        cluster.roles.weights =
+            (0..teams).map(|team| (format!("t{team}").into(), 1000 + 37 * team)).collect();
+        submit(cluster, "first", "resources.cpus=4");
+        for number in 0..900 {
+            let user = random.next_u64() % 500;
+            let limit = if number % 2 == 0 { "time_limit='1h'" } else { "" };
+            let lines =
+                format!("command='j{number}';user='u{user}';role='t{}';{SMALL};{limit}", user % teams);
+            cluster.now = cluster.now + Duration::from_millis(1);
+            cluster.submit(&format!("j{number}"), "batch", &lines, 0);
+        }
+        cluster.settle();
+        for _ in 0..6 {
+            for task in cluster.running_ids().iter().step_by(3) {
+                cluster.report(task, TaskState::Finished, |_| {});
+            }
+            if tries_all {
+                cluster.jobs.queue.sweep_queue(cluster.now);
+            }
+            cluster.run(1);
+        }
+        cluster.launched.iter().map(|task| command(task).to_owned()).collect::<Vec<_>>()
+    };
+    for teams in [1, 3, 80] {
+        let expected = starts(teams, true);
+        assert!(expected.len() > 250);
+        assert_eq!(starts(teams, false), expected, "{teams} teams");
+    }
+}
+
+#[test]
+fn new_weight_moves_a_team_to_the_front_of_a_crowd() {
+    let cluster = &mut ModelCluster::new(1);
+    for team in 0..50 {
+        cluster.roles.weights.insert(format!("t{team}").into(), 1000);
+        cluster.submit(&format!("t{team}"), "batch", &format!("command='x';role='t{team}';{SMALL}"), 0);
+    }
+    submit(cluster, "first", "resources.cpus=2");
+    for user in 0..300 {
+        let lines = format!("command='t{0}';role='t{0}';user='u{user}';resources.cpus=2", user % 50);
+        cluster.submit(&format!("j{user}"), "batch", &lines, 0);
+    }
+    cluster.settle();
+    cluster.roles.weights.insert("t9".into(), 9000);
+    end(cluster, "first", TaskState::Finished);
+    assert_eq!(command(cluster.launched.last().unwrap()), "t9");
+}

@@ -54,6 +54,8 @@ pub(in crate::core) struct ClusterNetwork {
     is_outdated: bool,
     /// The same for the agents, which change all the time in a large cluster.
     have_agents_changed: bool,
+    /// Whether the next update may give an agent a subnet.
+    has_applicant: bool,
     /// The time after the last update in which the changes of agents are collected.
     pause: Range<Time>,
     publication: publication::Publication,
@@ -90,6 +92,7 @@ impl ClusterNetwork {
         }
         self.is_outdated = false;
         self.have_agents_changed = false;
+        self.has_applicant = false;
         let further = fleet.all().len().saturating_sub(FREE_DIRECTORY_AGENTS) as u32;
         self.pause = now..now + (DIRECTORY_PAUSE_PER_AGENT * further).min(DIRECTORY_ROUND);
         true
@@ -139,6 +142,27 @@ impl ClusterNetwork {
     /// Lets the next update apply a new policy, or new addresses of the masters, to the reserved ports.
     pub(crate) fn reconsider_ports(&mut self) {
         self.is_outdated = true;
+    }
+
+    /// Notes that an agent has come or gone, or has another state. It gets the present directory despite a pause, because
+    /// its first tasks must not bind the reserved ports.
+    pub(crate) fn note_agent(&mut self, tables: &Tables, fleet: &Fleet, id: &AgentId) {
+        self.reconsider_agents();
+        let Some(agent) = fleet.agent(id) else {
+            self.publication.due_agents.remove(id);
+            return;
+        };
+        if self.publication.has_started() {
+            self.publication.due_agents.insert(id.clone());
+        }
+        self.has_applicant |= !self.users.is_empty()
+            && tables.subnets.get(id).is_none_or(|lease| lease.released_at.is_some())
+            && self.check_network_on(tables, id, agent).is_ok();
+    }
+
+    /// Ends the pause if an agent waits for its subnet, without which it cannot start tasks in the network.
+    pub(crate) fn admit_applicants(&mut self) {
+        self.is_outdated |= self.has_applicant;
     }
 
     /// Lets the next update compare the agents with their subnets.

@@ -3,7 +3,7 @@
 //! A digest of the content names each directory. A new leader first sends only that digest, so a failover costs two small
 //! messages for each agent. An agent gets the whole directory only if it lacks the previous one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use libactor::{Time, Timers};
@@ -27,7 +27,10 @@ pub(super) struct Publication {
     copies: BTreeMap<AgentId, AgentCopy>,
     /// Size of the updates in the present round, in bytes.
     sent_bytes: usize,
+    /// Whether any agent may need an update.
     is_due: bool,
+    /// The registered agents that may need one in any case.
+    pub(super) due_agents: BTreeSet<AgentId>,
 }
 
 /// The scheduler's picture of one agent's directory.
@@ -90,12 +93,15 @@ impl ClusterNetwork {
         now: Time,
     ) -> Vec<Call> {
         let mut calls = Vec::new();
-        if !std::mem::take(&mut self.publication.is_due) {
-            return calls;
-        }
+        let due_agents = std::mem::take(&mut self.publication.due_agents);
+        let hosts: Vec<_> = if std::mem::take(&mut self.publication.is_due) {
+            fleet.all().collect()
+        } else {
+            due_agents.iter().filter_map(|id| fleet.get(id)).collect()
+        };
         let is_new_round = self.publication.sent_bytes == 0;
         // An agent without a subnet needs the reserved ports.
-        for host in fleet.all().filter(|host| host.capacity.connected) {
+        for host in hosts.into_iter().filter(|host| host.capacity.connected) {
             let publication = &mut self.publication;
             if let Some(data) =
                 host.capacity.network.and_then(|own| publication.next_update(&host.id, own.incarnation))
