@@ -34,8 +34,9 @@ fn read_script(options: &GivenOptions) -> Result<String> {
 pub(super) fn test_only(call: &Invocation<'_>, client: &Client, request: SubmitRequest) -> Result<ExitCode> {
     let plan = client.plan_job(request).context("allocation failure")?;
     let clock = LocalClock::read();
-    let start =
-        clock.format(plan.queue.map_or(Some(clock.now()), |place| place.estimated_start), "an unknown time");
+    // A job far back in a long queue has no place.
+    let unqueued = (plan.fits || !plan.placements.is_empty()).then(|| clock.now());
+    let start = clock.format(plan.queue.map_or(unqueued, |place| place.estimated_start), "an unknown time");
     let names: Vec<String> = plan.placements.into_keys().collect();
     let place =
         if names.is_empty() { String::new() } else { format!(" on nodes {}", hosts::compress(&names)) };

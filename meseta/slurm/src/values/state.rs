@@ -69,7 +69,7 @@ pub(crate) fn reason(row: &JobRow) -> &'static str {
 }
 
 fn reason_to_wait(row: &JobRow, waiting: WaitReason) -> &'static str {
-    let is_behind = row.queue.is_some_and(|place| place.position > 1);
+    let is_behind = row.queue.is_none_or(|place| place.position > 1);
     match waiting {
         WaitReason::Resources | WaitReason::BusyAgents if is_behind => "Priority",
         WaitReason::Resources | WaitReason::BusyAgents | WaitReason::Preempting | WaitReason::Offer => {
