@@ -11,9 +11,14 @@ use protocol::messages::Call;
 use super::{Replay, SimulatedCluster, job_name};
 use crate::{RecordedJob, RecordedWorkload};
 
+/// Visits for each end by which a full history is trimmed: 1,050 ended tasks after every 50 ends.
+const TRIM_VISITS: u64 = 21;
+
 /// The cost of a gang for each of its members.
 struct MemberCost {
     steps: u64,
+    /// The steps, and the visits of records.
+    visits: u64,
     variable_bytes: usize,
 }
 
@@ -50,10 +55,10 @@ fn run_gang(nodes: u32, first_end: TaskState, expected: JobResult) -> MemberCost
         replay.report(task_id, std::mem::replace(&mut state, TaskState::Finished));
     }
     replay.settle();
-    let steps = replay.scheduler.visits() / u64::from(nodes);
+    let visits = replay.scheduler.visits() / u64::from(nodes);
     replay.scheduler.check();
     assert_eq!(replay.scheduler.tables().jobs[&job_name(0)].result(), Some(expected));
-    MemberCost { steps, variable_bytes }
+    MemberCost { steps: replay.scheduler.decision_steps() / u64::from(nodes), visits, variable_bytes }
 }
 
 #[test]
@@ -61,6 +66,7 @@ fn member_of_the_largest_gang_costs_no_more_than_one_of_a_small_gang() {
     let [small, large] =
         [100, MAX_NODES].map(|nodes| run_gang(nodes, TaskState::Finished, JobResult::Succeeded));
     assert!(large.steps <= small.steps + 1, "{} and {}", small.steps, large.steps);
+    assert!(large.visits <= small.visits + TRIM_VISITS, "{} and {}", small.visits, large.visits);
     assert!(large.variable_bytes <= small.variable_bytes);
 }
 
@@ -68,4 +74,5 @@ fn member_of_the_largest_gang_costs_no_more_than_one_of_a_small_gang() {
 fn ends_in_the_turn_of_a_failed_member_do_not_visit_the_whole_gang() {
     let [small, large] = [20, 500].map(|nodes| run_gang(nodes, TaskState::Failed, JobResult::Failed));
     assert!(large.steps <= small.steps + 1, "{} and {}", small.steps, large.steps);
+    assert!(large.visits <= small.visits + TRIM_VISITS, "{} and {}", small.visits, large.visits);
 }
