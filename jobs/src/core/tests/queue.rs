@@ -612,14 +612,14 @@ fn resources_of_a_role_do_not_idle_behind_a_crowd() {
 #[test]
 fn array_behind_a_crowd_continues_its_backfill_after_each_end() {
     let cluster = &mut ModelCluster::new(1);
-    submit(cluster, "first", "resources={cpus=3,mem=4000};time_limit='10m'");
+    submit(cluster, "first", "resources={cpus=2,mem=4000};time_limit='10m'");
     submit(cluster, "whole", "resources.cpus=4;time_limit='1h'");
     submit_for_users(cluster, 0..300, "resources={cpus=1,mem=32};time_limit='1h'");
     submit_for_users(cluster, 300..301, "resources={cpus=1,mem=7000};time_limit='1m'");
     submit(cluster, "sweep", "user='ann';array='1-9';resources={cpus=1,mem=100};time_limit='2m'");
     for _ in 0..3 {
         end(cluster, "sweep", TaskState::Finished);
-        assert_eq!(cluster.census(command), "first sweep");
+        assert_eq!(cluster.census(command), "first sweep sweep");
     }
 }
 
