@@ -78,7 +78,11 @@ impl Directory {
 
     /// Reports whether a principal is in a team with the privilege to see the jobs and tasks of all teams.
     pub fn views_all(&self, principal: &str) -> bool {
-        self.teams_of(principal).keys().any(|name| self.team(name).privileges.contains(&Privilege::ViewAll))
+        let personal = TeamName::personal(principal);
+        let mut names = self.teams.with(TeamField::ViewAll, "").chain([&personal]);
+        names.any(|name| {
+            self.team(name).privileges.contains(&Privilege::ViewAll) && self.right(principal, name).is_some()
+        })
     }
 
     /// Returns the own Unix account of a principal. It is never root.

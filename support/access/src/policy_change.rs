@@ -14,9 +14,6 @@ use crate::team::{QueueLimits, Right, Team, User};
 
 /// Maximum number of shared teams. Every agent receives the list.
 pub const MAX_TEAMS: usize = 10_000;
-/// Maximum number of members, groups, roles and accounts of all shared teams together. With names of 20 bytes, they
-/// take about 6 of the 16 MiB of the message that agents receive. Teams, users and tokens need the rest.
-const MAX_TEAM_ENTRIES: usize = 200_000;
 /// Maximum number of members of a team. Larger teams use the groups of an identity provider.
 pub const MAX_MEMBERS: usize = 1000;
 /// Maximum length of the name of a user, in bytes.
@@ -81,8 +78,7 @@ pub enum PolicyRejection {
     #[error("another team has one of these host names or ports: remove it there first")]
     RouteTaken,
     #[error(
-        "a cluster has at most {MAX_TEAMS} teams and {MAX_USERS} users, a team {MAX_MEMBERS} members, and all teams \
-         together {MAX_TEAM_ENTRIES} members, groups, roles and accounts"
+        "a cluster has at most {MAX_TEAMS} teams and {MAX_USERS} users, and a team {MAX_MEMBERS} members"
     )]
     TooMany,
     #[error("this user was removed from the cluster: an administrator can undo that with 'meseta user add'")]
@@ -121,10 +117,7 @@ impl AccessPolicy {
             PolicyChange::RemoveUser { name } => directory.remove_user(name)?,
             PolicyChange::LogIn(login) => directory.log_in(login)?,
         }
-        if directory.teams.entry_count() > MAX_TEAM_ENTRIES
-            || directory.teams.len() > MAX_TEAMS
-            || directory.users.len() > MAX_USERS
-        {
+        if directory.teams.len() > MAX_TEAMS || directory.users.len() > MAX_USERS {
             return Err(PolicyRejection::TooMany);
         }
         self.directory = Arc::new(directory);
@@ -242,12 +235,10 @@ impl Directory {
             user.account = Some(account.to_owned());
         }
         for (team, right) in teams {
-            if !self.teams.contains_key(team) {
-                return Err(PolicyRejection::UnknownTeam);
-            }
-            let mut team = self.teams.edit(team.clone());
-            team.members.insert(name.to_owned(), *right);
-            if team.members.len() > MAX_MEMBERS {
+            self.teams.update(team, |team| {
+                team.members.insert(name.to_owned(), *right);
+            })?;
+            if self.team(team).members.len() > MAX_MEMBERS {
                 return Err(PolicyRejection::TooMany);
             }
         }
@@ -261,7 +252,9 @@ impl Directory {
         user.personal_team = None;
         let teams: Vec<TeamName> = self.teams.with(TeamField::Member, name).cloned().collect();
         for team in teams {
-            self.teams.edit(team).members.remove(name);
+            self.teams.update(&team, |team| {
+                team.members.remove(name);
+            })?;
         }
         Ok(())
     }

@@ -1,17 +1,17 @@
 //! The table of shared teams, with an index of their members, groups, roles and accounts.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use protocol::{Role, TeamName};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::policy_change::PolicyRejection;
 use crate::shared_map::SharedMap;
-use crate::team::Team;
+use crate::team::{Privilege, Team};
 
-/// The shared teams by name. Copies are cheap. The index is not stored or sent.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// The shared teams by name. Copies are cheap. The index is not stored, sent or compared.
+#[derive(Clone, Debug, Default)]
 pub struct SharedTeams {
     by_name: SharedMap<TeamName, Arc<Team>>,
     index: SharedMap<IndexEntry, ()>,
@@ -26,6 +26,8 @@ pub(crate) enum TeamField {
     Account,
     /// The team has host names or ports. The value is empty.
     Routes,
+    /// The team has [`Privilege::ViewAll`]. The value is empty.
+    ViewAll,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,10 +68,15 @@ impl SharedTeams {
         self.by_name.values().map(Arc::as_ref)
     }
 
-    /// Returns the settings of a team for a change, and creates the team if necessary. Nothing is validated.
-    pub fn edit(&mut self, name: TeamName) -> impl DerefMut<Target = Team> {
-        let team = self.get(&name).cloned().unwrap_or_default();
-        TeamEdit { teams: self, name, team }
+    /// Changes the settings of a team. They are not validated.
+    ///
+    /// # Errors
+    /// The team does not exist.
+    pub fn update(&mut self, name: &TeamName, change: impl FnOnce(&mut Team)) -> Result<(), PolicyRejection> {
+        let mut team = self.get(name).ok_or(PolicyRejection::UnknownTeam)?.clone();
+        change(&mut team);
+        self.insert(name.clone(), team);
+        Ok(())
     }
 
     /// Adds or replaces a team. Nothing is validated.
@@ -91,11 +98,6 @@ impl SharedTeams {
             self.index.remove(&entry);
         }
         Some(team)
-    }
-
-    /// Returns the number of members, groups, roles and accounts of all teams, plus one for each team with routes.
-    pub(crate) fn entry_count(&self) -> usize {
-        self.index.len()
     }
 
     /// Returns the teams that have a value in a field.
@@ -150,35 +152,19 @@ fn index_entries(name: &TeamName, team: &Team) -> BTreeSet<IndexEntry> {
     if team.has_routes() {
         entries.insert(entry(TeamField::Routes, ""));
     }
+    if team.privileges.contains(&Privilege::ViewAll) {
+        entries.insert(entry(TeamField::ViewAll, ""));
+    }
     entries
 }
 
-/// A copy of a team that replaces the original when it is dropped.
-struct TeamEdit<'a> {
-    teams: &'a mut SharedTeams,
-    name: TeamName,
-    team: Team,
-}
-
-impl Deref for TeamEdit<'_> {
-    type Target = Team;
-
-    fn deref(&self) -> &Team {
-        &self.team
+impl PartialEq for SharedTeams {
+    fn eq(&self, other: &Self) -> bool {
+        self.by_name == other.by_name
     }
 }
 
-impl DerefMut for TeamEdit<'_> {
-    fn deref_mut(&mut self) -> &mut Team {
-        &mut self.team
-    }
-}
-
-impl Drop for TeamEdit<'_> {
-    fn drop(&mut self) {
-        self.teams.insert(self.name.clone(), std::mem::take(&mut self.team));
-    }
-}
+impl Eq for SharedTeams {}
 
 impl Serialize for SharedTeams {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -202,7 +188,7 @@ mod tests {
     use crate::policy_change::MAX_TEAMS;
     use crate::shared_map::VISITED_ENTRIES;
     use crate::team::Right;
-    use crate::{AccessPolicy, PolicyChange, PolicyRejection};
+    use crate::{AccessPolicy, Directory, PolicyChange};
 
     fn name(number: usize) -> TeamName {
         format!("team{number}").parse().unwrap()
@@ -247,6 +233,24 @@ mod tests {
     }
 
     #[test]
+    fn privilege_to_view_all_is_found_without_visiting_the_teams_of_the_principal() {
+        let [small, large] = [10, 1000].map(|teams| {
+            let mut directory = Directory::default();
+            let team = Team { members: [("ann".to_owned(), Right::View)].into(), ..Team::default() };
+            for number in 0..teams {
+                directory.teams.insert(name(number), team.clone());
+            }
+            VISITED_ENTRIES.set(0);
+            assert!(!directory.views_all("ann"));
+            directory.teams.update(&name(9), |team| team.privileges = [Privilege::ViewAll].into()).unwrap();
+            assert!(directory.views_all("ann"));
+            assert!(!directory.views_all("bob"));
+            VISITED_ENTRIES.get()
+        });
+        assert_eq!(small, large);
+    }
+
+    #[test]
     fn roles_above_and_below_those_of_other_teams_are_taken() {
         let mut policy = policy(2);
         policy.apply(&create(2, "org-b")).unwrap();
@@ -255,6 +259,8 @@ mod tests {
         }
         policy.apply(&create(3, "org/r")).unwrap();
         let stored = serde_json::to_string(&policy).unwrap();
-        assert_eq!(serde_json::from_str::<AccessPolicy>(&stored).unwrap(), policy);
+        let restored: AccessPolicy = serde_json::from_str(&stored).unwrap();
+        restored.directory.teams.check();
+        assert_eq!(restored, policy);
     }
 }

@@ -220,8 +220,8 @@ fn team_reserves_only_granted_ports_and_those_in_the_automatic_range() {
     let ports = "ports=[{service_port=8888},{service_port=12000},{}];labels.HAPROXY_2_PORT='6379'";
     cluster.submit("web@ml", "service", &format!("command='x';instances=0;{ports}"), 1);
     assert_eq!(agents.exchange(cluster).reserved_ports, [12000].into());
-    let teams = &mut Arc::make_mut(&mut policy.directory).teams;
-    teams.edit("ml".parse().unwrap()).ports = [(8888, 8888)].into_iter().collect();
+    let team = access::Team { ports: [(8888, 8888)].into_iter().collect(), ..access::Team::default() };
+    Arc::make_mut(&mut policy.directory).teams.insert("ml".parse().unwrap(), team);
     cluster.jobs.at(cluster.now).set_policy(&policy);
     cluster.settle();
     assert_eq!(agents.exchange(cluster).reserved_ports, [8888, 12000].into());

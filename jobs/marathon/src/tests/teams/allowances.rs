@@ -22,7 +22,7 @@ fn no_path_gives_a_job_a_class_that_its_team_lacks() {
     client.act(400, "a@ml", json!({ "set": { "class": "service" } }));
     client.submit(200, "old@ml", json!({ "instances": 2, "class": "service" }));
 
-    client.ml().classes = Some([JobClass::Scavenger].into());
+    client.update_ml(|team| team.classes = Some([JobClass::Scavenger].into()));
     client.act(200, "a@ml", json!({ "set": { "priority": 3 } }));
     client.act(200, "a@ml", "stop");
     client.act(403, "a@ml", "restart");
@@ -41,8 +41,8 @@ fn default_time_is_stored_and_the_maximum_also_limits_scheduled_runs() {
     client.submit(409, "long", batch(json!({ "time_limit": "2h" })));
     client.submit(400, "warned", batch(json!({ "signal": "USR1@2h" })));
 
-    client.ml().queue.max_time_secs = Some(7200);
-    client.ml().queue.default_time_secs = Some(600);
+    client.update_ml(|team| team.queue.max_time_secs = Some(7200));
+    client.update_ml(|team| team.queue.default_time_secs = Some(600));
     let yearly = json!({ "type": "scheduled", "schedule": { "cron": "0 0 1 1 *" } });
     client.submit(200, "short@ml", yearly.clone());
     client.submit(200, "long@ml", merged(yearly, json!({ "time_limit": "2h" })));
@@ -61,7 +61,7 @@ fn default_time_is_stored_and_the_maximum_also_limits_scheduled_runs() {
 fn waiting_jobs_are_limited_for_teams_and_users_also_after_a_failover() {
     let mut client = cluster();
     let huge = || batch(json!({ "resources": { "cpus": 99 } }));
-    client.ml().queue.waiting_jobs = Some(1);
+    client.update_ml(|team| team.queue.waiting_jobs = Some(1));
     client
         .change_policy(json!({ "add_user": { "name": "bob", "teams": {}, "queue": { "waiting_jobs": 2 } } }));
     client.by("bob").submit(200, "running@ml", batch(json!({})));
@@ -106,7 +106,7 @@ fn short_intervals_are_limited_for_each_team() {
 #[test]
 fn only_operators_let_running_tasks_delay_other_jobs() {
     let mut client = cluster();
-    client.ml().queue.max_time_secs = Some(1000);
+    client.update_ml(|team| team.queue.max_time_secs = Some(1000));
     client.by("bob").submit(200, "a@ml", batch(json!({ "time_limit": 500, "class": "scavenger" })));
     client.act(200, "a@ml", limit(400));
     client.act(403, "a@ml", limit(500));
@@ -135,15 +135,15 @@ fn member_cannot_release_the_hold_of_an_operator() {
 #[test]
 fn service_does_not_evade_the_time_limit_of_a_team_without_that_class() {
     let mut client = cluster();
-    client.ml().queue.max_time_secs = Some(60);
+    client.update_ml(|team| team.queue.max_time_secs = Some(60));
     client.by("bob").submit(200, "granted@ml", json!({}));
 
-    client.ml().classes = Some([JobClass::Normal, JobClass::Scavenger].into());
+    client.update_ml(|team| team.classes = Some([JobClass::Normal, JobClass::Scavenger].into()));
     client.submit(403, "endless@ml", json!({ "class": "normal" }));
     client.submit(200, "idle@ml", json!({}));
     assert_eq!(client.job("idle@ml")["spec"]["class"], "scavenger");
 
-    client.ml().classes = Some([JobClass::Normal].into());
+    client.update_ml(|team| team.classes = Some([JobClass::Normal].into()));
     client.submit(403, "endless@ml", json!({}));
     client.submit(200, "short@ml", batch(json!({})));
 }
@@ -151,7 +151,7 @@ fn service_does_not_evade_the_time_limit_of_a_team_without_that_class() {
 #[test]
 fn pool_evades_the_maximum_time_neither_by_a_long_lease_nor_by_a_long_grace() {
     let mut client = cluster();
-    client.ml().queue.max_time_secs = Some(100);
+    client.update_ml(|team| team.queue.max_time_secs = Some(100));
     let pool = |grace: &str| {
         let job = json!({ "name": "pool@ml", "type": "service", "command": "x", "kill_grace": grace });
         json!({ "job": job, "lease_ms": 86_400_000 })

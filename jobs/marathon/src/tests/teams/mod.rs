@@ -2,7 +2,6 @@
 
 mod allowances;
 
-use std::ops::DerefMut;
 use std::sync::Arc;
 
 use access::{AccessPolicy, PolicyChange, Team};
@@ -40,8 +39,8 @@ impl ApiClient {
         self.cluster.jobs.set_policy(&self.policy);
     }
 
-    fn ml(&mut self) -> impl DerefMut<Target = Team> {
-        Arc::make_mut(&mut self.policy.directory).teams.edit("ml".parse().unwrap())
+    fn update_ml(&mut self, change: impl FnOnce(&mut Team)) {
+        Arc::make_mut(&mut self.policy.directory).teams.update(&"ml".parse().unwrap(), change).unwrap();
     }
 
     #[track_caller]
@@ -218,8 +217,8 @@ fn no_path_takes_the_host_name_of_another_team() {
 #[test]
 fn ports_respect_the_claims_and_grants_of_other_teams() {
     let mut client = cluster();
-    client.ml().ports = [(10_002, 10_003)].into_iter().collect();
-    client.ml().host_names.insert("*.ml.example".to_owned());
+    client.update_ml(|team| team.ports = [(10_002, 10_003)].into_iter().collect());
+    client.update_ml(|team| team.host_names.extend(["*.ml.example".to_owned()]));
     client.by("eve").submit(200, "ahead", routed("PORT", "10001"));
     for fields in [routed("PORT", "80"), routed("PORT", "10002"), routed("VHOST", "a.ml.example")] {
         client.submit(403, "other", fields);
@@ -235,7 +234,7 @@ fn ports_respect_the_claims_and_grants_of_other_teams() {
 #[test]
 fn team_at_its_limit_can_shrink_and_does_not_hinder_others() {
     let mut client = cluster();
-    client.ml().limits.stored_bytes = 60_000;
+    client.update_ml(|team| team.limits.stored_bytes = 60_000);
     client.by("bob").submit(200, "a@ml", large(0));
     client.submit(200, "b@ml", large(0));
     client.submit(409, "c@ml", large(0));
@@ -252,7 +251,7 @@ fn team_at_its_limit_can_shrink_and_does_not_hinder_others() {
 #[test]
 fn groups_and_runs_count_as_jobs() {
     let mut client = cluster();
-    client.ml().limits.jobs = 3;
+    client.update_ml(|team| team.limits.jobs = 3);
     client.by("bob").submit(
         200,
         "cron@ml",
@@ -269,7 +268,7 @@ fn groups_and_runs_count_as_jobs() {
 #[test]
 fn flood_evicts_only_the_history_of_its_own_team() {
     let mut client = cluster();
-    client.ml().limits.stored_bytes = 100_000;
+    client.update_ml(|team| team.limits.stored_bytes = 100_000);
     client.by("eve").submit(200, "done", json!({ "type": "batch", "command": "exit 0" }));
     for seed in 0..15 {
         client.by("bob").submit(200, "a@ml", large(seed));
@@ -346,7 +345,7 @@ fn user_of_an_image_needs_no_grant_and_is_no_account() {
 #[test]
 fn job_with_more_volumes_than_its_team_may_have_is_refused() {
     let mut client = cluster();
-    client.ml().limits.reservations = 2;
+    client.update_ml(|team| team.limits.reservations = 2);
     let job = |instances: u32| json!({ "instances": instances, "volumes": [{ "path": "data", "size": 1 }] });
     client.by("alice").submit(409, "db@ml", job(3));
     client.submit(200, "db@ml", job(2));
@@ -465,13 +464,13 @@ fn gang_can_be_wide_or_have_a_large_description_but_not_both() {
 #[test]
 fn compiled_patterns_are_charged_to_their_team() {
     let mut client = cluster();
-    client.ml().limits.stored_bytes = 20_000;
+    client.update_ml(|team| team.limits.stored_bytes = 20_000);
     let job = |text: &str, count: usize| json!({ "instances": 0, "constraints": vec![text; count] });
     client.by("bob").submit(200, "plain@ml", job("a == (.{300})", 20));
     client.submit(409, "many@ml", job("a LIKE (.{300})", 20));
     client.submit(200, "few@ml", job("a LIKE (.{300})", 3));
     // Without the charge for the stored patterns, this limit would have room for a third job.
-    client.ml().limits.stored_bytes = 5000;
+    client.update_ml(|team| team.limits.stored_bytes = 5000);
     client.submit(409, "third@ml", job("a == b", 1));
 }
 
