@@ -177,6 +177,13 @@ impl<'a> ExecutorRun<'a> {
         }
     }
 
+    /// Returns the role of the executor's tasks, if one of them names it.
+    pub fn role(&self) -> Option<&'a Role> {
+        let tasks = self.launched.iter().chain(&self.terminated).chain(&self.completed);
+        let queued = self.queued.iter().copied().find_map(|task| task.allocated_to.as_ref());
+        queued.or_else(|| tasks.copied().find_map(|task| task.allocated_to.as_ref()))
+    }
+
     /// Sum of the resources of the executor and its live tasks.
     pub fn resources(&self) -> Resources {
         let tasks = self.launched.iter().map(|task| &task.resources);

@@ -161,7 +161,8 @@ struct Executor<'a> {
 
 impl<'a> Executor<'a> {
     fn new(run: ExecutorRun<'a>, role: Option<&'a Role>, work_dir: &Path) -> Self {
-        let task = |task| V0Task { task, role };
+        let role = run.role().or(role);
+        let task = |task: &'a protocol::Task| V0Task { task, role: task.allocated_to.as_ref().or(role) };
         Self {
             id: run.info.executor_id.as_str(),
             name: run.info.name.as_deref().unwrap_or_default(),

@@ -104,7 +104,7 @@ fn executors(snapshot: &Snapshot) -> response::GetExecutors {
 }
 
 fn executor(run: &ExecutorRun<'_>, role: Option<&Role>) -> response::get_executors::Executor {
-    let mut executor_info = convert::executor_info_to_wire(run.info, role, true);
+    let mut executor_info = convert::executor_info_to_wire(run.info, run.role().or(role), true);
     executor_info.framework_id.get_or_insert_with(|| run.framework_id.into());
     let source = run.source();
     if executor_info.source.is_none() && !source.is_empty() {
