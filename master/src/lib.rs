@@ -24,7 +24,6 @@ pub use edge::admin::secret_values::{SecretUsers, SecretUsersFuture};
 pub use edge::admin::secrets::describe_secret;
 pub use edge::admin::tokens::describe as describe_token;
 pub use edge::hook::{Hook, HookError};
-pub use edge::mirror::SharedMap;
 #[doc(hidden)]
 pub use edge::operator::fuzzing::operator_request;
 pub use edge::own_api::openapi;

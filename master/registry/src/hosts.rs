@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn pinning_a_host_copies_and_compares_few_pins() {
+    fn renaming_a_host_frees_its_name_and_shares_most_pins_with_earlier_copies() {
         for hosts in [50, 5000] {
             let mut state = State::default();
             for number in 0..hosts {

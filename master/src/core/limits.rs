@@ -140,7 +140,8 @@ pub const MIN_DEADLY_SILENCE: Duration = Duration::from_secs(25);
 pub const OUTAGE_PATIENCE: Duration = Duration::from_secs(60);
 
 /// Returns the number of connections that a master accepts: one from each peer, besides the default of a node for its
-/// clients. Half of the open files are left for the connections that the master opens, and for its registry. Not in Mesos.
+/// clients. It exceeds that default only as far as half of the open files remain for the connections that the master
+/// opens, and for its registry. Not in Mesos.
 pub fn max_connections(open_files: u64) -> usize {
     use libactor::limits::{MAX_CONNECTIONS, MAX_PEERS};
     usize::try_from(open_files / 2).unwrap_or(usize::MAX).clamp(MAX_CONNECTIONS, MAX_PEERS + MAX_CONNECTIONS)

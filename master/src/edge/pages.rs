@@ -160,9 +160,9 @@ pub(super) fn source_of_page(
     rights: Option<&ViewRights>,
 ) -> Snapshot {
     if page == Page::FoundTasks
-        && let Some(narrowed) = narrow_to_id(&all, &filter.search, rights)
+        && let Some(id) = &filter.task
     {
-        return narrowed;
+        return narrow_to_id(&all, id, rights);
     }
     match rights {
         Some(rights) => rights.filter(&all),

@@ -4,18 +4,22 @@ use api::tasks::TaskQuery;
 use protocol::messages::{AgentCall, Call};
 use protocol::validate::framework_size;
 use protocol::{
-    AgentId, Capability, CommandInfo, FrameworkInfo, Role, Task, TaskId, TaskInfo, TaskState, TaskStatus,
+    AgentId, Capability, CommandInfo, FrameworkInfo, Role, Source, Task, TaskId, TaskInfo, TaskState,
+    TaskStatus,
 };
 
 use super::filter::Filter;
 use super::pages::{Page, source_of_page};
+use super::sandboxes::found_tasks::FoundTasks;
 use super::test_cluster::TestCluster;
 use super::v0::tasks::all_tasks;
+use super::view_rights::CHECKED_TASKS;
 use super::view_rights::tests::{SHOWN_ONLY, rights};
 use crate::core::limits::{MAX_COPIED_DESCRIPTION_BYTES, max_connections};
 use crate::core::tasks::TaskRecord;
 
 /// Returns a new leader whose agents have returned with 100 tasks each. As after decoding, these share no text.
+/// The name of all tasks is the ID of the first one.
 fn recovered_cluster(user: &str, agents: usize) -> TestCluster {
     let mut cluster = TestCluster::new(1);
     for _ in 0..agents {
@@ -29,7 +33,14 @@ fn recovered_cluster(user: &str, agents: usize) -> TestCluster {
             let resources = "cpus:1".parse().unwrap();
             let info =
                 TaskInfo::command(id.as_str(), AgentId::from("S"), resources, CommandInfo::shell("true"));
+            let status = TaskStatus {
+                agent_id: cluster.agents[index].info.id.as_ref().map(|id| id.as_str().into()),
+                executor_id: Some(id.as_str().into()),
+                ..TaskStatus::new(id.as_str().into(), TaskState::Running, Source::Executor)
+            };
             Task {
+                name: "task-0-0".to_owned(),
+                statuses: vec![status],
                 executor_id: id.into(),
                 allocated_to: Some("*".into()),
                 ..Task::new("F".into(), &info, TaskState::Running)
@@ -69,22 +80,41 @@ fn tasks_hold_no_copies_of_ids_and_roles() {
     assert!(std::ptr::eq(task.executor_id.as_str(), task.task_id.as_str()));
     assert!(std::ptr::eq(task.allocated_to.as_ref().unwrap().as_str(), role.as_str()));
     assert!(std::ptr::eq(record.role.as_str(), role.as_str()));
+    let status = &task.statuses[0];
+    assert!(std::ptr::eq(status.task_id.as_str(), task.task_id.as_str()));
+    assert!(std::ptr::eq(status.agent_id.as_ref().unwrap().as_str(), task.agent_id.as_str()));
+    assert!(std::ptr::eq(status.executor_id.as_ref().unwrap().as_str(), task.executor_id.as_str()));
 }
 
 #[test]
-fn search_for_an_id_visits_one_task_if_it_is_visible() {
-    let filter = Filter::searching(TaskQuery { name: Some("task-0-7".to_owned()), ..TaskQuery::default() });
-    for (user, agents, expected) in [("shown-user", 1, 1), ("shown-user", 100, 1), ("hidden-user", 1, 0)] {
+fn search_for_an_id_visits_at_most_one_task() {
+    for (user, agents, visible) in [("shown-user", 1, 1), ("shown-user", 100, 1), ("hidden-user", 1, 0)] {
         let mut cluster = recovered_cluster(user, agents);
         let all = cluster.mirror.snapshot(&cluster.master, cluster.now);
-        let source = source_of_page(all, Page::FoundTasks, &filter, Some(&rights(SHOWN_ONLY)));
-        assert_eq!(source.all_frameworks().flat_map(|one| all_tasks(one)).count(), expected);
+        for (id, checked, found) in [("task-0-7", 1, visible), ("task-0", 0, 0)] {
+            let filter = Filter { task: Some(id.into()), ..Filter::default() };
+            CHECKED_TASKS.set(0);
+            let source = source_of_page(all.clone(), Page::FoundTasks, &filter, Some(&rights(SHOWN_ONLY)));
+            assert_eq!(CHECKED_TASKS.get(), checked);
+            assert_eq!(source.all_frameworks().flat_map(|one| all_tasks(one)).count(), found);
+        }
+    }
+}
+
+#[test]
+fn id_of_a_task_does_not_hide_the_tasks_of_that_name() {
+    let mut cluster = recovered_cluster("user", 1);
+    for framework in [None, Some("F".to_owned())] {
+        let query = TaskQuery { name: Some("task-0-0".to_owned()), framework, ..TaskQuery::default() };
+        let all = cluster.mirror.snapshot(&cluster.master, cluster.now);
+        let source = source_of_page(all, Page::FoundTasks, &Filter::searching(query.clone()), None);
+        assert_eq!(serde_json::to_value(FoundTasks(&source, &query)).unwrap()["total"], 100);
     }
 }
 
 #[test]
 fn agents_do_not_receive_the_roles_of_the_built_in_scheduler() {
-    for roles in [9, 900] {
+    for roles in [1, 900] {
         let mut cluster = TestCluster::new(1);
         cluster.add_agent("cpus:8;mem:8192");
         cluster.add_framework(FrameworkInfo {
@@ -95,6 +125,9 @@ fn agents_do_not_receive_the_roles_of_the_built_in_scheduler() {
         });
         cluster.pass(1);
         cluster.launch(0, "cpus:1;mem:32", None);
+        assert!(cluster.agents[0].descriptions[0].roles.is_empty());
+        let role = cluster.agents[0].tasks.values().next().unwrap().allocated_to.clone().unwrap();
+        assert!(cluster.frameworks[0].info.roles.contains(&role));
         assert!(10_000 * framework_size(&cluster.agents[0].descriptions[0]) < MAX_COPIED_DESCRIPTION_BYTES);
 
         let mut info = cluster.frameworks[0].info.clone();
@@ -119,7 +152,9 @@ fn agents_do_not_receive_the_roles_of_the_built_in_scheduler() {
         empty.reregister(0, false);
         empty.pass(1);
         libactor::Machine::check(&empty.master);
-        assert_eq!(empty.master.frameworks().values().next().unwrap().tasks.len(), 1);
+        let tasks = &empty.master.frameworks().values().next().unwrap().tasks;
+        assert_eq!(tasks.len(), 1);
+        assert_eq!(tasks.values().next().unwrap().role, role);
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
+use access::SharedMap;
 use libactor::{Pid, Time};
 use protocol::messages::MasterInfo;
 use protocol::version::NodeVersion;
@@ -11,7 +12,6 @@ use protocol::{
     TaskState,
 };
 
-use super::mirror::SharedMap;
 use super::usage::{AgentUsage, AgentUsages};
 use crate::core::agents::Draining;
 use crate::core::offers::OfferRecord;

@@ -3,14 +3,19 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
-use access::{AccessPolicy, Action, ActionKind, Level, Subject, Visibility, decide};
+use access::{AccessPolicy, Action, ActionKind, Level, SharedMap, Subject, Visibility, decide};
 use protocol::{AgentInfo, FrameworkInfo, Resources, Role, TaskId};
 
-use super::mirror::SharedMap;
 use super::snapshot::{AgentView, FrameworkView, Snapshot, TaskView};
 use super::usage::AgentUsages;
 use super::v0;
 use crate::core::{Change, Master};
+
+#[cfg(test)]
+thread_local! {
+    /// Number of tasks of snapshots whose visibility was checked.
+    pub(super) static CHECKED_TASKS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
 
 /// Kinds of actions that hide parts of a snapshot.
 const KINDS: [ActionKind; 5] = [
@@ -54,6 +59,8 @@ impl ViewRights {
     }
 
     pub(crate) fn task(&self, framework: &FrameworkView, view: &TaskView) -> bool {
+        #[cfg(test)]
+        CHECKED_TASKS.set(CHECKED_TASKS.get() + 1);
         self.0.task(&framework.info, &view.task)
     }
 
@@ -97,7 +104,7 @@ impl ViewRights {
     fn part_of(&self, framework: &FrameworkView) -> Option<Arc<FrameworkView>> {
         let info = &framework.info;
         let tasks = |all: &SharedMap<TaskId, TaskView>| {
-            let visible = all.iter().filter(|(_, view)| self.0.task(info, &view.task));
+            let visible = all.iter().filter(|(_, view)| self.task(framework, view));
             visible.map(|(id, view)| (id.clone(), view.clone())).collect()
         };
         let executors = framework.executors.iter().filter_map(|(agent_id, all)| {

@@ -158,11 +158,10 @@ impl Framework {
     }
 
     /// Returns the description that agents receive. The built-in scheduler has a role for each team with waiting
-    /// jobs, so its list is long and changes often. It is left out: each task names its own role, and agents use
-    /// that of the framework only if there is exactly one.
+    /// jobs, so its list is long and changes often. It is left out: each task names its own role.
     pub(in crate::core) fn info_for_agents(&self) -> FrameworkInfo {
         let info = &self.info;
-        if !info.is_built_in() || info.roles.len() == 1 {
+        if !info.is_built_in() {
             return info.clone();
         }
         FrameworkInfo {

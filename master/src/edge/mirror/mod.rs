@@ -12,6 +12,7 @@ pub(crate) mod totals;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use access::SharedMap;
 use libactor::Time;
 use protocol::{AgentId, ExecutorId, FrameworkId, OfferId, Role, Task, TaskId};
 
@@ -21,7 +22,6 @@ use crate::core::frameworks::Framework;
 use crate::core::tasks::TaskRecord;
 use crate::core::{Change, Master};
 
-pub use access::SharedMap;
 use pending_changes::PendingChanges;
 use totals::Totals;
 

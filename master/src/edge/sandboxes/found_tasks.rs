@@ -19,18 +19,13 @@ struct Candidate<'a> {
     view: &'a TaskView,
 }
 
-/// Returns a snapshot with only the visible tasks whose ID is the name in a query, if the query selects one of them.
+/// Returns a snapshot with only the visible tasks that have an ID.
 /// Only the tasks are filtered, so the result suits no other page than [`FoundTasks`].
-pub(crate) fn narrow_to_id(
-    all: &Snapshot,
-    query: &TaskQuery,
-    rights: Option<&ViewRights>,
-) -> Option<Snapshot> {
-    let id = TaskId::from(query.name.as_deref()?);
+pub(crate) fn narrow_to_id(all: &Snapshot, id: &TaskId, rights: Option<&ViewRights>) -> Snapshot {
     let narrow = |framework: &Arc<FrameworkView>| {
         let found =
             [&framework.tasks, &framework.unreachable_tasks, &framework.completed_tasks].map(|table| {
-                table.get(&id).filter(|view| rights.is_none_or(|rights| rights.task(framework, view)))
+                table.get(id).filter(|view| rights.is_none_or(|rights| rights.task(framework, view)))
             });
         if found.iter().all(Option::is_none) {
             return None;
@@ -44,13 +39,12 @@ pub(crate) fn narrow_to_id(
             ..FrameworkView::clone(framework)
         }))
     };
-    let narrowed = Snapshot {
+    Snapshot {
         frameworks: all.frameworks.values().filter_map(narrow).map(|view| (view.id.clone(), view)).collect(),
         completed_frameworks: Arc::new(all.completed_frameworks.iter().filter_map(narrow).collect()),
         usages: Arc::default(),
         ..all.clone()
-    };
-    (!select(query, &narrowed).is_empty()).then_some(narrowed)
+    }
 }
 
 /// Returns the selected tasks, the newest first.

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use access::SharedMap;
 use libactor::Time;
 use protocol::{AgentId, AgentInfo, FrameworkId, TaskId, TaskState};
 
 use super::measurements::UseHistory;
 use crate::core::agents::Draining;
 use crate::core::{Change, Master};
-use crate::edge::mirror::SharedMap;
 
 /// Maximum number of events of tasks, and of all other events. The limits are separate, so that many short tasks do not
 /// displace the loss of an agent.
