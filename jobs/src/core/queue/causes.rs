@@ -60,7 +60,11 @@ impl<'a> HostSearch<'a> {
                     .to_owned()
             }
             Obstacle::InClusterRange => "the agent's address is in the range of --cluster_network".to_owned(),
-            Obstacle::NoSubnet => "all subnets of --cluster_network are used".to_owned(),
+            Obstacle::NoSubnet => {
+                "all subnets of --cluster_network are used; choose another network, or ask an administrator \
+                 for a larger range"
+                    .to_owned()
+            }
             Obstacle::AddressShare => {
                 "the team has its share of the addresses in the network 'cluster'".to_owned()
             }
