@@ -92,7 +92,7 @@ fn search_for_an_id_visits_at_most_one_task() {
         let mut cluster = recovered_cluster(user, agents);
         let all = cluster.mirror.snapshot(&cluster.master, cluster.now);
         for (id, checked, found) in [("task-0-7", 1, visible), ("task-0", 0, 0)] {
-            let filter = Filter { task: Some(id.into()), ..Filter::default() };
+            let filter = Filter::searching(TaskQuery { id: Some(id.to_owned()), ..TaskQuery::default() });
             CHECKED_TASKS.set(0);
             let source = source_of_page(all.clone(), Page::FoundTasks, &filter, Some(&rights(SHOWN_ONLY)));
             assert_eq!(CHECKED_TASKS.get(), checked);

@@ -98,7 +98,7 @@ impl AgentAccess {
 
     pub(super) fn find_task(&self, framework: &FrameworkId, id: &TaskId) -> Result<FoundTask, ClientError> {
         let query = TaskQuery {
-            name: Some(id.to_string()),
+            id: Some(id.to_string()),
             framework: Some(framework.to_string()),
             ..TaskQuery::default()
         };

@@ -139,7 +139,7 @@ fn means_job(client: &Client, name: &str) -> anyhow::Result<bool> {
     if job.ended_at.is_none() {
         return Ok(true);
     }
-    let query = TaskQuery { name: Some(name.to_owned()), ..TaskQuery::default() };
+    let query = TaskQuery { id: Some(name.to_owned()), ..TaskQuery::default() };
     Ok(search(client, &query)?.iter().all(|task| task.id.as_str() != name))
 }
 
@@ -148,7 +148,7 @@ fn outcome(client: &Client, task: &FoundTask) -> anyhow::Result<Option<String>> 
     // A new leader lists the task only after its agent has reregistered, so the agent is checked first.
     let is_registered = client.is_agent_registered(&task.agent_id).context("cannot read the agent")?;
     let query = TaskQuery {
-        name: Some(task.id.to_string()),
+        id: Some(task.id.to_string()),
         framework: Some(task.framework_id.to_string()),
         all: true,
         ..TaskQuery::default()

@@ -42,6 +42,7 @@ impl PsArgs {
         let asks_for_state =
             self.list.filter.iter().any(|filter| filter.to_lowercase().starts_with("state="));
         let query = TaskQuery {
+            id: None,
             name: self.name,
             framework: self.framework.framework,
             agent: self.agent,
