@@ -20,8 +20,8 @@ pub const ANSWER_QUEUE: usize = 4096;
 pub const MAX_CONNECTION_NAMES: usize = 4096;
 /// Maximum number of links of a connection.
 pub const MAX_CONNECTION_LINKS: usize = 16_384;
-/// Maximum number of accepted connections of a node: the usual limit of open files allows no more. For new connections, the
-/// longest silent ones are closed.
+/// Default limit of the accepted connections of a node. A node with more peers and enough open files configures a higher one.
+/// For new connections, the longest silent ones are closed.
 pub const MAX_CONNECTIONS: usize = 16_384;
 /// Maximum number of peers of a node.
 pub const MAX_PEERS: usize = 65_536;

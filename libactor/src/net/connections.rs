@@ -25,10 +25,26 @@ pub(crate) struct Connections {
     max_http: usize,
     start: Instant,
     next: AtomicU64,
-    open: Mutex<BTreeMap<u64, Arc<ConnectionRecord>>>,
+    open: Mutex<OpenConnections>,
     /// Includes the handshakes of dialed connections.
     pub(super) handshakes: Turns,
     pub(crate) shares: Shares,
+}
+
+type RecordsById = BTreeMap<u64, Arc<ConnectionRecord>>;
+
+#[derive(Default)]
+struct OpenConnections {
+    all: RecordsById,
+    /// The connections in `all` that use HTTP. On a master, most others belong to agents.
+    http: RecordsById,
+}
+
+impl OpenConnections {
+    fn remove(&mut self, id: u64) -> Option<Arc<ConnectionRecord>> {
+        self.http.remove(&id);
+        self.all.remove(&id)
+    }
 }
 
 struct ConnectionRecord {
@@ -47,10 +63,6 @@ struct ConnectionRecord {
 impl ConnectionRecord {
     fn is_certified_node(&self) -> bool {
         self.is_certified.load(Ordering::Relaxed) && self.listener.get().is_some()
-    }
-
-    fn is_http(&self) -> bool {
-        self.activity.get().is_some()
     }
 
     /// Whether the connection can be closed in favor of another one. An HTTP client that waits for a response cannot
@@ -81,16 +93,16 @@ impl Connections {
     }
 
     pub(crate) fn count(&self) -> usize {
-        lock(&self.open).len()
+        lock(&self.open).all.len()
     }
 
     pub(crate) fn http_count(&self) -> usize {
-        lock(&self.open).values().filter(|entry| entry.is_http()).count()
+        lock(&self.open).http.len()
     }
 
     pub(crate) fn silence_of(&self, node: SocketAddr) -> Option<Duration> {
         let open = lock(&self.open);
-        let own = open.values().filter(|entry| entry.listener.get() == Some(&node));
+        let own = open.all.values().filter(|entry| entry.listener.get() == Some(&node));
         let last = own.map(|entry| entry.last.load(Ordering::Relaxed)).max()?;
         Some(Duration::from_millis(self.now().saturating_sub(last)))
     }
@@ -103,7 +115,7 @@ impl Connections {
     pub(crate) fn accept(self: &Arc<Self>, address: IpAddr) -> Option<AcceptedConnection> {
         let address = address.to_canonical();
         let mut open = lock(&self.open);
-        if open.len() >= self.max && evict(&mut open, |_| true) == 0 {
+        if open.all.len() >= self.max && evict(&mut open, |open| &open.all) == 0 {
             return None;
         }
         let entry = Arc::new(ConnectionRecord {
@@ -115,23 +127,21 @@ impl Connections {
             closed: CancellationToken::new(),
         });
         let id = self.next.fetch_add(1, Ordering::Relaxed);
-        open.insert(id, entry.clone());
+        open.all.insert(id, entry.clone());
         Some(AcceptedConnection { owner: self.clone(), id, entry })
     }
 
     /// Closes silent connections, because the process has no free file descriptors.
     pub(crate) fn make_room(&self) {
-        evict(&mut lock(&self.open), |_| true);
+        evict(&mut lock(&self.open), |open| &open.all);
     }
 }
 
 /// Closes the longest silent connections of the client that has most of them, those with certificates last. Returns their number.
-fn evict(
-    open: &mut BTreeMap<u64, Arc<ConnectionRecord>>,
-    which: impl Fn(&ConnectionRecord) -> bool,
-) -> usize {
+fn evict(open: &mut OpenConnections, which: fn(&OpenConnections) -> &RecordsById) -> usize {
+    let candidates = which(open);
     let mut clients: HashMap<IpAddr, Vec<(bool, u64, u64)>> = HashMap::new();
-    let closable = || open.iter().filter(|(_, entry)| which(entry) && entry.may_close());
+    let closable = || candidates.iter().filter(|(_, entry)| entry.may_close());
     // Otherwise a stranger with many addresses would displace the nodes of a host. Shares limit the nodes of each user.
     let spares_nodes = closable().any(|(_, entry)| !entry.is_certified_node());
     for (id, entry) in closable().filter(|(_, entry)| !(spares_nodes && entry.is_certified_node())) {
@@ -144,9 +154,9 @@ fn evict(
     let most = clients.into_iter().max_by_key(|(address, silent)| (silent.len(), *address));
     let Some((_, mut silent)) = most else { return 0 };
     silent.sort_unstable();
-    silent.truncate((open.len() / EVICTED_PART).max(1));
+    silent.truncate((open.all.len() / EVICTED_PART).max(1));
     for (.., id) in &silent {
-        if let Some(entry) = open.remove(id) {
+        if let Some(entry) = open.remove(*id) {
             entry.closed.cancel();
         }
     }
@@ -174,15 +184,16 @@ impl AcceptedConnection {
     /// them is silent.
     pub(crate) fn becomes_http(&self, activity: Arc<Activity>) -> bool {
         let mut open = lock(&self.owner.open);
-        let max = self.owner.max_http;
-        // Counting takes long, and is only necessary if there are that many connections at all.
-        let is_full = open.len() >= max && open.values().filter(|entry| entry.is_http()).count() >= max;
-        if is_full && evict(&mut open, ConnectionRecord::is_http) == 0 {
+        if open.http.len() >= self.owner.max_http && evict(&mut open, |open| &open.http) == 0 {
             return false;
         }
         self.received();
         // Set once, because a connection becomes an HTTP connection once.
         let _ = self.entry.activity.set(activity);
+        // It may have been closed in favor of another one already.
+        if open.all.contains_key(&self.id) {
+            open.http.insert(self.id, self.entry.clone());
+        }
         true
     }
 
@@ -199,7 +210,7 @@ impl AcceptedConnection {
 
 impl Drop for AcceptedConnection {
     fn drop(&mut self) {
-        lock(&self.owner.open).remove(&self.id);
+        lock(&self.owner.open).remove(self.id);
     }
 }
 
@@ -255,6 +266,21 @@ mod tests {
         assert!(!second.becomes_http(Arc::default()));
         drop(request);
         assert!(second.becomes_http(Arc::default()) && closed(&first));
+    }
+
+    #[tokio::test]
+    async fn closed_connections_do_not_count_as_http_connections() {
+        let connections = Connections::new(1, 9);
+        let client = IpAddr::from([10, 0, 0, 1]);
+        let first = connections.accept(client).unwrap();
+        let second = connections.accept(client).unwrap();
+        assert!(first.becomes_http(Arc::default()) && second.becomes_http(Arc::default()));
+        assert_eq!(connections.http_count(), 1);
+        let third = connections.accept(client).unwrap();
+        assert_eq!(connections.http_count(), 0);
+        assert!(third.becomes_http(Arc::default()));
+        drop(third);
+        assert_eq!(connections.http_count(), 0);
     }
 
     #[test]
