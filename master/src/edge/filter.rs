@@ -58,7 +58,7 @@ impl Filter {
 
     /// Returns the parameters of a search for tasks.
     pub(crate) fn searching(search: TaskQuery) -> Self {
-        Self { task: search.id.as_deref().map(TaskId::from), search, ..Self::default() }
+        Self { search, ..Self::default() }
     }
 
     pub(crate) fn agent(&self, id: &AgentId) -> bool {

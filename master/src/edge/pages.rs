@@ -160,9 +160,9 @@ pub(super) fn source_of_page(
     rights: Option<&ViewRights>,
 ) -> Snapshot {
     if page == Page::FoundTasks
-        && let Some(id) = &filter.task
+        && let Some(id) = filter.search.id.as_deref()
     {
-        return narrow_to_id(&all, id, rights);
+        return narrow_to_id(&all, &id.into(), rights);
     }
     match rights {
         Some(rights) => rights.filter(&all),

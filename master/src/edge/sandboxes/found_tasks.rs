@@ -19,7 +19,7 @@ struct Candidate<'a> {
     view: &'a TaskView,
 }
 
-/// Returns a snapshot with only the visible tasks that have an ID.
+/// Returns a snapshot with only the visible tasks that have this ID.
 /// Only the tasks are filtered, so the result suits no other page than [`FoundTasks`].
 pub(crate) fn narrow_to_id(all: &Snapshot, id: &TaskId, rights: Option<&ViewRights>) -> Snapshot {
     let narrow = |framework: &Arc<FrameworkView>| {

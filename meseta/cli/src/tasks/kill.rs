@@ -140,7 +140,7 @@ fn means_job(client: &Client, name: &str) -> anyhow::Result<bool> {
         return Ok(true);
     }
     let query = TaskQuery { id: Some(name.to_owned()), ..TaskQuery::default() };
-    Ok(search(client, &query)?.iter().all(|task| task.id.as_str() != name))
+    Ok(search(client, &query)?.is_empty())
 }
 
 /// Describes the end of a task, or returns `None` while it is active.
@@ -153,7 +153,7 @@ fn outcome(client: &Client, task: &FoundTask) -> anyhow::Result<Option<String>> 
         all: true,
         ..TaskQuery::default()
     };
-    let Some(now) = search(client, &query)?.into_iter().find(|now| now.id == task.id) else {
+    let Some(now) = search(client, &query)?.into_iter().next() else {
         return Ok(is_registered.then(|| "has ended".to_owned()));
     };
     if task.container_id.is_some() && now.container_id.is_some() && now.container_id != task.container_id {

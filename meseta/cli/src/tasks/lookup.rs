@@ -182,7 +182,29 @@ impl NamedTasks {
             all: true,
             ..TaskQuery::default()
         };
-        let all = search(client, &query)?.into_iter().map(|task| TaskEntry { task, history: None }).collect();
+        // A search by name visits all tasks of the cluster.
+        if query.name.as_deref() == Some(name) {
+            let found =
+                search(client, &TaskQuery { id: Some(name.to_owned()), name: None, ..query.clone() })?;
+            if !found.is_empty() {
+                let named = Self::with_history(client, name, found, &query)?;
+                // The name of a job has precedence over the ID of another team's task.
+                if named.is_id() {
+                    return Ok(named);
+                }
+            }
+        }
+        Self::with_history(client, name, search(client, &query)?, &query)
+    }
+
+    /// Combines the tasks that the master has found with those that the jobs of this name list.
+    fn with_history(
+        client: &Client,
+        name: &str,
+        found: Vec<FoundTask>,
+        query: &TaskQuery,
+    ) -> anyhow::Result<Self> {
+        let all = found.into_iter().map(|task| TaskEntry { task, history: None }).collect();
         let mut named = Self { name: name.to_owned(), all };
         if let Some(team) = client.selected_team().filter(|_| JobId::from(name).named_team().is_none()) {
             named.all.retain(|entry| entry.task.team == *team || entry.task.id.as_str() == name);
@@ -194,8 +216,8 @@ impl NamedTasks {
         let scheduler = if is_only_source { client.clone() } else { client.without_retries() };
         match scheduler.job_tasks(name) {
             Ok(history) => {
-                named.add_missed_tasks(client, &history, query)?;
-                named.add_history(history, framework);
+                named.add_missed_tasks(client, &history, query.clone())?;
+                named.add_history(history, query.framework.as_deref());
             }
             Err(error) if error.code() == ErrorCode::Conflict && !named.is_id() => return Err(error.into()),
             Err(error)
