@@ -3,10 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use access::{
-    AccessState, AccessToken, CHOSEN_NAME_SUFFIX, PolicyChange, PolicyRejection, ProviderLogin, Team,
-};
-use libactor::message_size;
+use access::{AccessState, AccessToken, CHOSEN_NAME_SUFFIX, PolicyChange, PolicyRejection, ProviderLogin};
 use protocol::UnixTime;
 use serde::{Deserialize, Serialize};
 
@@ -18,15 +15,6 @@ pub const MAX_TOKENS: usize = 40_000;
 const MAX_TOKENS_FOR_LOGINS: usize = 30_000;
 /// Maximum number of revoked nodes. Not in Mesos: every agent receives the list.
 pub const MAX_REVOKED_NODES: usize = 10_000;
-/// Maximum size of the [`AccessState`], in bytes. Agents receive it in one message, and would miss all later
-/// revocations if it did not fit. The rest of the message is left for the keys.
-const MAX_ACCESS_BYTES: usize = libactor::limits::MAX_FRAME_BYTES - (1 << 20);
-/// Size up to which administrators can add teams, users and tokens. The rest is left for revocations and ACLs.
-const MAX_BYTES_FOR_GRANTS: usize = MAX_ACCESS_BYTES - (1 << 20);
-/// Size up to which people can log in. They must not block administrators.
-const MAX_BYTES_FOR_LOGINS: usize = MAX_BYTES_FOR_GRANTS - (2 << 20);
-/// Size up to which the managers of teams can add members. They must not block logins.
-const MAX_BYTES_FOR_MEMBERS: usize = MAX_BYTES_FOR_LOGINS - (2 << 20);
 
 /// A change of tokens, revoked nodes or secrets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,11 +68,6 @@ pub enum AccessRejection {
     TooManyTokens,
     #[error("the cluster has too many valid tokens for a further login: an administrator must revoke some")]
     TooManyLogins,
-    #[error(
-        "the teams, users and tokens of the cluster are too large together: an administrator must remove teams, \
-         members or tokens"
-    )]
-    TooLargeState,
     #[error("there is no such token, or it was revoked: 'meseta token list' shows all")]
     UnknownToken,
     #[error("the token has expired: create another one")]
@@ -116,18 +99,6 @@ pub enum AccessRejection {
 
 impl State {
     pub(super) fn change_access(&mut self, change: &AccessChange) -> Result<(), AccessRejection> {
-        let Some(limit) = size_limit(change) else { return self.apply_access_change(change) };
-        let before = self.access.clone();
-        self.apply_access_change(change)?;
-        let bytes = message_size(&*self.access);
-        if bytes > limit && bytes > message_size(&*before) {
-            self.access = before;
-            return Err(AccessRejection::TooLargeState);
-        }
-        Ok(())
-    }
-
-    fn apply_access_change(&mut self, change: &AccessChange) -> Result<(), AccessRejection> {
         let access = &mut self.access;
         match change {
             AccessChange::CreateToken { id, token } => create_token(Arc::make_mut(access), id, token),
@@ -150,37 +121,6 @@ impl State {
             }
             AccessChange::RemoveSecret { name } => self.remove_secret(name),
             AccessChange::Policy(change) => change_policy(Arc::make_mut(access), change),
-        }
-    }
-}
-
-/// Returns the size up to which a change may enlarge the [`AccessState`]. A change with a limit must affect nothing
-/// else, because only that state is restored.
-fn size_limit(change: &AccessChange) -> Option<usize> {
-    match change {
-        AccessChange::Policy(change) => Some(policy_size_limit(change)),
-        AccessChange::CreateToken { .. } => Some(MAX_BYTES_FOR_GRANTS),
-        AccessChange::RevokeNode { .. } => Some(MAX_ACCESS_BYTES),
-        AccessChange::RevokeToken { .. }
-        | AccessChange::UseToken { .. }
-        | AccessChange::RotateJoinTokens
-        | AccessChange::SetSecret { .. }
-        | AccessChange::RemoveSecret { .. }
-        | AccessChange::Hosts(_)
-        | AccessChange::Keys(_) => None,
-    }
-}
-
-fn policy_size_limit(change: &PolicyChange) -> usize {
-    match change {
-        PolicyChange::UpdateTeam { expected, team, .. } => {
-            let changes_only_members = *team == Team { members: team.members.clone(), ..expected.clone() };
-            if changes_only_members { MAX_BYTES_FOR_MEMBERS } else { MAX_BYTES_FOR_GRANTS }
-        }
-        PolicyChange::LogIn(_) => MAX_BYTES_FOR_LOGINS,
-        PolicyChange::CreateTeam { .. } | PolicyChange::AddUser { .. } => MAX_BYTES_FOR_GRANTS,
-        PolicyChange::SetRules(_) | PolicyChange::RemoveTeam { .. } | PolicyChange::RemoveUser { .. } => {
-            MAX_ACCESS_BYTES
         }
     }
 }
@@ -333,54 +273,9 @@ mod tests {
             ["given", "login0", "login1", "login9", "login10"].map(|id| state.access.tokens.contains_key(id));
         assert_eq!(exists, [true, false, true, false, true]);
         for number in 0..MAX_TOKENS_FOR_LOGINS {
-            state.apply_access_change(&create(&number.to_string(), None, None)).unwrap();
+            state.change_access(&create(&number.to_string(), None, None)).unwrap();
         }
         assert_eq!(log_in_at(&mut state, 60), Err(AccessRejection::TooManyLogins));
-    }
-
-    fn update_team(state: &mut State, change: impl FnOnce(&mut Team)) -> Result<(), AccessRejection> {
-        let name = "ml".parse().unwrap();
-        let expected = state.access.policy.directory.team(&name).clone();
-        let mut team = expected.clone();
-        change(&mut team);
-        state.change_access(&AccessChange::Policy(Box::new(PolicyChange::UpdateTeam {
-            name,
-            expected,
-            team,
-        })))
-    }
-
-    fn grow_to(state: &mut State, bytes: usize) -> Result<(), AccessRejection> {
-        let image = "i".repeat(bytes - message_size(&*state.access) - message_size(&""));
-        update_team(state, |team| team.images.extend([image]))
-    }
-
-    #[test]
-    fn growing_state_refuses_members_then_logins_then_grants_but_accepts_revocations() {
-        let refused = Err(AccessRejection::TooLargeState);
-        let policy = |change| AccessChange::Policy(Box::new(change));
-        let member = |name: &str| [(name.to_owned(), access::Right::View)];
-        let mut state = State::default();
-        let team = Team { roles: vec!["ml".into()], members: member("ann").into(), ..Team::default() };
-        state.change_access(&policy(PolicyChange::CreateTeam { name: "ml".parse().unwrap(), team })).unwrap();
-
-        grow_to(&mut state, MAX_BYTES_FOR_MEMBERS).unwrap();
-        assert_eq!(update_team(&mut state, |team| team.members.extend(member("bob"))), refused);
-        log_in_at(&mut state, 0).unwrap();
-
-        grow_to(&mut state, MAX_BYTES_FOR_LOGINS).unwrap();
-        assert_eq!(log_in_at(&mut state, 1), refused);
-        state.change_access(&create("first", None, None)).unwrap();
-
-        grow_to(&mut state, MAX_BYTES_FOR_GRANTS).unwrap();
-        assert_eq!(state.change_access(&create("second", None, None)), refused);
-        assert_eq!(grow_to(&mut state, MAX_ACCESS_BYTES), refused);
-        assert_eq!(message_size(&*state.access), MAX_BYTES_FOR_GRANTS);
-
-        let revocation = AccessChange::RevokeNode { name: "n".into(), at: UnixTime(1), until: UnixTime(2) };
-        state.change_access(&revocation).unwrap();
-        state.change_access(&policy(PolicyChange::RemoveUser { name: "eve".into() })).unwrap();
-        update_team(&mut state, |team| team.members.clear()).unwrap();
     }
 
     #[test]
@@ -402,7 +297,7 @@ mod tests {
         let mut state = State::default();
         for number in 0..MAX_TOKENS {
             let expires = (number == 3).then_some(10);
-            state.apply_access_change(&create(&number.to_string(), expires, None)).unwrap();
+            state.change_access(&create(&number.to_string(), expires, None)).unwrap();
         }
         assert_eq!(state.change_access(&create("0", None, None)), Err(AccessRejection::TokenExists));
         assert_eq!(state.change_access(&create("new", None, None)), Ok(()));
@@ -417,7 +312,7 @@ mod tests {
         let mut revoke = |name: &str, at, until| {
             let at = UnixTime(at);
             let until = UnixTime(until);
-            state.apply_access_change(&AccessChange::RevokeNode { name: name.into(), at, until })
+            state.change_access(&AccessChange::RevokeNode { name: name.into(), at, until })
         };
         revoke("a", 1, 50).unwrap();
         revoke("a", 2, 40).unwrap();

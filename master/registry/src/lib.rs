@@ -16,6 +16,7 @@
 //! | the masters and the current leader | membership, and the address to send clients to |
 
 mod access;
+mod access_size;
 mod agent_node;
 mod apply;
 pub mod codec;
@@ -42,6 +43,7 @@ use ::access::AccessState;
 use protocol::{AgentId, AgentInfo, FrameworkId, FrameworkInfo, Role, UnixTime};
 
 pub use access::{AccessChange, AccessRejection, MAX_REVOKED_NODES, MAX_TOKENS};
+pub use access_size::{AccessTooLarge, MeasuredAccess};
 pub use agent_node::AgentNode;
 pub use apply::{Outcome, Previous};
 pub use dump::{drain_info, json, machine_id, quota_config, schedule};

@@ -19,7 +19,7 @@ use super::MasterContext;
 use super::admin::masters::ReplicaRequests;
 use super::leader::{Leader, redirect_to};
 use super::responses::unavailable_reason;
-use registry::replication::{Input, MembersRequest, ReplicaResponse};
+use registry::replication::{MembersRequest, ReplicaResponse};
 use registry::{ADMINISTRATORS, Keyspace, StoreWrite};
 
 /// Maximum size of the administrators' keys, which include the state of jobs, in bytes.
@@ -172,7 +172,7 @@ impl StoreServer {
     async fn ask(&self, owner: &str, request: MembersRequest) -> ReplicaResponse {
         let replica = self.replica.clone();
         let response = async move {
-            let response = replica.try_request(|request_id| Input::Request { request_id, request }).await;
+            let response = replica.ask(request).await;
             response.unwrap_or_else(|error| ReplicaResponse::Rejected(unavailable_reason(error).to_owned()))
         };
         if !self.is_member(owner) {

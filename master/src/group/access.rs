@@ -31,6 +31,7 @@ impl AccessPublisher {
         secrets: watch::Sender<Arc<Secrets>>,
         revisions: watch::Sender<Revisions>,
     ) -> Result<(Self, watch::Receiver<Arc<AccessState>>), SpawnError> {
+        site.replica.set_access(state.access.clone());
         let (own, published) = watch::channel(state.access.clone());
         let (agents, sent) = watch::channel(Arc::new(state.access.for_agents()));
         spawn_publisher::<WatchAccess, AccessState>(&site.node, ACCESS, sent)?;
@@ -61,6 +62,7 @@ impl AccessPublisher {
         if Arc::ptr_eq(state, &self.own.borrow()) {
             return;
         }
+        self.site.replica.set_access(state.clone());
         let policy = &self.site.policy;
         policy.set(AccessPolicy { directory: state.policy.directory.clone(), ..policy.current() });
         let is_new = self.own.send_if_modified(|current| {

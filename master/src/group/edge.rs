@@ -153,7 +153,7 @@ impl Edge<Replica> for GroupEdge {
                     // Whoever has read the registry may rely on its tokens at once.
                     self.access.publish(state);
                 }
-                self.requests.respond(request_id, response);
+                self.requests.pending.respond(request_id, response);
             }
             Output::End { message, failed } => self.end(message, failed, me),
         }
@@ -179,7 +179,7 @@ impl Edge<Replica> for GroupEdge {
             );
         }
         self.feeder.close();
-        self.requests.close();
+        self.requests.pending.close();
         self.master_actor.end();
         self.leader.send_replace(Leader::Nobody);
         self.standing.send_replace(Leadership::Leaderless);

@@ -22,7 +22,7 @@ use crate::edge::snapshot::Snapshot;
 use protocol::wire::v1::ContainerId;
 use protocol::{FrameworkId, TaskId};
 use registry::AccessChange;
-use registry::replication::{self, Input, Leadership, MembersRequest, ReplicaResponse};
+use registry::replication::{self, Leadership, MembersRequest, ReplicaResponse};
 
 /// Pause after a read of the registry that has failed.
 const CATCH_UP_RETRY: Duration = Duration::from_millis(100);
@@ -207,7 +207,7 @@ impl GroupHandle {
     /// # Cancel safety
     /// The request may be carried out even if this method is cancelled.
     pub async fn request(&self, request: MembersRequest) -> ReplicaResponse {
-        let response = self.requests.try_request(|request_id| Input::Request { request_id, request }).await;
+        let response = self.requests.ask(request).await;
         response.unwrap_or_else(|error| ReplicaResponse::Rejected(unavailable_reason(error).to_owned()))
     }
 

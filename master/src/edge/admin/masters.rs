@@ -15,18 +15,22 @@
 
 use std::sync::Arc;
 
+use access::AccessState;
 use api::masters::{AddMaster, RemoveMaster, ReplaceMaster, TransferLeadership};
 use libactor::http::{HttpBody, HttpRequest, HttpResponse, SharedBody, StatusCode};
 use libactor::shell::{Edge, ShellInstall};
-use libactor::{Feeder, Gauge, Install, Machine, Node, PendingRequests, Pid, SpawnError, Stateless};
+use libactor::{
+    Feeder, Gauge, Install, Machine, Node, PendingRequests, Pid, RequestError, SpawnError, Stateless,
+};
 use serde::Deserialize;
+use tokio::sync::watch;
 
 use crate::edge::leader;
 use crate::edge::limits::MAX_PENDING_REQUESTS;
 use crate::edge::responses::unavailable_reason;
 use crate::edge::responses::{InvalidCall, bad_request, only_get, only_post};
-use registry::MemberId;
 use registry::replication::{Input, MembersRequest, ReplicaResponse};
+use registry::{MeasuredAccess, MemberId};
 
 /// Name of the actor from which Mesos's tools request the registry.
 pub(crate) const REGISTRAR: &str = "registrar(1)";
@@ -39,11 +43,34 @@ const MAX_BODY: usize = 4096;
 const MAX_ADDRESS: usize = 300;
 
 /// HTTP requests that wait for the replica.
-pub(crate) type ReplicaRequests = PendingRequests<Input, ReplicaResponse>;
+#[derive(Debug)]
+pub(crate) struct ReplicaRequests {
+    pub(crate) pending: PendingRequests<Input, ReplicaResponse>,
+    access: watch::Sender<Arc<MeasuredAccess>>,
+}
+
+impl ReplicaRequests {
+    /// Sets the state against which changes of teams, users and tokens are checked.
+    pub(crate) fn set_access(&self, state: Arc<AccessState>) {
+        self.access.send_replace(Arc::new(MeasuredAccess::new(state)));
+    }
+
+    /// Sends a request to the replica, unless it would make the teams, users and tokens too large.
+    pub(crate) async fn ask(&self, request: MembersRequest) -> Result<ReplicaResponse, RequestError> {
+        if let MembersRequest::ChangeAccess(change) = &request {
+            let access = self.access.borrow().clone();
+            if let Err(error) = access.check(change) {
+                return Ok(ReplicaResponse::Rejected(error.to_string()));
+            }
+        }
+        self.pending.try_request(|request_id| Input::Request { request_id, request }).await
+    }
+}
 
 /// Creates an empty table; `gauge` reports its size.
 pub(crate) fn requests(feeder: Arc<Feeder<Input>>, gauge: Gauge) -> ReplicaRequests {
-    PendingRequests::new(feeder, MAX_PENDING_REQUESTS).with_gauge(gauge)
+    let pending = PendingRequests::new(feeder, MAX_PENDING_REQUESTS).with_gauge(gauge);
+    ReplicaRequests { pending, access: watch::Sender::new(Arc::default()) }
 }
 
 /// Installs the endpoints on the actor [`NAME`](registry::replication::NAME).
@@ -143,7 +170,7 @@ pub(super) async fn ask_replica(
     request: &HttpRequest,
     wanted: MembersRequest,
 ) -> Result<ReplicaResponse, HttpResponse> {
-    Err(match requests.try_request(|request_id| Input::Request { request_id, request: wanted }).await {
+    Err(match requests.ask(wanted).await {
         Ok(ReplicaResponse::NotLeading { leader: Some(leader) }) => {
             leader::redirect_to(&leader.address().to_string(), &format!("/{}{}", request.actor, request.path))
         }

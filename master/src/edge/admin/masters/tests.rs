@@ -81,7 +81,7 @@ impl Edge<Parrot> for ParrotEdge {
 
     fn execute(&mut self, output: Output, _: &Me) {
         if let Output::Respond { request_id, response } = output {
-            self.requests.respond(request_id, response);
+            self.requests.pending.respond(request_id, response);
         }
     }
 
@@ -91,7 +91,7 @@ impl Edge<Parrot> for ParrotEdge {
 
     fn stopped(&mut self, _: &Parrot) {
         self.feeder.close();
-        self.requests.close();
+        self.requests.pending.close();
     }
 }
 
