@@ -91,6 +91,8 @@ pub(crate) const MAX_FORECAST_STEPS: u64 = 1_000_000;
 pub(crate) const FORECAST_JOBS: usize = 2000;
 /// Number of agents with GPUs, and of those without, that such a question inspects.
 pub(crate) const FORECAST_AGENTS: usize = 2000;
+/// A gang with more members that does not fit on those agents takes so many of them that later jobs get no estimate.
+pub(crate) const FORECAST_LARGE_GANG: usize = FORECAST_AGENTS / 2;
 /// Number of the first groups for which a forecast inspects the agents.
 pub(crate) const FORECAST_SHAPES: usize = 32;
 /// Number of agents that a start or a reservation compares, beyond those that it needs.

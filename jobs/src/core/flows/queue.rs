@@ -212,12 +212,14 @@ impl Jobs {
             for key in self.tables.tasks.keys_of(&name) {
                 self.work_on(&name, |jobs| jobs.book_task(&key));
             }
-            self.stale.insert(name);
+            self.review_at_once(name);
         }
     }
 
     /// Derives all bookings and demands again, after a failover or a change of the rules by which they are classified.
     pub(in crate::core) fn rebuild_queue(&mut self) {
+        // Only a review books the kept places again, and no pass may run before that.
+        self.stale.extend(self.pacing.end_pauses());
         let affected = self.queue_editor().clear_bookings();
         self.fleet.count_steps(affected.len());
         for name in affected {

@@ -24,6 +24,12 @@ impl Jobs {
         }
     }
 
+    /// Plans the review of a job for this turn, despite its pause.
+    pub(super) fn review_at_once(&mut self, name: JobId) {
+        self.pacing.end_pause(&name);
+        self.stale.insert(name);
+    }
+
     /// Plans the review of one of very many jobs. Only batch jobs without tasks can wait for a later turn: the first
     /// directory of the network must have all services.
     pub(in crate::core) fn review_in_portion(&mut self, name: JobId) {
@@ -54,6 +60,7 @@ impl Jobs {
         let concerns_pass = |name: &&JobId| {
             self.queue.waits_for_resources(name)
                 || self.queue.is_returning(name)
+                || self.queue.has_unkept_places(name)
                 || (self.is_active(name)
                     && (self.current(name).is_finite() || self.rosters.contains_key(*name)))
         };
@@ -63,17 +70,14 @@ impl Jobs {
     /// Brings the demands and the subnets up to date, despite their pauses.
     pub(super) fn review_before_pass(&mut self) {
         loop {
-            if self.queue.queue_len() > 0 {
-                self.routing.network.admit_applicants();
-            }
+            self.routing.network.admit_applicants(|name| self.queue.waits_for_resources(name));
             self.advance_network();
             let outdated = self.outdated_for_pass();
             if outdated.is_empty() {
                 break;
             }
             for name in outdated {
-                self.pacing.end_pause(&name);
-                self.stale.insert(name);
+                self.review_at_once(name);
             }
             self.review_stale();
         }
@@ -90,6 +94,7 @@ impl Jobs {
     }
 
     fn review_job(&mut self, name: &JobId) {
+        self.queue.forget_unkept_places(name);
         self.touch_deployment(name);
         if !self.tables.jobs.contains_key(name) {
             return;

@@ -123,7 +123,7 @@ impl Jobs {
         self.tables.trim_versions(name);
         self.update_catalog(name);
         self.indexes.history.index_job(&self.tables, name);
-        self.stale.insert(name.clone());
+        self.review_at_once(name.clone());
         self.held.push(Output::Notify(JobEvent::Submitted(version)));
     }
 

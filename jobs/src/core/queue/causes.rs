@@ -366,6 +366,13 @@ impl<'v> QueueView<'v> {
             return wait;
         }
         let Some(place) = place() else {
+            if let Some(reservation) = self.queue.plan.of(demand.name()) {
+                wait.message += &if reservation.start < UNKNOWN {
+                    format!("; has a reservation for {}", format_briefly(reservation.start.max(self.now)))
+                } else {
+                    "; has a reservation behind tasks without a time limit".to_owned()
+                };
+            }
             wait.message += "; its place in the long queue is not computed, see 'meseta queue'";
             return wait;
         };

@@ -4,7 +4,8 @@
 //! A crowd has the two levels of fair share: it orders its teams, and the families of each team, by their levels at their
 //! last turns. The lineup compares the present levels, so it needs only the next family of each team that has had a turn, and
 //! the next teams. The start or the end of a task lines up its owner and its team wherever they are. A stored level therefore
-//! lacks only the use by running tasks since the last sweep. Source: Slurm's periodic calculation of priorities.
+//! lacks only the decay and the use by running tasks since the last sweep.
+//! Source: Slurm's periodic calculation of priorities.
 //!
 //! Each pass also tries all *unranked* families: those that have changed, and those that wait for something other than room.
 
@@ -241,6 +242,10 @@ impl Crowds {
         }
     }
 
+    pub(super) fn is_ranked(&self, family: &FamilyKey) -> bool {
+        self.tickets.contains_key(family)
+    }
+
     pub(super) fn has_ranked(&self) -> bool {
         !self.tickets.is_empty()
     }
@@ -425,9 +430,14 @@ impl CrowdCursors {
         }
     }
 
-    /// Continues after a family that has started a task, or needs no room.
-    pub(super) fn advance(&mut self, crowds: &Crowds, family: &FamilyKey) {
+    /// Continues after a family that needs no room, and whose levels stay the same.
+    pub(super) fn pass_over(&mut self, crowds: &Crowds, family: &FamilyKey) {
         self.draw_successors(crowds, &crowds.key_of(family), &family.account().team);
+    }
+
+    /// Continues after a family that has started a task.
+    pub(super) fn advance(&mut self, crowds: &Crowds, family: &FamilyKey) {
+        self.pass_over(crowds, family);
         self.draw_account(crowds, family.account());
     }
 

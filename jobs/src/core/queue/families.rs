@@ -193,6 +193,9 @@ impl FamilyCursors {
         let demand_of = |rank: &Rank| &queue.demands[&rank.job];
         let mut candidates = Candidates::default();
         for (key, family) in families {
+            // A ranked family has had its turn since the last sweep.
+            let is_repeated = depth > FAMILY_DEPTH && queue.families.crowds.is_ranked(key);
+            let depth = if is_repeated { FAMILY_DEPTH } else { depth };
             candidates.heads.extend(family.heads.iter().take(depth).map(demand_of));
             if let Some(last) = candidates.heads.last().filter(|_| family.heads.len() > depth) {
                 self.last.insert(key.clone(), last.rank.clone());
@@ -203,6 +206,13 @@ impl FamilyCursors {
     }
 
     /// Lines up the next families of a crowd, in place of a group that needs no room.
+    pub(super) fn pass_over(&mut self, view: &QueueView<'_>, lineup: &mut Lineup, group: &GroupKey) {
+        let Some(cursors) = &mut self.crowds else { return };
+        cursors.pass_over(&view.queue.families.crowds, &FamilyKey::of(group));
+        self.line_up_drawn(view, lineup);
+    }
+
+    /// Lines up the next families after a start, which changes the levels of its owner in all crowds.
     pub(super) fn advance_crowd(&mut self, view: &QueueView<'_>, lineup: &mut Lineup, group: &GroupKey) {
         let Some(cursors) = &mut self.crowds else { return };
         cursors.advance(&view.queue.families.crowds, &FamilyKey::of(group));

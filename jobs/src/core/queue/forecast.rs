@@ -25,11 +25,11 @@ use super::promotions::Contenders;
 use super::quotas::{Allowance, Counted, LimitKey, ONE_JOB};
 use super::search::HostSearch;
 use super::waiting::{Demand, GroupKey, Shape};
-use crate::core::fleet::{EarlyHosts, Host, NEVER, UNKNOWN};
+use crate::core::fleet::{EarlyHosts, Host, Load, NEVER, UNKNOWN};
 use crate::core::placement::Placer;
 use crate::limits::{
-    FAMILY_DEPTH, FORECAST_AGE_PER_STEP, FORECAST_AGENTS, FORECAST_JOBS, FORECAST_SHAPES, FREE_STEPS,
-    MAX_FORECAST_AGE, MAX_FORECAST_STEPS,
+    FAMILY_DEPTH, FORECAST_AGE_PER_STEP, FORECAST_AGENTS, FORECAST_JOBS, FORECAST_LARGE_GANG,
+    FORECAST_SHAPES, FREE_STEPS, MAX_FORECAST_AGE, MAX_FORECAST_STEPS,
 };
 use crate::time::seconds;
 
@@ -96,6 +96,10 @@ struct SupplyNeed {
     amount: u64,
     /// Whether only the first start of a job needs the amount.
     is_per_job: bool,
+    /// Whether the supply is independent of the horizon.
+    is_limit: bool,
+    /// Whether agents without GPUs add to the supply even for a job that needs GPUs.
+    is_from_any_agent: bool,
 }
 
 /// The properties that the forecast derives once for each group.
@@ -119,6 +123,8 @@ struct ExpectedStart {
 struct Forecast {
     /// Whether the queue has changed since the forecast was made.
     is_stale: bool,
+    /// Whether the queue has had jobs beyond the horizon.
+    is_cut_short: bool,
     order: Vec<JobId>,
     starts: BTreeMap<JobId, ExpectedStart>,
     /// The time from which a change of the queue discards the forecast.
@@ -142,7 +148,7 @@ pub(super) struct Forecasts {
 struct Forecaster<'a> {
     /// The agents within the horizon, unless these are all agents.
     early: Option<&'a EarlyHosts<'a>>,
-    /// Whether a gang has needed more than these agents, so that their use from then on is unknown.
+    /// Whether a large gang has needed more than these agents, so that their use from then on is unknown.
     is_exceeded: bool,
     view: &'a QueueView<'a>,
     numbers: BTreeMap<Supply<'a>, usize>,
@@ -212,11 +218,13 @@ impl<'a> HostSearch<'a> {
 impl<'a> Forecaster<'a> {
     fn need(&mut self, supply: Supply<'a>, amount: u64, create: impl FnOnce() -> Availability) -> SupplyNeed {
         let is_per_job = matches!(&supply, Supply::Limit(key) if key.counted == Counted::RunningJobs);
+        let is_limit = matches!(&supply, Supply::Limit(_));
+        let is_from_any_agent = matches!(&supply, Supply::Cluster(name) if *name != "gpus");
         let number = *self.numbers.entry(supply).or_insert(self.supplies.len());
         if number == self.supplies.len() {
             self.supplies.push(create());
         }
-        SupplyNeed { supply: number, amount, is_per_job }
+        SupplyNeed { supply: number, amount, is_per_job, is_limit, is_from_any_agent }
     }
 
     fn needs_of(&mut self, demand: &'a Demand) -> GroupNeeds {
@@ -257,11 +265,19 @@ impl<'a> Forecaster<'a> {
         group
     }
 
+    /// Returns the time from which agents beyond the horizon could change the next start of a job.
+    fn horizon_of(&self, demand: &Demand, needs: &[SupplyNeed]) -> Time {
+        let Some(early) = self.early else { return NEVER };
+        let deciding = needs
+            .iter()
+            .max_by_key(|need| (self.supplies[need.supply].earliest(need.amount), !need.is_from_any_agent));
+        let is_from_any_agent = deciding.is_some_and(|need| need.is_from_any_agent);
+        early.until(if is_from_any_agent { Load::default() } else { demand.shape().load })
+    }
+
     /// Returns a predicted start, or [`NEVER`] if agents beyond the horizon could change it.
-    fn within_horizon(&self, demand: &Demand, start: Time) -> Time {
-        let Some(early) = self.early else { return start };
-        let until = early.until(demand.shape().load).max(self.view.now);
-        if self.is_exceeded || start > until { NEVER } else { start }
+    fn within_horizon(&self, start: Time, until: Time) -> Time {
+        if self.is_exceeded || start > until.max(self.view.now) { NEVER } else { start }
     }
 
     /// Starts `count` further tasks or gangs of a job, in as many waves as they need. Returns the time of their start.
@@ -270,7 +286,10 @@ impl<'a> Forecaster<'a> {
         let at_once =
             needs.clone().map(|need| self.supplies[need.supply].total / need.amount).fold(count, u64::min);
         if at_once == 0 {
-            self.is_exceeded |= demand.shape().members > 1;
+            let is_at_limit =
+                needs.clone().any(|need| need.is_limit && self.supplies[need.supply].total < need.amount);
+            self.is_exceeded |=
+                self.early.is_some() && demand.shape().members > FORECAST_LARGE_GANG && !is_at_limit;
             return NEVER;
         }
         let times = needs.clone().map(|need| self.supplies[need.supply].earliest(need.amount * at_once));
@@ -325,6 +344,7 @@ impl Forecast {
                 continue;
             }
             if is_near && forecast.order.len() == FORECAST_JOBS {
+                forecast.is_cut_short = true;
                 break;
             }
             let GroupNeeds { reason, needs } = forecaster.needs_of(demand);
@@ -332,9 +352,10 @@ impl Forecast {
             let before = started.remove(demand.name()).unwrap_or(0);
             let all = (demand.wanted.count / demand.shape().members) as u64;
             let count = before.max(1).min(all - before);
+            let until = forecaster.horizon_of(demand, needs.as_deref().unwrap_or_default());
             let start = needs.map_or(NEVER, |needs| forecaster.start(demand, &needs, count, before == 0));
             if before == 0 {
-                forecast.push(&turn, forecaster.within_horizon(demand, start), reason);
+                forecast.push(&turn, forecaster.within_horizon(start, until), reason);
                 cursors.advance_family(view, &mut lineup, &demand.group);
                 cursors.advance_crowd(view, &mut lineup, &demand.group);
             }
@@ -426,13 +447,16 @@ impl QueueView<'_> {
         self.whole_forecast();
     }
 
-    /// Returns the place of a job, unless the job is newer than the forecast or beyond its horizon.
+    /// Returns the place of a job, unless it may be beyond the horizon. A job that is newer than the forecast is last.
     fn place_in(&self, forecast: &Forecast, name: &JobId) -> Option<QueuePlace> {
-        let expected = forecast.starts.get(name)?;
+        let expected = forecast.starts.get(name);
+        if expected.is_none() && forecast.is_cut_short {
+            return None;
+        }
         let reservation = self.queue.plan.of(name);
-        let start = reservation.map_or(expected.at, |one| one.start);
+        let start = reservation.map_or(expected.map_or(NEVER, |expected| expected.at), |one| one.start);
         Some(QueuePlace {
-            position: expected.position,
+            position: expected.map_or(self.queue.queue_len(), |expected| expected.position),
             estimated_start: (start < UNKNOWN).then(|| seconds(start.max(self.now))),
             reserved: reservation.is_some(),
         })

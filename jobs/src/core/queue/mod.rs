@@ -195,6 +195,15 @@ impl JobQueue {
         self.returning.contains_key(name)
     }
 
+    /// Reports whether a service has places to keep on agents that were not registered at its last review.
+    pub(super) fn has_unkept_places(&self, name: &JobId) -> bool {
+        self.unkept.contains(name)
+    }
+
+    pub(super) fn forget_unkept_places(&mut self, name: &JobId) {
+        self.unkept.remove(name);
+    }
+
     pub(super) fn is_booked_as_lost(&self, key: &TaskKey) -> bool {
         self.bookings.get(&BookingKey::Task(key.clone())).is_some_and(|booking| booking.size.is_empty())
     }
@@ -280,7 +289,8 @@ impl QueueEditor<'_> {
         }
         if !has_same_state {
             affected.extend(self.fleet.bookings_on(id).iter().map(|booking| booking.key.job().clone()));
-            affected.append(&mut self.queue.unkept);
+            // A job stays in the set until its review, which a pause can postpone.
+            affected.extend(self.queue.unkept.iter().cloned());
         }
         if capacity.is_none() {
             self.queue.last_uses.remove(id);

@@ -268,7 +268,7 @@ impl QueuePass {
     /// Lines up another owner beside a job that waits for something other than room.
     fn pass_over(&mut self, host: &mut impl PassHost, lineup: &mut Lineup, demand: &Demand) {
         self.cursors.note_hindrance(host.editor().queue, &demand.group);
-        self.cursors.advance_crowd(&host.view(), lineup, &demand.group);
+        self.cursors.pass_over(&host.view(), lineup, &demand.group);
     }
 
     /// Lines up the jobs that may fit although the first job of a group has not started.

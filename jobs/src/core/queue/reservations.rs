@@ -355,6 +355,9 @@ impl QueueView<'_> {
 
     /// Reports whether all agents that have changed since an epoch confirm the outlook of a job.
     fn survives_changes(&self, demand: &Demand, epoch: u64, fits: bool) -> bool {
+        if !fits && self.fleet.hosts(HostOrder::Size, demand.shape().load).next().is_none() {
+            return true;
+        }
         let Some(mut changed) = self.fleet.changes_since(epoch) else { return false };
         // A new search for a job that fits ends at the first suitable agents, which is cheaper than many changes.
         if !demand.judges_agents_alone() || (fits && changed.len() > demand.shape().members) {

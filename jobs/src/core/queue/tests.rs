@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use access::{AccessPolicy, Acls};
 use api::job_file::JobId;
+use api::jobs::WaitReason;
 use libactor::Time;
 
 use super::{BookingTerms, JobQueue, PassHost, QueueEditor, QueueInputs, QueueView, run_pass};
+use crate::core::answers::Wait;
 use crate::core::fleet::{Fleet, Standing, UNKNOWN};
 use crate::core::framework::Subscription;
 use crate::core::placement::Placement;
@@ -207,4 +209,51 @@ fn job_that_is_larger_than_all_agents_visits_no_changed_agent() {
         steps
     };
     assert_eq!(cost(2), cost(500));
+}
+
+#[test]
+fn job_that_is_larger_than_all_agents_retains_its_outlook_after_a_change() {
+    with_editor(&[2, 2], |editor| {
+        let version = submit(editor, "huge", "resources.cpus=9");
+        editor.fleet.exclude(&"a0".into(), true);
+        let view = QueueEditor::view(editor);
+        assert_eq!(view.known_outlook(&view.queue.demands[&version.spec.name]), Some(false));
+    });
+}
+
+#[test]
+fn job_that_is_newer_than_a_complete_forecast_is_last() {
+    with_editor(&[2], |editor| {
+        add_jobs(editor, 2, |_, _| {});
+        run_pass(editor);
+        QueueEditor::view(editor).predict_whole_queue();
+        submit(editor, "new", "resources.cpus=2;time_limit='1h'");
+        assert_eq!(QueueEditor::view(editor).queue_place(&"new".into()).unwrap().position, 2);
+    });
+}
+
+#[test]
+fn job_without_a_place_shows_its_reservation() {
+    with_editor(&[2], |editor| {
+        submit(editor, "first", "resources.cpus=2;time_limit='1h'");
+        let version = submit(editor, "second", "resources.cpus=2;time_limit='1h'");
+        let view = QueueEditor::view(editor);
+        let wait = Wait::new(WaitReason::BusyAgents, "waits");
+        let message = view.with_place(wait, &view.queue.demands[&version.spec.name], || None).message;
+        assert!(message.contains("has a reservation for"), "{message}");
+    });
+}
+
+#[test]
+fn small_gang_beyond_the_horizon_leaves_later_jobs_their_estimates() {
+    let nodes = FORECAST_AGENTS + 100;
+    with_editor(&[vec![4; 2], vec![2; nodes]].concat(), |editor| {
+        submit(editor, "long", "nodes=2;resources.cpus=4;time_limit='10h'");
+        submit(editor, "wide", &format!("nodes={nodes};resources.cpus=1;time_limit='1h'"));
+        submit(editor, "pair", "nodes=2;resources.cpus=4;time_limit='1h'");
+        submit(editor, "reserved", "resources.cpus=2;time_limit='1h'");
+        submit(editor, "unreserved", "resources.cpus=2;time_limit='1h'");
+        let place = QueueEditor::view(editor).queue_place(&"unreserved".into()).unwrap();
+        assert!(!place.reserved && place.estimated_start.is_some(), "{place:?}");
+    });
 }

@@ -356,6 +356,29 @@ fn overlapping_pauses_delay_a_pass_only_until_the_first_one_ends() {
 }
 
 #[test]
+fn paused_service_keeps_its_place_when_the_queue_is_rebuilt() {
+    let mut cluster = ModelCluster::new(1);
+    cluster.submit("web", "service", "command='web';resources.cpus=4", 2);
+    cluster.submit("other", "batch", "command='x';resources.cpus=4", 1);
+    cluster.report(&cluster.first_task(), TaskState::Failed, |_| {});
+    cluster.settle();
+    cluster.pause("web");
+    cluster.jobs.rebuild_queue();
+    cluster.advance(Duration::from_millis(2));
+    assert!(!cluster.jobs.pacing.is_postponed(&id("web")));
+    assert!(!cluster.jobs.tables.tasks.has_any(&id("other")));
+}
+
+#[test]
+fn new_version_ends_the_pause_of_a_service() {
+    let mut cluster = ModelCluster::with_service(1);
+    cluster.pause("web");
+    cluster.submit("web", "service", &format!("command='x';instances=2;{TINY}"), 0);
+    cluster.settle();
+    assert_eq!(cluster.jobs.tasks(&id("web")).count(), 2);
+}
+
+#[test]
 fn paused_service_without_a_demand_delays_no_pass() {
     let mut cluster = ModelCluster::with_service(1);
     cluster.pause("web");

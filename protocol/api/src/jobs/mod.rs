@@ -536,7 +536,8 @@ pub struct QueuePlace {
     /// jobs.
     pub position: usize,
     /// Estimated start time of the next task, assuming that all tasks ahead of it run until their time
-    /// limits. Absent if any of them has no limit, or if the job cannot run on this cluster.
+    /// limits. Absent if any of them has no limit, or if the job cannot run on this cluster. It can also be
+    /// absent for a late start on a very large cluster.
     pub estimated_start: Option<f64>,
     /// Whether agents are reserved for the job.
     pub reserved: bool,
@@ -627,7 +628,7 @@ pub struct JobSummary {
     pub ended_at: Option<f64>,
     /// Why the job is waiting, if it is.
     pub waiting: Option<WaitReason>,
-    /// The job's place in the queue, if it has tasks waiting for resources.
+    /// The job's place in the queue, if it has tasks waiting for resources. It can be absent in a long queue.
     #[serde(default)]
     pub queue: Option<QueuePlace>,
     /// Whether the job is on hold. A held job starts no tasks until it is released.
@@ -807,7 +808,8 @@ pub struct JobPlan {
     pub placements: BTreeMap<String, usize>,
     /// Whether the cluster currently has room for all the tasks that the job would run at once.
     pub fits: bool,
-    /// The job's expected place in the queue. Absent if it would start immediately.
+    /// The job's expected place in the queue. Absent if it would start immediately. It can also be absent in
+    /// a long queue.
     #[serde(default)]
     pub queue: Option<QueuePlace>,
     /// Why some tasks do not fit.

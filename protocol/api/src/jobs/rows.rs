@@ -100,7 +100,7 @@ pub struct JobRow {
     pub state: RowState,
     /// Why a pending row waits. In a cancelled row, `dependency` means that a dependency can never be met.
     pub waiting: Option<WaitReason>,
-    /// The place and the estimated start of a row that waits for resources.
+    /// The place and the estimated start of a row that waits for resources. They can be absent in a long queue.
     pub queue: Option<QueuePlace>,
     /// Why the row has not succeeded.
     pub message: String,

@@ -160,9 +160,9 @@ impl ClusterNetwork {
             && self.check_network_on(tables, id, agent).is_ok();
     }
 
-    /// Ends the pause if an agent waits for its subnet, without which it cannot start tasks in the network.
-    pub(crate) fn admit_applicants(&mut self) {
-        self.is_outdated |= self.has_applicant;
+    /// Ends the pause if an agent waits for its subnet, and a job in the network waits for agents.
+    pub(crate) fn admit_applicants(&mut self, has_demand: impl Fn(&JobId) -> bool) {
+        self.is_outdated |= self.has_applicant && self.users.iter().any(has_demand);
     }
 
     /// Lets the next update compare the agents with their subnets.
