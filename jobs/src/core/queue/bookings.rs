@@ -203,7 +203,6 @@ impl QueueEditor<'_> {
             self.unbook(&key);
             *self.queue.returning.entry(name.clone()).or_default() += 1;
         }
-        self.queue.unkept.remove(name);
         wanted.retain(|position, _| !self.queue.bookings.contains_key(&key_of(*position)));
         if wanted.is_empty() {
             return;
