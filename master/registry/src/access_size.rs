@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use access::{AccessState, Directory, PolicyChange, Team};
 use libactor::message_size;
 
-use crate::limits::{MAX_BYTES_FOR_GRANTS, MAX_BYTES_FOR_LOGINS};
+use crate::limits::{MAX_BYTES_FOR_GRANTS, MAX_BYTES_FOR_LOGINS, MAX_BYTES_FOR_SETTINGS};
 use crate::{AccessChange, State};
 
 /// A change would make the [`AccessState`] too large.
@@ -44,7 +44,11 @@ impl MeasuredAccess {
         }
         // The change may also free space. For example, a login removes the expired tokens of all logins.
         let mut trial = State { access: self.access.clone(), ..State::default() };
-        let fits = trial.change_access(change).is_ok() && message_size(&*trial.access) <= limit.max(bytes);
+        if trial.change_access(change).is_err() {
+            // The replicas reject the change with its real reason.
+            return Ok(());
+        }
+        let fits = message_size(&*trial.access) <= limit.max(bytes);
         if fits { Ok(()) } else { Err(AccessTooLarge) }
     }
 }
@@ -53,7 +57,7 @@ impl MeasuredAccess {
 fn size_limit(change: &AccessChange, directory: &Directory) -> Option<usize> {
     match change {
         AccessChange::Policy(change) => policy_size_limit(change, directory),
-        AccessChange::CreateToken { .. } => Some(MAX_BYTES_FOR_GRANTS),
+        AccessChange::CreateToken { .. } => Some(MAX_BYTES_FOR_SETTINGS),
         AccessChange::RevokeNode { .. }
         | AccessChange::RevokeToken { .. }
         | AccessChange::UseToken { .. }
@@ -69,7 +73,7 @@ fn policy_size_limit(change: &PolicyChange, directory: &Directory) -> Option<usi
     match change {
         PolicyChange::CreateTeam { .. } => Some(MAX_BYTES_FOR_GRANTS),
         PolicyChange::UpdateTeam { expected, team, .. } => {
-            adds_grants(expected, team).then_some(MAX_BYTES_FOR_GRANTS)
+            Some(if adds_grants(expected, team) { MAX_BYTES_FOR_GRANTS } else { MAX_BYTES_FOR_SETTINGS })
         }
         PolicyChange::AddUser { name, teams, .. } => {
             let joins = teams.keys().any(|team| !directory.team(team).members.contains_key(name));
@@ -143,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn growing_state_refuses_grants_then_logins_but_never_withdrawals() {
+    fn growing_state_refuses_grants_then_logins_but_never_removals() {
         let member = |name: &str| [(name.to_owned(), Right::View)];
         let mut state = State::default();
         let team = Team { roles: vec!["ml".into()], members: member("ann").into(), ..Team::default() };
@@ -162,6 +166,12 @@ mod tests {
         MeasuredAccess::new(state.access.clone()).check(&revocation).unwrap();
         commit(&mut state, PolicyChange::RemoveUser { name: "eve".into() }).unwrap();
         update_team(&mut state, |team| team.images.extend(["only".to_owned()])).unwrap();
+
+        grow_to(&mut state, MAX_BYTES_FOR_SETTINGS);
+        assert_eq!(
+            update_team(&mut state, |team| team.images.extend(["more".to_owned()])),
+            Err(AccessTooLarge)
+        );
         update_team(&mut state, |team| team.members.clear()).unwrap();
     }
 }

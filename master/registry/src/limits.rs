@@ -11,9 +11,11 @@ pub const MAX_MACHINES: usize = 10_000;
 /// Size of all teams, users and tokens up to which the leader accepts further ones, in bytes. Not in Mesos: agents
 /// receive them in one message, and would miss all later revocations if it became too large.
 pub const MAX_BYTES_FOR_GRANTS: usize = 10 << 20;
-/// The same limit for logins. It is higher, so that other changes cannot block them.
+/// The same limit for logins. It is higher, so that the managers of teams cannot block them.
 pub const MAX_BYTES_FOR_LOGINS: usize = 12 << 20;
+/// Size up to which administrators can create tokens and enlarge the settings of teams. Logins must not block that.
+pub const MAX_BYTES_FOR_SETTINGS: usize = 14 << 20;
 /// Room for pending proposals, and for the changes that are never refused, in bytes.
-const ACCESS_MARGIN_BYTES: usize = 4 << 20;
+const ACCESS_MARGIN_BYTES: usize = 2 << 20;
 const _: () = assert!(MAX_BYTES_FOR_GRANTS < MAX_BYTES_FOR_LOGINS);
-const _: () = assert!(MAX_BYTES_FOR_LOGINS + ACCESS_MARGIN_BYTES <= libactor::limits::MAX_FRAME_BYTES);
+const _: () = assert!(MAX_BYTES_FOR_SETTINGS + ACCESS_MARGIN_BYTES <= libactor::limits::MAX_FRAME_BYTES);
