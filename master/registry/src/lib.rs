@@ -39,7 +39,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::access::AccessState;
+use ::access::{AccessState, SharedMap};
 use protocol::{AgentId, AgentInfo, FrameworkId, FrameworkInfo, Role, UnixTime};
 
 pub use access::{AccessChange, AccessRejection, MAX_REVOKED_NODES, MAX_TOKENS};
@@ -73,7 +73,8 @@ pub struct State {
     pub former_masters: BTreeMap<MemberId, Option<DiskId>>,
     /// The most recent leader.
     pub leader: Option<LeaderInfo>,
-    pub admitted: BTreeMap<AgentId, Admitted>,
+    /// Shared between copies, because a change copies the state while a reader holds it.
+    pub admitted: SharedMap<AgentId, Admitted>,
     /// Agents that stopped responding. Holds at most
     /// [`MAX_UNREACHABLE_AGENTS`](crate::limits::MAX_UNREACHABLE_AGENTS); the oldest are dropped.
     pub unreachable: BTreeMap<AgentId, Unreachable>,

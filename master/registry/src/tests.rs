@@ -23,6 +23,17 @@ fn oldest_unreachable_agent_is_dropped_when_there_are_too_many() {
 }
 
 #[test]
+fn change_beside_a_reader_copies_few_agents() {
+    let mut state = State::default();
+    for number in 0..10_000 {
+        state.apply(&Operation::AdmitAgent { agent: agent(&format!("S{number}")), node: None });
+    }
+    let read = state.clone();
+    state.apply(&Operation::DeactivateAgent { agent_id: "S1".into() });
+    assert!((1..=512).contains(&state.admitted.unshared_len(&read.admitted)));
+}
+
+#[test]
 fn operator_settings_survive_an_absence() {
     let mut state = State::default();
     let agent_id = || AgentId::from("S0");

@@ -421,8 +421,8 @@ impl Agents {
 }
 
 /// Returns the entries of one map that have no entry in the other, in linear time: both are sorted.
-fn without<'a, K: Ord, V, W>(
-    entries: &'a BTreeMap<K, V>,
+fn without<'a, K: Ord + Clone, V: Clone, W>(
+    entries: &'a access::SharedMap<K, V>,
     others: &'a BTreeMap<K, W>,
 ) -> impl Iterator<Item = (&'a K, &'a V)> {
     let mut others = others.keys().peekable();
