@@ -285,7 +285,8 @@ class QueuePlace(Model):
 
     estimated_start: float | None = None
     """Estimated start time of the next task, assuming that all tasks ahead of it run until their time limits.
-    Absent if any of them has no limit, or if the job cannot run on this cluster."""
+    Absent if any of them has no limit, or if the job cannot run on this cluster. It can also be absent for a
+    late start on a very large cluster."""
 
     position: int
     """Position in the cluster-wide queue, counting from 1. It is 0 if the job is held or waiting for other
