@@ -35,7 +35,7 @@ impl MeasuredAccess {
     /// Checks that the state has room for a change.
     ///
     /// # Errors
-    /// The change grants something, and enlarges the state beyond its limit.
+    /// The change enlarges the state beyond the limit for its kind.
     pub fn check(&self, change: &AccessChange) -> Result<(), AccessTooLarge> {
         let Some(limit) = size_limit(change, &self.access.policy.directory) else { return Ok(()) };
         let bytes = *self.bytes.get_or_init(|| message_size(&*self.access));
@@ -45,7 +45,7 @@ impl MeasuredAccess {
         // The change may also free space. For example, a login removes the expired tokens of all logins.
         let mut trial = State { access: self.access.clone(), ..State::default() };
         if trial.change_access(change).is_err() {
-            // The replicas reject the change with its real reason.
+            // The replicas reject the change with its real reason. The margin covers a race with another proposal.
             return Ok(());
         }
         let fits = message_size(&*trial.access) <= limit.max(bytes);
@@ -77,7 +77,8 @@ fn policy_size_limit(change: &PolicyChange, directory: &Directory) -> Option<usi
         }
         PolicyChange::AddUser { name, teams, .. } => {
             let joins = teams.keys().any(|team| !directory.team(team).members.contains_key(name));
-            (joins || !directory.users.contains_key(name)).then_some(MAX_BYTES_FOR_GRANTS)
+            let is_grant = joins || !directory.users.contains_key(name);
+            Some(if is_grant { MAX_BYTES_FOR_GRANTS } else { MAX_BYTES_FOR_SETTINGS })
         }
         PolicyChange::LogIn(login) => {
             let user = directory.users.get(&login.name);

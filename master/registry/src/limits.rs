@@ -8,7 +8,7 @@ pub const MAX_GONE_AGENTS: usize = 102_400;
 pub const MAX_REMOVED_FRAMEWORKS: usize = 100_000;
 /// Machines in the maintenance schedule. Not in Mesos.
 pub const MAX_MACHINES: usize = 10_000;
-/// Size of all teams, users and tokens up to which the leader accepts further ones, in bytes. Not in Mesos: agents
+/// Size of all teams, users and tokens up to which the leader accepts further teams and users, in bytes. Not in Mesos: agents
 /// receive them in one message, and would miss all later revocations if it became too large.
 pub const MAX_BYTES_FOR_GRANTS: usize = 10 << 20;
 /// The same limit for logins. It is higher, so that the managers of teams cannot block them.
