@@ -9,6 +9,7 @@ use libactor::login::KeyFingerprint;
 use libactor::sync::lock;
 use libactor::{Identity, Pid, SendError};
 use protocol::messages::{AgentCall, AgentEvent, AgentOperation, OperationOutcome, OperationResult};
+use protocol::resources::Interner;
 use protocol::wire::convert::libprocess::MESETA_AGENT_VERSION;
 use protocol::wire::convert::libprocess::agents::{AgentReport, read_report, write_event, write_resources};
 use protocol::{AgentId, FrameworkInfo, Resources};
@@ -194,7 +195,13 @@ impl MasterWire {
         let calls = match report {
             AgentReport::Call(AgentCall::Pong, _) => agent.pong(),
             AgentReport::Call(mut call, history) => {
-                if let AgentCall::Reregister { operations, frameworks, .. } = &mut call {
+                if let AgentCall::Reregister { operations, frameworks, tasks, .. } = &mut call {
+                    // After a failover, thousands of these calls wait for the machine. Copies that are freed only then
+                    // leave holes in the heap, which take as much memory as the tasks.
+                    let mut interner = Interner::default();
+                    for task in tasks {
+                        task.resources = interner.intern(std::mem::take(&mut task.resources));
+                    }
                     agent.frameworks.clone_from(frameworks);
                     *operations = agent.results.clone();
                     agent.history = history;
