@@ -97,3 +97,13 @@ fn workflows_pass_actionlint() {
 fn client_compiles_and_links_for_macos() {
     shell("packaging/tests/macos.sh", &[installed_client("macos-toolchain").to_str().unwrap()]);
 }
+
+#[test]
+#[ignore = "system test: needs binutils"]
+fn program_is_hardened() {
+    assert_installed("readelf");
+    let headers = shell("LC_ALL=C readelf --wide --segments --dynamic", &[PROGRAM]);
+    for protection in ["PIE", "GNU_RELRO", "BIND_NOW"] {
+        assert!(headers.contains(protection), "{protection} is missing: {headers}");
+    }
+}
