@@ -35,7 +35,6 @@ impl Jobs {
         self.indexes.history.move_times(convert);
         self.check_stored_times(CLOCK_TOLERANCE);
         self.rebuild_queue();
-        self.stale.extend(self.pacing.end_pauses());
         // Each alarm does what is due, and sets itself again.
         let never = Time::from_nanos(u64::MAX);
         let alarms: Vec<_> = std::iter::from_fn(|| self.timers.pop(never)).collect();
