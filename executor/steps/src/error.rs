@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::LayoutError;
+use crate::{LayoutError, MissingNodes};
 
 /// The reason why a step or a step server cannot run. Each message contains its cause.
 #[derive(Debug, thiserror::Error)]
@@ -25,6 +25,20 @@ pub enum StepError {
     /// The request connects a stream to this rank, which the step lacks.
     #[error("the step has no task {0}; choose a lower number for its input or output")]
     NoSuchTask(u32),
+    /// The client cannot have a connection to each node of its step.
+    #[error(
+        "a step on {nodes} nodes needs more than the {limit} open files that this process may have; raise the hard \
+         limit with which the agents start"
+    )]
+    OpenFiles {
+        /// The nodes of the step.
+        nodes: usize,
+        /// The limit of the process.
+        limit: u64,
+    },
+    /// The first node has waited in vain for others.
+    #[error("{0}; check that all nodes have started, and that no firewall blocks this port")]
+    MissingNodes(Box<MissingNodes>),
     /// A server is unreachable, or has closed its connection.
     #[error("no connection to the step server on {server}: {cause}")]
     Connection {

@@ -31,6 +31,7 @@ mod request;
 
 pub use self::client::run;
 pub use self::core::layout::LayoutError;
+pub use self::core::roster::MissingNodes;
 pub use self::error::StepError;
 pub use self::link::{allocation, is_inside_job};
 #[cfg(target_os = "linux")]

@@ -14,8 +14,12 @@ pub(crate) const MAX_UNREAD_CHUNKS: usize = 1024;
 pub(crate) const MAX_HANDSHAKES: usize = 256;
 /// Maximum number of steps of a job that run or wait at one time.
 pub(crate) const MAX_STEPS: usize = 10_000;
+/// Maximum number of missing nodes that a message names.
+pub(crate) const MAX_NAMED_NODES: usize = 10;
 /// The number of open files that the processes of this crate allow themselves, if the hard limit permits it.
 pub(crate) const OPEN_FILES: u64 = 65_536;
+/// The number of open files that a client needs besides its connections and the files of single tasks.
+pub(crate) const SPARE_FILES: u64 = 32;
 /// Maximum size of a request of PMI, in bytes.
 pub(crate) const MAX_PMI_REQUEST_BYTES: usize = 64 << 10;
 /// Maximum size of the keys and values that the ranks of one node store through PMI, in bytes.
@@ -27,10 +31,14 @@ pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) const CONNECT_PATIENCE: Duration = Duration::from_secs(60);
 /// Time for which the first node waits for the others, which may have to pull an image.
 pub(crate) const START_PATIENCE: Duration = Duration::from_secs(30 * 60);
-/// Time after which the first node reports that it waits for another one.
+/// Time after which a node reports that it waits for another one.
 pub(crate) const START_NOTICE: Duration = Duration::from_secs(15);
 /// Delay before a failed attempt to connect, accept or kill is repeated.
 pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// Maximum delay between two attempts to connect. Thousands of nodes may be waiting for the first one.
+pub(crate) const MAX_CONNECT_DELAY: Duration = Duration::from_secs(5);
+/// Divisor of the time since the first attempt to connect, which gives the delay before the next one.
+pub(crate) const CONNECT_DELAY_DIVISOR: u32 = 8;
 /// Time between SIGTERM and SIGKILL when a step ends its tasks. Source: Slurm's `KillWait`.
 pub(crate) const KILL_GRACE: Duration = Duration::from_secs(30);
 /// Time in which a second interrupt kills a step. Source: Slurm.
@@ -39,12 +47,12 @@ pub(crate) const SECOND_INTERRUPT: Duration = Duration::from_secs(1);
 /// its step end, and exit as if it had been in time.
 pub(crate) const EXPIRY_DELAY: Duration = Duration::from_secs(3);
 
-/// Raises the limit of open files, because each task and each step needs several.
-pub(crate) fn allow_open_files() -> Result<(), crate::StepError> {
+/// Raises the limit of open files, because each node, task and step needs some. Returns the new limit.
+pub(crate) fn allow_open_files() -> Result<u64, crate::StepError> {
     use nix::sys::resource::{Resource, getrlimit, setrlimit};
-    let raise =
-        |(soft, hard): (u64, u64)| setrlimit(Resource::RLIMIT_NOFILE, OPEN_FILES.max(soft).min(hard), hard);
-    getrlimit(Resource::RLIMIT_NOFILE)
-        .and_then(raise)
-        .map_err(crate::StepError::system("allow more open files"))
+    let failed = crate::StepError::system("allow more open files");
+    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).map_err(&failed)?;
+    let limit = OPEN_FILES.max(soft).min(hard);
+    setrlimit(Resource::RLIMIT_NOFILE, limit, hard).map_err(&failed)?;
+    Ok(limit)
 }

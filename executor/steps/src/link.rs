@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::allocation::{ALLOCATION_VARIABLE, AllocatedNode, Allocation};
+use bytes::Bytes;
 use protocol::job_access::KEY_VARIABLE;
 use ring::hmac;
 use serde::Serialize;
@@ -21,7 +22,10 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig, crypto};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use crate::StepError;
-use crate::limits::{HANDSHAKE_TIMEOUT, MAX_MESSAGE_BYTES, RETRY_DELAY};
+use crate::limits::{
+    CONNECT_DELAY_DIVISOR, HANDSHAKE_TIMEOUT, MAX_CONNECT_DELAY, MAX_MESSAGE_BYTES, RETRY_DELAY,
+};
+use crate::messages::{Joined, NodeRequest};
 
 /// The name in the certificate.
 const NAME: &str = "steps.meseta";
@@ -44,7 +48,7 @@ pub fn is_inside_job() -> bool {
 pub fn allocation() -> Result<Allocation, StepError> {
     let text = std::env::var(ALLOCATION_VARIABLE).unwrap_or_default();
     let job = serde_json::from_str::<Allocation>(&text).ok();
-    job.filter(|job| job.own_node < job.nodes.len()).ok_or(StepError::OutsideJob(ALLOCATION_VARIABLE))
+    job.filter(|job| job.own_node < job.node_count).ok_or(StepError::OutsideJob(ALLOCATION_VARIABLE))
 }
 
 /// Proves and verifies the possession of a job's key.
@@ -96,18 +100,18 @@ impl JobKey {
 
     /// Connects to the server of a node, which may still be starting.
     pub(crate) async fn connect(&self, node: &AllocatedNode, patience: Duration) -> Result<Link, StepError> {
-        let start = Instant::now();
-        loop {
-            let attempt = timeout(patience.min(HANDSHAKE_TIMEOUT), self.connect_once(node)).await;
-            match attempt.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-                Ok(link) => return Ok(link),
-                // Invalid data means that the server has another key.
-                Err(cause) if start.elapsed() >= patience || cause.kind() == io::ErrorKind::InvalidData => {
-                    return Err(lost(node, cause));
-                }
-                Err(_) => sleep(RETRY_DELAY).await,
-            }
-        }
+        retry(node, patience, || self.connect_once(node)).await
+    }
+
+    /// Reports the node of this container to the first node, which may still be starting.
+    pub(crate) async fn join(&self, job: &Allocation, patience: Duration) -> Result<(), StepError> {
+        let request = NodeRequest::Join { position: job.own_node, node: job.own.clone() };
+        let attempt = || async {
+            let mut link = self.connect_once(&job.first).await?;
+            send(&mut link, &request).await?;
+            receive::<Joined>(&mut link).await.map(drop)
+        };
+        retry(&job.first, patience, attempt).await
     }
 
     async fn connect_once(&self, node: &AllocatedNode) -> io::Result<Link> {
@@ -117,6 +121,28 @@ impl JobKey {
         let mut link = self.connector.connect(name, socket).await?;
         link.read_u8().await?;
         Ok(link.into())
+    }
+}
+
+/// Repeats an exchange with a node until it succeeds, with growing delays.
+async fn retry<T, F: Future<Output = io::Result<T>>>(
+    node: &AllocatedNode,
+    patience: Duration,
+    attempt: impl Fn() -> F,
+) -> Result<T, StepError> {
+    let start = Instant::now();
+    loop {
+        let result = timeout(patience.min(HANDSHAKE_TIMEOUT), attempt()).await;
+        match result.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            Ok(value) => return Ok(value),
+            // Invalid data means that the server has another key.
+            Err(cause) if start.elapsed() >= patience || cause.kind() == io::ErrorKind::InvalidData => {
+                return Err(lost(node, cause));
+            }
+            Err(_) => {
+                sleep((start.elapsed() / CONNECT_DELAY_DIVISOR).clamp(RETRY_DELAY, MAX_CONNECT_DELAY)).await
+            }
+        }
     }
 }
 
@@ -130,12 +156,26 @@ pub(crate) fn lost(node: &AllocatedNode, cause: io::Error) -> StepError {
     StepError::Connection { server: format!("{} ({}, port {})", node.host, node.ip, node.server_port), cause }
 }
 
+/// An encoded message. Its clones share their memory, so a message for many nodes exists once.
+#[derive(Clone)]
+pub(crate) struct EncodedMessage(Bytes);
+
+impl EncodedMessage {
+    pub(crate) fn of(message: &impl Serialize) -> io::Result<Self> {
+        let body = rmp_serde::to_vec_named(message).map_err(io::Error::other)?;
+        let length = u32::try_from(body.len()).map_err(io::Error::other)?;
+        Ok(Self([&length.to_be_bytes()[..], &body[..]].concat().into()))
+    }
+
+    pub(crate) async fn send(&self, to: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+        to.write_all(&self.0).await?;
+        to.flush().await
+    }
+}
+
 /// Writes one message.
 pub(crate) async fn send(to: &mut (impl AsyncWrite + Unpin), message: &impl Serialize) -> io::Result<()> {
-    let body = rmp_serde::to_vec_named(message).map_err(io::Error::other)?;
-    let length = u32::try_from(body.len()).map_err(io::Error::other)?;
-    to.write_all(&[&length.to_be_bytes()[..], &body[..]].concat()).await?;
-    to.flush().await
+    EncodedMessage::of(message)?.send(to).await
 }
 
 /// Reads one message. The end of the connection is an error.

@@ -7,19 +7,28 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use api::allocation::AllocatedNode;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::core::layout::{Layout, LayoutError};
-use crate::{MpiInterface, StepShape, VariableMap};
+use crate::core::ranks::RankMap;
+use crate::{MpiInterface, StepGpus, StepShape, VariableMap};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum NodeRequest {
+    /// Reports to the first node that the server at this position in the job listens. [`Joined`] follows.
+    Join { position: usize, node: AllocatedNode },
     /// Asks the first node for resources, which the step holds until the connection ends. [`ReservationReply`] follows.
     Reserve(Reservation),
-    /// Starts the tasks of one node, which are killed when the connection ends. [`Order`] and [`Event`] follow.
-    Launch(Launch),
+    /// Starts the tasks of one node, which are killed when the connection ends. The client continues with a [`Launch`].
+    /// Then [`Order`] and [`Event`] follow.
+    Launch(NodeShare),
 }
+
+/// Confirms that the first node has recorded another node.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Joined;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Reservation {
@@ -33,20 +42,52 @@ pub(crate) struct Reservation {
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ReservationReply {
     Waiting,
-    Granted(Layout),
+    Granted(Grant),
     Refused(LayoutError),
 }
 
+/// The resources of a step, and the facts about its job that only the first node has.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Grant {
+    pub(crate) layout: Layout,
+    /// The node of each part of the layout.
+    pub(crate) nodes: Vec<AllocatedNode>,
+    /// The variables that depend on all nodes of the job.
+    pub(crate) variables: VariableMap,
+    /// Whether several nodes of the job run on one machine.
+    pub(crate) has_shared_host: bool,
+}
+
+/// The tasks of a step on one node.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct NodeShare {
+    /// The position of the receiver in the step.
+    pub(crate) part: usize,
+    /// The GPUs that the step occupies, as positions among those of the container.
+    pub(crate) gpus: Vec<u32>,
+    pub(crate) tasks: Vec<TaskLaunch>,
+}
+
+/// The description of a step that is the same for all its nodes. Its copies grow with the square of their number, so
+/// it has only a name and a count for each node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Launch {
-    pub(crate) layout: Layout,
-    /// The position of the receiver in the layout.
-    pub(crate) part: usize,
-    /// The position of the client's node in the job.
-    pub(crate) origin: usize,
+    /// The number of the step, from 0.
+    pub(crate) step: u32,
+    /// The host of each node of the step.
+    pub(crate) hosts: Vec<String>,
+    pub(crate) ranks: RankMap,
+    /// Absent if neither the step nor the job has named a number.
+    pub(crate) cpus_per_task: Option<u32>,
+    pub(crate) gpus: Option<StepGpus>,
+    /// The first node of the step.
+    pub(crate) first: AllocatedNode,
+    /// The node of the client.
+    pub(crate) origin: AllocatedNode,
+    /// Whether several nodes of the job run on one machine.
+    pub(crate) has_shared_host: bool,
     /// The sandbox of the client. Paths below it mean the same place in the receiver's sandbox.
     pub(crate) sandbox: Option<PathBuf>,
-    pub(crate) tasks: Vec<TaskLaunch>,
     pub(crate) directory: PathBuf,
     pub(crate) environment: VariableMap,
     pub(crate) umask: u32,

@@ -1,7 +1,8 @@
 //! The variables of a job with `nodes`.
 //!
 //! Libraries choose their way to start by a single variable, and then rely on all others of its kind. So a plain gang
-//! has only those of PyTorch, and a job with steps only those of Slurm.
+//! has only those of PyTorch, and a job with steps only those of Slurm. Only jobs of up to 1,000 nodes get the variables
+//! that list all nodes from here. The step server of the first node gives them to the script and the steps of any job.
 
 use api::allocation::{ALLOCATION_VARIABLE, AllocatedNode, Allocation};
 use api::host_list::{HostList, format_counts};
@@ -24,6 +25,23 @@ pub(crate) fn whole_units(amount: Scalar) -> u32 {
     u32::try_from(amount.millis().div_ceil(1000)).unwrap_or(u32::MAX)
 }
 
+/// Describes all nodes to sidecars, templates and the shells of `meseta exec`, which no step server starts.
+fn add_slurm_lists(all: &mut Variables, job: &Allocation, nodes: &[AllocatedNode]) {
+    let hosts = HostList(nodes.iter().map(|node| node.host.clone()).collect());
+    all.set("SLURM_JOB_NODELIST SLURM_NODELIST", hosts);
+    let cpus = nodes.iter().enumerate().map(|(position, node)| job.cpus_on(position, node));
+    all.set("SLURM_JOB_CPUS_PER_NODE", format_counts(cpus.clone()));
+    let tasks = if job.has_task_count() {
+        format_counts((0..nodes.len()).map(|position| job.tasks_on(position)))
+    } else {
+        // mpirun then fills the job's CPUs. Source: Slurm.
+        format_counts(cpus.map(|cpus| cpus / job.steps.cpus_per_task.unwrap_or(1)))
+    };
+    all.set("SLURM_TASKS_PER_NODE", tasks);
+    let gpus: u64 = nodes.iter().map(|node| u64::from(node.gpus)).sum();
+    all.set_optional("SLURM_GPUS", (gpus > 0).then_some(gpus));
+}
+
 impl TaskContext<'_> {
     pub(super) fn add_gang(&self, all: &mut Variables, nodes: &[AllocatedNode]) {
         let spec = &self.version.spec;
@@ -44,6 +62,9 @@ impl TaskContext<'_> {
         }
         self.add_slurm_job(all, &job);
         self.add_slurm_sizes(all, &job);
+        if nodes.len() <= MAX_LISTED_HOSTS as usize {
+            add_slurm_lists(all, &job, nodes);
+        }
     }
 
     fn add_torch(&self, all: &mut Variables, nodes: &[AllocatedNode], rank: usize) {
@@ -70,7 +91,9 @@ impl TaskContext<'_> {
     fn allocation(&self, steps: &StepsSpec, nodes: &[AllocatedNode], rank: usize) -> Allocation {
         let spec = &self.version.spec;
         Allocation {
-            nodes: nodes.to_vec(),
+            node_count: nodes.len(),
+            first: nodes[0].clone(),
+            own: nodes[rank].clone(),
             own_node: rank,
             steps: steps.clone(),
             job: self.version.number_at(self.task.position),
@@ -112,33 +135,20 @@ impl TaskContext<'_> {
 
     fn add_slurm_sizes(&self, all: &mut Variables, job: &Allocation) {
         let steps = &job.steps;
-        let nodes = 0..job.nodes.len();
-        let own = &job.nodes[job.own_node];
-        all.set(
-            "SLURM_JOB_NODELIST SLURM_NODELIST",
-            HostList(job.nodes.iter().map(|node| node.host.clone()).collect()),
-        );
-        all.set("SLURM_JOB_NUM_NODES SLURM_NNODES", nodes.len());
-        all.set("SLURMD_NODENAME", &own.host);
+        all.set("SLURM_JOB_NUM_NODES SLURM_NNODES", job.node_count);
+        all.set("SLURMD_NODENAME", &job.own.host);
         all.set("SLURM_NODEID", job.own_node);
         all.set("SLURM_PROCID SLURM_LOCALID SLURM_GTIDS", 0);
-        all.set("SLURM_CPUS_ON_NODE", job.cpus_on(job.own_node));
-        all.set("SLURM_JOB_CPUS_PER_NODE", format_counts(nodes.clone().map(|node| job.cpus_on(node))));
+        all.set("SLURM_CPUS_ON_NODE", job.own_cpus());
         all.set("SLURM_MEM_PER_NODE", whole_units(size_of_instance(&self.version.spec, self.task).mem()));
-        if steps.tasks.is_some() || steps.tasks_per_node.is_some() {
-            all.set("SLURM_NTASKS SLURM_NPROCS", steps.total_tasks(nodes.len() as u32));
-            all.set("SLURM_TASKS_PER_NODE", format_counts(nodes.map(|node| job.tasks_on(node))));
-        } else {
-            // mpirun then fills the job's CPUs. Source: Slurm.
-            let slots = nodes.map(|node| job.cpus_on(node) / steps.cpus_per_task.unwrap_or(1));
-            all.set("SLURM_TASKS_PER_NODE", format_counts(slots));
+        if job.has_task_count() {
+            all.set("SLURM_NTASKS SLURM_NPROCS", steps.total_tasks(job.node_count as u32));
         }
         all.set_optional("SLURM_NTASKS_PER_NODE", steps.tasks_per_node);
         all.set_optional("SLURM_CPUS_PER_TASK", steps.cpus_per_task);
         all.set_optional("SLURM_GPUS_PER_TASK", steps.gpus_per_task);
-        if own.gpus > 0 {
-            all.set("SLURM_GPUS_ON_NODE SLURM_GPUS_PER_NODE", own.gpus);
-            all.set("SLURM_GPUS", job.nodes.iter().map(|node| u64::from(node.gpus)).sum::<u64>());
+        if job.own.gpus > 0 {
+            all.set("SLURM_GPUS_ON_NODE SLURM_GPUS_PER_NODE", job.own.gpus);
         }
     }
 }

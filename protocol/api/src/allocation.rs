@@ -7,13 +7,18 @@ use crate::job_file::StepsSpec;
 /// The variable with the [`Allocation`] as JSON.
 pub const ALLOCATION_VARIABLE: &str = "MESETA_ALLOCATION";
 
-/// The nodes of one run of a job, and the defaults of its steps.
+/// The place of one container in a run of a job, and the defaults of its steps. Its size does not depend on the number
+/// of nodes: only the first node learns all others, when they join it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Allocation {
-    /// The nodes in the order of their ranks.
-    pub nodes: Vec<AllocatedNode>,
-    /// The position of this container in `nodes`.
+    /// The number of nodes.
+    pub node_count: usize,
+    /// The node that runs the job's command.
+    pub first: AllocatedNode,
+    /// The node on which this container runs.
+    pub own: AllocatedNode,
+    /// The position of this container among the nodes.
     pub own_node: usize,
     /// The default size of a step.
     pub steps: StepsSpec,
@@ -50,13 +55,23 @@ pub struct AllocatedNode {
 impl Allocation {
     /// Returns the number of tasks that a step has on a node by default.
     pub fn tasks_on(&self, node: usize) -> u32 {
-        self.steps.tasks_on(node as u32, self.nodes.len() as u32)
+        self.steps.tasks_on(node as u32, self.node_count as u32)
     }
 
-    /// Returns the number of CPUs that steps can occupy on a node. The job's own tasks always fit, even if they share
-    /// a part of one CPU.
-    pub fn cpus_on(&self, node: usize) -> u32 {
-        let of_tasks = self.tasks_on(node).saturating_mul(self.steps.cpus_per_task.unwrap_or(1));
-        self.nodes.get(node).map_or(0, |node| node.cpus.max(of_tasks))
+    /// Returns the number of CPUs that steps can occupy on the node at a position. The job's own tasks always fit, even
+    /// if they share a part of one CPU.
+    pub fn cpus_on(&self, position: usize, node: &AllocatedNode) -> u32 {
+        let of_tasks = self.tasks_on(position).saturating_mul(self.steps.cpus_per_task.unwrap_or(1));
+        node.cpus.max(of_tasks)
+    }
+
+    /// Returns the number of CPUs that steps can occupy in this container.
+    pub fn own_cpus(&self) -> u32 {
+        self.cpus_on(self.own_node, &self.own)
+    }
+
+    /// Reports whether the job has named a number of tasks.
+    pub fn has_task_count(&self) -> bool {
+        self.steps.tasks.is_some() || self.steps.tasks_per_node.is_some()
     }
 }

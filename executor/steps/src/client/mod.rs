@@ -5,16 +5,15 @@ mod output;
 mod plan;
 mod session;
 
-use api::allocation::Allocation;
+use api::allocation::{AllocatedNode, Allocation};
 use tokio::task::spawn_local;
 
 use self::plan::Plan;
-use crate::core::layout::Layout;
 use crate::core::variables::STEP_VARIABLE;
 use crate::error::print_notice;
-use crate::limits::{CONNECT_PATIENCE, allow_open_files};
+use crate::limits::{CONNECT_PATIENCE, SPARE_FILES, allow_open_files};
 use crate::link::{JobKey, Link, allocation, lost, receive, send};
-use crate::messages::{NodeRequest, Reservation, ReservationReply};
+use crate::messages::{Grant, NodeRequest, Reservation, ReservationReply};
 use crate::{StepError, StepRequest};
 
 /// Runs a step in the job of this process, and returns the highest exit status of its tasks. If one failure has ended
@@ -31,18 +30,21 @@ use crate::{StepError, StepRequest};
 pub fn run(request: &StepRequest) -> Result<u8, StepError> {
     let job = allocation()?;
     let key = JobKey::from_environment()?;
-    allow_open_files()?;
+    let limit = allow_open_files()?;
     crate::block_on(async {
-        let mut reservation = key.connect(&job.nodes[0], CONNECT_PATIENCE).await?;
-        let layout = reserve(&mut reservation, request, &job).await?;
-        let plan = Plan::new(request, &job, &layout)?;
-        let links = connect(&key, &job, &layout).await?;
+        let mut reservation = key.connect(&job.first, CONNECT_PATIENCE).await?;
+        let grant = reserve(&mut reservation, request, &job).await?;
+        if grant.nodes.len() as u64 + SPARE_FILES > limit {
+            return Err(StepError::OpenFiles { nodes: grant.nodes.len(), limit });
+        }
+        let plan = Plan::new(request, &job, &grant)?;
+        let links = connect(&key, &grant.nodes).await?;
         session::run(&plan, links).await
     })
 }
 
-async fn reserve(link: &mut Link, request: &StepRequest, job: &Allocation) -> Result<Layout, StepError> {
-    let failed = |cause| lost(&job.nodes[0], cause);
+async fn reserve(link: &mut Link, request: &StepRequest, job: &Allocation) -> Result<Grant, StepError> {
+    let failed = |cause| lost(&job.first, cause);
     let reservation = Reservation {
         shape: request.shape.clone(),
         parent: std::env::var(STEP_VARIABLE).ok().and_then(|number| number.parse().ok()),
@@ -52,7 +54,7 @@ async fn reserve(link: &mut Link, request: &StepRequest, job: &Allocation) -> Re
     let mut reply = receive(link).await;
     loop {
         match reply.map_err(failed)? {
-            ReservationReply::Granted(layout) => return Ok(layout),
+            ReservationReply::Granted(grant) => return Ok(grant),
             ReservationReply::Refused(error) => return Err(StepError::Layout(error)),
             ReservationReply::Waiting if request.quiet => {}
             ReservationReply::Waiting => {
@@ -67,11 +69,11 @@ async fn reserve(link: &mut Link, request: &StepRequest, job: &Allocation) -> Re
 }
 
 /// Connects to all nodes of the step at once.
-async fn connect(key: &JobKey, job: &Allocation, layout: &Layout) -> Result<Vec<Link>, StepError> {
+async fn connect(key: &JobKey, nodes: &[AllocatedNode]) -> Result<Vec<Link>, StepError> {
     let mut attempts = Vec::new();
-    for part in &layout.parts {
+    for node in nodes {
         let key = key.clone();
-        let node = job.nodes[part.node].clone();
+        let node = node.clone();
         attempts.push(spawn_local(async move { key.connect(&node, CONNECT_PATIENCE).await }));
     }
     let mut links = Vec::new();

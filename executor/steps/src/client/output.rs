@@ -70,7 +70,7 @@ impl Printer {
         let appends = plan.request.append.unwrap_or(plan.job.appends);
         let mut sinks = BTreeMap::new();
         let mut by_rank = Vec::new();
-        for rank in 0..plan.layout.tasks() {
+        for rank in 0..plan.grant.layout.ranks.tasks() {
             let stdout = plan.destination(rank, Stream::Stdout);
             let stderr = plan.destination(rank, Stream::Stderr);
             for destination in [&stdout, &stderr] {

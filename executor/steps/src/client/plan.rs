@@ -9,9 +9,8 @@ use nix::sys::stat::{Mode, fstat, umask};
 use nix::unistd::{User, geteuid};
 
 use super::input::window_size;
-use crate::core::layout::Layout;
 use crate::core::variables::SANDBOX_VARIABLE;
-use crate::messages::{Launch, Stream, TaskInput, TaskLaunch};
+use crate::messages::{Grant, Launch, NodeShare, Stream, TaskInput, TaskLaunch};
 use crate::{StepError, StepRequest, StreamRoute};
 
 /// The place to which the client writes one stream of a task.
@@ -26,7 +25,7 @@ pub(super) enum OutputTarget {
 pub(super) struct Plan<'a> {
     pub(super) request: &'a StepRequest,
     pub(super) job: &'a Allocation,
-    pub(super) layout: &'a Layout,
+    pub(super) grant: &'a Grant,
     parts_by_rank: Vec<usize>,
     directory: PathBuf,
     user: String,
@@ -38,11 +37,11 @@ impl<'a> Plan<'a> {
     pub(super) fn new(
         request: &'a StepRequest,
         job: &'a Allocation,
-        layout: &'a Layout,
+        grant: &'a Grant,
     ) -> Result<Self, StepError> {
         for route in [&request.input, &request.output].into_iter().chain(&request.error) {
             if let StreamRoute::Task(rank) = route
-                && *rank >= layout.tasks()
+                && *rank >= grant.layout.ranks.tasks()
             {
                 return Err(StepError::NoSuchTask(*rank));
             }
@@ -56,8 +55,8 @@ impl<'a> Plan<'a> {
         Ok(Self {
             request,
             job,
-            layout,
-            parts_by_rank: layout.parts_by_rank(),
+            grant,
+            parts_by_rank: grant.layout.ranks.parts_by_rank(),
             directory: directory.map_err(StepError::system("find the current directory"))?,
             user: account.map_or_else(|| geteuid().to_string(), |account| account.name),
             has_one_stream,
@@ -70,12 +69,12 @@ impl<'a> Plan<'a> {
             job: self.job.job,
             array_job: self.job.array_job,
             index: self.job.index,
-            step: Some(self.layout.step),
+            step: Some(self.grant.layout.step),
             node: part as u32,
             task: rank,
             title: self.request.name.as_ref().unwrap_or(&self.job.title),
             user: &self.user,
-            host: &self.job.nodes[self.layout.parts[part].node].host,
+            host: &self.grant.nodes[part].host,
         }))
     }
 
@@ -117,34 +116,51 @@ impl<'a> Plan<'a> {
         })
     }
 
-    /// Returns the launch for each node of the step.
+    /// Returns the tasks of each node of the step.
+    pub(super) fn shares(&self) -> Result<Vec<NodeShare>, StepError> {
+        let layout = &self.grant.layout;
+        let mut shares = Vec::new();
+        for (part, ranks) in layout.ranks.ranks_by_part().into_iter().enumerate() {
+            let tasks = ranks.into_iter().map(|rank| self.task(rank)).collect::<Result<_, _>>()?;
+            shares.push(NodeShare { part, gpus: layout.parts[part].occupied.gpus.clone(), tasks });
+        }
+        Ok(shares)
+    }
+
+    /// Returns the host of each node of the step.
+    pub(super) fn hosts(&self) -> Vec<String> {
+        self.grant.nodes.iter().map(|node| node.host.clone()).collect()
+    }
+
+    /// Returns the description of the step for all its nodes.
     #[allow(clippy::useless_conversion, reason = "a mode has 16 bits on macOS")]
-    pub(super) fn launches(&self) -> Result<Vec<Launch>, StepError> {
+    pub(super) fn launch(&self) -> Result<Launch, StepError> {
         let request = self.request;
         let mask = umask(Mode::all());
         umask(mask);
         let random = getrandom::u64().map_err(|error| io::Error::other(error.to_string()));
         let random = random.map_err(StepError::system("generate a random name"))?;
-        let common = Launch {
-            layout: self.layout.clone(),
-            part: 0,
-            origin: self.job.own_node,
+        let layout = &self.grant.layout;
+        let mut environment = self.grant.variables.clone();
+        environment.extend(request.environment.clone().unwrap_or_else(|| std::env::vars_os().collect()));
+        Ok(Launch {
+            step: layout.step,
+            hosts: self.hosts(),
+            ranks: layout.ranks.clone(),
+            cpus_per_task: layout.cpus_per_task,
+            gpus: layout.gpus,
+            first: self.grant.nodes[0].clone(),
+            origin: self.job.own.clone(),
+            has_shared_host: self.grant.has_shared_host,
             sandbox: std::env::var_os(SANDBOX_VARIABLE).map(PathBuf::from),
-            tasks: Vec::new(),
             directory: self.directory.clone(),
-            environment: request.environment.clone().unwrap_or_else(|| std::env::vars_os().collect()),
+            environment,
             umask: mask.bits().into(),
-            buffers_lines: self.layout.tasks() > 1 && !request.unbuffered && !request.pty,
+            buffers_lines: layout.ranks.tasks() > 1 && !request.unbuffered && !request.pty,
             mpi: request.mpi,
             namespace: format!("meseta-{random:016x}"),
             sets_torch_variables: request.sets_torch_variables,
-        };
-        let mut launches = Vec::new();
-        for (position, part) in self.layout.parts.iter().enumerate() {
-            let tasks = part.ranks.iter().map(|rank| self.task(*rank)).collect::<Result<_, _>>()?;
-            launches.push(Launch { part: position, tasks, ..common.clone() });
-        }
-        Ok(launches)
+        })
     }
 }
 

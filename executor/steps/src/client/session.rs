@@ -16,8 +16,8 @@ use super::plan::Plan;
 use crate::StepError;
 use crate::core::course::{Action, Course};
 use crate::limits::QUEUE_LENGTH;
-use crate::link::{Link, lost, post, receive, send};
-use crate::messages::{Event, Launch, NodeRequest, Order};
+use crate::link::{EncodedMessage, Link, lost, post, receive, send};
+use crate::messages::{Event, NodeRequest, NodeShare, Order};
 
 /// The status of a program whose reader has exited.
 const BROKEN_PIPE: u8 = 141;
@@ -44,7 +44,7 @@ struct StepSession<'a> {
     course: Course,
     start: Instant,
     /// The parts that have not finished.
-    nodes: BTreeMap<usize, mpsc::Sender<Order>>,
+    nodes: BTreeMap<usize, mpsc::Sender<EncodedMessage>>,
     /// The parts that have not taken the last piece of input.
     behind: BTreeSet<usize>,
     /// No further events are read until this is empty, which makes the tasks wait for a slow reader.
@@ -53,7 +53,8 @@ struct StepSession<'a> {
 
 /// Launches the tasks, and returns the status of the step once all output is written.
 pub(super) async fn run(plan: &Plan<'_>, links: Vec<Link>) -> Result<u8, StepError> {
-    let launches = plan.launches()?;
+    let shares = plan.shares()?;
+    let launch = EncodedMessage::of(&plan.launch()?).map_err(StepError::system("encode the step"))?;
     let printer = Printer::open(plan)?;
     let _terminal = if plan.request.pty { RawTerminal::enter()? } else { None };
     let mut input = input::read(plan)?;
@@ -62,13 +63,13 @@ pub(super) async fn run(plan: &Plan<'_>, links: Vec<Link>) -> Result<u8, StepErr
     let printed = spawn_blocking(move || printer.run(queue));
     let (arrived, mut arrivals) = mpsc::channel(QUEUE_LENGTH);
     let mut session = StepSession::new(plan);
-    for (link, launch) in links.into_iter().zip(launches) {
-        session.nodes.insert(launch.part, attach(link, launch, arrived.clone()));
+    for (link, share) in links.into_iter().zip(shares) {
+        session.nodes.insert(share.part, attach(link, share, launch.clone(), arrived.clone()));
     }
     while !session.nodes.is_empty() || !session.unprinted.is_empty() {
         let remaining = session.course.deadline().map(|deadline| deadline.saturating_sub(session.now()));
         tokio::select! {
-            Some(signal) = signals.recv() => session.forward(signal).await,
+            Some(signal) = signals.recv() => session.forward(signal).await?,
             Some(arrival) = arrivals.recv(), if session.unprinted.is_empty() => session.handle(arrival),
             room = printing.reserve(), if !session.unprinted.is_empty() => match room {
                 Ok(permit) => permit.send(session.unprinted.pop_front().expect("checked by the guard")),
@@ -78,13 +79,13 @@ pub(super) async fn run(plan: &Plan<'_>, links: Vec<Link>) -> Result<u8, StepErr
             () = printing.closed(), if !session.course.is_terminating() => break,
             Some(piece) = input.recv(), if session.behind.is_empty() => {
                 session.behind.extend(session.nodes.keys());
-                session.broadcast(Order::Input(piece.map_err(StepError::system("read the input"))?)).await;
+                session.broadcast(&Order::Input(piece.map_err(StepError::system("read the input"))?)).await?;
             }
             () = sleep(remaining.unwrap_or_default()), if remaining.is_some() => session.course.expire(session.now()),
         }
         for action in session.course.take_actions() {
             match action {
-                Action::Broadcast(order) => session.broadcast(order).await,
+                Action::Broadcast(order) => session.broadcast(&order).await?,
                 Action::Report(message) => session.unprinted.push_back(Printed::Error(message)),
             }
         }
@@ -98,10 +99,9 @@ pub(super) async fn run(plan: &Plan<'_>, links: Vec<Link>) -> Result<u8, StepErr
 
 impl<'a> StepSession<'a> {
     fn new(plan: &'a Plan<'a>) -> Self {
-        let hosts = plan.layout.parts.iter().map(|part| plan.job.nodes[part.node].host.clone());
         Self {
             plan,
-            course: Course::new(plan.request, plan.layout, hosts.collect()),
+            course: Course::new(plan.request, &plan.grant.layout.ranks, plan.hosts()),
             start: Instant::now(),
             nodes: BTreeMap::new(),
             behind: BTreeSet::new(),
@@ -122,7 +122,7 @@ impl<'a> StepSession<'a> {
             }
             Ok(Event::Done) => self.remove(part),
             Err(cause) => {
-                let node = &self.plan.job.nodes[self.plan.layout.parts[part].node];
+                let node = &self.plan.grant.nodes[part];
                 self.course.fail(self.now(), 1, lost(node, cause).to_string());
                 self.remove(part);
             }
@@ -134,32 +134,41 @@ impl<'a> StepSession<'a> {
         self.behind.remove(&part);
     }
 
-    async fn forward(&mut self, signal: Signal) {
+    async fn forward(&mut self, signal: Signal) -> Result<(), StepError> {
         match signal {
             Signal::SIGINT => self.course.interrupt(self.now()),
             Signal::SIGTERM => self.course.terminate(),
-            Signal::SIGWINCH => self.broadcast(Order::Resize(window_size())).await,
-            other => self.broadcast(Order::Signal(other.as_str().to_owned())).await,
+            Signal::SIGWINCH => self.broadcast(&Order::Resize(window_size())).await?,
+            other => self.broadcast(&Order::Signal(other.as_str().to_owned())).await?,
         }
+        Ok(())
     }
 
-    async fn broadcast(&self, order: Order) {
+    async fn broadcast(&self, order: &Order) -> Result<(), StepError> {
+        let order = EncodedMessage::of(order).map_err(StepError::system("encode an order"))?;
         for node in self.nodes.values() {
             post(node, order.clone()).await;
         }
+        Ok(())
     }
 }
 
 /// Starts the tasks of one node, and returns the queue for its orders.
-fn attach(link: Link, launch: Launch, arrived: mpsc::Sender<Arrival>) -> mpsc::Sender<Order> {
-    let part = launch.part;
+fn attach(
+    link: Link,
+    share: NodeShare,
+    launch: EncodedMessage,
+    arrived: mpsc::Sender<Arrival>,
+) -> mpsc::Sender<EncodedMessage> {
+    let part = share.part;
     let (mut reader, mut writer) = tokio::io::split(link);
-    let (orders, mut queue) = mpsc::channel::<Order>(QUEUE_LENGTH);
+    let (orders, mut queue) = mpsc::channel::<EncodedMessage>(QUEUE_LENGTH);
     // The reader reports a broken connection.
     spawn_local(async move {
-        send(&mut writer, &NodeRequest::Launch(launch)).await?;
+        send(&mut writer, &NodeRequest::Launch(share)).await?;
+        launch.send(&mut writer).await?;
         while let Some(order) = queue.recv().await {
-            send(&mut writer, &order).await?;
+            order.send(&mut writer).await?;
         }
         io::Result::Ok(())
     });

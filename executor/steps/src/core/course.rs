@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use super::layout::Layout;
+use super::ranks::RankMap;
 use crate::StepRequest;
 use crate::limits::{KILL_GRACE, SECOND_INTERRUPT};
 use crate::messages::{Exit, Fence, FenceKind, Order, StepProgress};
@@ -46,10 +46,10 @@ pub(crate) struct Course {
 }
 
 impl Course {
-    pub(crate) fn new(request: &StepRequest, layout: &Layout, hosts: Vec<String>) -> Self {
+    pub(crate) fn new(request: &StepRequest, ranks: &RankMap, hosts: Vec<String>) -> Self {
         Self {
             hosts,
-            parts_by_rank: layout.parts_by_rank(),
+            parts_by_rank: ranks.parts_by_rank(),
             kill_on_bad_exit: request.kill_on_bad_exit,
             wait_after_first_exit: request.wait_after_first_exit,
             terminate_at: request.time_limit,

@@ -1,12 +1,14 @@
 //! Assigns the tasks of a step to the nodes, CPUs and GPUs of its job.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
-use api::allocation::Allocation;
 use api::job_file::limits::MAX_TASKS_PER_NODE;
 use serde::{Deserialize, Serialize};
 
-use crate::{Distribution, StepGpus, StepShape};
+use super::ranks::RankMap;
+use super::roster::Roster;
+use crate::{StepGpus, StepShape};
 
 /// The reason why a step can never start in its job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -47,6 +49,7 @@ pub(crate) struct Layout {
     /// The number of the step, from 0.
     pub(crate) step: u32,
     pub(crate) parts: Vec<Part>,
+    pub(crate) ranks: RankMap,
     /// Absent if neither the step nor the job has named a number.
     pub(crate) cpus_per_task: Option<u32>,
     pub(crate) gpus: Option<StepGpus>,
@@ -57,7 +60,6 @@ pub(crate) struct Layout {
 pub(crate) struct Part {
     /// The position of the node in the job.
     pub(crate) node: usize,
-    pub(crate) ranks: Vec<u32>,
     pub(crate) occupied: Room,
 }
 
@@ -71,26 +73,12 @@ pub(crate) struct Room {
 
 impl Room {
     /// Returns the room on each node of a job without steps in progress.
-    pub(crate) fn of_idle(job: &Allocation) -> Vec<Self> {
-        let room = |node| Self { cpus: job.cpus_on(node), gpus: (0..job.nodes[node].gpus).collect() };
-        (0..job.nodes.len()).map(room).collect()
-    }
-}
-
-impl Layout {
-    pub(crate) fn tasks(&self) -> u32 {
-        self.parts.iter().map(|part| part.ranks.len() as u32).sum()
-    }
-
-    /// Returns for each rank the position of its node in the step.
-    pub(crate) fn parts_by_rank(&self) -> Vec<usize> {
-        let mut parts = vec![0; self.tasks() as usize];
-        for (position, part) in self.parts.iter().enumerate() {
-            for rank in &part.ranks {
-                parts[*rank as usize] = position;
-            }
+    pub(crate) fn of_idle(roster: &Roster) -> Vec<Self> {
+        let mut rooms = Vec::new();
+        for (position, node) in roster.nodes() {
+            rooms.push(Self { cpus: roster.job().cpus_on(position, node), gpus: (0..node.gpus).collect() });
         }
-        parts
+        rooms
     }
 }
 
@@ -101,16 +89,17 @@ pub(crate) struct Demand {
     tasks: u32,
     nodes: usize,
     candidates: Vec<usize>,
-    required: Vec<usize>,
+    required: BTreeSet<usize>,
 }
 
 impl Demand {
-    pub(crate) fn new(shape: &StepShape, job: &Allocation) -> Result<Self, LayoutError> {
+    pub(crate) fn new(shape: &StepShape, roster: &Roster) -> Result<Self, LayoutError> {
         if [shape.tasks, shape.nodes, shape.tasks_per_node, shape.cpus_per_task].contains(&Some(0)) {
             return Err(LayoutError::Zero);
         }
-        let mut demand = Self::count(shape, job)?;
-        let idle = Room::of_idle(job);
+        let mut demand = Self::count(shape, roster)?;
+        let job = roster.job();
+        let idle = Room::of_idle(roster);
         if demand.place(&idle).is_none() {
             return Err(LayoutError::TooLarge { tasks: demand.tasks, nodes: demand.nodes });
         }
@@ -131,16 +120,26 @@ impl Demand {
     }
 
     /// Determines the eligible nodes, and the numbers of nodes and tasks.
-    fn count(shape: &StepShape, job: &Allocation) -> Result<Self, LayoutError> {
-        let mut candidates: Vec<usize> = (shape.relative.unwrap_or(0) as usize..job.nodes.len()).collect();
-        let has_name = |node: &usize, name: &String| is_same_host(&job.nodes[*node].host, name);
-        candidates.retain(|node| !shape.excluded_hosts.iter().any(|name| has_name(node, name)));
-        let is_unknown = |name: &&String| !candidates.iter().any(|node| has_name(node, name));
-        if let Some(name) = shape.hosts.iter().find(is_unknown) {
-            return Err(LayoutError::UnknownHost(name.clone()));
+    fn count(shape: &StepShape, roster: &Roster) -> Result<Self, LayoutError> {
+        let excluded: BTreeSet<&str> = shape.excluded_hosts.iter().map(String::as_str).collect();
+        let named: BTreeSet<&str> = shape.hosts.iter().map(String::as_str).collect();
+        let mut unknown = named.clone();
+        let mut candidates = Vec::new();
+        let mut required = BTreeSet::new();
+        for (position, node) in roster.nodes().skip(shape.relative.unwrap_or(0) as usize) {
+            let names = names_of(&node.host);
+            if names.iter().any(|name| excluded.contains(name)) {
+                continue;
+            }
+            candidates.push(position);
+            for name in names.into_iter().filter(|name| named.contains(name)) {
+                unknown.remove(name);
+                required.insert(position);
+            }
         }
-        let mut required = candidates.clone();
-        required.retain(|node| shape.hosts.iter().any(|name| has_name(node, name)));
+        if let Some(name) = unknown.pop_first() {
+            return Err(LayoutError::UnknownHost(name.to_owned()));
+        }
         let wanted = match (shape.nodes, shape.tasks, shape.tasks_per_node) {
             (Some(nodes), _, _) => nodes as usize,
             _ if !required.is_empty() => required.len(),
@@ -152,12 +151,14 @@ impl Demand {
         }
         let nodes = shape.tasks.map_or(wanted, |tasks| wanted.min(tasks as usize));
         if required.len() >= nodes {
-            candidates = std::mem::take(&mut required);
+            candidates = std::mem::take(&mut required).into_iter().collect();
         } else if shape.relative.is_some() && required.is_empty() {
             candidates.truncate(nodes);
         }
-        let defaults =
-            candidates.iter().take(nodes).map(|node| shape.tasks_per_node.unwrap_or(job.tasks_on(*node)));
+        let defaults = candidates
+            .iter()
+            .take(nodes)
+            .map(|node| shape.tasks_per_node.unwrap_or(roster.job().tasks_on(*node)));
         let tasks = shape.tasks.unwrap_or(defaults.fold(0, u32::saturating_add));
         Ok(Self { shape: shape.clone(), tasks, nodes, candidates, required })
     }
@@ -166,21 +167,21 @@ impl Demand {
     pub(crate) fn place(&self, free: &[Room]) -> Option<Layout> {
         let capacity = |node: &usize| self.capacity(&free[*node]);
         let mut chosen = self.candidates.clone();
-        chosen.sort_by_key(|node| (!self.required.contains(node), Reverse(capacity(node))));
+        chosen.sort_by_cached_key(|node| (!self.required.contains(node), Reverse(capacity(node))));
         chosen.truncate(self.nodes);
         chosen.sort_unstable();
         let capacities: Vec<u32> = chosen.iter().map(capacity).collect();
         if capacities.contains(&0) || capacities.iter().sum::<u32>() < self.tasks {
             return None;
         }
+        let ranks = RankMap::deal(self.tasks, &capacities, self.shape.distribution);
         let mut parts = Vec::new();
-        for (node, ranks) in chosen.into_iter().zip(self.deal(&capacities)) {
-            let count = ranks.len() as u32;
+        for (node, count) in chosen.into_iter().zip(ranks.counts.iter().copied()) {
             let occupied = Room {
                 cpus: count.saturating_mul(self.shape.cpus_per_task.unwrap_or(1)).min(free[node].cpus),
                 gpus: free[node].gpus.iter().copied().take(self.gpus_for(count) as usize).collect(),
             };
-            parts.push(Part { node, ranks, occupied });
+            parts.push(Part { node, occupied });
         }
         let gpus = match self.shape.gpus {
             Some(StepGpus::PerTask(_)) if self.shape.pools_gpus => {
@@ -188,7 +189,7 @@ impl Demand {
             }
             other => other,
         };
-        Some(Layout { step: 0, parts, cpus_per_task: self.shape.cpus_per_task, gpus })
+        Some(Layout { step: 0, parts, ranks, cpus_per_task: self.shape.cpus_per_task, gpus })
     }
 
     /// Returns the number of GPUs that this many tasks need on one node.
@@ -209,24 +210,9 @@ impl Demand {
         }
         (1..=most).rev().find(|tasks| self.gpus_for(*tasks) as usize <= room.gpus.len()).unwrap_or(0)
     }
-
-    /// Distributes the ranks as evenly as the capacities allow.
-    fn deal(&self, capacities: &[u32]) -> Vec<Vec<u32>> {
-        let with_room = |round| (0..capacities.len()).filter(move |position| capacities[*position] > round);
-        let mut turns: Vec<usize> =
-            (0..MAX_TASKS_PER_NODE).flat_map(with_room).take(self.tasks as usize).collect();
-        if self.shape.distribution == Distribution::Block {
-            turns.sort_unstable();
-        }
-        let mut ranks = vec![Vec::new(); capacities.len()];
-        for (rank, position) in (0..).zip(turns) {
-            ranks[position].push(rank);
-        }
-        ranks
-    }
 }
 
-/// Reports whether a name is that of a host, with or without its domain.
-fn is_same_host(host: &str, name: &str) -> bool {
-    host == name || host.split('.').next() == Some(name)
+/// Returns the name of a host with and without its domain.
+fn names_of(host: &str) -> [&str; 2] {
+    [host, host.split_once('.').map_or(host, |(name, _)| name)]
 }

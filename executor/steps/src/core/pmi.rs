@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::layout::Layout;
+use super::ranks::RankMap;
 use crate::limits::MAX_PMI_STORE_BYTES;
 use crate::messages::{Fence, StepProgress};
 
@@ -121,15 +121,15 @@ pub(crate) struct PmiServer {
 }
 
 impl PmiServer {
-    pub(crate) fn new(name: String, layout: &Layout, part: usize) -> Self {
-        let size = layout.tasks();
+    pub(crate) fn new(name: String, ranks: &RankMap, part: usize) -> Self {
+        let size = ranks.tasks();
         let mut entries = BTreeMap::from([("universeSize".to_owned(), size.to_string())]);
         // Without the mapping, the ranks compare their host names.
-        let mapping = process_mapping(layout);
+        let mapping = process_mapping(ranks);
         if mapping.len() < MAX_VALUE_BYTES {
             entries.insert(MAPPING_KEY.to_owned(), mapping);
         }
-        Self { name, size, local_size: layout.parts[part].ranks.len(), entries, ..Self::default() }
+        Self { name, size, local_size: ranks.counts[part] as usize, entries, ..Self::default() }
     }
 
     pub(crate) fn handle(&mut self, request: &PmiRequest) -> Vec<PmiOutput> {
@@ -213,8 +213,8 @@ impl PmiServer {
 }
 
 /// Describes the nodes of all ranks as blocks of the form `(FIRST_NODE,NODES,RANKS_PER_NODE)`.
-fn process_mapping(layout: &Layout) -> String {
-    let parts = layout.parts_by_rank();
+fn process_mapping(ranks: &RankMap) -> String {
+    let parts = ranks.parts_by_rank();
     let runs: Vec<&[usize]> = parts.chunk_by(usize::eq).collect();
     let blocks = runs.chunk_by(|run, next| next[0] == run[0] + 1 && next.len() == run.len());
     let blocks: Vec<String> =

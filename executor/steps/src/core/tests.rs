@@ -5,24 +5,39 @@ use std::time::Duration;
 
 use api::allocation::{AllocatedNode, Allocation};
 use api::job_file::StepsSpec;
+use api::job_file::limits::MAX_NODES;
 
 use super::course::{Action, Course};
 use super::layout::{Demand, Layout, LayoutError, Room};
 use super::ledger::{ClientId, Ledger};
 use super::pmi::{PmiOutput, PmiRequest, PmiServer, PmiVersion};
+use super::roster::Roster;
 use super::variables::{NodeView, join, script_variables};
 use crate::limits::KILL_GRACE;
-use crate::messages::{Exit, Fence, Launch, Order, Reservation, ReservationReply, StepProgress};
+use crate::messages::{
+    Exit, Fence, Launch, NodeShare, Order, Reservation, ReservationReply, StepProgress, TaskInput, TaskLaunch,
+};
 use crate::{StepGpus, StepRequest, StepShape, VariableMap};
 
 const START: Duration = Duration::ZERO;
 
-/// Returns two nodes with four CPUs, two GPUs and two tasks each.
-fn job() -> Allocation {
-    let node =
-        |host: &str| AllocatedNode { host: host.to_owned(), cpus: 4, gpus: 2, ..AllocatedNode::default() };
+fn node(host: &str) -> AllocatedNode {
+    AllocatedNode { host: host.to_owned(), cpus: 4, gpus: 2, ..AllocatedNode::default() }
+}
+
+/// Returns nodes with four CPUs, two GPUs and two tasks each.
+fn job_on(hosts: &[String]) -> Roster {
     let steps = StepsSpec { tasks_per_node: Some(2), cpus_per_task: Some(2), ..StepsSpec::default() };
-    Allocation { nodes: vec![node("n1"), node("n2.lab")], steps, ..Allocation::default() }
+    let job = Allocation { node_count: hosts.len(), own: node(&hosts[0]), steps, ..Allocation::default() };
+    let mut roster = Roster::new(job);
+    for (position, host) in hosts.iter().enumerate() {
+        roster.join(position, node(host));
+    }
+    roster
+}
+
+fn job() -> Roster {
+    job_on(&["n1".to_owned(), "n2.lab".to_owned()])
 }
 
 fn shape(fields: &str) -> StepShape {
@@ -34,7 +49,7 @@ fn layout(fields: &str) -> Result<Layout, LayoutError> {
 }
 
 fn course(request: &StepRequest) -> Course {
-    Course::new(request, &layout("").unwrap(), vec!["n1".to_owned(), "n2".to_owned()])
+    Course::new(request, &layout("").unwrap().ranks, vec!["n1".to_owned(), "n2".to_owned()])
 }
 
 fn exited(rank: u32, code: u8) -> StepProgress {
@@ -56,9 +71,10 @@ fn steps_inherit_the_counts_that_they_omit() {
         ("'relative':1,'tasks':1", "1:0"),
         ("'nodes':1,'tasks':5,'overcommit':true", "0:0,1,2,3,4"),
     ] {
-        let parts = layout(fields).unwrap().parts;
+        let layout = layout(fields).unwrap();
+        let parts = layout.parts.iter().zip(layout.ranks.ranks_by_part());
         let parts: Vec<String> =
-            parts.iter().map(|part| format!("{}:{}", part.node, join(&part.ranks))).collect();
+            parts.map(|(part, ranks)| format!("{}:{}", part.node, join(ranks))).collect();
         assert_eq!(parts.join(" "), expected, "{fields}");
     }
 }
@@ -87,10 +103,10 @@ fn concurrent_steps_get_distinct_gpus_and_wait_for_free_ones() {
     let place =
         |layout: &Layout| format!("{}:{}", layout.parts[0].node, join(&layout.parts[0].occupied.gpus));
     for (client, expected) in (0..).zip(["0:0", "0:1", "1:0", "1:1"]) {
-        let ReservationReply::Granted(layout) = ledger.reserve(ClientId(client), one.clone()) else {
+        let ReservationReply::Granted(grant) = ledger.reserve(ClientId(client), one.clone()) else {
             panic!("{client} waits")
         };
-        assert_eq!(place(&layout), expected);
+        assert_eq!(place(&grant.layout), expected);
     }
     for client in 4..7 {
         assert_eq!(ledger.reserve(ClientId(client), one.clone()), ReservationReply::Waiting);
@@ -98,7 +114,7 @@ fn concurrent_steps_get_distinct_gpus_and_wait_for_free_ones() {
     assert!(ledger.release(ClientId(4)).is_empty());
     let started = ledger.release(ClientId(2));
     assert_eq!(started.len(), 1);
-    assert_eq!(place(&started[&ClientId(5)]), "1:0");
+    assert_eq!(place(&started[&ClientId(5)].layout), "1:0");
 }
 
 #[test]
@@ -123,14 +139,24 @@ fn tasks_get_the_devices_and_the_sandbox_of_their_own_node() {
             .collect()
     };
     let launch = Launch {
-        layout: layout("'gpus':{'PerTask':1}").unwrap(),
-        part: 1,
+        ranks: layout("").unwrap().ranks,
+        gpus: Some(StepGpus::PerTask(1)),
+        origin: node("n1"),
         sandbox: Some("/first".into()),
         environment: parse("DATA=/first/data CUDA_VISIBLE_DEVICES=0,1 MESOS_TASK_ID=first PMI_FD=9 HOST=n1"),
         ..Launch::default()
     };
     let own = parse("MESOS_SANDBOX=/second CUDA_VISIBLE_DEVICES=4,6 MESOS_TASK_ID=second HOST=n2 UNSET=1");
-    let view = NodeView { job: &job(), launch: &launch, own: &own };
+    let task = |rank| TaskLaunch {
+        rank,
+        program: "x".into(),
+        arguments: Vec::new(),
+        input: TaskInput::Empty,
+        merges_streams: false,
+    };
+    let share = NodeShare { part: 1, gpus: vec![0, 1], tasks: vec![task(2), task(3)] };
+    let roster = job();
+    let view = NodeView { job: roster.job(), launch: &launch, share: &share, own: &own };
     let mut all = view.step_variables();
     all.extend(view.task_variables(1));
     for (name, value) in
@@ -183,7 +209,7 @@ fn pmi_describes_the_nodes_of_the_ranks() {
     for (fields, blocks) in
         [("", "(0,2,2)"), ("'tasks':3", "(0,1,2),(1,1,1)"), ("'distribution':'Cyclic'", "(0,2,1),(0,2,1)")]
     {
-        let mut server = PmiServer::new(String::new(), &layout(fields).unwrap(), 0);
+        let mut server = PmiServer::new(String::new(), &layout(fields).unwrap().ranks, 0);
         let request = PmiRequest::parse(0, PmiVersion::One, "cmd=get kvsname=x key=PMI_process_mapping\n");
         let text = format!("cmd=get_result rc=0 value=(vector,{blocks})\n");
         assert_eq!(server.handle(&request), [PmiOutput::Reply { rank: 0, text }]);
@@ -192,7 +218,7 @@ fn pmi_describes_the_nodes_of_the_ranks() {
 
 #[test]
 fn pmi_2_answers_a_waiting_rank_once_its_neighbour_has_stored_the_value() {
-    let mut server = PmiServer::new(String::new(), &layout("").unwrap(), 0);
+    let mut server = PmiServer::new(String::new(), &layout("").unwrap().ranks, 0);
     let mut handle = |rank, text| server.handle(&PmiRequest::parse(rank, PmiVersion::Two, text));
     assert_eq!(handle(1, "cmd=info-getnodeattr;key=k;wait=TRUE;"), []);
     let text = "57    cmd=info-getnodeattr-response;found=TRUE;value=a;;b;rc=0;".to_owned();
@@ -210,5 +236,76 @@ fn tasks_that_pool_their_gpus_occupy_the_same_ones() {
 fn script_learns_its_gpus_and_keeps_a_shared_directory() {
     let own = [("SLURM_SUBMIT_DIR", "/home"), ("MESOS_SANDBOX", "/box"), ("CUDA_VISIBLE_DEVICES", "0,1")];
     let own = VariableMap::from(own.map(|(name, value)| (name.into(), value.into())));
-    assert_eq!(script_variables(&own), VariableMap::from([("SLURM_JOB_GPUS".into(), "0,1".into())]));
+    let added = script_variables(&job(), &own);
+    assert_eq!(added[OsStr::new("SLURM_JOB_GPUS")], "0,1");
+    assert!(!added.contains_key(OsStr::new("SLURM_SUBMIT_DIR")));
+}
+
+#[test]
+fn script_learns_the_nodes_that_have_joined() {
+    let added = script_variables(&job(), &VariableMap::new());
+    for (name, value) in [
+        ("SLURM_JOB_NODELIST", "n1,n2.lab"),
+        ("SLURM_JOB_CPUS_PER_NODE", "4(x2)"),
+        ("SLURM_TASKS_PER_NODE", "2(x2)"),
+        ("SLURM_GPUS", "4"),
+    ] {
+        assert_eq!(added[OsStr::new(name)], value);
+    }
+}
+
+#[test]
+fn repeated_and_foreign_joins_do_not_complete_a_roster() {
+    let mut roster = Roster::new(Allocation { node_count: 3, own: node("n1"), ..Allocation::default() });
+    for position in [0, 2, 2, 3] {
+        roster.join(position, node("other"));
+    }
+    assert!(!roster.is_complete());
+    assert!(roster.missing().to_string().ends_with("has no connection from node 1"));
+    assert_eq!(roster.node(0).host, "n1");
+    roster.join(1, node("n2"));
+    assert!(roster.is_complete());
+}
+
+#[test]
+fn report_of_missing_nodes_names_the_port_and_only_the_first_ten() {
+    let own = AllocatedNode { ip: "10.0.0.1".to_owned(), server_port: 7, ..node("n1") };
+    let roster = Roster::new(Allocation { node_count: 100, own, ..Allocation::default() });
+    let expected = "n1 (10.0.0.1, port 7) has no connection from node 1,2,3,4,5,6,7,8,9,10 and 89 more";
+    assert_eq!(roster.missing().to_string(), expected);
+}
+
+#[test]
+fn small_step_overtakes_waiting_steps_that_still_do_not_fit() {
+    let mut ledger = Ledger::new(job());
+    let step = |tasks| Reservation { shape: shape(&format!("'tasks':{tasks}")), ..Reservation::default() };
+    for (client, tasks) in (0..).zip([2, 2, 4, 4, 1, 1, 1]) {
+        ledger.reserve(ClientId(client), step(tasks));
+    }
+    assert_eq!(Vec::from_iter(ledger.release(ClientId(0)).into_keys()), [ClientId(4), ClientId(5)]);
+}
+
+#[test]
+fn list_of_nodes_is_omitted_only_if_it_does_not_fit_into_a_variable() {
+    for (domain, is_listed) in [("", true), (".cluster.example.org", false)] {
+        // In this order, the names form no ranges.
+        let hosts: Vec<String> =
+            (0..MAX_NODES).rev().map(|number| format!("node{number:05}{domain}")).collect();
+        let variables = job_on(&hosts).variables();
+        assert_eq!(variables.contains_key(OsStr::new("SLURM_JOB_NODELIST")), is_listed);
+        assert_eq!(variables[OsStr::new("SLURM_TASKS_PER_NODE")], "2(x10000)");
+    }
+}
+
+#[test]
+fn step_on_the_largest_job_describes_its_ranks_with_one_byte_for_each_node() {
+    let hosts: Vec<String> = (0..MAX_NODES).map(|number| format!("n{number}")).collect();
+    let mut ledger = Ledger::new(job_on(&hosts));
+    let shape = StepShape { hosts, tasks_per_node: Some(100), overcommit: true, ..StepShape::default() };
+    let reply = ledger.reserve(ClientId(0), Reservation { shape, ..Reservation::default() });
+    let ReservationReply::Granted(grant) = reply else { panic!("{reply:?}") };
+    let ranks = &grant.layout.ranks;
+    assert_eq!(grant.nodes[9_999].host, "n9999");
+    assert_eq!(ranks.ranks_by_part()[9_999], Vec::from_iter(999_900..1_000_000));
+    assert!(rmp_serde::to_vec_named(ranks).unwrap().len() < MAX_NODES as usize + 100);
 }

@@ -5,10 +5,11 @@ use std::path::Path;
 
 use api::allocation::Allocation;
 use api::host_list::{HostList, format_counts};
-use api::jobs::is_cluster_variable;
+use api::jobs::{MAX_VARIABLE_BYTES, is_cluster_variable};
 use protocol::job_access::{PROGRAM_VARIABLE, path_with_program};
 
-use crate::messages::{Launch, TaskInput};
+use super::roster::Roster;
+use crate::messages::{Launch, NodeShare, TaskInput};
 use crate::{StepGpus, VariableMap};
 
 pub(crate) const SANDBOX_VARIABLE: &str = "MESOS_SANDBOX";
@@ -23,18 +24,26 @@ pub(crate) fn set(all: &mut VariableMap, names: &str, value: impl ToString) {
     all.extend(names.split(' ').map(|name| (name.into(), value.to_string().into())));
 }
 
+/// Sets variables to a list of hosts, unless no program could start with such a long variable. Source: Slurm.
+pub(crate) fn set_list(all: &mut VariableMap, names: &str, hosts: &HostList) {
+    let text = hosts.to_string();
+    if names.split(' ').all(|name| name.len() + text.len() <= MAX_VARIABLE_BYTES) {
+        set(all, names, text);
+    }
+}
+
 /// Returns the variables of the job's script that only its node knows. `own` has those of the container.
-pub(crate) fn script_variables(own: &VariableMap) -> VariableMap {
-    let mut all = VariableMap::new();
+pub(crate) fn script_variables(roster: &Roster, own: &VariableMap) -> VariableMap {
+    let mut all = roster.variables();
     // Without a shared file system, the sandbox has the copy of the submitter's directory.
     for (name, source) in [("SLURM_SUBMIT_DIR", SANDBOX_VARIABLE), ("SLURM_JOB_GPUS", GPU_LISTS[0])] {
         if let Some(value) = own.get(OsStr::new(source))
             && !value.is_empty()
-            && !own.contains_key(OsStr::new(name))
         {
             all.insert(name.into(), value.clone());
         }
     }
+    all.retain(|name, _| !own.contains_key(name));
     all
 }
 
@@ -43,6 +52,7 @@ pub(crate) fn script_variables(own: &VariableMap) -> VariableMap {
 pub(crate) struct NodeView<'a> {
     pub(crate) job: &'a Allocation,
     pub(crate) launch: &'a Launch,
+    pub(crate) share: &'a NodeShare,
     /// The variables of the node's container.
     pub(crate) own: &'a VariableMap,
 }
@@ -57,11 +67,6 @@ impl NodeView<'_> {
         }
     }
 
-    /// Returns the host of each node of the step.
-    pub(crate) fn hosts(&self) -> Vec<String> {
-        self.launch.layout.parts.iter().map(|part| self.job.nodes[part.node].host.clone()).collect()
-    }
-
     fn own_text(&self, name: &str) -> Option<&str> {
         self.own.get(OsStr::new(name))?.to_str()
     }
@@ -74,7 +79,7 @@ impl NodeView<'_> {
         let is_port = starts(&["PORT"]) && self.own_text("PORT0").is_some();
         ((is_of_container || is_of_node || is_port) && self.own.contains_key(OsStr::new(name)))
             || (is_cluster_variable(name) && starts(&["PMI_", "PMIX_", "SLURM_STEP_"]))
-            || (name == "HOST" && value == self.job.nodes[self.launch.origin].host.as_str())
+            || (name == "HOST" && value == self.launch.origin.host.as_str())
             || protocol::gpus::VARIABLES.contains(&name)
     }
 
@@ -104,49 +109,44 @@ impl NodeView<'_> {
 
     /// Returns the variables that all tasks of the step have on this node.
     pub(crate) fn step_variables(&self) -> VariableMap {
-        let layout = &self.launch.layout;
-        let part = &layout.parts[self.launch.part];
-        let counts = layout.parts.iter().map(|part| part.ranks.len() as u32);
+        let launch = self.launch;
+        let share = self.share;
+        let counts = &launch.ranks.counts;
+        let tasks = launch.ranks.tasks();
         let mut all = self.inherited();
-        set(&mut all, "SLURM_STEP_ID SLURM_STEPID", layout.step);
-        set(&mut all, "SLURM_STEP_NODELIST", HostList(self.hosts()));
-        set(&mut all, "SLURM_STEP_NUM_NODES", layout.parts.len());
-        set(&mut all, "SLURM_STEP_NUM_TASKS SLURM_NTASKS SLURM_NPROCS", layout.tasks());
-        set(&mut all, "SLURM_STEP_TASKS_PER_NODE", format_counts(counts.clone()));
+        set(&mut all, "SLURM_STEP_ID SLURM_STEPID", launch.step);
+        set_list(&mut all, "SLURM_STEP_NODELIST", &HostList(launch.hosts.clone()));
+        set(&mut all, "SLURM_STEP_NUM_NODES", counts.len());
+        set(&mut all, "SLURM_STEP_NUM_TASKS SLURM_NTASKS SLURM_NPROCS", tasks);
+        set(&mut all, "SLURM_STEP_TASKS_PER_NODE", format_counts(counts.iter().copied()));
         // In an interactive shell, mpirun must still find the whole job.
-        let has_terminal = self.launch.tasks.iter().any(|task| matches!(task.input, TaskInput::Terminal(_)));
-        if !has_terminal || layout.tasks() > 1 {
-            set(&mut all, "SLURM_NNODES", layout.parts.len());
-            set(&mut all, "SLURM_TASKS_PER_NODE", format_counts(counts.clone()));
+        let has_terminal = share.tasks.iter().any(|task| matches!(task.input, TaskInput::Terminal(_)));
+        if !has_terminal || tasks > 1 {
+            set(&mut all, "SLURM_NNODES", counts.len());
+            set(&mut all, "SLURM_TASKS_PER_NODE", format_counts(counts.iter().copied()));
         }
         // Lightning compares this number with its devices, so it must describe the step instead of the job.
         all.remove(OsStr::new("SLURM_NTASKS_PER_NODE"));
-        if counts.clone().min() == counts.max()
-            && (layout.tasks() > 1 || self.job.steps.tasks_per_node.is_some())
+        if counts.iter().min() == counts.iter().max()
+            && (tasks > 1 || self.job.steps.tasks_per_node.is_some())
         {
-            set(&mut all, "SLURM_NTASKS_PER_NODE", part.ranks.len());
+            set(&mut all, "SLURM_NTASKS_PER_NODE", share.tasks.len());
         }
-        set(&mut all, "SLURM_NODEID", self.launch.part);
-        set(&mut all, "SLURM_GTIDS", join(&part.ranks));
-        set(&mut all, "SLURM_CPUS_ON_NODE", self.job.cpus_on(part.node));
-        set(
-            &mut all,
-            "SLURM_LAUNCH_NODE_IPADDR SLURM_SRUN_COMM_HOST",
-            &self.job.nodes[self.launch.origin].ip,
-        );
-        if let Some(cpus) = layout.cpus_per_task {
+        set(&mut all, "SLURM_NODEID", share.part);
+        set(&mut all, "SLURM_GTIDS", join(share.tasks.iter().map(|task| task.rank)));
+        set(&mut all, "SLURM_CPUS_ON_NODE", self.job.own_cpus());
+        set(&mut all, "SLURM_LAUNCH_NODE_IPADDR SLURM_SRUN_COMM_HOST", &launch.origin.ip);
+        if let Some(cpus) = launch.cpus_per_task {
             set(&mut all, "SLURM_CPUS_PER_TASK", cpus);
         }
-        if self.launch.sets_torch_variables {
-            let first = &self.job.nodes[layout.parts[0].node];
-            set(&mut all, "MASTER_ADDR PET_MASTER_ADDR", &first.ip);
-            set(&mut all, "MASTER_PORT PET_MASTER_PORT", first.port);
-            set(&mut all, "NODE_RANK PET_NODE_RANK", self.launch.part);
-            set(&mut all, "PET_NNODES", layout.parts.len());
-            set(&mut all, "WORLD_SIZE", layout.tasks());
-            set(&mut all, "LOCAL_WORLD_SIZE", part.ranks.len());
-            let gpus =
-                layout.gpus.map_or(self.job.nodes[part.node].gpus as usize, |_| part.occupied.gpus.len());
+        if launch.sets_torch_variables {
+            set(&mut all, "MASTER_ADDR PET_MASTER_ADDR", &launch.first.ip);
+            set(&mut all, "MASTER_PORT PET_MASTER_PORT", launch.first.port);
+            set(&mut all, "NODE_RANK PET_NODE_RANK", share.part);
+            set(&mut all, "PET_NNODES", counts.len());
+            set(&mut all, "WORLD_SIZE", tasks);
+            set(&mut all, "LOCAL_WORLD_SIZE", share.tasks.len());
+            let gpus = launch.gpus.map_or(self.job.own.gpus as usize, |_| share.gpus.len());
             if gpus > 0 && !all.contains_key(OsStr::new("PET_NPROC_PER_NODE")) {
                 set(&mut all, "PET_NPROC_PER_NODE", gpus);
             }
@@ -156,16 +156,16 @@ impl NodeView<'_> {
 
     /// Returns the further variables of the task at a position on this node.
     pub(crate) fn task_variables(&self, local: usize) -> VariableMap {
-        let part = &self.launch.layout.parts[self.launch.part];
+        let rank = self.share.tasks[local].rank;
         let mut all = VariableMap::new();
-        set(&mut all, "SLURM_PROCID", part.ranks[local]);
+        set(&mut all, "SLURM_PROCID", rank);
         set(&mut all, "SLURM_LOCALID", local);
         if self.launch.sets_torch_variables {
-            set(&mut all, "RANK", part.ranks[local]);
+            set(&mut all, "RANK", rank);
             set(&mut all, "LOCAL_RANK", local);
         }
-        let of_step = &part.occupied.gpus;
-        let of_task = match self.launch.layout.gpus {
+        let of_step = &self.share.gpus;
+        let of_task = match self.launch.gpus {
             None => return all,
             Some(StepGpus::PerTask(each)) => &of_step[local * each as usize..][..each as usize],
             Some(StepGpus::PerNode(_) | StepGpus::Total(_)) => &of_step[..],

@@ -1,58 +1,63 @@
 //! Serves the clients that have proved the job's key.
 
-use std::cell::RefCell;
+use std::cell::{Ref, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::rc::Rc;
 
-use api::allocation::Allocation;
+use api::allocation::{AllocatedNode, Allocation};
 use protocol::job_access::PROGRAM_VARIABLE;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::spawn_local;
 
 use super::tasks::socket_pair;
 use super::{CALLER, SUPERVISOR_COMMAND, process};
 use crate::StepError;
-use crate::core::layout::Layout;
 use crate::core::ledger::{ClientId, Ledger};
+use crate::core::roster::Roster;
 use crate::error::print_notice;
 use crate::limits::QUEUE_LENGTH;
 use crate::link::{Link, post, receive, send};
-use crate::messages::{Event, Launch, NodeRequest, Order, Reservation, ReservationReply, StepProgress};
+use crate::messages::{
+    Event, Grant, Joined, Launch, NodeRequest, NodeShare, Order, Reservation, ReservationReply, StepProgress,
+};
 
 pub(super) struct Connections {
     ledger: RefCell<Ledger>,
-    waiting: RefCell<BTreeMap<ClientId, oneshot::Sender<Layout>>>,
+    waiting: RefCell<BTreeMap<ClientId, oneshot::Sender<Grant>>>,
     /// The queue to the supervisor of each step on this node.
     steps: RefCell<BTreeMap<ClientId, mpsc::Sender<Order>>>,
     supervisors: RefCell<BTreeSet<i32>>,
-    opened: Notify,
+    /// Whether all nodes of the job have joined this one.
+    is_complete: watch::Sender<bool>,
     pub(super) step_ended: Notify,
 }
 
 impl Connections {
     pub(super) fn new(job: Allocation) -> Self {
-        let opened = Notify::new();
-        if job.own_node > 0 {
-            opened.notify_one();
-        }
+        let roster = Roster::new(job);
         Self {
-            ledger: RefCell::new(Ledger::new(job)),
+            is_complete: watch::Sender::new(roster.is_complete()),
+            ledger: RefCell::new(Ledger::new(roster)),
             waiting: RefCell::default(),
             steps: RefCell::default(),
             supervisors: RefCell::default(),
-            opened,
             step_ended: Notify::new(),
         }
     }
 
-    /// Lets the first node grant steps, now that all nodes have answered.
-    pub(super) fn open(&self) {
-        self.opened.notify_one();
+    pub(super) fn roster(&self) -> Ref<'_, Roster> {
+        Ref::map(self.ledger.borrow(), Ledger::roster)
+    }
+
+    /// Waits until all nodes of the job have joined this one.
+    pub(super) async fn await_nodes(&self) {
+        let mut changes = self.is_complete.subscribe();
+        changes.wait_for(|is_complete| *is_complete).await.expect("the sender must outlive this call");
     }
 
     pub(super) fn has_steps(&self) -> bool {
@@ -81,7 +86,6 @@ impl Connections {
     }
 
     pub(super) async fn serve(self: Rc<Self>, mut clients: mpsc::Receiver<Link>) {
-        self.opened.notified().await;
         let mut count = 0;
         while let Some(link) = clients.recv().await {
             count += 1;
@@ -92,29 +96,39 @@ impl Connections {
 
     async fn answer(self: Rc<Self>, client: ClientId, mut link: Link) -> io::Result<()> {
         let result = match receive(&mut link).await? {
+            NodeRequest::Join { position, node } => return self.join(link, position, node).await,
             NodeRequest::Reserve(reservation) => self.hold(client, link, reservation).await,
-            NodeRequest::Launch(launch) => self.relay(client, link, launch).await,
+            NodeRequest::Launch(share) => self.relay(client, link, share).await,
         };
         self.steps.borrow_mut().remove(&client);
         self.waiting.borrow_mut().remove(&client);
-        for (next, layout) in self.ledger.borrow_mut().release(client) {
+        for (next, grant) in self.ledger.borrow_mut().release(client) {
             if let Some(waiting) = self.waiting.borrow_mut().remove(&next) {
                 // A client that has just left releases the resources again.
-                let _ = waiting.send(layout);
+                let _ = waiting.send(grant);
             }
         }
         self.step_ended.notify_one();
         result
     }
 
+    async fn join(&self, mut link: Link, position: usize, node: AllocatedNode) -> io::Result<()> {
+        self.ledger.borrow_mut().join(position, node);
+        if self.roster().is_complete() {
+            self.is_complete.send_replace(true);
+        }
+        send(&mut link, &Joined).await
+    }
+
     /// Reserves resources until the client closes its connection.
     async fn hold(&self, client: ClientId, mut link: Link, reservation: Reservation) -> io::Result<()> {
+        self.await_nodes().await;
         let (grant, granted) = oneshot::channel();
         self.waiting.borrow_mut().insert(client, grant);
         let reply = self.ledger.borrow_mut().reserve(client, reservation);
         send(&mut link, &reply).await?;
         tokio::select! {
-            Ok(layout) = granted => send(&mut link, &ReservationReply::Granted(layout)).await?,
+            Ok(grant) = granted => send(&mut link, &ReservationReply::Granted(grant)).await?,
             closed = link.read_u8() => return closed.map(drop),
         }
         link.read_u8().await.map(drop)
@@ -122,7 +136,8 @@ impl Connections {
 
     /// Connects the client to a new supervisor until the client closes its connection. If the server closed it first,
     /// unread orders would cause a reset, which can discard the last output.
-    async fn relay(&self, client: ClientId, mut link: Link, launch: Launch) -> io::Result<()> {
+    async fn relay(&self, client: ClientId, mut link: Link, share: NodeShare) -> io::Result<()> {
+        let launch: Launch = receive(&mut link).await?;
         let (mut from_supervisor, mut to_supervisor) = match self.start_supervisor() {
             Ok(socket) => socket.into_split(),
             Err(error) => {
@@ -134,6 +149,7 @@ impl Connections {
         let (orders, mut queue) = mpsc::channel(QUEUE_LENGTH);
         self.steps.borrow_mut().insert(client, orders.clone());
         spawn_local(async move {
+            send(&mut to_supervisor, &share).await?;
             send(&mut to_supervisor, &launch).await?;
             while let Some(order) = queue.recv().await {
                 send(&mut to_supervisor, &order).await?;

@@ -27,8 +27,9 @@ pub(super) struct PmiService {
 
 impl PmiService {
     pub(super) fn new(view: NodeView<'_>, events: mpsc::Sender<Event>) -> Self {
-        let layout = &view.launch.layout;
-        let server = PmiServer::new(format!("{}.{}", view.job.job, layout.step), layout, view.launch.part);
+        let launch = view.launch;
+        let server =
+            PmiServer::new(format!("{}.{}", view.job.job, launch.step), &launch.ranks, view.share.part);
         Self { server: Rc::new(RefCell::new(server)), replies: Rc::default(), events }
     }
 

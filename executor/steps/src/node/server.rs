@@ -5,6 +5,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::Command;
 use std::rc::Rc;
+use std::time::Duration;
 
 use api::allocation::{AllocatedNode, Allocation};
 use nix::sys::signal::Signal;
@@ -13,11 +14,13 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::unix::pipe;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::task::spawn_local;
+use tokio::time::timeout;
 
 use super::admission::admit;
 use super::connections::Connections;
 use super::{CALLER, process};
 use crate::StepError;
+use crate::core::roster::Roster;
 use crate::core::variables::script_variables;
 use crate::error::print_notice;
 use crate::limits::{EXPIRY_DELAY, MAX_STEPS, START_NOTICE, START_PATIENCE, allow_open_files};
@@ -47,11 +50,13 @@ pub(super) async fn run(command: &[OsString]) -> Result<u8, StepError> {
     let (program, arguments) = command.split_first().ok_or(StepError::NoCommand(0))?;
     let mut exits = process::become_parent()?;
     allow_open_files()?;
-    let own = &job.nodes[job.own_node];
-    let listener = listen(own).map_err(|cause| lost(own, cause))?;
-    let mut nodes_ready = std::pin::pin!(await_nodes(&job, key.clone()));
-    let clients = admit(listener, move |socket| key.clone().accept(socket));
+    let listener = listen(&job.own).map_err(|cause| lost(&job.own, cause))?;
     let connections = Rc::new(Connections::new(job.clone()));
+    let mut nodes_ready = std::pin::pin!(await_nodes(&connections));
+    let mut joined = std::pin::pin!(join_first_node(&job, &key));
+    let mut is_joining = job.own_node > 0;
+    let admitting = key.clone();
+    let clients = admit(listener, move |socket| admitting.clone().accept(socket));
     spawn_local(connections.clone().serve(clients));
     let script = if job.own_node == 0 { ScriptState::AwaitingNodes } else { ScriptState::Absent };
     let mut server = StepServer { connections: connections.clone(), script, is_stopping: false };
@@ -59,8 +64,11 @@ pub(super) async fn run(command: &[OsString]) -> Result<u8, StepError> {
         tokio::select! {
             ready = &mut nodes_ready, if server.script == ScriptState::AwaitingNodes => {
                 ready?;
-                server.script = ScriptState::Running(start_script(program, arguments)?);
-                connections.open();
+                server.script = ScriptState::Running(start_script(&connections.roster(), program, arguments)?);
+            }
+            result = &mut joined, if is_joining => {
+                result?;
+                is_joining = false;
             }
             line = orders.next_line() => {
                 let line = line.and_then(|line| line.ok_or(io::ErrorKind::UnexpectedEof.into()));
@@ -79,10 +87,10 @@ pub(super) async fn run(command: &[OsString]) -> Result<u8, StepError> {
     }
 }
 
-fn start_script(program: &OsStr, arguments: &[OsString]) -> Result<i32, StepError> {
+fn start_script(roster: &Roster, program: &OsStr, arguments: &[OsString]) -> Result<i32, StepError> {
     let mut command = Command::new(program);
     command.args(arguments).env_remove(ORDERS_VARIABLE);
-    command.envs(script_variables(&std::env::vars_os().collect()));
+    command.envs(script_variables(roster, &std::env::vars_os().collect()));
     process::spawn(&mut command)
 }
 
@@ -101,15 +109,26 @@ fn listen(node: &AllocatedNode) -> io::Result<TcpListener> {
     }
 }
 
-async fn await_nodes(job: &Allocation, key: JobKey) -> Result<(), StepError> {
-    for node in &job.nodes[1..] {
-        if let Err(error) = key.connect(node, START_NOTICE).await {
-            print_notice(
-                CALLER,
-                format!("waiting for a node to start, or for a firewall to admit it: {error}"),
-            );
-            key.connect(node, START_PATIENCE).await?;
-        }
+async fn await_nodes(connections: &Connections) -> Result<(), StepError> {
+    if timeout(START_NOTICE, connections.await_nodes()).await.is_err() {
+        let missing = connections.roster().missing();
+        print_notice(
+            CALLER,
+            format!("waiting for nodes to start, or for a firewall to admit them: {missing}"),
+        );
+    }
+    let ready = timeout(START_PATIENCE, connections.await_nodes()).await;
+    ready.map_err(|_| StepError::MissingNodes(Box::new(connections.roster().missing())))
+}
+
+/// Joins the first node, however long that takes to start. The scheduler stops this node if the first one fails.
+async fn join_first_node(job: &Allocation, key: &JobKey) -> Result<(), StepError> {
+    if let Err(error) = key.join(job, START_NOTICE).await {
+        print_notice(
+            CALLER,
+            format!("waiting for the first node to start, or for a firewall to admit this one: {error}"),
+        );
+        key.join(job, Duration::MAX).await?;
     }
     Ok(())
 }
@@ -165,7 +184,7 @@ impl StepServer {
         let is_interrupted = matches!(self.script, ScriptState::Running(_)) && !self.is_stopping;
         self.stop();
         if is_interrupted {
-            let host = &job.nodes[job.own_node].host;
+            let host = &job.own.host;
             print_notice(CALLER, format!("*** JOB {} ON {host} {event} ***", job.job));
         }
     }

@@ -22,9 +22,7 @@ pub(super) fn private_directory(parent: impl AsRef<std::path::Path>) -> io::Resu
 
 /// Adds settings that the user has not chosen. Returns a directory that must exist while the tasks run.
 pub(super) fn separate(view: NodeView<'_>, variables: &mut VariableMap) -> Option<TempDir> {
-    let nodes = &view.job.nodes;
-    let own = &nodes[view.job.own_node].ip;
-    if nodes.iter().filter(|node| node.ip == *own || node.ip.starts_with("127.")).count() > 1 {
+    if view.launch.has_shared_host {
         // By default, Open MPI 5 finds no route from an address to itself.
         variables.entry("OMPI_MCA_reachable".into()).or_insert_with(|| "^netlink".into());
     }

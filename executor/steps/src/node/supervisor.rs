@@ -20,7 +20,7 @@ use super::tasks::TaskStreams;
 use crate::core::variables::{NodeView, set};
 use crate::limits::{QUEUE_LENGTH, RETRY_DELAY};
 use crate::link::{allocation, post, receive, send};
-use crate::messages::{Event, FenceKind, Launch, Order, StepProgress, TaskInput};
+use crate::messages::{Event, FenceKind, Launch, NodeShare, Order, StepProgress, TaskInput};
 use crate::{MpiInterface, StepError, VariableMap};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,6 +46,7 @@ pub(super) async fn run() -> Result<(), StepError> {
     let mut exits = process::become_parent()?;
     let (mut reader, mut writer) =
         server_socket().map_err(StepError::system("reach the step server"))?.into_split();
+    let share: NodeShare = receive(&mut reader).await.map_err(StepError::system("read the step"))?;
     let launch: Launch = receive(&mut reader).await.map_err(StepError::system("read the step"))?;
     let (received, mut orders) = mpsc::channel(QUEUE_LENGTH);
     spawn_local(async move {
@@ -70,7 +71,8 @@ pub(super) async fn run() -> Result<(), StepError> {
         mpi_files: None,
         phase: SupervisorPhase::Running,
     };
-    let view = NodeView { job: &allocation()?, launch: &launch, own: &std::env::vars_os().collect() };
+    let view =
+        NodeView { job: &allocation()?, launch: &launch, share: &share, own: &std::env::vars_os().collect() };
     if let Err(error) = supervisor.start(view, &events).await {
         supervisor.fail(&error);
     }
@@ -105,15 +107,15 @@ impl Supervisor {
         let mut common = view.step_variables();
         self.mpi_files = super::shared_host::separate(view, &mut common);
         // A single rank of MPICH needs no PMI, and would fail if a wrapper closed the socket.
-        if launch.mpi == MpiInterface::Pmi || (launch.mpi == MpiInterface::All && launch.layout.tasks() > 1) {
+        if launch.mpi == MpiInterface::Pmi || (launch.mpi == MpiInterface::All && launch.ranks.tasks() > 1) {
             self.pmi = Some(PmiService::new(view, events.clone()));
-            set(&mut common, "PMI_SIZE", launch.layout.tasks());
+            set(&mut common, "PMI_SIZE", launch.ranks.tasks());
         }
         if matches!(launch.mpi, MpiInterface::All | MpiInterface::Pmix) {
             let service = PmixService::start(view, events.clone(), &mut common).await;
             self.pmix = Some(service.map_err(StepError::system("open a port for PMIx"))?);
         }
-        for (local, task) in launch.tasks.iter().enumerate() {
+        for (local, task) in view.share.tasks.iter().enumerate() {
             let mut command = Command::new(locate(view.localize(&task.program), &common));
             command.args(task.arguments.iter().map(|word| view.localize(word)));
             command.env_clear().envs(&common).envs(view.task_variables(local));

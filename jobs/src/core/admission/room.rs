@@ -173,7 +173,7 @@ fn check_gang_size(version: &JobVersion, environment_bytes: u64) -> Result<(), R
     if bytes > MAX_GANG_BYTES {
         return Err(Refusal::Invalid(format!(
             "the descriptions of the {containers} containers of '{}' exceed {MAX_GANG_BYTES} bytes together; use fewer \
-             nodes or sidecars, or download large files with 'fetch'",
+             nodes or sidecars, pass on fewer variables with --export, or download large files with 'fetch'",
             spec.name
         )));
     }

@@ -254,3 +254,11 @@ fn history_of_a_large_gang_retains_its_first_ranks() {
     let ranks: Vec<u32> = cluster.jobs.tables.ended.values().map(|task| task.position).collect();
     assert!(ranks.len() < 1100 && ranks.into_iter().take(1000).eq(0..1000));
 }
+
+#[test]
+fn container_of_a_small_job_with_steps_has_the_list_of_nodes() {
+    let mut cluster = ModelCluster::new(2);
+    cluster.submit("mpi", "batch", "command='x';nodes=2;resources.cpus=2;steps={}", 1);
+    assert_eq!(variable(&cluster.launched[1], "SLURM_JOB_NODELIST"), "a[0-1]");
+    assert_eq!(variable(&cluster.launched[1], "SLURM_TASKS_PER_NODE"), "2(x2)");
+}

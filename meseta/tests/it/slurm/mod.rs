@@ -5,6 +5,7 @@ mod comparison;
 mod credentials;
 mod idleness;
 mod interactive;
+mod many_nodes;
 mod mpi;
 mod scripts;
 mod site;

@@ -31,8 +31,6 @@ pub const MAX_RESTART_ATTEMPTS: u32 = 1_000_000;
 pub const MAX_ARRAY_TASKS: u32 = 10_000_000;
 /// Maximum number of nodes of a gang. One call to the master launches all of them.
 pub const MAX_NODES: u32 = 10_000;
-/// Maximum number of nodes of a job with steps: their addresses and sizes must fit into a variable.
-pub const MAX_STEP_NODES: u32 = 512;
 /// Maximum number of tasks of one step on one node.
 pub const MAX_TASKS_PER_NODE: u32 = 1024;
 /// Maximum number of ports, volumes, networks, constraints, custom resources or sidecars of a job.

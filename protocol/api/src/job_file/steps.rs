@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::limits::{MAX_STEP_NODES, MAX_TASKS_PER_NODE};
+use super::limits::{MAX_NODES, MAX_TASKS_PER_NODE};
 use super::validate::{Validity, require};
 use super::{JobSpec, is_default};
 
@@ -52,9 +52,8 @@ impl JobSpec {
     pub(super) fn validate_steps(&self) -> Validity {
         let Some(steps) = self.steps() else { return Ok(()) };
         let nodes = self.members();
-        require(nodes <= MAX_STEP_NODES, "nodes", &format!("can be at most {MAX_STEP_NODES} with 'steps'"))?;
         for (field, count, most) in [
-            ("steps.tasks", steps.tasks, MAX_TASKS_PER_NODE * MAX_STEP_NODES),
+            ("steps.tasks", steps.tasks, MAX_TASKS_PER_NODE * MAX_NODES),
             ("steps.tasks_per_node", steps.tasks_per_node, MAX_TASKS_PER_NODE),
             ("steps.cpus_per_task", steps.cpus_per_task, u16::MAX.into()),
             ("steps.gpus_per_task", steps.gpus_per_task, u16::MAX.into()),

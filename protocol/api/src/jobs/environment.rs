@@ -14,7 +14,7 @@ pub const MAX_ENVIRONMENT_BYTES: usize = 384 << 10;
 /// Maximum number of variables of an environment.
 const MAX_VARIABLES: usize = 4000;
 /// Maximum size of a name together with its value, in bytes. Source: Linux, `MAX_ARG_STRLEN`.
-const MAX_VARIABLE_BYTES: usize = (128 << 10) - 2;
+pub const MAX_VARIABLE_BYTES: usize = (128 << 10) - 2;
 
 // In these lists, a final `*` stands for any text.
 /// Variables that describe a task, its devices, or the shell and the host of the submitter.

@@ -15,8 +15,8 @@ use utoipa::{IntoParams, ToSchema};
 
 pub use self::agents::{AgentNotices, LiftRequest, MoveNotice, QuarantineNotice};
 pub use self::environment::{
-    EnvironmentError, Export, ExportedVariables, MAX_ENVIRONMENT_BYTES, SubmitterEnvironment,
-    is_cluster_variable,
+    EnvironmentError, Export, ExportedVariables, MAX_ENVIRONMENT_BYTES, MAX_VARIABLE_BYTES,
+    SubmitterEnvironment, is_cluster_variable,
 };
 pub use self::files::{JobText, ParsedJob, TemplateQuery};
 pub use self::nodes::{NodeList, NodeQuery, NodeReport, NodeState, ShareList, ShareReport};

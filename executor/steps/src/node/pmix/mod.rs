@@ -7,6 +7,7 @@ mod library;
 mod private_port;
 
 use std::cell::OnceCell;
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::net::Ipv4Addr;
@@ -24,7 +25,7 @@ use self::private_port::PrivatePort;
 use super::admission::admit;
 use super::process;
 use super::shared_host::private_directory;
-use crate::core::layout::Layout;
+use crate::core::ranks::RankMap;
 use crate::core::variables::{NodeView, SANDBOX_VARIABLE, join, set};
 use crate::link::post;
 use crate::messages::{Event, Fence, StepProgress};
@@ -51,7 +52,7 @@ pub(super) struct PmixService {
 /// The description of a step for the library.
 struct World {
     namespace: String,
-    layout: Layout,
+    ranks: RankMap,
     part: usize,
     /// A distinct name for each node, without dots.
     hosts: Vec<String>,
@@ -71,16 +72,16 @@ impl PmixService {
         let service = Self { directory: Rc::default() };
         let world = World {
             namespace: launch.namespace.clone(),
-            layout: launch.layout.clone(),
-            part: launch.part,
-            hosts: distinct_names(view.hosts()),
+            ranks: launch.ranks.clone(),
+            part: view.share.part,
+            hosts: distinct_names(&launch.hosts),
             events,
             directory: Rc::downgrade(&service.directory),
         };
         let names = "PMIX_SERVER_URI2 PMIX_SERVER_URI21 PMIX_SERVER_URI3 PMIX_SERVER_URI4 PMIX_SERVER_URI41";
-        set(variables, names, format!("{SERVER_NAME}.{};tcp4://{}", launch.part, listener.local_addr()?));
+        set(variables, names, format!("{SERVER_NAME}.{};tcp4://{}", world.part, listener.local_addr()?));
         set(variables, "PMIX_NAMESPACE", &launch.namespace);
-        set(variables, "PMIX_HOSTNAME", &world.hosts[launch.part]);
+        set(variables, "PMIX_HOSTNAME", &world.hosts[world.part]);
         set(variables, "PMIX_SECURITY_MODE", "native");
         set(variables, "PMIX_GDS_MODULE", "hash");
         let namespace = launch.namespace.clone();
@@ -93,11 +94,12 @@ impl PmixService {
     }
 }
 
-fn distinct_names(hosts: Vec<String>) -> Vec<String> {
+fn distinct_names(hosts: &[String]) -> Vec<String> {
+    let mut seen = BTreeSet::new();
     let mut names = Vec::new();
     for host in hosts {
         let name = host.replace(['.', ':'], "-");
-        names.push(if names.contains(&name) { format!("{name}_{}", names.len()) } else { name });
+        names.push(if seen.insert(name.clone()) { name } else { format!("{name}_{}", names.len()) });
     }
     names
 }
@@ -172,16 +174,17 @@ impl World {
             Attribute::text("pmix.hname", &self.hosts[self.part]),
         ];
         library.start(&settings, self.events.clone())?;
-        library.register(&self.namespace, &self.layout.parts[self.part].ranks, &self.attributes(&path))?;
+        let by_part = self.ranks.ranks_by_part();
+        library.register(&self.namespace, &by_part[self.part], &self.attributes(&by_part, &path))?;
         let address = library.address(&self.namespace)?;
         PrivatePort::close_to_others(address).map_err(StepError::system("protect the port of PMIx"))
     }
 
     /// Returns the facts that MPI libraries ask for. Source: the PMIx standard, `PMIx_server_register_nspace`.
-    fn attributes(&self, directory: &str) -> Vec<Attribute> {
-        let size = self.layout.tasks();
-        let local = &self.layout.parts[self.part].ranks;
-        let ranks: Vec<String> = self.layout.parts.iter().map(|part| join(&part.ranks)).collect();
+    fn attributes(&self, by_part: &[Vec<u32>], directory: &str) -> Vec<Attribute> {
+        let size = self.ranks.tasks();
+        let local = &by_part[self.part];
+        let ranks: Vec<String> = by_part.iter().map(join).collect();
         let mut all = vec![
             Attribute::text("pmix.jobid", &self.namespace),
             Attribute::text("pmix.tmpdir", directory),
@@ -197,8 +200,8 @@ impl World {
             Attribute::text("pmix.lpeers", &ranks[self.part]),
             Attribute::rank("pmix.lldr", local[0]),
         ];
-        for (node, part) in self.layout.parts.iter().enumerate() {
-            for (local, rank) in (0..).zip(&part.ranks) {
+        for (node, of_node) in by_part.iter().enumerate() {
+            for (local, rank) in (0..).zip(of_node) {
                 let of_rank = vec![
                     Attribute::rank("pmix.rank", *rank),
                     Attribute::rank("pmix.grank", *rank),
