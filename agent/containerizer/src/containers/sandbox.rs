@@ -1,6 +1,7 @@
 //! Creates sandboxes, the working directories of executors.
 #![expect(clippy::disallowed_methods, reason = "only the agent writes above the outermost sandbox")]
 
+use std::ffi::OsStr;
 use std::fs;
 use std::io;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -34,23 +35,29 @@ pub(crate) fn create(work_dir: &Path, relative: &Path) -> Result<PathBuf, Sandbo
     }
     fs::set_permissions(&path, fs::Permissions::from_mode(SANDBOX_MODE)).map_err(failed)?;
     if let (Some(runs), Some(name)) = (path.parent(), path.file_name()) {
+        let latest = runs.join("latest");
         if !is_first_run {
             // An earlier run may have closed it.
             fs::set_permissions(runs, fs::Permissions::from_mode(PARENT_MODE)).map_err(failed)?;
         }
-        let latest = runs.join("latest");
-        let failed = |source| SandboxError::Create { path: latest.clone(), source };
-        // `latest` must exist at every moment, so a new link is created under another name and renamed over
-        // it.
-        let new = runs.join(format!(".latest-{}", name.to_string_lossy()));
-        match symlink(name, &new) {
-            // A previous agent process exited between these two steps. Its link already has the right target.
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-            made => made.map_err(failed)?,
-        }
-        fs::rename(&new, &latest).map_err(failed)?;
+        let linked = match symlink(name, &latest) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => replace_link(&latest, name),
+            linked => linked,
+        };
+        linked.map_err(|source| SandboxError::Create { path: latest, source })?;
     }
     Ok(path)
+}
+
+/// Points `latest` at another run. It must exist at every moment, so a new link is renamed over it.
+fn replace_link(latest: &Path, run: &OsStr) -> io::Result<()> {
+    let new = latest.with_file_name(format!(".latest-{}", run.to_string_lossy()));
+    match symlink(run, &new) {
+        // A previous agent process exited between these two steps. Its link already has the right target.
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+        made => made?,
+    }
+    fs::rename(&new, latest)
 }
 
 /// Lets only the agent reach the sandbox of a run on the host. Its files get IDs that all images of the team share, and a task can take
@@ -117,6 +124,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let runs = directory.path().join("executors/e/runs");
         fs::create_dir_all(runs.join("one")).unwrap();
+        symlink("earlier", runs.join("latest")).unwrap();
         symlink("one", runs.join(".latest-one")).unwrap();
         create(directory.path(), Path::new("executors/e/runs/one")).unwrap();
         assert_eq!(fs::read_link(runs.join("latest")).unwrap(), Path::new("one"));

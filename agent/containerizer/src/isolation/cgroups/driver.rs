@@ -173,6 +173,14 @@ pub(super) fn read_number(path: &Path) -> Option<u64> {
     fs::read_to_string(path).ok()?.trim_end().parse().ok()
 }
 
+/// Reports whether a file with a CPU quota exists, and starts with another word than `unlimited`. Each write to
+/// such a file makes the kernel check all cgroups of the host under a global lock.
+pub(super) fn has_quota(file: &Path, unlimited: &str) -> Result<bool, CgroupError> {
+    let text = linux::if_present(fs::read_to_string(file));
+    let text = text.map_err(|source| CgroupError::Read { path: file.to_owned(), source })?;
+    Ok(text.is_some_and(|text| text.split_whitespace().next() != Some(unlimited)))
+}
+
 /// Reads a number that the cgroup must have.
 pub(super) fn read_counter(path: PathBuf) -> Result<u64, CgroupError> {
     read(&path)?.parse().map_err(|error| CgroupError::Read { path, source: io::Error::other(error) })

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use super::controller::ControllerCgroups;
-use super::driver::{Driver, add, create, remove};
+use super::driver::{CpuSetting, Driver, add, create, remove};
 use super::hierarchy::{Controller, Version};
-use super::{bpf, v2};
+use super::{bpf, v1, v2};
 use crate::isolation::devices::OtherDevices;
 use crate::isolation::settings::IsolationSettings;
 use crate::isolation::testing::isolator_context;
@@ -75,6 +75,23 @@ fn cgroup_is_removed_with_its_descendants() {
     assert!(!cgroup.0.exists());
     // Removing it again is not an error.
     remove(&cgroup.0).unwrap();
+}
+
+#[test]
+fn cpu_quota_is_removed_only_if_there_is_one() {
+    let temp = tempfile::tempdir().unwrap();
+    let setting = CpuSetting { cpus: 1.0, quota: None };
+    // Ordinary files can stand in for those of a cgroup here. A write would lose the end of the line.
+    let quota_after = |driver: &dyn Driver, name: &str, text: &str| {
+        let file = temp.path().join(name);
+        std::fs::write(&file, text).unwrap();
+        driver.set_cpu(temp.path(), setting).unwrap();
+        std::fs::read_to_string(file).unwrap()
+    };
+    assert_eq!(quota_after(&v1::V1, "cpu.cfs_quota_us", "-1\n"), "-1\n");
+    assert_eq!(quota_after(&v1::V1, "cpu.cfs_quota_us", "5000\n"), "-1");
+    assert_eq!(quota_after(&v2::V2, "cpu.max", "max 100000\n"), "max 100000\n");
+    assert!(quota_after(&v2::V2, "cpu.max", "5000 100000\n").starts_with("max"));
 }
 
 #[test]

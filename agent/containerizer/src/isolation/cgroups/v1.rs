@@ -12,7 +12,9 @@ use cgroups_rs::cpuset::CpuSetController;
 use cgroups_rs::memory::MemController;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 
-use super::driver::{CgroupError, CpuSetting, Driver, read, read_number, verify, write, write_error};
+use super::driver::{
+    CgroupError, CpuSetting, Driver, has_quota, read, read_number, verify, write, write_error,
+};
 use super::hierarchy::Version;
 use super::oom::OomEvents;
 use crate::host::os;
@@ -56,12 +58,12 @@ impl Driver for V1 {
         let expected = shares(setting.cpus);
         cpu.set_shares(expected).map_err(write_error(file.clone(), expected))?;
         verify(file.clone(), expected, cpu.shares().map_err(write_error(file, expected))?)?;
+        let file = path.join("cpu.cfs_quota_us");
         let (quota, period) = match setting.quota {
             Some((quota, period)) => (i64::try_from(quota).unwrap_or(i64::MAX), Some(period)),
-            None if path.join("cpu.cfs_quota_us").exists() => (-1, None),
+            None if has_quota(&file, "-1")? => (-1, None),
             None => return Ok(()),
         };
-        let file = path.join("cpu.cfs_quota_us");
         cpu.set_cfs_quota_and_period(Some(quota), period).map_err(write_error(file.clone(), quota))?;
         verify(file.clone(), quota, cpu.cfs_quota().map_err(write_error(file, quota))?)
     }

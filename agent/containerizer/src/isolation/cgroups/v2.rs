@@ -11,7 +11,7 @@ use cgroups_rs::memory::{MemController, SetMemory};
 
 use super::device_program::attach;
 use super::driver::{
-    CgroupError, CpuSetting, Driver, read, read_counter, read_number, verify, write, write_error,
+    CgroupError, CpuSetting, Driver, has_quota, read, read_counter, read_number, verify, write, write_error,
 };
 use super::hierarchy::{Controller, Version};
 use super::oom::OomEvents;
@@ -74,7 +74,7 @@ impl Driver for V2 {
         let file = path.join("cpu.max");
         let (quota, period) = match setting.quota {
             Some((quota, period)) => (i64::try_from(quota).unwrap_or(i64::MAX), Some(period)),
-            None if file.exists() => (-1, None),
+            None if has_quota(&file, "max")? => (-1, None),
             None => return Ok(()),
         };
         cpu.set_cfs_quota_and_period(Some(quota), period).map_err(write_error(file.clone(), quota))?;
