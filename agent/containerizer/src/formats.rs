@@ -7,6 +7,7 @@ use protocol::TeamName;
 
 use crate::containers::records::Line;
 use crate::fetcher::job::Job;
+use crate::host::account::AccountEntry;
 use crate::host::sandbox_mounts::MountTable;
 use crate::isolation::cgroups::controller::LimitState;
 use crate::isolation::cgroups::cpuset::CpusetState;
@@ -48,6 +49,7 @@ pub fn formats(list: &mut impl FormatList) {
     list.json::<LaunchSpec>("input of the launcher");
     list.json::<MonitorSpec>("input of the monitor");
     list.json::<LoggerSpec>("input of the logger");
+    list.json::<AccountEntry>("account for the launcher");
     list.json::<Job>("input of the fetcher");
     list.json::<DockerContainer>("input of the proxy for Docker: container");
 }

@@ -406,17 +406,23 @@ async fn set_user_id_programs_gain_no_privileges() {
     }
 }
 
-#[libactor::test]
+#[test]
 #[ignore = "system test: needs root and cgroups"]
-async fn supplementary_groups_of_the_user_are_set() {
+fn supplementary_groups_of_the_user_are_set() {
     let groups = tempfile::NamedTempFile::new().unwrap();
     fs::write(&groups, "second:x:54321:nobody\n").unwrap();
-    // Only this thread, and the threads and processes that it starts, see the other file.
-    nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS).unwrap();
-    let script = "mount --make-rprivate / && mount --bind $0 /etc/group";
-    let mounted = std::process::Command::new("sh").args(["-c", script]).arg(groups.path()).status();
-    assert!(mounted.unwrap().success());
+    // All tests of a process share the threads that look up users, so the other file needs a process of its own.
+    let script =
+        "mount --bind $0 /etc/group && exec $1 --exact --ignored isolation::nobody_has_a_second_group";
+    let mut command = std::process::Command::new("unshare");
+    command.args(["--mount", "sh", "-c", script]).arg(groups.path()).arg(std::env::current_exe().unwrap());
+    let output = command.output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"), "{output:?}");
+}
 
+#[libactor::test]
+#[ignore = "helper: supplementary_groups_of_the_user_are_set starts it"]
+async fn nobody_has_a_second_group() {
     let mut containers = containers_with("auto");
     let spec = spec(&unique("groups"), CommandInfo::shell("id -G"));
     let (_, output) = containers.run(ContainerSpec { user: Some("nobody".into()), ..spec }).await;

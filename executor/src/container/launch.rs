@@ -18,7 +18,7 @@ use super::setup::CommandPlace;
 use super::spawner::{self, SpawnedChild};
 use super::step_server::StepServer;
 use crate::error::LaunchFailure;
-use crate::process::{self, AwaitedChild, AwaitedChildren};
+use crate::process::{self, AwaitedChild, AwaitedChildren, Identity};
 
 pub(super) const SHELL: &str = "/bin/sh";
 /// The search path for programs if `PATH` is not set. Source: glibc.
@@ -50,6 +50,8 @@ pub(crate) struct LaunchContext {
     pub(crate) runtime: TaskRuntime,
     /// The socket to the spawner, if the command is to be process 1.
     pub(crate) spawner: Option<UnixStream>,
+    /// The name of the user of this process, if it is known without a lookup.
+    pub(crate) own_user: Option<String>,
 }
 
 impl LaunchContext {
@@ -61,7 +63,23 @@ impl LaunchContext {
         awaited: AwaitedChildren,
     ) -> Self {
         let environment = environment.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
-        Self { environment, sandbox: None, output: TaskOutput::Inherited, awaited, runtime, spawner }
+        Self {
+            environment,
+            sandbox: None,
+            output: TaskOutput::Inherited,
+            awaited,
+            runtime,
+            spawner,
+            own_user: None,
+        }
+    }
+
+    /// Returns the identity that a process of a user must take on, or `None` if this process has it already.
+    pub(super) fn identity_of(&self, user: &str) -> Result<Option<Identity>, LaunchFailure> {
+        if self.own_user.as_deref() == Some(user) {
+            return Ok(None);
+        }
+        process::identity(user)
     }
 
     /// Returns the spawner that starts the processes of a task. The command of a step server cannot be process 1.
@@ -262,7 +280,7 @@ fn prepare(
     }
     if let Some(user) = &info.user
         && context.runtime == TaskRuntime::Host
-        && let Some(identity) = process::identity(user)?
+        && let Some(identity) = context.identity_of(user)?
     {
         identity.apply(&mut command);
     }
@@ -376,6 +394,15 @@ mod tests {
     use std::path::Path;
 
     use super::*;
+
+    #[test]
+    fn user_of_the_executor_is_not_looked_up_again() {
+        let context =
+            LaunchContext::of_process(TaskRuntime::Host, Vec::new(), None, AwaitedChildren::default());
+        let context = LaunchContext { own_user: Some("not-in-passwd".to_owned()), ..context };
+        assert!(matches!(context.identity_of("not-in-passwd"), Ok(None)));
+        assert!(matches!(context.identity_of("neither"), Err(LaunchFailure::UnknownUser(_))));
+    }
 
     #[test]
     fn programs_are_found_like_execvp() {

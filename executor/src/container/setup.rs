@@ -114,7 +114,7 @@ impl CommandPlace {
 /// Reports whether this process has the user and the file system of a command.
 pub(super) fn has_rights_of(command: &CommandInfo, context: &LaunchContext) -> Result<bool, LaunchFailure> {
     Ok(match (&context.runtime, &command.user) {
-        (TaskRuntime::Host, Some(user)) => process::identity(user)?.is_none(),
+        (TaskRuntime::Host, Some(user)) => context.identity_of(user)?.is_none(),
         (TaskRuntime::Host, None) | (TaskRuntime::Image(_), _) => true,
         (TaskRuntime::Docker { .. }, _) => false,
     })

@@ -115,6 +115,7 @@ pub fn start(node: &Node, config: CommandConfig) -> CommandExecutor {
         awaited: AwaitedChildren::default(),
         runtime: TaskRuntime::Host,
         spawner: None,
+        own_user: None,
     };
     let site = TaskSite::Own(CommandSite { context: context.into(), scope, clock: node.clock().clone() });
     let transport = Transport::SharedNode(node.clone());
@@ -128,6 +129,8 @@ pub fn start(node: &Node, config: CommandConfig) -> CommandExecutor {
 pub struct ProcessContext {
     /// The way in which the command runs.
     pub runtime: TaskRuntime,
+    /// The name of the user as whom the process runs, if the agent has named one.
+    pub user: Option<String>,
     /// The environment of the process: the configuration of the session, and the environment of the task.
     pub environment: Vec<(String, String)>,
     /// A socket to the agent, for messages of [`libactor::pipe::VERSION`]. Without it, the executor connects to the
@@ -144,7 +147,7 @@ pub struct ProcessContext {
 /// Runs an executor as the only work of this process, and returns the exit status of the process. A lone command
 /// inherits standard output and standard error. SIGTERM and SIGINT shut the executor down.
 pub fn main(context: ProcessContext) -> ExitStatus {
-    let ProcessContext { runtime, environment, pipe, listener, spawner, agent_directory } = context;
+    let ProcessContext { runtime, user, environment, pipe, listener, spawner, agent_directory } = context;
     own_process::run(async |awaited, mut signals| {
         let variable = |wanted: &str| {
             environment.iter().rfind(|(name, _)| name == wanted).map(|(_, value)| value.clone())
@@ -154,7 +157,11 @@ pub fn main(context: ProcessContext) -> ExitStatus {
         let site = match agent_directory {
             Some(directory) => TaskSite::Nested(PodSite::new(directory, environment, clock.clone()).into()),
             None => TaskSite::Own(CommandSite {
-                context: LaunchContext::of_process(runtime, environment, spawner, awaited).into(),
+                context: LaunchContext {
+                    own_user: user,
+                    ..LaunchContext::of_process(runtime, environment, spawner, awaited)
+                }
+                .into(),
                 scope: TaskScope::AllDescendants,
                 clock: clock.clone(),
             }),

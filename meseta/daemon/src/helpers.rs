@@ -61,12 +61,21 @@ fn launch(arguments: &[OsString]) -> Result<ExitCode> {
 }
 
 fn run_executor(arguments: CommandExecutorArgs) -> ExitStatus {
-    let CommandExecutorArgs { runtime, environment, pipe, listener, agent_directory, spawner, pod_link } =
-        arguments;
+    let CommandExecutorArgs {
+        runtime,
+        user,
+        environment,
+        pipe,
+        listener,
+        agent_directory,
+        spawner,
+        pod_link,
+    } = arguments;
     match pod_link {
         Some(link) => executor::container::main(link, runtime, environment, spawner),
         None => executor::task::main(ProcessContext {
             runtime,
+            user,
             environment,
             pipe,
             listener,

@@ -18,8 +18,9 @@ EXCLUDED = (
     # These need cgroup v1.
     "daemons::frozen_processes_are_killed",
     "isolation::cgroups::cpuset::tests::cpus_of_ancestors_are_not_changed",
-    # Other tests start this helper.
+    # Other tests start these helpers.
     "container_recovery::agent_process",
+    "isolation::nobody_has_a_second_group",
 )
 # The tests of GPUs compile this file.
 FAKE_DRIVER = "agent/containerizer/tests/fake_nvml.c"

@@ -7,6 +7,7 @@ use super::family::descriptions::DescriptionsTooLarge;
 use super::family::error::InheritError;
 use super::sandbox::SandboxError;
 use crate::fetcher::message::FetchError;
+use crate::host::account::AccountError;
 use crate::host::context::StepError;
 use crate::host::process_tree::LauncherError;
 use crate::host::retry;
@@ -33,6 +34,8 @@ pub(super) enum StartError {
     FetchLimit(String),
     #[error(transparent)]
     Sandbox(#[from] SandboxError),
+    #[error(transparent)]
+    Account(#[from] AccountError),
     #[error("cannot create the container's cgroup: {0}")]
     Cgroup(io::Error),
     #[error(transparent)]

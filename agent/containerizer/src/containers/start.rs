@@ -12,6 +12,7 @@ use protocol::container::TaskRuntime;
 use protocol::interactive::SessionStart;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
+use tokio::sync::Semaphore;
 
 use super::control::Control;
 use super::error::StartError;
@@ -27,6 +28,7 @@ use super::shared::{ContainerParts, run_blocking};
 use super::steps::ContainerStep;
 use super::teardown::{MainState, tear_down};
 use super::{disk_users, full_disk};
+use crate::host::account::{Account, AccountEntry};
 use crate::host::process_tree::{identity, session};
 use crate::host::threads::on_thread;
 use crate::host::{crash_points, os, sandbox_mounts};
@@ -41,6 +43,11 @@ use crate::provisioner::error::ProvisionError;
 
 /// Maximum length of an error message from the launcher, in bytes.
 const MAX_MESSAGE_BYTES: u64 = 16 << 10;
+/// Maximum number of threads that look up users. A thread stays while a directory server hangs, even if its launch is
+/// killed. Not in Mesos.
+const MAX_LOOKUPS: usize = 256;
+
+static LOOKUPS: Semaphore = Semaphore::const_new(MAX_LOOKUPS);
 
 /// Starts the executor and waits until it runs. Also returns the socket through which the agent communicates
 /// with it, if it is a command executor. On an error nothing is left of the container.
@@ -93,7 +100,7 @@ async fn try_start(
     parts.steps.enter(&spec.container_id, ContainerStep::PrepareIsolators);
     let queue = if spec.container_id.parent().is_some() { &parts.starting_nested } else { &parts.starting };
     let turn = queue.acquire(spec.team.clone()).await;
-    let ForkedContainer { record, registered, launch_spec, stream, logger } = {
+    let ForkedContainer { record, registered, launch_spec, user, stream, logger } = {
         let parts = parts.clone();
         run_blocking(move || fork(&parts, spec, provision)).await?
     };
@@ -117,11 +124,12 @@ async fn try_start(
     }
     registered?;
     let instruct = async {
+        let account = encode(&find_account(user).await?)?;
         // The logger prepares the sandbox for the main process.
         if let Some(logger) = logger {
-            Instructed::send(logger.socket, &logger.spec).await?.ready().await?;
+            Instructed::send(logger.socket, logger.spec, &account).await?.ready().await?;
         }
-        let main = Instructed::send(stream, &launch_spec).await?;
+        let main = Instructed::send(stream, launch_spec, &account).await?;
         crash_points::reached("executing");
         main.ready().await
     };
@@ -131,6 +139,19 @@ async fn try_start(
     }
 }
 
+/// Looks up the user of a container for its logger and its main process. Each of them would first have to load the
+/// host's name service, which costs up to a millisecond. A directory server may hang, so this occupies no turn to start.
+async fn find_account(user: Option<String>) -> Result<Option<AccountEntry>, StartError> {
+    let Some(name) = user else { return Ok(None) };
+    let permit = LOOKUPS.acquire().await.expect("the semaphore must stay open");
+    on_thread(move || {
+        let found = Account::find(&name);
+        drop(permit);
+        Ok(found?.map(AccountEntry::from))
+    })
+    .await
+}
+
 /// A container whose main process exists and waits for its launch specification.
 struct ForkedContainer {
     record: ContainerRecord,
@@ -138,6 +159,8 @@ struct ForkedContainer {
     registered: Result<(), StartError>,
     /// Encoded [`LaunchSpec`], with its length first.
     launch_spec: Vec<u8>,
+    /// The name of the container's user on the host.
+    user: Option<String>,
     /// Socket to the main process.
     stream: StdStream,
     /// Absent for a session.
@@ -221,7 +244,7 @@ fn fork(
     let registered = lifecycle::instruct_monitor(parts, &mut record, &launch, &stream)
         .map_err(StartError::FirstProcess)
         .and_then(|()| register(parts, &record));
-    Ok(ForkedContainer { record, registered, launch_spec, stream, logger })
+    Ok(ForkedContainer { record, registered, launch_spec, user: launch.user, stream, logger })
 }
 
 fn default_variables(sandbox: &Path) -> Vec<(String, String)> {
@@ -311,9 +334,10 @@ struct Instructed {
 }
 
 impl Instructed {
-    async fn send(stream: StdStream, spec: &[u8]) -> Result<Self, StartError> {
+    async fn send(stream: StdStream, mut spec: Vec<u8>, account: &[u8]) -> Result<Self, StartError> {
         let mut stream = UnixStream::from_std(stream).map_err(StartError::Socket)?;
-        let sent = stream.write_all(spec).await;
+        spec.extend_from_slice(account);
+        let sent = stream.write_all(&spec).await;
         Ok(Self { stream, sent })
     }
 

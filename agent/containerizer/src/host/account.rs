@@ -7,6 +7,7 @@ use std::path::Path;
 
 use linux::task_dir::TaskDir;
 use nix::unistd::{self, Gid, Uid, User};
+use serde::{Deserialize, Serialize};
 
 use super::namespace::{ID_COUNT, on_own_thread};
 use super::{rootless, syscalls};
@@ -35,6 +36,26 @@ pub struct Account {
     gid: Gid,
     /// All groups of the user, looked up together with it: later the container may have mounted its own `/etc/group`.
     groups: Vec<Gid>,
+}
+
+/// An [`Account`] in a message to a process of the launcher.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct AccountEntry {
+    pub(crate) name: String,
+    ids: UserIds,
+}
+
+impl From<Account> for AccountEntry {
+    fn from(account: Account) -> Self {
+        Self { ids: account.numbers(), name: account.name }
+    }
+}
+
+impl From<AccountEntry> for Account {
+    fn from(AccountEntry { name, ids }: AccountEntry) -> Self {
+        let groups = ids.groups.into_iter().map(Gid::from_raw).collect();
+        Self { name, uid: ids.uid.into(), gid: ids.gid.into(), groups }
+    }
 }
 
 impl Account {

@@ -26,7 +26,7 @@ use super::init::Init;
 use super::monitor::Surroundings;
 use super::oci::bundle::{self, OuterMounts};
 use super::{credentials, mounts, root};
-use crate::host::account::Account;
+use crate::host::account::{Account, AccountEntry};
 use crate::host::context::During;
 use crate::host::files::{self, with_executor_socket};
 use crate::host::{os, syscalls};
@@ -41,6 +41,8 @@ pub(super) enum NextStep {
     /// Continue as the command executor.
     CommandExecutor {
         runtime: TaskRuntime,
+        /// The name of the host's user as whom this process runs, if the container has named one.
+        user: Option<String>,
         environment: Vec<(String, String)>,
         /// Whether the command executor keeps the socket to the agent.
         pipe: bool,
@@ -76,6 +78,7 @@ pub(super) fn prepare(
     surroundings: io::Result<Surroundings>,
 ) -> Result<PreparedContainer, LaunchError> {
     let mut spec: LaunchSpec = read_spec(stream)?;
+    let user = read_user(stream)?;
     let surroundings = surroundings.map_err(LaunchError::Parent)?;
     let agent_directory = spec
         .agent_directory
@@ -91,8 +94,6 @@ pub(super) fn prepare(
         std::fs::write("/proc/self/oom_score_adj", spec.plan.oom_score_adjustment.to_string())
             .map_err(LaunchError::OomScore)?;
     }
-    // Looked up now, because a mount may hide `/etc/passwd`.
-    let user = spec.user.as_deref().map(credentials::find_user).transpose()?.flatten();
     let mut confinement = OpenConfinement::open(&spec.plan)?;
     let listen = |directory| with_executor_socket(directory, UnixListener::bind);
     let listener = spec.plan.listener.as_deref().map(listen).transpose().map_err(LaunchError::Listen)?;
@@ -220,7 +221,8 @@ impl PreparedContainer {
             Some(command) => NextStep::Execute { command, environment: spec.environment },
             None => {
                 let environment = valid_variables(spec.environment);
-                NextStep::CommandExecutor { runtime: spec.task_runtime, environment, pipe, listener }
+                let user = spec.user.filter(|_| spec.plan.confinement.user.is_none());
+                NextStep::CommandExecutor { runtime: spec.task_runtime, user, environment, pipe, listener }
             }
         })
     }
@@ -243,6 +245,12 @@ pub(super) fn read_spec<T: DeserializeOwned>(stream: &mut UnixStream) -> Result<
     let mut json = vec![0; length as usize];
     stream.read_exact(&mut json).map_err(LaunchError::Input)?;
     Ok(serde_json::from_slice(&json)?)
+}
+
+/// Reads the account that follows a specification. `None` is the agent's own.
+pub(super) fn read_user(stream: &mut UnixStream) -> Result<Option<Account>, LaunchError> {
+    let entry: Option<AccountEntry> = read_spec(stream)?;
+    Ok(entry.map(credentials::accept_user).transpose()?)
 }
 
 /// Joins the mounts of a session's parent, and changes to a directory there. Its task may have replaced all of them.

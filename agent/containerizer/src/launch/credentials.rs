@@ -6,7 +6,7 @@ use nix::sched::{CloneFlags, setns};
 use nix::unistd;
 
 use super::confinement::OpenConfinement;
-use crate::host::account::{Account, AccountError};
+use crate::host::account::{Account, AccountEntry, AccountError};
 use crate::host::{rootless, syscalls};
 use crate::plan::{Capabilities, LaunchPlan, RLIMITS};
 
@@ -42,13 +42,12 @@ pub(super) enum CredentialsError {
     Seccomp(io::Error),
 }
 
-/// Looks up the user of a container, and checks that this process can become that user. `None` is the agent's own.
-pub(super) fn find_user(name: &str) -> Result<Option<Account>, CredentialsError> {
-    let account = Account::find(name)?;
-    if account.is_some() && syscalls::permitted_capabilities().is_ok_and(|held| held & 1 << SETUID == 0) {
-        return Err(CredentialsError::NeedsRoot(name.to_owned()));
+/// Checks that this process can become a user other than the agent's.
+pub(super) fn accept_user(entry: AccountEntry) -> Result<Account, CredentialsError> {
+    if syscalls::permitted_capabilities().is_ok_and(|held| held & 1 << SETUID == 0) {
+        return Err(CredentialsError::NeedsRoot(entry.name));
     }
-    Ok(account)
+    Ok(entry.into())
 }
 
 /// Applies everything in the plan that needs privileges which this process then gives up.

@@ -12,6 +12,7 @@
 //! |---|---|
 //! | agent | one byte with the pipes for the container's output ([`output`]), unless it is a session |
 //! | agent | length of the [`LaunchSpec`] (four bytes, little endian), then the specification as JSON |
+//! | agent | the account of the container's user in the same form, or `null` for the agent's own |
 //! | main process | end of file: the executor runs; or [`COMMAND_EXECUTOR_READY`]: it runs and keeps the socket; or an error message and the end of file |
 //! | both | after [`COMMAND_EXECUTOR_READY`]: the messages of the command executor and the agent ([`libactor::pipe`]) |
 //!
@@ -77,6 +78,8 @@ pub use zygote::Zygote;
 pub struct CommandExecutorArgs {
     /// The way in which the command runs.
     pub runtime: TaskRuntime,
+    /// The name of the host's user as whom the process runs, if the container has named one.
+    pub user: Option<String>,
     /// Complete environment of the executor. The environment of the process itself is empty.
     pub environment: Vec<(String, String)>,
     /// Socket to the agent, for messages of [`libactor::pipe::VERSION`]. Absent if the agent does not support
@@ -143,10 +146,11 @@ pub fn launch_main(command_executor: impl FnOnce(CommandExecutorArgs) -> ExitSta
     let agent_directory = container.agent_directory.take();
     let pod_link = container.pod_link.take();
     let error = match container.finish(&mut stream) {
-        Ok(NextStep::CommandExecutor { runtime, environment, pipe, listener }) => {
+        Ok(NextStep::CommandExecutor { runtime, user, environment, pipe, listener }) => {
             let pipe = pipe.then_some(stream);
             let arguments = CommandExecutorArgs {
                 runtime,
+                user,
                 environment,
                 pipe,
                 listener,

@@ -7,8 +7,8 @@
 //! Bytes leave a pipe only after they have been stored. So a process of the container that finds both pipes empty knows
 //! that all its output can be read.
 //!
-//! The agent sends the pipes and a [`LoggerSpec`]. The logger closes the socket when it is ready, or sends an error
-//! message first. It exits when both pipes are closed, or on [`FINISH_SIGNAL`].
+//! The agent sends the pipes, a [`LoggerSpec`] and the task's account. The logger closes the socket when it is ready, or
+//! sends an error message first. It exits when both pipes are closed, or on [`FINISH_SIGNAL`].
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -33,8 +33,8 @@ use super::settings::LoggerSettings;
 use super::writer::{Now, OutputWriter};
 use crate::host::account::Account;
 use crate::host::{os, syscalls};
-use crate::launch::child::{join_cgroups, read_spec};
-use crate::launch::credentials::{self, CredentialsError};
+use crate::launch::child::{join_cgroups, read_spec, read_user};
+use crate::launch::credentials::CredentialsError;
 use crate::launch::error::LaunchError;
 use crate::launch::output::PipeEnds;
 use crate::plan::{LaunchSpec, UserIds, UserNamespace};
@@ -60,8 +60,6 @@ const SIGNAL_KEY: u64 = 2;
 pub(crate) struct LoggerSpec {
     sandbox: PathBuf,
     cgroups: Vec<PathBuf>,
-    /// User of the task on the host. Absent if that is the agent's own user.
-    user: Option<String>,
     /// User in the image, who gets the sandbox later.
     image_user: Option<UserIds>,
     /// ID on the host of user 0 of the image.
@@ -78,7 +76,6 @@ impl LoggerSpec {
         Self {
             sandbox: launch.sandbox.clone(),
             cgroups: launch.plan.cgroups.clone(),
-            user: launch.user.clone(),
             image_user: launch.plan.confinement.user.clone(),
             first_id: launch.first_id,
             user_namespace: launch.plan.confinement.user_namespace.clone(),
@@ -139,11 +136,11 @@ impl Logger {
     fn prepare(socket: &mut UnixStream) -> Result<Self, LaunchError> {
         let pipes = PipeEnds::receive(socket).map_err(LaunchError::Input)?;
         let spec: LoggerSpec = read_spec(socket)?;
+        let user = read_user(socket)?;
         os::new_session().map_err(LaunchError::Session)?;
         join_cgroups(&spec.cgroups)?;
         // If the container runs out of memory, its last words must still be stored. Needs a privilege.
         let _ = fs::write("/proc/self/oom_score_adj", "-1000");
-        let user = spec.user.as_deref().map(credentials::find_user).transpose()?.flatten();
         let image_user = spec.image_user.as_ref().map(|user| Account::from_numbers(user, spec.first_id));
         let writer = create_files(&spec, user.as_ref(), image_user.as_ref())
             .map_err(|source| LaunchError::Sandbox { path: spec.sandbox.clone(), source })?;
