@@ -137,7 +137,8 @@ fn serve(listener: &TcpListener, state: &Mutex<FakeState>, requested: &Condvar) 
             state.unanswered.push(stream);
             continue;
         };
-        let response = format!("HTTP/1.1 {code} x\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        let response =
+            format!("HTTP/1.1 {code} x\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len());
         // The client may have closed the connection.
         stream.write_all(response.as_bytes()).ok();
     }

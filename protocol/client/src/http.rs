@@ -255,7 +255,7 @@ impl ServerConnection {
     pub(crate) fn open(&self, request: &Request) -> Result<OpenResponse, ConnectionError> {
         let trusted = lock(&self.pool).authority.clone();
         let mut response = self.open_once(request);
-        // The handshake has failed, so the server has not seen the request.
+        // A handshake has failed. Requests are idempotent, so it does no harm if an open connection was damaged instead.
         if matches!(&response, Err(Error::Io(error)) if error.kind() == ErrorKind::InvalidData)
             && let Some(next) = trusted.and_then(|failed| self.login.successor_at(&self.address, &failed))
         {

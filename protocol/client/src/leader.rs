@@ -23,6 +23,7 @@ use crate::contexts::job::EnclosingJob;
 use crate::http::ServerConnection;
 use crate::listeners;
 use crate::login::{ExportedTrust, Login, Server};
+use crate::recent::RecentConnection;
 use crate::{ClientError, Cluster, ClusterStatus, ConfiguredCluster, ConnectionError, Request, Response};
 
 /// Time for a master to report its status, which it does without asking others.
@@ -63,6 +64,7 @@ struct SharedKnowledge {
     leader: Mutex<Option<String>>,
     /// Whether a leader has ever served a request.
     was_served: AtomicBool,
+    recent: RecentConnection,
 }
 
 /// The answers of masters to requests for their status.
@@ -87,6 +89,7 @@ impl Client {
             addresses: Mutex::new(cluster.masters),
             leader: Mutex::default(),
             was_served: AtomicBool::new(false),
+            recent: RecentConnection::default(),
         };
         Self {
             shared: Arc::new(shared),
@@ -176,6 +179,7 @@ impl Client {
     /// Waits for half a second, before the masters are asked again.
     #[allow(clippy::disallowed_methods, reason = "the masters are polled, and the client has no runtime")]
     pub fn pause(&self) {
+        self.shared.recent.close();
         thread::sleep(RETRY_INTERVAL);
     }
 
@@ -312,8 +316,8 @@ impl Client {
         }
     }
 
-    /// Sends a request to a master or agent over a connection of its own. A server that demands a login gets
-    /// the request again if a master of this host issues one.
+    /// Sends a request to a master or agent. A server that demands a login gets the request again
+    /// if a master of this host issues one.
     pub(crate) fn exchange(
         &self,
         address: &str,
@@ -321,7 +325,10 @@ impl Client {
         request: &Request,
     ) -> Result<Response, ConnectionError> {
         let had_login = self.login().is_local();
-        let send = || ServerConnection::new(address, server, self.login())?.exchange(request);
+        let send = || match server {
+            Server::Master => self.exchange_with_master(address, request, |_| true),
+            Server::Agent => ServerConnection::new(address, server, self.login())?.exchange(request),
+        };
         let response = send()?;
         if response.status != StatusCode::UNAUTHORIZED || had_login {
             return Ok(response);
@@ -330,6 +337,25 @@ impl Client {
             || (server == Server::Master && self.login().fall_back_to_job())
         {
             return send();
+        }
+        Ok(response)
+    }
+
+    /// Sends a request once. After a success for which `will_continue` holds, the next request can use its connection.
+    fn exchange_with_master(
+        &self,
+        address: &str,
+        request: &Request,
+        will_continue: fn(&Response) -> bool,
+    ) -> Result<Response, ConnectionError> {
+        let login = self.login().kind();
+        let connection = match self.shared.recent.take(address, login, self.clock.now()) {
+            Some(recent) => recent,
+            None => ServerConnection::new(address, Server::Master, self.login())?,
+        };
+        let response = connection.exchange(request)?;
+        if response.status.is_success() && will_continue(&response) {
+            self.shared.recent.store(connection, login, self.clock.now());
         }
         Ok(response)
     }
@@ -476,9 +502,9 @@ impl Client {
         address: &str,
         answers: SyncSender<StatusAnswer>,
     ) -> Result<(), ConnectionError> {
-        let shared = self.shared.clone();
+        let client = self.clone();
         let address = address.to_owned();
-        in_background(answers, move || StatusAnswer { result: read_status(&address, &shared.login), address })
+        in_background(answers, move || StatusAnswer { result: read_status(&client, &address), address })
     }
 }
 
@@ -494,16 +520,18 @@ pub(crate) fn in_background<T: Send + 'static>(
     thread.map(drop).map_err(|error| ConnectionError::Disconnected(format!("cannot start a thread: {error}")))
 }
 
-fn read_status(address: &str, login: &Login) -> Result<MasterStatus, ConnectionError> {
+fn read_status(client: &Client, address: &str) -> Result<MasterStatus, ConnectionError> {
     let request = Request::get(api::masters::STATUS).with_timeout(STATUS_TIMEOUT);
-    let response = ServerConnection::new(address, Server::Master, login)?.exchange(&request)?;
+    let leads =
+        |response: &Response| response.json::<MasterStatus>().is_ok_and(|own| own.leader == Some(own.id));
+    let response = client.exchange_with_master(address, &request, leads)?;
     match response.status.as_u16() {
         200 => match serde_json::from_slice(&response.body) {
             Ok(status) => Ok(MasterStatus { answered_at: address.to_owned(), ..status }),
             Err(error) => Err(ConnectionError::Disconnected(format!("its status can't be read: {error}"))),
         },
         503 => Err(ConnectionError::Unavailable(response.error().message)),
-        401 | 403 if login.token().is_none() => Err(ConnectionError::NoLogin),
+        401 | 403 if client.token().is_none() => Err(ConnectionError::NoLogin),
         401 | 403 | 429 => {
             Err(ConnectionError::Login("the token is not valid, or has expired or been revoked"))
         }

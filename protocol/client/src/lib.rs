@@ -15,7 +15,7 @@
 //! | `probe` | the readiness and the time of a daemon, without a login |
 //! | `provider_login` | the requests of `meseta login` |
 //! | `listeners` | the servers of this host that a client trusts without TLS |
-//! | `http`, `login`, `tickets` | connections, with a token, a certificate, or a ticket for an agent |
+//! | `http`, `recent`, `login`, `tickets` | connections, with a token, a certificate, or a ticket for an agent |
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -54,6 +54,7 @@ mod mesos;
 mod mesos_output;
 mod probe;
 mod provider_login;
+mod recent;
 mod sandbox;
 pub mod session;
 mod status;

@@ -53,6 +53,17 @@ pub(crate) struct Login {
     trust: Arc<Mutex<Option<ClusterTrust>>>,
 }
 
+/// The source of the identity that a client has at present.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LoginKind {
+    /// The user's token, or no login at all.
+    Configured,
+    /// A certificate from a master of this host.
+    Local,
+    /// The token of the enclosing job.
+    Job,
+}
+
 /// The settings for connections to the servers of one authority.
 #[derive(Clone)]
 pub(crate) struct ClusterTrust {
@@ -133,6 +144,16 @@ impl Login {
 
     pub(crate) fn token(&self) -> Option<&Token> {
         self.job_token().or(self.token.as_ref())
+    }
+
+    pub(crate) fn kind(&self) -> LoginKind {
+        if self.job_token().is_some() {
+            LoginKind::Job
+        } else if self.is_local() {
+            LoginKind::Local
+        } else {
+            LoginKind::Configured
+        }
     }
 
     /// Returns the token of the enclosing job, if the client uses it.

@@ -1,8 +1,11 @@
+use std::io::Write;
+use std::net::TcpListener;
+
 use api::ErrorCode;
 use api::masters::MemberId;
 
 use super::*;
-use crate::fake::{FakeMaster, client};
+use crate::fake::{FakeMaster, client, read_request};
 
 const LONG: Duration = Duration::from_secs(60);
 
@@ -32,6 +35,45 @@ fn requests_reach_the_leader_once_it_has_recovered() {
     let client = client(&[&closed_port(), &masters[1].address], LONG);
     assert_eq!(page(&client).unwrap(), "leader");
     assert_eq!(lock(&client.shared.leader).as_ref(), Some(&masters[0].address));
+}
+
+#[test]
+fn search_for_the_leader_and_the_next_requests_share_one_connection() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let status = crate::status::tests::status(1, 1, Some(1), 10, Vec::new());
+    let server = thread::spawn(move || {
+        let (mut stream, _) = listener.accept().unwrap();
+        for body in [&serde_json::to_string(&status).unwrap(), "first", "second"] {
+            read_request(&mut stream).unwrap();
+            write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
+        }
+    });
+    let client = Client { clock: Clock::manual(Default::default()), ..client(&[&address], Duration::ZERO) };
+    assert_eq!(page(&client).unwrap(), "first");
+    assert_eq!(page(&client).unwrap(), "second");
+    server.join().unwrap();
+}
+
+#[test]
+fn request_is_repeated_if_the_master_closes_the_shared_connection() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let status = serde_json::to_string(&crate::status::tests::status(1, 1, Some(1), 10, Vec::new())).unwrap();
+    let server = thread::spawn(move || {
+        for answers in [false, true] {
+            let (mut stream, _) = listener.accept().unwrap();
+            read_request(&mut stream).unwrap();
+            write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{status}", status.len()).unwrap();
+            read_request(&mut stream).unwrap();
+            if answers {
+                write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\npage").unwrap();
+            }
+        }
+    });
+    let client = Client { clock: Clock::manual(Default::default()), ..client(&[&address], LONG) };
+    assert_eq!(page(&client).unwrap(), "page");
+    server.join().unwrap();
 }
 
 #[test]
