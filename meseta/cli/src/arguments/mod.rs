@@ -56,19 +56,19 @@ impl CommandLine {
         let words: Vec<_> = arguments.map(|argument| argument.to_string_lossy().into_owned()).collect();
         // Help, and the advice about an unknown verb, need the whole tree.
         if let Some(part) = partial_tree(&words)
-            && let Ok(line) = Self::select(&part, program.as_ref(), words.clone())
+            && let Ok(line) = Self::select(part, program.as_ref(), words.clone())
         {
             return Ok(line);
         }
-        Self::select(&root(), program.as_ref(), words)
+        Self::select(root(), program.as_ref(), words)
     }
 
-    fn select(root: &Command, program: &Path, words: Vec<String>) -> anyhow::Result<Self> {
-        let words = old_names::expand(root, program, words)?;
-        let typed = grammar::select(root, words)?;
+    fn select(mut root: Command, program: &Path, words: Vec<String>) -> anyhow::Result<Self> {
+        let words = old_names::expand(&root, program, words)?;
+        let typed = grammar::select(&root, words)?;
         let typed_name = typed.path[0].clone();
-        let selection = applications::redirect(root, typed);
-        let definition = root.find_subcommand(&selection.path[0]).cloned();
+        let selection = applications::redirect(&root, typed);
+        let definition = root.find_subcommand_mut(&selection.path[0]).map(std::mem::take);
         let definition =
             definition.ok_or_else(|| usage(format!("unknown command '{}'", selection.path[0])))?;
         Ok(Self { selection, definition, typed_name })
@@ -128,7 +128,7 @@ impl CommandLine {
 fn partial_tree(words: &[String]) -> Option<Command> {
     let definitions = match grammar::noun(words)? {
         "version" => vec![Command::new("version")],
-        name => TaskCommand::frequent_definitions(name)?,
+        name => TaskCommand::frequent_definitions(name, words)?,
     };
     Some(Command::new(PROGRAM).subcommands(definitions))
 }

@@ -54,11 +54,26 @@ fn frequent_commands_do_not_build_the_whole_tree() {
 }
 
 #[test]
+fn status_does_not_build_the_flags_of_a_submission() {
+    let tree = partial_tree(&["status".to_owned(), "web".to_owned()]).unwrap();
+    let job = tree.find_subcommand("job").unwrap();
+    assert!(job.find_subcommand("status").is_some());
+    assert!(job.find_subcommand("submit").is_none());
+    let root = root();
+    for verb in root.find_subcommand("job").unwrap().get_subcommands() {
+        let tree = partial_tree(&["job".to_owned(), verb.get_name().to_owned()]).unwrap();
+        let own = tree.find_subcommand("job").unwrap().find_subcommand(verb.get_name());
+        assert_eq!(format!("{own:?}"), format!("{:?}", Some(verb)));
+    }
+}
+
+#[test]
 fn partial_trees_have_the_definitions_of_the_whole_tree() {
     let root = root();
     let describe =
         |command: &Command| format!("{:?}", command.clone().about("").long_about("").display_order(0));
-    for part in root.get_subcommands().filter_map(|command| partial_tree(&[command.get_name().to_owned()])) {
+    let words = |command: &Command| [command.get_name().to_owned(), "submit".to_owned()];
+    for part in root.get_subcommands().filter_map(|command| partial_tree(&words(command))) {
         for command in part.get_subcommands() {
             assert_eq!(describe(command), describe(root.find_subcommand(command.get_name()).unwrap()));
         }
@@ -81,7 +96,8 @@ fn partial_trees_select_the_same_commands_as_the_whole_tree() {
             let typed = format!("{command} {arguments}");
             let words: Vec<_> = typed.split_whitespace().map(str::to_owned).collect();
             let Some(part) = partial_tree(&words) else { continue };
-            let select = |tree| CommandLine::select(tree, Path::new(PROGRAM), words.clone());
+            let select =
+                |tree: &Command| CommandLine::select(tree.clone(), Path::new(PROGRAM), words.clone());
             // After an error, `CommandLine::read` retries with the whole tree.
             if let Ok(line) = select(&part) {
                 assert_eq!(line.selection, select(&root).unwrap().selection, "{typed}");

@@ -134,17 +134,18 @@ pub enum JobVerb {
 impl TaskCommand {
     /// Returns the definitions that a command needs, if scripts run that command in bulk. The derived code can only
     /// define all commands at once, and clap's `defer` would hide the flags from [`crate::arguments`].
-    pub(crate) fn frequent_definitions(name: &str) -> Option<Vec<Command>> {
+    pub(crate) fn frequent_definitions(name: &str, words: &[String]) -> Option<Vec<Command>> {
         let command = Command::new(name.to_owned());
+        let noun = || command.clone().subcommand_required(true).arg_required_else_help(true);
+        // These verbs have more flags than all others together.
+        let has_large_verb = words.iter().any(|word| matches!(word.as_str(), "submit" | "plan" | "logs"));
         // `submit` and `plan` select `up` for an application, also as verbs of `job`.
         let up = || application::UpArgs::augment_args(Command::new("up"));
         Some(match name {
             "submit" => vec![submit::SubmitArgs::augment_args(command), up()],
             "run" => vec![run::RunArgs::augment_args(command)],
-            "job" => vec![
-                JobVerb::augment_subcommands(command.subcommand_required(true).arg_required_else_help(true)),
-                up(),
-            ],
+            "job" if has_large_verb => vec![JobVerb::augment_subcommands(noun()), up()],
+            "job" => vec![job::JobCommand::augment_subcommands(noun())],
             "queue" => vec![job::JobViewArgs::augment_args(command)],
             "ps" => vec![ps::PsArgs::augment_args(command)],
             "logs" => vec![logs::LogsArgs::augment_args(command)],
