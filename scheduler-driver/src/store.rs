@@ -87,6 +87,7 @@ impl StateStore {
     }
 
     /// Waits until a key with this prefix has changed after a revision, or any key was removed. Returns the current revision.
+    /// If more than 4,096 keys have the prefix, a change of any key ends the wait.
     pub async fn watch(&self, prefix: &str, revision: u64) -> Result<u64, StoreError> {
         loop {
             let request = StoreRequest::Watch { prefix: prefix.to_owned(), revision };

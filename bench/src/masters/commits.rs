@@ -147,6 +147,7 @@ fn spawn(
             let input = match event {
                 DiskEvent::Persisted(number) => Input::Persisted { number },
                 DiskEvent::Saved(index, bytes) => Input::SnapshotSaved { index, bytes },
+                DiskEvent::SnapshotDamaged(index) => Input::SnapshotDamaged { index },
                 DiskEvent::Failed(message) => Input::DiskFailed { message },
                 DiskEvent::Piece(..) => continue,
             };

@@ -97,7 +97,7 @@ fn measure(directory: &Path, load: WriteLoad) -> anyhow::Result<WriteTimes> {
                     latencies.push(now.since(at));
                 }
             }
-            DiskEvent::Saved(..) | DiskEvent::Piece(..) => {}
+            DiskEvent::Saved(..) | DiskEvent::Piece(..) | DiskEvent::SnapshotDamaged(_) => {}
             DiskEvent::Failed(message) => bail!("cannot write to {}: {message}", directory.display()),
         }
     }

@@ -129,6 +129,7 @@ impl ReplicaHost {
             DiskEvent::Persisted(number) => Input::Persisted { number },
             DiskEvent::Saved(index, bytes) => Input::SnapshotSaved { index, bytes },
             DiskEvent::Piece(to, parcel) => return cx.send(&to, Message::Parcel(parcel)),
+            DiskEvent::SnapshotDamaged(index) => Input::SnapshotDamaged { index },
             DiskEvent::Failed(message) => Input::DiskFailed { message },
         };
         self.feed(now, input, cx);

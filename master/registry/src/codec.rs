@@ -13,6 +13,7 @@ mod frameworks;
 mod operations;
 mod resources;
 mod secrets;
+mod snapshot;
 mod state;
 mod store;
 #[cfg(test)]
@@ -22,6 +23,8 @@ use protocol::wire::registry as stored;
 use protocol::wire::{decode_stored, encode_stored};
 
 use super::{Operation, State, VERSION};
+
+pub use snapshot::{StateDecoder, StateReader, state_parts};
 
 /// Layout of log entries.
 const FORMAT: u32 = 1;
@@ -96,9 +99,9 @@ pub fn decode_operations(bytes: &[u8]) -> Result<Vec<Operation>, Unreadable> {
     entry.operations.into_iter().map(decode).collect()
 }
 
-/// Encodes a state as a snapshot. Equal states have equal bytes.
+/// Encodes a state as a snapshot. Equal states have equal bytes. [`state_parts`] needs less memory.
 pub fn encode_state(state: &State) -> Vec<u8> {
-    encode_stored(&state::to_stored(state))
+    state_parts(state).collect::<Vec<_>>().concat()
 }
 
 /// Decodes a snapshot.
@@ -106,11 +109,7 @@ pub fn encode_state(state: &State) -> Vec<u8> {
 /// # Errors
 /// A newer program wrote the snapshot and this one would lose some of it, or the data is corrupt.
 pub fn decode_state(bytes: &[u8]) -> Result<State, Unreadable> {
-    let head: stored::StateHead = decode_stored(bytes).map_err(corrupt)?;
-    if head.version > VERSION {
-        let what = format!("the registry's state has version {}", head.version);
-        return Err(newer(what, &head.leader.and_then(|leader| leader.version)));
-    }
-    let state: stored::State = decode_stored(bytes).map_err(corrupt)?;
-    state::from_stored(state).map_err(corrupt)
+    let mut decoder = StateDecoder::default();
+    decoder.push(bytes)?;
+    decoder.finish()
 }

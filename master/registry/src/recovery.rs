@@ -1,5 +1,7 @@
 //! The marker of a restored state, and the masters' own record of recoveries. Both are keys of the store.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use protocol::UnixTime;
 use protocol::recovery::{Epoch, HOLD_KEY, HoldCause, RecoveryHold, SCHEDULER_FENCE};
@@ -49,24 +51,32 @@ impl Operation {
 }
 
 impl State {
-    fn stored_value(&self, owner: &str, key: &str) -> Option<&Bytes> {
-        self.store.get(owner)?.entries.get(key).map(|(value, _)| value)
+    fn stored_value(&self, owner: &str, key: &str) -> Option<Bytes> {
+        Some(self.store.get(owner)?.entry(key)?.value)
+    }
+
+    /// Removes all keys of the store except those of recoveries. The master machine learns only of its own writes, so its
+    /// copy of the other keys would occupy memory long after the replica has removed them.
+    pub fn retain_recovery_keys(&mut self) {
+        self.store.retain(|owner, _| owner == ADMINISTRATORS || owner == MASTERS);
+        if let Some(keys) = self.store.get_mut(ADMINISTRATORS) {
+            *keys = Arc::new(keys.with_only(&[HOLD_KEY, SCHEDULER_FENCE]));
+        }
     }
 
     /// Returns the marker of a recovery that is not confirmed. A marker that cannot be read is a hold, too.
     pub fn recovery_hold(&self) -> Option<RecoveryHold> {
         let unreadable = RecoveryHold { cause: HoldCause::Backup, restored_at: UnixTime(0), state_at: None };
-        Some(serde_json::from_slice(self.stored_value(ADMINISTRATORS, HOLD_KEY)?).unwrap_or(unreadable))
+        Some(serde_json::from_slice(&self.stored_value(ADMINISTRATORS, HOLD_KEY)?).unwrap_or(unreadable))
     }
 
     /// Returns the record of recoveries. A cluster has none before it has had a job and an agent.
     pub fn recovery_record(&self) -> Option<RecoveryRecord> {
-        serde_json::from_slice(self.stored_value(MASTERS, RECORD_KEY)?).ok()
+        serde_json::from_slice(&self.stored_value(MASTERS, RECORD_KEY)?).ok()
     }
 
     /// Returns the revision of the built-in scheduler's last write, or 0 if there was none.
     pub fn scheduler_revision(&self) -> u64 {
-        let fence = self.store.get(ADMINISTRATORS).and_then(|keys| keys.entries.get(SCHEDULER_FENCE));
-        fence.map_or(0, |(_, version)| *version)
+        self.store.get(ADMINISTRATORS).map_or(0, |keys| keys.version(SCHEDULER_FENCE))
     }
 }

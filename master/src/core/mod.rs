@@ -234,7 +234,8 @@ impl Master {
 
     /// Takes over the state of the registry, before the first input. Its agents have the reregistration
     /// timeout to return.
-    pub fn recover(&mut self, now: Time, registry: Arc<registry::State>) {
+    pub fn recover(&mut self, now: Time, mut registry: Arc<registry::State>) {
+        Arc::make_mut(&mut registry).retain_recovery_keys();
         self.permissions.set_directory(registry.access.policy.directory.clone());
         self.agents.recover(&registry);
         self.hosts = registry.hosts.clone();

@@ -19,11 +19,10 @@ use super::MasterContext;
 use super::admin::masters::ReplicaRequests;
 use super::leader::{Leader, redirect_to};
 use super::responses::unavailable_reason;
+use registry::limits::ADMINISTRATORS_QUOTA;
 use registry::replication::{MembersRequest, ReplicaResponse};
 use registry::{ADMINISTRATORS, Keyspace, StoreWrite};
 
-/// Maximum size of the administrators' keys, which include the state of jobs, in bytes.
-const ADMINISTRATORS_QUOTA: u64 = 512 << 20;
 /// Maximum number of waiting watches.
 const MAX_WATCHES: usize = 512;
 /// Number of the members' requests that the replica handles at a time. The largest ones must leave room for the

@@ -206,6 +206,7 @@ async fn report(mut events: mpsc::Receiver<DiskEvent>, shell: ShellHandle<Input>
             let input = match event {
                 DiskEvent::Persisted(number) => Input::Persisted { number },
                 DiskEvent::Saved(index, bytes) => Input::SnapshotSaved { index, bytes },
+                DiskEvent::SnapshotDamaged(index) => Input::SnapshotDamaged { index },
                 DiskEvent::Failed(message) => Input::DiskFailed { message },
                 DiskEvent::Piece(to, parcel) => {
                     if let Err(error) = shell.me().tell(&to, parcel) {

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use api::masters::SnapshotSize;
 use libactor::sync::lock;
 use libactor::{Counter, Gauge, Metrics, Time, Timing};
 
@@ -137,19 +138,19 @@ impl ReplicaMetrics {
         self.commit.set(status.commit as f64);
         self.applied.set(status.applied as f64);
         self.log_entries.set((last + 1).saturating_sub(first) as f64);
-        let size = self.size_of(replica, status.snapshot.bytes, now);
+        let size = self.size_of(replica, &status.snapshot, now);
         self.size.set(size as f64);
         self.ensemble.set(status.masters.len() as f64);
     }
 
-    /// Returns the size of the newest snapshot, or of the encoded registry if there is none yet and the registry is
-    /// small.
-    fn size_of(&mut self, replica: &Replica, snapshot: u64, now: Time) -> u64 {
+    /// Returns the size of the newest snapshot, or of the encoded registry if the registry is small and has only
+    /// the founders' snapshot at index 1.
+    fn size_of(&mut self, replica: &Replica, snapshot: &SnapshotSize, now: Time) -> u64 {
         let state = replica.state();
         let keys: usize = state.store.values().map(|keys| keys.key_count()).sum();
         let known = state.admitted.len() + state.unreachable.len() + state.frameworks.len() + keys;
-        if snapshot > 0 || known > MAX_MEASURED_ENTRIES {
-            return snapshot;
+        if snapshot.index > 1 || known > MAX_MEASURED_ENTRIES {
+            return snapshot.bytes;
         }
         match self.sized {
             Some((before, bytes)) if now.since(before) < MEASUREMENT_INTERVAL => bytes,

@@ -14,8 +14,9 @@ use age::{DecryptError, Decryptor, Encryptor};
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
-use registry::replication::limits::MAX_SNAPSHOT_BYTES;
-use registry::{State, codec};
+use registry::State;
+use registry::codec::{StateDecoder, StateReader};
+use registry::replication::limits::{MAX_SNAPSHOT_BYTES, PIECE_BYTES};
 use serde::{Deserialize, Serialize};
 
 use crate::error::failed;
@@ -23,8 +24,8 @@ use crate::limits::MAX_SMALL_FILES_BYTES;
 use crate::volumes::{ShelfRequest, ShelfResponse};
 use crate::{BackupError, BackupKeys};
 
-/// Version of the layout. A release that adds a file raises it.
-pub(crate) const FORMAT: u32 = 4;
+/// Version of the layout. A release that adds a file, or changes the encoding of one, raises it.
+pub(crate) const FORMAT: u32 = 5;
 /// Oldest version that can be read. Versions 1 to 3 belong to builds before the first release.
 const OLDEST_FORMAT: u32 = 4;
 const MANIFEST: &str = "manifest.json";
@@ -91,12 +92,11 @@ impl Archive {
             header.set_mtime(self.manifest.created_at);
             tar.append_data(&mut header, name, content)
         };
-        let mut append_bytes =
-            |name: &str, mut content: &[u8]| append(name, content.len() as u64, &mut content);
-        append_bytes(MANIFEST, &serde_json::to_vec_pretty(&self.manifest)?)?;
-        append_bytes(REGISTRY, &codec::encode_state(&self.state))?;
+        let manifest = serde_json::to_vec_pretty(&self.manifest)?;
+        append(MANIFEST, manifest.len() as u64, &mut manifest.as_slice())?;
+        append(REGISTRY, StateReader::size_of(&self.state), &mut StateReader::new(&self.state))?;
         for (name, content) in &self.security {
-            append_bytes(&format!("{SECURITY}{name}"), content)?;
+            append(&format!("{SECURITY}{name}"), content.len() as u64, &mut content.as_slice())?;
         }
         if self.manifest.history_bytes > 0 {
             append(HISTORY, self.manifest.history_bytes, history)?;
@@ -113,6 +113,20 @@ impl Archive {
         keys: &BackupKeys,
         history: Option<&Path>,
     ) -> Result<Self, BackupError> {
+        Self::read_with(input, keys, history, StateDecoder::default)
+    }
+
+    /// Verifies a whole backup, without a second copy of the store in memory.
+    pub(crate) fn verify(input: &mut dyn Read, keys: &BackupKeys) -> Result<(), BackupError> {
+        Self::read_with(input, keys, None, StateDecoder::without_store).map(drop)
+    }
+
+    fn read_with(
+        input: &mut dyn Read,
+        keys: &BackupKeys,
+        history: Option<&Path>,
+        new_decoder: fn() -> StateDecoder,
+    ) -> Result<Self, BackupError> {
         let mut tar = tar::Archive::new(GzDecoder::new(decrypt(keys, input)?));
         let mut manifest = None;
         let mut state = None;
@@ -124,7 +138,7 @@ impl Archive {
             if name == MANIFEST {
                 manifest = Some(parse_manifest(&read_entry(&mut entry, room)?)?);
             } else if name == REGISTRY {
-                state = Some(codec::decode_state(&read_entry(&mut entry, MAX_SNAPSHOT_BYTES)?)?);
+                state = Some(read_state(&mut entry, new_decoder())?);
             } else if let Some(file) = name.strip_prefix(SECURITY).filter(|file| is_file_name(file)) {
                 let content = read_entry(&mut entry, room)?;
                 room -= content.len() as u64;
@@ -158,6 +172,23 @@ fn read_entry(entry: &mut tar::Entry<'_, impl Read>, max_bytes: u64) -> Result<V
     let mut content = Vec::new();
     entry.read_to_end(&mut content).map_err(damaged)?;
     Ok(content)
+}
+
+fn read_state(
+    entry: &mut tar::Entry<'_, impl Read>,
+    mut decoder: StateDecoder,
+) -> Result<State, BackupError> {
+    if entry.size() > MAX_SNAPSHOT_BYTES {
+        return Err(damaged("its registry is too large"));
+    }
+    let mut piece = vec![0; PIECE_BYTES];
+    loop {
+        let length = entry.read(&mut piece).map_err(damaged)?;
+        if length == 0 {
+            return Ok(decoder.finish()?);
+        }
+        decoder.push(&piece[..length])?;
+    }
 }
 
 fn parse_manifest(json: &[u8]) -> Result<BackupManifest, BackupError> {

@@ -308,7 +308,7 @@ impl Backups {
         keys: &BackupKeys,
         path: &Path,
     ) -> Result<(), BackupError> {
-        let registry_bytes = registry::codec::encode_state(&archive.state).len() as u64;
+        let registry_bytes = registry::codec::StateReader::size_of(&archive.state);
         require_space(&self.config.directory, registry_bytes)?;
         let mut history: Box<dyn io::Read> = Box::new(io::empty());
         match self.copy_history(registry_bytes) {
@@ -327,7 +327,7 @@ impl Backups {
             .write(&mut history, keys, &mut file)
             .and_then(|()| file.sync_all())
             .map_err(failed("write", path))?;
-        Archive::read(&mut File::open(path).map_err(failed("open", path))?, keys, None).map(drop)
+        Archive::verify(&mut File::open(path).map_err(failed("open", path))?, keys)
     }
 
     /// Returns a copy of the accounting database, as a file without a name. It is not encrypted, so it stays in the

@@ -53,9 +53,18 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
+        self.get_key_value(key).map(|(_, value)| value)
+    }
+
+    /// Returns the stored key and its value.
+    pub fn get_key_value<Q: Ord + ?Sized>(&self, key: &Q) -> Option<(&K, &V)>
+    where
+        K: Borrow<Q>,
+    {
         let part = self.chunks.get(self.chunk_of(key))?;
         let at = part.binary_search_by(|(own, _)| own.borrow().cmp(key)).ok()?;
-        Some(&part[at].1)
+        let (key, value) = &part[at];
+        Some((key, value))
     }
 
     /// Returns the mutable value of a key.

@@ -79,7 +79,7 @@ impl SnapshotFile {
 
 impl DurableState {
     fn of(recovered: Recovered) -> Self {
-        let Recovered { identity, hard_state, snapshot, entries } = recovered;
+        let Recovered { identity, hard_state, snapshot, entries, .. } = recovered;
         Self { identity, hard_state, snapshot: SnapshotFile::of(&snapshot), entries: entries.into() }
     }
 
@@ -131,6 +131,7 @@ impl DurableState {
             identity: self.identity.clone(),
             hard_state: self.hard_state,
             snapshot: Snapshot { position, state: Arc::new(state) },
+            snapshot_bytes: self.snapshot.bytes.len() as u64,
             entries,
         }
     }

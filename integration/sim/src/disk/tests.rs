@@ -148,5 +148,6 @@ fn replaced_disks_start_empty_and_full_disks_report_a_failure() {
     writer.persist(later(0), persist(1, entries(2..=2, 1), true));
     let failed = reports(&mut writer, later(1_000));
     assert!(matches!(failed.as_slice(), [DiskEvent::Failed(_)]), "{failed:?}");
-    assert_eq!(disk.recover(&mut Random::new(1)), newcomer);
+    // The empty state of a disk has a size, which a newcomer does not know yet.
+    assert_eq!(Recovered { snapshot_bytes: 0, ..disk.recover(&mut Random::new(1)) }, newcomer);
 }

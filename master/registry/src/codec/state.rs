@@ -12,7 +12,7 @@ use super::operations::{
     quotas_to_stored, weights, weights_to_stored, windows, windows_to_stored,
 };
 use super::resources::{uuid, uuid_to_stored};
-use super::{Decoded, access, secrets, store};
+use super::{Decoded, access, secrets};
 use crate::{
     Admitted, ClusterId, DiskId, Host, Maintenance, Member, MemberId, State, Subscribed, Unreachable,
 };
@@ -23,6 +23,7 @@ fn version_of(state: &State) -> u32 {
     protocol::version::required_protocol(&(&state.access, &state.hosts))
 }
 
+/// Converts everything except the store.
 pub(super) fn to_stored(state: &State) -> stored::State {
     let disk = |disk: &Option<DiskId>| disk.map(|disk| uuid_to_stored(disk.0));
     let agents = state.admitted.values().map(|admitted| stored::Admitted {
@@ -69,7 +70,6 @@ pub(super) fn to_stored(state: &State) -> stored::State {
         maintenance: windows_to_stored(&state.maintenance.windows),
         machines_down: machines_to_stored(&state.maintenance.down),
         secrets: secrets::secrets_to_stored(&state.secrets),
-        keyspaces: state.store.iter().map(store::keyspace_to_stored).collect(),
         hosts: (state.hosts != Arc::default()).then(|| access::to_json(&state.hosts)),
         ..stored::State::default()
     };
@@ -77,6 +77,7 @@ pub(super) fn to_stored(state: &State) -> stored::State {
     stored
 }
 
+/// Converts everything except the store and the admitted agents.
 pub(super) fn from_stored(mut stored: stored::State) -> Decoded<State> {
     let access = Arc::new(access::take_from_stored(&mut stored)?);
     let disk = |bytes: Option<bytes::Bytes>| bytes.map(|bytes| uuid(&bytes).map(DiskId)).transpose();
@@ -93,7 +94,6 @@ pub(super) fn from_stored(mut stored: stored::State) -> Decoded<State> {
         masters: stored.masters.into_iter().map(master).collect::<Decoded<_>>()?,
         former_masters: former.collect::<Decoded<_>>()?,
         leader: stored.leader.map(leader),
-        admitted: stored.admitted.into_iter().map(admitted).collect::<Decoded<_>>()?,
         unreachable: stored.unreachable.into_iter().map(unreachable).collect::<Decoded<_>>()?,
         gone: gone.collect(),
         hosts: stored.hosts.as_deref().map(access::from_json).transpose()?.unwrap_or_default(),
@@ -107,11 +107,11 @@ pub(super) fn from_stored(mut stored: stored::State) -> Decoded<State> {
         },
         access,
         secrets: Arc::new(secrets::secrets(stored.secrets)),
-        store: stored.keyspaces.into_iter().map(store::keyspace).collect(),
+        ..State::default()
     })
 }
 
-fn admitted(stored: stored::Admitted) -> Decoded<(AgentId, Admitted)> {
+pub(super) fn admitted(stored: stored::Admitted) -> Decoded<(AgentId, Admitted)> {
     let (info, node) = agent(stored.info)?;
     let id = info.id.clone().ok_or("an agent has no id")?;
     Ok((id, Admitted { info, settings: settings(stored.settings), node }))

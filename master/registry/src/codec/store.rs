@@ -1,12 +1,9 @@
 //! Encoding of the key-value store.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
-use bytes::Bytes;
-use protocol::store::{Transaction, entry_bytes};
+use protocol::store::{StoreEntry, Transaction, entry_bytes};
 use protocol::wire::registry::{self as stored, KeyValue};
 
+use crate::limits::STORE_PART_BYTES;
 use crate::{Keyspace, StoreWrite};
 
 pub(super) fn write_to_stored(write: &StoreWrite) -> stored::StoreWrite {
@@ -23,25 +20,37 @@ pub(super) fn write(stored: stored::StoreWrite) -> StoreWrite {
     StoreWrite { owner: stored.owner, quota: stored.quota, transaction: Transaction { expected, writes } }
 }
 
-pub(super) fn keyspace_to_stored((owner, keys): (&String, &Arc<Keyspace>)) -> stored::Keyspace {
-    let entry = |(key, (value, version)): (&String, &(Bytes, u64))| KeyValue {
-        key: key.clone(),
-        value: Some(value.clone()),
-        version: Some(*version),
-    };
-    let entries = keys.entries.iter().map(entry).collect();
-    stored::Keyspace {
-        owner: owner.clone(),
-        revision: keys.revision,
-        last_removal: keys.last_removal,
-        entries,
-    }
+/// Returns the keys of an owner in one or more parts.
+pub(super) fn keyspace_parts(owner: &str, keys: &Keyspace) -> impl Iterator<Item = stored::Keyspace> {
+    let mut entries = keys.entries().peekable();
+    let mut is_complete = false;
+    std::iter::from_fn(move || {
+        if is_complete {
+            return None;
+        }
+        let mut part = stored::Keyspace {
+            owner: owner.to_owned(),
+            revision: keys.revision,
+            last_removal: keys.last_removal,
+            entries: Vec::new(),
+        };
+        let mut bytes = 0;
+        while bytes < STORE_PART_BYTES
+            && let Some(StoreEntry { key, value, version }) = entries.next()
+        {
+            bytes += entry_bytes(&key, &value);
+            part.entries.push(KeyValue { key, value: Some(value), version: Some(version) });
+        }
+        is_complete = entries.peek().is_none();
+        Some(part)
+    })
 }
 
-pub(super) fn keyspace(stored: stored::Keyspace) -> (String, Arc<Keyspace>) {
-    let stored::Keyspace { owner, revision, last_removal, entries } = stored;
-    let entry = |entry: KeyValue| (entry.key, (entry.value.unwrap_or_default(), entry.version.unwrap_or(0)));
-    let entries: BTreeMap<_, _> = entries.into_iter().map(entry).collect();
-    let bytes = entries.iter().map(|(key, (value, _))| entry_bytes(key, value) as u64).sum();
-    (owner, Arc::new(Keyspace { revision, last_removal, entries, bytes }))
+/// Adds a part to the keys of its owner.
+pub(super) fn add_part(keys: &mut Keyspace, part: stored::Keyspace) {
+    keys.revision = part.revision;
+    keys.last_removal = part.last_removal;
+    for entry in part.entries {
+        keys.insert(&entry.key, &entry.value.unwrap_or_default(), entry.version.unwrap_or(0));
+    }
 }

@@ -8,7 +8,7 @@ use tokio::sync::mpsc::{self, error::TrySendError};
 use super::DiskEvent;
 use libactor::sync::lock;
 
-/// Interval at which a thread checks whether a full channel has log_file_does_not_grow_while_the_log_is_compacted.
+/// Interval at which a thread checks whether a full channel has room.
 const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Sends events. No event follows a failure. While the channel is full the sender blocks, unless the disk is being
@@ -56,7 +56,7 @@ impl EventSender {
         lock(&self.state).failed
     }
 
-    /// Stops waiting for log_file_does_not_grow_while_the_log_is_compacted in the channel: the receiver reads no more events.
+    /// Stops waiting for room in the channel: the receiver reads no more events.
     pub(super) fn close(&self) {
         lock(&self.state).closing = true;
         self.closed.notify_all();

@@ -23,3 +23,6 @@ pub(super) const PIECE_BYTES: u64 = 1 << 20;
 
 /// Maximum number of obsolete values that are removed between two groups of writes.
 pub(super) const REMOVED_AT_ONCE: usize = 128;
+
+/// Size of a snapshot's data after which it is synced, in bytes. A sync of the journal may have to wait for all of it.
+pub(super) const UNSYNCED_SNAPSHOT_BYTES: u64 = 16 << 20;

@@ -60,7 +60,7 @@ pub trait Storage: Send + 'static {
     fn mark_superseded(&mut self, _successor: ClusterId) {}
 }
 
-/// EventSender of a [`Storage`].
+/// An event of a [`Storage`].
 #[derive(Clone, Debug)]
 pub enum DiskEvent {
     /// All writes up to this number are durable.
@@ -69,6 +69,8 @@ pub enum DiskEvent {
     Saved(u64, u64),
     /// A piece of a snapshot was read and can be sent.
     Piece(Pid, Parcel),
+    /// A piece of the snapshot with this last index is unreadable or damaged, and was not sent.
+    SnapshotDamaged(u64),
     /// The disk failed and persists nothing more. The reason is for the operator.
     Failed(String),
 }

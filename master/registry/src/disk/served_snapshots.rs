@@ -65,26 +65,17 @@ pub(super) fn read_pieces(
 fn read_piece(served_snapshots: &ServedSnapshots, wanted: PieceRequest) -> Option<DiskEvent> {
     let PieceRequest { to, mut parcel, index, offset } = wanted;
     let file = served_snapshots.find(index)?;
-    let warn = |why: &str| {
-        tracing::error!(
-            "cannot send snapshot {}: {why}. The next snapshot will replace it",
-            file.path().display()
-        );
-    };
-    if offset == 0
-        && let Err(why) = file.verify()
-    {
-        warn(&why.to_string());
-        return None;
-    }
     match file.piece(offset) {
         Ok(bytes) => {
             parcel.body = Body::Piece { index, offset, total: file.bytes, bytes: bytes? };
             Some(DiskEvent::Piece(to, parcel))
         }
         Err(error) => {
-            warn(&error.to_string());
-            None
+            tracing::error!(
+                "cannot send snapshot {}: {error}. A new snapshot will replace it",
+                file.path().display()
+            );
+            Some(DiskEvent::SnapshotDamaged(index))
         }
     }
 }

@@ -223,6 +223,7 @@ fn resume(
     let (file, snapshot) =
         SnapshotFile::read(snapshots, &replayed.snapshot).map_err(|fault| fault.at(directory))?;
     let Replayed { identity, hard_state, entries, extents, void, next, cut, .. } = replayed;
+    let snapshot_bytes = file.bytes;
     journal.resume(next, void);
     if let Some(cut) = cut {
         tracing::warn!(
@@ -246,7 +247,7 @@ fn resume(
         snapshot: snapshot.position.clone(),
         extents,
     };
-    Ok((writer, Recovered { identity, hard_state, snapshot, entries }))
+    Ok((writer, Recovered { identity, hard_state, snapshot, snapshot_bytes, entries }))
 }
 
 fn create(

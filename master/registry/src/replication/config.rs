@@ -24,9 +24,9 @@ pub struct ReplicaConfig {
     pub election_ticks: usize,
     /// Ticks between two heartbeats of a leader.
     pub heartbeat_ticks: usize,
-    /// Maximum number of entries since the last snapshot before a new one is taken.
+    /// Number of entries since the last snapshot after which a new one is taken. A large state waits for a longer log.
     pub snapshot_entries: u64,
-    /// Maximum size of the entries since the last snapshot, in bytes, before a new one is taken.
+    /// The same limit for the size of these entries, in bytes.
     pub snapshot_bytes: u64,
     /// Number of entries that stay in the log after a snapshot, for followers that lag slightly.
     pub kept_entries: u64,

@@ -47,6 +47,11 @@ pub enum Input {
         index: u64,
         bytes: u64,
     },
+    /// A snapshot cannot be sent to other masters, because its file is damaged.
+    SnapshotDamaged {
+        /// Last index in the snapshot.
+        index: u64,
+    },
     /// An operator's request, which gets exactly one [`Output::Answer`].
     Request { request_id: RequestId, request: MembersRequest },
     /// An actor subscribes to announcements of the leader. It receives the current one and every change until it exits.
@@ -263,6 +268,8 @@ pub struct Recovered {
     /// The newest snapshot. A founding master starts with the initial registry at index 1 of term 1, and a master that
     /// joins later with an empty one at index 0.
     pub snapshot: Snapshot,
+    /// Size of the encoded snapshot, in bytes; 0 if it was not read from a disk.
+    pub snapshot_bytes: u64,
     /// Log entries after the snapshot.
     pub entries: Vec<Entry>,
 }
@@ -279,6 +286,7 @@ impl Recovered {
                 position: SnapshotPosition { index: 1, term: 1, members },
                 state: Arc::new(State::of_founders(masters)),
             },
+            snapshot_bytes: 0,
             entries: Vec::new(),
         }
     }
@@ -289,6 +297,7 @@ impl Recovered {
             identity: Identity { id, disk, cluster },
             hard_state: HardState::default(),
             snapshot: Snapshot::default(),
+            snapshot_bytes: 0,
             entries: Vec::new(),
         }
     }

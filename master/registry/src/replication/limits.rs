@@ -43,7 +43,15 @@ pub const PIECE_BYTES: usize = 1 << 20;
 /// Maximum size of an encoded snapshot from another replica, in bytes.
 pub const MAX_SNAPSHOT_BYTES: u64 = 4 << 30;
 /// Size of a snapshot, in bytes, from which on the registry accepts only operations that do not grow it.
-pub const FULL_REGISTRY_BYTES: u64 = 2 << 30;
+pub const FULL_REGISTRY_BYTES: u64 = 3 << 30;
+/// Factor by which a snapshot may be larger than the log that it replaces. It limits the cost of snapshots for each entry.
+pub const SNAPSHOT_TO_LOG_RATIO: u64 = 4;
+/// Maximum memory that the log may use while a large state defers the next snapshot, in bytes.
+pub const MAX_LOG_BYTES: u64 = 512 << 20;
+/// The same limit while a follower is fetching a snapshot. It is higher, because a new snapshot restarts the transfer.
+pub const MAX_LOG_BYTES_WITH_PULLERS: u64 = 2 << 30;
+/// Memory that the log and the journal need for an entry besides its encoding, in bytes.
+pub const ENTRY_OVERHEAD_BYTES: u64 = 128;
 /// Maximum number of actors that subscribe to announcements of the leader.
 pub const MAX_WATCHERS: usize = 200_000;
 /// Maximum number of operator reads that wait for the leader.

@@ -64,6 +64,7 @@ impl Recovered {
             identity,
             hard_state: HardState { term, vote: 0, commit: FIRST_INDEX },
             snapshot: Snapshot { position, state: Arc::new(state) },
+            snapshot_bytes: 0,
             entries: Vec::new(),
         }
     }

@@ -61,7 +61,8 @@ struct Open {
 fn open(directory: &Path) -> Result<(Open, Recovered), DiskError> {
     let (sender, events) = mpsc::channel(1024);
     let (sled, recovered) = Sled::open(directory, founders, DISK, sender)?;
-    Ok((Open { sled, events, number: 0 }, recovered))
+    // Tests compare the result with what they have written, whose encoded size they do not know.
+    Ok((Open { sled, events, number: 0 }, Recovered { snapshot_bytes: 0, ..recovered }))
 }
 
 impl Open {

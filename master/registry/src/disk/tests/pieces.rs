@@ -100,14 +100,38 @@ fn transfer_from_disk_survives_a_newer_snapshot() {
     // Two newer snapshots have replaced it, so its file is closed.
     fetching.save(large(7));
     fetching.ask(5, 0);
-    // A damaged snapshot is not sent.
-    let path = root.path().join("snapshots/7-1.snap");
+    fetching.ask(6, 9);
+    assert_eq!(fetching.piece().0, 6);
+}
+
+#[test]
+fn piece_that_is_damaged_during_a_transfer_is_reported_and_not_sent() {
+    let root = tempfile::tempdir().unwrap();
+    let (sender, events) = mpsc::channel(8);
+    let (storage, _) = Sled::open(root.path(), founders, DISK, sender).unwrap();
+    let mut fetching = Fetching { storage, events };
+    fetching.save(large(5));
+    fetching.ask(5, 0);
+    fetching.piece();
+    let path = root.path().join("snapshots/5-1.snap");
     let mut bytes = std::fs::read(&path).unwrap();
     bytes[2_000_000] ^= 1;
     std::fs::write(&path, bytes).unwrap();
-    fetching.ask(7, 0);
-    fetching.ask(6, 9);
-    assert_eq!(fetching.piece().0, 6);
+    fetching.ask(5, 1 << 20);
+    assert!(matches!(fetching.events.blocking_recv(), Some(DiskEvent::SnapshotDamaged(5))));
+}
+
+#[test]
+fn snapshot_has_its_size_and_its_pieces_after_a_restart() {
+    let root = tempfile::tempdir().unwrap();
+    let (mut disk, _) = open(root.path()).unwrap();
+    disk.persist(Persist { install: Some(large(5)), ..Persist::default() });
+    drop(disk);
+    let (sender, events) = mpsc::channel(8);
+    let (storage, recovered) = Sled::open(root.path(), founders, DISK, sender).unwrap();
+    let fetched = Fetching { storage, events }.fetch(5, |_| {});
+    assert_eq!(codec::decode_state(&fetched).unwrap(), *large(5).state);
+    assert_eq!(recovered.snapshot_bytes, fetched.len() as u64);
 }
 
 #[test]

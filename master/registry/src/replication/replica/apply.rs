@@ -7,7 +7,10 @@ use raft::eraftpb::{Entry, EntryType};
 
 use super::{Proposal, Replica, access};
 use crate::replication::input::{Output, Snapshot};
-use crate::replication::limits::PATIENCE_WITH_PULLERS;
+use crate::replication::limits::{
+    ENTRY_OVERHEAD_BYTES, FULL_REGISTRY_BYTES, MAX_LOG_BYTES, MAX_LOG_BYTES_WITH_PULLERS,
+    PATIENCE_WITH_PULLERS, SNAPSHOT_TO_LOG_RATIO,
+};
 use crate::replication::log::{Membership, SnapshotPosition};
 use crate::replication::{convert, view};
 use crate::{MemberId, Operation, Outcome, codec};
@@ -178,13 +181,7 @@ impl Replica {
         if self.snapshots.saving.is_some() || self.applied.0 <= self.snapshots.started {
             return;
         }
-        let entries = self.applied.0 - self.snapshots.started;
-        let long = |times: u64| {
-            entries >= self.config.snapshot_entries.saturating_mul(times)
-                || self.snapshots.since_bytes >= self.config.snapshot_bytes.saturating_mul(times)
-        };
-        let due = if self.has_transfers() { long(PATIENCE_WITH_PULLERS) } else { long(1) };
-        if !due && !self.snapshots.wanted {
+        if !self.is_log_long() && !self.snapshots.wanted {
             return;
         }
         let (index, term) = self.applied;
@@ -194,6 +191,33 @@ impl Replica {
         self.snapshots.since_bytes = 0;
         self.snapshots.wanted = false;
         out.push(Output::SaveSnapshot(Snapshot { position, state: self.state.clone() }));
+    }
+
+    /// Reports whether the entries since the last snapshot are worth another one.
+    fn is_log_long(&self) -> bool {
+        let patience = if self.has_transfers() { PATIENCE_WITH_PULLERS } else { 1 };
+        let entries = self.applied.0 - self.snapshots.started;
+        let bytes = self.snapshots.since_bytes;
+        let exceeds_settings = entries >= self.config.snapshot_entries.saturating_mul(patience)
+            || bytes >= self.config.snapshot_bytes.saturating_mul(patience);
+        let memory = bytes + entries * ENTRY_OVERHEAD_BYTES;
+        exceeds_settings && memory >= min_log_bytes(self.snapshots.bytes, self.has_transfers())
+    }
+
+    /// Requests a snapshot in place of a damaged one, unless a newer one exists or is being saved.
+    pub(super) fn on_snapshot_damaged(&mut self, index: u64) {
+        if self.snapshots.saving.is_some() || index != self.node.store().snapshot_position().index {
+            return;
+        }
+        self.snapshots.wanted = true;
+        // The new snapshot needs a higher index, and an idle cluster has no entry for it.
+        if self.is_raft_leader()
+            && self.node.raft.raft_log.last_index() == index
+            && let Err(error) = self.node.propose(Vec::new(), Vec::new())
+        {
+            // The follower repeats its request, so the damage is reported again.
+            tracing::debug!("cannot propose an empty entry: {error}");
+        }
     }
 
     pub(super) fn on_snapshot_saved(&mut self, index: u64, bytes: u64, out: &mut Vec<Output>) {
@@ -210,6 +234,20 @@ impl Replica {
     }
 }
 
+/// Returns the memory that the log must use before a snapshot of this size is replaced, in bytes.
+fn min_log_bytes(snapshot_bytes: u64, has_transfers: bool) -> u64 {
+    let share_of_state = snapshot_bytes / SNAPSHOT_TO_LOG_RATIO;
+    if has_transfers {
+        // A new snapshot restarts the transfers.
+        (share_of_state * PATIENCE_WITH_PULLERS).min(MAX_LOG_BYTES_WITH_PULLERS)
+    } else if snapshot_bytes >= FULL_REGISTRY_BYTES {
+        // Only a new snapshot shows that a clean-up has made room.
+        0
+    } else {
+        share_of_state.min(MAX_LOG_BYTES)
+    }
+}
+
 /// Returns the ids of all voters and learners.
 pub(super) fn all(members: &Membership) -> impl Iterator<Item = u64> + '_ {
     let Membership { voters, learners, voters_outgoing, .. } = members;
@@ -222,4 +260,18 @@ fn holds(members: &Membership, id: u64) -> bool {
 
 fn unreadable(index: u64, error: &dyn std::fmt::Display) -> String {
     format!("This master cannot apply entry {index} of the masters' log: {error}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn transfer_defers_the_next_snapshot_of_a_state_of_any_size() {
+        for bytes in [1 << 20, 1 << 30, FULL_REGISTRY_BYTES - 1, FULL_REGISTRY_BYTES] {
+            let deferred = min_log_bytes(bytes, true);
+            assert!(deferred >= 4 * min_log_bytes(bytes, false), "{bytes}");
+            assert!((1..=MAX_LOG_BYTES_WITH_PULLERS).contains(&deferred), "{bytes}");
+        }
+    }
 }

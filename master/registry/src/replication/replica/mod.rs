@@ -206,7 +206,7 @@ impl Replica {
     /// Creates a replica from the state of its disk. `seed` determines its random choices and must differ in each run
     /// of the process.
     pub fn new(config: ReplicaConfig, recovered: Recovered, seed: u64, now: Time) -> Self {
-        let Recovered { identity, hard_state, snapshot, entries } = recovered;
+        let Recovered { identity, hard_state, snapshot, snapshot_bytes, entries } = recovered;
         let (log, mut doomed) = contiguous(entries, snapshot.position.index);
         let last = snapshot.position.index + log.len() as u64;
         let mut hard = hard_state;
@@ -245,7 +245,7 @@ impl Replica {
             persists: Persists { term: hard.term, ..Persists::default() },
             disk_wait: stalls::WaitCounter::default(),
             commit_wait: stalls::WaitCounter::default(),
-            snapshots: Snapshots { started: applied.0, ..Snapshots::default() },
+            snapshots: Snapshots { bytes: snapshot_bytes, started: applied.0, ..Snapshots::default() },
             leader_term: None,
             disposition: Leadership::Leaderless,
             reported_leadership: (0, 0, false, 0),
@@ -417,6 +417,7 @@ impl Machine for Replica {
                 self.end(format!("The disk failed: {message}. {advice}"), true, out);
             }
             Input::SnapshotSaved { index, bytes } => self.on_snapshot_saved(index, bytes, out),
+            Input::SnapshotDamaged { index } => self.on_snapshot_damaged(index),
             Input::Request { request_id, request } => self.on_request(request_id, request, out),
             Input::Watch { from } => self.on_watch(from, out),
             Input::Look => return,

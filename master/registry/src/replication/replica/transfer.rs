@@ -7,12 +7,13 @@ use raft::eraftpb::Message;
 use raft::{ProgressState, SnapshotStatus};
 
 use super::Replica;
+use crate::codec::StateDecoder;
 use crate::replication::convert;
 use crate::replication::input::{Output, Snapshot};
 use crate::replication::limits::{MAX_SNAPSHOT_BYTES, RETRY_ELECTIONS, SNAPSHOT_ELECTIONS};
 use crate::replication::log::SnapshotPosition;
 use crate::replication::message::Body;
-use crate::{MemberId, State, codec};
+use crate::{MemberId, State};
 
 /// A snapshot that is being fetched.
 #[derive(Debug)]
@@ -22,7 +23,10 @@ pub(super) struct Transfer {
     message: Message,
     position: SnapshotPosition,
     total: Option<u64>,
-    bytes: Vec<u8>,
+    /// Size of the received pieces, in bytes.
+    received: u64,
+    /// Decodes each piece at once: a whole snapshot would take longer than an election timeout.
+    decoder: StateDecoder,
     /// Ticks of the last request, and of the last piece that was received.
     requested_at: u64,
     came: u64,
@@ -54,7 +58,8 @@ impl Replica {
             message: message.clone(),
             position,
             total: None,
-            bytes: Vec::new(),
+            received: 0,
+            decoder: StateDecoder::default(),
             requested_at: self.ticks,
             came: self.ticks,
         });
@@ -67,7 +72,7 @@ impl Replica {
         pulling.requested_at = self.ticks;
         let to = pulling.from;
         let index = pulling.position.index;
-        let offset = pulling.bytes.len() as u64;
+        let offset = pulling.received;
         self.send(to, Body::Pull { index, offset }, out);
     }
 
@@ -98,7 +103,7 @@ impl Replica {
         out: &mut Vec<Output>,
     ) {
         let Some(pulling) = &mut self.transfer else { return };
-        let next = pulling.bytes.len() as u64;
+        let next = pulling.received;
         if (pulling.from, pulling.position.index, next) != (from, index, offset) {
             return;
         }
@@ -109,12 +114,12 @@ impl Replica {
             return;
         }
         pulling.came = self.ticks;
-        pulling.bytes.extend_from_slice(bytes);
-        if (pulling.bytes.len() as u64) < total {
+        pulling.received += bytes.len() as u64;
+        let pushed = pulling.decoder.push(bytes);
+        if pushed.is_ok() && pulling.received < total {
             return self.pull(out);
         }
-        let bytes = std::mem::take(&mut pulling.bytes);
-        match codec::decode_state(&bytes) {
+        match pushed.and_then(|()| std::mem::take(&mut pulling.decoder).finish()) {
             Ok(state) => {
                 self.snapshots.bytes = total;
                 let message = pulling.message.clone();

@@ -60,7 +60,7 @@ pub(super) struct Disk {
 
 impl Disk {
     pub(super) fn new(recovered: Recovered, seed: u64) -> Self {
-        let Recovered { identity, hard_state, snapshot, entries } = recovered;
+        let Recovered { identity, hard_state, snapshot, entries, .. } = recovered;
         Self {
             identity,
             hard_state,
@@ -187,6 +187,7 @@ impl Disk {
             identity: self.identity.clone(),
             hard_state: self.hard_state,
             snapshot: self.snapshot.clone(),
+            snapshot_bytes: codec::encode_state(&self.snapshot.state).len() as u64,
             entries: self.entries.range(after..).map(|(_, entry)| entry.clone()).collect(),
         }
     }

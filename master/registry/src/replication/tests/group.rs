@@ -338,6 +338,7 @@ pub(super) fn blank(id: u64, disk: u64) -> Recovered {
         identity: Identity { id: MemberId(id), disk: disk_id(id, disk), cluster: None },
         hard_state: HardState::default(),
         snapshot: Snapshot::default(),
+        snapshot_bytes: 0,
         entries: Vec::new(),
     }
 }

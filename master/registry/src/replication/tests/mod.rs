@@ -7,7 +7,7 @@
 //! | `host.rs` | host of a replica |
 //! | `group.rs` | several replicas, and operations on them |
 //! | `random.rs` | random faults, one run per seed |
-//! | `access.rs`, `scenarios.rs`, `changes.rs`, `idle.rs`, `rejections.rs` | directed scenarios |
+//! | `access.rs`, `scenarios.rs`, `changes.rs`, `idle.rs`, `rejections.rs`, `snapshots.rs` | directed scenarios |
 
 mod access;
 mod changes;
@@ -21,4 +21,5 @@ mod random;
 mod recovery;
 mod rejections;
 mod scenarios;
+mod snapshots;
 mod stalls;
