@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use access::{ACCESS, AccessPolicy, AccessState, Acls, WatchAccess};
+use access::{ACCESS, AccessPolicy, AccessState, Acls};
 use libactor::detect::Leader;
 use libactor::{Node, SpawnError, publish};
 use tokio::sync::watch;
@@ -19,7 +19,7 @@ pub fn follow(
     node: &Node,
     master: watch::Receiver<Option<Leader>>,
 ) -> Result<watch::Receiver<Arc<AccessState>>, SpawnError> {
-    publish::subscribe(node, FOLLOWER, ACCESS, WatchAccess, master)
+    publish::subscribe(node, FOLLOWER, ACCESS, master)
 }
 
 /// Returns the policy of the cluster, which is `None` until it is known. `state` is the result of [`follow`], and

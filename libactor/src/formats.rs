@@ -16,6 +16,8 @@ pub fn formats(list: &mut impl FormatList) {
     list.message::<LeaderAnnouncement>("libactor.detect.Leads");
     list.message::<Follow>("libactor.group.Follow");
     list.message::<Members>("libactor.group.Members");
+    #[cfg(feature = "tls")]
+    list.message::<crate::publish::Subscribe>("libactor.publish.Subscribe");
     #[cfg(feature = "http")]
     list.json::<crate::http::forward::OriginalClient>("client of a forwarded request");
     #[cfg(feature = "tls")]

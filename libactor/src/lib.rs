@@ -48,7 +48,7 @@
 //! | state machines | [`machine`], [`shell`] |
 //! | access to a machine from other tasks | [`Feeder`], [`View`], [`PendingRequests`] |
 //! | leader detection | [`detect`] |
-//! | values that many nodes follow | [`publish`] |
+//! | values that many nodes follow (feature `tls`) | [`publish`] |
 //! | supervision | [`Node::supervise`], [`Context::supervise`], [`Node::supervise_in_place`], [`Backoff`] |
 //! | groups of actors | [`ActorGroup`] |
 //! | time and randomness | [`Clock`], [`Time`], [`Timers`], [`RateLimiter`]; [`Random`], [`entropy`](entropy()) |
@@ -114,6 +114,7 @@ pub mod panics;
 mod pending;
 mod pid;
 pub mod pipe;
+#[cfg(feature = "tls")]
 pub mod publish;
 mod rate_limiter;
 mod readiness;

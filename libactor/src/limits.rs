@@ -112,6 +112,10 @@ pub const DETECT_ANSWER_MAX: Duration = Duration::from_secs(10);
 /// Time after which a responding node is watched again, reduced by a random part of up to half, because
 /// announcements can be lost. 50,000 watchers send a thousand messages per second.
 pub const DETECT_REFRESH: Duration = Duration::from_secs(60);
+/// Maximum number of recent changes that a publisher retains. A subscriber that has missed more receives the whole value.
+pub const PUBLISH_HISTORY_CHANGES: usize = 1024;
+/// Maximum size of these changes, in bytes.
+pub const PUBLISH_HISTORY_BYTES: usize = 1 << 20;
 
 /// Maximum size of an HTTP request's body, in bytes.
 pub const MAX_REQUEST_BYTES: usize = 16 << 20;

@@ -50,8 +50,7 @@ fn shared_types(list: &mut FormatRecorder) {
     list.message::<StoreRequest>("meseta.store.Request");
     list.message::<StoreResult>("meseta.store.Request: reply");
     list.message::<registry::replication::Parcel>("meseta.master.Parcel");
-    list.message::<access::WatchAccess>("meseta.access.Watch");
-    list.message::<access::AccessState>("meseta.access.State");
+    list.message::<libactor::publish::UpdateOf<access::AccessState>>("libactor.publish.Update");
     list.json::<access::AccessPolicy>("registry: policy");
     list.json::<registry::AgentHosts>("registry: hosts");
     list.json::<access::login::ticket::AgentTicket<api::tickets::TicketScope>>("ticket for an agent");

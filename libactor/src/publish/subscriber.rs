@@ -1,17 +1,17 @@
 //! Follows the published value of a group's leader.
 
-use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
 
+use super::{Published, Subscribe, Update, UpdateOf, Version};
 use crate::detect::Leader;
 use crate::limits::{
     DETECT_ANSWER_MAX, DETECT_ANSWER_MIN, DETECT_REFRESH, DETECT_RETRY_MAX, DETECT_RETRY_MIN,
 };
 use crate::shell::{self, Accept, Edge, ShellHandle};
-use crate::{Machine, Me, Message, Node, Pid, SpawnError, Time};
+use crate::{Machine, Me, Node, Pid, SpawnError, Time};
 
 /// Machine of a subscriber.
 pub(super) struct Subscriber<T> {
@@ -24,32 +24,34 @@ pub(super) struct Subscriber<T> {
     due: Time,
     /// Number of requests without a response.
     failures: u32,
-    of: PhantomData<fn(T)>,
+    value: Arc<T>,
+    /// Absent before the first update.
+    version: Option<Version>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum SubscriberInput<T> {
+pub(super) enum SubscriberInput<U> {
     /// The leader of the group has changed.
     LeaderChanged(Option<Leader>),
-    /// A publisher has sent its value.
-    Received { from: Pid, value: T },
+    /// A publisher has sent an update.
+    Received { from: Pid, update: U },
     /// A linked actor is gone.
     Exited { pid: Pid },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum SubscriberOutput<T> {
-    /// Request the value of a publisher. The message may be lost: it is repeated.
-    Request { to: Pid },
+    /// Request an update from a publisher. The message may be lost: it is repeated.
+    Request { to: Pid, known: Option<Version> },
     /// Report [`SubscriberInput::Exited`] once when this actor is gone.
     Link { pid: Pid },
     /// Report nothing more about this actor.
     Unlink { pid: Pid },
     /// This is the current value.
-    Changed(T),
+    Changed(Arc<T>),
 }
 
-impl<T> Subscriber<T> {
+impl<T: Published> Subscriber<T> {
     pub(super) fn new(publisher_name: &str) -> Self {
         Self {
             publisher_name: publisher_name.into(),
@@ -57,7 +59,8 @@ impl<T> Subscriber<T> {
             is_linked: false,
             due: Time::default(),
             failures: 0,
-            of: PhantomData,
+            value: Arc::default(),
+            version: None,
         }
     }
 
@@ -66,9 +69,31 @@ impl<T> Subscriber<T> {
         if !std::mem::replace(&mut self.is_linked, true) {
             out.push(SubscriberOutput::Link { pid: publisher.clone() });
         }
-        out.push(SubscriberOutput::Request { to: publisher.clone() });
+        out.push(SubscriberOutput::Request { to: publisher.clone(), known: self.version });
         self.due = now + delay(DETECT_ANSWER_MIN, DETECT_ANSWER_MAX, self.failures);
         self.failures = self.failures.saturating_add(1);
+    }
+
+    fn receive(&mut self, now: Time, update: UpdateOf<T>, out: &mut Vec<SubscriberOutput<T>>) {
+        let (Update::Whole { version, .. } | Update::Edits { version, .. }) = update;
+        if self.version != Some(version) {
+            match update {
+                Update::Whole { value, .. } => self.value = Arc::new(value),
+                Update::Edits { base, edits, .. } if self.version == Some(base) => {
+                    let value = Arc::make_mut(&mut self.value);
+                    for edit in edits {
+                        value.apply(edit);
+                    }
+                }
+                // An update was lost, and a request is already waiting for its response.
+                Update::Edits { .. } if self.failures > 0 => return,
+                Update::Edits { .. } => return self.request(now, out),
+            }
+            self.version = Some(version);
+            out.push(SubscriberOutput::Changed(self.value.clone()));
+        }
+        self.failures = 0;
+        self.due = now + DETECT_REFRESH;
     }
 
     fn follow(&mut self, now: Time, leader: &Leader, out: &mut Vec<SubscriberOutput<T>>) {
@@ -90,19 +115,17 @@ fn delay(min: Duration, max: Duration, failures: u32) -> Duration {
     min.saturating_mul(2u32.saturating_pow(failures)).min(max)
 }
 
-impl<T> Machine for Subscriber<T> {
-    type Input = SubscriberInput<T>;
+impl<T: Published> Machine for Subscriber<T> {
+    type Input = SubscriberInput<UpdateOf<T>>;
     type Output = SubscriberOutput<T>;
 
-    fn handle(&mut self, now: Time, input: SubscriberInput<T>, out: &mut Vec<SubscriberOutput<T>>) {
+    fn handle(&mut self, now: Time, input: Self::Input, out: &mut Vec<SubscriberOutput<T>>) {
         match input {
             SubscriberInput::LeaderChanged(Some(leader)) => self.follow(now, &leader, out),
             // The last leader is still the best source.
             SubscriberInput::LeaderChanged(None) => {}
-            SubscriberInput::Received { from, value } if self.publisher.as_ref() == Some(&from) => {
-                self.failures = 0;
-                self.due = now + DETECT_REFRESH;
-                out.push(SubscriberOutput::Changed(value));
+            SubscriberInput::Received { from, update } if self.publisher.as_ref() == Some(&from) => {
+                self.receive(now, update, out);
             }
             SubscriberInput::Received { from, .. } => {
                 tracing::debug!(%from, "ignoring a published value: its node does not lead");
@@ -132,21 +155,16 @@ impl<T> Machine for Subscriber<T> {
 ///
 /// # Errors
 /// As [`Node::spawn`].
-pub fn subscribe<R, T>(
+pub fn subscribe<T: Published>(
     node: &Node,
     name: &str,
     publisher: &str,
-    request: R,
     mut leader: watch::Receiver<Option<Leader>>,
-) -> Result<watch::Receiver<Arc<T>>, SpawnError>
-where
-    R: Message + Clone,
-    T: Message + Sync + Default + PartialEq,
-{
+) -> Result<watch::Receiver<Arc<T>>, SpawnError> {
     let (sender, receiver) = watch::channel(Arc::<T>::default());
-    let edge = SubscriberEdge { request, sender, has_value: false };
+    let edge = SubscriberEdge { sender };
     let (_, shell) = shell::spawn(node, name, Subscriber::new(publisher), edge, |install| {
-        install.message::<T>();
+        install.message::<UpdateOf<T>>();
     })?;
     node.spawn_task(async move {
         loop {
@@ -160,18 +178,12 @@ where
     Ok(receiver)
 }
 
-struct SubscriberEdge<R, T> {
-    request: R,
+struct SubscriberEdge<T> {
     sender: watch::Sender<Arc<T>>,
-    has_value: bool,
 }
 
-impl<R, T> Edge<Subscriber<T>> for SubscriberEdge<R, T>
-where
-    R: Message + Clone,
-    T: Message + Sync + PartialEq,
-{
-    fn started(&mut self, shell: &ShellHandle<SubscriberInput<T>>) {
+impl<T: Published> Edge<Subscriber<T>> for SubscriberEdge<T> {
+    fn started(&mut self, shell: &ShellHandle<SubscriberInput<UpdateOf<T>>>) {
         let sender = self.sender.clone();
         let me = shell.me().clone();
         me.node().clone().spawn_task(async move {
@@ -184,37 +196,26 @@ where
 
     fn execute(&mut self, output: SubscriberOutput<T>, me: &Me) {
         match output {
-            SubscriberOutput::Request { to } => {
-                if let Err(error) = me.tell(&to, self.request.clone()) {
+            SubscriberOutput::Request { to, known } => {
+                if let Err(error) = me.tell(&to, Subscribe { known }) {
                     tracing::debug!(%to, %error, "cannot request a published value");
                 }
             }
             SubscriberOutput::Link { pid } => me.link(&pid),
             SubscriberOutput::Unlink { pid } => me.unlink(&pid),
             SubscriberOutput::Changed(value) => {
-                let is_first = !std::mem::replace(&mut self.has_value, true);
-                self.sender.send_if_modified(|current| {
-                    let is_new = is_first || **current != value;
-                    if is_new {
-                        *current = Arc::new(value);
-                    }
-                    is_new
-                });
+                self.sender.send_replace(value);
             }
         }
     }
 
-    fn exited(&mut self, pid: Pid) -> Option<SubscriberInput<T>> {
+    fn exited(&mut self, pid: Pid) -> Option<SubscriberInput<UpdateOf<T>>> {
         Some(SubscriberInput::Exited { pid })
     }
 }
 
-impl<R, T> Accept<T, Subscriber<T>> for SubscriberEdge<R, T>
-where
-    R: Message + Clone,
-    T: Message + Sync + PartialEq,
-{
-    fn input(&mut self, from: Pid, value: T) -> Option<SubscriberInput<T>> {
-        Some(SubscriberInput::Received { from, value })
+impl<T: Published> Accept<UpdateOf<T>, Subscriber<T>> for SubscriberEdge<T> {
+    fn input(&mut self, from: Pid, update: UpdateOf<T>) -> Option<SubscriberInput<UpdateOf<T>>> {
+        Some(SubscriberInput::Received { from, update })
     }
 }

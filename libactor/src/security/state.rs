@@ -92,6 +92,11 @@ impl Security {
         });
     }
 
+    /// Changes the rejected certificates in place. `change` reports whether it has added one, whose connections are then closed.
+    pub fn update_revoked(&self, change: impl FnOnce(&mut Revocations) -> bool) {
+        self.0.revoked.send_if_modified(|revoked| change(Arc::make_mut(revoked)));
+    }
+
     pub(crate) fn policy(&self) -> Option<&Arc<dyn Policy>> {
         self.0.policy.as_ref()
     }

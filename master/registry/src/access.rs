@@ -126,10 +126,9 @@ impl State {
 }
 
 fn change_policy(access: &mut AccessState, change: &PolicyChange) -> Result<(), AccessRejection> {
-    let is_login_of = |token: &AccessToken, name: &str| token.principal == name && !token.admits_nodes();
     // The new team would take over the personal team of that principal.
     if let PolicyChange::CreateTeam { name, .. } = change
-        && access.tokens.values().any(|token| is_login_of(token, name.as_str()))
+        && !logins_of(access, name.as_str()).is_empty()
     {
         return Err(PolicyRejection::NameTaken.into());
     }
@@ -137,7 +136,7 @@ fn change_policy(access: &mut AccessState, change: &PolicyChange) -> Result<(), 
         // A principal with only a token has no record, but may own jobs and secrets.
         if login.name.ends_with(CHOSEN_NAME_SUFFIX)
             && !access.policy.directory.users.contains_key(&login.name)
-            && access.tokens.values().any(|token| is_login_of(token, &login.name))
+            && !logins_of(access, &login.name).is_empty()
         {
             return Err(PolicyRejection::NameTaken.into());
         }
@@ -145,9 +144,28 @@ fn change_policy(access: &mut AccessState, change: &PolicyChange) -> Result<(), 
     }
     access.policy.apply(change)?;
     if let PolicyChange::RemoveUser { name } = change {
-        access.tokens.retain(|_, token| !is_login_of(token, name));
+        let ids = logins_of(access, name);
+        remove_tokens(access, ids);
     }
     Ok(())
+}
+
+/// Returns the IDs of the tokens with which a principal logs in.
+fn logins_of(access: &AccessState, principal: &str) -> Vec<String> {
+    let logins = access.tokens.of_principal(principal).filter(|(_, token)| !token.admits_nodes());
+    logins.map(|(id, _)| id.clone()).collect()
+}
+
+/// Returns the IDs of the tokens that a user has received from the identity provider's logins.
+fn issued_to<'a>(access: &'a AccessState, name: &str) -> impl Iterator<Item = &'a String> + use<'a> {
+    let user = access.policy.directory.users.get(name);
+    user.into_iter().flat_map(|user| &user.logins).map(|login| &login.token_id)
+}
+
+fn remove_tokens(access: &mut AccessState, ids: Vec<String>) {
+    for id in ids {
+        access.tokens.remove(&id);
+    }
 }
 
 /// Records a login and stores its token. Removes the tokens of logins that it replaces, or that have expired.
@@ -160,23 +178,18 @@ fn log_in(
     if access.tokens.contains_key(id) {
         return Err(AccessRejection::TokenExists);
     }
-    if access.tokens.values().filter(|old| !old.has_expired(token.created)).count() >= MAX_TOKENS_FOR_LOGINS {
+    if access.tokens.len() - access.tokens.expired(token.created).count() >= MAX_TOKENS_FOR_LOGINS {
         return Err(AccessRejection::TooManyLogins);
     }
-    let before = access.policy.directory.clone();
+    let mut obsolete: Vec<String> = issued_to(access, &login.name).cloned().collect();
     access.policy.apply(change)?;
-    let remaining =
-        &access.policy.directory.users.get(&login.name).expect("a login must create its user").logins;
-    for (name, user) in before.users.iter() {
-        for old in &user.logins {
-            let is_replaced = *name == login.name && !remaining.contains(old);
-            if is_replaced
-                || access.tokens.get(&old.token_id).is_some_and(|old| old.has_expired(token.created))
-            {
-                access.tokens.remove(&old.token_id);
-            }
+    obsolete.retain(|old| issued_to(access, &login.name).all(|remaining| remaining != old));
+    for (expired_id, expired) in access.tokens.expired(token.created) {
+        if issued_to(access, &expired.principal).any(|issued| issued == expired_id) {
+            obsolete.push(expired_id.clone());
         }
     }
+    remove_tokens(access, obsolete);
     create_token(access, id, token)
 }
 
@@ -185,7 +198,12 @@ fn create_token(access: &mut AccessState, id: &str, token: &AccessToken) -> Resu
         return Err(AccessRejection::TokenExists);
     }
     if access.tokens.len() >= MAX_TOKENS {
-        access.tokens.retain(|_, old| !old.has_expired(token.created) && old.remaining_uses != Some(0));
+        let useless = access
+            .tokens
+            .iter()
+            .filter(|(_, old)| old.has_expired(token.created) || old.remaining_uses == Some(0));
+        let ids = useless.map(|(id, _)| id.clone()).collect();
+        remove_tokens(access, ids);
     }
     if access.tokens.len() >= MAX_TOKENS {
         return Err(AccessRejection::TooManyTokens);
@@ -195,12 +213,13 @@ fn create_token(access: &mut AccessState, id: &str, token: &AccessToken) -> Resu
 }
 
 fn use_token(access: &mut AccessState, id: &str, at: UnixTime) -> Result<(), AccessRejection> {
-    let token = access.tokens.get_mut(id).ok_or(AccessRejection::UnknownToken)?;
+    let mut token = access.tokens.get(id).ok_or(AccessRejection::UnknownToken)?.clone();
     if token.has_expired(at) {
         return Err(AccessRejection::ExpiredToken);
     }
     if let Some(remaining) = &mut token.remaining_uses {
         *remaining = remaining.checked_sub(1).ok_or(AccessRejection::UsedToken)?;
+        access.tokens.insert(id.to_owned(), token);
     }
     Ok(())
 }
@@ -215,12 +234,13 @@ fn revoke_node(
         access.revoked_nodes.len() >= MAX_REVOKED_NODES && !access.revoked_nodes.contains_key(name)
     };
     if is_full(access) {
-        access.revoked_nodes.retain(|_, until| *until > at);
+        let valid = access.revoked_nodes.iter().filter(|(_, until)| **until > at);
+        access.revoked_nodes = valid.map(|(name, until)| (name.clone(), *until)).collect();
     }
     if is_full(access) {
         return Err(AccessRejection::TooManyRevokedNodes);
     }
-    let end = access.revoked_nodes.entry(name.to_owned()).or_insert(until);
+    let end = access.revoked_nodes.get_or_default(name.to_owned());
     *end = until.max(*end);
     Ok(())
 }
@@ -341,5 +361,16 @@ mod tests {
         };
         let change = AccessChange::Policy(Box::new(PolicyChange::LogIn(login)));
         assert_eq!(state.change_access(&change), Err(PolicyRejection::NameTaken.into()));
+    }
+
+    #[test]
+    fn login_copies_few_tokens() {
+        let mut state = State::default();
+        for number in 0..10_000 {
+            state.change_access(&create(&number.to_string(), None, None)).unwrap();
+        }
+        let before = state.access.clone();
+        log_in_at(&mut state, 0).unwrap();
+        assert!(state.access.tokens.unshared_len(&before.tokens) <= 257);
     }
 }

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use access::{AccessState, Directory, PolicyChange, Team};
 use libactor::message_size;
+use libactor::publish::Published;
 
 use crate::limits::{MAX_BYTES_FOR_GRANTS, MAX_BYTES_FOR_LOGINS, MAX_BYTES_FOR_SETTINGS};
 use crate::{AccessChange, State};
@@ -24,12 +25,26 @@ pub struct AccessTooLarge;
 pub struct MeasuredAccess {
     access: Arc<AccessState>,
     bytes: OnceLock<usize>,
+    /// A size that the state does not exceed: that of an older version, and of all edits since.
+    upper_bound: Option<usize>,
 }
 
 impl MeasuredAccess {
     /// Wraps a state without measuring it yet.
     pub fn new(access: Arc<AccessState>) -> Self {
-        Self { access, bytes: OnceLock::new() }
+        Self { access, bytes: OnceLock::new(), upper_bound: None }
+    }
+
+    /// Wraps a newer version, which needs no measurement while it is far from the limits.
+    #[must_use]
+    pub fn advance(&self, access: Arc<AccessState>) -> Self {
+        let upper_bound =
+            self.known_bound().map(|bytes| bytes + message_size(&access.edits_since(&self.access)));
+        Self { upper_bound, ..Self::new(access) }
+    }
+
+    fn known_bound(&self) -> Option<usize> {
+        self.bytes.get().copied().or(self.upper_bound)
     }
 
     /// Checks that the state has room for a change.
@@ -38,6 +53,9 @@ impl MeasuredAccess {
     /// The change enlarges the state beyond the limit for its kind.
     pub fn check(&self, change: &AccessChange) -> Result<(), AccessTooLarge> {
         let Some(limit) = size_limit(change, &self.access.policy.directory) else { return Ok(()) };
+        if self.known_bound().is_some_and(|bytes| bytes + message_size(change) <= limit) {
+            return Ok(());
+        }
         let bytes = *self.bytes.get_or_init(|| message_size(&*self.access));
         if bytes + message_size(change) <= limit {
             return Ok(());
@@ -174,5 +192,25 @@ mod tests {
             Err(AccessTooLarge)
         );
         update_team(&mut state, |team| team.members.clear()).unwrap();
+    }
+
+    #[test]
+    fn state_is_measured_again_only_near_a_limit() {
+        let change = AccessChange::Policy(Box::new(PolicyChange::CreateTeam {
+            name: "ml".parse().unwrap(),
+            team: Team { roles: vec!["ml".into()], ..Team::default() },
+        }));
+        let mut state = State::default();
+        let mut measured = MeasuredAccess::new(state.access.clone());
+        measured.check(&change).unwrap();
+        for at in 0..5 {
+            log_in_at(&mut state, at).unwrap();
+            measured = measured.advance(state.access.clone());
+            measured.check(&change).unwrap();
+            assert_eq!(measured.bytes.get(), None);
+            assert!(measured.upper_bound >= Some(message_size(&*state.access)));
+        }
+        grow_to(&mut state, MAX_BYTES_FOR_GRANTS);
+        assert_eq!(measured.advance(state.access.clone()).check(&change), Err(AccessTooLarge));
     }
 }

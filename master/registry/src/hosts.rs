@@ -75,9 +75,7 @@ impl HostPins {
 
     /// Returns the hosts with a name, which must be in lowercase.
     fn named(&self, hostname: &str) -> impl Iterator<Item = (&HostKey, &Arc<HostPin>)> {
-        let entries = self.by_name.iter_from(move |(name, _)| **name < *hostname).map(|(entry, ())| entry);
-        let named = entries.take_while(move |(name, _)| **name == *hostname);
-        named.filter_map(|(_, host)| Some((host, self.by_key.get(host)?)))
+        self.by_name.paired_with(hostname.into()).filter_map(|host| Some((host, self.by_key.get(host)?)))
     }
 }
 

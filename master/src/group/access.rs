@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use access::{ACCESS, AccessPolicy, AccessState, WatchAccess};
+use access::{ACCESS, AccessPolicy, AccessState};
 use libactor::SpawnError;
 use libactor::publish::spawn_publisher;
 use tokio::sync::watch;
 
 use crate::edge::MasterContext;
 use crate::edge::store::Revisions;
+use registry::replication::Leadership;
 use registry::{Secrets, State};
 
 /// The published state. The actor [`ACCESS`] sends it to agents.
@@ -21,7 +22,7 @@ pub(super) struct AccessPublisher {
 }
 
 impl AccessPublisher {
-    /// Starts with the recovered registry.
+    /// Starts with the recovered registry. That may lack revocations, so agents receive nothing before this master has led.
     ///
     /// # Errors
     /// The node is shutting down.
@@ -30,11 +31,17 @@ impl AccessPublisher {
         state: &State,
         secrets: watch::Sender<Arc<Secrets>>,
         revisions: watch::Sender<Revisions>,
+        mut leadership: watch::Receiver<Leadership>,
     ) -> Result<(Self, watch::Receiver<Arc<AccessState>>), SpawnError> {
         site.replica.set_access(state.access.clone());
         let (own, published) = watch::channel(state.access.clone());
         let (agents, sent) = watch::channel(Arc::new(state.access.for_agents()));
-        spawn_publisher::<WatchAccess, AccessState>(&site.node, ACCESS, sent)?;
+        let leads = async move {
+            if leadership.wait_for(|leadership| *leadership == Leadership::Leading).await.is_err() {
+                std::future::pending().await
+            }
+        };
+        spawn_publisher(&site.node, ACCESS, sent, leads)?;
         Ok((Self { own, agents, secrets, revisions, site: site.clone() }, published))
     }
 
@@ -65,13 +72,14 @@ impl AccessPublisher {
         self.site.replica.set_access(state.clone());
         let policy = &self.site.policy;
         policy.set(AccessPolicy { directory: state.policy.directory.clone(), ..policy.current() });
+        let older = self.own.borrow().clone();
         let is_new = self.own.send_if_modified(|current| {
             let is_new = current != state;
             *current = state.clone();
             is_new
         });
         if is_new {
-            self.agents.send_replace(Arc::new(state.for_agents()));
+            self.agents.send_modify(|part| *part = Arc::new(state.for_agents_after(&older, part)));
         }
     }
 }

@@ -43,6 +43,8 @@ pub(super) struct GroupEdge {
     /// The reason why the replica cannot work, for the readiness of the process.
     pub(super) problem: watch::Sender<Option<ReplicaProblem>>,
     pub(super) end: watch::Sender<Option<TerminationReason>>,
+    /// Outputs of the replica's first tick, which are executed when the actor starts.
+    pub(super) first_outputs: Vec<Output>,
     /// Set when the actor starts.
     pub(super) shell: Option<ShellHandle<Input>>,
 }
@@ -101,6 +103,9 @@ impl Edge<Replica> for GroupEdge {
         self.feeder.open(shell.clone());
         if let Some(events) = self.events.take() {
             libactor::task::spawn_local(report(events, shell.clone()));
+        }
+        for output in std::mem::take(&mut self.first_outputs) {
+            self.execute(output, shell.me());
         }
     }
 
@@ -165,8 +170,9 @@ impl Edge<Replica> for GroupEdge {
 
     fn after(&mut self, replica: &Replica, now: Time) {
         self.problem.send_if_modified(|before| replace(before, replica.problem()));
-        self.publish_leader(replica);
+        // Agents receive the tokens as soon as this master leads, so these must be current by then.
         self.access.publish(replica.state());
+        self.publish_leader(replica);
         self.metrics.update(replica, now);
     }
 

@@ -33,7 +33,7 @@ use std::sync::Arc;
 
 use ::access::{AccessPolicy, SharedPolicy};
 use libactor::detect::Watch;
-use libactor::{Clock, Feeder, Node, SpawnError, shell};
+use libactor::{Clock, Feeder, Machine, Node, SpawnError, shell};
 use tokio::sync::watch;
 
 pub use handle::{GroupHandle, TerminationReason};
@@ -86,10 +86,17 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
     let feeder: Arc<Feeder<Input>> = Arc::default();
     let requests = masters::requests(feeder.clone(), node.metrics().gauge("masters/open_questions"));
     let requests = Arc::new(requests);
-    let (publish_secrets, secrets) = watch::channel(recovered.snapshot.state.secrets.clone());
+    let id = recovered.identity.id;
+    let now = clock.now();
+    let mut machine = Replica::new(replica, recovered, seed, now);
+    // The first tick applies the committed log. The snapshot alone may be weeks old, and have tokens that were revoked since.
+    let mut first_outputs = Vec::new();
+    machine.tick(now, &mut first_outputs);
+    let state = machine.state();
+    let (publish_secrets, secrets) = watch::channel(state.secrets.clone());
     let mut secrets = SecretValues::new(secrets);
     secrets.external = ExternalSecrets::start(master.secret_resolver, node.clock());
-    let stored = recovered.snapshot.state.access.policy.clone();
+    let stored = state.access.policy.clone();
     let policy = SharedPolicy::new(AccessPolicy { rules: config.rules.clone(), ..stored });
     crate::edge::access::protect(node, policy.clone());
     let asked = requests.clone();
@@ -103,7 +110,7 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
     store::start(&site, revisions, master.store_quota)?;
     let store = RegistryMetrics::new(node.metrics());
     let (access, access_state) =
-        AccessPublisher::start(&site, &recovered.snapshot.state, publish_secrets, publish_revisions)?;
+        AccessPublisher::start(&site, state, publish_secrets, publish_revisions, stands.clone())?;
     let master_actor = MasterActor::new(site, config, max_event_subscribers, seed, store, lead, end.clone())?;
     let edge = GroupEdge {
         problem: add_readiness_check(node),
@@ -120,10 +127,9 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
         leader,
         standing,
         end,
+        first_outputs,
         shell: None,
     };
-    let id = recovered.identity.id;
-    let machine = Replica::new(replica, recovered, seed, clock.now());
     spawn_replica(node, id, machine, edge, clock)?;
     let handle = GroupHandle {
         node: node.clone(),

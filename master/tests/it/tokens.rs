@@ -1,13 +1,19 @@
 //! Tokens and revoked nodes over HTTP, and their way to masters and agents.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use access::{ACCESS, AccessState, WatchAccess};
+use access::{ACCESS, AccessState, AccessToken, TokenHash};
+use libactor::Node;
 use libactor::detect::Leader;
 use libactor::login::Token;
 use libactor::publish;
-use registry::AccessChange;
-use registry::replication::{MembersRequest, ReplicaResponse};
+use master::core::MasterConfig;
+use master::group::{GroupHandle, Start};
+use protocol::UnixTime;
+use registry::replication::{Entry, EntryKind, MembersRequest, Recovered, ReplicaResponse};
+use registry::{AccessChange, MemberId, Operation, codec};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
@@ -23,7 +29,7 @@ fn tokens_reach_masters_and_agents_and_secrets_stay_hidden() {
         let standby = (leader + 1) % 3;
         let agent = node().await;
         let (_lead, leading) = watch::channel(Some(Leader { pid: group.masters[leader].pid(), epoch: 1 }));
-        let followed = publish::subscribe(&agent, "access-follower", ACCESS, WatchAccess, leading);
+        let followed = publish::subscribe(&agent, "access-follower", ACCESS, leading);
         let mut followed: watch::Receiver<Arc<AccessState>> = followed.expect("the node runs");
 
         let viewer = json!({ "principal": "alice", "role": "viewer", "lifetime_secs": 3600 });
@@ -46,7 +52,10 @@ fn tokens_reach_masters_and_agents_and_secrets_stay_hidden() {
         for master in &group.masters {
             let has_both = |state: &Arc<AccessState>| state.tokens.len() == 2;
             let state = master.access().wait_for(has_both).await.expect("the master runs").clone();
-            assert_eq!(state.tokens[token.id()].hash.0, *token.secret_hash().as_bytes());
+            assert_eq!(
+                state.tokens.get(token.id()).expect("the token").hash.0,
+                *token.secret_hash().as_bytes()
+            );
         }
         let state =
             followed.wait_for(|state| !state.tokens.is_empty()).await.expect("the agent runs").clone();
@@ -79,6 +88,64 @@ fn tokens_reach_masters_and_agents_and_secrets_stay_hidden() {
             |state: &Arc<AccessState>| state.tokens.is_empty() && state.revoked_nodes.contains_key("node7");
         followed.wait_for(is_revoked).await.expect("the agent runs");
         agent.shutdown().await;
+    });
+}
+
+/// Starts a master that has no majority. Its snapshot has the tokens `kept` and `revoked`, and its log revokes the latter.
+fn restart_without_majority(node: &Node) -> GroupHandle {
+    let start = Start::alone(node, MasterConfig::default(), 1);
+    let masters =
+        BTreeMap::from([(MemberId(1), node.address().to_string()), (MemberId(2), "127.0.0.1:1".to_owned())]);
+    let mut recovered = Recovered::founders(MemberId(1), start.recovered.identity.disk, &masters);
+    let token = AccessToken {
+        hash: TokenHash([1; 32]),
+        principal: "alice".into(),
+        role: "viewer".into(),
+        created: UnixTime(1),
+        expires: None,
+        remaining_uses: None,
+    };
+    let access = Arc::make_mut(&mut Arc::make_mut(&mut recovered.snapshot.state).access);
+    for id in ["kept", "revoked"] {
+        access.tokens.insert(id.to_owned(), token.clone());
+    }
+    let revocation = Operation::ChangeAccess(AccessChange::RevokeToken { id: "revoked".to_owned() });
+    let data = codec::encode_operations(&[revocation]).into();
+    recovered.entries.push(Entry {
+        kind: EntryKind::Normal,
+        term: 1,
+        index: 2,
+        data,
+        context: Default::default(),
+    });
+    recovered.hard_state.commit = 2;
+    master::start(node, Start { recovered, ..start }).expect("the master can be started")
+}
+
+#[test]
+fn restarted_master_never_has_a_token_that_its_log_revokes() {
+    run(0, async |_| {
+        let node = node().await;
+        let state = restart_without_majority(&node).access().borrow().clone();
+        assert_eq!(state.tokens.keys().collect::<Vec<_>>(), ["kept"]);
+        node.shutdown().await;
+    });
+}
+
+#[test]
+fn restarted_master_sends_agents_no_tokens_before_it_leads() {
+    run(0, async |_| {
+        let agent = node().await;
+        let node = node().await;
+        let master = restart_without_majority(&node);
+        let (_lead, leading) = watch::channel(Some(Leader { pid: master.pid(), epoch: 1 }));
+        let followed = publish::subscribe::<AccessState>(&agent, "access-follower", ACCESS, leading);
+        let mut followed = followed.expect("the node runs");
+        // No event marks the absence of a response. A busy machine can hide a fault here, but cannot fail the test.
+        let update = tokio::time::timeout(Duration::from_secs(1), followed.changed()).await;
+        assert!(update.is_err(), "{:?}", followed.borrow());
+        agent.shutdown().await;
+        node.shutdown().await;
     });
 }
 

@@ -6,9 +6,9 @@ use protocol::user::AGENT_USER;
 use protocol::{Ranges, Resource, Role, TeamName};
 use serde::{Deserialize, Serialize};
 
-use crate::shared_map::SharedMap;
 use crate::shared_teams::{SharedTeams, TeamField};
-use crate::team::{Privilege, Right, Team, User};
+use crate::team::{Privilege, Right, Team};
+use crate::users::{UserField, Users};
 
 /// Maximum number of users, including removed ones. Every agent receives the list.
 pub(crate) const MAX_USERS: usize = 20_000;
@@ -23,7 +23,7 @@ pub struct Directory {
     /// The shared teams.
     pub teams: SharedTeams,
     /// The users, by principal. Their names are also those of their personal teams.
-    pub users: SharedMap<String, User>,
+    pub users: Users,
     /// Settings of the personal teams that have none of their own.
     pub personal_defaults: Team,
     /// Names of former shared teams. A principal of such a name must not inherit their history and sandboxes.
@@ -53,6 +53,14 @@ impl Directory {
         let is_known =
             team.is_default() || self.teams.contains_key(team) || self.users.contains_key(team.as_str());
         is_known && !self.is_dissolved(team)
+    }
+
+    /// Returns the shared teams and the personal teams of the users that differ from `older`. It visits few others, if the two
+    /// directories are copies with a few changes.
+    pub fn changed_teams(&self, older: &Self) -> BTreeSet<TeamName> {
+        let shared = self.teams.differences(&older.teams).map(|(name, _)| name.clone());
+        let personal = self.users.differences(&older.users).map(|(name, _)| TeamName::personal(name));
+        shared.chain(personal).collect()
     }
 
     /// Returns the right of a principal in a team, as a member or through a group.
@@ -97,8 +105,8 @@ impl Directory {
     /// Returns the user whose own Unix account this is. An account that several users share identifies only the one
     /// of the same name.
     pub fn user_with_account(&self, account: &str) -> Option<&str> {
-        let owners = self.users.iter().filter(|(_, user)| user.account.as_deref() == Some(account));
-        let names: Vec<&str> = owners.map(|(name, _)| name.as_str()).collect();
+        let owners = self.users.with(&UserField::Account(account.to_owned()));
+        let names: Vec<&str> = owners.into_iter().map(|(name, _)| name.as_str()).collect();
         let owner = names.iter().copied().find(|name| *name == account || names.len() == 1);
         owner.filter(|name| !self.is_removed(name))
     }
@@ -146,7 +154,11 @@ impl Directory {
     }
 
     fn possible_route_owners(&self) -> impl Iterator<Item = &Team> {
-        let personal = self.users.values().filter_map(|user| user.personal_team.as_deref());
+        let personal = self
+            .users
+            .with(&UserField::Routes)
+            .into_iter()
+            .filter_map(|(_, user)| user.personal_team.as_deref());
         self.teams.with_routes().map(|(_, team)| team).chain(personal).chain([&self.personal_defaults])
     }
 }

@@ -9,7 +9,7 @@
 //! | [`level`] | levels and subjects |
 //! | [`action`] | actions, with the level that each of them needs |
 //! | [`acls`], `parse` | ACLs, and their JSON |
-//! | [`team`], `directory`, `shared_teams` | teams and users |
+//! | [`team`], `directory`, `shared_teams`, `users` | teams and users |
 //! | `shared_map` | the map with cheap copies that holds them, and other large tables of the master |
 //! | `policy`, [`policy_change`] | all of these together, as the registry stores and changes them |
 //! | [`decision`] | the decision, with its reason |
@@ -21,7 +21,8 @@
 //! | [`change`] | changes of reservations and volumes |
 //! | [`login`] | accounts, passwords, tokens of executors, and the encryption of secrets |
 //! | [`messages`] | roles that may send the messages between nodes |
-//! | `tokens`, [`follow`] | tokens and revoked nodes, and their effect on a running node |
+//! | `tokens`, `token_table`, [`follow`] | tokens and revoked nodes, and their effect on a running node |
+//! | `edits` | the changes of tokens and of the policy, as agents receive them |
 //! | [`join_tokens`] | tokens with which nodes of other hosts join |
 //! | [`keyring`], [`master_keys`] | the keys that all masters share, and their use by one master |
 //! | [`credentials`] | password files of Mesos |
@@ -41,6 +42,7 @@ mod container_rights;
 pub mod credentials;
 pub mod decision;
 mod directory;
+mod edits;
 pub mod endpoint;
 pub mod follow;
 mod idle_limits;
@@ -69,7 +71,9 @@ mod team_tests;
 #[cfg(test)]
 mod tests;
 mod time_shares;
+mod token_table;
 mod tokens;
+mod users;
 mod view;
 
 pub use acls::Acls;
@@ -77,6 +81,7 @@ pub use action::{Action, ActionKind};
 pub use advice::ADVICE;
 pub use decision::{Decision, Reason, decide};
 pub use directory::Directory;
+pub use edits::AccessEdit;
 pub use endpoint::Requirement;
 pub use idle_limits::IdleLimits;
 pub use level::{Level, Subject};
@@ -90,5 +95,7 @@ pub use shared_teams::SharedTeams;
 pub use slots::{PRINCIPAL_PARTS, RequestSlot, RequestSlots};
 pub use team::{Privilege, QueueLimits, Right, Team, TeamLimits, User};
 pub use time_shares::TimeShares;
-pub use tokens::{ACCESS, AccessState, AccessToken, NODE_ROLES, TokenHash, WatchAccess};
+pub use token_table::TokenTable;
+pub use tokens::{ACCESS, AccessState, AccessToken, NODE_ROLES, TokenHash};
+pub use users::Users;
 pub use view::Visibility;

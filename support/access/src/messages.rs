@@ -31,8 +31,8 @@ const SENDERS: &[(&str, Senders)] = &[
     ("meseta.master.", Senders::Role(MASTER)),
     ("libactor.detect.Leads", Senders::Role(MASTER)),
     ("libactor.detect.Watch", Senders::Nodes),
-    ("meseta.access.State", Senders::Role(MASTER)),
-    ("meseta.access.Watch", Senders::Role(AGENT)),
+    ("libactor.publish.Update", Senders::Role(MASTER)),
+    ("libactor.publish.Subscribe", Senders::Role(AGENT)),
     ("meseta.agent.Event", Senders::Role(MASTER)),
     ("meseta.agent.Call", Senders::Role(AGENT)),
     ("meseta.agent.FetchChunk", Senders::Role(AGENT)),
@@ -77,6 +77,8 @@ mod tests {
             ("meseta.store.Request", "admin operator framework"),
             ("meseta.executor.Call", "executor"),
             ("libactor.detect.Watch", "master agent admin operator framework viewer"),
+            ("libactor.publish.Update", "master"),
+            ("libactor.publish.Subscribe", "agent"),
             ("unknown", ""),
         ] {
             assert_eq!(senders(message), expected, "{message}");

@@ -111,7 +111,7 @@ impl AccessPolicy {
             PolicyChange::AddUser { name, account, teams, queue } => {
                 directory.add_user(name, account.as_deref(), teams)?;
                 if let Some(queue) = queue {
-                    directory.ensure_user(name)?.queue = *queue;
+                    directory.users.update(name, |user| user.queue = *queue);
                 }
             }
             PolicyChange::RemoveUser { name } => directory.remove_user(name)?,
@@ -148,8 +148,10 @@ impl Directory {
         if *name == TeamName::users() {
             self.personal_defaults = team.clone();
         } else {
-            let user = self.users.get_mut(name.as_str()).filter(|user| !user.is_removed);
-            user.ok_or(PolicyRejection::UnknownTeam)?.personal_team = Some(Box::new(team.clone()));
+            if self.users.get(name.as_str()).is_none_or(|user| user.is_removed) {
+                return Err(PolicyRejection::UnknownTeam);
+            }
+            self.users.update(name.as_str(), |user| user.personal_team = Some(Box::new(team.clone())));
         }
         if team.members.is_empty() && team.groups.is_empty() && team.roles.is_empty() {
             Ok(())
@@ -201,8 +203,8 @@ impl Directory {
         Ok(())
     }
 
-    /// Returns the record of a user. A new one has the account that the principal had without a record.
-    pub(crate) fn ensure_user(&mut self, name: &str) -> Result<&mut User, PolicyRejection> {
+    /// Creates the record of a user if there is none. It has the account that the principal had without a record.
+    pub(crate) fn ensure_user(&mut self, name: &str) -> Result<(), PolicyRejection> {
         let personal = TeamName::personal(name);
         let is_team = self.teams.contains_key(&personal) || self.removed_teams.contains(&personal);
         if name.len() > MAX_USER_BYTES || personal.as_str() != name || is_team {
@@ -210,9 +212,9 @@ impl Directory {
         }
         if !self.users.contains_key(name) {
             let account = self.account(name).map(str::to_owned);
-            self.users.insert(name.to_owned(), User { account, ..User::default() });
+            self.users.set(name.to_owned(), Some(User { account, ..User::default() }));
         }
-        Ok(self.users.get_or_default(name.to_owned()))
+        Ok(())
     }
 
     fn add_user(
@@ -222,18 +224,20 @@ impl Directory {
         teams: &BTreeMap<TeamName, Right>,
     ) -> Result<(), PolicyRejection> {
         self.check_grantee(name)?;
-        let user = self.ensure_user(name)?;
-        if user.is_removed && !name.ends_with(CHOSEN_NAME_SUFFIX) {
-            // The person may have another account at the identity provider by now.
-            user.identity = None;
+        self.ensure_user(name)?;
+        if account.is_some_and(|account| !is_ordinary_account(account)) {
+            return Err(PolicyRejection::InvalidAccount);
         }
-        user.is_removed = false;
-        if let Some(account) = account {
-            if !is_ordinary_account(account) {
-                return Err(PolicyRejection::InvalidAccount);
+        self.users.update(name, |user| {
+            if user.is_removed && !name.ends_with(CHOSEN_NAME_SUFFIX) {
+                // The person may have another account at the identity provider by now.
+                user.identity = None;
             }
-            user.account = Some(account.to_owned());
-        }
+            user.is_removed = false;
+            if let Some(account) = account {
+                user.account = Some(account.to_owned());
+            }
+        });
         for (team, right) in teams {
             self.teams.update(team, |team| {
                 team.members.insert(name.to_owned(), *right);
@@ -246,10 +250,12 @@ impl Directory {
     }
 
     fn remove_user(&mut self, name: &str) -> Result<(), PolicyRejection> {
-        let user = self.ensure_user(name)?;
-        user.is_removed = true;
-        user.groups.clear();
-        user.personal_team = None;
+        self.ensure_user(name)?;
+        self.users.update(name, |user| {
+            user.is_removed = true;
+            user.groups.clear();
+            user.personal_team = None;
+        });
         let teams: Vec<TeamName> = self.teams.with(TeamField::Member, name).cloned().collect();
         for team in teams {
             self.teams.update(&team, |team| {

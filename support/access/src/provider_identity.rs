@@ -5,7 +5,7 @@ use protocol::UnixTime;
 use serde::{Deserialize, Serialize};
 
 /// A person at an identity provider: the hash of issuer and subject, which is shorter than the two.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ProviderIdentity(String);
 
 impl ProviderIdentity {

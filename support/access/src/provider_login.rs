@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::directory::{MAX_USERS, is_ordinary_account};
 use crate::provider_identity::{IssuedLogin, ProviderIdentity};
 use crate::shared_teams::TeamField;
-use crate::{AccessToken, Directory, PolicyRejection};
+use crate::users::UserField;
+use crate::{AccessToken, Directory, PolicyRejection, User};
 
 /// End of the names that people may have chosen themselves. Such a name proves nothing, so only a login creates the
 /// user, and the user never passes to another person.
@@ -40,7 +41,7 @@ pub struct ProviderLogin {
 impl Directory {
     /// Returns the user as which a person has logged in before.
     pub fn user_with_identity(&self, identity: &ProviderIdentity) -> Option<&str> {
-        let found = self.users.iter().find(|(_, user)| user.identity.as_ref() == Some(identity));
+        let found = self.users.with(&UserField::Identity(identity.clone())).pop();
         found.map(|(name, _)| name.as_str())
     }
 
@@ -66,29 +67,13 @@ impl Directory {
             return Err(PolicyRejection::TooMany);
         }
         let account = login.account.clone().filter(|account| self.is_free_account(account));
-        let user = self.ensure_user(&login.name)?;
-        if user.is_removed {
-            return Err(PolicyRejection::RemovedUser);
-        }
-        if !is_new && user.identity.is_none() && login.name.ends_with(CHOSEN_NAME_SUFFIX) {
-            return Err(PolicyRejection::NameTaken);
-        }
-        if *user.identity.get_or_insert_with(|| login.identity.clone()) != login.identity {
-            return Err(PolicyRejection::NameTaken);
-        }
-        if is_new {
-            user.account = account;
-        }
-        user.groups.clone_from(&login.groups);
-        let Some((id, token)) = &login.token else { return Ok(()) };
-        if user.logins.len() >= MAX_LOGINS {
-            let oldest = user.logins.remove(0);
-            if Duration::from_nanos(token.created.0.abs_diff(oldest.at.0)) < LOGIN_WINDOW {
-                return Err(PolicyRejection::TooManyLogins);
+        self.ensure_user(&login.name)?;
+        self.users.update(&login.name, |user| {
+            if is_new {
+                user.account = account;
             }
-        }
-        user.logins.push(IssuedLogin { token_id: id.clone(), at: token.created });
-        Ok(())
+            record_login(user, login, is_new)
+        })
     }
 
     /// Checks that rights do not go to a name that anybody could still choose.
@@ -101,9 +86,31 @@ impl Directory {
 
     fn is_free_account(&self, account: &str) -> bool {
         is_ordinary_account(account)
-            && self.users.values().all(|user| user.account.as_deref() != Some(account))
+            && self.users.with(&UserField::Account(account.to_owned())).is_empty()
             && self.teams.with(TeamField::Account, account).next().is_none()
     }
+}
+
+fn record_login(user: &mut User, login: &ProviderLogin, is_new: bool) -> Result<(), PolicyRejection> {
+    if user.is_removed {
+        return Err(PolicyRejection::RemovedUser);
+    }
+    if !is_new && user.identity.is_none() && login.name.ends_with(CHOSEN_NAME_SUFFIX) {
+        return Err(PolicyRejection::NameTaken);
+    }
+    if *user.identity.get_or_insert_with(|| login.identity.clone()) != login.identity {
+        return Err(PolicyRejection::NameTaken);
+    }
+    user.groups.clone_from(&login.groups);
+    let Some((id, token)) = &login.token else { return Ok(()) };
+    if user.logins.len() >= MAX_LOGINS {
+        let oldest = user.logins.remove(0);
+        if Duration::from_nanos(token.created.0.abs_diff(oldest.at.0)) < LOGIN_WINDOW {
+            return Err(PolicyRejection::TooManyLogins);
+        }
+    }
+    user.logins.push(IssuedLogin { token_id: id.clone(), at: token.created });
+    Ok(())
 }
 
 #[cfg(test)]

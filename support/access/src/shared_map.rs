@@ -2,6 +2,7 @@
 //! chunk, if another copy still uses it.
 
 use std::borrow::Borrow;
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -166,6 +167,42 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         self.iter().map(|(key, _)| key)
     }
 
+    /// Returns the sorted keys whose values differ from those in `older`, with their values in this map. Chunks that the two share
+    /// are skipped.
+    pub fn differences<'a>(&'a self, older: &'a Self) -> impl Iterator<Item = (&'a K, Option<&'a V>)>
+    where
+        V: PartialEq,
+    {
+        let mut new = ChunkCursor { chunks: &self.chunks, at: 0 };
+        let mut old = ChunkCursor { chunks: &older.chunks, at: 0 };
+        std::iter::from_fn(move || {
+            loop {
+                new.skip_shared(&mut old);
+                let order = match (new.peek(), old.peek()) {
+                    (None, None) => return None,
+                    (Some(_), None) => Ordering::Less,
+                    (None, Some(_)) => Ordering::Greater,
+                    (Some((key, _)), Some((old_key, _))) => key.cmp(old_key),
+                };
+                if order == Ordering::Greater {
+                    return old.advance().map(|(key, _)| (key, None));
+                }
+                let (key, value) = new.advance()?;
+                if order == Ordering::Less || old.advance()?.1 != *value {
+                    return Some((key, Some(value)));
+                }
+            }
+        })
+    }
+
+    /// Inserts or removes an entry, and returns its previous value.
+    pub fn set(&mut self, key: K, value: Option<V>) -> Option<V> {
+        match value {
+            Some(value) => self.insert(key, value),
+            None => self.remove(&key),
+        }
+    }
+
     /// Returns the number of entries whose memory another copy does not share. Tests measure changes with it.
     pub fn unshared_len(&self, other: &Self) -> usize {
         let own = self.chunks.iter().filter(|part| !other.chunks.iter().any(|one| Arc::ptr_eq(part, one)));
@@ -186,6 +223,15 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 }
 
+impl<A: Ord + Clone, B: Ord + Clone> SharedMap<(A, B), ()> {
+    /// Looks up a value in an index of pairs. Returns the sorted second elements of the pairs that start with it.
+    pub fn paired_with(&self, first: A) -> impl Iterator<Item = &B> {
+        let start = first.clone();
+        let pairs = self.iter_from(move |(own, _)| *own < start).map(|(pair, ())| pair);
+        pairs.take_while(move |(own, _)| *own == first).map(|(_, second)| second)
+    }
+}
+
 fn entries_of<K, V>(chunks: &[Chunk<K, V>], skipped: usize) -> impl Iterator<Item = (&K, &V)> + Clone {
     chunks.iter().flat_map(|part| part.iter()).skip(skipped).map(|(key, value)| {
         #[cfg(test)]
@@ -194,16 +240,52 @@ fn entries_of<K, V>(chunks: &[Chunk<K, V>], skipped: usize) -> impl Iterator<Ite
     })
 }
 
-impl<K: PartialEq, V: PartialEq> PartialEq for SharedMap<K, V> {
-    fn eq(&self, other: &Self) -> bool {
-        let pairs = self.chunks.iter().zip(other.chunks.iter());
-        let shared = pairs.take_while(|(own, other)| Arc::ptr_eq(own, other)).count();
-        self.len == other.len
-            && entries_of(&self.chunks[shared..], 0).eq(entries_of(&other.chunks[shared..], 0))
+/// A position in a map.
+struct ChunkCursor<'a, K, V> {
+    /// The current chunk and the later ones.
+    chunks: &'a [Chunk<K, V>],
+    at: usize,
+}
+
+impl<'a, K, V> ChunkCursor<'a, K, V> {
+    fn peek(&self) -> Option<&'a (K, V)> {
+        self.chunks.first()?.get(self.at)
+    }
+
+    fn advance(&mut self) -> Option<&'a (K, V)> {
+        #[cfg(test)]
+        VISITED_ENTRIES.set(VISITED_ENTRIES.get() + 1);
+        let entry = self.peek()?;
+        self.at += 1;
+        if self.at == self.chunks[0].len() {
+            self.chunks = &self.chunks[1..];
+            self.at = 0;
+        }
+        Some(entry)
+    }
+
+    /// Moves both cursors past the chunks that they share.
+    fn skip_shared(&mut self, other: &mut Self) {
+        if self.at == 0 && other.at == 0 {
+            let shared = self
+                .chunks
+                .iter()
+                .zip(other.chunks)
+                .take_while(|(own, other)| Arc::ptr_eq(own, other))
+                .count();
+            self.chunks = &self.chunks[shared..];
+            other.chunks = &other.chunks[shared..];
+        }
     }
 }
 
-impl<K: Eq, V: Eq> Eq for SharedMap<K, V> {}
+impl<K: Ord + Clone, V: Clone + PartialEq> PartialEq for SharedMap<K, V> {
+    fn eq(&self, other: &Self) -> bool {
+        self.len == other.len && self.differences(other).next().is_none()
+    }
+}
+
+impl<K: Ord + Clone, V: Clone + Eq> Eq for SharedMap<K, V> {}
 
 impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for SharedMap<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -274,6 +356,16 @@ mod tests {
             }
         }
         copies.push((shared_map, map));
+        for (newer, _) in &copies {
+            for (older, _) in &copies {
+                let mut patched = older.clone();
+                for (key, value) in newer.differences(older) {
+                    assert_ne!(older.get(key), value);
+                    patched.set(*key, value.copied());
+                }
+                assert_eq!(entries(&patched), entries(newer));
+            }
+        }
         for (shared_map, map) in copies {
             assert_eq!(entries(&shared_map), map.into_iter().collect::<Vec<_>>());
             assert!(shared_map.chunks.iter().all(|part| (1..=MAX_CHUNK_ENTRIES).contains(&part.len())));

@@ -68,6 +68,14 @@ impl SharedTeams {
         self.by_name.values().map(Arc::as_ref)
     }
 
+    /// Returns the teams that differ from those in `older`, with their settings unless they were removed.
+    pub(crate) fn differences<'a>(
+        &'a self,
+        older: &'a Self,
+    ) -> impl Iterator<Item = (&'a TeamName, Option<&'a Arc<Team>>)> {
+        self.by_name.differences(&older.by_name)
+    }
+
     /// Changes the settings of a team. They are not validated.
     ///
     /// # Errors

@@ -1,6 +1,5 @@
 //! Tokens and revoked nodes: stored in the registry, and sent to every node that checks logins or certificates.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -9,6 +8,8 @@ use protocol::UnixTime;
 
 use crate::keyring::ClusterKeys;
 use crate::policy::AccessPolicy;
+use crate::shared_map::SharedMap;
+use crate::token_table::TokenTable;
 
 /// Name of the actors that publish the [`AccessState`]. There is one beside each master.
 pub const ACCESS: &str = "access";
@@ -16,19 +17,13 @@ pub const ACCESS: &str = "access";
 /// Roles of nodes. Tokens with these roles admit nodes to the cluster and are no logins for people.
 pub const NODE_ROLES: [&str; 2] = ["agent", "master"];
 
-/// Subscribes to the [`AccessState`]: the actor responds with the current one now and at each change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename = "meseta.access.Watch")]
-pub struct WatchAccess;
-
-/// Valid tokens and revoked nodes of a cluster.
+/// Valid tokens and revoked nodes of a cluster. Copies are cheap.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename = "meseta.access.State")]
 pub struct AccessState {
     /// Tokens by ID. Some may have expired.
-    pub tokens: BTreeMap<String, AccessToken>,
+    pub tokens: TokenTable,
     /// Names of nodes whose certificates are rejected, and the time after which these have expired anyway.
-    pub revoked_nodes: BTreeMap<String, UnixTime>,
+    pub revoked_nodes: SharedMap<String, UnixTime>,
     /// Number of times that the join tokens of the masters have been replaced.
     pub join_generation: u64,
     /// Teams, users and ACLs.
@@ -81,8 +76,15 @@ impl AccessToken {
 impl AccessState {
     /// Returns the part that agents need: everything except the keyring and the tokens that admit nodes.
     pub fn for_agents(&self) -> Self {
-        let logins = self.tokens.iter().filter(|(_, token)| !token.admits_nodes());
-        let tokens = logins.map(|(id, token)| (id.clone(), token.clone())).collect();
+        self.for_agents_after(&Self::default(), &Self::default())
+    }
+
+    /// Does the same as [`Self::for_agents`] with less work, given an older state and its part for agents.
+    pub fn for_agents_after(&self, older: &Self, older_part: &Self) -> Self {
+        let mut tokens = older_part.tokens.clone();
+        for (id, token) in self.tokens.differences(&older.tokens) {
+            tokens.set(id.clone(), token.filter(|token| !token.admits_nodes()).cloned());
+        }
         Self {
             tokens,
             revoked_nodes: self.revoked_nodes.clone(),
@@ -108,9 +110,9 @@ mod tests {
             remaining_uses: None,
         };
         let tokens = ["admin", "agent", "master", "viewer"].map(|role| (role.to_owned(), token(role)));
-        let revoked_nodes = BTreeMap::from([("n1".to_owned(), UnixTime(9))]);
+        let revoked_nodes = SharedMap::from_iter([("n1".to_owned(), UnixTime(9))]);
         let state = AccessState {
-            tokens: tokens.into(),
+            tokens: tokens.into_iter().collect(),
             revoked_nodes,
             join_generation: 2,
             keys: ClusterKeys { sealed: vec!["keyring".to_owned()], ..ClusterKeys::default() },

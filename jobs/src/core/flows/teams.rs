@@ -31,15 +31,19 @@ impl Jobs {
         }
         self.subscription.reconsider_roles();
         self.queue.request_pass();
-        let is_removed = |team: &&TeamName| {
-            new.is_dissolved(team) && (old.has_team(team) || new.is_removed(team.as_str()))
-        };
-        let removed: Vec<TeamName> = self.tables.jobs.teams().filter(is_removed).cloned().collect();
-        for team in removed {
-            self.stop_orphans(&team);
-            self.is_due = true;
+        let mut removed = new.changed_teams(&old);
+        removed
+            .retain(|team| new.is_dissolved(team) && (old.has_team(team) || new.is_removed(team.as_str())));
+        if removed.is_empty() {
+            return;
         }
-        self.event_writer().remove_receivers_of(|team| is_removed(&team));
+        for team in &removed {
+            if self.tables.jobs.count_in(team) > 0 {
+                self.stop_orphans(team);
+                self.is_due = true;
+            }
+        }
+        self.event_writer().remove_receivers_of(|team| removed.contains(team));
     }
 
     /// Exempts the changes until the next call of [`Self::at`] from the limits of teams, if they are an administrator's.

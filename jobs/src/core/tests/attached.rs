@@ -199,8 +199,7 @@ fn pool_ends_at_the_maximum_time() {
 fn pool_cannot_grow_beyond_the_limit_of_its_user() {
     let cluster = &mut ModelCluster::with_agent("cpus:8;mem:8192;gpus:8");
     let mut policy = cluster.jobs.policy().clone();
-    std::sync::Arc::make_mut(&mut policy.directory).users.get_or_default("ann".to_owned()).queue.gpus =
-        Some(2);
+    std::sync::Arc::make_mut(&mut policy.directory).users.update("ann", |user| user.queue.gpus = Some(2));
     cluster.jobs.set_policy(&policy);
     let pool = submission("pool", "service", "command='x';resources.gpus=1");
     let pool = Submission { lease: Some(LEASE), principal: Some("ann".to_owned()), ..pool };

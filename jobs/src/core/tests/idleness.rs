@@ -23,9 +23,10 @@ fn start(kind: &str, lines: &str) -> ModelCluster {
 
 fn set_limits(cluster: &mut ModelCluster) {
     let mut policy = cluster.jobs.policy().clone();
-    let limits = &mut Arc::make_mut(&mut policy.directory).users.get_or_default("ann".to_owned()).queue;
-    limits.idle_gpu_secs = Some(40);
-    limits.idle_session_secs = Some(40);
+    Arc::make_mut(&mut policy.directory).users.update("ann", |user| {
+        user.queue.idle_gpu_secs = Some(40);
+        user.queue.idle_session_secs = Some(40);
+    });
     cluster.jobs.set_policy(&policy);
 }
 

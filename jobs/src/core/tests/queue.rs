@@ -171,7 +171,7 @@ fn user_stays_within_the_limits_of_gpus_and_running_jobs() {
     cluster.agents.values_mut().next().unwrap().resources += "gpus:8".parse::<protocol::Resources>().unwrap();
     let queue = access::QueueLimits { gpus: Some(3), running_jobs: Some(2), ..Default::default() };
     let mut policy = cluster.jobs.policy().clone();
-    std::sync::Arc::make_mut(&mut policy.directory).users.get_or_default("ann".to_owned()).queue = queue;
+    std::sync::Arc::make_mut(&mut policy.directory).users.update("ann", |user| user.queue = queue);
     cluster.jobs.set_policy(&policy);
     for (name, lines) in [("a", "array='1-5';resources.gpus=1"), ("b", ""), ("c", "")] {
         let mut job = submission(name, "batch", &format!("command='{name}';{lines}"));

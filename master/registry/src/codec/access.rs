@@ -1,7 +1,5 @@
 //! Encoding of tokens and revoked nodes.
 
-use std::collections::BTreeMap;
-
 use access::{AccessPolicy, AccessState, AccessToken, TokenHash};
 use bytes::Bytes;
 use protocol::UnixTime;
@@ -93,10 +91,7 @@ pub(super) fn add_to_stored(access: &AccessState, state: &mut stored::State) {
 pub(super) fn take_from_stored(state: &mut stored::State) -> Decoded<AccessState> {
     let revoked = std::mem::take(&mut state.revoked_nodes).into_iter();
     Ok(AccessState {
-        tokens: std::mem::take(&mut state.tokens)
-            .into_iter()
-            .map(token)
-            .collect::<Decoded<BTreeMap<_, _>>>()?,
+        tokens: std::mem::take(&mut state.tokens).into_iter().map(token).collect::<Decoded<_>>()?,
         revoked_nodes: revoked.map(|node| (node.name, UnixTime(node.until))).collect(),
         policy: state.policy.take().as_deref().map(from_json).transpose()?.unwrap_or_default(),
         keys: state.keys.as_deref().map(from_json).transpose()?.unwrap_or_default(),

@@ -52,7 +52,7 @@ pub(crate) struct ReplicaRequests {
 impl ReplicaRequests {
     /// Sets the state against which changes of teams, users and tokens are checked.
     pub(crate) fn set_access(&self, state: Arc<AccessState>) {
-        self.access.send_replace(Arc::new(MeasuredAccess::new(state)));
+        self.access.send_modify(|measured| *measured = Arc::new(measured.advance(state)));
     }
 
     /// Sends a request to the replica, unless it would make the teams, users and tokens too large.

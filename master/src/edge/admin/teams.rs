@@ -223,7 +223,7 @@ pub(crate) async fn remove_user(
 ) -> Result<Json<RemovedUser>, Failure> {
     let access = admin.registry().await?.access.clone();
     let directory = &access.policy.directory;
-    if !directory.users.contains_key(&name) && access.tokens.values().all(|token| token.principal != name) {
+    if !directory.users.contains_key(&name) && access.tokens.of_principal(&name).next().is_none() {
         return Err(ApiError::new(
             ErrorCode::NotFound,
             "there is no such user: 'meseta user list' shows all",

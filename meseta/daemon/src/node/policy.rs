@@ -444,7 +444,7 @@ mod tests {
             role: "viewer".into(),
             expires: None,
         };
-        policy.accounts.set_tokens([(token.id().to_owned(), account)].into());
+        policy.accounts.set_token(token.id(), Some(account));
         let session = policy.sessions.start(&Identity::Trusted, policy.clock.now()).unwrap();
         for login in [format!("Bearer {token}"), format!("token={token}"), format!("Session {session}")] {
             policy.accounts.set_own_rules(Arc::default());

@@ -101,9 +101,13 @@ impl Accounts {
         lock(&self.inner).policy()
     }
 
-    /// Replaces all tokens, by ID.
-    pub fn set_tokens(&self, tokens: BTreeMap<String, TokenAccount>) {
-        lock(&self.inner).tokens = tokens;
+    /// Adds, replaces or removes a token.
+    pub fn set_token(&self, id: &str, account: Option<TokenAccount>) {
+        let tokens = &mut lock(&self.inner).tokens;
+        match account {
+            Some(account) => tokens.insert(id.to_owned(), account),
+            None => tokens.remove(id),
+        };
     }
 
     /// Sets whether all valid tokens are known, which is the default. While they are not, an unknown token is no failure.

@@ -33,7 +33,7 @@ pub(super) fn accounts_with(token: &Token) -> Accounts {
     let hash = token.secret_hash();
     let expires = Some(at(100));
     let account = TokenAccount { hash, principal: "bob".into(), role: "operator".into(), expires };
-    accounts.set_tokens(BTreeMap::from([(token.id().to_owned(), account)]));
+    accounts.set_token(token.id(), Some(account));
     accounts
 }
 
@@ -76,7 +76,7 @@ fn tokens_work_as_bearer_and_as_password() {
     let other = Token::generate().unwrap();
     assert_eq!(log_in(&format!("Bearer {other}")), Err(LoginError::Rejected));
     assert_eq!(log_in(&format!("Bearer {}.{}", token.id(), other.secret())), Err(LoginError::Rejected));
-    accounts.set_tokens(BTreeMap::new());
+    accounts.set_token(token.id(), None);
     assert_eq!(log_in(&format!("Bearer {text}")), Err(LoginError::Rejected));
 }
 
