@@ -2,7 +2,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`mirror`], [`snapshot`], [`usage`], [`view`] | copies of the machine's state, and how to request them |
+//! | [`mirror`], [`snapshot`], `search_index`, [`usage`], [`view`] | copies of the machine's state, and how to request them |
 //! | [`pages`], [`filter`], [`v0`] | JSON of the older endpoints |
 //! | [`scheduler`] | the scheduler API with its streams and hooks, and why there are no offers |
 //! | [`operator`], [`messages`], [`events`] | the operator API, and its event stream |
@@ -40,6 +40,7 @@ pub(crate) mod sandboxes;
 #[cfg(test)]
 mod scale_tests;
 pub(crate) mod scheduler;
+mod search_index;
 pub(crate) mod snapshot;
 pub(crate) mod store;
 pub(crate) mod subject;

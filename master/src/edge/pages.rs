@@ -15,7 +15,7 @@ use protocol::wire::Format;
 use super::filter::Filter;
 use super::operator::reads;
 use super::process_info::ProcessInfo;
-use super::sandboxes::found_tasks::{FoundTasks, narrow_to_id};
+use super::sandboxes::found_tasks::{FoundTasks, narrow};
 use super::snapshot::Snapshot;
 use super::v0;
 use super::view::View;
@@ -160,9 +160,9 @@ pub(super) fn source_of_page(
     rights: Option<&ViewRights>,
 ) -> Snapshot {
     if page == Page::FoundTasks
-        && let Some(id) = filter.search.id.as_deref()
+        && let Some(narrowed) = narrow(&all, &filter.search, rights)
     {
-        return narrow_to_id(&all, &id.into(), rights);
+        return narrowed;
     }
     match rights {
         Some(rights) => rights.filter(&all),

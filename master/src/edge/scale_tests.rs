@@ -4,7 +4,7 @@ use api::tasks::TaskQuery;
 use protocol::messages::{AgentCall, Call};
 use protocol::validate::framework_size;
 use protocol::{
-    AgentId, Capability, CommandInfo, FrameworkInfo, Role, Source, Task, TaskId, TaskInfo, TaskState,
+    AgentId, Capability, CommandInfo, FrameworkInfo, Label, Role, Source, Task, TaskId, TaskInfo, TaskState,
     TaskStatus,
 };
 
@@ -21,6 +21,24 @@ use crate::core::tasks::TaskRecord;
 /// Returns a new leader whose agents have returned with 100 tasks each. As after decoding, these share no text.
 /// The name of all tasks is the ID of the first one.
 fn recovered_cluster(user: &str, agents: usize) -> TestCluster {
+    recovered_cluster_with(user, agents, |agent, number| TaskNames {
+        id: format!("task-{agent}-{number}"),
+        name: "task-0-0".to_owned(),
+        job: None,
+    })
+}
+
+struct TaskNames {
+    id: String,
+    name: String,
+    job: Option<String>,
+}
+
+fn recovered_cluster_with(
+    user: &str,
+    agents: usize,
+    names: impl Fn(usize, usize) -> TaskNames,
+) -> TestCluster {
     let mut cluster = TestCluster::new(1);
     for _ in 0..agents {
         cluster.add_agent("cpus:100");
@@ -29,7 +47,7 @@ fn recovered_cluster(user: &str, agents: usize) -> TestCluster {
     let framework = FrameworkInfo { id: Some("F".into()), user: user.to_owned(), ..FrameworkInfo::new("f") };
     for index in 0..agents {
         let task = |number| {
-            let id = format!("task-{index}-{number}");
+            let TaskNames { id, name, job } = names(index, number);
             let resources = "cpus:1".parse().unwrap();
             let info =
                 TaskInfo::command(id.as_str(), AgentId::from("S"), resources, CommandInfo::shell("true"));
@@ -39,7 +57,11 @@ fn recovered_cluster(user: &str, agents: usize) -> TestCluster {
                 ..TaskStatus::new(id.as_str().into(), TaskState::Running, Source::Executor)
             };
             Task {
-                name: "task-0-0".to_owned(),
+                name,
+                labels: job
+                    .into_iter()
+                    .map(|job| Label { key: api::jobs::JOB_LABEL.to_owned(), value: Some(job) })
+                    .collect(),
                 statuses: vec![status],
                 executor_id: id.into(),
                 allocated_to: Some("*".into()),
@@ -99,6 +121,59 @@ fn search_for_an_id_visits_at_most_one_task() {
             assert_eq!(source.all_frameworks().flat_map(|one| all_tasks(one)).count(), found);
         }
     }
+}
+
+/// Returns a cluster in which 100 jobs have one task on each agent. The job `web1` exists in two teams.
+fn cluster_with_jobs(agents: usize) -> TestCluster {
+    recovered_cluster_with("shown-user", agents, |agent, number| {
+        let (prefix, name, job) = match number {
+            0 => ("web1".to_owned(), "web1".to_owned(), "web1@ml".to_owned()),
+            2 => ("shop-db".to_owned(), "db.shop".to_owned(), "shop/db".to_owned()),
+            _ => (format!("web{number}"), format!("web{number}"), format!("web{number}")),
+        };
+        TaskNames { id: format!("{prefix}.{agent}.tag-{number}"), name, job: Some(job) }
+    })
+}
+
+#[test]
+fn search_for_a_job_or_agent_visits_only_its_tasks() {
+    let mut cluster = cluster_with_jobs(20);
+    let all = cluster.mirror.snapshot(&cluster.master, cluster.now);
+    let agent = all.agents.values().nth(7).unwrap();
+    let named = |name: &str| TaskQuery { name: Some(name.to_owned()), ..TaskQuery::default() };
+    let on_agent = |name: &str| TaskQuery { agent: Some(name.to_owned()), ..TaskQuery::default() };
+    for (query, count) in [
+        (named("web3"), 20),
+        (named("web1"), 40),
+        (named("web1@ml"), 20),
+        (named("shop/db"), 20),
+        (named("db.shop"), 20),
+        (named("web3.7.tag-3"), 1),
+        (named("web3.7.t"), 1),
+        (named("web9*"), 220),
+        (named("unknown"), 0),
+        (on_agent(agent.id.as_str()), 100),
+        (on_agent(&agent.id.abbreviated()), 100),
+        (on_agent("S7"), 100),
+        (on_agent(&agent.info.hostname), 100),
+        (on_agent("unknown"), 0),
+    ] {
+        CHECKED_TASKS.set(0);
+        let filter = Filter::searching(query.clone());
+        let source = source_of_page(all.clone(), Page::FoundTasks, &filter, Some(&rights(SHOWN_ONLY)));
+        assert_eq!(CHECKED_TASKS.get(), count, "{query:?}");
+        let found = serde_json::to_value(FoundTasks(&source, &query)).unwrap();
+        assert_eq!(found["total"], count, "{query:?}");
+        assert_eq!(found, serde_json::to_value(FoundTasks(&all, &query)).unwrap());
+    }
+}
+
+#[test]
+fn index_has_one_entry_for_most_tasks() {
+    let mut cluster = cluster_with_jobs(1);
+    let all = cluster.mirror.snapshot(&cluster.master, cluster.now);
+    // The further entries are `web1@ml`, `shop/db` and `db.shop`.
+    assert_eq!(all.frameworks.values().next().unwrap().task_index.len(), 103);
 }
 
 #[test]

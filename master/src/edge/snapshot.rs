@@ -12,6 +12,7 @@ use protocol::{
     TaskState,
 };
 
+use super::search_index::SearchIndex;
 use super::usage::{AgentUsage, AgentUsages};
 use crate::core::agents::Draining;
 use crate::core::offers::OfferRecord;
@@ -30,6 +31,8 @@ pub struct Snapshot {
     /// Time of the snapshot.
     pub taken_at: Time,
     pub agents: SharedMap<AgentId, Arc<AgentView>>,
+    /// The agents by host name.
+    pub(super) hosts: SearchIndex<AgentId>,
     /// Agents from the registry that have not reregistered since the master's term started.
     pub recovered_agents: Arc<Vec<Arc<AgentInfo>>>,
     /// Number of unreachable agents.
@@ -107,6 +110,8 @@ pub struct FrameworkView {
     /// Tasks on unreachable agents.
     pub unreachable_tasks: SharedMap<TaskId, TaskView>,
     pub completed_tasks: SharedMap<TaskId, TaskView>,
+    /// The tasks of these three tables by name, job and agent.
+    pub(super) task_index: SearchIndex<TaskId>,
     pub offers: SharedMap<OfferId, Arc<OfferRecord>>,
     /// Custom executors by agent.
     pub executors: SharedMap<AgentId, Arc<Vec<ExecutorView>>>,
@@ -151,6 +156,11 @@ impl FrameworkView {
     /// Returns whether the scheduler is connected.
     pub fn connected(&self) -> bool {
         self.pid.is_some()
+    }
+
+    /// Returns the tables of active, unreachable and completed tasks.
+    pub(crate) fn task_tables(&self) -> [&SharedMap<TaskId, TaskView>; 3] {
+        [&self.tasks, &self.unreachable_tasks, &self.completed_tasks]
     }
 
     /// Returns the resources of tasks and executors, by role.

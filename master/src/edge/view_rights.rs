@@ -119,8 +119,7 @@ impl ViewRights {
             executors: executors.collect(),
             ..framework.clone()
         };
-        let tables = [&part.tasks, &part.unreachable_tasks, &part.completed_tasks];
-        let has_tasks = tables.iter().any(|tasks| tasks.values().next().is_some());
+        let has_tasks = part.task_tables().iter().any(|tasks| tasks.values().next().is_some());
         (has_tasks || self.0.framework(info)).then(|| Arc::new(part))
     }
 

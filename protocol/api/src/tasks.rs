@@ -19,7 +19,7 @@ pub const KILL: &str = "/meseta/v1/tasks/kill";
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct TaskQuery {
-    /// The exact ID of a task. This is faster than `name`, which searches all tasks.
+    /// The exact ID of a task.
     pub id: Option<String>,
     /// A task ID, job name or task name. If none matches, it is treated as an ID prefix, with an optional
     /// trailing `*`.

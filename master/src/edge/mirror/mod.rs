@@ -16,7 +16,9 @@ use access::SharedMap;
 use libactor::Time;
 use protocol::{AgentId, ExecutorId, FrameworkId, OfferId, Role, Task, TaskId};
 
+use super::search_index::SearchIndex;
 use super::snapshot::{AgentView, ExecutorView, FrameworkView, Snapshot, TaskView};
+use super::v0::tasks::all_tasks;
 use crate::core::agents::Agent;
 use crate::core::frameworks::Framework;
 use crate::core::tasks::TaskRecord;
@@ -44,12 +46,17 @@ impl Mirror {
         let agents = master.agents().values();
         let frameworks = master.frameworks().values();
         let completed = master.completed_frameworks().map(|one| Arc::new(framework_view(master, one, None)));
+        let mut hosts = SearchIndex::default();
+        for agent in master.agents().values() {
+            hosts.replace_host(&agent.id, None, Some(&agent.info.hostname));
+        }
         let snapshot = Snapshot {
             info: Arc::new(master.info().clone()),
             cluster: master.config().cluster.as_deref().map(Arc::from),
             started_at: master.started_at(),
             taken_at: now,
             agents: agents.map(|agent| (agent.id.clone(), Arc::new(agent_view(master, agent)))).collect(),
+            hosts,
             recovered_agents: Arc::new(master.recovered_agents().map(|(_, info)| info.clone()).collect()),
             unreachable_agents: master.unreachable_agent_count(),
             frameworks: frameworks
@@ -187,9 +194,15 @@ impl Mirror {
                 let role = role_of_ended(view, framework, task);
                 TaskView { task: task.clone(), role }
             });
-            set_entry(&mut view.tasks, id, framework.tasks.get(id).map(task_view));
-            set_entry(&mut view.unreachable_tasks, id, framework.unreachable.get(id).map(task_view));
-            set_entry(&mut view.completed_tasks, id, ended);
+            let active = framework.tasks.get(id).map(task_view);
+            let unreachable = framework.unreachable.get(id).map(task_view);
+            let before = [
+                view.tasks.set(id.clone(), active.clone()),
+                view.unreachable_tasks.set(id.clone(), unreachable.clone()),
+                view.completed_tasks.set(id.clone(), ended.clone()),
+            ];
+            let now = [active, unreachable, ended];
+            view.task_index.replace_tasks(id, tasks_of(&before), tasks_of(&now));
         }
         self.totals.framework(None, Some(view));
     }
@@ -199,24 +212,22 @@ impl Mirror {
         let view = Arc::make_mut(view);
         let there = master.agents().get(agent_id).map(|agent| executors_of(agent, framework_id));
         let there = there.filter(|executors| !executors.is_empty()).map(Arc::new);
-        set_entry(&mut view.executors, agent_id, there);
+        view.executors.set(agent_id.clone(), there);
     }
 
     fn sync_offer(&mut self, master: &Master, framework_id: &FrameworkId, offer_id: &OfferId) {
         let Some(view) = self.snapshot.frameworks.get_mut(framework_id) else { return };
         let view = Arc::make_mut(view);
-        set_entry(
-            &mut view.offers,
-            offer_id,
-            master.offers().get(offer_id).map(|offer| Arc::new(offer.clone())),
-        );
+        view.offers.set(offer_id.clone(), master.offers().get(offer_id).map(|offer| Arc::new(offer.clone())));
     }
 
     fn sync_agents(&mut self, master: &Master, pending_changes: &PendingChanges) {
         for id in &pending_changes.agents {
             let now = master.agents().get(id).map(|agent| Arc::new(agent_view(master, agent)));
-            self.totals.agent(self.snapshot.agents.get(id).map(|view| &**view), now.as_deref());
-            set_entry(&mut self.snapshot.agents, id, now);
+            let before = self.snapshot.agents.set(id.clone(), now.clone());
+            self.totals.agent(before.as_deref(), now.as_deref());
+            let [old_host, host] = [&before, &now].map(|view| Some(view.as_ref()?.info.hostname.as_str()));
+            self.snapshot.hosts.replace_host(id, old_host, host);
         }
         if pending_changes.unregistered_agents {
             self.snapshot.unreachable_agents = master.unreachable_agent_count();
@@ -266,13 +277,19 @@ fn framework_view(master: &Master, framework: &Framework, before: Option<&Framew
     let tasks = framework.tasks.iter();
     let unreachable = framework.unreachable.iter();
     let offers = framework.offers.iter().filter_map(|id| master.offers().get_key_value(id));
-    FrameworkView {
+    let mut view = FrameworkView {
         tasks: tasks.map(|(id, record)| (id.clone(), task_view(record))).collect(),
         unreachable_tasks: unreachable.map(|(id, record)| (id.clone(), task_view(record))).collect(),
         completed_tasks: ended.collect(),
         offers: offers.map(|(id, offer)| (id.clone(), Arc::new(offer.clone()))).collect(),
         ..brief
+    };
+    let mut index = SearchIndex::default();
+    for task in all_tasks(&view) {
+        index.add_task(&task.task);
     }
+    view.task_index = index;
+    view
 }
 
 /// Returns only the framework's own data.
@@ -290,6 +307,7 @@ pub(crate) fn brief_view(framework: &Framework) -> FrameworkView {
         tasks: SharedMap::default(),
         unreachable_tasks: SharedMap::default(),
         completed_tasks: SharedMap::default(),
+        task_index: SearchIndex::default(),
         offers: SharedMap::default(),
         executors: SharedMap::default(),
     }
@@ -315,6 +333,10 @@ fn executors_of(agent: &Agent, framework_id: &FrameworkId) -> Vec<ExecutorView> 
     all.map(|(_, record)| ExecutorView { info: record.info.clone(), role: record.role.clone() }).collect()
 }
 
+fn tasks_of(views: &[Option<TaskView>]) -> impl Iterator<Item = &Task> {
+    views.iter().flatten().map(|view| &*view.task)
+}
+
 fn task_view(record: &TaskRecord) -> TaskView {
     TaskView { task: record.task.clone(), role: record.role.clone() }
 }
@@ -322,17 +344,9 @@ fn task_view(record: &TaskRecord) -> TaskView {
 /// Returns the role of a completed task that does not contain it: the previously known one, or the framework's first
 /// role.
 fn role_of_ended(view: &FrameworkView, framework: &Framework, task: &Task) -> Role {
-    let places = [&view.tasks, &view.unreachable_tasks, &view.completed_tasks];
+    let places = view.task_tables();
     let known =
         || places.into_iter().find_map(|place| place.get(&task.task_id)).map(|view| view.role.clone());
     let first = || framework.info.roles.first().cloned();
     task.allocated_to.clone().or_else(known).or_else(first).unwrap_or_default()
-}
-
-/// Inserts or removes an entry.
-fn set_entry<K: Ord + Clone, V: Clone>(shared_map: &mut SharedMap<K, V>, key: &K, value: Option<V>) {
-    match value {
-        Some(value) => shared_map.insert(key.clone(), value),
-        None => shared_map.remove(key),
-    };
 }

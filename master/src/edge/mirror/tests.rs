@@ -24,6 +24,7 @@ fn observed(snapshot: &Snapshot) -> String {
         write!(text, "{ids:?} {times:?}").unwrap();
         writeln!(text, "\n  tasks {:?}", tasks.iter().collect::<Vec<_>>()).unwrap();
         writeln!(text, "  unreachable {unreachable_tasks:?}\n  completed {ended:?}").unwrap();
+        writeln!(text, "  index {:?}", view.task_index).unwrap();
         writeln!(text, "  offers {:?}", offers.iter().collect::<Vec<_>>()).unwrap();
         writeln!(text, "  executors {:?}", executors.iter().collect::<Vec<_>>()).unwrap();
     };
@@ -33,7 +34,7 @@ fn observed(snapshot: &Snapshot) -> String {
     snapshot.agents.values().for_each(|agent| writeln!(text, "{agent:?}").unwrap());
     let rest =
         (&snapshot.recovered_agents, snapshot.unreachable_agents, &snapshot.weights, &snapshot.maintenance);
-    writeln!(text, "{rest:?}").unwrap();
+    writeln!(text, "{rest:?} {:?}", snapshot.hosts).unwrap();
     text
 }
 

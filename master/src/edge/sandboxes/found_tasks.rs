@@ -1,5 +1,6 @@
 //! Selects tasks by names that people type, and describes them with their agents and frameworks.
 
+use crate::edge::search_index::{NAME_END, SearchKey};
 use crate::edge::snapshot::{FrameworkView, Snapshot, TaskView};
 use crate::edge::v0::list::List;
 use crate::edge::v0::resources::amounts;
@@ -8,9 +9,10 @@ use crate::edge::view_rights::ViewRights;
 use access::SharedMap;
 use api::tasks::{FoundTask, TaskQuery};
 use protocol::wire::v1;
-use protocol::{Task, TaskId, UnixTime};
+use protocol::{AgentId, Task, TaskId, UnixTime};
 use serde::ser::{Serialize, SerializeMap, Serializer};
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// A task that a search has selected.
@@ -19,19 +21,51 @@ struct Candidate<'a> {
     view: &'a TaskView,
 }
 
-/// Returns a snapshot with only the visible tasks that have this ID.
+/// Returns a snapshot with only the visible tasks that a query may select, or `None` if the query concerns all tasks.
 /// Only the tasks are filtered, so the result suits no other page than [`FoundTasks`].
-pub(crate) fn narrow_to_id(all: &Snapshot, id: &TaskId, rights: Option<&ViewRights>) -> Snapshot {
+pub(crate) fn narrow(all: &Snapshot, query: &TaskQuery, rights: Option<&ViewRights>) -> Option<Snapshot> {
+    if let Some(id) = query.id.as_deref() {
+        let id = TaskId::from(id);
+        return Some(narrow_to(all, rights, |_| BTreeSet::from([id.clone()])));
+    }
+    if let Some(agent) = query.agent.as_deref() {
+        let on_host = all.hosts.find(SearchKey::Name(agent)).map(AgentId::as_str);
+        let keys: Vec<SearchKey<'_>> = on_host.chain([agent]).map(SearchKey::agent).collect();
+        let on_agent = |framework: &FrameworkView| {
+            keys.iter().flat_map(|key| framework.task_index.find(*key)).cloned().collect()
+        };
+        return Some(narrow_to(all, rights, on_agent));
+    }
+    let name = query.name.as_deref()?;
+    let named = narrow_to(all, rights, |framework| {
+        let mut ids = ids_with_prefix(framework, &format!("{name}{NAME_END}"));
+        ids.extend(framework.task_index.find(SearchKey::Name(name)).cloned());
+        ids.insert(name.into());
+        ids
+    });
+    if candidates(query, &named).any(|one| is_named(&one.view.task, name)) {
+        return Some(named);
+    }
+    Some(narrow_to(all, rights, |framework| ids_with_prefix(framework, name.trim_end_matches('*'))))
+}
+
+/// Returns a snapshot in which each framework has only the tasks that `ids_in` selects and the caller may view.
+fn narrow_to(
+    all: &Snapshot,
+    rights: Option<&ViewRights>,
+    ids_in: impl Fn(&FrameworkView) -> BTreeSet<TaskId>,
+) -> Snapshot {
     let narrow = |framework: &Arc<FrameworkView>| {
-        let found =
-            [&framework.tasks, &framework.unreachable_tasks, &framework.completed_tasks].map(|table| {
-                table.get(id).filter(|view| rights.is_none_or(|rights| rights.task(framework, view)))
-            });
-        if found.iter().all(Option::is_none) {
+        let ids = ids_in(framework);
+        let found = framework.task_tables().map(|table| {
+            let views = ids.iter().filter_map(|id| table.get_key_value(id));
+            let visible = views.filter(|(_, view)| rights.is_none_or(|rights| rights.task(framework, view)));
+            SharedMap::from_iter(visible.map(|(id, view)| (id.clone(), view.clone())))
+        });
+        if found.iter().all(SharedMap::is_empty) {
             return None;
         }
-        let [tasks, unreachable_tasks, completed_tasks] =
-            found.map(|view| SharedMap::from_iter(view.map(|view| (id.clone(), view.clone()))));
+        let [tasks, unreachable_tasks, completed_tasks] = found;
         Some(Arc::new(FrameworkView {
             tasks,
             unreachable_tasks,
@@ -47,29 +81,47 @@ pub(crate) fn narrow_to_id(all: &Snapshot, id: &TaskId, rights: Option<&ViewRigh
     }
 }
 
+fn ids_with_prefix(framework: &FrameworkView, prefix: &str) -> BTreeSet<TaskId> {
+    let mut ids = BTreeSet::new();
+    for table in framework.task_tables() {
+        let following = table.iter_from(|id| id.as_str() < prefix).map(|(id, _)| id);
+        ids.extend(following.take_while(|id| id.as_str().starts_with(prefix)).cloned());
+    }
+    ids
+}
+
+/// Returns the tasks of the selected frameworks.
+fn candidates<'a>(query: &TaskQuery, snapshot: &'a Snapshot) -> impl Iterator<Item = Candidate<'a>> {
+    let frameworks = snapshot.all_frameworks().filter(|one| {
+        query.framework.as_ref().is_none_or(|name| one.id.as_str() == name || one.info.name == *name)
+    });
+    frameworks.flat_map(|framework| all_tasks(framework).map(move |view| Candidate { framework, view }))
+}
+
+/// Returns the name of a task, and that of its job with and without the team.
+pub(crate) fn names_of(task: &Task) -> impl Iterator<Item = &str> {
+    let job = job(task);
+    let without_team = job.and_then(|job| Some(job.split_once('@')?.0));
+    [Some(task.name.as_str()), job, without_team].into_iter().flatten()
+}
+
+fn is_named(task: &Task, name: &str) -> bool {
+    task.task_id.as_str() == name || names_of(task).any(|own| own == name)
+}
+
 /// Returns the selected tasks, the newest first.
 fn select<'a>(query: &TaskQuery, snapshot: &'a Snapshot) -> Vec<Candidate<'a>> {
     let is_on_agent = |task: &Task, name: &str| {
         task.agent_id.is_named(name)
             || snapshot.agents.get(&task.agent_id).is_some_and(|agent| agent.info.hostname == name)
     };
-    let mut tasks: Vec<_> = snapshot
-        .all_frameworks()
-        .filter(|one| {
-            query.framework.as_ref().is_none_or(|name| one.id.as_str() == name || one.info.name == *name)
-        })
-        .flat_map(|framework| all_tasks(framework).map(move |view| Candidate { framework, view }))
+    let mut tasks: Vec<_> = candidates(query, snapshot)
         .filter(|one| query.agent.as_ref().is_none_or(|name| is_on_agent(&one.view.task, name)))
         .collect();
     // Terminated tasks count here: when `web-1` has ended, its name must not select `web-10`.
     if let Some(name) = query.name.as_deref() {
-        let is_named = |one: &Candidate<'_>| {
-            let task = &one.view.task;
-            let is_of_job = job(task).is_some_and(|job| job == name || job.split('@').next() == Some(name));
-            task.task_id.as_str() == name || task.name == name || is_of_job
-        };
-        if tasks.iter().any(is_named) {
-            tasks.retain(is_named);
+        if tasks.iter().any(|one| is_named(&one.view.task, name)) {
+            tasks.retain(|one| is_named(&one.view.task, name));
         } else {
             tasks.retain(|one| one.view.task.task_id.as_str().starts_with(name.trim_end_matches('*')));
         }

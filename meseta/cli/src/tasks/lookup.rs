@@ -182,7 +182,7 @@ impl NamedTasks {
             all: true,
             ..TaskQuery::default()
         };
-        // A search by name visits all tasks of the cluster.
+        // The name may be the ID of a task.
         if query.name.as_deref() == Some(name) {
             let found =
                 search(client, &TaskQuery { id: Some(name.to_owned()), name: None, ..query.clone() })?;
