@@ -8,7 +8,7 @@ use std::time::Duration;
 pub(crate) const MAX_LISTED_PEERS: u32 = 16;
 
 /// Maximum number of unfinished jobs and of groups in the team `default`. Other teams have their limits in the policy.
-pub(crate) const MAX_JOBS: u64 = 100_000;
+pub(crate) const MAX_JOBS: u64 = 1_000_000;
 /// Maximum number of roles of the framework. Its description stays valid even if each has the longest name.
 pub(crate) const MAX_ROLES: usize = 900;
 /// Number of roles after which a pass launches nothing more, because the framework must have all of them at once.
@@ -24,10 +24,10 @@ pub(crate) const MIN_HISTORY: Duration = Duration::from_secs(600);
 /// Size of a team's ended batch jobs and tasks that stay in memory for longer, in bytes.
 pub(crate) const RECENT_WORK_BYTES: u64 = 4 << 20;
 /// Size of all records above which each team is limited to an equal part of this size, in bytes.
-pub(crate) const CROWDED_BYTES: u64 = 256 << 20;
+pub(crate) const CROWDED_BYTES: u64 = 768 << 20;
 /// Size of all records above which only administrators can add to them, in bytes.
-pub(crate) const MAX_STORED_BYTES: u64 = 384 << 20;
-/// Further space for administrators, in bytes. The store allows 512 MiB in all.
+pub(crate) const MAX_STORED_BYTES: u64 = 1 << 30;
+/// Further space for administrators, in bytes. The store allows 1.25 GiB in all.
 pub(crate) const ADMIN_RESERVE_BYTES: u64 = 64 << 20;
 /// Maximum size of the descriptions of a gang's containers, which are all launched at once, in bytes.
 pub(crate) const MAX_GANG_BYTES: u64 = 128 << 20;
@@ -89,7 +89,9 @@ pub(crate) const MAX_FORECAST_AGE: Duration = Duration::from_secs(30);
 pub(crate) const MAX_FORECAST_STEPS: u64 = 1_000_000;
 /// Number of the first jobs of the queue that a question about one job predicts.
 pub(crate) const FORECAST_JOBS: usize = 2000;
-/// Number of agents with GPUs, and of those without, that such a question inspects.
+/// Number of the first jobs that the list of the queue predicts.
+pub(crate) const LISTED_FORECAST_JOBS: usize = 10 * FORECAST_JOBS;
+/// Number of agents with GPUs, and of those without, that a question about one job inspects.
 pub(crate) const FORECAST_AGENTS: usize = 2000;
 /// A gang with more members that does not fit on those agents takes so many of them that later jobs get no estimate.
 pub(crate) const FORECAST_LARGE_GANG: usize = FORECAST_AGENTS / 2;

@@ -76,7 +76,7 @@ use protocol::{FrameworkId, FrameworkInfo, TeamName};
 use scheduler_driver::core::Callback;
 
 pub use admission::{Admission, EnvironmentParts, JobCatalog, JobPart, Submission};
-pub(crate) use admission::{is_scaling, merge};
+pub(crate) use admission::{Shelf, ShelfKey, is_scaling, merge};
 pub use answers::{Refusal, Wait};
 pub(crate) use events::TeamActivity;
 pub use events::{DeliveryAbilities, DeliveryFailure, Notification};
@@ -479,6 +479,14 @@ impl Machine for Jobs {
         self.queue_view().check_queue();
         for (name, job) in self.tables.jobs.iter().filter(|(name, _)| !self.tables.is_marked(name)) {
             self.job(name).check_steady_plan();
+            if self.tables.tasks.has_any(name) {
+                let ready = self.tasks(name).filter(|task| self.is_ready(task));
+                assert_eq!(
+                    self.count_ready(name),
+                    ready.count(),
+                    "the ready tasks of {name} must be counted"
+                );
+            }
             let needs_lease = job.is_active() && self.current(name).lease.is_some();
             assert_eq!(
                 job.lease_ends_at.is_some(),

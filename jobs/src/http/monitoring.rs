@@ -82,20 +82,19 @@ fn measured_jobs<'a>(
     let mut lists: BTreeMap<&TeamName, Vec<&JobId>> = BTreeMap::new();
     for team in teams {
         let lasting = catalog.services_in(team, "").chain(catalog.schedules_in(team));
-        lists.insert(team, lasting.filter(|name| jobs.is_active(name)).collect());
-    }
-    for (key, shelf) in catalog.shelves().iter().filter(|(key, _)| key.state == JobState::Running) {
-        if let Some(names) = lists.get_mut(&key.team) {
+        let mut names: Vec<&JobId> = lasting.filter(|name| jobs.is_active(name)).collect();
+        for (_, shelf) in catalog.shelves_of(team).filter(|(key, _)| key.state == JobState::Running) {
             names
                 .extend(shelf.values().rev().filter(|name| jobs.current(name).spec.kind() == JobKind::Batch));
         }
+        lists.insert(team, names);
     }
     lists
 }
 
 fn add_teams(metrics: &mut LabeledMetrics, jobs: &Jobs, teams: &BTreeSet<&TeamName>) {
     let mut longest_waits = BTreeMap::new();
-    for (key, shelf) in jobs.catalog().shelves().iter().filter(|(key, _)| teams.contains(&key.team)) {
+    for (key, shelf) in teams.iter().flat_map(|team| jobs.catalog().shelves_of(team)) {
         metrics.add(
             "meseta_team_jobs",
             &[("team", key.team.as_str()), ("state", &key.state.to_string())],

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use access::ActionKind;
+use access::{ActionKind, Visibility};
 use api::job_file::JobId;
 use api::jobs::{
     JobList, JobListQuery, MAX_PAGE, PeriodKind, QueueEntry, QueuePage, QueuePlace, QueueQuery, TimelinePage,
     TimelineQuery, WaitReason,
 };
-use protocol::Resources;
+use protocol::{Resources, TeamName};
 
 use super::Caller;
 use super::views::{self, Depth};
-use crate::core::{Refusal, merge};
+use crate::core::{Refusal, Shelf, ShelfKey, merge};
 use crate::launch;
 use crate::time::seconds;
 
@@ -28,12 +28,26 @@ fn page_size(limit: Option<usize>) -> usize {
 }
 
 impl Caller<'_> {
+    /// Returns the shelves of one team, or else those on which the client may see a job.
+    fn shelves_for(&self, team: Option<&TeamName>) -> Vec<(&ShelfKey, &Shelf)> {
+        let catalog = self.jobs.catalog();
+        if let Some(team) = team {
+            return catalog.shelves_of(team).collect();
+        }
+        let visibility = Visibility::new(self.policy, &self.subject);
+        let Some(teams) = visibility.teams().filter(|_| self.policy.separates_teams()) else {
+            return catalog.shelves().collect();
+        };
+        // The team `default` has the jobs that principals have submitted before the cluster had teams.
+        let default = TeamName::default();
+        teams.iter().chain([&default]).flat_map(|team| catalog.shelves_of(team)).collect()
+    }
+
     pub(super) fn list(&self, query: &JobListQuery) -> Result<JobList, Refusal> {
         let mut counts = BTreeMap::new();
         let mut shelves = Vec::new();
-        for (key, shelf) in self.jobs.catalog().shelves() {
-            let is_selected = query.team.as_ref().is_none_or(|team| key.team == *team);
-            if is_selected && (!self.policy.separates_teams() || self.may_view_team(&key.audience).is_ok()) {
+        for (key, shelf) in self.shelves_for(query.team.as_ref()) {
+            if !self.policy.separates_teams() || self.may_view_team(&key.audience).is_ok() {
                 *counts.entry(key.state).or_default() += shelf.len();
                 if query.state.is_none_or(|state| key.state == state) {
                     shelves.push(shelf);
@@ -120,6 +134,33 @@ impl Caller<'_> {
             tasks: (self.jobs.job(name).size() as usize).saturating_sub(started),
             resources: launch::sizes(spec).into_iter().sum::<Resources>().to_string(),
             submitted_at: seconds(job.submitted_at),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use access::{AccessPolicy, Level, Subject};
+    use api::job_file::JobSpec;
+
+    use super::*;
+    use crate::core::Submission;
+    use crate::model::ModelCluster;
+
+    #[test]
+    fn list_of_a_member_opens_no_shelf_of_other_teams() {
+        let mut cluster = ModelCluster::new(0);
+        for team in ["ann", "bob", "cay"] {
+            let mut spec = JobSpec::parse("name='a'\ntype='batch'\ncommand='x'").unwrap();
+            spec.name = format!("a@{team}").into();
+            cluster.jobs.submit(vec![Submission { spec, ..Submission::default() }]).unwrap();
+        }
+        let policy = AccessPolicy::default();
+        let member = Subject { level: Some(Level::Framework), principal: Some("ann".to_owned()) };
+        for (subject, visible) in [(member, 1), (Subject::ADMIN, 3)] {
+            let caller = Caller::new(&mut cluster.jobs, &policy, subject);
+            assert_eq!(caller.shelves_for(None).len(), visible);
+            assert_eq!(caller.list(&JobListQuery::default()).unwrap().jobs.len(), visible);
         }
     }
 }

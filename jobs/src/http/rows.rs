@@ -52,19 +52,24 @@ impl Caller<'_> {
         let after = filter.after.unwrap_or(0);
         // The previous page may have ended within an array.
         let start = numbers.range(..=after).next_back().map_or(0, |(number, _)| *number);
-        let unselected =
-            numbers.range(start..).take_while(|_| filter.jobs.is_empty()).map(|(number, _)| (number, &all));
+        let candidates: Box<dyn Iterator<Item = &u64>> = match self.own_person(filter) {
+            Some(person) => Box::new(self.jobs.catalog().numbers_of(&person, start)),
+            None => Box::new(numbers.range(start..).map(|(number, _)| number)),
+        };
+        let unselected = candidates.take_while(|_| filter.jobs.is_empty()).map(|number| (number, &all));
         let mut page = JobRowPage::default();
+        let mut last = after;
         for (searched, (number, elements)) in selected.range(start..).chain(unselected).enumerate() {
             if searched == MAX_SEARCHED || page.rows.len() >= MAX_PAGE {
-                page.next = Some(number - 1);
+                page.next = Some(last);
                 break;
             }
             let name = &numbers[number];
             let version = self.jobs.current(name);
-            if version.spec.kind() == JobKind::Batch
+            last = last.max(version.last_number());
+            if self.jobs.tables().jobs.visit(name).ended_at.is_none()
+                && version.spec.kind() == JobKind::Batch
                 && version.last_number() > after
-                && self.jobs.tables().jobs[name].ended_at.is_none()
             {
                 let following = between(after.saturating_sub(*number), u64::MAX);
                 self.add_rows(&mut page, name, elements.intersection(&following), filter);
@@ -75,6 +80,16 @@ impl Caller<'_> {
         }
         page.rows.sort_by_key(|row| row.number);
         page
+    }
+
+    /// Returns the only person whose jobs a filter admits, if the client may know which jobs those are. Otherwise the ends
+    /// of the pages could reveal the owners of hidden jobs.
+    fn own_person(&self, filter: &RowFilter) -> Option<String> {
+        match (self.principal(), filter.users.as_slice()) {
+            (Some(principal), _) if filter.mine => Some(principal),
+            (principal, [user]) if principal.as_ref().is_none_or(|own| own == user) => Some(user.clone()),
+            _ => None,
+        }
     }
 
     /// Adds the rows of some elements of a job. It ends the page if they are too many.
@@ -95,7 +110,7 @@ impl Caller<'_> {
         }
         if filter.admits_state(RowState::Pending) {
             if filter.jobs.is_empty() && self.jobs.queue().waits_for_resources(name) {
-                self.jobs.queue_view().predict_whole_queue();
+                self.jobs.queue_view().predict_for_list();
             }
             rows.extend(self.jobs.explainer().pending_rows(name, &common, &elements));
         }

@@ -8,7 +8,6 @@ use api::jobs::{
     VersionReport, WaitReason,
 };
 use api::scaling::IngressScaling;
-use protocol::TaskState;
 
 use crate::core::{Attempt, Jobs, PanicSite, Wait};
 use crate::launch::sidecar_id;
@@ -67,7 +66,7 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
     let spec = &version.spec;
     let view = jobs.job(name);
     let desired = if spec.kind() == JobKind::Scheduled { 0 } else { u64::from(view.unfinished_size()) };
-    let running_tasks = jobs.tasks(name).filter(|task| task.state == TaskState::Running).count();
+    let running_tasks = jobs.tables().count_running(name);
     let running =
         if spec.kind() == JobKind::Scheduled { jobs.tables().active_runs(name).len() } else { running_tasks }
             as u64;
@@ -88,7 +87,7 @@ pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
         version: job.version,
         desired,
         running,
-        healthy: jobs.tasks(name).filter(|task| jobs.is_ready(task)).count() as u64,
+        healthy: jobs.count_ready(name) as u64,
         pending: if job.is_active() { desired.saturating_sub(running + job.tally.done.count()) } else { 0 },
         succeeded: job.tally.succeeded,
         failed: job.tally.failed,

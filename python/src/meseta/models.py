@@ -290,7 +290,7 @@ class QueuePlace(Model):
 
     position: int
     """Position in the cluster-wide queue, counting from 1. It is 0 if the job is held or waiting for other
-    jobs."""
+    jobs, or if more than 20,000 jobs are ahead of it."""
 
     reserved: bool
     """Whether agents are reserved for the job."""

@@ -38,6 +38,11 @@ impl Visibility {
         &self.subject
     }
 
+    /// Returns the teams whose objects are visible, unless the subject sees all teams.
+    pub fn teams(&self) -> Option<&BTreeSet<TeamName>> {
+        self.teams.as_ref()
+    }
+
     /// Returns the policy at the time of the creation.
     pub fn policy(&self) -> &AccessPolicy {
         &self.policy

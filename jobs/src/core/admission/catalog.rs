@@ -11,6 +11,7 @@ use api::job_file::limits::MAX_NAME_BYTES;
 use api::job_file::{JobId, JobKind};
 use api::jobs::JobState;
 use protocol::TeamName;
+use protocol::user::user_of;
 
 use crate::core::answers::Refusal;
 use crate::core::reconcile::{JobView, has_conditions, same_indices};
@@ -71,19 +72,30 @@ pub(in crate::core) struct CatalogEntry {
     number: u64,
     /// The hash of the user and the title, while this batch job has a title and has not ended.
     namesakes: Option<u64>,
+    /// The hash of the Unix account, while this batch job has not ended.
+    account: Option<u64>,
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct PersonalJob {
+    /// The hash of a principal or of a Unix account.
+    person: u64,
+    number: u64,
 }
 
 /// The indexes of all jobs in memory.
 #[derive(Debug, Default)]
 pub struct JobCatalog {
     entries: BTreeMap<JobId, CatalogEntry>,
-    shelves: BTreeMap<ShelfKey, Shelf>,
+    shelves: BTreeMap<TeamName, BTreeMap<ShelfKey, Shelf>>,
     services: BTreeSet<(TeamName, JobId)>,
     schedules: BTreeSet<(TeamName, JobId)>,
     parked: BTreeSet<JobId>,
     numbers: BTreeMap<u64, JobId>,
     /// The numbers of jobs by [`CatalogEntry::namesakes`].
     namesakes: BTreeSet<(u64, u64)>,
+    /// The batch jobs that have not ended, by their submitters and by their Unix accounts.
+    by_person: BTreeSet<PersonalJob>,
     /// The jobs by the hash of the start of their tasks' IDs.
     task_prefixes: BTreeSet<(u64, JobId)>,
     waiting_by_team: BTreeMap<TeamName, u64>,
@@ -150,8 +162,13 @@ impl JobCatalog {
     }
 
     /// Returns the jobs other than runs, by team and state.
-    pub(crate) fn shelves(&self) -> &BTreeMap<ShelfKey, Shelf> {
-        &self.shelves
+    pub(crate) fn shelves(&self) -> impl Iterator<Item = (&ShelfKey, &Shelf)> {
+        self.shelves.values().flatten()
+    }
+
+    /// Returns the jobs of one team other than runs, by state.
+    pub(crate) fn shelves_of(&self, team: &TeamName) -> impl Iterator<Item = (&ShelfKey, &Shelf)> + use<'_> {
+        self.shelves.get(team).into_iter().flatten()
     }
 
     /// Returns the batch jobs that are held, or wait for other jobs.
@@ -171,6 +188,15 @@ impl JobCatalog {
     /// Returns the jobs by their numbers.
     pub(crate) fn numbers(&self) -> &BTreeMap<u64, JobId> {
         &self.numbers
+    }
+
+    /// Returns the numbers from `first` on of the unfinished batch jobs that may have this submitter or Unix account.
+    pub(crate) fn numbers_of(&self, person: &str, first: u64) -> impl Iterator<Item = &u64> + use<'_> {
+        let person = hash(person);
+        let jobs = self
+            .by_person
+            .range(PersonalJob { person, number: first }..=PersonalJob { person, number: u64::MAX });
+        jobs.map(|job| &job.number).filter(|number| self.numbers.contains_key(number))
     }
 
     /// Returns the last unfinished job before this one that has the same user and title.
@@ -216,6 +242,11 @@ impl JobCatalog {
         if let Some(namesakes) = entry.namesakes {
             set_member(&mut self.namesakes, (namesakes, entry.number), is_added);
         }
+        if let Some(account) = entry.account {
+            for person in entry.principal.as_deref().map(hash).into_iter().chain([account]) {
+                set_member(&mut self.by_person, PersonalJob { person, number: entry.number }, is_added);
+            }
+        }
         if entry.is_waiting {
             count(&mut self.waiting_by_team, team.clone(), is_added);
             if let Some(user) = &entry.principal {
@@ -226,18 +257,22 @@ impl JobCatalog {
             return;
         }
         let key = ShelfKey {
-            team,
+            team: team.clone(),
             audience: responsible_team(name, entry.principal.as_deref()),
             state: entry.state,
         };
-        let shelf = self.shelves.entry(key.clone()).or_default();
+        let shelves = self.shelves.entry(team.clone()).or_default();
+        let shelf = shelves.entry(key.clone()).or_default();
         if is_added {
             shelf.insert(entry.cursor, name.clone());
         } else {
             shelf.remove(&entry.cursor);
         }
         if shelf.is_empty() {
-            self.shelves.remove(&key);
+            shelves.remove(&key);
+        }
+        if shelves.is_empty() {
+            self.shelves.remove(&team);
         }
     }
 
@@ -261,7 +296,8 @@ impl CatalogEntry {
     pub(crate) fn of(view: &JobView<'_>) -> Self {
         let JobView { name, record: job, version, spec, .. } = *view;
         let is_active_batch = job.is_active() && spec.kind() == JobKind::Batch;
-        let title = spec.title.as_deref().filter(|_| job.ended_at.is_none() && spec.kind() == JobKind::Batch);
+        let is_open_batch = job.ended_at.is_none() && spec.kind() == JobKind::Batch;
+        let title = spec.title.as_deref().filter(|_| is_open_batch);
         let person = version.principal.as_ref().unwrap_or(&spec.task.user);
         let awaits_indices =
             same_indices(spec).next().is_some() && view.waiting_since.is_none() && !view.has_attempts();
@@ -280,6 +316,7 @@ impl CatalogEntry {
             is_parked: is_active_batch
                 && (job.hold.is_some() || awaits_indices || (!job.released && has_conditions(spec))),
             number: version.job_number,
+            account: is_open_batch.then(|| hash(user_of(None, &spec.task.user))),
             namesakes: title.map(|title| hash(&format!("{person}\n{title}"))),
         }
     }

@@ -289,7 +289,9 @@ impl Retention<'_> {
     /// Returns the records of a team that can be removed. A job follows its tasks and its older versions.
     fn history_of(&self, team: &TeamName) -> Vec<HistoryItem> {
         let mut items = self.past_work_of(team);
-        for (key, last_use) in self.tables.idle_environments(team) {
+        let past: BTreeSet<&JobId> =
+            self.history_index.ended.of(team).chain(self.history_index.revised.of(team)).collect();
+        for (key, last_use) in self.tables.idle_environments(team, past) {
             let bytes = self.tables.environments.bytes_of(&key);
             items.push(HistoryItem {
                 key: HistoryKey::Environment(key),
@@ -300,7 +302,7 @@ impl Retention<'_> {
         items
     }
 
-    /// Returns those records without the environments, whose search also visits the waiting jobs.
+    /// Returns those records without the environments.
     fn past_work_of(&self, team: &TeamName) -> Vec<HistoryItem> {
         let tables = self.tables;
         // The client of an attached job has yet to read its results.

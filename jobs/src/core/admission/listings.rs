@@ -9,7 +9,7 @@ use protocol::directory::{VXLAN_PORT, wireguard_port};
 use super::Admission;
 use crate::core::answers::Refusal;
 use crate::core::routing::{full_name, is_listed, max_backends, ports_of};
-use crate::core::store::JobVersion;
+use crate::core::store::{JobUse, JobVersion};
 use crate::limits::{MAX_TEAM_NETWORK_ENTRIES, MAX_TEAM_SEGMENT_RULES};
 
 /// The ports of hosts that no service may take over, with their uses.
@@ -43,7 +43,7 @@ impl Admission<'_> {
         let growing = versions.iter().filter(|version| !team.is_default() && !self.is_shrinking(version));
         let mut added: BTreeSet<_> = growing.filter_map(named_segments).collect();
         let mut used = BTreeSet::new();
-        let mut names = self.tables.jobs.keys_in(team);
+        let mut names = self.tables.jobs_with(JobUse::Segments(team.clone()));
         while !added.is_empty()
             && let Some(name) = names.next()
         {
@@ -117,7 +117,7 @@ impl Admission<'_> {
     fn count_entries(&self, team: &TeamName, new: &[&JobSpec]) -> usize {
         let mut counts: BTreeMap<&JobId, usize> =
             new.iter().map(|spec| (&spec.name, entry_count(spec))).collect();
-        for name in self.tables.jobs.keys_in(team) {
+        for name in self.catalog.services_in(team, "") {
             if self.tables.jobs[name].ended_at.is_some() || self.leaving.contains(name) {
                 continue;
             }
@@ -166,7 +166,7 @@ impl Admission<'_> {
         agents.chain(self.masters.split(',')).any(|own| own.starts_with(&prefix))
     }
 
-    /// Returns one of these ports that some host needs. Visits each agent once, however many ports there are.
+    /// Returns one of these ports that some host needs. Visits one of the agents that have the same ports.
     pub(super) fn find_needed_port(&self, ports: &BTreeSet<u16>) -> Option<NeededPort> {
         if ports.is_empty() {
             return None;
@@ -182,7 +182,8 @@ impl Admission<'_> {
             let number = *ports.range(u16::try_from(first).ok()?..).next()?;
             (u64::from(number) <= last).then_some(number)
         };
-        self.queue.sites.fleet.all().find_map(|host| {
+        self.queue.sites.fleet.with_distinct_ports().find_map(|host| {
+            self.queue.sites.fleet.count_steps(1);
             let agent = &host.capacity.info;
             let own = [agent.port, wireguard_port(agent.port)].into_iter().find(|port| ports.contains(port));
             let number = own.or_else(|| agent.resources.ranges("ports").iter().find_map(first_within))?;

@@ -43,7 +43,7 @@ use libactor::Time;
 pub(super) use applications::ApplicationUpdate;
 pub(super) use catalog::CatalogEntry;
 pub use catalog::JobCatalog;
-pub(crate) use catalog::merge;
+pub(crate) use catalog::{Shelf, ShelfKey, merge};
 pub use environments::EnvironmentParts;
 pub(super) use history::{HistoryKey, Retention};
 pub use numbers::JobPart;

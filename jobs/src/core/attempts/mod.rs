@@ -31,7 +31,7 @@ use api::job_file::JobId;
 use protocol::AgentId;
 
 pub(super) use ends::EndCircumstances;
-pub(super) use retries::instance_key;
+pub(super) use retries::{instance_key, template_of};
 pub(super) use status::{has_ended, has_exited, is_repeated_later, message_of};
 
 use failed_launches::LaunchTrouble;

@@ -28,6 +28,11 @@ pub(in crate::core) fn instance_key(template: u64, position: u32) -> u64 {
     (template << u32::BITS) | (u64::from(position) % MAX_RETRYING as u64)
 }
 
+/// Returns the template in an [`instance_key`].
+pub(in crate::core) fn template_of(key: u64) -> u64 {
+    key >> u32::BITS
+}
+
 impl Retry {
     /// Starts the next delay. Tasks that fail together count once, and failures are forgotten after `memory`.
     fn extend(&mut self, now: Time, memory: Duration, delay_after: impl FnOnce(Duration) -> Duration) {

@@ -9,6 +9,7 @@ use protocol::{AgentId, Resources};
 
 use super::load::Load;
 use super::standing::Standing;
+use super::task_counts::CountedTask;
 use crate::core::store::TaskKey;
 
 /// The end of a task that does not end by itself.
@@ -77,6 +78,8 @@ pub(in crate::core) struct Booking {
     pub(crate) end: Time,
     /// Time from a preemption until the end. Absent if no task runs that could be preempted.
     pub(crate) notice: Option<Duration>,
+    /// Present for a task of a job whose constraints count its tasks.
+    pub(crate) counted: Option<Box<CountedTask>>,
 }
 
 impl Booking {

@@ -17,6 +17,7 @@
 //! |---|---|
 //! | `bookings`, `standing` | the resources of a task, its latest end, and the jobs that may preempt it |
 //! | `load`, `gpus` | the amounts by which agents are indexed, and the entries for models of GPUs |
+//! | `task_counts` | the number of a job's tasks in each rack, zone or other group of agents |
 //! | `obstacles` | the reasons with which other parts reject an agent |
 
 mod bookings;
@@ -24,6 +25,7 @@ mod gpus;
 mod load;
 mod obstacles;
 mod standing;
+mod task_counts;
 #[cfg(test)]
 mod tests;
 
@@ -35,7 +37,7 @@ use std::sync::Arc;
 use api::cluster::{AgentCapacity, Silence};
 use api::job_file::{Constraint, JobId, Rule};
 use libactor::Time;
-use protocol::{AgentId, AgentInfo, Resources, Role};
+use protocol::{AgentId, AgentInfo, Ranges, Resources, Role};
 
 pub(super) use bookings::{Booking, BookingKey, NEVER, Tenancy, UNKNOWN};
 pub(super) use gpus::{model_entry, plan_entries, share_prefix, shared_devices};
@@ -43,6 +45,7 @@ pub(super) use load::Load;
 pub(super) use obstacles::GpuShortage;
 pub use obstacles::Obstacle;
 pub(super) use standing::{Branch, LimitScope, ShareAccount, Standing, Tier};
+pub(super) use task_counts::{CountedTask, TaskCounts, ValueCounts};
 
 use super::store::{JobKey, TaskKey};
 use crate::limits::MAX_AGENT_CHANGES;
@@ -165,6 +168,13 @@ impl AgentIndex<Load> {
     }
 }
 
+/// The port on which an agent listens, and the ports that it has for tasks.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct AgentPorts {
+    own: u16,
+    offered: Ranges,
+}
+
 /// The indexes of the agents with GPUs, or of those without.
 #[derive(Debug, Default)]
 struct Partition {
@@ -242,6 +252,10 @@ pub(super) struct Fleet {
     by_hardware: AgentIndex<Resources>,
     /// All registered agents, by the roles for which they have reserved resources.
     by_reserver: AgentIndex<Role>,
+    /// All registered agents, by their ports.
+    by_ports: AgentIndex<AgentPorts>,
+    /// The tasks on registered agents, for the constraints that count them.
+    task_counts: TaskCounts,
     /// Number of usable agents.
     usable: usize,
     /// The free resources of the usable agents.
@@ -270,6 +284,15 @@ impl Fleet {
     /// Returns the registered agents in sets that have the same CPUs, memory and GPUs.
     pub(super) fn by_hardware(&self) -> impl Iterator<Item = impl Iterator<Item = &Host>> {
         self.by_hardware.0.values().map(|agents| agents.iter().map(|id| self.visit(id)))
+    }
+
+    /// Returns one of each set of registered agents that have the same ports.
+    pub(super) fn with_distinct_ports(&self) -> impl Iterator<Item = &Host> {
+        self.by_ports.0.values().filter_map(BTreeSet::first).map(|id| &self.hosts[id])
+    }
+
+    pub(super) fn task_counts(&self) -> &TaskCounts {
+        &self.task_counts
     }
 
     /// Returns the roles for which any agent has reserved resources, in ascending order.
@@ -422,7 +445,9 @@ impl Fleet {
         {
             self.endangered.insert(key.clone());
         }
-        if !self.hosts.contains_key(&booking.agent_id) {
+        if let Some(host) = self.hosts.get(&booking.agent_id) {
+            self.task_counts.apply(IndexChange::Add, booking, host);
+        } else {
             self.away.entry(booking.agent_id.clone()).or_default().push(booking.clone());
         }
         self.edit(&booking.agent_id, |host| {
@@ -438,6 +463,9 @@ impl Fleet {
         }
         if let BookingKey::Task(key) = &booking.key {
             self.endangered.remove(key);
+        }
+        if let Some(host) = self.hosts.get(&booking.agent_id) {
+            self.task_counts.apply(IndexChange::Remove, booking, host);
         }
         if let Some(bookings) = self.away.get_mut(&booking.agent_id) {
             bookings.retain(|other| !Arc::ptr_eq(other, booking));
@@ -477,6 +505,11 @@ impl Fleet {
         let Some(host) = self.hosts.get(id) else { return };
         let hardware = host.info().resources.filtered(|one| ["cpus", "mem", "gpus"].contains(&&*one.name));
         self.by_hardware.apply(change, hardware, id);
+        let offered = host.info().resources.ranges("ports");
+        self.by_ports.apply(change, AgentPorts { own: host.info().port, offered }, id);
+        for booking in &host.bookings {
+            self.task_counts.apply(change, booking, host);
+        }
         for role in host.reservers() {
             self.by_reserver.apply(change, role.clone(), id);
         }

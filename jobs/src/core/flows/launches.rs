@@ -204,6 +204,7 @@ impl Jobs {
         let name = &key.job;
         let version = self.tables.version(name, task.version).clone();
         self.queue_editor().unbook(&BookingKey::Task(key.clone()));
+        self.note_post(name, &task.agent_id);
         self.retire_member(key, &task);
         self.edit_volumes(|volumes| {
             volumes.release_missing_volume(&VolumeKey::of_instance(name, task.position))

@@ -84,7 +84,10 @@ impl Jobs {
     /// Keeps new tasks from an agent, or admits them again. The agent need not be registered.
     pub fn exclude_agent(&mut self, id: &AgentId, is_excluded: bool) {
         self.fleet.exclude(id, is_excluded);
-        self.stale.extend(self.rosters.keys().cloned());
+        for (name, roster) in &mut self.rosters {
+            roster.note_change(id);
+            self.stale.insert(name.clone());
+        }
         self.queue.request_pass();
     }
 
@@ -185,6 +188,7 @@ impl Jobs {
     /// Books an active task, in place of its previous booking.
     pub(super) fn book_task(&mut self, key: &TaskKey) {
         let _focus = self.focus.on(&key.job);
+        self.note_post(&key.job, &self.tables.tasks[key].agent_id.clone());
         if self.tables.is_marked(&key.job) {
             // Other jobs find the task through its booking, so it needs one even if the rest of this step panics.
             self.queue_editor().book_plainly(key);
@@ -232,7 +236,10 @@ impl Jobs {
 
     pub(super) fn update_agent(&mut self, id: &AgentId, capacity: Option<AgentCapacity>) {
         let change = self.queue_editor().replace_agent(id, capacity);
-        self.stale.extend(change.affected);
+        for name in change.affected {
+            self.note_post(&name, id);
+            self.stale.insert(name);
+        }
         if change.has_new_state {
             self.routing.network.note_agent(&self.tables, &self.fleet, id);
             self.follow_address(id);

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use api::events::EventKind;
 use api::job_file::{JobId, JobKind, Workload};
+use protocol::AgentId;
 
 use crate::core::Jobs;
 use crate::core::alarms::Alarm;
@@ -224,8 +225,8 @@ impl Jobs {
             PlanStep::CompleteRollout => self.complete_rollout(name),
             PlanStep::FailRollout(failure) => self.fail_rollout(name, &failure),
             PlanStep::NoteMove => self.reviews.start_move(name),
-            PlanStep::SetRoster(Some(roster)) => drop(self.rosters.insert(name.clone(), roster)),
-            PlanStep::SetRoster(None) => drop(self.rosters.remove(name)),
+            PlanStep::ChangeRoster(change) => self.rosters.entry(name.clone()).or_default().apply(change),
+            PlanStep::RemoveRoster => drop(self.rosters.remove(name)),
             PlanStep::EndFailures(key) => {
                 records.edit(name).retries.entry(key).or_default().is_failing = false
             }
@@ -243,8 +244,18 @@ impl Jobs {
         }
     }
 
+    /// Lets the next review of a service on every agent derive its post on an agent again.
+    pub(super) fn note_post(&mut self, name: &JobId, id: &AgentId) {
+        if let Some(roster) = self.rosters.get_mut(name) {
+            roster.note_change(id);
+        }
+    }
+
     pub(in crate::core) fn check_posts(&self) {
         for name in self.rosters.keys() {
+            if !self.awaits_review(name) && !self.tables.is_marked(name) {
+                self.job(name).check_roster();
+            }
             let mut agents = BTreeSet::new();
             for task in self.tasks(name).filter(|task| !task.is_stopping() && !self.awaits_review(name)) {
                 assert!(agents.insert(&task.agent_id), "{name} must have one task on {}", task.agent_id);

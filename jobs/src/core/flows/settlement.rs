@@ -244,6 +244,7 @@ impl Jobs {
             let task = self.tables.tasks.edit(&key);
             task.template = UNKNOWN_TEMPLATE;
             task.fingerprint = None;
+            self.book_task(&key);
             self.touch_task(&key);
         }
     }

@@ -19,9 +19,7 @@ impl Jobs {
             return;
         }
         let wanted = self.job(name).unfinished_size() as usize;
-        let endangered = self.job(name).endangered_attempts();
-        let silent = endangered.filter(|task| task.is_serving() && !self.may_be_ready(task)).count();
-        let ready = self.tables.count_serving(name) - silent;
+        let ready = self.count_possibly_ready(name);
         let job = &self.tables.jobs[name];
         if !job.is_active() {
             self.end_shortage(name, "is stopped, and needs no instances");

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::cluster::Silence;
 use api::events::EventKind;
-use api::job_file::{JobKind, JobSpec};
+use api::job_file::{JobId, JobKind, JobSpec};
 use protocol::{AgentId, Reason, Source, TaskState, TaskStatus};
 
 use crate::core::attempts::has_ended;
-use crate::core::store::{Attempt, TaskKey};
+use crate::core::store::{Attempt, TaskCondition, TaskKey};
 use crate::core::{Jobs, Output};
 
 /// Returns the stage at which a task counts as unreachable. A needless replacement is cheap only for a plain service.
@@ -31,6 +31,20 @@ impl Jobs {
         // A new leader needs some seconds to suspect a host, even if that host has long been dead.
         let has_responded = task.confirmed || self.fleet.agent(&task.agent_id).is_some();
         has_responded && self.may_be_ready(task)
+    }
+
+    /// Returns the number of a job's tasks that users see as ready.
+    pub(crate) fn count_ready(&self, name: &JobId) -> usize {
+        let unconfirmed = self.tables.tasks_with(name, TaskCondition::Unconfirmed);
+        let absent = unconfirmed.filter(|task| self.may_be_ready(task) && !self.is_ready(task));
+        self.count_possibly_ready(name) - absent.count()
+    }
+
+    /// Returns the number of a job's tasks for which [`Self::may_be_ready`] holds.
+    pub(super) fn count_possibly_ready(&self, name: &JobId) -> usize {
+        let endangered = self.job(name).endangered_attempts();
+        let silent = endangered.filter(|task| task.is_serving() && !self.may_be_ready(task));
+        self.tables.count_serving(name) - silent.count()
     }
 
     /// Reports whether a task was ready at its last report, and its host is not suspected.

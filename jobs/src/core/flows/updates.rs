@@ -154,6 +154,7 @@ impl Jobs {
     pub(super) fn remove_task(&mut self, key: &TaskKey) -> Option<Attempt> {
         let task = self.tables.remove_task(key)?;
         self.queue_editor().unbook_task(key);
+        self.note_post(&key.job, &task.agent_id);
         Some(task)
     }
 

@@ -107,7 +107,7 @@ impl Jobs {
         TemplateView { tables: &self.tables, fleet: &self.fleet, network: &self.routing.network, masters }
     }
 
-    pub(super) fn retention(&self) -> Retention<'_> {
+    pub(in crate::core) fn retention(&self) -> Retention<'_> {
         let Self { tables, policy, .. } = self;
         let history_index = &self.indexes.history;
         Retention { tables, history_index, policy, stored_bytes: self.stored_bytes, now: self.clock.now() }

@@ -12,7 +12,7 @@ use crate::core::Jobs;
 use crate::core::answers::Refusal;
 use crate::core::fleet::Host;
 use crate::core::placement::Placer;
-use crate::core::store::StopCause;
+use crate::core::store::{JobUse, StopCause};
 use crate::core::volumes::{DueBackup, Replacement, VolumeBundle};
 use crate::launch::sizes;
 
@@ -21,12 +21,10 @@ impl Jobs {
     pub(crate) fn due_backups(&mut self) -> Vec<DueBackup> {
         self.volumes.has_backup_service = true;
         let mut due = Vec::new();
-        for team in self.tables.volumes.teams() {
-            for name in self.tables.jobs.keys_in(team).filter(|name| !self.tables.is_frozen(name)) {
-                let _focus = self.focus.on(name);
-                if !self.recovery().suspends(name) {
-                    due.extend(self.volume_view().due_backups(name, self.clock.now()));
-                }
+        for name in self.tables.jobs_with(JobUse::Backups) {
+            let _focus = self.focus.on(name);
+            if !self.tables.is_frozen(name) && !self.recovery().suspends(name) {
+                due.extend(self.volume_view().due_backups(name, self.clock.now()));
             }
         }
         due.sort_by_key(|backup| {

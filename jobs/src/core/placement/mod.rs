@@ -16,6 +16,7 @@
 //! | module | content |
 //! |---|---|
 //! | `placer` | constraints, volumes, ports, and the members of a gang |
+//! | `roster` | the agents on which a service on every agent has its tasks |
 //! | `gpus` | the choice of models and shared devices |
 //! | `fair_size` | the CPUs and the memory of jobs that name none |
 //! | `features` | warnings about features that all agents lack |
@@ -24,6 +25,7 @@ mod fair_size;
 mod features;
 mod gpus;
 mod placer;
+mod roster;
 #[cfg(test)]
 mod tests;
 
@@ -34,12 +36,13 @@ use protocol::{AgentId, AgentInfo};
 
 pub(super) use fair_size::has_same_hardware;
 pub(super) use gpus::GpuNeed;
-pub(super) use placer::{Fit, Placement, Placer, counts_tasks};
+pub(super) use placer::{Fit, Placement, Placer, counts_recorded_tasks, counts_tasks};
+pub(super) use roster::{AgentPost, Roster, RosterChange};
 
 use super::attempts::LaunchFaults;
 use super::fleet::Fleet;
 use super::routing::ClusterNetwork;
-use super::store::{Tables, TaskKey};
+use super::store::Tables;
 use super::volumes::VolumeView;
 
 /// The facts that decide on which agents a task can run.
@@ -55,19 +58,6 @@ pub(super) struct Sites<'v> {
     pub(super) default_partition: &'v [String],
     /// Varies the ports of tasks and the IDs of volumes.
     pub(super) salt: u64,
-}
-
-/// The posts of a service, by position.
-pub(super) type Roster = BTreeMap<u32, AgentPost>;
-
-/// The place of a service on one agent.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) struct AgentPost {
-    pub(super) agent_id: AgentId,
-    /// The task at the time of the last review.
-    pub(super) task: Option<TaskKey>,
-    /// Whether this scheduler has seen a task on the agent.
-    pub(super) was_filled: bool,
 }
 
 impl<'v> Sites<'v> {
@@ -119,7 +109,7 @@ impl<'v> Sites<'v> {
 
     /// Returns the agent on which the next task at a position must start. The job need not exist.
     pub(super) fn vacant_post(&self, name: &JobId, position: u32) -> Option<&'v AgentId> {
-        let post = self.rosters.get(name)?.get(&position)?;
+        let post = self.rosters.get(name)?.posts().get(&position)?;
         post.task.is_none().then_some(&post.agent_id)
     }
 }

@@ -11,7 +11,7 @@ use protocol::{AgentId, Ranges, Resources, Role};
 
 use super::Sites;
 use super::gpus::GpuNeed;
-use crate::core::fleet::{Host, Obstacle};
+use crate::core::fleet::{Fleet, Host, Obstacle, ValueCounts};
 use crate::core::routing::CONTAINER_ADDRESSES;
 use crate::core::store::{Attempt, JobVersion, VolumeClaim, VolumeKey};
 use crate::core::volumes::{VolumeGroup, VolumePlan, is_ordinary, plan_volumes};
@@ -41,20 +41,22 @@ pub(in crate::core) struct Placement {
 
 /// Reports whether a job has constraints that depend on its other tasks.
 pub(in crate::core) fn counts_tasks(spec: &JobSpec) -> bool {
-    spec.placement
-        .constraints
-        .iter()
-        .any(|one| matches!(one.rule, Rule::MaxPer(_) | Rule::Cluster | Rule::GroupBy(_)))
+    spec.placement.constraints.iter().any(|constraint| constraint.counts_tasks())
+}
+
+/// Reports whether such constraints count the active tasks. Those of a gang count only its own members, also in an array.
+pub(in crate::core) fn counts_recorded_tasks(spec: &JobSpec) -> bool {
+    counts_tasks(spec) && spec.gang().is_none()
 }
 
 /// Tests agents for the instances of one job, and counts these instances for its constraints.
 #[derive(Clone)]
 pub(in crate::core) struct Placer {
     pub(crate) version: Arc<JobVersion>,
-    /// Number of tasks by value, for each constraint.
-    counts: Vec<BTreeMap<String, usize>>,
+    /// Number of tasks by value, for each constraint. GROUP_BY has an entry for each group that the job can use.
+    counts: Vec<ValueCounts>,
     by_agent: BTreeMap<AgentId, usize>,
-    /// Whether [`Self::tasks_on`] reads the index of the records. `by_agent` then only separates the members of a gang.
+    /// Whether the indexes provide the numbers of tasks, in place of `counts` and `by_agent`.
     reads_index: bool,
     /// Agents on which the job's launches keep failing.
     pub(crate) barred: Vec<AgentId>,
@@ -91,8 +93,7 @@ impl Placer {
                 counts.extend(usable.map(|(value, _)| (value.clone(), 0)));
             }
         }
-        // The constraints of a gang count only its own members, also in an array.
-        if spec.kind() == JobKind::Service || (counts_tasks(spec) && spec.gang().is_none()) {
+        if spec.kind() == JobKind::Service || counts_recorded_tasks(spec) {
             for task in tasks {
                 fleet.count_steps(1);
                 if let Some(host) = fleet.get(&task.agent_id) {
@@ -104,14 +105,9 @@ impl Placer {
         placer
     }
 
-    /// Returns a placer for tasks that are recorded as soon as they are placed. It visits the active tasks of the job
-    /// only if a constraint depends on them.
-    pub(crate) fn for_launches(sites: &Sites<'_>, version: &Arc<JobVersion>) -> Self {
-        let spec = &version.spec;
-        if counts_tasks(spec) || spec.is_on_every_agent() {
-            return Self::new(sites, version, sites.tables.tasks(&spec.name));
-        }
-        Self { reads_index: true, ..Self::new(sites, version, []) }
+    /// Returns a placer that reads the job's active tasks from the indexes, as they are at the time of each question.
+    pub(crate) fn beside_active_tasks(sites: &Sites<'_>, version: &Arc<JobVersion>) -> Self {
+        Self { reads_index: version.spec.gang().is_none(), ..Self::new(sites, version, []) }
     }
 
     /// Counts a task. An even spread concerns only the tasks that stay.
@@ -131,24 +127,61 @@ impl Placer {
         }
     }
 
+    /// Checks the constraints against the tasks that this placer has counted itself.
     pub(crate) fn check_constraints(&self, host: &Host) -> Result<(), Obstacle> {
+        assert!(!self.reads_index, "a placer that reads the indexes must not ignore the active tasks");
+        self.check_beside(host, self.by_agent.contains_key(&host.id), |index| &self.counts[index])
+    }
+
+    /// Checks the constraints against the job's other tasks.
+    fn check_neighbors(&self, fleet: &Fleet, host: &Host) -> Result<(), Obstacle> {
+        if !self.reads_index {
+            return self.check_constraints(host);
+        }
         let spec = &self.version.spec;
-        if spec.gang().is_some() && self.by_agent.contains_key(&host.id) {
+        let has_task = spec.is_on_every_agent() && fleet.tasks_on(&host.id).any(|key| key.job == spec.name);
+        self.check_beside(host, has_task, |index| self.indexed_counts(fleet, index))
+    }
+
+    fn indexed_counts<'a>(&self, fleet: &'a Fleet, index: usize) -> &'a ValueCounts {
+        let spec = &self.version.spec;
+        let constraint = &spec.placement.constraints[index];
+        let counts_all = matches!(constraint.rule, Rule::MaxPer(_));
+        let staying = (!counts_all).then_some(self.version.template);
+        fleet.task_counts().of(&spec.name, &constraint.field, staying)
+    }
+
+    /// Checks the constraints against some tasks. `counts_of` returns the tasks that the constraint at an index counts.
+    fn check_beside<'a>(
+        &self,
+        host: &Host,
+        has_task: bool,
+        counts_of: impl Fn(usize) -> &'a ValueCounts,
+    ) -> Result<(), Obstacle> {
+        let spec = &self.version.spec;
+        if spec.gang().is_some() && has_task {
             return Err(Obstacle::Member);
         }
-        if spec.is_on_every_agent() && self.by_agent.contains_key(&host.id) {
+        if spec.is_on_every_agent() && has_task {
             return Err(Obstacle::Constraint("one task on each agent".to_owned()));
         }
-        for (constraint, counts) in spec.placement.constraints.iter().zip(&self.counts) {
-            let here =
-                constraint.value(host.info()).and_then(|value| counts.get(&value).copied()).unwrap_or(0);
+        for (index, constraint) in spec.placement.constraints.iter().enumerate() {
+            let tasks_with = |value: &String| counts_of(index).get(value).copied().unwrap_or(0);
+            let value = || constraint.value(host.info());
             let has_room = match constraint.rule {
-                Rule::MaxPer(max) => here < max,
-                Rule::Cluster => here > 0 || counts.is_empty(),
+                Rule::MaxPer(max) => value().map_or(0, |value| tasks_with(&value)) < max,
+                Rule::Cluster => {
+                    counts_of(index).is_empty() || value().is_some_and(|value| tasks_with(&value) > 0)
+                }
                 Rule::GroupBy(groups) => {
-                    (here == 0 || counts.values().all(|other| here <= *other))
-                        && here
-                            < (spec.gang().map_or(spec.size(), |gang| gang.nodes) as usize).div_ceil(groups)
+                    let usable = &self.counts[index];
+                    let counts = counts_of(index);
+                    let tasks_in = |group: &String| counts.get(group).copied().unwrap_or(0);
+                    let group = value().filter(|value| usable.contains_key(value));
+                    let here = group.as_ref().map_or(0, tasks_in);
+                    let size = spec.gang().map_or(spec.size(), |gang| gang.nodes) as usize;
+                    here < size.div_ceil(groups)
+                        && (here == 0 || usable.keys().all(|other| here <= tasks_in(other)))
                 }
                 Rule::Is(_) | Rule::IsNot(_) | Rule::Like(_) | Rule::Unlike(_) | Rule::Has(_) => true,
             };
@@ -157,6 +190,20 @@ impl Placer {
             }
         }
         Ok(())
+    }
+
+    /// Asserts that the indexes give the same answers as a visit of all tasks.
+    pub(crate) fn check_indexes(sites: &Sites<'_>, version: &Arc<JobVersion>) {
+        let spec = &version.spec;
+        if !counts_recorded_tasks(spec) {
+            return;
+        }
+        let indexed = Self::beside_active_tasks(sites, version);
+        let visited = Self::new(sites, version, sites.tables.tasks(&spec.name));
+        for host in sites.fleet.all() {
+            let answer = indexed.check_neighbors(sites.fleet, host);
+            assert_eq!(answer, visited.check_constraints(host), "the tasks of {} must be counted", spec.name);
+        }
     }
 
     /// Returns the number of counted tasks on an agent.
@@ -214,7 +261,7 @@ impl Placer {
             if sites.volumes.explain_named_volumes(&self.version.spec).is_some() {
                 return Err(Obstacle::Volume(claim.host.clone()));
             }
-            return self.check_constraints(host);
+            return self.check_neighbors(sites.fleet, host);
         }
         match self.own_claim(sites, position) {
             Some(claim) if claim.agent_id != host.id => Err(Obstacle::Volume(claim.host.clone())),
@@ -224,7 +271,7 @@ impl Placer {
                 let names = sites.partitions_of(&self.version.spec).join("|");
                 Err(Obstacle::Constraint(format!("{PARTITION_ATTRIBUTE} HAS {names}")))
             }
-            None => self.check_constraints(host),
+            None => self.check_neighbors(sites.fleet, host),
         }
     }
 

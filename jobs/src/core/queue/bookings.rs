@@ -10,8 +10,10 @@ use protocol::gpus::GpuPlan;
 use protocol::{AgentId, Resources};
 
 use super::handles::{QueueEditor, QueueView};
-use crate::core::fleet::{Booking, BookingKey, Load, NEVER, Standing, Tenancy, UNKNOWN, plan_entries};
-use crate::core::placement::Placer;
+use crate::core::fleet::{
+    Booking, BookingKey, CountedTask, Load, NEVER, Standing, Tenancy, UNKNOWN, plan_entries,
+};
+use crate::core::placement::{Placer, counts_recorded_tasks};
 use crate::core::store::{JobVersion, TaskKey};
 use crate::launch::{port_resources, sizes};
 use crate::limits::MAX_PREEMPTION_GRACE;
@@ -112,6 +114,7 @@ impl<'v> QueueView<'v> {
             start: self.now,
             end: NEVER,
             notice: None,
+            counted: None,
         }
     }
 
@@ -158,6 +161,13 @@ impl QueueEditor<'_> {
             Some(at) => booking.end = booking.end.min(at + version.spec.kill_grace()),
             None if terms.is_protected => {}
             None => booking.notice = Some(notice),
+        }
+        let mut launching = vec![current.clone()];
+        launching.extend(self.tables.fallback(&key.job).cloned());
+        launching.retain(|version| counts_recorded_tasks(&version.spec));
+        if !launching.is_empty() {
+            let staying = (!task.is_stopping()).then_some(task.template);
+            booking.counted = Some(Box::new(CountedTask { launching, staying }));
         }
         self.book(booking);
     }

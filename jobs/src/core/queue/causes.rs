@@ -398,7 +398,7 @@ impl<'v> QueueView<'v> {
         if let Some(wait) = self.explain_subscription(&demand.standing().role) {
             return Some(wait);
         }
-        let placer = Placer::new(&self.sites, demand.version(), self.tables.tasks(name));
+        let placer = Placer::beside_active_tasks(&self.sites, demand.version());
         let wait = HostSearch::new(self, demand, &placer).explain();
         Some(self.with_place(wait, demand, || self.queue_place(name)))
     }
@@ -428,7 +428,7 @@ impl<'v> QueueView<'v> {
     /// Returns agents on which the next task of a job does not fit. On a large cluster, these are a sample.
     pub fn unfit_agents(&self, name: &JobId) -> Vec<UnfitAgent<'v>> {
         let Some(demand) = self.queue.demands.get(name) else { return Vec::new() };
-        let placer = Placer::new(&self.sites, demand.version(), self.tables.tasks(name));
+        let placer = Placer::beside_active_tasks(&self.sites, demand.version());
         let mut unfit = Vec::new();
         for host in self.fleet.all_usable().take(MAX_EXPLAINED_AGENTS) {
             if let Err(obstacle) = placer.fit(&self.sites, host, &host.free, demand.next_position()) {

@@ -1,11 +1,11 @@
-//! The places and estimated starts of all waiting jobs. No decision depends on them, so they are computed only when
+//! The places and estimated starts of waiting jobs. No decision depends on them, so they are computed only when
 //! a user asks, and the result for a long queue is reused for a while.
 //!
 //! The forecast starts the jobs in the order of the queue, and lets each task use its whole time limit. It follows the
 //! amounts of the cluster, of each limit, and of the agents that suit the first shapes. It ignores backfill.
 //!
-//! Only the list of the queue needs the whole forecast. A question about one job predicts the first jobs on the agents that
-//! have room first. Beyond that *horizon*, a job has no place or no estimate.
+//! A question about one job predicts the first jobs on the agents that have room first. The list of the queue predicts ten
+//! times as many jobs on all agents. Beyond that *horizon*, a job has no place or no estimate.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -24,12 +24,12 @@ use super::lineup::{Lineup, QueueTurn};
 use super::promotions::Contenders;
 use super::quotas::{Allowance, Counted, LimitKey, ONE_JOB};
 use super::search::HostSearch;
-use super::waiting::{Demand, GroupKey, Shape};
+use super::waiting::{Demand, GroupKey, Rank, Shape};
 use crate::core::fleet::{EarlyHosts, Host, Load, NEVER, UNKNOWN};
 use crate::core::placement::Placer;
 use crate::limits::{
     FAMILY_DEPTH, FORECAST_AGE_PER_STEP, FORECAST_AGENTS, FORECAST_JOBS, FORECAST_LARGE_GANG,
-    FORECAST_SHAPES, FREE_STEPS, MAX_FORECAST_AGE, MAX_FORECAST_STEPS,
+    FORECAST_SHAPES, FREE_STEPS, LISTED_FORECAST_JOBS, MAX_FORECAST_AGE, MAX_FORECAST_STEPS,
 };
 use crate::time::seconds;
 
@@ -126,6 +126,8 @@ struct Forecast {
     /// Whether the queue has had jobs beyond the horizon.
     is_cut_short: bool,
     order: Vec<JobId>,
+    /// The jobs beyond the horizon in the order of their submission, once a list has reached them.
+    beyond: OnceCell<Vec<JobId>>,
     starts: BTreeMap<JobId, ExpectedStart>,
     /// The time from which a change of the queue discards the forecast.
     expires_at: Time,
@@ -135,14 +137,23 @@ struct Forecast {
 #[derive(Clone, Copy, PartialEq)]
 enum Horizon {
     Near,
-    Whole,
+    Far,
+}
+
+impl Horizon {
+    fn max_jobs(self) -> usize {
+        match self {
+            Self::Near => FORECAST_JOBS,
+            Self::Far => LISTED_FORECAST_JOBS,
+        }
+    }
 }
 
 /// The forecasts that questions have needed since the last change.
 #[derive(Debug, Default)]
 pub(super) struct Forecasts {
     near: OnceCell<Forecast>,
-    whole: OnceCell<Forecast>,
+    far: OnceCell<Forecast>,
 }
 
 struct Forecaster<'a> {
@@ -235,7 +246,7 @@ impl<'a> Forecaster<'a> {
         let early = self.early.map(|early| early.hosts.as_slice());
         let _focus = view.focus.on(demand.name());
         let shape = demand.shape();
-        let placer = Placer::new(&view.sites, demand.version(), view.tables.tasks(demand.name()));
+        let placer = Placer::beside_active_tasks(&view.sites, demand.version());
         let search = HostSearch::new(view, demand, &placer);
         let allowances = view.allowances(&demand.group);
         let is_early = self.groups.len() < FORECAST_SHAPES;
@@ -343,7 +354,7 @@ impl Forecast {
             {
                 continue;
             }
-            if is_near && forecast.order.len() == FORECAST_JOBS {
+            if forecast.order.len() == horizon.max_jobs() {
                 forecast.is_cut_short = true;
                 break;
             }
@@ -377,8 +388,12 @@ impl Forecast {
                 lineup.follow_with(view.turn_of(&queue.demands[&next.job]));
             }
         }
-        let steps =
-            (view.fleet.steps() - first_step).saturating_sub(FREE_STEPS).try_into().unwrap_or(u32::MAX);
+        // The cursors of a long queue may leave out jobs.
+        forecast.is_cut_short |= !is_near && forecast.order.len() < queue.queue_len();
+        // A list that goes on must also sort the jobs beyond the horizon.
+        let beyond = if is_near { 0 } else { queue.queue_len().saturating_sub(forecast.order.len()) as u64 };
+        let steps = view.fleet.steps() - first_step + beyond;
+        let steps = steps.saturating_sub(FREE_STEPS).try_into().unwrap_or(u32::MAX);
         forecast.expires_at = view.now + FORECAST_AGE_PER_STEP.saturating_mul(steps).min(MAX_FORECAST_AGE);
         forecast
     }
@@ -404,7 +419,7 @@ impl JobQueue {
     /// Discards the forecast if the queue has changed, and the forecast has been used for long enough.
     pub(in crate::core) fn expire_forecast(&mut self, now: Time) {
         let has_changed = std::mem::take(&mut self.has_stale_forecast);
-        for cell in [&mut self.forecasts.near, &mut self.forecasts.whole] {
+        for cell in [&mut self.forecasts.near, &mut self.forecasts.far] {
             let Some(forecast) = cell.get_mut() else { continue };
             forecast.is_stale |= has_changed;
             if forecast.is_stale && forecast.expires_at <= now {
@@ -421,7 +436,7 @@ impl QueueView<'_> {
         horizon: Horizon,
         further: Option<&Demand>,
     ) -> Lineup {
-        if horizon == Horizon::Whole || self.queue.groups.len() <= FORECAST_JOBS {
+        if self.queue.groups.len() <= horizon.max_jobs() {
             let heads = self.queue.heads().chain(further);
             return Lineup::new(self, Contenders::new(self, heads.clone()).into(), heads);
         }
@@ -432,34 +447,37 @@ impl QueueView<'_> {
         lineup
     }
 
-    /// Returns the forecast for a question about one job. That is the whole one only if a list has needed it.
+    /// Returns the forecast for a question about one job. That is the far one only if a list has needed it.
     fn forecast(&self) -> &Forecast {
-        let Forecasts { near, whole } = &self.queue.forecasts;
-        whole.get().unwrap_or_else(|| near.get_or_init(|| Forecast::new(self, Horizon::Near, None)))
+        let Forecasts { near, far } = &self.queue.forecasts;
+        far.get().unwrap_or_else(|| near.get_or_init(|| Forecast::new(self, Horizon::Near, None)))
     }
 
-    fn whole_forecast(&self) -> &Forecast {
-        self.queue.forecasts.whole.get_or_init(|| Forecast::new(self, Horizon::Whole, None))
+    fn far_forecast(&self) -> &Forecast {
+        self.queue.forecasts.far.get_or_init(|| Forecast::new(self, Horizon::Far, None))
     }
 
-    /// Lets the following questions have no horizon, because a list asks them for all jobs.
-    pub(crate) fn predict_whole_queue(&self) {
-        self.whole_forecast();
+    /// Lets the following questions have the far horizon, because a list asks them for all jobs.
+    pub(crate) fn predict_for_list(&self) {
+        self.far_forecast();
     }
 
     /// Returns the place of a job, unless it may be beyond the horizon. A job that is newer than the forecast is last.
     fn place_in(&self, forecast: &Forecast, name: &JobId) -> Option<QueuePlace> {
         let expected = forecast.starts.get(name);
-        if expected.is_none() && forecast.is_cut_short {
-            return None;
-        }
+        (expected.is_some() || !forecast.is_cut_short)
+            .then(|| self.place_at(name, expected, self.queue.queue_len()))
+    }
+
+    /// Returns the place of a job, with a substitute for the position that the forecast may lack.
+    fn place_at(&self, name: &JobId, expected: Option<&ExpectedStart>, substitute: usize) -> QueuePlace {
         let reservation = self.queue.plan.of(name);
         let start = reservation.map_or(expected.map_or(NEVER, |expected| expected.at), |one| one.start);
-        Some(QueuePlace {
-            position: expected.map_or(self.queue.queue_len(), |expected| expected.position),
+        QueuePlace {
+            position: expected.map_or(substitute, |expected| expected.position),
             estimated_start: (start < UNKNOWN).then(|| seconds(start.max(self.now))),
             reserved: reservation.is_some(),
-        })
+        }
     }
 
     /// Returns the place of a job that waits for resources, if that place is known.
@@ -498,18 +516,32 @@ impl QueueView<'_> {
         self.queue.demands.get(self.forecast().order.get(position.checked_sub(2)?)?)
     }
 
-    /// Returns at most `count` of the jobs that wait for resources, after the first `skip` places of the queue.
+    fn jobs_beyond<'a>(&self, forecast: &'a Forecast) -> &'a [JobId] {
+        forecast.beyond.get_or_init(|| {
+            self.fleet.count_steps(self.queue.queue_len());
+            let demands = self.queue.demands.values();
+            let later = demands.filter(|demand| !forecast.starts.contains_key(demand.name()));
+            let mut ranks: Vec<&Rank> = later.map(|demand| &demand.rank).collect();
+            ranks.sort_by_cached_key(|rank| rank.queued_at);
+            ranks.into_iter().map(|rank| rank.job.clone()).collect()
+        })
+    }
+
+    /// Returns at most `count` of the jobs that wait for resources, after the first `skip` places of the queue. The jobs
+    /// beyond the horizon have the position 0.
     pub fn queue(&self, skip: usize, count: usize) -> Vec<QueueEntry> {
-        let forecast = self.whole_forecast();
-        let demands =
-            forecast.order.iter().skip(skip).take(count).filter_map(|name| self.queue.demands.get(name));
-        let entries = demands.filter_map(|demand| {
+        let forecast = self.far_forecast();
+        let reaches_beyond = forecast.is_cut_short && skip.saturating_add(count) > forecast.order.len();
+        let beyond = if reaches_beyond { self.jobs_beyond(forecast) } else { &[] };
+        let names = forecast.order.iter().chain(beyond).skip(skip).take(count);
+        let entries = names.filter_map(|name| {
+            let demand = self.queue.demands.get(name)?;
             Some(QueueEntry {
-                place: self.place_in(forecast, demand.name())?,
+                place: self.place_at(name, forecast.starts.get(name), 0),
                 class: demand.standing().tier.class,
                 user: Some(demand.standing().account.person.clone()),
                 time_limit_secs: demand.version().spec.time_limit().map(|limit| limit.as_secs()),
-                waiting: forecast.starts[demand.name()].reason,
+                waiting: self.reason_in_queue(name)?,
                 team: demand.name().team(),
                 name: Some(demand.name().clone()),
                 number: demand.version().job_number,

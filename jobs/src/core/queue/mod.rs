@@ -85,7 +85,7 @@ pub use shares::ShareSettings;
 
 use super::fleet::{Booking, BookingKey, Standing};
 use super::framework::{RoleNeed, RoleUse, Subscription};
-use super::placement::has_same_hardware;
+use super::placement::{Placer, has_same_hardware};
 use super::store::{ShareKey, TaskKey};
 use crate::limits::RESERVATION_RECOVERY;
 use conflicts::ConflictPause;
@@ -266,6 +266,13 @@ impl QueueView<'_> {
             .filter(|key| matches!(key, BookingKey::Task(task) if !self.tables.is_marked(&task.job)));
         let tasks = self.tables.tasks.keys().filter(|key| !self.tables.is_marked(&key.job));
         assert!(booked.cloned().eq(tasks.cloned().map(BookingKey::Task)), "each task must be booked");
+        let running = queue.demands.keys().filter(|name| self.tables.tasks.has_any(name));
+        for name in running.filter(|name| !self.tables.is_frozen(name)) {
+            let launching = [self.tables.current(name)].into_iter().chain(self.tables.fallback(name));
+            for version in launching {
+                Placer::check_indexes(&self.sites, version);
+            }
+        }
     }
 }
 

@@ -29,7 +29,7 @@ use crate::limits::{
 struct QueuePass {
     now: Time,
     previous: QueuePlan,
-    /// The placers of the jobs that have started a task, which count these tasks.
+    /// The placers of the jobs that this pass has tried to start.
     placers: BTreeMap<JobId, Placer>,
     cursors: FamilyCursors,
     first_step: u64,
@@ -357,7 +357,7 @@ impl QueuePass {
         if !reached.iter().all(Allowance::is_headroom) {
             return false;
         }
-        let new_placer = || Placer::for_launches(&view.sites, demand.version());
+        let new_placer = || Placer::beside_active_tasks(&view.sites, demand.version());
         let placer = self.placers.entry(name.clone()).or_insert_with(new_placer);
         let found = HostSearch::new(&view, demand, placer).each_instance().find_map(HostSearch::place);
         let Some(placements) = found else { return false };
@@ -368,9 +368,6 @@ impl QueuePass {
         }
         let mut rest = demand.wanted.clone();
         for placement in &placements {
-            if demand.version().spec.gang().is_none() {
-                placer.count(view.fleet.visit(&placement.agent_id), true);
-            }
             rest.positions.subtract(&only(placement.position));
             rest.count -= 1;
         }
@@ -403,7 +400,7 @@ impl QueuePass {
         if has_borrowed || view.known_outlook(demand) == Some(false) {
             return is_within_limits;
         }
-        let new_placer = || Placer::for_launches(&view.sites, demand.version());
+        let new_placer = || Placer::beside_active_tasks(&view.sites, demand.version());
         let placer = self.placers.remove(name).unwrap_or_else(new_placer);
         if !HostSearch::new(&view, demand, &placer).fits_eventually() {
             return is_within_limits;

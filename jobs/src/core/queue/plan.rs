@@ -228,7 +228,7 @@ impl QueueView<'_> {
         };
         let mut reached = self.allowances(&demand.group);
         reached.retain(|limit| !limit.is_headroom() && limit.missing_for(1) > 0);
-        let fits_beside = has_room(&Placer::new(&self.sites, demand.version(), self.tables.tasks(name)));
+        let fits_beside = has_room(&Placer::beside_active_tasks(&self.sites, demand.version()));
         if self.queue.plan.is_preempting(&demand.group) || (fits_beside && reached.is_empty()) {
             return None;
         }

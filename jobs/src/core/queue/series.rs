@@ -48,7 +48,7 @@ impl QueueView<'_> {
     /// Reports whether a job can start by a time.
     fn is_ready_at(&self, demand: &Demand, time: Time) -> bool {
         let reached = self.reached_limits(demand);
-        let placer = Placer::new(&self.sites, demand.version(), self.tables.tasks(demand.name()));
+        let placer = Placer::beside_active_tasks(&self.sites, demand.version());
         let search = HostSearch::new(self, demand, &placer);
         self.takes_turn(demand)
             && self.limit_opening(demand, &reached).at <= time

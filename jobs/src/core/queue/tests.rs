@@ -175,7 +175,7 @@ fn job_beyond_the_horizon_has_no_place_until_the_queue_is_listed() {
         let view = QueueEditor::view(editor);
         let name = &view.queue.waiting_jobs()[FORECAST_JOBS];
         assert!(view.queue_place(name).is_none());
-        view.predict_whole_queue();
+        view.predict_for_list();
         assert_eq!(view.queue_place(name).unwrap().position, FORECAST_JOBS + 1);
     });
 }
@@ -226,7 +226,7 @@ fn job_that_is_newer_than_a_complete_forecast_is_last() {
     with_editor(&[2], |editor| {
         add_jobs(editor, 2, |_, _| {});
         run_pass(editor);
-        QueueEditor::view(editor).predict_whole_queue();
+        QueueEditor::view(editor).predict_for_list();
         submit(editor, "new", "resources.cpus=2;time_limit='1h'");
         assert_eq!(QueueEditor::view(editor).queue_place(&"new".into()).unwrap().position, 2);
     });

@@ -16,7 +16,7 @@ use super::families::FamilyKey;
 use super::handles::{QueueEditor, QueueView};
 use super::search::HostSearch;
 use crate::core::fleet::{LimitScope, Load, ShareAccount, Standing, Tier};
-use crate::core::placement::{Placer, counts_tasks};
+use crate::core::placement::{Placer, counts_recorded_tasks, counts_tasks};
 use crate::core::store::{JobVersion, Wanted};
 use crate::limits::RETRY_PATIENCE;
 
@@ -52,7 +52,7 @@ impl Shape {
         let is_unique = spec.is_on_every_agent()
             || spec.task.is_bound()
             || spec.task.is_stateful()
-            || (spec.gang().is_none() && counts_tasks(spec));
+            || counts_recorded_tasks(spec);
         Self {
             load: Load::of(&size),
             members: spec.members() as usize,

@@ -3,18 +3,21 @@
 //! The posts are derived from the tasks and the agents, and are not stored. An update replaces a task in place, so the
 //! old task ends before the new one starts. A drained agent retains its task, but gets no new one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api::jobs::WaitReason;
+use protocol::AgentId;
 
 use super::JobView;
 use super::plan::{Plan, PlanStep};
 use super::rollout::RolloutProgress;
 use crate::core::answers::Wait;
 use crate::core::attempts::instance_key;
-use crate::core::placement::{AgentPost, Roster};
-use crate::core::store::{Attempt, InstanceEnd, JobVersion, StopCause, Wanted};
+use crate::core::placement::{AgentPost, Roster, RosterChange};
+use crate::core::store::{
+    Attempt, InstanceEnd, JobVersion, StopCause, TaskKey, Wanted, each_position, free_positions, only,
+};
 
 /// The meaning of a post for an update.
 #[derive(Clone, Copy, PartialEq)]
@@ -31,63 +34,122 @@ enum PostState {
     Skipped,
 }
 
+/// New posts, with the steps that they need.
+struct RosterDraft {
+    plan: Plan,
+    change: RosterChange,
+}
+
 impl JobView<'_> {
     /// Returns the version for new tasks: the stable one while an update waits or has failed.
     fn version_for_posts(&self) -> &Arc<JobVersion> {
         self.fallback().filter(|_| self.record.is_overdue() || !self.record.released).unwrap_or(self.version)
     }
 
-    /// Derives the posts of a job again. An agent retains its position, which carries its record of failures.
+    /// Derives the posts that may have changed. An agent retains its position, which carries its record of failures.
     pub(in crate::core) fn plan_roster(&self) -> Plan {
         if !self.spec.is_on_every_agent() || !self.record.is_active() {
-            return Plan::from_iter(self.roster.map(|_| PlanStep::SetRoster(None)));
+            return Plan::from_iter(self.roster.map(|_| PlanStep::RemoveRoster));
         }
+        let empty = Roster::default();
+        let roster = self.roster.unwrap_or(&empty);
+        let mut draft = roster
+            .changed_agents(self.version_for_posts().number)
+            .map(|agents| self.draft_posts(roster, agents.clone(), self.tasks_on(agents)))
+            .filter(|draft| !draft.change.has_duplicates)
+            .unwrap_or_else(|| self.draft_all_posts(roster));
+        draft.plan.steps.push(PlanStep::ChangeRoster(draft.change));
+        draft.plan
+    }
+
+    /// Returns the job's tasks on some agents, the oldest first.
+    fn tasks_on(&self, agents: &BTreeSet<AgentId>) -> Vec<&TaskKey> {
+        let tasks = agents.iter().flat_map(|id| self.sites.fleet.tasks_on(id));
+        let mut own: Vec<&TaskKey> = tasks.filter(|key| key.job == *self.name).collect();
+        own.sort();
+        own
+    }
+
+    fn draft_all_posts(&self, roster: &Roster) -> RosterDraft {
+        let mut agents = self.sites.matching_agents(&self.version_for_posts().spec);
+        agents.extend(roster.posts().values().map(|post| post.agent_id.clone()));
+        self.draft_posts(roster, agents, self.tables.tasks.of(self.name).map(|(key, _)| key).collect())
+    }
+
+    /// Replaces the posts of some agents, given the tasks on them. Stops the duplicates that a recovery may have adopted.
+    fn draft_posts(&self, roster: &Roster, agents: BTreeSet<AgentId>, tasks: Vec<&TaskKey>) -> RosterDraft {
         let version = self.version_for_posts();
+        self.sites.fleet.count_steps(agents.len());
+        let is_matching = |id: &AgentId| self.sites.meets_constraints(&version.spec, id);
+        let others = roster.used_beside(&agents);
         let mut plan = Plan::default();
-        let mut open = self.sites.matching_agents(&version.spec);
-        let mut roster = self.filled_posts(&mut plan);
-        for task in self.attempts() {
+        let mut posts = BTreeMap::new();
+        let is_free = |posts: &BTreeMap<u32, AgentPost>, position: u32| {
+            !posts.contains_key(&position) && !others.contains(&only(position))
+        };
+        let mut open: BTreeSet<&AgentId> =
+            agents.iter().filter(|id| self.sites.fleet.accepts_tasks(id) && is_matching(id)).collect();
+        let mut filled = BTreeSet::new();
+        for key in tasks {
+            let task = &self.tables.tasks[key];
             open.remove(&task.agent_id);
+            if !is_free(&posts, task.position) || !filled.insert(&task.agent_id) {
+                plan.steps.push(PlanStep::Stop(key.clone(), StopCause::Duplicate));
+                continue;
+            }
+            let post = AgentPost {
+                agent_id: task.agent_id.clone(),
+                task: Some(key.clone()),
+                was_filled: true,
+                is_matching: is_matching(&task.agent_id),
+            };
+            posts.insert(task.position, post);
         }
-        let mut remembered = Roster::new();
+        let has_duplicates = !plan.steps.is_empty();
+
+        let vacancy =
+            |agent_id, was_filled| AgentPost { agent_id, task: None, was_filled, is_matching: true };
+        let mut remembered = BTreeMap::new();
         for (position, agent_id) in self.last_agents(version.template) {
-            remembered.insert(position, AgentPost { agent_id, task: None, was_filled: true });
+            remembered.insert(position, vacancy(agent_id, true));
         }
-        remembered.extend(self.roster.cloned().unwrap_or_default());
+        for position in agents.iter().filter_map(|id| roster.position_of(id)) {
+            let old = &roster.posts()[&position];
+            remembered.insert(position, vacancy(old.agent_id.clone(), old.was_filled));
+        }
         for (position, post) in &remembered {
-            if !roster.contains_key(position) && open.remove(&post.agent_id) {
-                roster.insert(*position, AgentPost { task: None, ..post.clone() });
+            if is_free(&posts, *position) && open.remove(&post.agent_id) {
+                posts.insert(*position, post.clone());
             }
         }
-        let mut position = 0;
-        for agent_id in open {
-            while roster.contains_key(&position) || (self.awaits_agents && remembered.contains_key(&position))
-            {
-                position += 1;
-            }
+
+        let mut unused = free_positions(u32::MAX, posts.keys().copied());
+        unused.subtract(&others);
+        let is_awaited = |position: &u32| self.awaits_agents && remembered.contains_key(position);
+        let positions = each_position(&unused).filter(|position| !is_awaited(position));
+        for (agent_id, position) in open.into_iter().zip(positions) {
             let key = instance_key(version.template, position);
             plan.steps
                 .extend(self.record.retries.contains_key(&key).then_some(PlanStep::ForgetFailures(key)));
-            roster.insert(position, AgentPost { agent_id, task: None, was_filled: false });
+            posts.insert(position, vacancy(agent_id.clone(), false));
         }
-        plan.steps.push(PlanStep::SetRoster(Some(roster)));
-        plan
+        RosterDraft { plan, change: RosterChange { version: version.number, agents, posts, has_duplicates } }
     }
 
-    /// Returns the posts that have a task. Stops the duplicates that a recovery may have adopted.
-    fn filled_posts(&self, plan: &mut Plan) -> Roster {
-        let mut roster = Roster::new();
-        let mut agents = BTreeSet::new();
-        for (key, task) in self.tables.tasks.of(self.name) {
-            if roster.contains_key(&task.position) || !agents.insert(task.agent_id.clone()) {
-                plan.steps.push(PlanStep::Stop(key.clone(), StopCause::Duplicate));
-            } else {
-                let post =
-                    AgentPost { agent_id: task.agent_id.clone(), task: Some(key.clone()), was_filled: true };
-                roster.insert(task.position, post);
-            }
+    /// Asserts that the changes of single agents have given each agent the post that a visit of all agents gives it.
+    pub(in crate::core) fn check_roster(&self) {
+        let Some(roster) = self.roster else { return };
+        if roster.changed_agents(self.version_for_posts().number).is_none() {
+            return;
         }
-        roster
+        let by_agent = |posts: &BTreeMap<u32, AgentPost>| -> BTreeMap<_, _> {
+            posts
+                .values()
+                .map(|post| (post.agent_id.clone(), (post.task.clone(), post.is_matching)))
+                .collect()
+        };
+        let whole = self.draft_all_posts(roster).change;
+        assert_eq!(by_agent(roster.posts()), by_agent(&whole.posts), "{} must have current posts", self.name);
     }
 
     fn state_of_task(&self, version: &JobVersion, task: &Attempt) -> PostState {
@@ -111,12 +173,13 @@ impl JobView<'_> {
     fn post_states(&self, version: &JobVersion) -> Vec<PostState> {
         let finished = self.ended_positions(version.template, InstanceEnd::Finished);
         let lacks_room = self.lacks_room();
-        let states = self.roster.into_iter().flatten().map(|(position, post)| match &post.task {
-            Some(key) => self.state_of_task(version, &self.tables.tasks[key]),
-            None if finished.contains(position) => PostState::Settled,
-            None if lacks_room && !post.was_filled => PostState::Skipped,
-            None => PostState::Changing,
-        });
+        let states =
+            self.roster.into_iter().flat_map(Roster::posts).map(|(position, post)| match &post.task {
+                Some(key) => self.state_of_task(version, self.tables.tasks.visit(key)),
+                None if finished.contains(position) => PostState::Settled,
+                None if lacks_room && !post.was_filled => PostState::Skipped,
+                None => PostState::Changing,
+            });
         states.collect()
     }
 
@@ -139,7 +202,7 @@ impl JobView<'_> {
         // A mistake in the constraints must not end all tasks.
         let has_proven_itself = changing == 0 && states.contains(&PostState::Settled);
         let mut plan = Plan::default();
-        for ((_, post), state) in self.roster.into_iter().flatten().zip(&states) {
+        for ((_, post), state) in self.roster.into_iter().flat_map(Roster::posts).zip(&states) {
             let Some(key) = &post.task else { continue };
             let task = &self.tables.tasks[key];
             let is_replaced = match state {
@@ -156,22 +219,33 @@ impl JobView<'_> {
         plan
     }
 
+    /// Stops the tasks on agents that no longer meet the constraints. All tasks must have the template of this version.
+    fn plan_surplus(&self, roster: &Roster, version: &JobVersion) -> Plan {
+        let tasks = roster.mismatched().filter_map(|post| post.task.as_ref());
+        let surplus = tasks
+            .filter(|key| self.state_of_task(version, self.tables.tasks.visit(key)) == PostState::Surplus);
+        surplus.map(|key| PlanStep::Stop(key.clone(), StopCause::Surplus)).collect()
+    }
+
     pub(super) fn plan_posts(&self, roster: &Roster) -> Plan {
         if !self.record.released && self.fallback().is_none() {
             return Plan::default();
         }
         let version = self.version_for_posts().clone();
-        let mut plan = self.plan_replacements(&version);
+        let mut plan = if self.has_other_templates(version.template) {
+            self.plan_replacements(&version)
+        } else {
+            self.plan_surplus(roster, &version)
+        };
         let idle = self.idle_positions(version.template);
-        let vacant = roster.iter().filter(|(position, post)| post.task.is_none() && !idle.contains(position));
-        let positions: protocol::Ranges =
-            vacant.map(|(position, _)| (u64::from(*position), u64::from(*position))).collect();
+        let mut positions = roster.vacant().clone();
+        positions.subtract(&idle.into_iter().map(|position| (position.into(), position.into())).collect());
         plan.wanted = Some(Wanted { count: positions.count() as usize, positions, version });
         plan
     }
 
     pub(in crate::core) fn explain_posts(&self) -> Option<Wait> {
-        let mut posts = self.roster?.values();
+        let mut posts = self.roster?.posts().values();
         let has_agent = posts.any(|post| self.sites.meets_constraints(self.spec, &post.agent_id));
         (!has_agent)
             .then(|| Wait::new(WaitReason::NoAgents, "waits for an active agent that meets its constraints"))

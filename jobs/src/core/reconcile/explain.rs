@@ -6,7 +6,7 @@ use libactor::Time;
 
 use super::JobView;
 use crate::core::answers::Wait;
-use crate::core::store::{JobResult, Mandate};
+use crate::core::store::{JobResult, Mandate, TaskCondition};
 use crate::time::format_time;
 
 impl JobView<'_> {
@@ -58,8 +58,8 @@ impl JobView<'_> {
         if inputs.has_failed_rewrite && job.update_failure.is_some() && job.is_active() {
             return Some("has instances with outdated files".to_owned());
         }
-        let mut tasks = self.tables.tasks.of(name);
-        let is_outdated = tasks.any(|(key, task)| key.serial <= inputs.outdated_until && !task.is_stopping());
+        let mut older = self.tables.tasks.of(name).take_while(|(key, _)| key.serial <= inputs.outdated_until);
+        let is_outdated = older.any(|(_, task)| !task.is_stopping());
         is_outdated.then(|| {
             format!("has instances from before {}; 'meseta restart {name}' replaces them", inputs.cause)
         })
@@ -79,7 +79,8 @@ impl JobView<'_> {
 
     pub(in crate::core) fn explain_unreachable(&self) -> Option<Wait> {
         let is_awaited = |task| !self.is_lost(task) || self.spec.gang().is_some();
-        let task = self.attempts().find(|task| task.unreachable_since.is_some() && is_awaited(task))?;
+        let task =
+            self.exceptional_attempts().find(|task| task.unreachable_since.is_some() && is_awaited(task))?;
         let message = format!(
             "waits for the unreachable agent {}, where {} may still run; mark the agent gone if it will not return",
             task.host, task.id
@@ -90,7 +91,7 @@ impl JobView<'_> {
     /// Explains why an instance that has not been given up is not shown as ready.
     pub(in crate::core) fn explain_silence(&self) -> Option<Wait> {
         self.spec.service()?;
-        let mut serving = self.attempts().filter(|task| task.is_serving());
+        let mut serving = self.endangered_attempts().filter(|task| task.is_serving());
         let task = serving.find(|task| self.sites.fleet.silence(&task.agent_id).is_some())?;
         let message = format!("the host {} does not respond, so {} may have ended", task.host, task.id);
         Some(Wait::new(WaitReason::UnreachableAgent, message))
@@ -151,7 +152,7 @@ impl JobView<'_> {
     }
 
     pub(in crate::core) fn explain_start(&self) -> Option<Wait> {
-        let task = self.attempts().find(|task| task.ready_since.is_none() && !task.is_stopping())?;
+        let task = self.tables.tasks_with(self.name, TaskCondition::Starting).next()?;
         let state = if task.started_at.is_none() {
             "is starting"
         } else if task.passes_check {
@@ -165,7 +166,7 @@ impl JobView<'_> {
 
     /// Reports whether the job as a whole waits for its starting tasks.
     pub(in crate::core) fn awaits_readiness(&self) -> bool {
-        self.attempts().any(|task| task.awaits_disk)
+        self.tables.tasks_with(self.name, TaskCondition::AwaitsDisk).next().is_some()
             || self.record.rollout.is_some()
             || self.reviews.moving.contains(self.name)
     }

@@ -9,7 +9,7 @@ use protocol::idle::IdleReport;
 use protocol::notation::Span;
 
 use super::JobView;
-use crate::core::store::{IdleRule, JobVersion, TaskIdleness, TaskKey};
+use crate::core::store::{IdleRule, JobVersion, TaskCondition, TaskIdleness, TaskKey};
 use crate::limits::{IDLE_REPORT_LIFETIME, MAX_IDLE_NOTICE};
 
 impl IdleRule {
@@ -56,8 +56,8 @@ impl JobVersion {
 impl JobView<'_> {
     /// Returns the warning of a job that is about to be stopped, as the rest of a sentence about the job.
     pub(crate) fn idle_warning(&self) -> Option<String> {
-        let states =
-            self.attempts().filter(|task| !task.is_stopping()).filter_map(|task| task.idleness.as_deref());
+        let warned = self.tables.tasks_with(self.name, TaskCondition::Warned);
+        let states = warned.filter(|task| !task.is_stopping()).filter_map(|task| task.idleness.as_deref());
         Some(states.filter(|state| self.is_recent(state)).find_map(|state| state.warning)?.rule.warning())
     }
 

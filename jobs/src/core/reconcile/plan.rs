@@ -4,7 +4,7 @@ use api::job_file::{JobId, JobSpec};
 use libactor::Time;
 use protocol::Ranges;
 
-use crate::core::placement::Roster;
+use crate::core::placement::RosterChange;
 use crate::core::store::{
     ElementResult, ImageDigests, JobResult, Outcome, Rollout, StopCause, TaskKey, Wanted,
 };
@@ -57,8 +57,10 @@ pub(in crate::core) enum PlanStep {
     FailRollout(RolloutFailure),
     /// Note that instances must leave draining agents.
     NoteMove,
-    /// Replace the posts of a service that runs on every agent.
-    SetRoster(Option<Roster>),
+    /// Replace posts of a service that runs on every agent.
+    ChangeRoster(RosterChange),
+    /// The job is no longer an active service on every agent.
+    RemoveRoster,
     /// Record that the instance with this key in `JobRecord::retries` no longer keeps failing.
     EndFailures(u64),
     /// Remove the entry with this key from `JobRecord::retries`.

@@ -8,7 +8,8 @@ use protocol::AgentId;
 
 use super::JobView;
 use crate::core::answers::Wait;
-use crate::core::attempts::instance_key;
+use crate::core::attempts::{instance_key, template_of};
+use crate::core::placement::Roster;
 use crate::core::store::{
     Attempt, AttemptEnd, EndEffect, InstanceEnd, JobRecord, JobResult, Outcome, RestartCount, Retry, only,
 };
@@ -113,7 +114,7 @@ impl JobView<'_> {
 
     /// Returns the positions of a service whose instances of a template have a record of failures that meets a condition.
     fn positions_where(&self, template: u64, is_wanted: impl Fn(&Retry) -> bool) -> BTreeSet<u32> {
-        let roster = self.roster;
+        let roster = self.roster.map(Roster::posts);
         let last_post = roster.and_then(|roster| roster.keys().next_back());
         let size = last_post.map_or_else(|| self.size(), |last| last + 1);
         let own = self.record.retries.range(instance_key(template, 0)..instance_key(template + 1, 0));
@@ -157,15 +158,28 @@ impl JobView<'_> {
 
     /// Returns the keys of the failing instances that have now been ready for long enough.
     pub(super) fn recovered_instances(&self) -> Vec<u64> {
+        let has_recovered =
+            |task: &&Attempt| task.ready_since.is_some_and(|since| since + SHORT_RUN <= self.now);
+        let recovered = self.failing_attempts().into_iter().filter(has_recovered);
+        recovered.map(|task| instance_key(task.template, task.position)).collect()
+    }
+
+    /// Returns the active attempts of the instances that keep failing, also those of older versions.
+    pub(super) fn failing_attempts(&self) -> Vec<&Attempt> {
         let retries = &self.record.retries;
+        let mut attempts = Vec::new();
         if !retries.values().any(|retry| retry.is_failing) {
-            return Vec::new();
+            return attempts;
         }
-        let steady = self
-            .attempts()
-            .filter(|task| task.ready_since.is_some_and(|since| since + SHORT_RUN <= self.now));
-        let keys = steady.map(|task| instance_key(task.template, task.position));
-        keys.filter(|key| retries.get(key).is_some_and(|retry| retry.is_failing)).collect()
+        for (key, _) in retries.iter().filter(|(_, retry)| retry.is_failing) {
+            let template = template_of(*key);
+            attempts.extend(self.tables.ordinary_tasks_at(self.name, template, *key as u32, MAX_RETRYING));
+        }
+        let is_failing = |task: &&Attempt| {
+            retries.get(&instance_key(task.template, task.position)).is_some_and(|retry| retry.is_failing)
+        };
+        attempts.extend(self.exceptional_attempts().filter(is_failing));
+        attempts
     }
 
     /// Returns the agents of a service's instances that wait for the end of their backoff, by position.

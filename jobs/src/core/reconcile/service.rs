@@ -87,9 +87,7 @@ impl JobView<'_> {
         let template = self.version.template;
         let size = self.size() as usize;
         let live = self.staying_instances() as usize;
-        let has_old = self.tables.count_ordinary(self.name, Some(template))
-            < self.tables.count_ordinary(self.name, None)
-            || self.exceptional_attempts().any(|task| task.template != template);
+        let has_old = self.has_other_templates(template);
         if !self.record.released || self.fallback().is_some() || has_old || live > size || self.has_moving() {
             return None;
         }
@@ -112,6 +110,12 @@ impl JobView<'_> {
         let starts = |plan: Plan| plan.wanted.map(|wanted| (wanted.count, wanted.positions));
         assert_eq!(steady.steps, whole.steps, "{} must have nothing to stop", self.name);
         assert_eq!(starts(steady), starts(whole), "{} must start its missing instances", self.name);
+    }
+
+    /// Reports whether any task has another template than this one.
+    pub(super) fn has_other_templates(&self, template: u64) -> bool {
+        self.tables.count_ordinary(self.name, Some(template)) < self.tables.count_ordinary(self.name, None)
+            || self.exceptional_attempts().any(|task| task.template != template)
     }
 
     fn has_moving(&self) -> bool {
@@ -239,7 +243,7 @@ impl JobView<'_> {
     /// Returns the number of tasks that the job should have now.
     pub fn size(&self) -> u32 {
         if let Some(roster) = self.roster {
-            return roster.len() as u32;
+            return roster.posts().len() as u32;
         }
         self.record.scaled_to.unwrap_or_else(|| self.spec.size())
     }

@@ -84,10 +84,10 @@ fn service_on_every_agent_starts_on_the_agents_without_a_task() {
     state.run(0);
     let duplicate = state.run(5);
     let mut steps = state.job().plan_roster().steps;
-    let Some(PlanStep::SetRoster(Some(roster))) = steps.pop() else { panic!("the plan must have a roster") };
+    let Some(PlanStep::ChangeRoster(change)) = steps.pop() else { panic!("the plan must have a roster") };
     assert_eq!(steps, [Stop(duplicate, StopCause::Duplicate)]);
-    assert_eq!(roster[&1].agent_id.as_str(), "a1");
-    state.rosters.insert("sample".into(), roster);
+    assert_eq!(change.posts[&1].agent_id.as_str(), "a1");
+    state.rosters.entry("sample".into()).or_default().apply(change);
     assert_eq!(starts(&state.plan_service()), [1]);
 }
 

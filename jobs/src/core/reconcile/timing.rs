@@ -54,19 +54,16 @@ impl JobView<'_> {
     pub(in crate::core) fn next_review(&self) -> Option<Time> {
         let job = self.record;
         let update = self.spec.service().map(|service| &service.update);
-        let is_replacing =
-            job.rollout.is_some() || self.reviews.moving.contains(self.name) || self.roster.is_some();
-        let is_failing = self.is_failing();
+        let is_replacing = job.rollout.is_some()
+            || self.reviews.moving.contains(self.name)
+            || (self.roster.is_some() && self.has_other_templates(self.version.template));
         let of_exceptions = self
             .exceptional_attempts()
             .flat_map(|task| [task.stop.map(|stop| stop.kill_at), self.lost_at(task)]);
-        let maturing = (is_replacing || is_failing).then(|| self.attempts());
-        let of_tasks = maturing.into_iter().flatten().flat_map(|task| {
-            let ready_since = task.ready_since.filter(|_| is_replacing);
-            let settles_at = ready_since.zip(update).map(|(since, update)| since + update.min_healthy_time.0);
-            let recovers_at = task.ready_since.filter(|_| is_failing).map(|since| since + SHORT_RUN);
-            [settles_at, recovers_at]
-        });
+        let maturing = is_replacing.then(|| self.attempts()).into_iter().flatten();
+        let of_maturing = maturing.map(|task| Some(task.ready_since? + update?.min_healthy_time.0));
+        let of_failing = self.failing_attempts().into_iter().map(|task| Some(task.ready_since? + SHORT_RUN));
+        let of_tasks = of_maturing.chain(of_failing);
         let update_deadline =
             job.rollout.as_ref().zip(update).map(|(rollout, update)| rollout.progress_at + update.deadline.0);
         let repeat_at = job.limit_delivery.as_ref().map(|delivery| delivery.repeat_at);

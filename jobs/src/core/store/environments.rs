@@ -1,46 +1,20 @@
 //! The records with the environments of submitters, which versions share.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
+use api::job_file::JobId;
 use api::jobs::SubmitterEnvironment;
 use libactor::Time;
 use protocol::TeamName;
 
 use super::cluster::EnvironmentKey;
-use super::indexes::{RecordIndex, count_down};
 use super::job::JobVersion;
-use super::keys::VersionKey;
 use super::records::Tables;
 
 impl JobVersion {
     pub(in crate::core) fn environment_keys(&self) -> impl Iterator<Item = EnvironmentKey> {
         let digests = self.environment.iter().flat_map(|environment| &environment.digests);
         digests.map(|digest| EnvironmentKey { team: self.spec.name.team(), digest: digest.clone() })
-    }
-}
-
-/// Number of the versions that refer to each part of an environment.
-#[derive(Debug, Default, PartialEq)]
-pub struct EnvironmentUses(BTreeMap<EnvironmentKey, usize>);
-
-impl RecordIndex<VersionKey, Arc<JobVersion>> for EnvironmentUses {
-    type Facts = Vec<EnvironmentKey>;
-
-    fn facts(version: &Arc<JobVersion>) -> Self::Facts {
-        version.environment_keys().collect()
-    }
-
-    fn add(&mut self, _: &VersionKey, parts: Self::Facts) {
-        for part in parts {
-            *self.0.entry(part).or_default() += 1;
-        }
-    }
-
-    fn remove(&mut self, _: &VersionKey, parts: Self::Facts) {
-        for part in parts {
-            count_down(&mut self.0, &part);
-        }
     }
 }
 
@@ -57,26 +31,25 @@ impl Tables {
     }
 
     /// Returns the records of a team that no unfinished job needs, each with the time of its last use. That time is
-    /// absent if no version refers to the record.
-    pub(in crate::core) fn idle_environments(
+    /// absent if no version refers to the record. `past` lists each job of the team once that has ended or has older versions.
+    pub(in crate::core) fn idle_environments<'a>(
         &self,
         team: &TeamName,
+        past: impl IntoIterator<Item = &'a JobId>,
     ) -> BTreeMap<EnvironmentKey, Option<Time>> {
-        let mut idle: BTreeMap<_, Option<Time>> =
-            self.environments.keys_in(team).map(|key| (key.clone(), None)).collect();
-        for key in self.versions.keys_in(team) {
-            if idle.is_empty() {
-                break;
-            }
-            let version = &self.versions[key];
+        let mut past_uses: BTreeMap<EnvironmentKey, Vec<Time>> = BTreeMap::new();
+        for (key, version) in past.into_iter().flat_map(|name| self.versions.of(name)) {
+            let job = self.jobs.get(&key.job).filter(|job| job.version == key.number);
+            let Some(used_until) = job.map_or(Some(version.at), |job| job.ended_at) else { continue };
             for part in version.environment_keys() {
-                let job = self.jobs.get(&key.job).filter(|job| job.version == key.number);
-                let used_until = job.map_or(Some(version.at), |job| job.ended_at);
-                if used_until.is_none() {
-                    idle.remove(&part);
-                } else if let Some(last_use) = idle.get_mut(&part) {
-                    *last_use = used_until.max(*last_use);
-                }
+                past_uses.entry(part).or_default().push(used_until);
+            }
+        }
+        let mut idle = BTreeMap::new();
+        for key in self.environments.keys_in(team) {
+            let times = past_uses.remove(key).unwrap_or_default();
+            if times.len() == self.count_environment_uses(key) {
+                idle.insert(key.clone(), times.into_iter().max());
             }
         }
         idle
@@ -84,7 +57,7 @@ impl Tables {
 
     /// Removes the environments of a team's jobs that have left the history.
     pub(in crate::core) fn sweep_environments(&mut self, team: &TeamName) {
-        let is_unused = |key: &&EnvironmentKey| !self.versions.summary().0.contains_key(*key);
+        let is_unused = |key: &&EnvironmentKey| self.count_environment_uses(key) == 0;
         let unused: Vec<EnvironmentKey> =
             self.environments.keys_in(team).filter(is_unused).cloned().collect();
         for key in unused {

@@ -130,7 +130,7 @@ impl<K: Clone + Debug + Ord, V: IndexedBy<Time>> Table<K, V, KeyIndex<Time, K>> 
 }
 
 /// Counts one occurrence less. Returns whether there was any.
-pub(super) fn count_down<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K) -> bool {
+pub(in crate::core) fn count_down<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K) -> bool {
     let Some(count) = counts.get_mut(key) else { return false };
     *count -= 1;
     if *count == 0 {

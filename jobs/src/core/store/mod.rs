@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `records`, `table`, `keys` | the tables, in the order in which they are written |
 //! | `job`, `attempt`, `volumes`, `events`, `cluster` | the records |
-//! | `indexes`, `task_index` | the summaries that tables maintain, so that questions need no scan |
+//! | `indexes`, `task_index`, `version_index` | the summaries that tables maintain, so that questions need no scan |
 //! | `causes` | the causes for which attempts end, with their effects |
 //! | `queries`, `positions` | the questions that the records alone answer |
 //! | `digests`, `environments` | the builds of images and the variables that versions share |
@@ -38,6 +38,7 @@ mod tests;
 mod times;
 mod tokens;
 mod unreadable;
+mod version_index;
 mod volumes;
 
 pub use attempt::{Attempt, SidecarTask};
@@ -53,6 +54,7 @@ pub use cluster::{
 pub(super) use events::TeamMailbox;
 pub use events::{EventId, LoggedEvent, NoticeKey, ReceiverKey, ReceiverRecord, Shortage};
 pub(super) use gate::WriteGate;
+pub(super) use indexes::count_down;
 pub(crate) use job::responsible_team;
 pub use job::{
     EnvironmentReference, ImageDigests, JobOrigin, JobRecord, JobResult, JobVersion, Mandate, PanicMark,
@@ -72,6 +74,8 @@ pub(super) use positions::{
 pub use records::{RecordChange, StoredRecord, Tables};
 pub(super) use revisions::Revisions;
 pub(super) use table::{ChargedRecord, Table, record_bytes};
+pub(super) use task_index::TaskCondition;
 pub(super) use unreadable::{Impairment, ThawedJob, UnreadableJob};
+pub(super) use version_index::JobUse;
 pub use volumes::{DiskClaim, DiskZone, PluginVolume};
 pub(super) use volumes::{DiskNode, Reserver, UnownedVolume, VolumeClaim};

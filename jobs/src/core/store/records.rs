@@ -15,7 +15,6 @@ use super::cluster::{
     AppGroup, Deployment, EnvironmentKey, FrameworkRecord, NumberCounter, Quarantine, ShareKey, ShareRecord,
     SubnetLease,
 };
-use super::environments::EnvironmentUses;
 use super::events::{EventId, LoggedEvent, NoticeKey, ReceiverKey, ReceiverRecord, Shortage};
 use super::indexes::KeyIndex;
 use super::job::{JobRecord, JobVersion, PanicMark};
@@ -23,6 +22,7 @@ use super::keys::{RecordKey, TaskKey, VersionKey, VolumeKey};
 use super::table::{ChargedRecord, Table};
 use super::task_index::TaskIndex;
 use super::unreadable::UnreadableJobs;
+use super::version_index::VersionIndex;
 use super::volumes::{DiskClaim, UnownedVolume, VolumeClaim};
 use crate::limits::PATTERN_BYTES_PER_STORED_BYTE;
 
@@ -165,7 +165,7 @@ tables! {
     /// The parts of the submitters' environments. Only launches may read them.
     environments: Environment(EnvironmentKey => api::jobs::SubmitterEnvironment),
     /// The retained versions of all jobs.
-    versions: Version(VersionKey => Arc<JobVersion>, EnvironmentUses),
+    versions: Version(VersionKey => Arc<JobVersion>, VersionIndex),
     /// The jobs, including the runs of scheduled jobs. They are boxed, because about half of the slots in a map are empty.
     jobs: Job(JobId => Box<JobRecord>, KeyIndex<Time, JobId>),
     /// The persistent volumes of instances, and those that wait for their destruction.

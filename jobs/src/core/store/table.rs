@@ -169,7 +169,7 @@ impl<K: Ord, V, I: RecordIndex<K, V>> Table<K, V, I> {
     }
 
     /// Returns an existing record as a part of a scan.
-    pub(in crate::core) fn visit(&self, key: &K) -> &V {
+    pub(crate) fn visit(&self, key: &K) -> &V {
         self.count_visits(1);
         &self.entries[key]
     }

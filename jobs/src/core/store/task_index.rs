@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use api::job_file::JobId;
-use protocol::{AgentId, Ranges};
+use protocol::{AgentId, Ranges, TaskState};
 
 use super::attempt::Attempt;
 use super::indexes::{RecordIndex, count_down};
@@ -52,11 +52,48 @@ impl PositionSet {
     }
 }
 
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct PlacedTask {
+    position: u32,
+    serial: u64,
+}
+
+/// A state by which the index lists tasks. The tasks of a steady job have none of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::core) enum TaskCondition {
+    /// The task is not ordinary.
+    Exceptional,
+    /// The task is neither ready nor being stopped.
+    Starting,
+    /// The launch waits for a network disk.
+    AwaitsDisk,
+    /// The task was serving, but has not been reported since the last subscription.
+    Unconfirmed,
+    /// The task has been warned that it is idle.
+    Warned,
+}
+
+impl TaskCondition {
+    /// All conditions, in the order of their declaration.
+    const ALL: [Self; 5] =
+        [Self::Exceptional, Self::Starting, Self::AwaitsDisk, Self::Unconfirmed, Self::Warned];
+
+    fn holds_for(self, task: &Attempt) -> bool {
+        match self {
+            Self::Exceptional => task.is_stopping() || task.unreachable_since.is_some(),
+            Self::Starting => task.ready_since.is_none() && !task.is_stopping(),
+            Self::AwaitsDisk => task.awaits_disk,
+            Self::Unconfirmed => task.is_serving() && !task.confirmed,
+            Self::Warned => task.idleness.as_ref().is_some_and(|state| state.warning.is_some()),
+        }
+    }
+}
+
 /// The ordinary tasks of one template of a job.
 #[derive(Debug, Default, PartialEq)]
 struct Cohort {
-    tasks: usize,
     positions: PositionSet,
+    by_position: BTreeSet<PlacedTask>,
     by_agent: BTreeMap<AgentId, usize>,
 }
 
@@ -65,7 +102,10 @@ struct Cohort {
 pub struct TaskIndex {
     /// The number in a key is that of the template.
     cohorts: BTreeMap<VersionKey, Cohort>,
-    exceptional: BTreeSet<TaskKey>,
+    /// The tasks with each of [`TaskCondition::ALL`].
+    by_condition: [BTreeSet<TaskKey>; TaskCondition::ALL.len()],
+    /// Number of the tasks of each job in the state TASK_RUNNING.
+    running: BTreeMap<JobId, usize>,
     /// Number of the tasks of each job that should get traffic.
     serving: BTreeMap<JobId, usize>,
 }
@@ -82,6 +122,8 @@ struct OrdinaryTask {
 #[derive(Debug, PartialEq)]
 pub struct IndexedTask {
     ordinary: Option<OrdinaryTask>,
+    conditions: [bool; TaskCondition::ALL.len()],
+    is_running: bool,
     is_serving: bool,
 }
 
@@ -89,25 +131,33 @@ impl RecordIndex<TaskKey, Attempt> for TaskIndex {
     type Facts = IndexedTask;
 
     fn facts(task: &Attempt) -> Self::Facts {
-        let ordinary = (!task.is_stopping() && task.unreachable_since.is_none()).then(|| OrdinaryTask {
+        let ordinary = (!TaskCondition::Exceptional.holds_for(task)).then(|| OrdinaryTask {
             template: task.template,
             position: task.position,
             agent_id: task.agent_id.clone(),
         });
-        IndexedTask { ordinary, is_serving: task.is_serving() }
+        IndexedTask {
+            ordinary,
+            conditions: TaskCondition::ALL.map(|condition| condition.holds_for(task)),
+            is_running: task.state == TaskState::Running,
+            is_serving: task.is_serving(),
+        }
     }
 
     fn add(&mut self, key: &TaskKey, facts: Self::Facts) {
         if facts.is_serving {
             *self.serving.entry(key.job.clone()).or_default() += 1;
         }
-        let Some(task) = facts.ordinary else {
-            self.exceptional.insert(key.clone());
-            return;
-        };
+        if facts.is_running {
+            *self.running.entry(key.job.clone()).or_default() += 1;
+        }
+        for (tasks, _) in self.by_condition.iter_mut().zip(facts.conditions).filter(|(_, holds)| *holds) {
+            tasks.insert(key.clone());
+        }
+        let Some(task) = facts.ordinary else { return };
         let cohort = self.cohorts.entry(VersionKey::new(&key.job, task.template)).or_default();
-        cohort.tasks += 1;
         cohort.positions.add(task.position.into());
+        cohort.by_position.insert(PlacedTask { position: task.position, serial: key.serial });
         *cohort.by_agent.entry(task.agent_id).or_default() += 1;
     }
 
@@ -115,16 +165,19 @@ impl RecordIndex<TaskKey, Attempt> for TaskIndex {
         if facts.is_serving {
             count_down(&mut self.serving, &key.job);
         }
-        let Some(task) = facts.ordinary else {
-            self.exceptional.remove(key);
-            return;
-        };
+        if facts.is_running {
+            count_down(&mut self.running, &key.job);
+        }
+        for (tasks, _) in self.by_condition.iter_mut().zip(facts.conditions).filter(|(_, holds)| *holds) {
+            tasks.remove(key);
+        }
+        let Some(task) = facts.ordinary else { return };
         let template = VersionKey::new(&key.job, task.template);
         let Some(cohort) = self.cohorts.get_mut(&template) else { return };
-        cohort.tasks -= 1;
         cohort.positions.remove(task.position.into());
+        cohort.by_position.remove(&PlacedTask { position: task.position, serial: key.serial });
         count_down(&mut cohort.by_agent, &task.agent_id);
-        if cohort.tasks == 0 {
+        if cohort.by_position.is_empty() {
             self.cohorts.remove(&template);
         }
     }
@@ -151,13 +204,58 @@ impl Tables {
         is_wanted: impl Fn(&Attempt) -> bool,
     ) -> Vec<TaskKey> {
         let index = self.tasks.summary();
-        let keys = index.exceptional.range(TaskKey::all_of(name));
+        let keys = index.by_condition[TaskCondition::Exceptional as usize].range(TaskKey::all_of(name));
         keys.filter(|key| is_wanted(self.tasks.visit(key))).cloned().collect()
+    }
+
+    /// Returns the tasks of a job that have a condition, the oldest first. It visits each one only when it is needed.
+    pub(in crate::core) fn tasks_with(
+        &self,
+        name: &JobId,
+        condition: TaskCondition,
+    ) -> impl Iterator<Item = &Attempt> + use<'_> {
+        let (mut first, last) = TaskKey::all_of(name).into_inner();
+        std::iter::from_fn(move || {
+            let index = self.tasks.summary();
+            let key =
+                index.by_condition[condition as usize].range(&first..).next().filter(|key| **key <= last)?;
+            first.serial = key.serial.checked_add(1)?;
+            Some(self.tasks.visit(key))
+        })
+    }
+
+    /// Returns the ordinary tasks of a template at a first position, and at each step after that position.
+    pub(in crate::core) fn ordinary_tasks_at(
+        &self,
+        name: &JobId,
+        template: u64,
+        first: u32,
+        step: usize,
+    ) -> Vec<&Attempt> {
+        let index = self.tasks.summary();
+        let Some(cohort) = index.cohorts.get(&VersionKey::new(name, template)) else { return Vec::new() };
+        let last = cohort.by_position.last().map_or(0, |task| task.position);
+        let placed = (first..=last).step_by(step).flat_map(|position| {
+            cohort
+                .by_position
+                .range(PlacedTask { position, serial: 0 }..=PlacedTask { position, serial: u64::MAX })
+        });
+        placed.map(|task| self.tasks.visit(&TaskKey { job: name.clone(), serial: task.serial })).collect()
+    }
+
+    /// Returns the number of a job's tasks in the state TASK_RUNNING.
+    pub(crate) fn count_running(&self, name: &JobId) -> usize {
+        self.tasks.summary().running.get(name).copied().unwrap_or(0)
     }
 
     /// Returns the number of a job's ordinary tasks, of one template or of all.
     pub(in crate::core) fn count_ordinary(&self, name: &JobId, template: Option<u64>) -> usize {
-        self.tasks.summary().cohorts.range(cohort_keys(name, template)).map(|(_, cohort)| cohort.tasks).sum()
+        self.tasks
+            .summary()
+            .cohorts
+            .range(cohort_keys(name, template))
+            .map(|(_, cohort)| cohort.by_position.len())
+            .sum()
     }
 
     /// Returns the number of the ordinary tasks of a template on one agent.

@@ -2,30 +2,70 @@
 
 use std::time::Duration;
 
+use api::jobs::{JobRowPage, ROWS, SubmitterEnvironment};
 use libactor::Machine;
-use protocol::TaskState;
 use protocol::messages::Call;
+use protocol::{TaskState, TeamName};
 use scheduler_driver::core::Callback;
 
-use super::{ModelCluster, id};
+use super::{ModelCluster, id, submission};
+use crate::core::admission::HistoryKey;
 use crate::core::queue::BookingTerms;
 use crate::core::store::{StopCause, StopRequest, VolumeKey};
-use crate::core::{JobResult, Jobs};
+use crate::core::{JobResult, Jobs, Refusal};
+use crate::http::views::{self, Depth};
 use crate::limits::{
-    FIRST_REVIEWS_PER_TURN, MAX_REVIEW_PAUSE, MIN_HISTORY, RECENT_WORK_BYTES, RETURN_PATIENCE, SWEEP_INTERVAL,
+    FIRST_REVIEWS_PER_TURN, MAX_REVIEW_PAUSE, MIN_HISTORY, RECENT_WORK_BYTES, REPEATED_FAILURES,
+    RETURN_PATIENCE, SWEEP_INTERVAL,
 };
-use crate::model::HISTORY;
+use crate::model::{self, HISTORY};
 use crate::storage::RecordStorage;
 
 const TINY: &str = "resources.cpus=0.01;resources.mem=32";
 
 impl ModelCluster {
     /// Returns the number of visits that an action causes, including the ticks after it.
-    fn cost_of(&mut self, action: impl FnOnce(&mut Self)) -> u64 {
+    pub(super) fn cost_of(&mut self, action: impl FnOnce(&mut Self)) -> u64 {
         let before = self.visits;
         action(self);
         self.settle();
         self.visits - before
+    }
+
+    /// Returns the number of visits that a question causes.
+    fn cost_of_question<T>(&mut self, question: impl FnOnce(&mut Jobs) -> T) -> u64 {
+        let before = self.jobs.visits();
+        question(self.jobs.at(self.now));
+        self.jobs.visits() - before
+    }
+
+    /// Returns a cluster with one instance of a service on each agent.
+    fn with_instance_on_each(agents: usize, lines: &str) -> Self {
+        let mut cluster = Self::new(agents);
+        cluster.submit("web", "service", &format!("command='x';{lines};{TINY}"), 2);
+        cluster.advance(Duration::from_secs(20));
+        assert_eq!(cluster.running.len(), agents);
+        assert!(cluster.jobs.tables.jobs["web"].rollout.is_none());
+        cluster
+    }
+
+    /// Adds batch jobs that fit no agent.
+    fn submit_waiting(&mut self, count: usize) {
+        for number in 0..count {
+            self.submit(&format!("j{number}"), "batch", "command='x';resources.cpus=9", 0);
+        }
+        self.settle();
+    }
+
+    /// Lets the first task fail, and returns the cost until its replacement runs.
+    fn cost_of_replacement(&mut self) -> u64 {
+        let launched = self.launched.len();
+        let cost = self.cost_of(|cluster| {
+            cluster.report(&cluster.first_task(), TaskState::Failed, |_| {});
+            cluster.run(3);
+        });
+        assert_eq!(self.launched.len(), launched + 1);
+        cost
     }
 
     fn with_service(instances: usize) -> Self {
@@ -38,7 +78,7 @@ impl ModelCluster {
 }
 
 #[track_caller]
-fn assert_flat(cost_at: impl Fn(usize) -> u64) {
+pub(super) fn assert_flat(cost_at: impl Fn(usize) -> u64) {
     let small = cost_at(8);
     let large = cost_at(400);
     assert!(large <= small + 50, "the cost has grown from {small} to {large}");
@@ -58,14 +98,160 @@ fn end_of_an_array_task_visits_no_other_task() {
 
 #[test]
 fn replacement_of_an_instance_visits_no_other_instance() {
+    assert_flat(|size| ModelCluster::with_service(size).cost_of_replacement());
+}
+
+#[test]
+fn replacement_on_every_agent_visits_no_other_agent() {
+    assert_flat(|size| ModelCluster::with_instance_on_each(size, "every_agent=true").cost_of_replacement());
+}
+
+#[test]
+fn new_agent_gets_its_instance_without_a_visit_of_other_agents() {
+    assert_flat(|size| {
+        let mut cluster = ModelCluster::new(size);
+        let late = cluster.agents.pop_last();
+        cluster.submit("web", "service", &format!("command='x';every_agent=true;{TINY}"), 2);
+        cluster.advance(Duration::from_secs(20));
+        let cost = cluster.cost_of(|cluster| {
+            cluster.agents.extend(late);
+            cluster.run(2);
+        });
+        assert_eq!(cluster.running.len(), size);
+        cost
+    });
+}
+
+#[test]
+fn replacement_under_constraints_visits_no_other_instance() {
+    for constraint in ["hostname MAX_PER 100", "rack GROUP_BY", "rack CLUSTER"] {
+        assert_flat(|size| {
+            let mut cluster = ModelCluster::new(8);
+            let lines = format!("command='x';instances={size};constraints=['{constraint}'];{TINY}");
+            cluster.submit("web", "service", &lines, 2);
+            cluster.advance(Duration::from_secs(20));
+            cluster.cost_of_replacement()
+        });
+    }
+}
+
+#[test]
+fn submission_in_a_used_segment_visits_one_of_its_jobs() {
+    assert_flat(|size| {
+        let mut cluster = ModelCluster::new(0);
+        let lines = "command='x';network='cluster';network_access.segments=['front']";
+        let job = |number: usize| {
+            let mut job = submission(&format!("j{number}"), "batch", lines);
+            job.spec.name = job.spec.name.in_team(&"ml".parse().unwrap());
+            job
+        };
+        for number in 0..size {
+            cluster.jobs.at(cluster.now).submit(vec![job(number)]).unwrap();
+        }
+        cluster.cost_of_question(|jobs| jobs.submit(vec![job(size)]).unwrap())
+    });
+}
+
+#[test]
+fn instance_that_keeps_failing_causes_no_visit_of_the_others() {
     assert_flat(|size| {
         let mut cluster = ModelCluster::with_service(size);
-        let cost = cluster.cost_of(|cluster| {
-            cluster.report(&cluster.first_task(), TaskState::Failed, |_| {});
-            cluster.run(3);
-        });
-        assert_eq!(cluster.launched.len(), size + 1);
+        let fail_newest = |cluster: &mut ModelCluster| {
+            let newest = cluster.launched[cluster.launched.len() - 1].task_id.clone();
+            cluster.report(&newest, TaskState::Failed, |_| {});
+            cluster.run(5);
+        };
+        for _ in 0..REPEATED_FAILURES {
+            fail_newest(&mut cluster);
+        }
+        assert!(cluster.jobs.job(&id("web")).is_failing());
+        let cost = cluster.cost_of(|cluster| cluster.run(20));
+        assert!(!cluster.jobs.job(&id("web")).is_failing());
         cost
+    });
+}
+
+#[test]
+fn summary_of_a_service_visits_none_of_its_ordinary_instances() {
+    assert_flat(|size| {
+        let mut cluster = ModelCluster::with_service(size);
+        cluster.cost_of_question(|jobs| {
+            let summary = views::summary(jobs, &id("web"), Depth::InspectAgents);
+            assert_eq!([summary.running, summary.healthy], [size as u64; 2]);
+        })
+    });
+}
+
+#[test]
+fn questions_about_volumes_and_secrets_visit_no_unrelated_job() {
+    assert_flat(|size| {
+        let mut cluster = ModelCluster::new(1);
+        let volume = "volumes=[{name='data',path='data',backup={every='1h'}}]";
+        cluster.submit("db", "service", &format!("command='x';pull_secret='key';image='db';{volume}"), 3);
+        cluster.submit_waiting(size);
+        cluster.cost_of_question(|jobs| {
+            assert_eq!(jobs.due_backups().len(), 1);
+            assert_eq!(jobs.volume_view().volume_users(&id("data")), [id("db")]);
+            assert_eq!(jobs.secret_users(&TeamName::default(), "key").count(), 1);
+        })
+    });
+}
+
+#[test]
+fn search_for_idle_environments_visits_no_waiting_job() {
+    assert_flat(|size| {
+        let mut cluster = ModelCluster::new(1);
+        for (name, lines) in [("over", "command='exit 0'"), ("waits", "command='x';resources.cpus=9")] {
+            let mut job = submission(name, "batch", &format!("workplace='shared';cwd='/tmp';{lines}"));
+            let variables = [("NAME".to_owned(), name.to_owned())].into();
+            let parts = job.inherit(Some(SubmitterEnvironment { variables, umask: None })).unwrap();
+            cluster.jobs.at(cluster.now).submit_with(job, parts).unwrap();
+        }
+        cluster.run(3);
+        cluster.submit_waiting(size);
+        cluster.cost_of_question(|jobs| {
+            let history = jobs.retention().beyond_size(&TeamName::default(), 0).into_iter();
+            let idle = history
+                .filter_map(|key| if let HistoryKey::Environment(part) = key { Some(part) } else { None });
+            assert!(idle.eq(jobs.current(&id("over")).environment_keys()));
+        })
+    });
+}
+
+#[test]
+fn rows_of_one_user_visit_no_job_of_others() {
+    assert_flat(|size| {
+        let mut cluster = ModelCluster::new(1);
+        cluster.submit("own", "batch", "command='x';resources.cpus=9;user='ann'", 0);
+        cluster.submit_waiting(size);
+        cluster.jobs.queue_view().predict_for_list();
+        cluster.cost_of_question(|jobs| {
+            let request = model::request(&format!("GET {ROWS}?users=ann"), Vec::new()).unwrap();
+            let policy = jobs.policy().clone();
+            let (_, text) = model::respond(jobs, &policy, &[], request).status_and_text();
+            assert_eq!(serde_json::from_str::<JobRowPage>(&text).unwrap().rows.len(), 1);
+        })
+    });
+}
+
+#[test]
+fn claim_of_a_port_visits_one_of_the_agents_that_have_the_same_ports() {
+    assert_flat(|size| {
+        let mut cluster = ModelCluster::new(size);
+        let job = submission(
+            "web",
+            "service",
+            "command='x';network='cluster';ports=[{container_port=80,service_port=31050}]",
+        );
+        let free = submission(
+            "web",
+            "service",
+            "command='x';network='cluster';ports=[{container_port=80,service_port=8080}]",
+        );
+        cluster.cost_of_question(|jobs| {
+            assert!(matches!(jobs.submit(vec![job]), Err(Refusal::Conflict(_))));
+            jobs.submit(vec![free]).unwrap();
+        })
     });
 }
 
@@ -187,8 +373,8 @@ fn agents_that_join_a_large_cluster_share_an_update_of_the_directory() {
         cluster.run(1);
     });
     assert_eq!(cluster.jobs.tables.subnets.len(), 250);
-    // An update visits each agent four times.
-    assert!(cost < 3 * 4 * 250, "{cost}");
+    // An update visits each agent four times, and its delivery two more times.
+    assert!(cost < 3 * 6 * 250, "{cost}");
 }
 
 #[test]
@@ -282,7 +468,7 @@ fn incomplete_queue_has_no_places_and_changes_no_roles() {
     cluster.fail_over_for(3);
     assert!(cluster.jobs.subscription.is_connected() && !cluster.jobs.subscription.has_role(&"r1".into()));
     assert!(cluster.jobs.queue_view().queue_place(&id("j0000")).is_none());
-    cluster.jobs.queue_view().predict_whole_queue();
+    cluster.jobs.queue_view().predict_for_list();
     cluster.settle();
     assert!(cluster.jobs.subscription.has_role(&"r3".into()));
     assert!(cluster.jobs.queue_view().queue_place(&id("j1999")).is_some());

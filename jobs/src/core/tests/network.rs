@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use access::AccessPolicy;
 use protocol::AgentId;
@@ -294,4 +295,44 @@ fn combinations_of_segments_are_limited_for_each_team() {
     cluster.jobs.at(cluster.now).stop(&id("j0@ml"));
     cluster.run(2);
     cluster.try_submit("more@ml", "batch", &in_segments(count)).unwrap();
+}
+
+#[test]
+fn login_and_drain_visit_no_other_agent_of_the_network() {
+    super::costs::assert_flat(|size| {
+        let cluster = &mut ModelCluster::new(size / 2);
+        let mut policy = AccessPolicy::default();
+        cluster.jobs.set_policy(&policy);
+        cluster.submit("db", "service", DB, 3);
+        let mut agents = AgentDirectories::default();
+        for _ in 0..2 {
+            agents.exchange(cluster);
+            cluster.run(2);
+        }
+        let idle = cluster.agents.keys().find(|id| cluster.hosts() != id.as_str()).cloned();
+        cluster.cost_of(|cluster| {
+            policy.directory = Arc::new((*policy.directory).clone());
+            cluster.jobs.at(cluster.now).set_policy(&policy);
+            cluster.draining.extend(idle);
+            cluster.run(3);
+        })
+    });
+}
+
+#[test]
+fn agent_that_returns_within_a_round_gets_the_update_that_it_has_lost() {
+    let cluster = &mut ModelCluster::new(2);
+    let mut agents = AgentDirectories::default();
+    cluster.submit("db", "service", DB, 2);
+    agents.exchange(cluster);
+    cluster.submit("cache", "service", &format!("instances=0;{DB}"), 0);
+    cluster.settle();
+    let away = cluster.agents.pop_last();
+    cluster.advance(Duration::ZERO);
+    cluster.messages.clear();
+    cluster.agents.extend(away);
+    cluster.run(3);
+    let directory = agents.exchange(cluster);
+    assert_eq!(directory.services.len(), 2);
+    assert_eq!(agents.contents[&AgentId::from("a1")], directory);
 }

@@ -12,7 +12,7 @@ use super::persistent::{claim_of, new_claim_id, operation, volume_id, volume_on}
 use super::{VolumeEditor, VolumeView};
 use crate::core::answers::Refusal;
 use crate::core::fleet::Obstacle;
-use crate::core::store::{JobVersion, Reserver, Tables, VolumeClaim, VolumeKey};
+use crate::core::store::{JobUse, JobVersion, Reserver, Tables, VolumeClaim, VolumeKey};
 use crate::launch::{named_path, stable_hash};
 use crate::limits::{MAX_VOLUME_NEIGHBORS, UNLIMITED_VOLUME_MB};
 
@@ -144,9 +144,8 @@ impl<'v> VolumeView<'v> {
 
     /// Returns the active jobs that need a volume.
     pub(in crate::core) fn volume_users(&self, name: &JobId) -> Vec<JobId> {
-        let team = name.team();
-        let active =
-            self.tables.jobs.keys_in(&team).filter(|job| !job.is_run() && self.tables.is_active(job));
+        let users = self.tables.jobs_with(JobUse::NamedVolume(name.clone()));
+        let active = users.filter(|job| !job.is_run() && self.tables.is_active(job));
         active.filter(|job| self.needed_volumes(job).contains(name)).cloned().collect()
     }
 
@@ -299,11 +298,8 @@ impl<'v> VolumeView<'v> {
 
     /// Returns the volumes of an application that no active job needs.
     pub(in crate::core) fn unneeded_volumes(&self, team: &TeamName, application: &str) -> Vec<JobId> {
-        let active = self.tables.jobs.keys_in(team).filter(|job| !job.is_run() && self.tables.is_active(job));
-        let needed: BTreeSet<JobId> = active.flat_map(|job| self.needed_volumes(job)).collect();
-        self.application_volumes(team, application)
-            .into_iter()
-            .filter(|name| !needed.contains(name))
-            .collect()
+        let mut volumes = self.application_volumes(team, application);
+        volumes.retain(|name| self.volume_users(name).is_empty());
+        volumes
     }
 }

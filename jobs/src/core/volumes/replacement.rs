@@ -23,7 +23,7 @@ use super::persistent::{new_claim_id, operation, volume_id, volume_on};
 use super::{VolumeEditor, VolumeEffect, VolumeMemory, VolumeView};
 use crate::core::answers::Refusal;
 use crate::core::fleet::Host;
-use crate::core::store::{TaskKey, VolumeClaim, VolumeKey};
+use crate::core::store::{JobUse, TaskKey, VolumeClaim, VolumeKey};
 use crate::launch::{sandbox_path, stable_hash};
 use crate::limits::{REPLACEMENT_LEASE, UNLIMITED_VOLUME_MB};
 
@@ -212,7 +212,7 @@ impl<'v> VolumeView<'v> {
         let is_near = |claim: &VolumeClaim| claim.agent_id == volume.address.agent_id;
         let team = volume.name.as_ref().or(volume.job.as_ref()).map(JobId::team).unwrap_or_default();
         let mut all = Vec::new();
-        for job in self.tables.jobs.keys_in(&team).filter(|job| !job.is_run()) {
+        for job in self.tables.jobs_with(JobUse::Volumes(team)).filter(|job| !job.is_run()) {
             let spec = &self.tables.current(job).spec;
             let is_over =
                 spec.kind() == JobKind::Batch && !self.tables.is_active(job) && !spec.task.has_data();

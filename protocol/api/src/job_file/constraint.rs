@@ -125,6 +125,11 @@ impl Constraint {
         if let Rule::Like(pattern) | Rule::Unlike(pattern) = &self.rule { pattern.bytes } else { 0 }
     }
 
+    /// Reports whether the constraint depends on the job's other tasks.
+    pub fn counts_tasks(&self) -> bool {
+        matches!(self.rule, Rule::MaxPer(_) | Rule::Cluster | Rule::GroupBy(_))
+    }
+
     /// Returns the value that an agent has for the field.
     pub fn value(&self, agent: &AgentInfo) -> Option<String> {
         match self.field.as_str() {

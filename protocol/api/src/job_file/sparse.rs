@@ -24,7 +24,7 @@ macro_rules! share_defaults {
     )*};
 }
 
-/// Behaves like a `T`, but has only the size of a pointer until it is changed. A master holds up to 100,000 waiting jobs.
+/// Behaves like a `T`, but has only the size of a pointer until it is changed. A master holds up to a million waiting jobs.
 #[derive(Clone, Default)]
 pub struct Sparse<T>(Option<Box<T>>);
 

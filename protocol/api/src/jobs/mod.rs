@@ -533,7 +533,7 @@ pub struct QueuePage {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct QueuePlace {
     /// Position in the cluster-wide queue, counting from 1. It is 0 if the job is held or waiting for other
-    /// jobs.
+    /// jobs, or if more than 20,000 jobs are ahead of it.
     pub position: usize,
     /// Estimated start time of the next task, assuming that all tasks ahead of it run until their time
     /// limits. Absent if any of them has no limit, or if the job cannot run on this cluster. It can also be

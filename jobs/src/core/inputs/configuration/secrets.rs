@@ -8,7 +8,7 @@ use api::secrets::{SecretEffect, SecretList, SecretUse};
 use protocol::{Owner, TeamName};
 
 use super::ConfigurationMemory;
-use crate::core::store::{JobVersion, Tables};
+use crate::core::store::{JobUse, JobVersion, Tables};
 
 /// The secrets of all teams.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -122,14 +122,20 @@ impl ConfigurationMemory {
         team: &TeamName,
         secret: &str,
     ) -> impl Iterator<Item = SecretUse> {
-        let teams = tables.jobs.teams().filter(move |own| team.is_default() || *own == team);
+        let teams: Vec<TeamName> =
+            if team.is_default() { tables.jobs.teams().cloned().collect() } else { vec![team.clone()] };
         let effect = move |version: &JobVersion| {
             let effect = effect_on(version, secret)?;
             let owner = version.owner();
             let source = self.secrets.find(&owner, secret).map_or(&owner.team, |found| &found.team);
             (owner.team == *team || source == team).then_some(effect)
         };
-        let names = teams.flat_map(|own| tables.jobs.keys_in(own));
+        let names = teams.into_iter().flat_map(move |own| {
+            let mut names: BTreeSet<&JobId> =
+                tables.jobs_with(JobUse::Secret(own.clone(), secret.to_owned())).collect();
+            names.extend(tables.jobs_with(JobUse::IndirectSecrets(own)));
+            names
+        });
         names.filter(|name| tables.is_active(name)).filter_map(move |name| {
             let of_fallback = || effect(tables.fallback(name)?).map(|_| SecretEffect::NextUse);
             let mut effect = effect(tables.current(name)).or_else(of_fallback)?;

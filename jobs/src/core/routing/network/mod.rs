@@ -52,7 +52,9 @@ pub(in crate::core) struct ClusterNetwork {
     directory: NetworkDirectory,
     /// Whether the inputs of the directory have changed since the last publication.
     is_outdated: bool,
-    /// The same for the agents, which change all the time in a large cluster.
+    /// Whether the policy or the masters' addresses have changed since the reserved ports were derived.
+    may_have_other_ports: bool,
+    /// Whether agents have changed since the last publication. They change all the time in a large cluster.
     have_agents_changed: bool,
     /// Whether the next update may give an agent a subnet.
     has_applicant: bool,
@@ -108,6 +110,10 @@ impl ClusterNetwork {
         timers: &mut Timers<Alarm>,
         now: Time,
     ) -> bool {
+        if std::mem::take(&mut self.may_have_other_ports) {
+            self.is_outdated |= !self.publication.has_started()
+                || self.reserved_ports(tables, policy, masters) != self.directory.reserved_ports;
+        }
         if !self.start_update(fleet, timers, now) {
             return false;
         }
@@ -137,24 +143,25 @@ impl ClusterNetwork {
         assert_eq!(self.taken.len(), tables.addresses.len(), "virtual addresses must be unique");
         let subnets: BTreeSet<_> = tables.subnets.values().map(|lease| lease.host.subnet).collect();
         assert_eq!(subnets.len(), tables.subnets.len(), "subnets must be unique");
+        self.publication.check_rounds();
     }
 
     /// Lets the next update apply a new policy, or new addresses of the masters, to the reserved ports.
     pub(crate) fn reconsider_ports(&mut self) {
-        self.is_outdated = true;
+        self.may_have_other_ports = true;
     }
 
     /// Notes that an agent has come or gone, or has another state. It gets the present directory despite a pause, because
     /// its first tasks must not bind the reserved ports.
     pub(crate) fn note_agent(&mut self, tables: &Tables, fleet: &Fleet, id: &AgentId) {
-        self.reconsider_agents();
+        if !self.has_current_lease(tables, fleet, id) {
+            self.reconsider_agents();
+        }
         let Some(agent) = fleet.agent(id) else {
-            self.publication.due_agents.remove(id);
+            self.publication.remove_agent(id);
             return;
         };
-        if self.publication.has_started() {
-            self.publication.due_agents.insert(id.clone());
-        }
+        self.publication.note_agent(id);
         self.has_applicant |= !self.users.is_empty()
             && tables.subnets.get(id).is_none_or(|lease| lease.released_at.is_some())
             && self.check_network_on(tables, id, agent).is_ok();

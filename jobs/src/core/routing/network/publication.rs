@@ -27,10 +27,10 @@ pub(super) struct Publication {
     copies: BTreeMap<AgentId, AgentCopy>,
     /// Size of the updates in the present round, in bytes.
     sent_bytes: usize,
-    /// Whether any agent may need an update.
-    is_due: bool,
-    /// The registered agents that may need one in any case.
-    pub(super) due_agents: BTreeSet<AgentId>,
+    /// The registered agents that may need an update.
+    due_agents: BTreeSet<AgentId>,
+    /// The agents that need an update in the next round, unless their receipts arrive before it.
+    waiting_agents: BTreeSet<AgentId>,
 }
 
 /// The scheduler's picture of one agent's directory.
@@ -49,11 +49,12 @@ impl Publication {
     }
 
     pub(super) fn set(&mut self, directory: &NetworkDirectory, fleet: &Fleet) {
-        self.is_due = true;
-        self.copies.retain(|id, _| directory.hosts.contains_key(id) || fleet.get(id).is_some());
         if self.has_started() && self.directory == *directory {
             return;
         }
+        fleet.count_steps(fleet.all().len());
+        self.copies.retain(|id, _| directory.hosts.contains_key(id) || fleet.get(id).is_some());
+        self.due_agents = fleet.all().map(|host| host.id.clone()).collect();
         let digest = json_hash(directory);
         let encode = |old: &NetworkDirectory, base: Option<u64>| {
             let update = DirectoryUpdate::between(old, base, directory, digest);
@@ -63,6 +64,33 @@ impl Publication {
         self.updates = [encode(&self.directory, self.digest), encode(directory, Some(digest)), whole].into();
         self.directory = directory.clone();
         self.digest = Some(digest);
+    }
+
+    pub(super) fn check_rounds(&self) {
+        for (id, copy) in &self.copies {
+            assert!(
+                !copy.is_sent_in_round || self.waiting_agents.contains(id),
+                "{id} must be in the next round"
+            );
+        }
+    }
+
+    /// Notes that an agent has registered, or has another state.
+    pub(super) fn note_agent(&mut self, id: &AgentId) {
+        if self.has_started() {
+            self.due_agents.insert(id.clone());
+        }
+    }
+
+    /// Notes that an agent is no longer registered. If the directory lists that agent, a delta may suffice at its return.
+    pub(super) fn remove_agent(&mut self, id: &AgentId) {
+        self.due_agents.remove(id);
+        self.waiting_agents.remove(id);
+        if !self.directory.hosts.contains_key(id) {
+            self.copies.remove(id);
+        } else if let Some(copy) = self.copies.get_mut(id) {
+            copy.is_sent_in_round = false;
+        }
     }
 
     /// Returns the update that an agent needs now.
@@ -75,7 +103,11 @@ impl Publication {
         }
         let is_current =
             copy.assumed == self.digest && (copy.confirmed == self.digest || copy.is_sent_in_round);
-        if is_current || self.sent_bytes > DIRECTORY_BYTES_PER_ROUND {
+        if is_current {
+            return None;
+        }
+        self.waiting_agents.insert(id.clone());
+        if self.sent_bytes > DIRECTORY_BYTES_PER_ROUND {
             return None;
         }
         let update = self.updates.get(&copy.assumed).or(self.updates.get(&None))?;
@@ -94,14 +126,11 @@ impl ClusterNetwork {
     ) -> Vec<Call> {
         let mut calls = Vec::new();
         let due_agents = std::mem::take(&mut self.publication.due_agents);
-        let hosts: Vec<_> = if std::mem::take(&mut self.publication.is_due) {
-            fleet.all().collect()
-        } else {
-            due_agents.iter().filter_map(|id| fleet.get(id)).collect()
-        };
+        fleet.count_steps(due_agents.len());
+        let hosts = due_agents.iter().filter_map(|id| fleet.get(id));
         let is_new_round = self.publication.sent_bytes == 0;
         // An agent without a subnet needs the reserved ports.
-        for host in hosts.into_iter().filter(|host| host.capacity.connected) {
+        for host in hosts.filter(|host| host.capacity.connected) {
             let publication = &mut self.publication;
             if let Some(data) =
                 host.capacity.network.and_then(|own| publication.next_update(&host.id, own.incarnation))
@@ -121,10 +150,13 @@ impl ClusterNetwork {
 
     /// Allows further updates, and repeats those without a receipt.
     pub(crate) fn start_round(&mut self) {
-        self.publication.sent_bytes = 0;
-        self.publication.is_due = true;
-        for copy in self.publication.copies.values_mut() {
-            copy.is_sent_in_round = false;
+        let publication = &mut self.publication;
+        publication.sent_bytes = 0;
+        for id in std::mem::take(&mut publication.waiting_agents) {
+            if let Some(copy) = publication.copies.get_mut(&id) {
+                copy.is_sent_in_round = false;
+            }
+            publication.due_agents.insert(id);
         }
     }
 
@@ -134,7 +166,10 @@ impl ClusterNetwork {
         copy.confirmed = digest;
         if digest.is_none() {
             copy.assumed = None;
-            self.publication.is_due = true;
+        }
+        // After a late receipt of an earlier directory, the agent must confirm the present one again.
+        if digest != self.publication.digest {
+            self.publication.due_agents.insert(id.clone());
         }
     }
 }

@@ -39,6 +39,22 @@ impl ClusterNetwork {
         if has_room { Ok(()) } else { Err(Obstacle::NoSubnet) }
     }
 
+    /// Reports whether an agent has exactly the subnet that its state calls for, which may be none.
+    pub(super) fn has_current_lease(&self, tables: &Tables, fleet: &Fleet, id: &AgentId) -> bool {
+        let applicant = fleet.agent(id).and_then(|agent| self.applicant(tables, agent).ok());
+        match (tables.subnets.get(id), applicant) {
+            (Some(lease), Some(host)) => {
+                lease.host == ListedHost { subnet: lease.host.subnet, ..host }
+                    && lease.released_at.is_none()
+                    && !lease.is_lost
+                    && !self.absent.contains_key(id)
+            }
+            (Some(_), None) => false,
+            (None, Some(_)) => self.users.is_empty() && tables.subnets.is_empty(),
+            (None, None) => true,
+        }
+    }
+
     /// Lets the other hosts reset their connections to an agent's containers, unless they still reach these.
     pub(crate) fn give_up_host(&mut self, tables: &mut Tables, id: &AgentId) {
         if tables.subnets.get(id).is_some_and(|lease| !lease.is_lost) {
