@@ -72,6 +72,10 @@ impl LogView {
         self.hard_state.commit
     }
 
+    pub(super) fn hard_state(&self) -> &HardState {
+        &self.hard_state
+    }
+
     pub(super) fn set_hard_state(&mut self, hard_state: HardState) {
         self.hard_state = hard_state;
     }

@@ -13,7 +13,14 @@ use crate::replication::limits::{
 };
 use crate::replication::log::{Membership, SnapshotPosition};
 use crate::replication::{convert, view};
-use crate::{MemberId, Operation, Outcome, codec};
+use crate::{AccessChange, MemberId, Operation, Outcome, codec};
+
+/// Reports whether an operation can end the access of a client or a node.
+fn may_revoke(operation: &Operation) -> bool {
+    use AccessChange::{Policy, RevokeNode, RevokeToken, RotateJoinTokens, UseToken};
+    let Operation::ChangeAccess(change) = operation else { return false };
+    matches!(change, RevokeToken { .. } | UseToken { .. } | RevokeNode { .. } | RotateJoinTokens | Policy(_))
+}
 
 impl Replica {
     pub(super) fn apply_all(&mut self, entries: Vec<Entry>, out: &mut Vec<Output>) {
@@ -83,8 +90,16 @@ impl Replica {
                 Operation::AddMaster { .. }
                 | Operation::RemoveMaster { .. }
                 | Operation::ReplaceMaster { .. } => self.refresh_peers(out),
+                Operation::RemoveAgent { .. }
+                | Operation::RemoveFramework { .. }
+                | Operation::Prune { .. } => {
+                    self.snapshots.has_removals = true;
+                }
                 _ => {}
             }
+        }
+        if operations.iter().any(may_revoke) {
+            self.persist_commit(out);
         }
         outcome
     }
@@ -190,6 +205,7 @@ impl Replica {
         self.snapshots.started = index;
         self.snapshots.since_bytes = 0;
         self.snapshots.wanted = false;
+        self.snapshots.has_removals = false;
         out.push(Output::SaveSnapshot(Snapshot { position, state: self.state.clone() }));
     }
 
@@ -200,6 +216,11 @@ impl Replica {
         let bytes = self.snapshots.since_bytes;
         let exceeds_settings = entries >= self.config.snapshot_entries.saturating_mul(patience)
             || bytes >= self.config.snapshot_bytes.saturating_mul(patience);
+        // Only a new snapshot can show that a few removals have made room.
+        if self.snapshots.bytes >= FULL_REGISTRY_BYTES && self.snapshots.has_removals && !self.has_transfers()
+        {
+            return true;
+        }
         let memory = bytes + entries * ENTRY_OVERHEAD_BYTES;
         exceeds_settings && memory >= min_log_bytes(self.snapshots.bytes, self.has_transfers())
     }
@@ -240,9 +261,6 @@ fn min_log_bytes(snapshot_bytes: u64, has_transfers: bool) -> u64 {
     if has_transfers {
         // A new snapshot restarts the transfers.
         (share_of_state * PATIENCE_WITH_PULLERS).min(MAX_LOG_BYTES_WITH_PULLERS)
-    } else if snapshot_bytes >= FULL_REGISTRY_BYTES {
-        // Only a new snapshot shows that a clean-up has made room.
-        0
     } else {
         share_of_state.min(MAX_LOG_BYTES)
     }

@@ -141,6 +141,8 @@ struct Snapshots {
     started: u64,
     /// Whether a newer snapshot is needed however short the log is.
     wanted: bool,
+    /// Whether agents or frameworks were removed since the last snapshot was started.
+    has_removals: bool,
 }
 
 /// State while this replica is Raft's leader.

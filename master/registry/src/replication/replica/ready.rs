@@ -135,6 +135,14 @@ impl Replica {
         out.push(Output::Persist(Persist { number, identity, sync: true, ..Persist::default() }));
     }
 
+    /// Makes the index of the last commit durable. A restarted replica applies its log up to that index before any login.
+    pub(super) fn persist_commit(&mut self, out: &mut Vec<Output>) {
+        self.persists.number += 1;
+        let number = self.persists.number;
+        let hard_state = Some(convert::hard_state(self.node.store().hard_state()));
+        out.push(Output::Persist(Persist { number, hard_state, sync: true, ..Persist::default() }));
+    }
+
     pub(super) fn on_persisted(&mut self, number: u64, out: &mut Vec<Output>) {
         while self.persists.waiting.front().is_some_and(|waiting| waiting.number <= number) {
             let waiting = self.persists.waiting.pop_front().expect("the queue must not be empty");

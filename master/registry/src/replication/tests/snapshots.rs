@@ -9,7 +9,7 @@ use super::group::disk_id;
 use super::host::{address, config};
 use crate::replication::limits::{FULL_REGISTRY_BYTES, MAX_LOG_BYTES, SNAPSHOT_TO_LOG_RATIO};
 use crate::replication::{Input, Leadership, Output, Recovered, Replica, ReplicaConfig};
-use crate::{MemberId, Operation, StoreWrite};
+use crate::{AccessChange, MemberId, Operation, StoreWrite};
 
 /// A single master whose disk completes every request at once.
 struct SingleMaster {
@@ -19,6 +19,8 @@ struct SingleMaster {
     /// Indexes of the saved snapshots.
     snapshots: Vec<u64>,
     rejections: usize,
+    /// The commit index that a crash would leave on the disk.
+    durable_commit: u64,
 }
 
 impl SingleMaster {
@@ -28,7 +30,8 @@ impl SingleMaster {
         let recovered = Recovered { snapshot_bytes: recovered_bytes, ..founders };
         let config = ReplicaConfig { snapshot_entries: 10, ..config(1) };
         let replica = Replica::new(config, recovered, 1, Time::default());
-        let mut master = Self { replica, snapshot_bytes, snapshots: Vec::new(), rejections: 0 };
+        let mut master =
+            Self { replica, snapshot_bytes, snapshots: Vec::new(), rejections: 0, durable_commit: 0 };
         master.feed(Input::Look);
         assert_eq!(*master.replica.disposition(), Leadership::Leading);
         master
@@ -42,7 +45,12 @@ impl SingleMaster {
             self.replica.tick(Time::default(), &mut out);
             for output in out {
                 match output {
-                    Output::Persist(persist) => inputs.push_back(Input::Persisted { number: persist.number }),
+                    Output::Persist(persist) => {
+                        if let Some(state) = persist.hard_state.filter(|_| persist.sync) {
+                            self.durable_commit = state.commit;
+                        }
+                        inputs.push_back(Input::Persisted { number: persist.number });
+                    }
                     Output::SaveSnapshot(snapshot) => {
                         let index = snapshot.position.index;
                         self.snapshots.push(index);
@@ -88,13 +96,23 @@ fn restart_does_not_rewrite_a_large_state() {
 
 #[test]
 fn full_registry_accepts_operations_again_soon_after_a_clean_up() {
-    let mut master = SingleMaster::start(FULL_REGISTRY_BYTES, 1000);
+    let mut master = SingleMaster::start(FULL_REGISTRY_BYTES, FULL_REGISTRY_BYTES);
     let growing = Operation::UpdateWeights { weights: BTreeMap::from([("role".into(), 2000)]) };
     master.propose(growing.clone());
     assert_eq!(master.rejections, 1);
-    master.write(10, 0);
+    master.write(100, 0);
+    assert!(master.snapshots.is_empty());
+    master.snapshot_bytes = 1000;
+    master.propose(Operation::RemoveAgent { agent_id: "a".into() });
     master.propose(growing);
     assert_eq!(master.rejections, 1);
+}
+
+#[test]
+fn commit_of_a_revocation_survives_a_crash_of_a_quiet_master() {
+    let mut master = SingleMaster::start(0, 1000);
+    master.propose(Operation::ChangeAccess(AccessChange::RevokeToken { id: "t".into() }));
+    assert_eq!(master.durable_commit, master.replica.applied());
 }
 
 #[test]
