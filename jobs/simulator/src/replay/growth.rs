@@ -145,6 +145,7 @@ fn list_predicts_only_the_first_jobs_and_still_has_all_of_them() {
         let jobs = (0..=PREDICTED + SMALL).map(|number| job(dimension, number)).collect();
         let workload = RecordedWorkload { jobs, ..RecordedWorkload::default() };
         let mut replay = Replay::new(&cluster, &workload);
+        replay.settle();
         replay.submit_many(&workload.jobs, workload.jobs.len());
         replay.wait(3);
         let entries = replay.scheduler.queue_view().queue(0, usize::MAX);
