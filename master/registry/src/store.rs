@@ -207,6 +207,11 @@ impl Keyspace {
 }
 
 impl State {
+    /// Returns the size of the keys and values of all owners, in bytes.
+    pub(crate) fn store_bytes(&self) -> u64 {
+        self.store.values().map(|keys| keys.bytes).sum()
+    }
+
     /// Applies a transaction, and returns its revision. One that frees space succeeds even above the quota.
     pub(super) fn write_store(&mut self, write: &StoreWrite) -> Result<u64, StoreError> {
         let StoreWrite { owner, quota, transaction } = write;

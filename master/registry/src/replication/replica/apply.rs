@@ -186,6 +186,7 @@ impl Replica {
         self.state = state;
         self.snapshots.started = position.index;
         self.snapshots.since_bytes = 0;
+        self.snapshots.store_bytes = self.state.store_bytes();
         self.learn_cluster(out);
         self.refresh_peers(out);
     }
@@ -196,7 +197,7 @@ impl Replica {
         if self.snapshots.saving.is_some() || self.applied.0 <= self.snapshots.started {
             return;
         }
-        if !self.is_log_long() && !self.snapshots.wanted {
+        if !self.is_log_long() && !self.snapshots.wanted && !self.may_have_room_again() {
             return;
         }
         let (index, term) = self.applied;
@@ -204,9 +205,17 @@ impl Replica {
         self.snapshots.saving = Some(position.clone());
         self.snapshots.started = index;
         self.snapshots.since_bytes = 0;
+        self.snapshots.store_bytes = self.state.store_bytes();
         self.snapshots.wanted = false;
         self.snapshots.has_removals = false;
         out.push(Output::SaveSnapshot(Snapshot { position, state: self.state.clone() }));
+    }
+
+    /// Reports whether a clean-up may have made room in a full registry. Only a new snapshot can confirm that.
+    fn may_have_room_again(&self) -> bool {
+        let Some(excess) = self.snapshots.bytes.checked_sub(FULL_REGISTRY_BYTES) else { return false };
+        let freed = self.snapshots.store_bytes.saturating_sub(self.state.store_bytes());
+        (self.snapshots.has_removals || freed > excess) && !self.has_transfers()
     }
 
     /// Reports whether the entries since the last snapshot are worth another one.
@@ -216,11 +225,6 @@ impl Replica {
         let bytes = self.snapshots.since_bytes;
         let exceeds_settings = entries >= self.config.snapshot_entries.saturating_mul(patience)
             || bytes >= self.config.snapshot_bytes.saturating_mul(patience);
-        // Only a new snapshot can show that a few removals have made room.
-        if self.snapshots.bytes >= FULL_REGISTRY_BYTES && self.snapshots.has_removals && !self.has_transfers()
-        {
-            return true;
-        }
         let memory = bytes + entries * ENTRY_OVERHEAD_BYTES;
         exceeds_settings && memory >= min_log_bytes(self.snapshots.bytes, self.has_transfers())
     }

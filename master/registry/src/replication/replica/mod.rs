@@ -143,6 +143,14 @@ struct Snapshots {
     wanted: bool,
     /// Whether agents or frameworks were removed since the last snapshot was started.
     has_removals: bool,
+    /// Size of the store when the last snapshot was started, in bytes.
+    store_bytes: u64,
+}
+
+impl Snapshots {
+    fn recovered(bytes: u64, started: u64, store_bytes: u64) -> Self {
+        Self { bytes, started, store_bytes, ..Self::default() }
+    }
 }
 
 /// State while this replica is Raft's leader.
@@ -228,6 +236,7 @@ impl Replica {
         let raft_config = raft_config(&config, identity.id, applied.0);
         let node = RawNode::new(&raft_config, view, &drain::logger())
             .expect("the settings must be valid, and the recovered state was validated");
+        let snapshots = Snapshots::recovered(snapshot_bytes, applied.0, snapshot.state.store_bytes());
         let mut replica = Self {
             next_tick: now,
             base_term: hard.term,
@@ -247,7 +256,7 @@ impl Replica {
             persists: Persists { term: hard.term, ..Persists::default() },
             disk_wait: stalls::WaitCounter::default(),
             commit_wait: stalls::WaitCounter::default(),
-            snapshots: Snapshots { bytes: snapshot_bytes, started: applied.0, ..Snapshots::default() },
+            snapshots,
             leader_term: None,
             disposition: Leadership::Leaderless,
             reported_leadership: (0, 0, false, 0),

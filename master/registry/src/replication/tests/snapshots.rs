@@ -109,6 +109,17 @@ fn full_registry_accepts_operations_again_soon_after_a_clean_up() {
 }
 
 #[test]
+fn full_registry_takes_a_snapshot_once_the_store_has_shrunk_enough() {
+    let mut master = SingleMaster::start(FULL_REGISTRY_BYTES, FULL_REGISTRY_BYTES + 500);
+    master.write(1, 1000);
+    master.propose(Operation::RemoveAgent { agent_id: "a".into() });
+    master.write(1, 900);
+    assert_eq!(master.snapshots.len(), 1);
+    master.write(1, 0);
+    assert_eq!(master.snapshots.len(), 2);
+}
+
+#[test]
 fn commit_of_a_revocation_survives_a_crash_of_a_quiet_master() {
     let mut master = SingleMaster::start(0, 1000);
     master.propose(Operation::ChangeAccess(AccessChange::RevokeToken { id: "t".into() }));
