@@ -107,8 +107,17 @@ impl Records {
         Self { exchange, decoder: Decoder::new(RECORD), waiting: Default::default() }
     }
 
-    /// Returns the next record, or `None` at the end of the stream.
+    /// Returns the next event, or `None` at the end of the stream. It skips heartbeats, which can arrive at any time.
     pub(crate) async fn next(&mut self) -> Option<Value> {
+        loop {
+            let record = self.next_record().await?;
+            if record["type"] != "HEARTBEAT" {
+                return Some(record);
+            }
+        }
+    }
+
+    async fn next_record(&mut self) -> Option<Value> {
         loop {
             if let Some(record) = self.waiting.pop_front() {
                 return Some(record);
@@ -123,7 +132,8 @@ impl Records {
 
     /// Returns the next record, which must have this type.
     pub(crate) async fn next_of(&mut self, kind: &str) -> Value {
-        let record = self.next().await.expect("the stream has another record");
+        let record = if kind == "HEARTBEAT" { self.next_record().await } else { self.next().await };
+        let record = record.expect("the stream has another record");
         assert_eq!(record["type"], kind, "{record}");
         record
     }
