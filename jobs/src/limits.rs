@@ -101,6 +101,8 @@ pub(crate) const FORECAST_SHAPES: usize = 32;
 pub(crate) const COMPARED_AGENTS: usize = 32;
 /// Number of agents with one attribute up to which a search sorts them instead of using the indexes of all agents.
 pub(crate) const MAX_SORTED_AGENTS: usize = 256;
+/// Number of starts of a job that share the result of one long search.
+pub(crate) const SHORTLIST_STARTS: usize = 64;
 /// Maximum number of agents whose obstacles an explanation lists.
 pub(crate) const MAX_EXPLAINED_AGENTS: usize = 256;
 /// Number of changes of agents after which a job is tested on all agents again, instead of on the changed ones.

@@ -15,7 +15,7 @@ use super::pledges::LimitOpening;
 use super::preemption::Victim;
 use super::quotas::Allowance;
 use super::reservations::{AgentReservation, QueuePlan};
-use super::search::HostSearch;
+use super::search::{HostSearch, Shortlist};
 use super::waiting::Demand;
 use crate::core::fleet::{BookingKey, NEVER, Standing, Tier, UNKNOWN};
 use crate::core::placement::{Placement, Placer, counts_tasks};
@@ -31,6 +31,7 @@ struct QueuePass {
     previous: QueuePlan,
     /// The placers of the jobs that this pass has tried to start.
     placers: BTreeMap<JobId, Placer>,
+    shortlists: BTreeMap<JobId, Shortlist>,
     cursors: FamilyCursors,
     first_step: u64,
     launched: usize,
@@ -188,6 +189,7 @@ pub(in crate::core) fn run_pass(host: &mut impl PassHost) {
         now,
         previous: std::mem::take(&mut host.editor().queue.plan),
         placers: BTreeMap::new(),
+        shortlists: BTreeMap::new(),
         cursors: FamilyCursors::default(),
         first_step: host.view().fleet.steps(),
         launched: 0,
@@ -359,7 +361,8 @@ impl QueuePass {
         }
         let new_placer = || Placer::beside_active_tasks(&view.sites, demand.version());
         let placer = self.placers.entry(name.clone()).or_insert_with(new_placer);
-        let found = HostSearch::new(&view, demand, placer).each_instance().find_map(HostSearch::place);
+        let shortlist = self.shortlists.entry(name.clone()).or_default();
+        let found = shortlist.place(HostSearch::new(&view, demand, placer));
         let Some(placements) = found else { return false };
         // Resources that are reserved for the job's role are no part of the headroom for guarantees.
         let mut resources = placements.iter().flat_map(|placement| &placement.fit.parts).flatten();

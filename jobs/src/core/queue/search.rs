@@ -14,7 +14,7 @@ use super::waiting::Demand;
 use crate::core::fleet::{Fleet, Host, HostOrder, NEVER, UNKNOWN};
 use crate::core::placement::{Placement, Placer};
 use crate::core::store::{VolumeKey, each_position};
-use crate::limits::{COMPARED_AGENTS, MAX_SORTED_AGENTS};
+use crate::limits::{COMPARED_AGENTS, MAX_SORTED_AGENTS, SHORTLIST_STARTS};
 
 /// The question where the next task of a job can run.
 #[derive(Clone, Copy)]
@@ -27,6 +27,41 @@ pub(super) struct HostSearch<'a> {
     pub(super) not_before: Time,
     /// Preferences of the job that count as constraints.
     preferred: &'a [Written<Constraint>],
+    /// The only agents to consider.
+    among: Option<&'a [AgentId]>,
+}
+
+/// The first agents that were open to a job. Its next starts in the same pass need not skip the unsuitable agents again.
+#[derive(Default)]
+pub(super) struct Shortlist {
+    agents: Vec<AgentId>,
+    /// Number of further starts for which the list still has the best agents.
+    starts: usize,
+}
+
+impl Shortlist {
+    /// Places the next task of a job, and renews the list if the search was long.
+    pub(super) fn place(&mut self, search: HostSearch<'_>) -> Option<Vec<Placement>> {
+        if self.starts > 0
+            && let Some(placements) = (HostSearch { among: Some(&self.agents), ..search }).place()
+        {
+            self.starts -= 1;
+            return Some(placements);
+        }
+        self.starts = 0;
+        let first_step = search.fleet().steps();
+        let placements = search.each_instance().find_map(HostSearch::place)?;
+        let was_long = search.fleet().steps() - first_step > MAX_SORTED_AGENTS as u64;
+        if was_long && search.has_similar_starts() {
+            let mut hosts = search.open_hosts().take(SHORTLIST_STARTS + COMPARED_AGENTS).peekable();
+            // Sorting the list would not keep the agents with GPUs behind the others.
+            let has_gpus = hosts.peek().is_some_and(|first| first.total_load.gpus > 0);
+            let similar = hosts.take_while(|host| (host.total_load.gpus > 0) == has_gpus);
+            self.agents = similar.map(|host| host.id.clone()).collect();
+            self.starts = SHORTLIST_STARTS;
+        }
+        Some(placements)
+    }
 }
 
 /// The reason why a task must not use free resources now.
@@ -54,7 +89,15 @@ struct Drawbacks {
 
 impl<'a> HostSearch<'a> {
     pub(super) fn new(view: &'a QueueView<'a>, demand: &'a Demand, placer: &'a Placer) -> Self {
-        Self { view, demand, placer, position: demand.next_position(), not_before: view.now, preferred: &[] }
+        Self {
+            view,
+            demand,
+            placer,
+            position: demand.next_position(),
+            not_before: view.now,
+            preferred: &[],
+            among: None,
+        }
     }
 
     pub(super) fn at_position(self, position: u32) -> Self {
@@ -83,6 +126,9 @@ impl<'a> HostSearch<'a> {
         }
         if let Some(claim) = self.placer.claim(&self.view.sites, self.position) {
             return Some(fleet.get(&claim.agent_id).into_iter().collect());
+        }
+        if let Some(agents) = self.among {
+            return Some(agents.iter().map(|id| fleet.visit(id)).collect());
         }
         let constraints = self.placer.version.spec.placement.constraints.iter().chain(self.preferred);
         let choices = constraints.filter_map(|constraint| {
@@ -228,6 +274,16 @@ impl<'a> HostSearch<'a> {
             Some(Placement { position, agent_id: host.id.clone(), fit })
         });
         placements.collect()
+    }
+
+    /// Reports whether further tasks wait that choose among the same agents, in the same order.
+    fn has_similar_starts(self) -> bool {
+        let spec = &self.demand.version().spec;
+        self.demand.wanted.count > 1
+            && self.demand.shape().members == 1
+            && spec.placement.prefer.is_empty()
+            && !spec.is_on_every_agent()
+            && !spec.task.is_stateful()
     }
 
     /// Returns a search for each waiting instance that differs from the others. Instances with volumes are bound to

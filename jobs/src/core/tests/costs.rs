@@ -1,5 +1,6 @@
 //! The work for one change, at a small and at a much larger size.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::jobs::{JobRowPage, ROWS, SubmitterEnvironment};
@@ -133,6 +134,20 @@ fn replacement_under_constraints_visits_no_other_instance() {
             cluster.cost_of_replacement()
         });
     }
+}
+
+#[test]
+fn starts_under_unique_do_not_each_skip_all_occupied_agents() {
+    const AGENTS: usize = 1000;
+    let mut cluster = ModelCluster::new(AGENTS);
+    let first_step = cluster.jobs.fleet.steps();
+    let lines = format!("command='x';array='1-{AGENTS}';constraints=['hostname UNIQUE'];{TINY}");
+    cluster.submit("sim", "batch", &lines, 3);
+    let used: BTreeSet<_> = cluster.launched.iter().map(|task| &task.agent_id).collect();
+    assert_eq!(used.len(), AGENTS);
+    let steps_per_start = (cluster.jobs.fleet.steps() - first_step) / AGENTS as u64;
+    // A search from the front would skip 500 agents on average.
+    assert!(steps_per_start < 250, "{steps_per_start}");
 }
 
 #[test]
