@@ -1,7 +1,7 @@
 //! The test whether an instance fits on an agent. Starts, reservations, plans and explanations all use [`Placer`].
 
 use std::cell::LazyCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 
 use api::job_file::{JobKind, JobSpec, PARTITION_ATTRIBUTE, Rule};
@@ -11,7 +11,7 @@ use protocol::{AgentId, Ranges, Resources, Role};
 
 use super::Sites;
 use super::gpus::GpuNeed;
-use crate::core::fleet::{Fleet, Host, Obstacle, ValueCounts};
+use crate::core::fleet::{Booking, BookingKey, Fleet, Host, Load, NEVER, Obstacle, ValueCounts};
 use crate::core::routing::CONTAINER_ADDRESSES;
 use crate::core::store::{Attempt, JobVersion, VolumeClaim, VolumeKey};
 use crate::core::volumes::{VolumeGroup, VolumePlan, is_ordinary, plan_volumes};
@@ -55,6 +55,8 @@ pub(in crate::core) struct Placer {
     pub(crate) version: Arc<JobVersion>,
     /// Number of tasks by value, for each constraint. GROUP_BY has an entry for each group that the job can use.
     counts: Vec<ValueCounts>,
+    /// The groups of each GROUP_BY that will have no room for a further task. An even spread does not wait for them.
+    full_groups: Vec<BTreeSet<String>>,
     by_agent: BTreeMap<AgentId, usize>,
     /// Whether the indexes provide the numbers of tasks, in place of `counts` and `by_agent`.
     reads_index: bool,
@@ -76,6 +78,7 @@ impl Placer {
         let counts = vec![BTreeMap::new(); spec.placement.constraints.len()];
         let mut placer = Self {
             version: version.clone(),
+            full_groups: vec![BTreeSet::new(); counts.len()],
             counts,
             by_agent: BTreeMap::new(),
             reads_index: false,
@@ -83,14 +86,9 @@ impl Placer {
             volume_group: sites.volumes.volume_group(spec),
             required_protocol: OnceLock::new(),
         };
-        let is_admitted = |id| {
-            spec.placement.constraints.iter().all(|constraint| constraint.admits(fleet.visit(id).info()))
-        };
-        for (constraint, counts) in spec.placement.constraints.iter().zip(&mut placer.counts) {
+        for (index, constraint) in spec.placement.constraints.iter().enumerate() {
             if matches!(constraint.rule, Rule::GroupBy(_)) {
-                let groups = fleet.by_value(&constraint.field).iter();
-                let usable = groups.filter(|(_, agents)| agents.iter().any(is_admitted));
-                counts.extend(usable.map(|(value, _)| (value.clone(), 0)));
+                placer.find_groups(sites, index);
             }
         }
         if spec.kind() == JobKind::Service || counts_recorded_tasks(spec) {
@@ -103,6 +101,76 @@ impl Placer {
             }
         }
         placer
+    }
+
+    /// Lists the groups of the GROUP_BY at an index.
+    fn find_groups(&mut self, sites: &Sites<'_>, index: usize) {
+        let constraints = &self.version.spec.placement.constraints;
+        let need = Load::of(&sizes(&self.version.spec).iter().sum());
+        for (value, agents) in sites.fleet.by_value(&constraints[index].field) {
+            let hosts = agents.iter().map(|id| sites.fleet.visit(id));
+            let mut admitted =
+                hosts.filter(|host| constraints.iter().all(|one| one.admits(host.info()))).peekable();
+            if admitted.peek().is_none() {
+                continue;
+            }
+            self.counts[index].insert(value.clone(), 0);
+            if !admitted.any(|host| self.will_have_room(sites, host, need)) {
+                self.full_groups[index].insert(value.clone());
+            }
+        }
+    }
+
+    /// Reports whether an agent can take a further task, once batch tasks and the job's outdated instances have ended.
+    fn will_have_room(&self, sites: &Sites<'_>, host: &Host, need: Load) -> bool {
+        /// A position without volumes of its own.
+        const NEW_POSITION: u32 = u32::MAX;
+        let spec = &self.version.spec;
+        if !host.total_load.contains(need)
+            || self.barred.contains(&host.id)
+            || self.check_abilities(sites, host).is_err()
+            || sites.partition_on(spec, host.info()).is_none()
+        {
+            return false;
+        }
+        if self.is_simple_on(host) && host.free_load.contains(need) {
+            return true;
+        }
+        let ending = host.bookings.iter().filter(|booking| self.can_wait_for(sites, booking));
+        let room: Resources =
+            ending.map(|booking| &booking.resources).chain([&host.free, &host.capacity.used_by_others]).sum();
+        Load::of(&room).contains(need) && self.carve(sites, host, &room, NEW_POSITION).is_ok()
+    }
+
+    fn can_wait_for(&self, sites: &Sites<'_>, booking: &Booking) -> bool {
+        let is_outdated = |task: &Attempt| task.template != self.version.template;
+        match &booking.key {
+            _ if booking.end != NEVER => true,
+            key if *key.job() != self.version.spec.name => false,
+            BookingKey::Task(key) => sites.tables.tasks.get(key).is_some_and(is_outdated),
+            BookingKey::Kept { .. } => true,
+        }
+    }
+
+    /// Reports whether the job is spread over groups, which may have become full since this placer was created.
+    pub(crate) fn has_groups(&self) -> bool {
+        self.version.spec.placement.constraints.iter().any(|one| matches!(one.rule, Rule::GroupBy(_)))
+    }
+
+    /// Treats each group that has counted tasks as full, unless it contains one of these agents.
+    pub(crate) fn close_groups_without(&mut self, with_room: &[&Host]) {
+        for (index, constraint) in self.version.spec.placement.constraints.iter().enumerate() {
+            let open: BTreeSet<String> =
+                with_room.iter().filter_map(|host| constraint.value(host.info())).collect();
+            let full =
+                self.counts[index].iter().filter(|(group, count)| **count > 0 && !open.contains(*group));
+            self.full_groups[index].extend(full.map(|(group, _)| group.clone()));
+        }
+    }
+
+    /// Returns the groups that the GROUP_BY at an index compares, with the tasks that this placer has counted.
+    fn open_groups(&self, index: usize) -> impl Iterator<Item = (&String, &usize)> {
+        self.counts[index].iter().filter(move |(group, _)| !self.full_groups[index].contains(*group))
     }
 
     /// Returns a placer that reads the job's active tasks from the indexes, as they are at the time of each question.
@@ -174,14 +242,13 @@ impl Placer {
                     counts_of(index).is_empty() || value().is_some_and(|value| tasks_with(&value) > 0)
                 }
                 Rule::GroupBy(groups) => {
-                    let usable = &self.counts[index];
                     let counts = counts_of(index);
                     let tasks_in = |group: &String| counts.get(group).copied().unwrap_or(0);
-                    let group = value().filter(|value| usable.contains_key(value));
+                    let group = value().filter(|value| self.counts[index].contains_key(value));
                     let here = group.as_ref().map_or(0, tasks_in);
                     let size = spec.gang().map_or(spec.size(), |gang| gang.nodes) as usize;
                     here < size.div_ceil(groups)
-                        && (here == 0 || usable.keys().all(|other| here <= tasks_in(other)))
+                        && (here == 0 || self.open_groups(index).all(|(other, _)| here <= tasks_in(other)))
                 }
                 Rule::Is(_) | Rule::IsNot(_) | Rule::Like(_) | Rule::Unlike(_) | Rule::Has(_) => true,
             };
@@ -451,9 +518,9 @@ impl<'a> GangDraft<'a> {
     fn take_deferred(&mut self) -> Option<&'a Host> {
         let mut open: Vec<_> = self.deferred.iter_mut().filter(|(_, hosts)| !hosts.is_empty()).collect();
         for (index, counts) in self.placer.counts.iter().enumerate() {
-            let fewest = LazyCell::new(|| counts.values().min());
+            let fewest = LazyCell::new(|| self.placer.open_groups(index).map(|(_, count)| count).min());
             open.retain(|(groups, _)| {
-                groups[index].as_ref().is_none_or(|group| counts.get(group) <= *fewest)
+                groups[index].as_ref().is_none_or(|group| fewest.is_none() || counts.get(group) <= *fewest)
             });
         }
         let (_, hosts) = open.into_iter().min_by_key(|(_, hosts)| hosts[0].number)?;

@@ -360,9 +360,14 @@ impl QueuePass {
             return false;
         }
         let new_placer = || Placer::beside_active_tasks(&view.sites, demand.version());
+        let has_old_groups = self.placers.get(name).is_some_and(Placer::has_groups);
         let placer = self.placers.entry(name.clone()).or_insert_with(new_placer);
         let shortlist = self.shortlists.entry(name.clone()).or_default();
-        let found = shortlist.place(HostSearch::new(&view, demand, placer));
+        let mut found = shortlist.place(HostSearch::new(&view, demand, placer));
+        if found.is_none() && has_old_groups {
+            *placer = new_placer();
+            found = shortlist.place(HostSearch::new(&view, demand, placer));
+        }
         let Some(placements) = found else { return false };
         // Resources that are reserved for the job's role are no part of the headroom for guarantees.
         let mut resources = placements.iter().flat_map(|placement| &placement.fit.parts).flatten();

@@ -124,7 +124,14 @@ impl<'a> DryRun<'a> {
             if let Some(wait) = search.explain_limits(count.saturating_sub(self.stopped as u64)) {
                 return Some(wait);
             }
-            let Some(host) = self.place(search, &mut hosts) else { return Some(self.explain(search)) };
+            let mut found = self.place(search, &mut hosts);
+            if found.is_none() && placer.has_groups() {
+                placer.close_groups_without(hosts.make_contiguous());
+                found = self.place(HostSearch::new(view, demand, &placer).at_position(position), &mut hosts);
+            }
+            let Some(host) = found else {
+                return Some(self.explain(HostSearch::new(view, demand, &placer).at_position(position)));
+            };
             if demand.version().spec.gang().is_none() {
                 placer.count(host, true);
             }

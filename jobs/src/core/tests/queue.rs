@@ -685,3 +685,18 @@ fn new_weight_moves_a_team_to_the_front_of_a_crowd() {
     end(cluster, "first", TaskState::Finished);
     assert_eq!(command(cluster.launched.last().unwrap()), "t9");
 }
+
+#[test]
+fn even_spread_does_not_wait_for_an_agent_that_is_too_small_or_full() {
+    for small in ["cpus:0.5;mem:4096", "cpus:1;mem:4096", "cpus(other):4;mem:4096"] {
+        let mut cluster = ModelCluster::new(3);
+        cluster.agents.values_mut().next().unwrap().resources = small.parse().unwrap();
+        cluster.run(2);
+        let lines = "command='x';instances=6;resources.cpus=1;constraints=['hostname GROUP_BY']";
+        cluster.submit("web", "service", lines, 2);
+        assert_eq!(cluster.running.len(), 6, "{small}");
+        for id in cluster.agents.keys() {
+            assert!(cluster.launched.iter().filter(|task| task.agent_id == *id).count() <= 3, "{small}");
+        }
+    }
+}
