@@ -223,7 +223,10 @@ impl ApiCall<'_> {
             self.caller.may_change(name)?;
         }
         match (&self.request.method, path) {
-            (&Method::DELETE, ["job", _]) => self.caller.jobs.remove(name),
+            (&Method::DELETE, ["job", _]) => {
+                self.caller.jobs.require_no_children(name)?;
+                self.caller.jobs.remove(name);
+            }
             (&Method::DELETE, ["task", "kill", _]) => self.caller.jobs.stop_runs(name),
             (&Method::PUT, ["job", "success", _]) => self.caller.jobs.count_run(name, true),
             (&Method::PUT, ["job", _]) => {

@@ -336,6 +336,7 @@ impl Caller<'_> {
             return Err(Refusal::Conflict(problem));
         }
         self.may_wipe(name)?;
+        self.jobs.require_no_children(name)?;
         self.jobs.remove(name);
         Ok(())
     }

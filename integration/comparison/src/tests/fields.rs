@@ -22,7 +22,8 @@ const OMISSIONS: &[Omission] = &[
                  BeforeUpdate.resources BeforeUpdate.retries BeforeUpdate.time_limit \
                  CheckSpec.delay CheckSpec.failures CheckSpec.grace CheckSpec.interval CheckSpec.timeout \
                  CheckSpec.tolerated_failures CheckSpec.unready_interval \
-                 Schedule.missed Schedule.paused Sidecar.main Sidecar.may_fail Sidecar.resources \
+                 Schedule.missed Schedule.paused Schedule.start_within \
+                 Sidecar.main Sidecar.may_fail Sidecar.resources \
                  StepsSpec.cpus_per_task StepsSpec.gpus_per_task StepsSpec.signal_script StepsSpec.tasks \
                  StepsSpec.tasks_per_node",
     },

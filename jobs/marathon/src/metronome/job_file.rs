@@ -43,9 +43,6 @@ impl ApiCall<'_> {
         if !matches!(text(&schedule["concurrencyPolicy"]), "ALLOW" | "FORBID") {
             return Err(unknown_word(&format!("{path}/concurrencyPolicy")));
         }
-        if !body["startingDeadlineSeconds"].is_null() {
-            self.ignored.push(format!("{path}/startingDeadlineSeconds"));
-        }
         Ok(schedule)
     }
 }
@@ -113,6 +110,7 @@ fn trigger(job: &Value) -> Result<Schedule, Fault> {
             time_zone: Some(time_zone(text(&schedule["timezone"])).parse()?),
             overlap: if schedule["concurrencyPolicy"] == "ALLOW" { Overlap::Allow } else { Overlap::Skip },
             missed: Missed::Skip,
+            start_within: read(&schedule["startingDeadlineSeconds"])?,
             paused: schedule["enabled"] == false,
             ..Schedule::default()
         }),

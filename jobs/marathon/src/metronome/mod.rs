@@ -150,13 +150,7 @@ impl ApiCall<'_> {
 
     fn delete_job(&mut self, name: &JobId) -> Answered {
         self.caller.may_stop(name)?;
-        if let Some(child) = self.caller.jobs.children(name).iter().find(|child| self.is_metronome_job(child))
-        {
-            return Err(Fault::conflict(format!(
-                "The job '{}' depends on this job; remove it first",
-                child.base()
-            )));
-        }
+        self.caller.jobs.require_no_children(name)?;
         if !self.switch("stopCurrentJobRuns", false)
             && !self.caller.jobs.tables().active_runs(name).is_empty()
         {

@@ -79,7 +79,7 @@ fn one_body_can_have_a_job_and_its_schedule() {
     let created =
         api.expect(201, "POST /v0/scheduled-jobs", merged(job("a", "x"), json!({ "schedules": [schedule] })));
     assert_eq!(created["schedules"][0]["nextRunAt"], "2026-03-01T01:20:00.000+0000");
-    assert_eq!(api.ignored, "/schedules(0)/startingDeadlineSeconds");
+    assert_eq!(api.ignored, "");
     assert_eq!(api.expect(200, "PUT /v0/scheduled-jobs/a", created.clone()), created);
     api.expect(422, "PUT /v0/scheduled-jobs/a", job("b", "x"));
     api.expect(200, "PUT /v0/scheduled-jobs/a", job("a", "x"));
@@ -156,5 +156,20 @@ fn invalid_jobs_are_rejected() {
         with_schedules(json!([{ "id": "s", "cron": "0 0 30 2 *" }])),
     ] {
         api.expect(422, "POST /v1/jobs", body);
+    }
+}
+
+#[test]
+fn run_fails_only_if_it_has_not_started_by_its_deadline() {
+    let api = &mut ApiClient::new();
+    let schedules = json!([{ "id": "s", "cron": "20 2 * * *", "startingDeadlineSeconds": 20 }]);
+    for (id, cpus, status) in [("small", 1, "ACTIVE"), ("large", 99, "FAILED")] {
+        let run = json!({ "cmd": "x", "cpus": cpus, "mem": 32 });
+        api.expect(201, "POST /v0/scheduled-jobs", json!({ "id": id, "run": run, "schedules": schedules }));
+        api.expect(201, &format!("POST /v1/jobs/{id}/runs"), Value::Null);
+        api.cluster.run(15);
+        assert_ne!(api.get(&format!("/v1/jobs/{id}/runs/1"))["status"], "FAILED");
+        api.cluster.run(7);
+        assert_eq!(api.get(&format!("/v1/jobs/{id}/runs/1"))["status"], status);
     }
 }

@@ -1,5 +1,6 @@
 //! The adapters on a model of a cluster, also together with Meseta's own API.
 
+mod fields;
 mod metronome;
 mod teams;
 

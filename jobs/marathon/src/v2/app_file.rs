@@ -1,10 +1,11 @@
 //! Conversion of Marathon's apps into jobs.
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use api::job_file::{
     CheckSpec, CommandLine, Constraint, DockerSpec, FetchSpec, JobSpec, PortSpec, Scale, ServiceSpec,
-    TaskSize, TaskTemplate, UpdatePolicy, VolumeSpec, Workload, Written, read_constraints,
+    TaskLimits, TaskSize, TaskTemplate, UpdatePolicy, VolumeSpec, Workload, Written, read_constraints,
 };
 use jobs::core::{JobOrigin, Refusal, Submission};
 use jobs::http::DefaultUser;
@@ -100,6 +101,31 @@ pub(crate) fn resources(size: &Value) -> Result<TaskSize, Refusal> {
         gpus: read::<Option<_>>(&size["gpus"])?.unwrap_or_default(),
         ..TaskSize::default()
     })
+}
+
+pub(super) fn resource_limits(limits: &Value) -> Result<TaskLimits, Fault> {
+    if fields(limits).any(|(_, limit)| !limit.is_number()) {
+        return Err(Fault::invalid(
+            "/resourceLimits",
+            "Meseta supports only numbers: replace 'unlimited' with an amount",
+        ));
+    }
+    Ok(TaskLimits { cpus: read(&limits["cpus"])?, mem: read(&limits["mem"])? })
+}
+
+/// Returns the role of an app or pod. A job takes both unreserved resources and those of its role, so any other choice
+/// of `accepted` roles is rejected.
+pub(super) fn role(service: &Value, accepted: &Value) -> Result<Option<String>, Fault> {
+    let role = service["role"].as_str().filter(|role| *role != "*");
+    let usable: BTreeSet<&str> = role.into_iter().chain(["*"]).collect();
+    let accepted: BTreeSet<&str> = items(accepted).iter().map(text).collect();
+    if !accepted.is_empty() && accepted != usable {
+        let problem = "Meseta uses both unreserved resources and those of 'role', so remove this field. For unreserved \
+                       resources only, remove 'role' too. For the agents of one role only, set 'role' and add a \
+                       constraint on an attribute of those agents";
+        return Err(Fault::invalid("/acceptedResourceRoles", problem));
+    }
+    Ok(role.map(str::to_owned))
 }
 
 /// Sets the command of a task from the fields `cmd` and `args`. The entrypoint of an image gets the arguments.
@@ -294,6 +320,8 @@ fn job(app: &Value, name: &str, network: Option<String>) -> Result<JobSpec, Faul
         network,
         user: text(&app["user"]).to_owned(),
         resources: resources(app)?,
+        limits: resource_limits(&app["resourceLimits"])?.into(),
+        tty: app["tty"] == true,
         labels: read(&app["labels"])?,
         fetch: items(&app["fetch"]).iter().map(fetch).collect(),
         volumes: volumes(app, &app["container"]["volumes"])?,
@@ -303,7 +331,7 @@ fn job(app: &Value, name: &str, network: Option<String>) -> Result<JobSpec, Faul
         ..environment(app, &app["env"])?
     };
     let mut job = JobSpec { name: name.into(), task: command_line(task, app), ..JobSpec::default() };
-    job.placement.role = app["role"].as_str().filter(|role| *role != "*").map(str::to_owned);
+    job.placement.role = role(app, &app["acceptedResourceRoles"])?;
     job.placement.constraints = constraints(items(&app["constraints"]))?;
     job.lifecycle.single = app["labels"]["MARATHON_SINGLE_INSTANCE_APP"] == "true";
     job.lifecycle.restart =
@@ -347,10 +375,11 @@ impl ApiCall<'_> {
         if app["unreachableStrategy"].is_null() {
             app["unreachableStrategy"] = json!({ "inactiveAfterSeconds": 0, "expungeAfterSeconds": 0 });
         }
-        // A task has one check of each kind.
         for kind in ["healthChecks", "readinessChecks"] {
-            self.ignored.extend((1..items(&app[kind]).len()).map(|index| format!("{path}/{kind}({index})")));
-            app[kind] = items(&app[kind]).iter().take(1).cloned().collect();
+            if items(&app[kind]).len() > 1 {
+                let problem = "Meseta runs one check of each kind: combine them, or remove all but one";
+                return Err(Fault::invalid(&format!("{path}/{kind}"), problem));
+            }
         }
         if let Some(check) = app["healthChecks"].get_mut(0).filter(|check| check["protocol"] != "COMMAND") {
             let defaults = json!({

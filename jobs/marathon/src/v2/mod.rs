@@ -152,10 +152,13 @@ fn resolve(group: &str, id: &str) -> Result<String, Fault> {
         return Err(Fault::invalid("/id", &format!("can have at most {MAX_DEPTH} parts")));
     }
     let name = segments.join("/");
-    if name.len() > api::job_file::limits::MAX_NAME_BYTES
-        || matches!(segments.last(), Some(&("restart" | "tasks" | "versions")))
+    // The routes for tasks and versions would hide an app, or a group above it, with such a part.
+    let is_hidden = segments.iter().any(|segment| matches!(*segment, "tasks" | "versions"));
+    if name.len() > api::job_file::limits::MAX_NAME_BYTES || is_hidden || segments.last() == Some(&"restart")
     {
-        return Err(Fault::invalid("/id", "must be short, and must not end with restart, tasks or versions"));
+        let problem =
+            "must be short, must have no part named tasks or versions, and must not end with restart";
+        return Err(Fault::invalid("/id", problem));
     }
     Ok(name)
 }

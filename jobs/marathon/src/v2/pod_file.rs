@@ -10,7 +10,8 @@ use jobs::http::DefaultUser;
 use serde_json::{Value, json};
 
 use super::app_file::{
-    check_timing, constraints, environment, fetch, network, nonzero, resources, secret, with_strategies,
+    check_timing, constraints, environment, fetch, network, nonzero, resource_limits, resources, role,
+    secret, with_strategies,
 };
 use super::{Fault, resolve};
 use crate::ApiCall;
@@ -48,7 +49,12 @@ fn health(check: &Value) -> Result<Box<CheckSpec>, Refusal> {
 
 fn container(pod: &Value, container: &Value) -> Result<TaskTemplate, Fault> {
     let command = &container["exec"]["command"];
+    if container["image"]["kind"].as_str().is_some_and(|kind| !kind.eq_ignore_ascii_case("docker")) {
+        return Err(Fault::invalid("/containers", "Meseta supports only images of the kind DOCKER"));
+    }
     Ok(TaskTemplate {
+        limits: resource_limits(&container["resourceLimits"])?.into(),
+        tty: container["tty"] == true,
         command: read(command.get("shell").unwrap_or(&command["argv"]))?,
         image: read(&container["image"]["id"])?,
         resources: resources(&container["resources"])?,
@@ -87,8 +93,9 @@ fn sidecars(pod: &Value, containers: &[Value]) -> Result<Vec<Sidecar>, Fault> {
     let mut sidecars = Vec::new();
     let mut bytes = 0;
     for one in containers {
-        let TaskTemplate { command, image, resources, fetch, volumes, health, env, secrets, .. } =
-            container(pod, one)?;
+        let TaskTemplate {
+            command, image, resources, fetch, volumes, health, env, secrets, tty, limits, ..
+        } = container(pod, one)?;
         let name = read(&one["name"])?;
         let sidecar = Sidecar {
             name,
@@ -100,6 +107,8 @@ fn sidecars(pod: &Value, containers: &[Value]) -> Result<Vec<Sidecar>, Fault> {
             health,
             env,
             secrets,
+            tty,
+            limits: (*limits).clone(),
             ..Sidecar::default()
         };
         bytes += json!(sidecar).to_string().len();
@@ -162,6 +171,7 @@ impl ApiCall<'_> {
             network,
             ports: endpoints.map(port).collect::<Result<_, _>>()?,
             sidecars: sidecars(&pod, others)?,
+            share_cgroups: pod["legacySharedCgroups"] == true && !others.is_empty(),
             force_pull: containers.iter().any(|container| container["image"]["forcePull"] == true),
             kill_grace: read(&graces.reduce(f64::max).into())?,
             ..container(&pod, first)?
@@ -170,7 +180,7 @@ impl ApiCall<'_> {
         let words = |rule: &Value| json!([rule["fieldName"], rule["operator"], rule["value"]]);
         let rules: Vec<Value> = items(&scheduling["placement"]["constraints"]).iter().map(words).collect();
         job.placement.constraints = constraints(&rules)?;
-        job.placement.role = pod["role"].as_str().filter(|role| *role != "*").map(str::to_owned);
+        job.placement.role = role(&pod, &scheduling["placement"]["acceptedResourceRoles"])?;
         let delays = &scheduling["backoff"];
         job.lifecycle.restart =
             backoff(&delays["backoff"], &delays["backoffFactor"], &delays["maxLaunchDelay"])?.into();

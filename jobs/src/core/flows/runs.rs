@@ -153,8 +153,21 @@ impl Jobs {
         team.is_default() || self.dependent_runs.admit(&team, cost, DEPENDENT_RUNS_BURST, now)
     }
 
+    /// Checks that the removal of a job leaves no schedule waiting for it.
+    ///
+    /// # Errors
+    /// An active job names it as a parent.
+    pub fn require_no_children(&self, name: &JobId) -> Result<(), Refusal> {
+        let Some(child) = self.children(name).into_iter().next() else { return Ok(()) };
+        Err(Refusal::Conflict(format!(
+            "'{}' runs after '{}', and would never run again; first remove that job, or change its parents",
+            child.base(),
+            name.base()
+        )))
+    }
+
     /// Returns the active jobs whose schedule names this one as a parent.
-    pub fn children(&self, name: &JobId) -> Vec<JobId> {
+    pub(in crate::core) fn children(&self, name: &JobId) -> Vec<JobId> {
         let followers = self.indexes.history.followers(name);
         let active = followers.filter(|other| self.is_active(other) && !self.recovery.is_unsettled(other));
         let children = active.filter(|other| {

@@ -12,6 +12,12 @@ impl JobView<'_> {
     /// Plans a batch job.
     pub(in crate::core) fn plan_batch(&self, batch: &BatchSpec) -> Plan {
         let mut plan = Plan::default();
+        if self.start_deadline().is_some_and(|deadline| deadline <= self.now) {
+            plan.steps.push(PlanStep::fail(
+                "it could not start within the time that its schedule allows".to_owned(),
+            ));
+            return plan;
+        }
         if !self.record.released {
             return plan;
         }

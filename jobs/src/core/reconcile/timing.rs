@@ -22,6 +22,13 @@ impl JobView<'_> {
         Plan::from_iter(outcome.map(PlanStep::Conclude))
     }
 
+    /// Returns the time at which a run of a schedule fails, if it has not launched a task yet.
+    pub(super) fn start_deadline(&self) -> Option<Time> {
+        let parent = self.name.parent().filter(|_| self.record.launched == 0 && self.record.is_active())?;
+        let patience = self.tables.find_current(&parent)?.spec.schedule()?.start_within.as_ref()?;
+        Some(self.record.submitted_at + patience.0)
+    }
+
     /// Returns the time since a job has entered the queue.
     pub(crate) fn time_in_queue(&self) -> Duration {
         self.now.since(self.record.submitted_at.max(self.record.queued_at.unwrap_or_default()))
@@ -80,6 +87,7 @@ impl JobView<'_> {
             update_deadline,
             room_check,
             begin,
+            self.start_deadline(),
         ];
         let launching = [self.version].into_iter().chain(self.fallback());
         let of_digests = launching.map(|version| self.digest_deadline(version));

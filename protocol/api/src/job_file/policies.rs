@@ -194,6 +194,9 @@ pub struct Schedule {
     pub overlap: Overlap,
     /// How to handle runs that are more than a minute overdue because the scheduler was down.
     pub missed: Missed,
+    /// Fail a run whose first task has not started within this time. Default: a run waits until it can start.
+    #[serde(skip_serializing_if = "is_default")]
+    pub start_within: Option<Written<Span>>,
     /// Pause the schedule, so that it starts no new runs.
     pub paused: bool,
 }

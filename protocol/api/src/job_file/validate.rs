@@ -365,6 +365,8 @@ impl JobSpec {
         let triggers =
             count(&[schedule.cron.is_some(), schedule.interval.is_some(), !schedule.parents.is_empty()]);
         require(triggers == 1, "schedule", "needs exactly one of cron, interval and parents")?;
+        let has_time = schedule.start_within.as_ref().is_none_or(|time| time.0.as_secs() > 0);
+        require(has_time, "schedule.start_within", "must be at least one second")?;
         require(
             !self.is_exclusive() || schedule.overlap != super::Overlap::Allow,
             "schedule.overlap",
