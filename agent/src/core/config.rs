@@ -32,6 +32,8 @@ pub struct AgentConfig {
     pub network: Option<protocol::directory::HostIdentity>,
     /// The agent's GPUs by model.
     pub gpus: Vec<GpuStock>,
+    /// Whether containers can have exclusive CPUs.
+    pub assigns_cpus: bool,
     /// A fault that was found at the start, and makes the agent unhealthy as long as it runs.
     pub host_problem: Option<String>,
     /// `--registration_backoff_factor`: upper limit of the random wait after the first registration attempt.
@@ -106,6 +108,7 @@ impl AgentConfig {
             missing_features: MissingFeatures::default(),
             network: None,
             gpus: Vec::new(),
+            assigns_cpus: false,
             host_problem: None,
             registration_backoff_factor: limits::REGISTRATION_BACKOFF_FACTOR,
             executor_registration_timeout: limits::EXECUTOR_REGISTRATION_TIMEOUT,

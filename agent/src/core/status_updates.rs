@@ -22,6 +22,13 @@ use super::termination::{TaskTermination, dropped_state_for};
 /// Size up to which an update with a new state passes even if its team has no room, in bytes.
 const SMALL_UPDATE_BYTES: usize = 4 << 10;
 
+/// Reports whether the end of a task must wait for the removal of its container. When the scheduler receives that end, it
+/// detaches the task's disk, and starts another task that needs its CPUs and GPUs.
+fn ends_with_container(task: &protocol::Task, assigns_cpus: bool) -> bool {
+    let may_own_cpus = assigns_cpus && task.resources.cpus().millis().is_multiple_of(1000);
+    task.command_executor && (task.has_disk || may_own_cpus || task.resources.gpus().millis() > 0)
+}
+
 impl Agent {
     /// Handles a status update of an executor.
     pub(super) fn handle_status_update(
@@ -56,7 +63,8 @@ impl Agent {
             return;
         }
         // The executor of a pod reports the end of a task only after its container was removed.
-        let has_disk = task.is_some_and(|task| task.command_executor && task.has_disk);
+        let ends_with_container =
+            task.is_some_and(|task| ends_with_container(task, self.config.assigns_cpus));
         let changes_state = task.is_some_and(|task| task.state != status.state);
         let team = self.team_of_task(&framework_id, &status.task_id);
         self.shorten_update(&team, &mut status);
@@ -90,8 +98,7 @@ impl Agent {
         }
         self.counters.valid_status_updates += 1;
         self.delivery_confirmed(container_id, &status.task_id);
-        if status.state.is_terminal() && has_disk {
-            // The scheduler detaches the disk when it receives this update, so the disk must be unmounted first.
+        if status.state.is_terminal() && ends_with_container {
             let task_id = status.task_id.clone();
             self.update_streams.hold_end(container_id, status);
             self.persist_task(&framework_id, &task_id);

@@ -37,7 +37,7 @@ pub use self::link::{allocation, is_inside_job};
 #[cfg(target_os = "linux")]
 pub use self::node::{SUPERVISOR_COMMAND, serve, supervise};
 pub use self::request::{
-    Distribution, MpiInterface, StepGpus, StepRequest, StepShape, StreamRoute, VariableMap,
+    CpuBinding, Distribution, MpiInterface, StepGpus, StepRequest, StepShape, StreamRoute, VariableMap,
 };
 
 /// Runs a future, which may spawn local tasks, on the current thread.

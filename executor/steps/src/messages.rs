@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::core::layout::{Layout, LayoutError};
 use crate::core::ranks::RankMap;
-use crate::{MpiInterface, StepGpus, StepShape, VariableMap};
+use crate::{CpuBinding, MpiInterface, StepGpus, StepShape, VariableMap};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum NodeRequest {
@@ -65,6 +65,9 @@ pub(crate) struct NodeShare {
     pub(crate) part: usize,
     /// The GPUs that the step occupies, as positions among those of the container.
     pub(crate) gpus: Vec<u32>,
+    /// The CPUs that the step occupies, as positions among those of the container.
+    pub(crate) cpus: protocol::Ranges,
+    pub(crate) binding: CpuBinding,
     pub(crate) tasks: Vec<TaskLaunch>,
 }
 
@@ -98,7 +101,7 @@ pub(crate) struct Launch {
     pub(crate) sets_torch_variables: bool,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct TaskLaunch {
     pub(crate) rank: u32,
     pub(crate) program: OsString,
@@ -108,8 +111,9 @@ pub(crate) struct TaskLaunch {
     pub(crate) merges_streams: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum TaskInput {
+    #[default]
     Empty,
     /// The data of [`Order::Input`].
     Forwarded,

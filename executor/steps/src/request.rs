@@ -22,6 +22,8 @@ pub struct StepRequest {
     pub task_commands: BTreeMap<u32, Vec<OsString>>,
     /// The number and the places of the tasks.
     pub shape: StepShape,
+    /// Whether each task runs only on its own CPUs.
+    pub binding: CpuBinding,
     /// The name for `%x` in the names of files. Default: the title of the job.
     pub name: Option<String>,
     /// The working directory. Default: that of this process.
@@ -86,6 +88,18 @@ pub struct StepShape {
     pub overlap: bool,
     /// Allows more tasks than CPUs.
     pub overcommit: bool,
+}
+
+/// The choice whether each task of a step runs only on the CPUs that it occupies.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CpuBinding {
+    /// Binds the tasks if they occupy all CPUs that the job has on their node.
+    #[default]
+    Automatic,
+    /// Binds the tasks, or warns if that is impossible.
+    Always,
+    /// Lets each task use all CPUs of the job.
+    Never,
 }
 
 /// A number of GPUs for a step. Zero hides all GPUs.

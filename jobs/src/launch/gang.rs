@@ -56,7 +56,7 @@ impl TaskContext<'_> {
         let Some(steps) = spec.steps() else { return self.add_torch(all, nodes, rank) };
         let job = self.allocation(steps, nodes, rank);
         all.set(ALLOCATION_VARIABLE, serde_json::to_string(&job).expect("an allocation must be valid JSON"));
-        // Open MPI would bind the ranks of all jobs on a node to the same first cores.
+        // On a node that gives jobs no cores of their own, Open MPI would bind the ranks of all jobs to the same first cores.
         if !spec.placement.queue.exclusive {
             all.set("OMPI_MCA_hwloc_base_binding_policy", "none");
         }

@@ -82,6 +82,17 @@ impl TaskContext<'_> {
         }
     }
 
+    /// Services, and containers with a limit of CPU time, count on the idle CPUs of their agent for bursts.
+    fn wants_own_cpus(&self, member: Member<'_>) -> bool {
+        let spec = &self.version.spec;
+        self.version.is_finite()
+            && member.is_own
+            && (spec.task.resources.cpus.millis().is_multiple_of(1000) || spec.placement.queue.exclusive)
+            && spec.task.limits.cpus.is_none()
+            && !spec.task.runtime.docker_defaults
+            && spec.task.docker.is_none()
+    }
+
     pub(super) fn needs(&self, member: Member<'_>) -> ContainerNeeds {
         let spec = &self.version.spec;
         ContainerNeeds {
@@ -92,6 +103,7 @@ impl TaskContext<'_> {
                 .filter_map(|volume| borrowed_by(spec, member, volume))
                 .collect(),
             disk: None,
+            wants_own_cpus: self.wants_own_cpus(member),
             has_program: member.is_own && (spec.steps().is_some() || spec.ingress().is_some()),
             shares_image_user: self.version.sets_image_user
                 && spec.task.image.is_some()

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use api::job_file::{Array, FilePattern, GpuRequest, Notation as _};
 use api::jobs::Export;
-use steps::{Distribution, MpiInterface, StepGpus, StepRequest, StepShape, StreamRoute};
+use steps::{CpuBinding, Distribution, MpiInterface, StepGpus, StepRequest, StepShape, StreamRoute};
 
 use crate::invocation::read_file;
 use crate::job::{GpuScope, NodeRange, parse_open_mode, requested_gpus, requested_hosts};
@@ -17,6 +17,7 @@ use crate::values::{duration, hosts};
 
 /// The options that only a step has.
 pub(crate) const OF_STEP_ONLY: &[OptionKey] = &[
+    OptionKey::CpuBind,
     OptionKey::Distribution,
     OptionKey::ErrorOutput,
     OptionKey::Input,
@@ -80,6 +81,7 @@ pub(crate) fn request(options: &GivenOptions) -> Result<StepRequest> {
         caller: "srun",
         command: options.operands.iter().map(Into::into).collect(),
         shape: shape(options)?,
+        binding: options.text(OptionKey::CpuBind).and_then(parse_binding).unwrap_or_default(),
         name: options.parse(OptionKey::JobName)?,
         directory: options.parse(OptionKey::Directory)?,
         environment: export.map(|export| export.select_for_step(std::env::vars_os())),
@@ -141,6 +143,15 @@ fn parse_route(text: &str) -> Result<StreamRoute> {
     })
 }
 
+/// Reads `--cpu-bind`. The parser of options has warned about the words that have no effect.
+fn parse_binding(text: &str) -> Option<CpuBinding> {
+    text.to_ascii_lowercase().rsplit(',').find_map(|word| match word {
+        "cores" | "threads" | "rank" => Some(CpuBinding::Always),
+        "none" | "no" => Some(CpuBinding::Never),
+        _ => None,
+    })
+}
+
 fn parse_mpi(text: &str) -> Result<MpiInterface> {
     match text {
         "none" => Ok(MpiInterface::None),
@@ -150,7 +161,7 @@ fn parse_mpi(text: &str) -> Result<MpiInterface> {
     }
 }
 
-/// Reads the order on the nodes. The further parts concern sockets and cores, to which no task is bound.
+/// Reads the order on the nodes. The further parts concern sockets and cores, which tasks always get in blocks.
 fn parse_distribution(text: &str) -> Result<Distribution> {
     match text.split([':', ',']).next() {
         Some("block" | "*") => Ok(Distribution::Block),

@@ -55,6 +55,8 @@ pub struct ContainerNeeds {
     pub borrowed_volumes: Vec<BorrowedVolume>,
     /// Present if the container's CSI volume is a network disk. Only the scheduler of an administrator may set it.
     pub disk: Option<DiskAttachment>,
+    /// Whether the container runs on exclusive CPUs, if it has a whole number of them and the agent has the cores.
+    pub wants_own_cpus: bool,
     /// Whether the container gets Meseta's program.
     pub has_program: bool,
     /// Whether the container has the user of another container's image. If the host does not know that user, the executor

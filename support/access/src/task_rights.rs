@@ -75,6 +75,7 @@ impl<'a> TaskRights<'a> {
             // The master requires the role of the offer, which belongs to the team.
             borrowed_volumes: _,
             // These stay within the task's containers.
+            wants_own_cpus: _,
             has_program: _,
             shares_image_user: _,
             awaits_client: _,

@@ -2,12 +2,14 @@
 //!
 //! | module | content |
 //! |---|---|
+//! | [`cpus`] | sets of CPUs, with their cores and NUMA nodes |
 //! | [`durable`] | writes that survive a crash or a power failure |
 //! | [`netlink`] | requests that read or change the network |
 //! | [`own_files`] | keeps a helper's program and memory from the task that it serves |
 //! | [`procfs`] | the processes of this host, read from `/proc` |
 //! | [`task_dir`] | safe access to directories whose contents a task controls |
 
+pub mod cpus;
 pub mod durable;
 pub mod netlink;
 pub mod own_files;

@@ -152,6 +152,11 @@ impl ProcessContainerizer {
         self.parts.isolators.disabled()
     }
 
+    /// Reports whether containers can have exclusive CPUs.
+    pub fn assigns_cpus(&self) -> bool {
+        self.parts.isolators.names().contains(&"cgroups/cpuset")
+    }
+
     /// Returns the features that this host or the settings rule out.
     pub fn missing_features(&self) -> protocol::features::MissingFeatures {
         self.parts.provisioner.missing_features(&self.parts.isolators.names())

@@ -69,13 +69,16 @@ const KINDS: &[IsolatorKind] = &[
         .required_by(|flags| (!flags.allowed_devices.is_empty()).then_some("--allowed_devices")),
     kind("cgroups/blkio", &[ALL_CGROUPS], never, BlkioIsolator::create)
         .required_by(|flags| (!flags.io_limits.is_empty()).then_some("--cgroups_blkio_limits")),
-    kind("cgroups/cpuset", &[ALL_CGROUPS], never, CpusetIsolator::create).required_by(|flags| {
-        let cpus = flags.cpus.is_some().then_some("--cgroups_cpuset_cpus");
-        cpus.or(flags.pin.then_some("--cgroups_cpuset_pin"))
-    }),
     kind("cgroups/hugetlb", &[ALL_CGROUPS], never, MembershipIsolator::hugetlb),
     kind("cgroups/net_prio", &[ALL_CGROUPS], never, MembershipIsolator::net_prio),
     kind(NAME, &["gpu", "gpu/amd"], always, gpu::isolator::create),
+    // After the GPUs, near which it chooses CPUs.
+    kind("cgroups/cpuset", &[ALL_CGROUPS], with_own_cpus, CpusetIsolator::create)
+        .for_auto(CpusetIsolator::create_for_auto)
+        .required_by(|flags| {
+            let cpus = flags.cpus.is_some().then_some("--cgroups_cpuset_cpus");
+            cpus.or(flags.pin.then_some("--cgroups_cpuset_pin"))
+        }),
     kind("namespaces/pid", &[], always, PidNamespace::create),
     kind("namespaces/ipc", &[], always, IpcNamespace::create),
     kind("filesystem/linux", &[], always, FilesystemIsolator::create),
@@ -131,6 +134,10 @@ fn without_root(_context: &IsolatorContext) -> bool {
 
 fn as_root_of_host(_context: &IsolatorContext) -> bool {
     os::is_root() && !rootless::is_active()
+}
+
+fn with_own_cpus(context: &IsolatorContext) -> bool {
+    as_root_of_host(context) && CpusetIsolator::suits_host(context)
 }
 
 /// Without `cgroups/devices` every container could use every GPU.

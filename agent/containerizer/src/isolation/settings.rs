@@ -59,8 +59,10 @@ pub struct CgroupSettings {
     pub io_limits: Vec<IoLimit>,
     /// `--cgroups_cpuset_cpus`: the CPUs that containers can use, such as `2-7`. Absent for all CPUs.
     pub cpus: Option<String>,
-    /// `--cgroups_cpuset_pin`: whether a container with a whole number of CPUs gets exclusive ones.
+    /// `--cgroups_cpuset_pin`: whether every container with a whole number of CPUs gets exclusive ones.
     pub pin: bool,
+    /// The CPUs among the agent's resources. Absent if the agent is one of several in a process.
+    pub offered_cpus: Option<protocol::Scalar>,
 }
 
 impl Default for CgroupSettings {
@@ -74,6 +76,7 @@ impl Default for CgroupSettings {
             io_limits: Vec::new(),
             cpus: None,
             pin: false,
+            offered_cpus: None,
         }
     }
 }

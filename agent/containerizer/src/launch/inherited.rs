@@ -11,7 +11,7 @@
 //! | kernel keyring of the session | a new one for each container |
 //!
 //! CPU affinity and resource limits stay those with which the agent was started. The agent counts its CPUs by the
-//! first, and tasks may request others of the second.
+//! first, which `cgroups/cpuset` can narrow, and tasks may request others of the second.
 
 use std::fs;
 use std::io;

@@ -62,6 +62,9 @@ pub struct LaunchPlan {
     /// The options of a container with an image.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tuning: KernelTuning,
+    /// The NUMA node of each GPU, for the isolator that chooses CPUs. The launcher does not receive them.
+    #[serde(skip)]
+    pub gpu_nodes: Vec<u32>,
 }
 
 impl LaunchPlan {

@@ -122,7 +122,14 @@ impl<'a> Plan<'a> {
         let mut shares = Vec::new();
         for (part, ranks) in layout.ranks.ranks_by_part().into_iter().enumerate() {
             let tasks = ranks.into_iter().map(|rank| self.task(rank)).collect::<Result<_, _>>()?;
-            shares.push(NodeShare { part, gpus: layout.parts[part].occupied.gpus.clone(), tasks });
+            let occupied = layout.parts[part].occupied.clone();
+            shares.push(NodeShare {
+                part,
+                gpus: occupied.gpus,
+                cpus: occupied.cpus,
+                binding: self.request.binding,
+                tasks,
+            });
         }
         Ok(shares)
     }

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use api::job_file::limits::MAX_TASKS_PER_NODE;
+use protocol::Ranges;
 use serde::{Deserialize, Serialize};
 
 use super::ranks::RankMap;
@@ -66,7 +67,8 @@ pub(crate) struct Part {
 /// CPUs and GPUs of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Room {
-    pub(crate) cpus: u32,
+    /// Positions among the CPUs of the container.
+    pub(crate) cpus: Ranges,
     /// Positions among the GPUs of the container.
     pub(crate) gpus: Vec<u32>,
 }
@@ -76,9 +78,22 @@ impl Room {
     pub(crate) fn of_idle(roster: &Roster) -> Vec<Self> {
         let mut rooms = Vec::new();
         for (position, node) in roster.nodes() {
-            rooms.push(Self { cpus: roster.job().cpus_on(position, node), gpus: (0..node.gpus).collect() });
+            let last = roster.job().cpus_on(position, node).checked_sub(1);
+            let cpus = last.map(|last| (0, u64::from(last))).into_iter().collect();
+            rooms.push(Self { cpus, gpus: (0..node.gpus).collect() });
         }
         rooms
+    }
+
+    /// Returns the first CPUs, or all if there are fewer.
+    fn first_cpus(&self, count: u32) -> Ranges {
+        let mut missing = u64::from(count);
+        let ranges = self.cpus.iter().map_while(|(first, last)| {
+            let end = last.min(first + missing.checked_sub(1)?);
+            missing -= end - first + 1;
+            Some((first, end))
+        });
+        ranges.collect()
     }
 }
 
@@ -178,7 +193,7 @@ impl Demand {
         let mut parts = Vec::new();
         for (node, count) in chosen.into_iter().zip(ranks.counts.iter().copied()) {
             let occupied = Room {
-                cpus: count.saturating_mul(self.shape.cpus_per_task.unwrap_or(1)).min(free[node].cpus),
+                cpus: free[node].first_cpus(count.saturating_mul(self.shape.cpus_per_task.unwrap_or(1))),
                 gpus: free[node].gpus.iter().copied().take(self.gpus_for(count) as usize).collect(),
             };
             parts.push(Part { node, occupied });
@@ -206,7 +221,9 @@ impl Demand {
     fn capacity(&self, room: &Room) -> u32 {
         let mut most = self.shape.tasks_per_node.unwrap_or(u32::MAX).min(self.tasks).min(MAX_TASKS_PER_NODE);
         if !self.shape.overcommit {
-            most = most.min(room.cpus.checked_div(self.shape.cpus_per_task.unwrap_or(1)).unwrap_or(0));
+            most = most.min(
+                (room.cpus.count() as u32).checked_div(self.shape.cpus_per_task.unwrap_or(1)).unwrap_or(0),
+            );
         }
         (1..=most).rev().find(|tasks| self.gpus_for(*tasks) as usize <= room.gpus.len()).unwrap_or(0)
     }

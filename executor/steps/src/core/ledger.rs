@@ -143,7 +143,7 @@ impl Ledger {
 fn subtract(free: &mut [Room], layout: &Layout) {
     for part in &layout.parts {
         let room = &mut free[part.node];
-        room.cpus -= part.occupied.cpus;
+        room.cpus.subtract(&part.occupied.cpus);
         room.gpus.retain(|gpu| !part.occupied.gpus.contains(gpu));
     }
 }

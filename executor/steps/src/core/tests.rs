@@ -7,6 +7,7 @@ use api::allocation::{AllocatedNode, Allocation};
 use api::job_file::StepsSpec;
 use api::job_file::limits::MAX_NODES;
 
+use super::binding::BindingError;
 use super::course::{Action, Course};
 use super::layout::{Demand, Layout, LayoutError, Room};
 use super::ledger::{ClientId, Ledger};
@@ -76,6 +77,23 @@ fn steps_inherit_the_counts_that_they_omit() {
         let parts: Vec<String> =
             parts.map(|(part, ranks)| format!("{}:{}", part.node, join(ranks))).collect();
         assert_eq!(parts.join(" "), expected, "{fields}");
+    }
+}
+
+#[test]
+fn concurrent_steps_bind_their_tasks_to_different_cpus() {
+    let mut ledger = Ledger::new(job_on(&["n1".to_owned()]));
+    for (client, expected) in [(0, [2, 6]), (1, [3, 7])] {
+        let reservation = Reservation { shape: shape("'tasks':1"), ..Reservation::default() };
+        let ReservationReply::Granted(grant) = ledger.reserve(ClientId(client), reservation) else {
+            panic!("the step must start");
+        };
+        let cpus = grant.layout.parts[0].occupied.cpus.clone();
+        let share = NodeShare { cpus, tasks: vec![TaskLaunch::default()], ..NodeShare::default() };
+        assert!(!share.wants_binding(4));
+        assert_eq!(share.bind(&[2, 6, 3, 7], 4, 2).unwrap(), [expected]);
+        assert_eq!(share.bind(&[2, 6, 3, 7], 4, 3), Err(BindingError::Overcommitted));
+        assert_eq!(share.bind(&[0, 1, 2, 3, 4], 4, 2), Err(BindingError::SharedCores));
     }
 }
 
@@ -154,7 +172,8 @@ fn tasks_get_the_devices_and_the_sandbox_of_their_own_node() {
         input: TaskInput::Empty,
         merges_streams: false,
     };
-    let share = NodeShare { part: 1, gpus: vec![0, 1], tasks: vec![task(2), task(3)] };
+    let share =
+        NodeShare { part: 1, gpus: vec![0, 1], tasks: vec![task(2), task(3)], ..NodeShare::default() };
     let roster = job();
     let view = NodeView { job: roster.job(), launch: &launch, share: &share, own: &own };
     let mut all = view.step_variables();

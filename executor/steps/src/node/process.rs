@@ -14,6 +14,7 @@ use nix::sys::prctl;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, setsid};
 use rustix::process::{WaitOptions, wait};
+use rustix::thread::{CpuSet, sched_setaffinity};
 use tokio::signal::unix::{self, SignalKind};
 
 use crate::StepError;
@@ -63,6 +64,16 @@ pub(super) fn prepare_task(command: &mut Command, has_terminal: bool, socket: Op
     };
     // SAFETY: the closure makes system calls, and neither allocates memory nor takes a lock.
     unsafe { command.pre_exec(prepare) };
+}
+
+/// Restricts a task to some of the CPUs on which this process may run.
+pub(super) fn bind_to(command: &mut Command, cpus: &[u32]) {
+    let mut mask = CpuSet::new();
+    for cpu in cpus {
+        mask.set(*cpu as usize);
+    }
+    // SAFETY: the closure makes one system call, and neither allocates memory nor takes a lock.
+    unsafe { command.pre_exec(move || Ok(sched_setaffinity(None, &mask)?)) };
 }
 
 /// Starts a child for [`reap`], and returns its ID.

@@ -7,6 +7,7 @@ use std::os::fd::{AsFd, AsRawFd};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use linux::cpus::{allowed_cpus, locate_cpus};
 use nix::sys::signal::Signal;
 use nix::sys::stat::{Mode, umask};
 use tokio::net::UnixStream;
@@ -18,10 +19,11 @@ use super::pmix::PmixService;
 use super::process;
 use super::tasks::TaskStreams;
 use crate::core::variables::{NodeView, set};
+use crate::error::print_notice;
 use crate::limits::{QUEUE_LENGTH, RETRY_DELAY};
 use crate::link::{allocation, post, receive, send};
 use crate::messages::{Event, FenceKind, Launch, NodeShare, Order, StepProgress, TaskInput};
-use crate::{MpiInterface, StepError, VariableMap};
+use crate::{CpuBinding, MpiInterface, StepError, VariableMap};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SupervisorPhase {
@@ -92,6 +94,23 @@ pub(super) async fn run() -> Result<(), StepError> {
     sending.await.map_err(StepError::system("report the end of the step"))
 }
 
+/// Returns the CPUs of each task, or nothing if the tasks are not bound.
+fn cpus_of_tasks(view: NodeView<'_>) -> Result<Vec<Vec<u32>>, StepError> {
+    let node = &view.job.own;
+    if !view.share.wants_binding(node.cpus) {
+        return Ok(Vec::new());
+    }
+    let allowed = allowed_cpus().map_err(StepError::system("read the CPUs of the job"))?;
+    let container: Vec<u32> = locate_cpus(&allowed).iter().map(|place| place.cpu).collect();
+    let bound = view.share.bind(&container, node.cpus, view.launch.cpus_per_task.unwrap_or(1));
+    if let Err(reason) = &bound
+        && view.share.binding == CpuBinding::Always
+    {
+        print_notice(super::CALLER, format!("the tasks on {} are not bound to CPUs: {reason}", node.host));
+    }
+    Ok(bound.unwrap_or_default())
+}
+
 fn server_socket() -> io::Result<UnixStream> {
     let socket = std::os::unix::net::UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     socket.set_nonblocking(true)?;
@@ -115,10 +134,14 @@ impl Supervisor {
             let service = PmixService::start(view, events.clone(), &mut common).await;
             self.pmix = Some(service.map_err(StepError::system("open a port for PMIx"))?);
         }
+        let mut bindings = cpus_of_tasks(view)?.into_iter();
         for (local, task) in view.share.tasks.iter().enumerate() {
             let mut command = Command::new(locate(view.localize(&task.program), &common));
             command.args(task.arguments.iter().map(|word| view.localize(word)));
             command.env_clear().envs(&common).envs(view.task_variables(local));
+            if let Some(cpus) = bindings.next() {
+                process::bind_to(&mut command, &cpus);
+            }
             if self.pmix.is_some() {
                 command.env("PMIX_RANK", task.rank.to_string());
             }

@@ -33,7 +33,7 @@ pub struct CgroupFlags {
     /// CPUs for containers, such as 2-7,9 (cgroups/cpuset; default: all).
     #[arg(long, value_name = "CPUS")]
     cgroups_cpuset_cpus: Option<String>,
-    /// Give containers that request whole CPUs exclusive use of them (cgroups/cpuset).
+    /// Give exclusive CPUs to every container with whole CPUs, not only to batch tasks (cgroups/cpuset).
     #[arg(long)]
     cgroups_cpuset_pin: bool,
 }
@@ -55,6 +55,7 @@ impl CgroupFlags {
             io_limits: io_limits.map_err(|problem| invalid("cgroups_blkio_limits", problem))?,
             cpus: self.cgroups_cpuset_cpus.clone(),
             pin: self.cgroups_cpuset_pin,
+            offered_cpus: None,
         })
     }
 }

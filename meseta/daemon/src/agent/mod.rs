@@ -319,6 +319,7 @@ fn detect_masters(
 
 /// Informs the isolators of the resources that the agent offers, and of the ports that it and its masters need.
 fn inform_isolators(containers: &mut ProcessConfig, info: &AgentInfo, node: &Node, masters: &[Address]) {
+    containers.settings.cgroups.offered_cpus = Some(info.resources.cpus());
     containers.settings.gpu.total = info.resources.clone();
     let ports = &mut containers.settings.ports;
     ports.offered = info.resources.ranges("ports");
@@ -439,7 +440,12 @@ pub fn start(
     let can_join = node.address().is_ipv4() && !missing_features.contains(HostFeature::Bridge);
     let identity = network.as_deref().filter(|_| can_join).map(NetworkKeeper::identity);
     let options = AgentOptions {
-        config: AgentConfig { missing_features, network: identity, ..config },
+        config: AgentConfig {
+            assigns_cpus: containerizer.assigns_cpus(),
+            missing_features,
+            network: identity,
+            ..config
+        },
         network,
         seed,
         containerizer,

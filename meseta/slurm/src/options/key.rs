@@ -13,6 +13,7 @@ pub(crate) enum OptionKey {
     Constraint,
     ContainerEnv,
     CpusPerGpu,
+    CpuBind,
     CpusPerTask,
     Dead,
     Delimiter,

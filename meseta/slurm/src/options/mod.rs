@@ -158,6 +158,11 @@ impl GivenOptions {
 
     fn add(&mut self, definition: Definition, value: &str) -> Result<(), OptionError> {
         let name = definition.name();
+        if definition.treatment == Treatment::Works(OptionKey::CpuBind)
+            && let Some(word) = value.split(',').find(|word| !word.is_empty() && !definition.implies(word))
+        {
+            self.warnings.push(format!("{name}={word} has no effect: only cores, threads, rank and none do"));
+        }
         match definition.treatment {
             Treatment::Works(OptionKey::GpuBind)
                 if !definition.implies(value.trim_start_matches("verbose,")) =>

@@ -129,7 +129,7 @@ const QUERIES: &[SlurmCommand] = &[Squeue, Sinfo, Sacct, Sshare, Sacctmgr, Scont
 
 const CLUSTERS: &str = "-M,--clusters,--cluster=all|meseta";
 const USE_CONTEXT: &str = "set MESETA_CONTEXT to choose a cluster";
-const NO_BINDING: &str = "Meseta does not bind tasks to sockets, cores or threads";
+const NO_BINDING: &str = "each node chooses a job's cores itself, and counts a thread as one CPU";
 const NO_TOPOLOGY: &str = "Meseta does not know the network's topology; select nodes with --constraint";
 const NO_FILTER: &str = "select jobs by their IDs, names, users, states or nodes";
 
@@ -259,7 +259,8 @@ const TABLE: &[OptionRow] = &[
     works(&[Srun], "-m,--distribution=block|cyclic", Distribution, "Order of the ranks on the nodes"),
     implied(&[Srun], "--exact --whole", "a step occupies what it requests, and may use the job's idle CPUs"),
     implied(&[Srun], "-X,--disable-status --quit-on-interrupt", "Ctrl-C interrupts the tasks"),
-    warns(&[Srun], "--cpu-bind,--cpu_bind=none|no|q|quiet --accel-bind=", NO_BINDING),
+    works(&[Srun], "--cpu-bind,--cpu_bind=cores|threads|rank|none|no|q|quiet", CpuBind, "Bind each task to its CPUs"),
+    warns(&[Srun], "--accel-bind=", NO_BINDING),
     warns(&[Srun], "-E,--preserve-env", "SLURM_NTASKS and SLURM_NNODES describe the step"),
     warns(&[Srun], "-T,--threads= --msg-timeout= --slurmd-debug= --debugger-test", "srun talks to no slurmd"),
     refused(&[Srun], "--bcast[=] --bcast-exclude= --compress[=] --send-libs[=no]",

@@ -36,7 +36,7 @@ fn habits_of_getopt_are_understood() {
 #[test]
 fn only_values_without_an_effect_cause_a_warning() {
     assert!(read(Srun, "--cpu-bind=q,none -M all --exact").unwrap().warnings.is_empty());
-    assert_eq!(read(Srun, "--cpu_bind=cores --contiguous -k").unwrap().warnings.len(), 3);
+    assert_eq!(read(Srun, "--cpu_bind=sockets --contiguous -k").unwrap().warnings.len(), 3);
 }
 
 #[test]

@@ -113,7 +113,7 @@ impl RecipeSite {
         } else {
             format!(
                 "agent --master={master}:5050 --join_token={root}/{master}/security/agent_token \
-                 --resources=cpus:2;mem:4096;disk:20000 --gc_disk_headroom=0"
+                 --resources=cpus:2;mem:4096;disk:20000 --gc_disk_headroom=0 --isolation=auto,-cgroups/cpuset"
             )
         };
         let mut command = command_on(host);

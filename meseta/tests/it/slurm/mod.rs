@@ -2,6 +2,7 @@
 
 mod commands;
 mod comparison;
+mod cores;
 mod credentials;
 mod idleness;
 mod interactive;

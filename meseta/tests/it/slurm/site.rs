@@ -43,6 +43,11 @@ impl Site {
 
     /// Starts nodes with these host names.
     pub(crate) fn with_hosts(hosts: [&str; 2]) -> Self {
+        Self::with_nodes(&hosts, 4, &[])
+    }
+
+    /// Starts nodes with a number of CPUs, and with further flags.
+    pub(crate) fn with_nodes(hosts: &[&str], cpus: usize, further_flags: &[&str]) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path();
         fs::set_permissions(root, Permissions::from_mode(0o755)).unwrap();
@@ -59,13 +64,15 @@ impl Site {
             let name = format!("--hostname={host}");
             let first_port = last_port + 1;
             last_port += NODE_PORTS;
-            let resources = format!("--resources=cpus:4;mem:8192;disk:4096;ports:[{first_port}-{last_port}]");
-            let flags = [name.as_str(), resources.as_str(), "--gc_disk_headroom=0"];
+            let resources =
+                format!("--resources=cpus:{cpus};mem:8192;disk:4096;ports:[{first_port}-{last_port}]");
+            let flags =
+                [&[name.as_str(), resources.as_str(), "--gc_disk_headroom=0"], further_flags].concat();
             let program = Command::new(commands.path().join("meseta"));
             start_agent_as(program, &root.join(host), &address, &flags, &[])
         };
         let mut site = Self {
-            agents: hosts.map(start_node).into(),
+            agents: hosts.iter().copied().map(start_node).collect(),
             _master: master,
             address,
             home,
@@ -79,7 +86,9 @@ impl Site {
         site.administer("team create lab --members=alice");
         site.token = site.administer(&format!("user add alice --account={}", site.account.name));
         // The scheduler learns of the agents after the master, and sbatch refuses a job that it cannot place.
-        wait_until("the scheduler lacks a node", || site.administer("sinfo -ho %D") == "2");
+        wait_until("the scheduler lacks a node", || {
+            site.administer("sinfo -ho %D") == hosts.len().to_string()
+        });
         site
     }
 

@@ -18,6 +18,7 @@ pub mod blkio;
 mod bpf;
 pub(crate) mod controller;
 pub mod cpu;
+mod cpu_choice;
 pub mod cpuset;
 mod device_program;
 pub mod devices;

@@ -226,6 +226,7 @@ impl Isolator for GpuIsolator {
         let assignment = Assignment::of(&pool, container_id);
         drop(pool);
         self.inner.provide(container, &devices, plan)?;
+        plan.gpu_nodes = devices.iter().filter_map(|device| device.numa_node).collect();
         // Without GPUs there is nothing to grant: `cgroups/devices` denies access by default.
         if devices.is_empty() {
             return Ok(Value::Null);
