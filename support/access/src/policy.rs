@@ -1,6 +1,6 @@
 //! Everything that decides who may do what.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use crate::acls::Acls;
 use crate::action::ActionKind;
 use crate::directory::Directory;
+use crate::partition_limits::PartitionLimits;
 
 /// The model of permissions (`--permissions`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +40,8 @@ pub struct Rules {
     pub default_time_secs: Option<u64>,
     /// The longest time limit of batch jobs, in seconds (`--jobs_max_time`).
     pub max_time_secs: Option<u64>,
+    /// The limits of partitions, by their names (`--partitions`).
+    pub partitions: BTreeMap<String, PartitionLimits>,
 }
 
 /// The policy of a cluster at one moment. The default has only personal teams. Copies are cheap.

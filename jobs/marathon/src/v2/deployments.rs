@@ -339,6 +339,7 @@ impl ApiCall<'_> {
             Obstacle::Constraint(_)
             | Obstacle::Member
             | Obstacle::FailedLaunches
+            | Obstacle::PartitionLimit(_)
             | Obstacle::NoClusterNetwork
             | Obstacle::InClusterRange
             | Obstacle::NoSubnet

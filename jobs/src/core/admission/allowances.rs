@@ -52,7 +52,16 @@ pub(super) fn written_limit(limit: Duration) -> Result<Written<Span>, Refusal> {
 }
 
 impl Admission<'_> {
-    pub(in crate::core) fn allowance(&self, team: &TeamName, principal: Option<&str>) -> SubmitterRules {
+    pub(in crate::core) fn allowance(&self, spec: &JobSpec, principal: Option<&str>) -> SubmitterRules {
+        self.allowance_in(self.queue.sites.partitions_of(spec), &spec.name.team(), principal)
+    }
+
+    pub(super) fn allowance_in(
+        &self,
+        partitions: &[String],
+        team: &TeamName,
+        principal: Option<&str>,
+    ) -> SubmitterRules {
         let directory = &self.policy.directory;
         let rules = &self.policy.rules;
         let settings = (!team.is_default()).then(|| directory.team(team));
@@ -62,7 +71,13 @@ impl Admission<'_> {
         let time = |seconds| Duration::from_secs(seconds).min(MAX_DURATION);
         let max =
             of_team.max_time_secs.into_iter().chain(of_user.max_time_secs).min().or(rules.max_time_secs);
-        let default = of_user.default_time_secs.or(of_team.default_time_secs).or(rules.default_time_secs);
+        let of_partitions = self.queue.sites.partition_times(partitions, team);
+        let max = max.into_iter().chain(of_partitions.max_secs).min();
+        let default = of_user
+            .default_time_secs
+            .or(of_team.default_time_secs)
+            .or(of_partitions.default_secs)
+            .or(rules.default_time_secs);
         SubmitterRules {
             classes: settings.map_or_else(|| JobClass::ALL.into(), |team| team.allowed_classes()),
             of_team,
@@ -75,7 +90,7 @@ impl Admission<'_> {
     /// Writes the default time into a batch job, and a lower class into a job whose team lacks the usual one.
     pub(super) fn apply_defaults(&self, submission: &mut Submission) {
         let spec = &mut submission.spec;
-        let allowance = self.allowance(&spec.name.team(), submission.principal.as_deref());
+        let allowance = self.allowance(spec, submission.principal.as_deref());
         if let Some(old) = self.tables.active_spec(&spec.name) {
             if let Workload::Batch(batch) = &mut spec.workload {
                 batch.time_limit = batch.time_limit.take().or_else(|| old.batch()?.time_limit.clone());
@@ -108,12 +123,13 @@ impl Admission<'_> {
     }
 
     /// Checks new versions of one team against what administrators allow.
-    pub(super) fn check_allowances(&self, team: &TeamName, versions: &[JobVersion]) -> Result<(), Refusal> {
+    pub(super) fn check_allowances(&self, versions: &[JobVersion]) -> Result<(), Refusal> {
         let mut new_jobs = 0;
         for version in versions.iter().filter(|version| !self.is_shrinking(version)) {
             let spec = &version.spec;
-            let allowance = self.allowance(team, version.principal.as_deref());
+            let allowance = self.allowance(spec, version.principal.as_deref());
             check_signal(spec, &allowance)?;
+            self.check_partition_limits(spec)?;
             // Each run is checked again, so an exception for a scheduled job would only make it skip its runs.
             if self.grants_exception && spec.kind() != JobKind::Scheduled {
                 continue;
@@ -163,6 +179,26 @@ impl Admission<'_> {
             names.join(" or "),
             names.join(",")
         )))
+    }
+
+    /// Refuses a job that none of its partitions admits.
+    fn check_partition_limits(&self, spec: &JobSpec) -> Result<(), Refusal> {
+        let sites = &self.queue.sites;
+        if let Some(old) = self.tables.active_version(&spec.name) {
+            let has_moved = old.spec.placement.queue.partitions != spec.placement.queue.partitions;
+            // The running tasks would get the maximum time of the new partitions.
+            if old.is_pool() && has_moved && !sites.partition_limits.is_empty() {
+                return Err(Refusal::Conflict(
+                    "a pool cannot change its partitions; start another pool".to_owned(),
+                ));
+            }
+            let is_granted = self.grants_exception && self.tables.tasks.has_any(&spec.name);
+            if old.spec.kind() == JobKind::Batch && (is_granted || !is_extended(&old.spec, spec)) {
+                return Ok(());
+            }
+        }
+        let Some(reasons) = sites.describe_barriers(spec, sites.partitions_of(spec)) else { return Ok(()) };
+        Err(Refusal::Conflict(format!("{reasons}; change the job, or choose another --partition")))
     }
 
     fn check_time(&self, spec: &JobSpec, allowance: &SubmitterRules) -> Result<(), Refusal> {

@@ -43,8 +43,24 @@ impl Admission<'_> {
 
     /// Returns a page of the agents, with the limits that the jobs of an owner have.
     pub(crate) fn nodes(&self, offset: usize, owner: &Owner) -> NodeList {
-        let rules = self.allowance(&owner.team, owner.submitter.as_deref());
-        self.queue.node_list(offset, rules.default_time, rules.max_time)
+        self.queue.node_list(offset, |name| {
+            let rules =
+                self.allowance_in(std::slice::from_ref(&name), &owner.team, owner.submitter.as_deref());
+            let limits = self.policy.rules.partitions.get(&name).cloned().unwrap_or_default();
+            api::jobs::PartitionReport {
+                name,
+                default_time_secs: rules.default_time.map(|time| time.as_secs()),
+                // The client may submit in another team, which the partition admits.
+                max_time_secs: rules
+                    .max_time
+                    .map(|time| time.as_secs())
+                    .into_iter()
+                    .chain(limits.max_time_secs)
+                    .min(),
+                max_nodes: limits.max_nodes,
+                teams: limits.teams.iter().map(ToString::to_string).collect(),
+            }
+        })
     }
 
     /// Checks that a job could start if all agents were idle.

@@ -13,6 +13,8 @@ pub enum Obstacle {
     Member,
     /// The job's launches keep failing on the agent.
     FailedLaunches,
+    /// The job exceeds a limit of the agent's partition, which this sentence names.
+    PartitionLimit(String),
     /// The job uses a feature that the release of the agent lacks.
     OlderRelease,
     /// The job uses a feature that agents of Apache Mesos lack.

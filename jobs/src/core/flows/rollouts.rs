@@ -16,6 +16,10 @@ impl Jobs {
         let version = self.current(name).clone();
         let run = name.run(version.number);
         spec.name = run.clone();
+        if spec.placement.queue.partitions.is_empty() && !self.sites().default_partition.is_empty() {
+            // The service ignores the default partition, which may not admit its team.
+            spec.placement.queue.partitions.push(api::job_file::ALL_AGENTS.to_owned());
+        }
         let next = self.admission().next_version(Submission { spec, ..Submission::from(&*version) });
         self.install(self.admission().admit(vec![JobVersion { digests: version.digests.clone(), ..next }])?);
         let job = self.tables.jobs.edit(name);

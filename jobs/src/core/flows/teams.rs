@@ -24,7 +24,13 @@ impl Jobs {
         {
             self.routing.network.reconsider_ports();
         }
+        let has_new_partitions = !std::sync::Arc::ptr_eq(&self.policy.rules, &policy.rules)
+            && self.policy.rules.partitions != policy.rules.partitions;
         let old = std::mem::replace(&mut self.policy, policy.clone()).directory;
+        if has_new_partitions {
+            self.rebuild_queue();
+            self.is_due = true;
+        }
         let new = &policy.directory;
         if std::sync::Arc::ptr_eq(&old, new) {
             return;

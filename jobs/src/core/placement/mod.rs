@@ -19,11 +19,13 @@
 //! | `roster` | the agents on which a service on every agent has its tasks |
 //! | `gpus` | the choice of models and shared devices |
 //! | `fair_size` | the CPUs and the memory of jobs that name none |
+//! | `partitions` | the partitions that a job asks for, and those whose limits it exceeds |
 //! | `features` | warnings about features that all agents lack |
 
 mod fair_size;
 mod features;
 mod gpus;
+mod partitions;
 mod placer;
 mod roster;
 #[cfg(test)]
@@ -31,8 +33,8 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::job_file::{ALL_AGENTS, JobId, JobKind, JobSpec, PARTITION_ATTRIBUTE, attribute_words};
-use protocol::{AgentId, AgentInfo};
+use api::job_file::{JobId, JobSpec};
+use protocol::AgentId;
 
 pub(super) use fair_size::has_same_hardware;
 pub(super) use gpus::GpuNeed;
@@ -56,33 +58,12 @@ pub(super) struct Sites<'v> {
     pub(super) rosters: &'v BTreeMap<JobId, Roster>,
     /// The partition of the batch jobs that name none; empty for all agents.
     pub(super) default_partition: &'v [String],
+    pub(super) partition_limits: &'v BTreeMap<String, access::PartitionLimits>,
     /// Varies the ports of tasks and the IDs of volumes.
     pub(super) salt: u64,
 }
 
 impl<'v> Sites<'v> {
-    /// Returns the partitions that a job may use. An empty list admits all agents.
-    pub(super) fn partitions_of(&self, spec: &'v JobSpec) -> &'v [String] {
-        // A job with volumes must follow them to their agent.
-        if spec.placement.queue.partitions.is_empty()
-            && spec.kind() != JobKind::Service
-            && !spec.task.is_bound()
-        {
-            return self.default_partition;
-        }
-        &spec.placement.queue.partitions
-    }
-
-    /// Returns the first partition of a job that contains an agent.
-    pub(super) fn partition_on(&self, spec: &'v JobSpec, agent: &AgentInfo) -> Option<&'v str> {
-        let wanted = self.partitions_of(spec);
-        if wanted.is_empty() {
-            return Some(ALL_AGENTS);
-        }
-        let present = attribute_words(agent, PARTITION_ATTRIBUTE);
-        wanted.iter().find(|name| *name == ALL_AGENTS || present.contains(name)).map(String::as_str)
-    }
-
     /// Reports whether an agent is registered, and has the attributes and the partition that a job asks for.
     pub(super) fn meets_constraints(&self, spec: &JobSpec, id: &AgentId) -> bool {
         self.fleet.get(id).is_some_and(|host| {

@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 
-use api::job_file::{JobKind, JobSpec, PARTITION_ATTRIBUTE, Rule};
+use api::job_file::{JobKind, JobSpec, Rule};
 use protocol::directory::may_take_address;
 use protocol::gpus::GpuPlan;
 use protocol::{AgentId, Ranges, Resources, Role};
@@ -318,6 +318,10 @@ impl Placer {
     /// Checks all conditions for an agent other than its resources.
     pub(crate) fn admits(&self, sites: &Sites<'_>, host: &Host, position: u32) -> Result<(), Obstacle> {
         self.check_abilities(sites, host)?;
+        if self.version.is_finite() && self.version.spec.task.is_bound() {
+            // Such a job follows its volumes into any partition, but must not evade the limits that way.
+            sites.check_limits_on(&self.version.spec, host.info())?;
+        }
         if let Some(claim) = sites.volumes.claim_in_replacement(&self.version.spec, position) {
             return Err(Obstacle::Volume(claim.host.clone()));
         }
@@ -335,8 +339,7 @@ impl Placer {
             Some(_) => Ok(()),
             None if self.barred.contains(&host.id) => Err(Obstacle::FailedLaunches),
             None if sites.partition_on(&self.version.spec, host.info()).is_none() => {
-                let names = sites.partitions_of(&self.version.spec).join("|");
-                Err(Obstacle::Constraint(format!("{PARTITION_ATTRIBUTE} HAS {names}")))
+                Err(sites.partition_obstacle(&self.version.spec, host.info()))
             }
             None => self.check_neighbors(sites.fleet, host),
         }

@@ -29,7 +29,12 @@ fn need_of(demand: &Demand, tasks: u64) -> AgentNeed {
         gpu_mem_bytes: size.gpu_mem.as_deref().map(|memory| memory.bytes()),
         ports: shape.ports.iter().flatten().copied().collect(),
         constraints: shape.constraints.clone(),
-        partitions: shape.partitions.clone(),
+        partitions: shape
+            .partitions
+            .iter()
+            .filter(|name| !shape.closed_partitions.contains(name))
+            .cloned()
+            .collect(),
         nodes: shape.members as u32,
         exclusive: shape.is_whole_agent,
         since: seconds(demand.since),
@@ -48,6 +53,9 @@ impl QueueView<'_> {
             let Some(first) = group.by_rank.first().map(|rank| &self.queue.demands[&rank.job]) else {
                 continue;
             };
+            if self.sites.describe_barriers(&first.version().spec, &first.shape().partitions).is_some() {
+                continue;
+            }
             let tasks = self.startable_tasks(group, first, &mut spent);
             if tasks == 0 {
                 continue;

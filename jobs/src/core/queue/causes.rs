@@ -68,6 +68,7 @@ impl<'a> HostSearch<'a> {
             Obstacle::AddressShare => {
                 "the team has its share of the addresses in the network 'cluster'".to_owned()
             }
+            Obstacle::PartitionLimit(sentence) => sentence.clone(),
             Obstacle::FailedLaunches => "its launches keep failing there".to_owned(),
             Obstacle::Volume(host) => format!("the volume on {host} is not available"),
             Obstacle::DiskProfile(name) => format!("the profile '{name}' is not in --disk_profiles"),

@@ -158,7 +158,7 @@ impl QueueView<'_> {
         let placer = Placer::new(&self.sites, demand.version(), []);
         let is_admitted = |host: &&Host| {
             placer.check_constraints(host).is_ok()
-                && self.sites.partition_on(&widest.spec, host.info()).is_some()
+                && self.sites.partition_on(&version.spec, host.info()).is_some()
         };
         let admitted: Vec<&Host> = fleet.all().filter(is_admitted).collect();
         let mut examined = 0;

@@ -1,10 +1,9 @@
 //! Partitions, which are the words of an attribute of the agents, and the list of nodes that users see.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use api::job_file::{ALL_AGENTS, FEATURES_ATTRIBUTE, JobSpec, PARTITION_ATTRIBUTE, attribute_words};
-use api::jobs::{MAX_PAGE, NodeList, NodeReport, NodeState};
+use api::jobs::{MAX_PAGE, NodeList, NodeReport, NodeState, PartitionReport};
 use protocol::Resources;
 
 use super::JobQueue;
@@ -76,15 +75,22 @@ impl JobQueue {
 impl QueueView<'_> {
     /// Returns the names of the partitions, with repetitions.
     fn partition_names(&self) -> impl Iterator<Item = String> {
-        let of_agents = self.fleet.all().flat_map(|host| attribute_words(host.info(), PARTITION_ATTRIBUTE));
-        [ALL_AGENTS.to_owned()].into_iter().chain(self.queue.default_partition.clone()).chain(of_agents)
+        // One agent for each value comes first, so that the search for a usable partition does not visit all agents.
+        let samples =
+            self.fleet.by_value(PARTITION_ATTRIBUTE).values().filter_map(|ids| self.fleet.get(ids.first()?));
+        let of_agents = samples
+            .chain(self.fleet.all())
+            .flat_map(|host| attribute_words(host.info(), PARTITION_ATTRIBUTE));
+        let configured =
+            self.queue.default_partition.iter().chain(self.sites.partition_limits.keys()).cloned();
+        [ALL_AGENTS.to_owned()].into_iter().chain(configured).chain(of_agents)
     }
 
     fn sorted_partitions(&self) -> Vec<String> {
         self.partition_names().collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// Refuses a partition without agents, unless the job has named it before.
+    /// Refuses an unknown partition, unless the job has named it before.
     pub(in crate::core) fn check_partitions(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let previous =
             self.tables.find_current(&spec.name).map_or(&[][..], |old| &old.spec.placement.queue.partitions);
@@ -99,22 +105,19 @@ impl QueueView<'_> {
         }
     }
 
-    /// Returns a page of the agents, with the limits that the jobs of an owner have.
+    /// Returns a page of the agents, with a report for each partition.
     pub(in crate::core) fn node_list(
         &self,
         offset: usize,
-        default_time: Option<Duration>,
-        max_time: Option<Duration>,
+        report: impl Fn(String) -> PartitionReport,
     ) -> NodeList {
         let hosts = self.fleet.all();
 
         NodeList {
             next: Some(offset.saturating_add(MAX_PAGE)).filter(|next| *next < hosts.len()),
             nodes: hosts.skip(offset).take(MAX_PAGE).map(Host::report).collect(),
-            partitions: self.sorted_partitions(),
+            partitions: self.sorted_partitions().into_iter().map(report).collect(),
             default_partition: self.queue.default_partition.as_deref().unwrap_or(ALL_AGENTS).to_owned(),
-            default_time_secs: default_time.map(|time| time.as_secs()),
-            max_time_secs: max_time.map(|time| time.as_secs()),
         }
     }
 }

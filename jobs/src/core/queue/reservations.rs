@@ -54,6 +54,7 @@ pub(super) struct AgentKind {
     gpu_filter: GpuFilter,
     constraints: Vec<String>,
     partitions: Vec<String>,
+    closed_partitions: Vec<String>,
     /// The job, if volumes bind it to its agents.
     bound_job: Option<JobId>,
 }
@@ -70,6 +71,7 @@ impl AgentKind {
             special: names.filter(|name| !["cpus", "mem", "disk"].contains(&&***name)).cloned().collect(),
             constraints: selecting.map(ToString::to_string).collect(),
             partitions: demand.shape().partitions.clone(),
+            closed_partitions: demand.shape().closed_partitions.clone(),
             bound_job: (spec.is_on_every_agent() || spec.task.is_bound() || spec.task.is_stateful())
                 .then(|| spec.name.clone()),
         }

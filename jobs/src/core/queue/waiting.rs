@@ -16,7 +16,7 @@ use super::families::FamilyKey;
 use super::handles::{QueueEditor, QueueView};
 use super::search::HostSearch;
 use crate::core::fleet::{LimitScope, Load, ShareAccount, Standing, Tier};
-use crate::core::placement::{Placer, counts_recorded_tasks, counts_tasks};
+use crate::core::placement::{Placer, Sites, counts_recorded_tasks, counts_tasks};
 use crate::core::store::{JobVersion, Wanted};
 use crate::limits::RETRY_PATIENCE;
 
@@ -33,6 +33,8 @@ pub(super) struct Shape {
     pub(super) ports: Vec<Option<u16>>,
     pub(super) constraints: Vec<String>,
     pub(super) partitions: Vec<String>,
+    /// The partitions whose limits the job exceeds.
+    pub(super) closed_partitions: Vec<String>,
     /// Whether each task gets a whole agent.
     pub(super) is_whole_agent: bool,
     /// The agents on which the next task has failed, while it waits for another one.
@@ -47,7 +49,7 @@ pub(super) struct Shape {
 }
 
 impl Shape {
-    fn of(spec: &JobSpec, partitions: &[String]) -> Self {
+    fn of(spec: &JobSpec, sites: &Sites<'_>) -> Self {
         let size = size_of_task(spec);
         let is_unique = spec.is_on_every_agent()
             || spec.task.is_bound()
@@ -68,7 +70,8 @@ impl Shape {
                 .chain(std::iter::repeat_n(None, spec.gang_ports()))
                 .collect(),
             constraints: spec.placement.constraints.iter().map(ToString::to_string).collect(),
-            partitions: partitions.to_vec(),
+            partitions: sites.partitions_of(spec).to_vec(),
+            closed_partitions: sites.closed_partitions(spec),
             is_whole_agent: spec.placement.queue.exclusive,
             shunned: Vec::new(),
             protocol: spec.required_protocol(),
@@ -250,7 +253,7 @@ impl QueueView<'_> {
     fn demand_without(&self, shunned: Vec<AgentId>, wanted: Wanted, current: &JobSpec) -> Demand {
         let name = &current.name;
         let tenure = Tenure::of(current, wanted.version.is_pool());
-        let mut shape = Shape::of(&wanted.version.spec, self.sites.partitions_of(&wanted.version.spec));
+        let mut shape = Shape::of(&wanted.version.spec, &self.sites);
         shape.shunned = shunned;
         if !self.sites.faults.barred_agents(name).is_empty() {
             shape.job = Some(name.clone());

@@ -33,6 +33,82 @@ fn job_runs_only_in_its_partitions_or_in_the_default_one() {
     assert!(refusal.to_string().ends_with("all, big, long, short"), "{refusal}");
 }
 
+fn with_limits() -> ModelCluster {
+    let mut cluster = partitioned();
+    let limits = serde_json::json!({
+        "short": { "default_time_secs": 60, "max_time_secs": 600, "max_nodes": 1 },
+        "long": { "max_time_secs": 7200 },
+        "big": { "teams": ["ml"] },
+    });
+    let mut policy = cluster.jobs.policy().clone();
+    std::sync::Arc::make_mut(&mut policy.rules).partitions = serde_json::from_value(limits).unwrap();
+    cluster.jobs.set_policy(&policy);
+    cluster
+}
+
+#[test]
+fn job_that_exceeds_the_limits_of_all_its_partitions_is_refused() {
+    for (lines, reason) in [
+        ("queue.partitions=['short'];time_limit='11m'", "at most 10mins"),
+        ("queue.partitions=['short'];nodes=2", "at most 1 node"),
+        ("queue.partitions=['big','long'];time_limit='3h'", "'big' is only for other teams, and"),
+    ] {
+        let mut job = submission("a", "batch", &format!("command='x';{lines}"));
+        job.spec.name = job.spec.name.in_team(&"bio".parse().unwrap());
+        let refusal = with_limits().jobs.submit(vec![job]).unwrap_err();
+        assert!(refusal.to_string().contains(reason), "{refusal}");
+    }
+}
+
+#[test]
+fn no_choice_of_partitions_evades_their_limits() {
+    for (team, lines, hosts) in [
+        ("bio", "time_limit='5m'", "a0 a1"),
+        ("bio", "time_limit='1h';queue.partitions=['all']", "a1"),
+        ("bio", "time_limit='1h';queue.partitions=['short','big','long']", "a1"),
+        ("bio", "", ""),
+        ("ml", "", "a2 a2"),
+    ] {
+        let mut cluster = with_limits();
+        let mut job = submission("a", "batch", &format!("command='x';array='1-9';resources.cpus=4;{lines}"));
+        job.spec.name = job.spec.name.in_team(&team.parse().unwrap());
+        cluster.jobs.at(cluster.now).submit(vec![job]).unwrap();
+        cluster.run(2);
+        cluster.fail_over();
+        cluster.run(10);
+        assert_eq!(cluster.hosts(), hosts, "{team}: {lines}");
+    }
+}
+
+#[test]
+fn job_that_is_too_long_for_an_agent_does_not_block_a_shorter_one() {
+    let mut cluster = with_limits();
+    let lines = "constraints=['features IS ib']";
+    cluster.submit("a", "batch", &format!("command='long';time_limit='1h';{lines}"), 1);
+    cluster.submit("b", "batch", &format!("command='short';time_limit='5m';{lines}"), 1);
+    assert_eq!(cluster.census(command), "short");
+    cluster.assert_explains("a", "the partition 'short' is only for jobs with a time limit");
+}
+
+#[test]
+fn volume_does_not_let_a_job_evade_the_limits_of_its_agent() {
+    let mut cluster = with_limits();
+    let volume = "volumes=[{name='data',path='data'}]";
+    cluster.submit("a", "batch", &format!("command='exit 0';queue.partitions=['short'];{volume}"), 8);
+    cluster.submit("b", "batch", &format!("command='endless';{volume}"), 3);
+    cluster.submit("c", "batch", &format!("command='short';time_limit='1m';{volume}"), 3);
+    assert_eq!(cluster.census(command), "short");
+}
+
+#[test]
+fn job_gets_the_default_time_of_its_first_partition() {
+    for (partitions, seconds) in [("'short','long'", 60), ("'long'", 7200)] {
+        let mut cluster = with_limits();
+        cluster.submit("a", "batch", &format!("command='x';queue.partitions=[{partitions}]"), 1);
+        assert_eq!(cluster.jobs.current(&"a".into()).spec.time_limit().unwrap().as_secs(), seconds);
+    }
+}
+
 #[test]
 fn exclusive_tasks_get_all_of_agents_with_different_sizes() {
     let cluster = &mut partitioned();

@@ -23,6 +23,7 @@ struct NodeGroup {
     is_default: bool,
     default_time_secs: Option<u64>,
     max_time_secs: Option<u64>,
+    max_nodes: Option<u32>,
     /// The first node, which stands for all in the fields that are no sums.
     node: NodeReport,
     members: BTreeMap<String, NodeReport>,
@@ -49,7 +50,11 @@ const FIELDS: &[FormatField<NodeGroup>] = &[
     field("o nodeaddr", "NODE_ADDR", |group| group.node.host.clone()),
     field("p prioritytier", "PRIO_TIER", |_| "1".into()),
     field("r root", "ROOT", |_| "no".into()),
-    field("s size", "JOB_SIZE", |_| "1-infinite".into()),
+    field("s size", "JOB_SIZE", |group| match group.max_nodes {
+        None => "1-infinite".into(),
+        Some(1) => "1".into(),
+        Some(count) => format!("1-{count}"),
+    }),
     field("t statecompact", "STATE", |group| state_names(group.node.state).short.into()),
     field("u U user userlong", "USER", |_| "Unknown".into()),
     field("v version", "VERSION", |_| SLURM_VERSION.into()),
@@ -158,7 +163,8 @@ fn groups(list: &NodeList, options: &GivenOptions, format: &RowFormat<NodeGroup>
     };
     let mut lines: BTreeMap<Vec<String>, NodeGroup> = BTreeMap::new();
     for node in list.nodes.iter().filter(is_selected) {
-        for partition in &node.partitions {
+        for report in list.partitions.iter().filter(|report| node.partitions.contains(&report.name)) {
+            let partition = &report.name;
             let is_default = *partition == list.default_partition;
             let is_redundant = partition == ALL_AGENTS && !is_default && node.partitions.len() > 1;
             let is_usual = partitions.is_empty() && (!is_redundant || options.has(OptionKey::AllPartitions));
@@ -168,8 +174,9 @@ fn groups(list: &NodeList, options: &GivenOptions, format: &RowFormat<NodeGroup>
             let group = NodeGroup {
                 partition: partition.clone(),
                 is_default,
-                default_time_secs: list.default_time_secs,
-                max_time_secs: list.max_time_secs,
+                default_time_secs: report.default_time_secs,
+                max_time_secs: report.max_time_secs,
+                max_nodes: report.max_nodes,
                 node: node.clone(),
                 members: BTreeMap::new(),
             };

@@ -19,7 +19,7 @@ pub use self::environment::{
     SubmitterEnvironment, is_cluster_variable,
 };
 pub use self::files::{JobText, ParsedJob, TemplateQuery};
-pub use self::nodes::{NodeList, NodeQuery, NodeReport, NodeState, ShareList, ShareReport};
+pub use self::nodes::{NodeList, NodeQuery, NodeReport, NodeState, PartitionReport, ShareList, ShareReport};
 pub use self::reach::ServiceReach;
 pub use self::rows::{JobRow, JobRowPage, RowFilter, RowState};
 pub use self::selector::JobSelector;

@@ -21,10 +21,21 @@ pub struct NodeList {
     pub nodes: Vec<NodeReport>,
     /// The value of `offset` for the next page; absent on the last page.
     pub next: Option<usize>,
-    /// The names of all partitions, including `all`.
-    pub partitions: Vec<String>,
+    /// All partitions, including `all`.
+    pub partitions: Vec<PartitionReport>,
     /// The partition of the batch jobs that name none.
     pub default_partition: String,
+}
+
+/// A partition, with the limits that apply to the client's jobs in it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct PartitionReport {
+    /// The name by which jobs select the partition.
+    pub name: String,
+    /// The teams that may use the partition; empty for all.
+    pub teams: Vec<String>,
+    /// The highest number of nodes of a job.
+    pub max_nodes: Option<u32>,
     /// The time limit of the client's jobs that set none, in seconds.
     pub default_time_secs: Option<u64>,
     /// The highest time limit of the client's jobs, in seconds.

@@ -1,6 +1,6 @@
 //! The lines of `scontrol show`. They omit Slurm's keys for features that Meseta lacks.
 
-use api::jobs::{NodeList, NodeReport, NodeState};
+use api::jobs::{NodeList, NodeReport, NodeState, PartitionReport};
 use api::usage::RequestedResources;
 
 use crate::tables::jobs::ShownJob;
@@ -107,7 +107,8 @@ pub(super) fn node(node: &NodeReport) -> Vec<String> {
     lines
 }
 
-pub(super) fn partition(name: &str, list: &NodeList) -> Vec<String> {
+pub(super) fn partition(partition: &PartitionReport, list: &NodeList) -> Vec<String> {
+    let name = partition.name.as_str();
     let mut names = Vec::new();
     let mut total = RequestedResources::default();
     for node in list.nodes.iter().filter(|node| node.partitions.iter().any(|own| own == name)) {
@@ -116,16 +117,21 @@ pub(super) fn partition(name: &str, list: &NodeList) -> Vec<String> {
         total.mem += node.total.mem;
         total.gpus += node.total.gpus;
     }
-    let max_time = list.max_time_secs.map_or_else(|| "UNLIMITED".to_owned(), duration::long);
+    let max_nodes = partition.max_nodes.map_or_else(|| "UNLIMITED".to_owned(), |count| count.to_string());
+    let accounts = if partition.teams.is_empty() { "ALL".to_owned() } else { partition.teams.join(",") };
+    let max_time = partition.max_time_secs.map_or_else(|| "UNLIMITED".to_owned(), duration::long);
     vec![
         format!("PartitionName={name}"),
-        "AllowGroups=ALL AllowAccounts=ALL AllowQos=ALL".to_owned(),
+        format!("AllowGroups=ALL AllowAccounts={accounts} AllowQos=ALL"),
         format!(
             "AllocNodes=ALL Default={} QoS=N/A",
             if name == list.default_partition { "YES" } else { "NO" }
         ),
-        format!("DefaultTime={}", list.default_time_secs.map_or_else(|| "NONE".to_owned(), duration::long)),
-        format!("MaxNodes=UNLIMITED MaxTime={max_time} MinNodes=0 MaxCPUsPerNode=UNLIMITED"),
+        format!(
+            "DefaultTime={}",
+            partition.default_time_secs.map_or_else(|| "NONE".to_owned(), duration::long)
+        ),
+        format!("MaxNodes={max_nodes} MaxTime={max_time} MinNodes=0 MaxCPUsPerNode=UNLIMITED"),
         format!("Nodes={}", or_null(hosts::compress(&names))),
         format!("State=UP TotalCPUs={} TotalNodes={}", whole(total.cpus), names.len()),
         format!("TRES={}", trackable(&total, Some(names.len() as u32), None)),

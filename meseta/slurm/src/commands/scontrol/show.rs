@@ -89,7 +89,7 @@ fn show_nodes(call: &Invocation<'_>, list: Option<&str>) -> Result<ExitCode> {
 fn show_partitions(call: &Invocation<'_>, name: Option<&str>) -> Result<ExitCode> {
     let mut list = call.frontend.connect()?.job_nodes()?;
     list.nodes.sort_by_cached_key(|node| natural_order(&node.host));
-    list.partitions.retain(|partition| name.is_none_or(|name| name == partition));
+    list.partitions.retain(|partition| name.is_none_or(|name| name == partition.name));
     if let Some(name) = name.filter(|_| list.partitions.is_empty()) {
         print(&format!("Partition {name} not found\n"))?;
         return Ok(ExitCode::FAILURE);
