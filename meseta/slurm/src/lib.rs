@@ -6,6 +6,7 @@
 //! | `options` | the table of all options, and their sources: arguments, variables and `#SBATCH` lines |
 //! | `values` | Slurm's notations for durations, times, sizes, states and hosts |
 //! | `job`, `step` | turn options into a job or a step |
+//! | `site` | turns a `slurm.conf` into settings |
 //! | `tables` | the formats of the output |
 //! | `commands` | one module for each command |
 //! | `frontend` | the services of Meseta's own command line, which depends on this crate |
@@ -18,6 +19,7 @@ mod invocation;
 mod job;
 mod limits;
 mod options;
+mod site;
 mod step;
 mod tables;
 mod values;
@@ -34,6 +36,7 @@ use self::invocation::{ClosedOutput, Invocation, print, print_diagnostic, variab
 pub use self::job::{SlurmJob, drop_undeliverable_mail};
 pub use self::options::has_directives;
 use self::options::{GivenOptions, OptionError, OptionKey, help_text};
+pub use self::site::convert_configuration;
 pub use self::values::duration::parse as parse_duration;
 
 /// The release of Slurm whose formats the commands follow. Programs choose their options by it.

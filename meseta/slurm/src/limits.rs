@@ -12,3 +12,7 @@ pub(crate) const MAX_SORTED_INDICES: usize = 100_000;
 pub(crate) const MIN_JOB_AGE_SECS: f64 = 300.0;
 /// Maximum number of ranks that a file of `--multi-prog` lists.
 pub(crate) const MAX_PROGRAMS: u64 = 10_000;
+/// Maximum number of files of a `slurm.conf`, with those that it includes.
+pub(crate) const MAX_CONFIG_FILES: usize = 200;
+/// Maximum number of nodes in a `slurm.conf`.
+pub(crate) const MAX_CONFIG_HOSTS: usize = 200_000;

@@ -68,7 +68,7 @@ pub const SECTIONS: &[Section] = &[
         entry("convert", ["convert", "convert compose.yaml --profile=debug"]),
         entry("results", ["results sweep", "results 17 'logs/*.csv' --into=run17"]),
         entry("queue", ["queue", "queue --team=ml --watch"]),
-        entry("slurm", ["slurm link ~/.local/bin", "slurm link /usr/local/bin"]),
+        entry("slurm", ["slurm link /usr/local/bin", "slurm convert /etc/slurm/slurm.conf"]),
         entry("job", ["job init web", "scale web 5 --wait"]),
         entry("volume", ["volume list --filter state=unclaimed", "volume export db db.tar"]),
         entry("events", ["events -f", "events web --kind=task_failed --since=2h"]),

@@ -38,14 +38,24 @@ pub enum SlurmVerb {
         #[arg(value_name = "DIRECTORY")]
         directory: PathBuf,
     },
+    /// Print the settings that match a slurm.conf, and what has no counterpart
+    Convert {
+        /// Slurm's configuration, such as /etc/slurm/slurm.conf
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+    },
 }
 
 impl SlurmVerb {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
-        let Self::Link { directory } = self;
-        create_links(&std::env::current_exe()?.canonicalize()?, &directory)?;
-        let names = SlurmCommand::ALL.map(|command| command.to_string()).join(", ");
-        print(&format!("{} has {names}\n", directory.display()));
+        match self {
+            Self::Link { directory } => {
+                create_links(&std::env::current_exe()?.canonicalize()?, &directory)?;
+                let names = SlurmCommand::ALL.map(|command| command.to_string()).join(", ");
+                print(&format!("{} has {names}\n", directory.display()));
+            }
+            Self::Convert { file } => print(&slurm::convert_configuration(&file)?),
+        }
         Ok(ExitCode::SUCCESS)
     }
 }
