@@ -50,7 +50,7 @@ pub struct CgroupSettings {
     pub revocable_low_priority: bool,
     /// `--cgroups_limit_swap`: whether swapped-out memory counts toward the memory limit.
     pub limit_swap: bool,
-    /// `--cgroups_pids_limit`: maximum number of processes and threads of a container.
+    /// `--cgroups_pids_limit`: maximum number of processes and threads of a container with up to 8 CPUs.
     pub pids_limit: Option<u64>,
     /// `--allowed_devices`: device files that every container can use, in addition to those that every
     /// process needs.

@@ -20,7 +20,7 @@ pub struct CgroupFlags {
     /// Count swap space as memory (cgroups/mem).
     #[arg(long)]
     cgroups_limit_swap: bool,
-    /// Maximum number of processes and threads of a container; 0 is unlimited (cgroups/pids).
+    /// Maximum number of processes and threads of a container, which grows in proportion above 8 CPUs; 0 is unlimited (cgroups/pids).
     #[arg(long, value_name = "N", default_value = "4096")]
     cgroups_pids_limit: u64,
     /// Extra devices that every container may use, such as /dev/fuse,/dev/net/tun (cgroups/devices).

@@ -23,6 +23,7 @@ use super::{native, team_network};
 use crate::host::account::Account;
 use crate::host::context::During;
 use crate::host::files;
+use crate::isolation::cgroups::pids::scaled_pids_limit;
 use crate::isolation::settings::CgroupSettings;
 use crate::plan::{ENUM_OFFSET, LaunchPlan, SeccompProfile};
 use crate::provisioner::network::dns::{DnsDefaults, NetworkMode};
@@ -71,7 +72,7 @@ pub(crate) fn limits(
         cpu_quota: quota.map(|millis| signed(millis.saturating_mul(100).max(1000))),
         memory: memory.map(signed),
         memory_swap: memory.map(|bytes| signed(if settings.limit_swap { bytes } else { bytes * 2 })),
-        pids_limit: settings.pids_limit.map(signed),
+        pids_limit: settings.pids_limit.map(|base| signed(scaled_pids_limit(base, resources))),
     }
 }
 
