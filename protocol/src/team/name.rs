@@ -80,7 +80,12 @@ impl TeamName {
         rest.split('/').next()?.parse().ok()
     }
 
-    /// Reports whether a shared team can have this name. Such a name is a label of DNS without `--`.
+    /// Reports whether a shared team can have this name. The accounts of research sites often contain `_` or `.`.
+    pub fn suits_shared_team(&self) -> bool {
+        Self(self.0.replace(['_', '.'], "-").into()).is_plain()
+    }
+
+    /// Reports whether the name is a short label of DNS without `--`.
     pub fn is_plain(&self) -> bool {
         let name = self.as_str();
         name.len() <= MAX_SHARED_BYTES
@@ -109,7 +114,9 @@ impl FromStr for TeamName {
             return Ok(Self(name.into()));
         }
         let shown: String = name.chars().take(MAX_SHARED_BYTES).collect();
-        Err(Invalid(format!("{shown:?} is not the name of a team; use lowercase letters, digits and '-'")))
+        Err(Invalid(format!(
+            "{shown:?} is not the name of a team; use lowercase letters, digits, '-', '_' and '.'"
+        )))
     }
 }
 

@@ -52,7 +52,9 @@ pub enum PolicyChange {
 pub enum PolicyRejection {
     #[error("a team or a user has this name already: choose another one")]
     NameTaken,
-    #[error("the name of a team has at most 40 lowercase letters and digits, with single '-' between them")]
+    #[error(
+        "the name of a team has at most 40 lowercase letters and digits, with a single '-', '_' or '.' between them"
+    )]
     InvalidTeamName,
     #[error(
         "the name of a user starts with a letter or digit, has at most {MAX_USER_BYTES} letters, digits and '.-_@', \
@@ -127,7 +129,7 @@ impl AccessPolicy {
 
 impl Directory {
     fn create_team(&mut self, name: &TeamName, team: &Team) -> Result<(), PolicyRejection> {
-        if !name.is_plain() {
+        if !name.suits_shared_team() {
             return Err(PolicyRejection::InvalidTeamName);
         }
         if name.is_reserved() || self.teams.contains_key(name) || self.users.contains_key(name.as_str()) {

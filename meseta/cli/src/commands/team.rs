@@ -35,7 +35,7 @@ pub enum TeamVerb {
     },
     /// Create a shared team
     Create {
-        /// Lowercase letters, digits and '-'
+        /// Lowercase letters, digits, hyphens, underscores and dots
         name: String,
         #[command(flatten)]
         entries: TeamEntryArgs,
