@@ -32,6 +32,10 @@ pub const DEFAULT_BACKOFF_MAX: Duration = Duration::from_secs(2);
 pub const DEFAULT_SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 /// Maximum number of bytes that are copied to an output file at once. Source: the capacity of a pipe in Linux.
 pub const OUTPUT_CHUNK_BYTES: usize = 64 << 10;
+/// Interval at which an output file that the command writes itself is copied to the log.
+pub const OUTPUT_FOLLOW_INTERVAL: Duration = Duration::from_millis(200);
+/// Maximum number of bytes by which the log lags behind such a file. The log skips the earlier ones.
+pub const MAX_OUTPUT_BACKLOG_BYTES: u64 = 256 << 20;
 /// Time after the end of a command within which an output file must be complete.
 pub const OUTPUT_FILE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Time for a supervisor in a pod to carry out a kill, and again to exit. The agent then destroys its container.

@@ -8,18 +8,24 @@ use std::path::Path;
 pub const KEY_VARIABLE: &str = "MESETA_JOB_KEY";
 /// The secret variable with the token of a task. It is not set if the masters could not verify a token.
 pub const TOKEN_VARIABLE: &str = "MESETA_JOB_TOKEN";
+/// The variable with the path of a file that has the key and the token, in lines such as `NAME=VALUE`. Scripts and
+/// steps get it in place of those two variables, because they often print their environment into a file that others read.
+pub const CREDENTIALS_VARIABLE: &str = "MESETA_JOB_CREDENTIALS";
 /// The variable with the addresses of the masters, separated by commas.
 pub const MASTERS_VARIABLE: &str = "MESETA_JOB_MASTERS";
 /// The variable with the absolute path of `meseta` inside the container. The agent sets it.
 pub const PROGRAM_VARIABLE: &str = "MESETA_PROGRAM";
-/// The variables that every step of a job needs, and that no other job may inherit.
-pub const VARIABLES: [&str; 4] = [KEY_VARIABLE, TOKEN_VARIABLE, MASTERS_VARIABLE, PROGRAM_VARIABLE];
 
 /// Start of the header `Authorization` with the token of a task.
 pub const SCHEME: &str = "Job ";
 /// The names under which the program acts as one of Slurm's commands.
 pub const SLURM_COMMANDS: [&str; 10] =
     ["sacct", "sacctmgr", "salloc", "sbatch", "scancel", "scontrol", "sinfo", "squeue", "srun", "sshare"];
+
+/// Returns the value of a variable in the file that [`CREDENTIALS_VARIABLE`] names.
+pub fn find_credential(file: &str, name: &str) -> Option<String> {
+    file.lines().find_map(|entry| entry.strip_prefix(name)?.strip_prefix('=')).map(str::to_owned)
+}
 
 /// Returns a `PATH` that starts with the directory of the program, and continues with the other entries of `path`.
 pub fn path_with_program(program: &OsStr, path: Option<&OsStr>) -> OsString {

@@ -6,6 +6,10 @@ use serde::{Deserialize, Serialize};
 pub const SERVER_COMMAND: &str = "step-server";
 /// The variable with the descriptor from which the server reads one [`ServerOrder`] per line, in JSON.
 pub const ORDERS_VARIABLE: &str = "MESETA_ORDERS_FD";
+/// The start of the variables with the submitter's soft limits, such as `SLURM_RLIMIT_STACK`. Source: Slurm.
+pub const JOB_LIMIT_PREFIX: &str = "SLURM_RLIMIT_";
+/// The start of the variables with the soft limits of a command that starts a step from outside of the job.
+pub const STEP_LIMIT_PREFIX: &str = "SLURM_STEP_RLIMIT_";
 
 /// An order for a step server. Signals have names such as `SIGUSR1`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

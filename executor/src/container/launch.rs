@@ -50,6 +50,8 @@ pub(crate) struct LaunchContext {
     pub(crate) runtime: TaskRuntime,
     /// The socket to the spawner, if the command is to be process 1.
     pub(crate) spawner: Option<UnixStream>,
+    /// The socket to the logger, which explains a kill of this process in the output file.
+    pub(crate) logger: Option<UnixStream>,
     /// The name of the user of this process, if it is known without a lookup.
     pub(crate) own_user: Option<String>,
 }
@@ -70,6 +72,7 @@ impl LaunchContext {
             awaited,
             runtime,
             spawner,
+            logger: None,
             own_user: None,
         }
     }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `supervisor` | starts the command, carries out orders, and reports events |
 //! | `link`, `end` | those orders and events |
-//! | `config_files`, `setup`, `output_files`, `client_input`, `credential_mask` | the files and streams of the command |
+//! | `config_files`, `setup`, `output_files`, `output_follower`, `client_input`, `credential_mask` | the files and streams of the command |
 //! | `launch`, `spawner`, `step_server`, `docker` | its processes |
 //!
 //! The supervisor makes no decisions: [`crate::task`] gives the orders. The supervisor of a lone command runs in the
@@ -18,6 +18,7 @@ pub(crate) mod end;
 pub(crate) mod launch;
 pub(crate) mod link;
 mod output_files;
+mod output_follower;
 pub(crate) mod setup;
 mod spawner;
 mod step_server;
@@ -47,9 +48,11 @@ pub fn main(
     runtime: TaskRuntime,
     environment: Vec<(String, String)>,
     spawner: Option<UnixStream>,
+    logger: Option<UnixStream>,
 ) -> ExitStatus {
     own_process::run(async |awaited, signals| {
-        let context = LaunchContext::of_process(runtime, environment, spawner, awaited);
+        let context =
+            LaunchContext { logger, ..LaunchContext::of_process(runtime, environment, spawner, awaited) };
         let site =
             CommandSite { context: context.into(), scope: TaskScope::AllDescendants, clock: Clock::real() };
         let mut link = PodLink { socket: LinkSocket::new(link)?, signals };

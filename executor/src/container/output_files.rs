@@ -2,12 +2,17 @@
 //!
 //! The command writes to pipes, because only the writer of a file learns of a full disk, and most programs ignore it.
 //! Each file has a thread, so a file server that hangs blocks the command, but not the executor.
+//!
+//! The script of a job with steps gets the files themselves, as in Slurm. Scripts rely on that when they read or copy
+//! their own output, or write it a second time with `tee`. The thread then follows the file.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, PipeReader, PipeWriter, Read as _, Write as _};
-use std::os::fd::AsFd;
+use std::io::{self, PipeReader, Read as _, Write as _};
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 
@@ -17,6 +22,7 @@ use tokio::sync::oneshot;
 
 use super::credential_mask::CredentialMask;
 use super::launch::TaskOutput;
+use super::output_follower::OutputFollower;
 use super::setup::SetupError;
 use crate::limits::{OUTPUT_CHUNK_BYTES, OUTPUT_FILE_TIMEOUT};
 use crate::process;
@@ -29,9 +35,13 @@ pub(super) struct OutputFiles(Vec<RunningCopy>);
 #[derive(Debug)]
 struct RunningCopy {
     path: PathBuf,
-    /// Streams with the same file share a pipe, which retains the order of their lines.
+    /// Streams with the same file share a descriptor, which retains the order of their lines.
     streams: Vec<Stream>,
-    pipe: PipeWriter,
+    file: File,
+    /// The destination of the streams: a pipe to the thread, or the file.
+    target: File,
+    /// Dropping it ends a thread that follows the file.
+    running: SyncSender<()>,
     /// A line for the end of the file.
     last_line: Arc<OnceLock<String>>,
     result: oneshot::Receiver<io::Result<()>>,
@@ -53,6 +63,7 @@ impl OutputFiles {
         base: &Path,
         output: &TaskOutput,
         mask: &CredentialMask,
+        has_steps: bool,
     ) -> Result<Self, SetupError> {
         let mut copies: Vec<RunningCopy> = Vec::new();
         for (stream, file) in [(Stream::Stdout, &setup.stdout), (Stream::Stderr, &setup.stderr)] {
@@ -64,24 +75,35 @@ impl OutputFiles {
             if let Some(copy) = copies.iter_mut().find(|copy| is_same_file(&copy.path, &path)) {
                 copy.streams.push(stream);
             } else {
-                let started = RunningCopy::start(&path, *mode, stream, output, mask.clone());
+                let started = RunningCopy::start(&path, *mode, stream, output, mask.clone(), has_steps);
                 copies.push(started.map_err(|source| SetupError::Output { path, source })?);
             }
         }
         Ok(Self(copies))
     }
 
-    /// Makes a command write to the pipes.
+    /// Makes a command write to the pipes or the files.
     pub(super) fn connect(&self, command: &mut std::process::Command) -> io::Result<()> {
         for copy in &self.0 {
             for stream in &copy.streams {
                 match stream {
-                    Stream::Stdout => command.stdout(copy.pipe.try_clone()?),
-                    Stream::Stderr => command.stderr(copy.pipe.try_clone()?),
+                    Stream::Stdout => command.stdout(copy.target.try_clone()?),
+                    Stream::Stderr => command.stderr(copy.target.try_clone()?),
                 };
             }
         }
         Ok(())
+    }
+
+    /// Lets the logger add a line to the standard error if this process is killed together with the command.
+    pub(super) fn pass_error_file(&self, logger: &UnixStream) {
+        let Some(copy) = self.0.iter().find(|copy| copy.streams.contains(&Stream::Stderr)) else { return };
+        // The reader of a named pipe would not see its end.
+        if copy.file.metadata().is_ok_and(|about| about.is_file())
+            && let Err(error) = process::send_descriptors(logger, &[0], &[copy.file.as_fd()])
+        {
+            tracing::warn!(%error, "cannot pass the output file to the logger");
+        }
     }
 
     /// Adds a line to the standard error of the command. A thread writes it, because the pipe may be full.
@@ -91,7 +113,7 @@ impl OutputFiles {
         output: &TaskOutput,
     ) -> io::Result<JoinHandle<io::Result<()>>> {
         let mut target = match self.0.iter().find(|copy| copy.streams.contains(&Stream::Stderr)) {
-            Some(copy) => File::from(copy.pipe.as_fd().try_clone_to_owned()?),
+            Some(copy) => copy.target.try_clone()?,
             None => log_of(Stream::Stderr, output)?,
         };
         std::thread::Builder::new().name("notice".to_owned()).spawn(move || target.write_all(&line))
@@ -101,21 +123,20 @@ impl OutputFiles {
     /// to the reader of the standard error why it ends.
     pub(super) async fn finish(&mut self, cause: Option<&str>) -> Vec<String> {
         let mut losses = Vec::new();
-        for RunningCopy { path, streams, pipe, last_line, result } in std::mem::take(&mut self.0) {
+        for RunningCopy { path, streams, target, running, last_line, result, .. } in
+            std::mem::take(&mut self.0)
+        {
             if let Some(cause) = cause.filter(|_| streams.contains(&Stream::Stderr)) {
                 last_line.get_or_init(|| format!("meseta: {cause}\n"));
             }
-            drop(pipe);
+            drop((target, running));
             let error = match tokio::time::timeout(OUTPUT_FILE_TIMEOUT, result).await {
                 Ok(Ok(Ok(()))) => continue,
                 Ok(Ok(Err(error))) => error,
                 Ok(Err(ended)) => io::Error::other(ended),
                 Err(elapsed) => elapsed.into(),
             };
-            losses.push(format!(
-                "The output file '{}' is incomplete: {error}; see 'meseta logs'",
-                path.display()
-            ));
+            losses.push(format!("The output file '{}' is incomplete: {error}", path.display()));
         }
         losses
     }
@@ -143,22 +164,49 @@ impl RunningCopy {
         stream: Stream,
         output: &TaskOutput,
         mask: CredentialMask,
+        has_steps: bool,
     ) -> io::Result<Self> {
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
         // Even a replaced file is opened for appending, because the job's steps may write to it as well.
         let file = process::open_at_once(OpenOptions::new().append(true).create(true), path)?;
-        if mode == WriteMode::Replace && file.metadata()?.is_file() {
+        let is_regular = file.metadata()?.is_file();
+        if mode == WriteMode::Replace && is_regular {
             file.set_len(0)?;
         }
-        let (reader, pipe) = io::pipe()?;
         let (sender, result) = oneshot::channel();
+        let (running, end) = sync_channel(0);
         let last_line = Arc::new(OnceLock::new());
         let log = log_of(stream, output)?;
-        let copier = FileCopier { path: path.to_owned(), file, mode, log, last_line: last_line.clone() };
-        std::thread::Builder::new()
-            .name("output".to_owned())
-            .spawn(move || sender.send(copier.run(reader, mask)))?;
-        Ok(Self { path: path.to_owned(), streams: vec![stream], pipe, last_line, result })
+        let mut copier = FileCopier {
+            path: path.to_owned(),
+            file: file.try_clone()?,
+            mode,
+            log,
+            last_line: last_line.clone(),
+        };
+        let thread = std::thread::Builder::new().name("output".to_owned());
+        // A shared file needs a lock for each write, and a file that the user may not read cannot be followed.
+        let is_direct = has_steps && is_regular && mode != WriteMode::Share;
+        let target = if is_direct && let Ok(follower) = OutputFollower::open(path) {
+            thread.spawn(move || {
+                let followed = follower.run(&end, &copier.log, mask);
+                sender.send(followed.and_then(|()| copier.add_last_line()))
+            })?;
+            file.try_clone()?
+        } else {
+            let (reader, pipe) = io::pipe()?;
+            thread.spawn(move || sender.send(copier.run(reader, mask)))?;
+            File::from(OwnedFd::from(pipe))
+        };
+        Ok(Self { path: path.to_owned(), streams: vec![stream], file, target, running, last_line, result })
+    }
+}
+
+/// Makes the end of a file visible to other clients of a file server, and detects an exceeded quota there.
+pub(super) fn make_durable(file: &File) -> io::Result<()> {
+    match file.sync_data() {
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
+        synced => synced,
     }
 }
 
@@ -187,14 +235,14 @@ impl FileCopier {
             }
         }
         result?;
-        if let Some(line) = self.last_line.get().cloned() {
-            self.store(line.as_bytes())?;
-        }
-        // Only this makes the end visible to other clients of a file server, and reports an exceeded quota there.
-        match self.file.sync_data() {
-            Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
-            synced => synced,
-        }
+        make_durable(&self.file)?;
+        self.add_last_line()
+    }
+
+    fn add_last_line(&mut self) -> io::Result<()> {
+        let Some(line) = self.last_line.get().cloned() else { return Ok(()) };
+        self.store(line.as_bytes())?;
+        make_durable(&self.file)
     }
 
     fn store(&mut self, bytes: &[u8]) -> io::Result<()> {

@@ -86,7 +86,11 @@ impl CommandPlace {
             settle_variables(command, &setup, context);
         }
         let base = self.directory.as_ref().or(context.sandbox.as_ref()).cloned().unwrap_or_default();
-        self.output = OutputFiles::open(&setup, &base, &context.output, &CredentialMask::of(command))?;
+        let mask = CredentialMask::of(command);
+        self.output = OutputFiles::open(&setup, &base, &context.output, &mask, task.execution.has_steps)?;
+        if let Some(logger) = &context.logger {
+            self.output.pass_error_file(logger);
+        }
         if setup.has_client_input {
             let path = sandbox.join(protocol::interactive::INPUT_PIPE);
             let opened = super::client_input::open(path.clone());

@@ -115,6 +115,7 @@ pub fn start(node: &Node, config: CommandConfig) -> CommandExecutor {
         awaited: AwaitedChildren::default(),
         runtime: TaskRuntime::Host,
         spawner: None,
+        logger: None,
         own_user: None,
     };
     let site = TaskSite::Own(CommandSite { context: context.into(), scope, clock: node.clock().clone() });
@@ -140,6 +141,8 @@ pub struct ProcessContext {
     pub listener: Option<UnixListener>,
     /// A socket to the process that starts the command as process 1, and the checks beside it.
     pub spawner: Option<UnixStream>,
+    /// A socket to the container's logger, which accepts the file with the command's standard error.
+    pub logger: Option<UnixStream>,
     /// The directory with the agent's [socket](protocol::pod::EXECUTOR_SOCKET). Only a default executor has it.
     pub agent_directory: Option<OwnedFd>,
 }
@@ -147,7 +150,8 @@ pub struct ProcessContext {
 /// Runs an executor as the only work of this process, and returns the exit status of the process. A lone command
 /// inherits standard output and standard error. SIGTERM and SIGINT shut the executor down.
 pub fn main(context: ProcessContext) -> ExitStatus {
-    let ProcessContext { runtime, user, environment, pipe, listener, spawner, agent_directory } = context;
+    let ProcessContext { runtime, user, environment, pipe, listener, spawner, logger, agent_directory } =
+        context;
     own_process::run(async |awaited, mut signals| {
         let variable = |wanted: &str| {
             environment.iter().rfind(|(name, _)| name == wanted).map(|(_, value)| value.clone())
@@ -159,6 +163,7 @@ pub fn main(context: ProcessContext) -> ExitStatus {
             None => TaskSite::Own(CommandSite {
                 context: LaunchContext {
                     own_user: user,
+                    logger,
                     ..LaunchContext::of_process(runtime, environment, spawner, awaited)
                 }
                 .into(),

@@ -11,6 +11,7 @@
 //! | module | content |
 //! |---|---|
 //! | `request` | the description of a step |
+//! | `process_limits` | the limits of `ulimit` that scripts and tasks inherit |
 //! | `core` | all decisions: the places of tasks, their variables, the end of a step, and PMI |
 //! | `messages`, `link` | the protocol, and its connections |
 //! | `client` | runs one step, and copies its input and output |
@@ -27,6 +28,7 @@ mod link;
 mod messages;
 #[cfg(target_os = "linux")]
 mod node;
+mod process_limits;
 mod request;
 
 pub use self::client::run;
@@ -36,6 +38,7 @@ pub use self::error::StepError;
 pub use self::link::{allocation, is_inside_job};
 #[cfg(target_os = "linux")]
 pub use self::node::{SUPERVISOR_COMMAND, serve, supervise};
+pub use self::process_limits::{LimitSelection, UnknownLimitError};
 pub use self::request::{
     CpuBinding, Distribution, MpiInterface, StepGpus, StepRequest, StepShape, StreamRoute, VariableMap,
 };

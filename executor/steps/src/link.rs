@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use api::allocation::{ALLOCATION_VARIABLE, AllocatedNode, Allocation};
 use bytes::Bytes;
-use protocol::job_access::KEY_VARIABLE;
+use protocol::job_access::{CREDENTIALS_VARIABLE, KEY_VARIABLE, find_credential};
 use ring::hmac;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -60,8 +60,14 @@ pub(crate) struct JobKey {
 
 impl JobKey {
     pub(crate) fn from_environment() -> Result<Self, StepError> {
-        let secret = std::env::var(KEY_VARIABLE).ok().filter(|secret| !secret.is_empty());
-        let key = Self::derive(&secret.ok_or(StepError::OutsideJob(KEY_VARIABLE))?);
+        let stored = || {
+            find_credential(
+                &std::fs::read_to_string(std::env::var_os(CREDENTIALS_VARIABLE)?).ok()?,
+                KEY_VARIABLE,
+            )
+        };
+        let secret = std::env::var(KEY_VARIABLE).ok().or_else(stored).filter(|secret| !secret.is_empty());
+        let key = Self::derive(&secret.ok_or(StepError::OutsideJob(CREDENTIALS_VARIABLE))?);
         key.map_err(io::Error::other).map_err(StepError::system("derive the job's certificate"))
     }
 

@@ -94,6 +94,7 @@ pub(crate) struct Launch {
     pub(crate) directory: PathBuf,
     pub(crate) environment: VariableMap,
     pub(crate) umask: u32,
+    pub(crate) limits: crate::process_limits::SoftLimits,
     pub(crate) buffers_lines: bool,
     pub(crate) mpi: MpiInterface,
     /// A random name that only the tasks of this step know. PMIx has no other protection against local users.
@@ -109,6 +110,7 @@ pub(crate) struct TaskLaunch {
     pub(crate) input: TaskInput,
     /// Whether output and errors have one destination. They then share a pipe, which preserves their order.
     pub(crate) merges_streams: bool,
+    pub(crate) own_files: Vec<OwnOutputFile>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -127,6 +129,15 @@ pub(crate) enum TaskInput {
 pub(crate) struct WindowSize {
     pub(crate) rows: u16,
     pub(crate) columns: u16,
+}
+
+/// An output file of a single task, which the client has created. If its node has that file too, the task writes it directly.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct OwnOutputFile {
+    pub(crate) stream: Stream,
+    pub(crate) path: PathBuf,
+    /// Distinguishes the file from another one at the same path on a local disk.
+    pub(crate) inode: u64,
 }
 
 /// A message to the supervisor of a step on one node.
@@ -188,6 +199,8 @@ pub(crate) enum StepProgress {
     Fence(Fence),
     /// The tasks of the node have got SIGTERM, and may be saving their work.
     Terminating,
+    /// The tasks of the node run, but not quite as requested.
+    Warning(String),
     Failed {
         message: String,
         status: u8,

@@ -30,6 +30,8 @@ pub struct StepRequest {
     pub directory: Option<PathBuf>,
     /// The variables of the tasks, apart from those of the job and the step. Default: those of this process.
     pub environment: Option<VariableMap>,
+    /// The limits of this process that the tasks inherit.
+    pub limits: crate::LimitSelection,
     /// The source of the tasks' input.
     pub input: StreamRoute,
     /// The destination of the tasks' output.

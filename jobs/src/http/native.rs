@@ -167,7 +167,8 @@ impl Caller<'_> {
     fn take_environment(&self, request: &mut SubmitRequest) -> Result<Option<SubmitterEnvironment>, Refusal> {
         let lacks_account = self.policy.separates_teams()
             && self.principal().is_some_and(|name| self.policy.directory.account(&name).is_none());
-        let has_variables = request.environment.as_ref().is_some_and(|own| !own.variables.is_empty());
+        let mut names = request.environment.iter().flat_map(|own| own.variables.keys());
+        let has_variables = names.any(|name| !name.starts_with(protocol::steps::JOB_LIMIT_PREFIX));
         if lacks_account && has_variables && request.job.user.is_empty() {
             let problem = "you have no Unix account, and your teammates could read your environment in a job under the \
                            team's account; add --export=NONE, or accept that with --workplace=shared --user=ACCOUNT";

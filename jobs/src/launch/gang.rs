@@ -100,7 +100,7 @@ impl TaskContext<'_> {
             array_job: self.version.job_number,
             index: spec.array().map(|_| spec.index(self.task.position)),
             title: spec.title_or_name().to_owned(),
-            appends: self.restarts > 0 || spec.streams().is_some_and(|streams| streams.append),
+            appends: self.appends(),
         }
     }
 

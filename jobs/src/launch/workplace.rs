@@ -65,7 +65,7 @@ impl TaskContext<'_> {
         };
         let runs_command = spec.steps().is_none() || spec.rank(self.task.position) == 0;
         if let Some(streams) = spec.streams().filter(|_| runs_command) {
-            let file = |pattern: &FilePattern| self.output_file(pattern, streams.append);
+            let file = |pattern: &FilePattern| self.output_file(pattern);
             setup.stdin = streams.stdin.as_ref().map(|pattern| pattern.expand(&self.pattern_values()));
             setup.stdout = streams.stdout.as_deref().map(file);
             setup.stderr = streams.stderr.as_deref().or(streams.stdout.as_deref()).map(file);
@@ -73,10 +73,16 @@ impl TaskContext<'_> {
         setup
     }
 
-    fn output_file(&self, pattern: &FilePattern, appends: bool) -> OutputFile {
+    /// Reports whether this run retains the content of its output files.
+    pub(super) fn appends(&self) -> bool {
+        let is_rerun = self.restarts > 0;
+        self.version.spec.streams().map_or(is_rerun, |files| files.append || (is_rerun && !files.truncate))
+    }
+
+    fn output_file(&self, pattern: &FilePattern) -> OutputFile {
         let mode = if is_common(pattern, &self.version.spec) {
             WriteMode::Share
-        } else if appends || self.restarts > 0 {
+        } else if self.appends() {
             WriteMode::Append
         } else {
             WriteMode::Replace

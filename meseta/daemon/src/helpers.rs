@@ -69,10 +69,11 @@ fn run_executor(arguments: CommandExecutorArgs) -> ExitStatus {
         listener,
         agent_directory,
         spawner,
+        logger,
         pod_link,
     } = arguments;
     match pod_link {
-        Some(link) => executor::container::main(link, runtime, environment, spawner),
+        Some(link) => executor::container::main(link, runtime, environment, spawner, logger),
         None => executor::task::main(ProcessContext {
             runtime,
             user,
@@ -80,6 +81,7 @@ fn run_executor(arguments: CommandExecutorArgs) -> ExitStatus {
             pipe,
             listener,
             spawner,
+            logger,
             agent_directory,
         }),
     }

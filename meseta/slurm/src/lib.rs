@@ -96,6 +96,9 @@ impl SlurmCommand {
             if error.is::<ClosedOutput>() {
                 return ExitCode::SUCCESS;
             }
+            if let Some(line) = commands::outage::headline(self, &error) {
+                print_diagnostic(&line);
+            }
             self.report(format!("{error:#}"));
             if self.creates_jobs() && error.is::<OptionError>() {
                 INVALID_OPTION.into()

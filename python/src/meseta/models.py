@@ -2620,8 +2620,7 @@ class StreamFiles(ClosedModel):
     array."""
 
     append: bool | None = None
-    """Append to existing files instead of replacing them. Reruns, and tasks that share a file, always
-    append."""
+    """Append to existing files instead of replacing them. Tasks that share a file always append."""
 
     stderr: str | None = None
     """File to write the standard error to. Default: the same file as `stdout`."""
@@ -2631,6 +2630,9 @@ class StreamFiles(ClosedModel):
 
     stdout: str | None = None
     """File to write the standard output to, such as "%x-%j.out". Missing directories are created."""
+
+    truncate: bool | None = None
+    """Replace the files in a rerun too, as Slurm does. By default, a rerun appends."""
 
 
 class UpdatePolicy(ClosedModel):

@@ -4,6 +4,21 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::Errno;
+
+/// Reserves the next byte of a file that another process writes, which may ignore its own errors.
+///
+/// # Errors
+/// The disk or the quota is full, so that the last write has probably failed. File servers lack this call, and report such
+/// a failure when the file is synchronized.
+pub fn check_room(file: &File) -> io::Result<()> {
+    match fallocate(file, FallocateFlags::KEEP_SIZE, file.metadata()?.len(), 1) {
+        Err(error @ (Errno::NOSPC | Errno::DQUOT)) => Err(error.into()),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
 /// Replaces the content of a file atomically and durably. Its directory may be new too, but the one above
 /// must be durable already. No task may be able to write to either.
 ///

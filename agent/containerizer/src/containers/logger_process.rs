@@ -3,22 +3,24 @@
 use std::io;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use protocol::ContainerId;
 use protocol::output::{ATTACHED, MODE_VARIABLE};
+use protocol::{ContainerId, Reason};
 use serde::Serialize;
 
 use super::error::StartError;
 use super::process_handle::{ProcessHandle, ProcessId};
-use super::shared::ContainerParts;
+use super::shared::{ContainerParts, run_blocking};
 use crate::host::os;
 use crate::host::process_tree::{frozen, identity, session};
+use crate::launch::logger::kill_notice::KillCause;
 use crate::launch::logger::process::{FINISH_SIGNAL, LoggerSpec};
 use crate::launch::output::PipeEnds;
 use crate::launch::server::ProcessKind;
-use crate::plan::{ContainerSpec, LaunchSpec};
+use crate::plan::{ContainerSpec, LaunchSpec, Limitation};
 
 /// Time for a logger to store the last output of its container, within the limits of that container. Not in Mesos.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -89,14 +91,24 @@ impl LoggerProcess {
         }
     }
 
+    /// Reports why the container is killed. The logger adds that to the job's output file when it finishes.
+    pub(super) fn report_kill(&self, reason: Reason) {
+        if let Some(process) = &self.0 {
+            process.signal(KillCause::of(reason).signal());
+        }
+    }
+
     /// Kills the other processes in the container's cgroup, lets the logger store their last output, and waits for its exit.
     /// Killing the cgroup as a whole would lose what the pipes contain.
-    pub(super) async fn finish(&mut self, parts: &ContainerParts, container_id: &ContainerId) {
+    pub(super) async fn finish(&mut self, parts: &Arc<ContainerParts>, container_id: &ContainerId) {
         let Some(process) = &self.0 else { return };
         for pid in parts.tree.processes_in_cgroup(container_id) {
             if pid != process.id.pid {
                 os::kill(pid);
             }
+        }
+        if let Some(limitation) = exceeded_limit(parts.clone(), container_id.clone()).await {
+            self.report_kill(limitation.reason);
         }
         process.signal(FINISH_SIGNAL);
         // The task may have stopped it.
@@ -120,6 +132,14 @@ impl LoggerProcess {
         self.0 = None;
         status.inspect_err(|error| tracing::error!(%error, "cannot read the exit status of a logger")).ok()?
     }
+}
+
+/// Returns the limit for which the kernel has killed a container or its pod, even if no isolator has reported that yet.
+async fn exceeded_limit(parts: Arc<ContainerParts>, id: ContainerId) -> Option<Limitation> {
+    run_blocking(move || {
+        parts.isolators.limitation(&id).or_else(|| parts.isolators.limitation(&id.parent()?))
+    })
+    .await
 }
 
 /// Encodes the specification as the launcher expects it: a length of four bytes, then JSON.

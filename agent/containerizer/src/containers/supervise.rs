@@ -71,6 +71,9 @@ pub(super) async fn supervise(parts: Arc<ContainerParts>, mut process: MainProce
         }
         EndCause::KillRequested | EndCause::LoggerFailed(_) => MainState::running(process, &record),
     };
+    if let Some(limitation) = control.take().limitation {
+        logger.report_kill(limitation.reason);
+    }
     let mut end = tear_down(&parts, &container_id, main, logger).await;
     parts.actor.tell(ContainerMessage::Removed(container_id.clone()));
     if let EndCause::LoggerFailed(status) = cause {

@@ -67,6 +67,8 @@ pub(super) struct PreparedContainer {
     pub(super) agent_directory: Option<OwnedFd>,
     /// The socket to the executor, if the container runs a task of a pod.
     pub(super) pod_link: Option<UnixStream>,
+    /// The socket to the logger, unless the container has a terminal.
+    pub(super) logger: Option<UnixStream>,
     /// The socket to the spawner, once that runs.
     pub(super) spawner: Option<UnixStream>,
 }
@@ -141,6 +143,7 @@ pub(super) fn prepare(
         has_runtime,
         agent_directory,
         pod_link: surroundings.pod_link,
+        logger: surroundings.pipes.map(|pipes| pipes.link),
         spawner: None,
     })
 }

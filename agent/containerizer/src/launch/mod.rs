@@ -91,6 +91,8 @@ pub struct CommandExecutorArgs {
     pub agent_directory: Option<OwnedFd>,
     /// Socket to the process that starts the command as process 1, if the task asks for that.
     pub spawner: Option<UnixStream>,
+    /// Socket to the logger, which accepts the file with the command's standard error.
+    pub logger: Option<UnixStream>,
     /// Socket to the executor of a pod. If it is set, only the supervisor of the container must run.
     pub pod_link: Option<UnixStream>,
 }
@@ -144,6 +146,7 @@ pub fn launch_main(command_executor: impl FnOnce(CommandExecutorArgs) -> ExitSta
     };
     let spawner = container.spawner.take();
     let agent_directory = container.agent_directory.take();
+    let logger = container.logger.take();
     let pod_link = container.pod_link.take();
     let error = match container.finish(&mut stream) {
         Ok(NextStep::CommandExecutor { runtime, user, environment, pipe, listener }) => {
@@ -156,6 +159,7 @@ pub fn launch_main(command_executor: impl FnOnce(CommandExecutorArgs) -> ExitSta
                 listener,
                 agent_directory,
                 spawner,
+                logger,
                 pod_link,
             };
             let status = command_executor(arguments).into_raw();

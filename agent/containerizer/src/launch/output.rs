@@ -32,6 +32,8 @@ const PIPE_MODE: u32 = 0o666;
 pub(crate) struct PipeEnds {
     pub(super) stdout: File,
     pub(super) stderr: File,
+    /// The socket through which the executor passes a job's output file to the logger.
+    pub(super) link: UnixStream,
     /// The detached file system with the FIFOs, for the ends that are written in an image.
     names: Option<OwnedFd>,
 }
@@ -56,9 +58,15 @@ impl OutputPipes {
         let names = needs_names.then(create_file_system).transpose()?;
         let stdout = Pipe::create(names.as_ref(), "1")?;
         let stderr = Pipe::create(names.as_ref(), "2")?;
+        let (of_logger, of_executor) = UnixStream::pair()?;
         Ok(Self {
-            reading: PipeEnds { stdout: stdout.reading, stderr: stderr.reading, names: None },
-            writing: PipeEnds { stdout: stdout.writing, stderr: stderr.writing, names },
+            reading: PipeEnds {
+                stdout: stdout.reading,
+                stderr: stderr.reading,
+                link: of_logger,
+                names: None,
+            },
+            writing: PipeEnds { stdout: stdout.writing, stderr: stderr.writing, link: of_executor, names },
         })
     }
 }
@@ -96,7 +104,7 @@ impl Pipe {
 impl PipeEnds {
     /// Passes the ends to a process that the launcher has just forked. They must be the first message on its socket.
     pub(crate) fn send(self, socket: &UnixStream) -> io::Result<()> {
-        let mut descriptors = vec![self.stdout.as_raw_fd(), self.stderr.as_raw_fd()];
+        let mut descriptors = vec![self.stdout.as_raw_fd(), self.stderr.as_raw_fd(), self.link.as_raw_fd()];
         descriptors.extend(self.names.as_ref().map(AsRawFd::as_raw_fd));
         terminal::send_descriptors(socket, &[0], &descriptors)
     }
@@ -104,8 +112,13 @@ impl PipeEnds {
     pub(super) fn receive(socket: &UnixStream) -> io::Result<Self> {
         let (_, descriptors) = terminal::receive_descriptors(socket, &mut [0])?;
         let mut descriptors = descriptors.into_iter();
-        let mut next = || descriptors.next().map(File::from).ok_or(io::ErrorKind::UnexpectedEof);
-        Ok(Self { stdout: next()?, stderr: next()?, names: descriptors.next() })
+        let mut next = || descriptors.next().ok_or(io::ErrorKind::UnexpectedEof);
+        Ok(Self {
+            stdout: next()?.into(),
+            stderr: next()?.into(),
+            link: next()?.into(),
+            names: descriptors.next(),
+        })
     }
 
     /// Gives the pipes to the user of the container, because the scripts of some images change their owner again.

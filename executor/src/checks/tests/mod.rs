@@ -25,6 +25,7 @@ use crate::process::{AwaitedChildren, TaskScope};
 fn prober() -> Prober {
     let context = LaunchContext {
         spawner: None,
+        logger: None,
         own_user: None,
         runtime: Default::default(),
         environment: Vec::new(),

@@ -59,6 +59,7 @@ impl TestRunner {
             clock: clock.clone(),
             context: Arc::new(LaunchContext {
                 spawner: None,
+                logger: None,
                 own_user: None,
                 runtime: Default::default(),
                 environment,

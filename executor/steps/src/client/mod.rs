@@ -6,6 +6,7 @@ mod plan;
 mod session;
 
 use api::allocation::{AllocatedNode, Allocation};
+use protocol::steps::STEP_LIMIT_PREFIX;
 use tokio::task::spawn_local;
 
 use self::plan::Plan;
@@ -30,6 +31,8 @@ use crate::{StepError, StepRequest};
 pub fn run(request: &StepRequest) -> Result<u8, StepError> {
     let job = allocation()?;
     let key = JobKey::from_environment()?;
+    // The tasks must not inherit the following change.
+    let limits = request.limits.read(STEP_LIMIT_PREFIX);
     let limit = allow_open_files()?;
     crate::block_on(async {
         let mut reservation = key.connect(&job.first, CONNECT_PATIENCE).await?;
@@ -37,7 +40,7 @@ pub fn run(request: &StepRequest) -> Result<u8, StepError> {
         if grant.nodes.len() as u64 + SPARE_FILES > limit {
             return Err(StepError::OpenFiles { nodes: grant.nodes.len(), limit });
         }
-        let plan = Plan::new(request, &job, &grant)?;
+        let plan = Plan::new(request, &job, &grant, limits)?;
         let links = connect(&key, &grant.nodes).await?;
         session::run(&plan, links).await
     })

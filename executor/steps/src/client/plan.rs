@@ -1,6 +1,7 @@
 //! Combines a request with the state of this process into the launches for the nodes.
 
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
 use api::allocation::Allocation;
@@ -10,7 +11,8 @@ use nix::unistd::{User, geteuid};
 
 use super::input::window_size;
 use crate::core::variables::SANDBOX_VARIABLE;
-use crate::messages::{Grant, Launch, NodeShare, Stream, TaskInput, TaskLaunch};
+use crate::messages::{Grant, Launch, NodeShare, OwnOutputFile, Stream, TaskInput, TaskLaunch};
+use crate::process_limits::SoftLimits;
 use crate::{StepError, StepRequest, StreamRoute};
 
 /// The place to which the client writes one stream of a task.
@@ -29,6 +31,7 @@ pub(super) struct Plan<'a> {
     parts_by_rank: Vec<usize>,
     directory: PathBuf,
     user: String,
+    limits: SoftLimits,
     /// Whether standard output and standard error of this process are the same file.
     has_one_stream: bool,
 }
@@ -38,6 +41,7 @@ impl<'a> Plan<'a> {
         request: &'a StepRequest,
         job: &'a Allocation,
         grant: &'a Grant,
+        limits: SoftLimits,
     ) -> Result<Self, StepError> {
         for route in [&request.input, &request.output].into_iter().chain(&request.error) {
             if let StreamRoute::Task(rank) = route
@@ -59,6 +63,7 @@ impl<'a> Plan<'a> {
             parts_by_rank: grant.layout.ranks.parts_by_rank(),
             directory: directory.map_err(StepError::system("find the current directory"))?,
             user: account.map_or_else(|| geteuid().to_string(), |account| account.name),
+            limits,
             has_one_stream,
         })
     }
@@ -78,10 +83,29 @@ impl<'a> Plan<'a> {
         }))
     }
 
+    fn route(&self, stream: Stream) -> &StreamRoute {
+        self.request.error.as_ref().filter(|_| stream == Stream::Stderr).unwrap_or(&self.request.output)
+    }
+
+    /// Returns the file of a stream, unless other tasks write to it, or its lines need labels.
+    fn own_file(&self, rank: u32, stream: Stream) -> Option<OwnOutputFile> {
+        let StreamRoute::File(pattern) = self.route(stream) else { return None };
+        if self.request.label || !pattern.contains(PatternField::Task) {
+            return None;
+        }
+        let path = self.path(pattern, rank);
+        let inode = path.metadata().ok().filter(std::fs::Metadata::is_file)?.ino();
+        Some(OwnOutputFile { stream, path, inode })
+    }
+
     pub(super) fn destination(&self, rank: u32, stream: Stream) -> OutputTarget {
-        let separate = self.request.error.as_ref().filter(|_| stream == Stream::Stderr);
-        match separate.unwrap_or(&self.request.output) {
-            StreamRoute::File(pattern) => OutputTarget::File(self.path(pattern, rank)),
+        match self.route(stream) {
+            StreamRoute::File(pattern) => match self.path(pattern, rank) {
+                // Opening these paths would empty the output file of the job.
+                path if path.as_os_str() == "/dev/stdout" => OutputTarget::Stdout,
+                path if path.as_os_str() == "/dev/stderr" => OutputTarget::Stderr,
+                path => OutputTarget::File(path),
+            },
             route if !includes(route, rank) => OutputTarget::File("/dev/null".into()),
             _ if stream == Stream::Stdout || self.has_one_stream => OutputTarget::Stdout,
             _ => OutputTarget::Stderr,
@@ -113,6 +137,10 @@ impl<'a> Plan<'a> {
             arguments: arguments.to_vec(),
             input,
             merges_streams,
+            own_files: [Stream::Stdout, Stream::Stderr]
+                .into_iter()
+                .filter_map(|stream| self.own_file(rank, stream))
+                .collect(),
         })
     }
 
@@ -163,6 +191,7 @@ impl<'a> Plan<'a> {
             directory: self.directory.clone(),
             environment,
             umask: mask.bits().into(),
+            limits: self.limits.clone(),
             buffers_lines: layout.ranks.tasks() > 1 && !request.unbuffered && !request.pty,
             mpi: request.mpi,
             namespace: format!("meseta-{random:016x}"),

@@ -53,9 +53,10 @@ struct StepSession<'a> {
 
 /// Launches the tasks, and returns the status of the step once all output is written.
 pub(super) async fn run(plan: &Plan<'_>, links: Vec<Link>) -> Result<u8, StepError> {
+    // The shares refer to the files that this creates.
+    let printer = Printer::open(plan)?;
     let shares = plan.shares()?;
     let launch = EncodedMessage::of(&plan.launch()?).map_err(StepError::system("encode the step"))?;
-    let printer = Printer::open(plan)?;
     let _terminal = if plan.request.pty { RawTerminal::enter()? } else { None };
     let mut input = input::read(plan)?;
     let mut signals = watch_signals()?;
@@ -123,7 +124,12 @@ impl<'a> StepSession<'a> {
             Ok(Event::Done) => self.remove(part),
             Err(cause) => {
                 let node = &self.plan.grant.nodes[part];
-                self.course.fail(self.now(), 1, lost(node, cause).to_string());
+                let message = format!(
+                    "{}; the node may have failed, or the job may have exceeded its memory there: see 'meseta status {}'",
+                    lost(node, cause),
+                    self.plan.job.array_job
+                );
+                self.course.fail(self.now(), 1, message);
                 self.remove(part);
             }
         }

@@ -126,6 +126,9 @@ impl Course {
             }
             StepProgress::Fence(fence) => self.gather(part, fence),
             StepProgress::Terminating => self.terminate(),
+            StepProgress::Warning(text) => {
+                self.actions.push(Action::Report(format!("{}: {text}", self.hosts[part])))
+            }
             StepProgress::Failed { message, status } => {
                 self.fail(now, status, format!("{}: {message}", self.hosts[part]))
             }
@@ -151,7 +154,10 @@ impl Course {
         if exit.status() == 0 || self.verdict.is_some() {
             return;
         }
-        let message = format!("{}: task {rank}: {}", self.hosts[part], describe(exit));
+        let mut message = format!("{}: task {rank}: {}", self.hosts[part], describe(exit));
+        if exit == Exit::Signal(9) && !self.is_terminating && self.interrupted_at.is_none() {
+            message += "; the job may have exceeded its memory there";
+        }
         if self.kill_on_bad_exit {
             self.fail(now, exit.status(), message);
         } else {

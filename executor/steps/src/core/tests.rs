@@ -170,6 +170,7 @@ fn tasks_get_the_devices_and_the_sandbox_of_their_own_node() {
         program: "x".into(),
         arguments: Vec::new(),
         input: TaskInput::Empty,
+        own_files: Vec::new(),
         merges_streams: false,
     };
     let share =

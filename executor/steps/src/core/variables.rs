@@ -14,6 +14,8 @@ use crate::{StepGpus, VariableMap};
 
 pub(crate) const SANDBOX_VARIABLE: &str = "MESOS_SANDBOX";
 pub(crate) const STEP_VARIABLE: &str = "SLURM_STEP_ID";
+/// Scripts for Slurm use paths such as `$TMPDIR/data` without a test.
+const DEFAULT_TMPDIR: &str = "/tmp";
 /// The lists of GPUs from which each task gets a part.
 const GPU_LISTS: [&str; 2] = ["CUDA_VISIBLE_DEVICES", "HIP_VISIBLE_DEVICES"];
 /// The variables that a task has even if its caller passes on none.
@@ -43,6 +45,8 @@ pub(crate) fn script_variables(roster: &Roster, own: &VariableMap) -> VariableMa
             all.insert(name.into(), value.clone());
         }
     }
+    set(&mut all, "HOSTNAME", &roster.node(0).host);
+    set(&mut all, "TMPDIR", DEFAULT_TMPDIR);
     all.retain(|name, _| !own.contains_key(name));
     all
 }
@@ -132,6 +136,8 @@ impl NodeView<'_> {
         {
             set(&mut all, "SLURM_NTASKS_PER_NODE", share.tasks.len());
         }
+        all.entry("TMPDIR".into()).or_insert(DEFAULT_TMPDIR.into());
+        set(&mut all, "HOSTNAME", &self.job.own.host);
         set(&mut all, "SLURM_NODEID", share.part);
         set(&mut all, "SLURM_GTIDS", join(share.tasks.iter().map(|task| task.rank)));
         set(&mut all, "SLURM_CPUS_ON_NODE", self.job.own_cpus());

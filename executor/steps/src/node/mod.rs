@@ -9,6 +9,7 @@
 
 mod admission;
 mod connections;
+mod credentials;
 mod pmi;
 mod pmix;
 mod process;

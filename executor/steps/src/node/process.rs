@@ -11,6 +11,7 @@ use linux::procfs;
 use nix::errno::Errno;
 use nix::libc;
 use nix::sys::prctl;
+use nix::sys::resource::setrlimit;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, setsid};
 use rustix::process::{WaitOptions, wait};
@@ -20,6 +21,7 @@ use tokio::signal::unix::{self, SignalKind};
 use crate::StepError;
 use crate::error::print_notice;
 use crate::messages::Exit;
+use crate::process_limits::{LimitSetting, limit_variables};
 
 /// Signals that a script or a terminal sends to its whole process group, without meaning the server.
 const IGNORED: [Signal; 6] =
@@ -82,6 +84,25 @@ pub(super) fn spawn(command: &mut Command) -> Result<i32, StepError> {
     unsafe { command.pre_exec(|| Ok(())) };
     let started = command.spawn().map(|child| child.id().cast_signed());
     started.map_err(|cause| StepError::Start { program: command.get_program().into(), cause })
+}
+
+/// Starts the job's script or a task with its limits, and without the job's credentials among its variables.
+pub(super) fn spawn_program(command: &mut Command, limits: Vec<LimitSetting>) -> Result<i32, StepError> {
+    super::credentials::hide(command);
+    command.env("SLURM_JOB_UID", nix::unistd::getuid().to_string());
+    command.env("SLURM_JOB_GID", nix::unistd::getgid().to_string());
+    for name in limit_variables() {
+        command.env_remove(name);
+    }
+    let apply = move || {
+        for limit in &limits {
+            setrlimit(limit.resource, limit.soft, limit.hard)?;
+        }
+        Ok(())
+    };
+    // SAFETY: the closure makes system calls, and neither allocates memory nor takes a lock.
+    unsafe { command.pre_exec(apply) };
+    spawn(command)
 }
 
 pub(super) struct Reaped {

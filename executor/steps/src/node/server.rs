@@ -5,11 +5,13 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::Command;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use api::allocation::{AllocatedNode, Allocation};
+use api::job_file::format_time;
 use nix::sys::signal::Signal;
-use protocol::steps::{ORDERS_VARIABLE, ServerOrder};
+use protocol::UnixTime;
+use protocol::steps::{JOB_LIMIT_PREFIX, ORDERS_VARIABLE, ServerOrder};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::unix::pipe;
 use tokio::net::{TcpListener, TcpSocket};
@@ -19,13 +21,13 @@ use tokio::time::timeout;
 use super::admission::admit;
 use super::connections::Connections;
 use super::{CALLER, process};
-use crate::StepError;
 use crate::core::roster::Roster;
 use crate::core::variables::script_variables;
 use crate::error::print_notice;
 use crate::limits::{EXPIRY_DELAY, MAX_STEPS, START_NOTICE, START_PATIENCE, allow_open_files};
 use crate::link::{JobKey, allocation, lost};
 use crate::messages::{Exit, Order};
+use crate::{LimitSelection, StepError};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ScriptState {
@@ -48,6 +50,7 @@ pub(super) async fn run(command: &[OsString]) -> Result<u8, StepError> {
     let job = allocation()?;
     let key = JobKey::from_environment()?;
     let (program, arguments) = command.split_first().ok_or(StepError::NoCommand(0))?;
+    super::credentials::store().map_err(StepError::system("store the job's credentials in the sandbox"))?;
     let mut exits = process::become_parent()?;
     allow_open_files()?;
     let listener = listen(&job.own).map_err(|cause| lost(&job.own, cause))?;
@@ -91,7 +94,9 @@ fn start_script(roster: &Roster, program: &OsStr, arguments: &[OsString]) -> Res
     let mut command = Command::new(program);
     command.args(arguments).env_remove(ORDERS_VARIABLE);
     command.envs(script_variables(roster, &std::env::vars_os().collect()));
-    process::spawn(&mut command)
+    let limits =
+        LimitSelection::default().read(JOB_LIMIT_PREFIX).settings(|warning| print_notice(CALLER, warning));
+    process::spawn_program(&mut command, limits)
 }
 
 fn listen(node: &AllocatedNode) -> io::Result<TcpListener> {
@@ -169,23 +174,22 @@ impl StepServer {
                 tokio::time::sleep(EXPIRY_DELAY).await;
                 self.stop();
             }
-            ServerOrder::Expire => self.stop_with_notice(job, "CANCELLED DUE TO TIME LIMIT"),
+            ServerOrder::Expire => self.stop_with_notice(job, "DUE TO TIME LIMIT ***"),
             ServerOrder::Stop => {
-                self.stop_with_notice(
-                    job,
-                    &format!("STOPPED; 'meseta status {}' shows the cause", job.array_job),
-                );
+                self.stop_with_notice(job, &format!("*** 'meseta status {}' shows the cause", job.array_job));
             }
         }
     }
 
     /// Stops the job, and tells the reader of its output why that ends early.
-    fn stop_with_notice(&mut self, job: &Allocation, event: &str) {
+    fn stop_with_notice(&mut self, job: &Allocation, ending: &str) {
         let is_interrupted = matches!(self.script, ScriptState::Running(_)) && !self.is_stopping;
         self.stop();
         if is_interrupted {
             let host = &job.own.host;
-            print_notice(CALLER, format!("*** JOB {} ON {host} {event} ***", job.job));
+            let now = format_time(UnixTime(UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos() as u64));
+            // Tools search for these words. Source: Slurm.
+            print_notice(CALLER, format!("*** JOB {} ON {host} CANCELLED AT {now} {ending}", job.job));
         }
     }
 

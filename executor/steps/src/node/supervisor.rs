@@ -88,6 +88,10 @@ pub(super) async fn run() -> Result<(), StepError> {
             () = tokio::time::sleep(RETRY_DELAY), if supervisor.phase == SupervisorPhase::Killing => {}
         }
     }
+    if let Err(error) = supervisor.streams.check_files() {
+        supervisor.fail(&error);
+        supervisor.streams.unsent.join_next().await;
+    }
     // The job may end right after the step, so temporary files are removed first.
     drop(supervisor);
     post(&events, Event::Done).await;
@@ -123,6 +127,9 @@ impl Supervisor {
         let directory = PathBuf::from(view.localize(launch.directory.as_os_str()));
         std::env::set_current_dir(&directory).map_err(StepError::file(&directory))?;
         umask(Mode::from_bits_truncate(launch.umask));
+        let limits = launch
+            .limits
+            .settings(|warning| self.streams.report(Event::Progress(StepProgress::Warning(warning))));
         let mut common = view.step_variables();
         self.mpi_files = super::shared_host::separate(view, &mut common);
         // A single rank of MPICH needs no PMI, and would fail if a wrapper closed the socket.
@@ -153,7 +160,7 @@ impl Supervisor {
             self.streams.connect(&mut command, task, view)?;
             let has_terminal = matches!(task.input, TaskInput::Terminal(_));
             process::prepare_task(&mut command, has_terminal, socket);
-            self.ranks.insert(process::spawn(&mut command)?, task.rank);
+            self.ranks.insert(process::spawn_program(&mut command, limits.clone())?, task.rank);
         }
         Ok(())
     }

@@ -1,12 +1,15 @@
 //! Connects the standard streams of tasks to their client.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use bytes::{Bytes, BytesMut};
+use linux::durable::check_room;
 use rustix::termios::{Winsize, tcsetwinsize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
@@ -36,13 +39,22 @@ pub(super) struct TaskStreams {
     buffers_lines: bool,
     inputs: Vec<mpsc::Sender<Bytes>>,
     terminal: Option<OwnedFd>,
+    /// The files that tasks write directly. Each is opened separately, so that it gets the errors of a file server too.
+    files: BTreeMap<PathBuf, File>,
     /// The events that must reach the client before the step is done.
     pub(super) unsent: JoinSet<()>,
 }
 
 impl TaskStreams {
     pub(super) fn new(events: mpsc::Sender<Event>, buffers_lines: bool) -> Self {
-        Self { events, buffers_lines, inputs: Vec::new(), terminal: None, unsent: JoinSet::new() }
+        Self {
+            events,
+            buffers_lines,
+            inputs: Vec::new(),
+            terminal: None,
+            files: BTreeMap::new(),
+            unsent: JoinSet::new(),
+        }
     }
 
     /// Sends an event without waiting for the client.
@@ -70,13 +82,8 @@ impl TaskStreams {
                 File::open(&path).map_err(StepError::file(&path))?.into()
             }
         };
-        let stdout =
-            self.output_pipe(task.rank, Stream::Stdout).map_err(StepError::system("create a pipe"))?;
-        let stderr = if task.merges_streams {
-            stdout.try_clone()
-        } else {
-            self.output_pipe(task.rank, Stream::Stderr)
-        };
+        let stdout = self.output(task, Stream::Stdout).map_err(StepError::system("create a pipe"))?;
+        let stderr = if task.merges_streams { stdout.try_clone() } else { self.output(task, Stream::Stderr) };
         command.stdin(input).stdout(stdout).stderr(stderr.map_err(StepError::system("create a pipe"))?);
         Ok(())
     }
@@ -101,10 +108,27 @@ impl TaskStreams {
         reader.into_blocking_fd()
     }
 
-    fn output_pipe(&mut self, rank: u32, stream: Stream) -> io::Result<OwnedFd> {
+    /// Returns the task's own file, as Slurm does, or else a pipe to the client.
+    fn output(&mut self, task: &TaskLaunch, stream: Stream) -> io::Result<OwnedFd> {
+        if let Some(own) = task.own_files.iter().find(|own| own.stream == stream)
+            && own.path.metadata().is_ok_and(|about| about.is_file() && about.ino() == own.inode)
+            && let Ok(file) = File::options().append(true).open(&own.path)
+            && check_room(&file).is_ok()
+        {
+            self.files.insert(own.path.clone(), File::options().append(true).open(&own.path)?);
+            return Ok(file.into());
+        }
         let (writer, reader) = pipe::pipe()?;
-        self.drain(reader, rank, stream);
+        self.drain(reader, task.rank, stream);
         writer.into_blocking_fd()
+    }
+
+    /// Fails if a file of a task is incomplete, because most programs ignore a full disk.
+    pub(super) fn check_files(&self) -> Result<(), StepError> {
+        for (path, file) in &self.files {
+            check_room(file).and_then(|()| file.sync_data()).map_err(StepError::file(path))?;
+        }
+        Ok(())
     }
 
     pub(super) fn resize(&self, size: WindowSize) -> io::Result<()> {

@@ -131,6 +131,7 @@ impl Admission<'_> {
             && let Some(streams) = batch.streams.as_mut().filter(|_| !self.tables.is_active(name))
         {
             streams.append = streams.stdout.is_some() || streams.stderr.is_some();
+            streams.truncate = false;
         }
         let version = self.checked(submission)?;
         if version.spec.kind() != JobKind::Service && self.tables.is_active(name) {

@@ -101,9 +101,10 @@ fn job_whose_environment_is_lost_fails_instead_of_running_without_it() {
 }
 
 #[test]
-fn only_the_first_run_of_the_only_writer_empties_a_file() {
+fn only_writer_empties_a_file_in_its_first_run_or_on_request() {
     use WriteMode::{Append, Replace, Share};
     for (lines, expected) in [
+        ("retries=1;streams.truncate=true;streams.stdout='out'", [Replace, Replace]),
         ("retries=1;streams.stdout='out'", [Replace, Append]),
         ("array='1-2';streams.stdout='%a'", [Replace, Replace]),
         ("array='1-2';streams.stdout='%A'", [Share, Share]),

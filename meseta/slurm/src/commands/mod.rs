@@ -1,5 +1,6 @@
 //! One module for each command, and the selection of jobs that several share.
 
+pub(crate) mod outage;
 pub(crate) mod sacct;
 pub(crate) mod sacctmgr;
 pub(crate) mod salloc;

@@ -97,7 +97,7 @@ pub(crate) fn run(call: &Invocation<'_>) -> Result<ExitCode> {
         conditions.iter().filter(|word| !["where", "withassoc"].contains(&word.to_lowercase().as_str()))
     {
         let (key, values) = condition.split_once('=').unwrap_or(("name", condition));
-        let is_listed = |name: &str| split_list(values).any(|value| value == name);
+        let is_listed = |name: &str| split_list(values).any(|value| value.eq_ignore_ascii_case(name));
         match key.to_ascii_lowercase().trim_end_matches('s') {
             "format" => format = values,
             "name" => rows.retain(|row| is_listed(&row.name) || is_listed(&row.unix_account)),
@@ -107,6 +107,13 @@ pub(crate) fn run(call: &Invocation<'_>) -> Result<ExitCode> {
             _ => bail!("unknown condition '{key}': expected name, user, account, cluster or format"),
         }
     }
-    print(&report::render(&report::select(FIELDS, format)?, &rows, &call.options))?;
+    let columns = report::select(FIELDS, format)?;
+    let of_user = ["Cluster", "DefaultAccount", "Name", "User"];
+    if kind.to_ascii_lowercase().starts_with("use")
+        && columns.iter().all(|column| of_user.contains(&column.name))
+    {
+        rows.dedup_by(|one, other| one.user == other.user);
+    }
+    print(&report::render(&columns, &rows, &call.options))?;
     Ok(ExitCode::SUCCESS)
 }

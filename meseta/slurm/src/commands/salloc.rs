@@ -62,7 +62,14 @@ fn allocate_detached(call: &Invocation<'_>, client: &Client, request: SubmitRequ
     let mut query =
         WatchQuery { name: JobSelector::from(number).to_id(), after: None, timeout_ms, tasks: false };
     loop {
-        let update = client.watch_job(&query)?;
+        let update = match client.watch_job(&query) {
+            // The allocation would otherwise remain without its user's knowledge.
+            Err(error) if error.is_unreachable() => {
+                client.pause();
+                continue;
+            }
+            update => update?,
+        };
         let job = update.summary;
         ensure!(!job.state.has_ended(), "Job allocation {number} has been revoked. {}", job.message);
         if job.running >= job.desired {

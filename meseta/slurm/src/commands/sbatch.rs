@@ -7,6 +7,7 @@ use api::job_file::limits::MAX_SCRIPT_BYTES;
 use api::jobs::{JobSelector, SubmitRequest};
 use client::Client;
 
+use super::outage;
 use crate::invocation::{Invocation, print, read_file, read_text};
 use crate::job::{BatchScript, name_account};
 use crate::options::{GivenOptions, OptionKey};
@@ -55,6 +56,7 @@ fn submit(call: &Invocation<'_>, script: &BatchScript<'_>) -> Result<ExitCode> {
     let mut job = script.job(&call.options)?;
     let default_output = if job.batch.array.is_some() { "slurm-%A_%a.out" } else { "slurm-%j.out" };
     job.batch.streams.get_or_insert_default().stdout.get_or_insert(default_output.parse()?);
+    job.spec.task.env.insert("ENVIRONMENT".to_owned(), "BATCH".to_owned());
     let client = call.frontend.connect()?;
     let request = job.into_request(call, &client)?;
     if call.options.has(OptionKey::TestOnly) {
@@ -67,8 +69,14 @@ fn submit(call: &Invocation<'_>, script: &BatchScript<'_>) -> Result<ExitCode> {
     } else if !call.options.has(OptionKey::Quiet) {
         print(&format!("Submitted batch job {}\n", receipt.number))?;
     }
-    if call.options.has(OptionKey::Wait) {
-        return call.frontend.wait(&client, &JobSelector::from(receipt.number).to_id());
+    if !call.options.has(OptionKey::Wait) {
+        return Ok(ExitCode::SUCCESS);
     }
-    Ok(ExitCode::SUCCESS)
+    loop {
+        match call.frontend.wait(&client, &JobSelector::from(receipt.number).to_id()) {
+            // The job exists, and a failure would make the caller submit it again.
+            Err(error) if outage::cause_of(&error).is_some() => client.pause(),
+            result => return result,
+        }
+    }
 }

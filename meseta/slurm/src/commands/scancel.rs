@@ -7,6 +7,7 @@ use api::ErrorCode;
 use api::jobs::{JobAction, JobRow, JobSelector, RowState, SignalScope, TaskSignal};
 use client::Client;
 
+use super::outage;
 use super::selection::{JobSelection, UNKNOWN_JOB};
 use crate::invocation::{Invocation, print};
 use crate::options::{GivenOptions, OptionKey};
@@ -95,6 +96,8 @@ pub(crate) fn run(call: &Invocation<'_>) -> Result<ExitCode> {
             continue;
         }
         if let Err(error) = apply(call, &client, &job, action) {
+            let error =
+                if outage::cause_of(&error).is_some() { error.context(outage::UNREACHABLE) } else { error };
             call.command.report(format!("Kill job error on job id {job}: {error:#}"));
             status = ExitCode::FAILURE;
         }

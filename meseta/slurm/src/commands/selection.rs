@@ -10,7 +10,7 @@ use crate::invocation::Invocation;
 use crate::limits::MIN_JOB_AGE_SECS;
 use crate::options::{GivenOptions, OptionKey, split_list};
 use crate::values::moment::LocalClock;
-use crate::values::{hosts, state};
+use crate::values::{account, hosts, state};
 
 /// The message for a job that does not exist, which programs search for. Source: Slurm.
 pub(super) const UNKNOWN_JOB: &str = "Invalid job id specified";
@@ -67,7 +67,11 @@ impl JobSelection {
             jobs: [options.list(OptionKey::Jobs, parse_job)?, parse_jobs(&options.operands)?].concat(),
             titles: options.names(OptionKey::JobName)?,
             users: options.names(OptionKey::Users)?.into_iter().map(named).collect(),
-            teams: options.list(OptionKey::Account, str::parse)?,
+            teams: [
+                options.list(OptionKey::Account, account::parse)?,
+                options.list(OptionKey::Account, str::parse)?,
+            ]
+            .concat(),
             states: options.list(OptionKey::States, state::parse)?.concat(),
             ..RowFilter::default()
         };

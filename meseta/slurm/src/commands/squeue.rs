@@ -8,13 +8,14 @@ use api::jobs::RowState;
 use super::selection::{JobSelection, UNKNOWN_JOB, recently};
 use crate::CLUSTER_NAME;
 use crate::invocation::{Invocation, print, print_diagnostic};
+use crate::job::WCKEY_LABEL;
 use crate::options::OptionKey;
 use crate::tables::format::{FormatField, RowFormat, field, sort};
 use crate::tables::jobs::{ShownJob, TOP_PRIORITY, expand_arrays, load_files};
 use crate::tables::{NULL, or_null};
 use crate::values::moment::LocalClock;
 use crate::values::size::{SizeUnit, whole};
-use crate::values::{duration, state};
+use crate::values::{duration, hosts, state};
 
 const DEFAULT_FORMAT: &str = "%.18i %.9P %.8j %.8u %.2t %.10M %.6D %R";
 const LONG_FORMAT: &str = "%.18i %.9P %.8j %.8u %.8T %.10M %.9l %.6D %R";
@@ -22,7 +23,7 @@ const START_FORMAT: &str = "%.18i %.9P %.8j %.8u %.2t %.19S %.6D %20Y %R";
 
 /// The fields that only the job's file has.
 const OF_FILE: &[&str] =
-    &["command", "feature", "stdin", "stdout", "stderr", "numtasks", "cpus-per-task", "d"];
+    &["command", "feature", "stdin", "stdout", "stderr", "numtasks", "cpus-per-task", "d", "n", "w", "x"];
 const FIELDS: &[FormatField<ShownJob>] = &[
     field("a account", "ACCOUNT", ShownJob::team),
     field("b tres-per-node gres", "TRES_PER_NODE", ShownJob::gpus_per_node),
@@ -39,6 +40,7 @@ const FIELDS: &[FormatField<ShownJob>] = &[
     field("k comment", "COMMENT", |job| or_null(job.row.comment.as_deref().unwrap_or_default())),
     field("l timelimit", "TIME_LIMIT", |job| job.limit(duration::short)),
     field("m minmemory", "MIN_MEMORY", ShownJob::memory_per_node),
+    field("n reqnodes", "REQ_NODES", |job| named_hosts(job, |list| (!list.starts_with('!')).then_some(list))),
     field("o command", "COMMAND", ShownJob::command),
     field("p priority", "PRIORITY", |job| format!("{:.14}", job.priority() as f64 / TOP_PRIORITY as f64)),
     field("q qos", "QOS", |job| job.row.class.to_string()),
@@ -46,6 +48,14 @@ const FIELDS: &[FormatField<ShownJob>] = &[
     field("t statecompact", "ST", |job| state::names(job.row.state).short.into()),
     field("u username", "USER", ShownJob::user),
     field("v reservation", "RESERVATION", |_| NULL.into()),
+    field("w wckey", "WCKEY", |job| {
+        or_null(
+            job.spec.as_ref().and_then(|spec| spec.task.labels.get(WCKEY_LABEL)).map_or("", String::as_str),
+        )
+    }),
+    field("x excnodes", "EXC_NODES", |job| {
+        named_hosts(job, |list| list.strip_prefix("!(")?.strip_suffix(')'))
+    }),
     field("y nice", "NICE", ShownJob::nice),
     field("z sct", "S:C:T", |_| "*:*:*".into()),
     field("A jobid", "JOBID", ShownJob::number),
@@ -67,6 +77,7 @@ const FIELDS: &[FormatField<ShownJob>] = &[
     field("U userid", "UID", ShownJob::uid),
     field("V submittime", "SUBMIT_TIME", ShownJob::submitted),
     field("W licenses", "LICENSES", |_| NULL.into()),
+    field("X corespec", "CORE_SPEC", |_| "N/A".into()),
     field("Y schednodes", "SCHEDNODES", |_| NULL.into()),
     field("Z workdir", "WORK_DIR", |job| or_null(job.row.directory.as_deref().unwrap_or_default())),
     field("cluster", "CLUSTER", |_| CLUSTER_NAME.into()),
@@ -83,6 +94,17 @@ const FIELDS: &[FormatField<ShownJob>] = &[
     field("tres-per-job", "TRES_PER_JOB", |_| "N/A".into()),
     field("tres-per-task", "TRES_PER_TASK", |_| "N/A".into()),
 ];
+
+/// Returns the hosts of `--nodelist` or `--exclude`. `select` finds their alternatives in a constraint on the host name.
+fn named_hosts(job: &ShownJob, select: fn(&str) -> Option<&str>) -> String {
+    let mut names = Vec::new();
+    for constraint in job.spec.iter().flat_map(|spec| &spec.placement.constraints) {
+        if let Some(list) = constraint.to_string().strip_prefix("hostname HAS ").and_then(select) {
+            names.extend(list.split('|').map(str::to_owned));
+        }
+    }
+    hosts::compress(&names)
+}
 
 fn hosts_or_reason(job: &ShownJob) -> String {
     match job.row.state {

@@ -6,12 +6,13 @@ use anyhow::{Context as _, Result, ensure};
 use api::job_file::CommandLine;
 use api::jobs::{JobSelector, is_cluster_variable};
 use protocol::CommandInfo;
+use protocol::steps::STEP_LIMIT_PREFIX;
 
 use super::sbatch::test_only;
 use super::selection::parse_job;
 use crate::ForegroundJob;
 use crate::invocation::{Invocation, print, variable};
-use crate::job::{SlurmJob, current_directory};
+use crate::job::{SlurmJob, current_directory, propagated_limits};
 use crate::options::OptionKey;
 use crate::step::{self, OF_STEP_ONLY, OF_STEP_OR_JOB};
 
@@ -95,6 +96,9 @@ fn enter(call: &Invocation<'_>, job: &JobSelector) -> Result<ExitCode> {
             None => call
                 .warn(format!("the step does not get the variable {}, which is not UTF-8", name.display())),
         }
+    }
+    for (name, value) in propagated_limits(options, STEP_LIMIT_PREFIX)? {
+        command = command.env(&name, &value);
     }
     call.frontend.enter(&client, &job.to_id(), &command, options.has(OptionKey::Terminal))
 }

@@ -39,7 +39,8 @@ pub(crate) fn run(call: &Invocation<'_>) -> Result<ExitCode> {
     let teams = options.names(OptionKey::Account)?;
     let users = options.names(OptionKey::Users)?;
     let mut shares = call.frontend.connect()?.job_shares()?.shares;
-    shares.retain(|share| teams.is_empty() || teams.contains(&share.team));
+    shares
+        .retain(|share| teams.is_empty() || teams.iter().any(|team| team.eq_ignore_ascii_case(&share.team)));
     shares.retain(|share| match &share.user {
         Some(user) => users.is_empty() || users.contains(user),
         None => !options.has(OptionKey::OnlyUsers),

@@ -8,6 +8,7 @@ mod size;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
@@ -15,7 +16,9 @@ use api::ErrorCode;
 use api::job_file::{BatchSpec, Gang, JobSpec, VolumeSpec, Workload, Written};
 use api::jobs::{Export, SubmitRequest, TaskSignal, TaskSpread};
 use client::{Client, ClientError};
+use protocol::steps::JOB_LIMIT_PREFIX;
 use protocol::time_limit::WarningSignal;
+use steps::LimitSelection;
 
 pub(crate) use self::gres::{GpuScope, requested_gpus};
 pub use self::mail::drop_undeliverable_mail;
@@ -25,6 +28,9 @@ pub(crate) use self::size::NodeRange;
 use crate::invocation::Invocation;
 use crate::options::{GivenOptions, OptionKey};
 use crate::values::duration;
+
+/// The label of a job with the value of `--wckey`.
+pub(crate) const WCKEY_LABEL: &str = "slurm.wckey";
 
 /// A job as Slurm's options describe it.
 #[derive(Clone, Debug, Default)]
@@ -63,7 +69,7 @@ impl SlurmJob {
         let text = |key| options.text(key).map(str::to_owned);
         job.spec.title = text(OptionKey::JobName).or_else(|| program.rsplit('/').next().map(str::to_owned));
         job.spec.task.cwd = text(OptionKey::Directory);
-        job.spec.task.labels.extend(text(OptionKey::Wckey).map(|key| ("slurm.wckey".to_owned(), key)));
+        job.spec.task.labels.extend(text(OptionKey::Wckey).map(|key| (WCKEY_LABEL.to_owned(), key)));
         job.spec.placement.queue.comment = text(OptionKey::Comment);
         job.spec.placement.queue.submit_host =
             Some(nix::unistd::gethostname()?.to_string_lossy().into_owned());
@@ -112,12 +118,24 @@ impl SlurmJob {
     pub(crate) fn into_request(self, call: &Invocation<'_>, client: &Client) -> Result<SubmitRequest> {
         call.warn_all(&self.warnings);
         let mut request = call.frontend.submission(self.to_spec(), &self.export.unwrap_or_default())?;
+        let limits = propagated_limits(&call.options, JOB_LIMIT_PREFIX)?;
+        request.environment.get_or_insert_default().variables.extend(limits);
         request.hold = self.hold;
         request.spread = self.spread;
         request.require_fit = true;
         call.warn_all(drop_undeliverable_mail(client, &mut request).as_slice());
         Ok(request)
     }
+}
+
+/// Returns the variables that carry the limits of this process into a job.
+pub(crate) fn propagated_limits(options: &GivenOptions, prefix: &str) -> Result<BTreeMap<String, String>> {
+    let selection: LimitSelection = if options.has(OptionKey::Propagate) {
+        options.parse(OptionKey::Propagate)?.unwrap_or_default()
+    } else {
+        LimitSelection::between_hosts()
+    };
+    Ok(selection.variables(prefix))
 }
 
 /// Adds the account to a denial. Scripts from other sites often name one that is no team here.

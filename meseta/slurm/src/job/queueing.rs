@@ -9,8 +9,8 @@ use protocol::UnixTime;
 
 use super::SlurmJob;
 use crate::options::{GivenOptions, OptionKey, split_list};
-use crate::values::hosts;
 use crate::values::moment::{DefaultDay, LocalClock};
+use crate::values::{account, hosts};
 
 /// The value of a bare `--nice`. Source: Slurm.
 const DEFAULT_NICE: i32 = 100;
@@ -20,7 +20,7 @@ const SINGLETON: &str = "singleton";
 
 pub(super) fn apply(job: &mut SlurmJob, options: &GivenOptions, has_one_node: bool) -> Result<()> {
     let items = |key| split_list(options.text(key).unwrap_or_default());
-    job.spec.team = options.parse(OptionKey::Account)?;
+    job.spec.team = options.read(OptionKey::Account, account::parse)?;
     job.spec.placement.role = options.parse(OptionKey::Reservation)?;
     job.spec.placement.priority = match options.last_of(&[OptionKey::Nice, OptionKey::Priority]) {
         Some(key @ OptionKey::Nice) => options.parse(key)?.unwrap_or(DEFAULT_NICE).saturating_neg(),

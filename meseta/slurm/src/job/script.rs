@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, bail, ensure};
-use api::job_file::{Array, CommandLine, Notation as _, StreamFiles, Written};
+use api::job_file::{Array, CommandLine, Notation as _, PatternField, StreamFiles, Written};
 
 use super::SlurmJob;
 use crate::SlurmCommand;
@@ -55,17 +55,35 @@ impl BatchScript<'_> {
         job.batch.array = options.read(OptionKey::Array, parse_array)?;
         let file =
             |key| options.read(key, |name| if name == "none" { "/dev/null".parse() } else { name.parse() });
+        let append = options.read(OptionKey::OpenMode, parse_open_mode)?.unwrap_or(false);
         job.batch.streams = Some(Box::new(StreamFiles {
             stdin: file(OptionKey::Input)?,
             stdout: file(OptionKey::Output)?,
             stderr: file(OptionKey::ErrorOutput)?,
-            append: options.read(OptionKey::OpenMode, parse_open_mode)?.unwrap_or(false),
+            append,
+            truncate: !append,
         }));
+        job.warn_of_common_files();
         Ok(job)
     }
 }
 
 impl SlurmJob {
+    /// Warns if an output file retains the results of earlier jobs. In Slurm, each task of the array would empty it.
+    fn warn_of_common_files(&mut self) {
+        let has_tasks = self.batch.array.as_ref().is_some_and(|array| array.size() > 1);
+        let Some(streams) = self.batch.streams.as_ref().filter(|streams| has_tasks && !streams.append) else {
+            return;
+        };
+        let unique = [PatternField::Job, PatternField::JobAndStep, PatternField::Index];
+        for file in streams.stdout.iter().chain(&streams.stderr) {
+            if !unique.into_iter().any(|field| file.contains(field)) && !file.to_string().starts_with("/dev/")
+            {
+                self.warnings.push(format!("all tasks append to {file}, which is not emptied: add %a to its name, or --open-mode=append"));
+            }
+        }
+    }
+
     /// Returns the job of a script with `#SBATCH` lines, for `meseta submit`. `words` are the script's path and its
     /// arguments, and `nodes` overrides the script's number of nodes.
     ///
@@ -90,9 +108,9 @@ impl SlurmJob {
             "only sbatch reads hosts from files; list them in --nodelist or --exclude"
         );
         let mut job = script.job(&options)?;
-        for word in
-            options.to_words(|key| matches!(key, OptionKey::Wait | OptionKey::Parsable | OptionKey::Wrap))
-        {
+        for word in options.to_words(|key| {
+            matches!(key, OptionKey::Wait | OptionKey::Parsable | OptionKey::Propagate | OptionKey::Wrap)
+        }) {
             job.warnings.push(format!("#SBATCH {word} has no effect here: it controls the command sbatch"));
         }
         Ok(job)

@@ -163,3 +163,11 @@ fn script_of_a_job_reads_no_hosts_from_files() {
         assert!(error.contains("only sbatch reads hosts from files"), "{error}");
     }
 }
+
+#[test]
+fn common_output_file_of_an_array_causes_a_warning() {
+    assert!(translate("-a 1-2 -o out").unwrap().warnings[0].contains("not emptied"));
+    for directives in ["-o out", "-a 1-2 -o %a -e /dev/null", "-a 1-2 -o out --open-mode=append"] {
+        assert!(translate(directives).unwrap().warnings.is_empty(), "{directives}");
+    }
+}

@@ -77,6 +77,7 @@ pub(crate) enum OptionKey {
     Partition,
     Prefer,
     Priority,
+    Propagate,
     Qos,
     Quiet,
     ReadOnly,

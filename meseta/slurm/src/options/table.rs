@@ -174,6 +174,7 @@ const TABLE: &[OptionRow] = &[
     // Its surroundings.
     works(JOB, "-D,--chdir=PATH", Directory, "Working directory"),
     works(STREAMS, "--export=ALL|NONE|NAME[=VALUE],...", Export, "Variables to pass on"),
+    works(STREAMS, "--propagate[=ALL|NONE|LIMIT,...]", Propagate, "Limits of ulimit to pass on, such as STACK"),
     works(STREAMS, "-i,--input=FILE", Input, "File for the standard input"),
     works(STREAMS, "-o,--output=FILE", Output, "File for the standard output"),
     works(STREAMS, "-e,--error=FILE", ErrorOutput, "File for the standard error"),
@@ -213,7 +214,6 @@ const TABLE: &[OptionRow] = &[
     warns(JOB, "--container-name= --container-entrypoint-log", "all steps share the containers of their job"),
     warns(JOB, "--cluster-constraint=", USE_CONTEXT),
     warns(JOB, CLUSTERS, USE_CONTEXT),
-    warns(STREAMS, "--propagate[=none]", "tasks have the limits of their agent; call ulimit in the script"),
     warns(&[Sbatch, Salloc], "-m,--distribution=block|block:block", "pass it to srun"),
     warns(&[Sbatch, Salloc], "--get-user-env[=]", "start the script with '#!/bin/bash -l' for a login shell"),
     implied(&[Sbatch, Salloc], "--wait-all-nodes=", "steps wait until their nodes are ready"),

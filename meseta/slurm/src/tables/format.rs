@@ -60,13 +60,22 @@ impl Sizing {
     /// Removes the sizing from the start of a text.
     fn take(rest: &mut &str) -> Self {
         let is_right_aligned = rest.starts_with('.');
-        let text = rest.trim_start_matches(['.', '-']);
-        *rest = text.trim_start_matches(|letter: char| letter.is_ascii_digit() || letter == '#');
-        let width = match &text[..text.len() - rest.len()] {
-            "#" => Width::Longest,
-            digits => digits.parse().ok().filter(|width| *width > 0).map_or(Width::Natural, Width::Fixed),
-        };
+        let text = rest.strip_prefix('.').unwrap_or(rest);
+        *rest = text.trim_start_matches(|letter: char| letter.is_ascii_digit());
+        let digits = &text[..text.len() - rest.len()];
+        let width = digits.parse().ok().filter(|width| *width > 0).map_or(Width::Natural, Width::Fixed);
         Self { width, is_right_aligned }
+    }
+
+    /// Removes the sizing before a field's letter. Only there can `-` and `#` not be the start of a suffix.
+    fn take_before_letter(rest: &mut &str) -> Self {
+        *rest = rest.trim_start_matches('-');
+        let mut sizing = Self::take(rest);
+        if let Some(after) = rest.strip_prefix('#') {
+            *rest = after;
+            sizing.width = Width::Longest;
+        }
+        sizing
     }
 }
 
@@ -102,7 +111,7 @@ impl<T> RowFormat<T> {
         let mut parts = Vec::new();
         while let Some((before, mut after)) = rest.split_once('%') {
             parts.push(FormatPart::Text(before.to_owned()));
-            let sizing = Sizing::take(&mut after);
+            let sizing = Sizing::take_before_letter(&mut after);
             let mut letters = after.chars();
             parts.push(match letters.next() {
                 Some('%') | None => FormatPart::Text("%".to_owned()),
@@ -199,6 +208,12 @@ mod tests {
         );
         let names = RowFormat::of_names(FIELDS, "Name,name:.3x,NAME:|").unwrap();
         assert_eq!(names.render(&["a"], false), format!("{:20}  axa|\n", "a"));
+    }
+
+    #[test]
+    fn suffix_is_printed_whole() {
+        let format = RowFormat::of_names(FIELDS, "name:###end###,name:--,name:2#1,name:..").unwrap();
+        assert_eq!(format.render(&["a"], false), "a###end###a--a #1a.\n");
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Slurm's notations for values, in both directions.
 
+pub(crate) mod account;
 pub(crate) mod duration;
 pub(crate) mod hosts;
 pub(crate) mod moment;

@@ -15,7 +15,9 @@ fn run_as_job(site: &Site, script: &str) -> String {
 fn job_requeues_itself_and_submits_its_successor() {
     // Without an invalid token, a job with the master's own account would be logged in as an administrator.
     let script = r#"
+        export "$(grep ^MESETA_JOB_TOKEN= $MESETA_JOB_CREDENTIALS)"
         export MESETA_TOKEN=aaaaaaaa${MESETA_JOB_TOKEN:8}
+        unset MESETA_JOB_TOKEN
         test "$(command -v srun)" = "$(dirname "$MESETA_PROGRAM")/srun"
         if [ -z "$SLURM_RESTART_COUNT" ]; then scontrol requeue $SLURM_JOB_ID; exec sleep 600; fi
         squeue -h -j $SLURM_JOB_ID -o %T
@@ -32,9 +34,9 @@ fn token_reaches_only_its_job_and_ends_with_it() {
     let site = Site::start();
     let other = site.run("sbatch --parsable --hold --wrap=true");
     let own =
-        site.run("sbatch --parsable --wrap='printf %s $MESETA_JOB_TOKEN >new; mv new token; sleep 600'");
+        site.run("sbatch --parsable --wrap='sed -n s/^MESETA_JOB_TOKEN=//p $MESETA_JOB_CREDENTIALS >new; mv new token; sleep 600'");
     wait_until("the job writes its token", || site.home.join("token").exists());
-    let token = fs::read_to_string(site.home.join("token")).unwrap();
+    let token = fs::read_to_string(site.home.join("token")).unwrap().trim_end().to_owned();
     let login = format!("Authorization: Job {token}\r\nContent-Type: application/json\r\n");
     let headers = format!("Host: {}\r\n{login}", site.address);
     let status = |number: &str| format!("/meseta/v1/jobs/status?name={number}");
@@ -74,6 +76,10 @@ fn token_reaches_only_its_job_and_ends_with_it() {
 
 #[test]
 fn printed_environment_reveals_no_credential() {
-    let output = run_as_job(&Site::start(), "printenv MESETA_JOB_KEY; srun printenv MESETA_JOB_TOKEN");
+    let output = Site::start().run("sbatch -QW -N2 -o out --wrap='env; srun -r1 -n1 env'; cat out");
+    assert!(
+        !["JOB_KEY", "JOB_TOKEN", "AUTHENTICATION_TOKEN"].iter().any(|name| output.contains(name)),
+        "{output}"
+    );
     assert_eq!(output.lines().filter(|line| line.ends_with(&"*".repeat(24))).count(), 2, "{output}");
 }

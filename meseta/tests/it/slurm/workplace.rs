@@ -59,4 +59,7 @@ fn environment_does_not_go_to_the_account_of_a_team_by_default() {
     let token = site.administer("token create --role=framework --principal=root");
     let refusal = site.run(&format!("! MESETA_TOKEN={token} meseta run true 2>&1"));
     assert!(refusal.contains("--export=NONE"), "{refusal}");
+    // The limits that sbatch passes on are no environment, so only the next check refuses this job.
+    let refusal = site.run(&format!("! MESETA_TOKEN={token} sbatch --export=NONE --wrap=true 2>&1"));
+    assert!(refusal.contains("an administrator can set one"), "{refusal}");
 }

@@ -54,8 +54,11 @@ pub struct StreamFiles {
     /// File to write the standard error to. Default: the same file as `stdout`.
     #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub stderr: Option<Written<FilePattern>>,
-    /// Append to existing files instead of replacing them. Reruns, and tasks that share a file, always append.
+    /// Append to existing files instead of replacing them. Tasks that share a file always append.
     pub append: bool,
+    /// Replace the files in a rerun too, as Slurm does. By default, a rerun appends.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub truncate: bool,
 }
 
 impl TaskTemplate {
@@ -127,6 +130,8 @@ impl JobSpec {
             "workplace",
             NO_WORKPLACE_FOR_SERVICES,
         )?;
+        let has_both_modes = self.streams().is_some_and(|files| files.append && files.truncate);
+        require(!has_both_modes, "streams.truncate", "contradicts streams.append: remove one of them")?;
         require(
             self.streams().is_none() || !self.task.tty,
             "streams",

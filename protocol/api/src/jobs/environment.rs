@@ -18,15 +18,17 @@ pub const MAX_VARIABLE_BYTES: usize = (128 << 10) - 2;
 
 // In these lists, a final `*` stands for any text.
 /// Variables that describe a task, its devices, or the shell and the host of the submitter.
-const OF_CLUSTER: &str = "MESOS_* MESETA_* LIBPROCESS_* SLURM_* SLURMD_* PMI_* PMIX_* GPU_DEVICE_ORDINAL \
-    HOST HOSTNAME PWD OLDPWD SHLVL _ XDG_RUNTIME_DIR";
+const OF_CLUSTER: &str = "MESOS_* MESETA_* LIBPROCESS_* SLURMD_* PMI_* PMIX_* GPU_DEVICE_ORDINAL \
+    HOST HOSTNAME PWD OLDPWD SHLVL _ XDG_RUNTIME_DIR SLURM_ARRAY_* SLURM_CLUSTER_NAME SLURM_CPUS_* SLURM_CPU_BIND_* \
+    SLURM_GPU* SLURM_GTIDS SLURM_JOB* SLURM_LAUNCH_* SLURM_LOCALID SLURM_MEM_PER_* SLURM_NNODES SLURM_NODE* SLURM_NPROCS \
+    SLURM_NTASKS* SLURM_PROCID SLURM_RESTART_COUNT SLURM_SRUN_* SLURM_STEP* SLURM_SUBMIT_* SLURM_TASK*";
 /// The exceptions from [`OF_CLUSTER`]: settings of the user for commands that the job runs.
-const OF_USER: &str = "MESOS_MASTER MESOS_CONTEXT MESETA_CONTEXT MESETA_TEAM MESETA_TOKEN PMIX_MCA_* SLURM_CPU_BIND \
-    SLURM_EXPORT_ENV SLURM_HINT SLURM_MPI_TYPE SLURM_TIME_FORMAT";
+const OF_USER: &str = "MESOS_MASTER MESOS_CONTEXT MESETA_CONTEXT MESETA_TEAM MESETA_TOKEN PMIX_MCA_*";
 /// Variables that describe the surrounding job if the submitter is in one. Elsewhere, they are the user's own.
 const OF_OUTER_JOB: &str = "RANK NODE_RANK LOCAL_RANK GROUP_RANK WORLD_SIZE LOCAL_WORLD_SIZE MASTER_ADDR MASTER_PORT \
     PET_* TORCHELASTIC_* PORT PORTS PORT_* PORT0 PORT1* PORT2* PORT3* PORT4* PORT5* PORT6* PORT7 PORT8 PORT9 HYDRA_LAUNCHER* \
-    HYDRA_HOST_FILE HYDRA_RMK OMPI_COMM_* OMPI_MCA_plm* OMPI_MCA_orte_* OMPI_MCA_ess* OMPI_MCA_ras* PRTE_MCA_* CUDA_MPS_*";
+    HYDRA_HOST_FILE HYDRA_RMK OMPI_COMM_* OMPI_MCA_plm* OMPI_MCA_orte_* OMPI_MCA_ess* OMPI_MCA_ras* PRTE_MCA_* CUDA_MPS_* \
+    SLURM_RLIMIT_*";
 
 fn is_listed(list: &str, name: &str) -> bool {
     list.split(' ')
@@ -219,6 +221,7 @@ mod tests {
     #[test]
     fn variables_of_a_surrounding_job_are_not_inherited() {
         let names = "RANK SLURM_NTASKS MESOS_SANDBOX CUDA_VISIBLE_DEVICES MESOS_MASTER";
+        assert_eq!(exported("ALL", "SLURM_LOG_DIR"), "SLURM_LOG_DIR=own");
         assert_eq!(exported("ALL", names), "MESOS_MASTER=own RANK=own");
         assert_eq!(exported("ALL", &format!("{names} MESETA_JOB")), "MESOS_MASTER=own");
     }

@@ -1,7 +1,7 @@
 //! The cluster of the job in which this process runs.
 
 use libactor::login::Token;
-use protocol::job_access::{MASTERS_VARIABLE, TOKEN_VARIABLE};
+use protocol::job_access::{CREDENTIALS_VARIABLE, MASTERS_VARIABLE, TOKEN_VARIABLE, find_credential};
 
 use super::{Contexts, SavedCluster, VARIABLE};
 
@@ -16,7 +16,13 @@ impl EnclosingJob {
     /// Returns `None` outside of such a job.
     pub(crate) fn from_environment() -> Option<Self> {
         let masters = std::env::var(MASTERS_VARIABLE).ok().filter(|masters| !masters.is_empty())?;
-        let token = std::env::var(TOKEN_VARIABLE).ok().and_then(|text| text.parse().ok());
+        let stored = || {
+            find_credential(
+                &std::fs::read_to_string(std::env::var_os(CREDENTIALS_VARIABLE)?).ok()?,
+                TOKEN_VARIABLE,
+            )
+        };
+        let token = std::env::var(TOKEN_VARIABLE).ok().or_else(stored).and_then(|text| text.parse().ok());
         Some(Self { masters: masters.split(',').map(str::to_owned).collect(), token })
     }
 

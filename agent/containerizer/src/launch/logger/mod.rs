@@ -9,9 +9,11 @@
 //! | `layout` | the files with which readers find an offset, the times and the order of both streams |
 //! | `writer` | appends to one stream, and rotates it |
 //! | `hold` | lets an attached container wait for its reader |
+//! | `kill_notice` | explains in a job's own output file why the agent has killed the job |
 //! | `reader` | answers requests for output |
 
 pub(super) mod hold;
+pub(crate) mod kill_notice;
 pub mod layout;
 pub(crate) mod process;
 pub mod reader;

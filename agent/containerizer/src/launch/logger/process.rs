@@ -8,7 +8,8 @@
 //! that all its output can be read.
 //!
 //! The agent sends the pipes, a [`LoggerSpec`] and the task's account. The logger closes the socket when it is ready, or
-//! sends an error message first. It exits when both pipes are closed, or on [`FINISH_SIGNAL`].
+//! sends an error message first. It exits when both pipes are closed, or on [`FINISH_SIGNAL`]. With a
+//! [`NoticeFile`], it waits some time for that signal.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -19,6 +20,7 @@ use std::time::{Instant, SystemTime};
 
 use linux::task_dir::TaskDir;
 use nix::fcntl::{FcntlArg, OFlag, SpliceFFlags, fcntl, tee};
+use nix::poll::{PollFd, PollFlags, poll};
 use nix::sched::{CloneFlags, setns};
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use nix::sys::prctl;
@@ -28,6 +30,7 @@ use protocol::UnixTime;
 use protocol::output::Stream;
 use serde::{Deserialize, Serialize};
 
+use super::kill_notice::NoticeFile;
 use super::layout::DIRECTORY;
 use super::settings::LoggerSettings;
 use super::writer::{Now, OutputWriter};
@@ -50,6 +53,8 @@ const MAX_FINAL_READS: usize = 64;
 /// Interval between two looks at the progress of a reader for which the container waits, in milliseconds. The agent reports
 /// it in a file, which outlasts its process.
 const HOLD_INTERVAL_MS: u16 = 10;
+/// Time for which the logger of an ended job with an output file waits for [`FINISH_SIGNAL`], in milliseconds.
+const CAUSE_TIMEOUT_MS: u16 = 30_000;
 /// Number of `CAP_DAC_OVERRIDE` in `linux/capability.h`.
 const DAC_OVERRIDE: u8 = 1;
 /// Key of the signal among the events. That of a pipe is the number of its stream.
@@ -127,7 +132,8 @@ struct Logger {
     buffer: Vec<u8>,
     events: Epoll,
     /// Registered with `events`.
-    _signal: SignalFd,
+    signal: SignalFd,
+    executor_link: UnixStream,
     started: Instant,
 }
 
@@ -151,6 +157,7 @@ impl Logger {
     fn new(writer: OutputWriter, pipes: PipeEnds) -> io::Result<Self> {
         SigSet::all().thread_block()?;
         let signal = SignalFd::new(&FINISH_SIGNAL.into())?;
+        let executor_link = pipes.link;
         let pipes = [pipes.stdout, pipes.stderr];
         let events = Epoll::new(EpollCreateFlags::empty())?;
         events.add(&signal, EpollEvent::new(EpollFlags::EPOLLIN, SIGNAL_KEY))?;
@@ -164,7 +171,18 @@ impl Logger {
         let started = Instant::now();
         let buffer = Vec::new();
         let states = [PipeState::Empty; 2];
-        Ok(Self { writer, pipes, states, copy_input, copy_output, buffer, events, _signal: signal, started })
+        Ok(Self {
+            writer,
+            pipes,
+            states,
+            copy_input,
+            copy_output,
+            buffer,
+            events,
+            signal,
+            executor_link,
+            started,
+        })
     }
 
     fn run(mut self) -> io::Result<()> {
@@ -198,6 +216,12 @@ impl Logger {
         }
         // If the disk is full, readers find that the end was not recorded. That is no reason to kill the container.
         let _ = self.writer.finish();
+        if let Some(file) = NoticeFile::receive(&self.executor_link) {
+            // The kernel may have killed the container before the agent has noticed.
+            poll(&mut [PollFd::new(self.signal.as_fd(), PollFlags::POLLIN)], CAUSE_TIMEOUT_MS)?;
+            // The status of the task has the cause even if this disk is full.
+            let _ = file.explain_kill();
+        }
         Ok(())
     }
 

@@ -67,6 +67,7 @@ impl WorkplaceFlags {
         set_optional(&mut streams.stdout, &self.stdout);
         set_optional(&mut streams.stderr, &self.stderr);
         streams.append |= self.append;
+        streams.truncate &= !self.append;
         spec.streams = (*streams != StreamFiles::default()).then_some(streams);
     }
 }

@@ -48,6 +48,9 @@ impl InteractiveFlags {
         }
         spec.tty |= self.tty;
         if spec.tty {
+            // A script for Slurm sets a mode even if it names no file, and a terminal allows no `streams`.
+            spec.streams
+                .take_if(|files| files.stdin.is_none() && files.stdout.is_none() && files.stderr.is_none());
             spec.env.entry("TERM".to_owned()).or_insert_with(terminal_type);
             spec.kill_grace
                 .get_or_insert_with(|| TERMINAL_KILL_GRACE.parse().expect("the constant must be valid"));
