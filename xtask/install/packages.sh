@@ -67,7 +67,7 @@ nightly)
     programs mpirun.openmpi:openmpi-bin mpirun.mpich:mpich
     need libopenmpi-dev compgen -G '/usr/lib/*/openmpi/include/mpi.h'
     need libmpich-dev compgen -G '/usr/include/*/mpich/mpi.h'
-    programs slurmctld slurmd sbatch:slurm-client
+    programs slurmctld slurmd slurmdbd sbatch:slurm-client munged:munge mariadbd:mariadb-server-core my_print_defaults:mariadb-client-core
     need libsasl2-modules compgen -G '/usr/lib/*/sasl2/libcrammd5.so'
     ;;
 esac
