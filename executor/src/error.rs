@@ -21,11 +21,6 @@ pub(crate) enum LaunchFailure {
     UserOfCheck,
     #[error("the image has no HEALTHCHECK; set 'readiness.command', or 'healthcheck.test' in a Compose file")]
     NoImageCheck,
-    #[error(
-        "this agent's runtime cannot use the HEALTHCHECK of an image; set 'readiness.command', or \
-         'healthcheck.test' in a Compose file"
-    )]
-    ImageCheckUnsupported,
     #[error(transparent)]
     Secret(#[from] MissingSecret),
     #[error(transparent)]

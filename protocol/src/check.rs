@@ -36,8 +36,45 @@ pub struct ReadinessPolicy {
     pub unready_interval: Option<Duration>,
     /// Number of consecutive failures after a success that are not reported.
     pub tolerated_failures: u32,
-    /// Whether the `HEALTHCHECK` of the task's image replaces the command of the check.
-    pub from_image: bool,
+    /// Present if the `HEALTHCHECK` of the task's image replaces the command of the check.
+    pub from_image: Option<ImageCheckUse>,
+}
+
+/// The way in which a task uses the `HEALTHCHECK` of its image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageCheckUse {
+    /// The behavior if the image has no check.
+    pub fallback: ImageCheckFallback,
+    /// Whether the image's interval replaces that of the task.
+    pub takes_interval: bool,
+    /// Whether the image's timeout replaces that of the task.
+    pub takes_timeout: bool,
+    /// Whether the image's retries replace the tolerated failures of the task.
+    pub takes_retries: bool,
+}
+
+/// The behavior of a task whose image has no `HEALTHCHECK`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ImageCheckFallback {
+    /// The task fails.
+    Fail,
+    /// The task is ready as soon as it runs.
+    Pass,
+    /// The task is ready while this TCP port is open.
+    Connect(u16),
+}
+
+/// The `HEALTHCHECK` of an image. A setting is absent if the image leaves it open.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageCheck {
+    /// The program and its arguments. Empty if the image has no check.
+    pub command: Vec<String>,
+    /// Time between probes.
+    pub interval: Option<Duration>,
+    /// Time after which a probe counts as failed.
+    pub timeout: Option<Duration>,
+    /// Number of consecutive failures that make the container unhealthy.
+    pub retries: Option<u32>,
 }
 
 /// A way to determine the condition of a task.

@@ -143,8 +143,8 @@ pub struct ImageCommand {
     pub docker: bool,
     /// Number of the `STOPSIGNAL` of the image, which a kill sends in place of SIGTERM.
     pub stop_signal: Option<i32>,
-    /// The program and the arguments of the image's `HEALTHCHECK`. Empty if the image has none.
-    pub health_check: Vec<String>,
+    /// `HEALTHCHECK` of the image.
+    pub health_check: Box<crate::check::ImageCheck>,
 }
 
 impl ImageCommand {
@@ -186,6 +186,8 @@ pub enum TaskRuntime {
         container: String,
         /// The paths at which the executor can write the configuration files, by their paths in the container.
         files: BTreeMap<PathBuf, PathBuf>,
+        /// `HEALTHCHECK` of the image, unless a daemon has unpacked the image.
+        health_check: Box<crate::check::ImageCheck>,
     },
 }
 

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use libactor::Machine;
-use protocol::check::ReadinessPolicy;
+use protocol::check::{ImageCheckFallback, ReadinessPolicy};
 use protocol::container::TaskRuntime;
 use protocol::wire::convert;
 use protocol::{Check, CheckStatus, Command, HealthCheck, Probe, TaskInfo};
@@ -18,6 +18,8 @@ pub(crate) struct TaskChecks {
     health: Option<HealthCheck>,
     general: Option<Check>,
     policy: ReadinessPolicy,
+    /// Whether the general check passes without a probe, because the image has no `HEALTHCHECK`.
+    passes_at_once: bool,
 }
 
 impl TaskChecks {
@@ -36,6 +38,7 @@ impl TaskChecks {
         Ok(Self {
             health: health.map_err(|invalid| LaunchFailure::InvalidCheck(invalid.0))?,
             policy: task.execution.readiness,
+            passes_at_once: false,
             general: general.map_err(|invalid| LaunchFailure::InvalidCheck(invalid.0))?,
         })
     }
@@ -43,18 +46,49 @@ impl TaskChecks {
     /// Replaces the command of the general check by the `HEALTHCHECK` of the image, if the task requests that.
     ///
     /// # Errors
-    /// The image has no such command, or the executor runs outside the image.
+    /// The task requires that check, but the image has none.
     pub(crate) fn with_image_check(mut self, runtime: &TaskRuntime) -> Result<Self, LaunchFailure> {
-        if self.policy.from_image
-            && let Some(Check { probe: Probe::Command(info), .. }) = &mut self.general
-        {
-            let TaskRuntime::Image(image) = runtime else {
-                return Err(LaunchFailure::ImageCheckUnsupported);
-            };
-            let path = image.health_check.first().ok_or(LaunchFailure::NoImageCheck)?.clone();
-            info.command = Command::Argv { path, arguments: image.health_check.to_vec() };
+        let Some(usage) = self.policy.from_image else { return Ok(self) };
+        let Some(Check { probe: Probe::Command(info), timing }) = &mut self.general else { return Ok(self) };
+        let check = match runtime {
+            TaskRuntime::Image(image) => &image.health_check,
+            TaskRuntime::Docker { health_check, .. } => health_check,
+            TaskRuntime::Host => return Err(LaunchFailure::NoImageCheck),
+        };
+        let Some(path) = check.command.first() else {
+            return self.with_fallback(usage.fallback).ok_or(LaunchFailure::NoImageCheck);
+        };
+        info.command = Command::Argv { path: path.clone(), arguments: check.command.clone() };
+        if let Some(interval) = check.interval.filter(|_| usage.takes_interval) {
+            timing.interval = interval;
+            self.policy.unready_interval.take_if(|unready| *unready > interval);
+        }
+        if let Some(timeout) = check.timeout.filter(|_| usage.takes_timeout) {
+            timing.timeout = Some(timeout);
+        }
+        if let Some(retries) = check.retries.filter(|_| usage.takes_retries) {
+            self.policy.tolerated_failures = retries.saturating_sub(1);
         }
         Ok(self)
+    }
+
+    /// Returns the checks for an image without a `HEALTHCHECK`, unless the task must fail.
+    fn with_fallback(mut self, fallback: ImageCheckFallback) -> Option<Self> {
+        match fallback {
+            ImageCheckFallback::Fail => return None,
+            ImageCheckFallback::Pass => {
+                self.general = None;
+                self.passes_at_once = true;
+            }
+            ImageCheckFallback::Connect(port) => {
+                // A connection is cheap, so a closed port need not wait for the long intervals of Docker.
+                let check = self.general.as_mut()?;
+                check.probe = Probe::Tcp { port, ipv6: false };
+                check.timing.interval = self.policy.unready_interval.unwrap_or(check.timing.interval);
+                self.policy.tolerated_failures = 0;
+            }
+        }
+        Some(self)
     }
 
     /// Returns the status of the check before its first result, or `None` if the task has no check.
@@ -88,6 +122,9 @@ impl Checker {
             general_probe: None,
             reports: VecDeque::new(),
         };
+        if checker.checks.passes_at_once {
+            checker.reports.push_back(CheckReport::Check(CheckStatus::Command(Some(0))));
+        }
         checker.feed(Input::Start);
         Some(checker)
     }

@@ -18,6 +18,18 @@ use super::views::{self, Depth};
 use super::{Caller, DefaultUser};
 use crate::core::{JobOrigin, JobPart, Mandate, Refusal, Submission};
 
+/// Returns a warning if an action has another effect on a service of a Compose file than it has in Docker.
+fn docker_warning(spec: &api::job_file::JobSpec, action: JobAction) -> Option<String> {
+    if !spec.task.runtime.docker_defaults || !matches!(action, JobAction::Restart | JobAction::Stop) {
+        return None;
+    }
+    let mut warning = "unlike in Docker, this discards the files outside the job's volumes".to_owned();
+    if spec.task.force_pull && action == JobAction::Restart {
+        warning += ", and pulls the newest build of its image";
+    }
+    Some(warning)
+}
+
 impl Caller<'_> {
     fn resolve(&self, name: &JobId) -> Result<JobId, Refusal> {
         Ok(self.resolve_part(name)?.name)
@@ -243,6 +255,8 @@ impl Caller<'_> {
             receipt.name = name.run(self.jobs.tables().jobs[&name].launched);
             receipt.number = self.jobs.tables().find_current(&receipt.name).map_or(0, |run| run.job_number);
         }
+        receipt.warning =
+            self.jobs.tables().find_current(&name).and_then(|version| docker_warning(&version.spec, action));
         Ok(receipt)
     }
 

@@ -130,7 +130,9 @@ impl TaskContext<'_> {
             setup: None,
             has_steps: member.is_own && spec.steps().is_some(),
             warning: spec.batch().and_then(|batch| batch.signal.as_deref()).copied(),
-            readiness: readiness.map(CheckSpec::readiness_policy).unwrap_or_default(),
+            readiness: readiness
+                .map(|check| check.readiness_policy(spec.task.port_of(check, &self.inner_ports())))
+                .unwrap_or_default(),
             serving_statuses: (member.is_own && spec.task.joins_cluster_network())
                 .then(|| statuses.collect()),
         }

@@ -137,7 +137,12 @@ impl Provisioner {
         let launcher = self.config.launcher.iter().map(|part| part.to_string_lossy().into_owned());
         let proxy: Vec<String> = launcher.chain(["docker".to_owned()]).collect();
         let Some(command) = launch.command.take() else {
-            launch.task_runtime = TaskRuntime::Docker { proxy, container, files: Default::default() };
+            launch.task_runtime = TaskRuntime::Docker {
+                proxy,
+                container,
+                files: Default::default(),
+                health_check: Box::default(),
+            };
             return Ok(());
         };
         launch.command = Some(Command::Argv { path: proxy[0].clone(), arguments: proxy });
@@ -184,7 +189,7 @@ fn run_in_image(provision: &Provision, launch: &mut LaunchSpec) -> Result<(), Pr
     let [entrypoint, cmd] = [&provision.defaults.entrypoint, &provision.defaults.cmd]
         .map(|words| words.clone().unwrap_or_default());
     let stop_signal = provision.defaults.stop_signal().map(|signal| signal as i32);
-    let health_check = provision.defaults.health_check().unwrap_or_default();
+    let health_check = Box::new(provision.defaults.health_check().unwrap_or_default());
     let image =
         ImageCommand { entrypoint, cmd, docker: provision.follows_docker(), stop_signal, health_check };
     match &mut launch.command {

@@ -133,7 +133,7 @@ fn unready_tasks_are_probed_sooner_and_ready_ones_may_miss_a_probe() {
     let policy = ReadinessPolicy {
         unready_interval: Some(Duration::from_secs(2)),
         tolerated_failures: 1,
-        from_image: false,
+        from_image: None,
     };
     let checks = checks(&["general", "command", "delay=0", "interval=100"]).with_policy(policy);
     let mut script = Script { checks, now: START };

@@ -32,7 +32,7 @@ const OMISSIONS: &[Omission] = &[
         fields: "args cwd extra_networks hostname limits network_access read_only ready runtime scripts share_cgroups \
                  streams user \
                  CheckSpec.from_image CheckSpec.grpc CheckSpec.http CheckSpec.https CheckSpec.port \
-                 CheckSpec.program CheckSpec.statuses \
+                 CheckSpec.inherit CheckSpec.optional CheckSpec.program CheckSpec.statuses \
                  JobFileEntry.gid JobFileEntry.mode JobFileEntry.uid JobFileEntry.variables \
                  Sidecar.health Sidecar.limits Sidecar.ready Sidecar.user Sidecar.volumes \
                  VolumeSpec.host_path VolumeSpec.no_copy VolumeSpec.read_only VolumeSpec.scratch \

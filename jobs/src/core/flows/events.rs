@@ -67,6 +67,9 @@ impl Jobs {
         if is_batch && count == MAX_LOGGED_BATCH_FAILURES {
             message += "; 'meseta status' shows further failed tasks";
         }
+        if self.current(name).spec.task.runtime.docker_defaults && task.started_at.is_some() {
+            message += "; unlike in Docker, its files outside volumes are discarded";
+        }
         self.publish(name, EventKind::TaskFailed, &message);
     }
 

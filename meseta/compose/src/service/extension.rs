@@ -112,6 +112,10 @@ impl ComposeService<'_> {
         // Without a check, the ingress would send requests to an instance that does not listen yet.
         if file.readiness.is_none() && self.is_service() {
             file.readiness = Some(Box::new(CheckSpec { port: key.convert(number), ..CheckSpec::default() }));
+        } else if let Some(check) =
+            file.readiness.as_mut().filter(|check| check.optional && check.port.is_none())
+        {
+            check.port = key.convert(number);
         }
     }
 }

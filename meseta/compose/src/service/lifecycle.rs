@@ -1,9 +1,11 @@
 //! When the tasks of a service start, become ready, restart and stop.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use api::job_file::{CheckSpec, JobKind, RestartCondition, Scale, UpdatePolicy, Workload, Written};
+use api::job_file::{
+    CheckSpec, ImageCheckSetting, JobKind, RestartCondition, Scale, UpdatePolicy, Workload, Written,
+};
 use protocol::notation::Span;
 
 use super::ComposeService;
@@ -20,6 +22,8 @@ const CHECK_RETRIES: u32 = 3;
 const UNREADY_INTERVAL: &str = "2s";
 /// Number of retries of a one-shot service that Docker would restart without a limit.
 const ONE_SHOT_RETRIES: u32 = 10;
+/// Fields of `x-meseta` that rely on the replacement of failed instances.
+const RESTARTING_FIELDS: [&str; 3] = ["autoscale", "health", "restart"];
 
 fn span(constant: &str) -> Written<Span> {
     constant.parse().expect("the default must be a duration")
@@ -58,6 +62,17 @@ fn probe(healthcheck: &ComposeKey<'_>) -> Option<CheckSpec> {
         _ => test.refuse("has an unknown form: start the list with CMD, CMD-SHELL or NONE"),
     }
     Some(check).filter(CheckSpec::starts_process)
+}
+
+/// Returns the settings that a health check leaves to the image.
+fn open_settings(healthcheck: &ComposeKey<'_>) -> BTreeSet<ImageCheckSetting> {
+    let settings = [
+        ("interval", ImageCheckSetting::Interval),
+        ("timeout", ImageCheckSetting::Timeout),
+        ("retries", ImageCheckSetting::Retries),
+    ];
+    let open = settings.into_iter().filter(|(name, _)| !healthcheck.get(name).is_set());
+    open.map(|(_, setting)| setting).collect()
 }
 
 /// Checks that the cluster can tell when an awaited service is healthy.
@@ -115,7 +130,10 @@ impl ComposeService<'_> {
     fn read_restart(&mut self) {
         let policy = self.key.get("deploy").get("restart_policy");
         let key = policy.get("condition").or(self.key.get("restart"));
-        let mut parts = key.text().unwrap_or("on-failure").splitn(2, ':');
+        let expects_restarts =
+            policy.is_used() || RESTARTING_FIELDS.iter().any(|field| self.overrides(field));
+        let default = if expects_restarts { "on-failure" } else { "no" };
+        let mut parts = key.text().unwrap_or(default).splitn(2, ':');
         let condition = parts.next().unwrap_or_default();
         let written = parts.next().and_then(|count| key.convert::<u32>(count));
         let mut attempts = policy.get("max_attempts").number().or(written).filter(|count| *count > 0);
@@ -159,20 +177,20 @@ impl ComposeService<'_> {
         let retries = key.get("retries").number().filter(|count: &u32| *count > 0).unwrap_or(CHECK_RETRIES);
         let start_period = key.get("start_period").period().map_or(Duration::ZERO, |period| period.0);
         let Some(mut check) = probe(&key) else { return };
-        let is_replaced = self.overrides("readiness");
-        // Whether an image has a HEALTHCHECK is unknown here. Docker requires one only if a service waits for it.
-        let needs_check = self.project.awaited_healthy.contains(self.name) && !is_replaced;
-        if check.from_image && !needs_check {
-            if key.is_used() {
-                key.warn("has no effect without 'test': copy the image's HEALTHCHECK there");
-            }
+        let is_replaced = self.overrides("readiness") || (check.from_image && self.overrides("ready"));
+        if !key.is_used() && (is_replaced || !self.is_service()) {
             return;
+        }
+        if check.from_image {
+            // Only the agents know whether an image has a HEALTHCHECK. Docker requires one if a service waits for it.
+            check.optional = !self.project.awaited_healthy.contains(self.name);
+            check.inherit = open_settings(&key);
         }
         let Workload::Service(service) = &mut self.job.workload else {
             return key.warn("has no effect: the service runs to completion");
         };
         if is_replaced {
-            return key.warn("has no effect: 'x-meseta.readiness' replaces it");
+            return key.warn("has no effect: the check in 'x-meseta' replaces it");
         }
         allow_update_time(&mut service.update, &key, start_period);
         check.unready_interval = Some(unready).filter(|unready| unready.0 < interval.0);

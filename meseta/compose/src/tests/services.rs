@@ -7,7 +7,10 @@ use super::*;
 #[test]
 fn a_plain_service_has_the_defaults_of_docker() {
     let fields = "name = 'web'\ntype = 'service'\nimage = 'nginx'\nnetwork = 'cluster'\nkill_grace = '10s'\n\
-                  restart.on = 'failure'\nruntime.docker_defaults = true";
+                  restart = {on = 'failure', attempts = 0}\n\
+                  readiness = {from_image = true, optional = true, inherit = ['interval', 'timeout', 'retries'], \
+                  interval = '30s', timeout = '30s', unready_interval = '2s', tolerated_failures = 2}\n\
+                  runtime.docker_defaults = true";
     assert_eq!(job(""), expected(fields));
 }
 
@@ -122,7 +125,8 @@ fn a_service_without_a_network_has_no_ports_and_no_names() {
 #[test]
 fn waiting_for_health_is_not_reduced_to_waiting_for_the_start() {
     let text = with_keys("depends_on: {db: {condition: service_healthy}}") + "  db: {image: a}";
-    let checked: Vec<_> = jobs(&text).into_iter().filter(|job| job.readiness.is_some()).collect();
+    let checked: Vec<_> =
+        jobs(&text).into_iter().filter(|job| !job.readiness.as_ref().unwrap().optional).collect();
     assert_eq!(checked.len(), 1);
     assert!(checked[0].name.as_str().ends_with("db"));
     assert!(checked[0].readiness.as_ref().unwrap().from_image);
@@ -133,10 +137,22 @@ fn waiting_for_health_is_not_reduced_to_waiting_for_the_start() {
 }
 
 #[test]
-fn an_image_needs_no_healthcheck_unless_a_service_waits_for_it() {
-    let keys = "healthcheck: {interval: 5s}";
-    assert_eq!(job(keys).readiness, None);
-    assert_warned(&with_keys(keys), "has no effect without 'test'");
+fn healthcheck_of_the_image_applies_with_the_settings_that_the_file_leaves_open() {
+    use api::job_file::ImageCheckSetting::{Retries, Timeout};
+    let check = job("healthcheck: {interval: 5s}").readiness.unwrap();
+    assert!(check.from_image && check.optional);
+    assert_eq!(Vec::from_iter(check.inherit), [Timeout, Retries]);
+    assert_eq!(job("healthcheck: {disable: true}").readiness, None);
+}
+
+#[test]
+fn service_restarts_only_on_request() {
+    assert_eq!(job("init: true").restart.attempts, Some(0));
+    for keys in
+        ["restart: on-failure", "deploy: {restart_policy: {delay: 1s}}", "x-meseta: {health: {command: a}}"]
+    {
+        assert_eq!(job(keys).restart.attempts, None, "{keys}");
+    }
 }
 
 #[test]

@@ -18,6 +18,8 @@ x-server: &server
 services:
   db: { <<: *server, image: checked-by-shell }
   cache: { <<: *server, image: checked-by-program }
+  unawaited: { <<: *server, image: checked-by-program }
+  routed: { <<: *server, image: busybox, x-meseta: { routes: { 80: shop.localhost } } }
   web:
     image: busybox
     command: sh -c 'echo web runs; sleep 600'
@@ -30,6 +32,13 @@ for service in cache db; do
     meseta exec "shop/$service" -- sh -c 'echo >/ready'
 done
 shows 'web runs' meseta logs shop/web
+
+# A check also runs if nobody waits for it. Without a check, a service is ready at once, or when its routed port opens.
+shows "can't open '/ready'" meseta logs shop/unawaited
+shows 'version 1 is ready' meseta status shop/web
+shows 'has not passed its readiness check' meseta status shop/routed
+meseta exec shop/routed -- busybox httpd -f -p 80 >/dev/null 2>&1 &
+shows 'version 1 is ready' meseta status shop/routed
 
 sed -i s/checked-by-shell/busybox/ compose.yaml
 meseta up --no-wait

@@ -127,7 +127,7 @@ fn check_container(
 fn check_probe(field: &str, check: Option<&CheckSpec>) -> Validity {
     let Some(check) = check else { return Ok(()) };
     require(
-        !check.starts_process() || check.port.is_none(),
+        !check.starts_process() || check.optional || check.port.is_none(),
         &format!("{field}.port"),
         "has no effect on a command: remove it, and use $PORT in the command",
     )?;

@@ -74,7 +74,7 @@ pub use files::{ChangeReaction, JobFileEntry};
 pub use gpus::{GpuCount, GpuFilter, GpuRequest, GpuType};
 pub use id::JobId;
 pub use lifecycle::{BeforeUpdate, RestartCondition};
-pub use policies::{CheckSpec, Missed, Overlap, RestartPolicy, Schedule, UpdatePolicy};
+pub use policies::{CheckSpec, ImageCheckSetting, Missed, Overlap, RestartPolicy, Schedule, UpdatePolicy};
 pub use queue::{ALL_AGENTS, FEATURES_ATTRIBUTE, PARTITION_ATTRIBUTE, QueueOptions};
 pub use reach::{ALL_TEAMS, DEFAULT_SEGMENT, DiscoverySpec, NetworkAccess, VipHost, VipLabel};
 pub use route::{AcmeSpec, CertificateSource, IngressSpec, RouteSpec, canonical_host};

@@ -1,8 +1,9 @@
 //! Checks, updates, restarts and schedules in a job file.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use protocol::check::ReadinessPolicy;
+use protocol::check::{ImageCheckFallback, ImageCheckUse, ReadinessPolicy};
 use protocol::notation::Span;
 use protocol::{Scalar, UnixTime};
 use serde::{Deserialize, Serialize};
@@ -50,10 +51,30 @@ pub struct CheckSpec {
     /// Readiness checks: a task stays ready although this many consecutive probes fail. Default: 0.
     #[serde(skip_serializing_if = "is_default")]
     pub tolerated_failures: u32,
-    /// Readiness checks: run the command of the image's HEALTHCHECK, with the timing of this check. The task fails
-    /// if its image has none.
+    /// Readiness checks: run the command of the image's HEALTHCHECK. The task fails if its image has none, unless
+    /// the check is `optional`.
     #[serde(skip_serializing_if = "is_default")]
     pub from_image: bool,
+    /// With `from_image`: accept an image without a HEALTHCHECK. Its task is ready at once, or, if you set `port`,
+    /// while that port is open.
+    #[serde(skip_serializing_if = "is_default")]
+    pub optional: bool,
+    /// With `from_image`: the settings of the HEALTHCHECK that replace those of this check, if the image has them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub inherit: BTreeSet<ImageCheckSetting>,
+}
+
+/// A setting of an image's HEALTHCHECK.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum ImageCheckSetting {
+    /// The time between probes, which replaces `interval`.
+    Interval,
+    /// The time limit of a probe, which replaces `timeout`.
+    Timeout,
+    /// The number of failures that make a container unhealthy, which replaces `tolerated_failures`.
+    Retries,
 }
 
 impl CheckSpec {
@@ -62,12 +83,22 @@ impl CheckSpec {
         self.command.is_some() || !self.program.is_empty() || self.from_image
     }
 
-    /// Returns the settings of a readiness check that Mesos's checks lack.
-    pub fn readiness_policy(&self) -> ReadinessPolicy {
+    /// Returns the settings of a readiness check that Mesos's checks lack. `port` is the number of its port.
+    pub fn readiness_policy(&self, port: Option<u16>) -> ReadinessPolicy {
+        let fallback = if self.optional {
+            port.filter(|_| self.port.is_some()).map_or(ImageCheckFallback::Pass, ImageCheckFallback::Connect)
+        } else {
+            ImageCheckFallback::Fail
+        };
         ReadinessPolicy {
             unready_interval: self.unready_interval.as_ref().map(|interval| interval.0),
             tolerated_failures: self.tolerated_failures,
-            from_image: self.from_image,
+            from_image: self.from_image.then(|| ImageCheckUse {
+                fallback,
+                takes_interval: self.inherit.contains(&ImageCheckSetting::Interval),
+                takes_timeout: self.inherit.contains(&ImageCheckSetting::Timeout),
+                takes_retries: self.inherit.contains(&ImageCheckSetting::Retries),
+            }),
         }
     }
 }
@@ -90,6 +121,8 @@ impl Default for CheckSpec {
             unready_interval: None,
             tolerated_failures: 0,
             from_image: false,
+            optional: false,
+            inherit: BTreeSet::new(),
         }
     }
 }

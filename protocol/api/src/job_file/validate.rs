@@ -116,16 +116,15 @@ impl TaskTemplate {
             &within("http"),
             "must be a path that starts with '/'",
         )?;
+        require(check.from_image || !check.optional, &within("optional"), "needs 'from_image'")?;
+        require(check.from_image || check.inherit.is_empty(), &within("inherit"), "needs 'from_image'")?;
+        let may_connect = !check.starts_process() || (check.optional && check.port.is_some());
         let has_port = self.port_of(check, &vec![1; self.ports.len()]).is_some();
-        require(
-            check.starts_process() || has_port,
-            &within("port"),
-            "must be a number, or name an entry of 'ports'",
-        )?;
+        require(!may_connect || has_port, &within("port"), "must be a number, or name an entry of 'ports'")?;
         require(check.interval.0.as_millis() >= 100, &within("interval"), "must be at least 100ms")?;
         let default = CheckSpec::default();
         require(
-            check.readiness_policy() == default.readiness_policy()
+            check.readiness_policy(None) == default.readiness_policy(None)
                 || (matches!(effect, CheckEffect::Traffic) && check.statuses.is_empty()),
             field,
             "cannot have unready_interval and tolerated_failures, which are for readiness checks without statuses",

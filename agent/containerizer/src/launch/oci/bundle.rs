@@ -136,12 +136,14 @@ pub(in crate::launch) fn delegate(spec: &mut LaunchSpec, runtime: PathBuf) -> io
         let TaskRuntime::Image(image) = std::mem::take(&mut spec.task_runtime) else {
             return Err(io::Error::other("the executor has no image"));
         };
+        let health_check = image.health_check.clone();
         target.image = Some(image);
         // The executor treats both kinds of proxies alike.
         spec.task_runtime = TaskRuntime::Docker {
             proxy,
             container: serde_json::to_string(&target)?,
             files: configuration_files(&spec.plan),
+            health_check,
         };
         return Ok(());
     };

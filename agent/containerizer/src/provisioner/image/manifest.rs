@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::time::Duration;
 
 use nix::sys::signal::Signal;
+use protocol::check::ImageCheck;
 use serde::{Deserialize, Serialize};
 
 use super::digest::Digest;
@@ -121,23 +123,40 @@ pub(crate) struct RuntimeDefaults {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ImageVolumeOptions {}
 
-/// The `HEALTHCHECK` of an image, without its timing. Source: Docker's image specification.
+/// The `HEALTHCHECK` of an image. Source: Docker's image specification.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ImageHealthcheck {
     /// The command, after a first word that is `CMD`, `CMD-SHELL` or `NONE`.
     test: Option<Vec<String>>,
+    /// In nanoseconds, as is the timeout. For all numbers, 0 means the default.
+    interval: Option<i64>,
+    timeout: Option<i64>,
+    retries: Option<i64>,
+}
+
+/// Converts a period of a `HEALTHCHECK`, unless it is the default or invalid.
+fn check_period(nanoseconds: Option<i64>) -> Option<Duration> {
+    let period = Duration::from_nanos(nanoseconds?.try_into().ok()?);
+    (!period.is_zero()).then_some(period)
 }
 
 impl RuntimeDefaults {
-    /// Returns the program and the arguments of the `HEALTHCHECK`, unless it is absent or disabled.
-    pub(crate) fn health_check(&self) -> Option<Vec<String>> {
-        let (form, words) = self.healthcheck.as_ref()?.test.as_ref()?.split_first()?;
-        match form.as_str() {
-            "CMD" => Some(words.to_vec()),
-            "CMD-SHELL" => Some([&["/bin/sh".to_owned(), "-c".to_owned()], words].concat()),
-            _ => None,
-        }
+    /// Returns the `HEALTHCHECK`, unless it is absent or disabled.
+    pub(crate) fn health_check(&self) -> Option<ImageCheck> {
+        let check = self.healthcheck.as_ref()?;
+        let (form, words) = check.test.as_ref()?.split_first()?;
+        let command = match form.as_str() {
+            "CMD" => words.to_vec(),
+            "CMD-SHELL" => [&["/bin/sh".to_owned(), "-c".to_owned()], words].concat(),
+            _ => return None,
+        };
+        Some(ImageCheck {
+            command,
+            interval: check_period(check.interval),
+            timeout: check_period(check.timeout),
+            retries: check.retries.and_then(|count| u32::try_from(count).ok()).filter(|count| *count > 0),
+        })
     }
 
     /// Returns the `STOPSIGNAL`, which is a name or a number. Real-time signals are not supported.

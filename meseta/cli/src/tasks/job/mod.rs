@@ -21,7 +21,7 @@ pub(super) use self::wait::{exit_status, wait_for_all, wait_for_status};
 use super::application::{application_in_file, application_listing};
 use super::scheduler::SchedulerArgs;
 use crate::exit::{self, not_found, usage};
-use crate::output::{Format, ListArgs, Listing, print};
+use crate::output::{Format, ListArgs, Listing, print, print_note};
 
 /// The verbs of `meseta job` that are no commands of their own.
 #[derive(Debug, Subcommand)]
@@ -366,6 +366,9 @@ impl JobChangeArgs {
         for name in names {
             super::volume::announce_loss_by(&client, name, action)?;
             let receipt = client.change_job(name, action)?;
+            if let Some(warning) = &receipt.warning {
+                print_note(warning);
+            }
             if !self.wait {
                 let subject = selected_tasks(name, &receipt.name, receipt.number)
                     .unwrap_or_else(|| format!("job {}", receipt.name));
@@ -391,6 +394,9 @@ impl JobChangeArgs {
 /// Stops a job and reports it. With `wait`, it returns when the tasks have ended.
 pub(super) fn stop(client: &Client, name: &JobId, wait: bool, format: Format) -> anyhow::Result<()> {
     let receipt = client.change_job(name, JobAction::Stop)?;
+    if let Some(warning) = &receipt.warning {
+        print_note(warning);
+    }
     let tasks = selected_tasks(name, &receipt.name, receipt.number);
     if wait && tasks.is_some() {
         wait::wait_until_tasks_end(client, name)?;
