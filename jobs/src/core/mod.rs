@@ -75,7 +75,7 @@ use protocol::recovery::Work;
 use protocol::{FrameworkId, FrameworkInfo, TeamName};
 use scheduler_driver::core::Callback;
 
-pub use admission::{Admission, EnvironmentParts, JobCatalog, JobPart, Submission};
+pub use admission::{Admission, ApplicationSubmission, EnvironmentParts, JobCatalog, JobPart, Submission};
 pub(crate) use admission::{Shelf, ShelfKey, is_scaling, merge};
 pub use answers::{Refusal, Wait};
 pub(crate) use events::TeamActivity;

@@ -9,9 +9,10 @@ use api::application::{
     self, ApplicationError, ApplicationPlan, ApplicationReceipt, ApplicationStatus, DownRequest,
     MAX_APPLICATION_JOBS, MemberEffect, UpRequest, check_application_name,
 };
-use api::job_file::JobId;
+use api::job_file::{JobId, JobSpec};
 use api::jobs::{JobQuery, SubmitRequest};
 use protocol::TeamName;
+use protocol::container::is_digest;
 use router::{Failure, Json, Query};
 use utoipa::OpenApi;
 
@@ -19,7 +20,7 @@ use super::errand::with_agents;
 use super::secrets::NeededSecrets;
 use super::views::{self, Depth};
 use super::{Caller, ClientSession, Scheduler, Timing};
-use crate::core::{Refusal, Submission};
+use crate::core::{ApplicationSubmission, Refusal};
 use crate::limits::AGENTS_AGE;
 
 #[derive(OpenApi)]
@@ -71,6 +72,18 @@ fn enroll(request: &mut UpRequest) -> Result<(), Refusal> {
             return Err(Refusal::Invalid(problem));
         }
         job.team.clone_from(&team);
+    }
+    Ok(())
+}
+
+/// Checks that digests are well-formed, and belong to the tags of a job.
+fn check_digests(spec: &JobSpec, digests: &BTreeMap<String, String>) -> Result<(), Refusal> {
+    for (image, digest) in digests {
+        if !is_digest(digest) || spec.task.tagged_images().all(|own| own != image) {
+            return Err(Refusal::Invalid(format!(
+                "'pulled' has an invalid entry for the image '{image:.200}'"
+            )));
+        }
     }
     Ok(())
 }
@@ -140,30 +153,42 @@ impl Caller<'_> {
         self.jobs.volume_view().application_volumes(&name.team(), name.base())
     }
 
-    /// Checks that the client may replace the present jobs of an application by the requested ones.
+    /// Checks that the client may make the requested changes to an application.
     fn read_application(
         &self,
         name: &JobId,
-        request: UpRequest,
-    ) -> Result<SecretsToCheck<Vec<Submission>>, Refusal> {
+        mut request: UpRequest,
+    ) -> Result<SecretsToCheck<ApplicationSubmission>, Refusal> {
         self.require(ActionKind::Deploy, None, &name.team())?;
+        let mut read =
+            SecretsToCheck { response: ApplicationSubmission::default(), secrets: BTreeMap::new() };
         for job in self.jobs.tables().application_jobs(name) {
             self.may_change(&job)?;
-        }
-        let mut read = SecretsToCheck { response: Vec::new(), secrets: BTreeMap::new() };
-        for job in self.jobs.tables().application_jobs(name) {
-            if request.keep.contains(job.base()) && self.jobs.is_active(&job) {
-                self.jobs.tables().check_readable(&job)?;
-                read.response.push(Submission::from(&**self.jobs.current(&job)));
+            if request.remove.contains(job.base()) {
+                read.response.leaving.insert(job);
             }
         }
         for job in request.jobs {
             let name = job.name.clone();
+            let written_user = job.user.clone();
             let single =
                 SubmitRequest { default_user: request.default_user.clone(), ..SubmitRequest::new(job) };
             let submission = self.read_submission(single).map_err(|refusal| refusal.of_job(&name))?;
+            let spec = &submission.spec;
+            if spec.task.user != written_user {
+                read.response.with_default_account.insert(spec.name.clone());
+            }
+            if let Some(digests) = request.pulled.remove(name.as_str()) {
+                check_digests(spec, &digests).map_err(|refusal| refusal.of_job(&name))?;
+                read.response.pulled.insert(spec.name.clone(), digests);
+            }
             read.secrets.insert(name, NeededSecrets::of(&submission).without(&request.own_secrets));
-            read.response.push(submission);
+            read.response.jobs.push(submission);
+        }
+        if let Some(job) = request.pulled.keys().next() {
+            return Err(Refusal::Invalid(format!(
+                "'pulled' names the job '{job:.200}', which is not in 'jobs'"
+            )));
         }
         Ok(read)
     }
@@ -206,7 +231,7 @@ impl Caller<'_> {
             self.may_wipe_application(&name.team(), name.base())?;
         }
         let warnings = Vec::from_iter(self.other_team_warning(&request.name));
-        let jobs = self.jobs.remove_application(&name, request.volumes);
+        let jobs = self.jobs.remove_application(&DownRequest { name: name.clone(), ..request.clone() });
         let volumes = self.visible_volumes(&name);
         Ok(ApplicationReceipt { name, jobs, volumes, warnings })
     }
@@ -238,7 +263,7 @@ pub(super) async fn plan(
 
 /// Creates or updates an application.
 ///
-/// The scheduler accepts all jobs or none. It removes the application's other jobs, but never their data.
+/// The scheduler accepts all jobs or none. The application's other jobs remain, unless `remove` names them.
 #[utoipa::path(post, path = application::UP, tag = "jobs", operation_id = "start_application", request_body = UpRequest,
     responses((status = OK, body = ApplicationReceipt), (status = "default", body = ApiError)))]
 pub(super) async fn up(

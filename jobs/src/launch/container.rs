@@ -138,7 +138,10 @@ impl TaskContext<'_> {
             // A digest names one build forever, so the registry need not be reachable if the agent has that
             // build.
             Some(pinned) => RequestedImage { name: pinned, force_pull: false },
-            None => RequestedImage { name: name.to_owned(), force_pull: self.version.spec.task.force_pull },
+            None => RequestedImage {
+                name: name.to_owned(),
+                force_pull: self.version.spec.task.force_pull || self.version.digests.bypasses_cache,
+            },
         }
     }
 

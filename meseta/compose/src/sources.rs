@@ -49,7 +49,8 @@ impl ComposeSources {
     /// All problems of the files.
     pub fn load(&self) -> Result<ComposeApplication, ComposeError> {
         let log = RemarkLog::default();
-        let Some(mut translated) = self.translate(&log).filter(|_| log.problem_count() == 0) else {
+        let translated = self.with_project(&log, |project, name| project.translate(name));
+        let Some(mut translated) = translated.filter(|_| log.problem_count() == 0) else {
             return Err(log.into_error());
         };
         translated.application.notes = log.warnings().iter().map(ToString::to_string).collect();
@@ -68,6 +69,17 @@ impl ComposeSources {
             return Err(log.into_error());
         }
         self.find_identity(&context, &log).ok_or_else(|| log.into_error())
+    }
+
+    /// Returns the names of the services in the enabled profiles, also if they lack variables.
+    ///
+    /// # Errors
+    /// A file cannot be read, or has no such service.
+    pub fn service_names(&self) -> Result<Vec<String>, ComposeError> {
+        let log = RemarkLog::default();
+        let names = self
+            .with_project(&log, |project, _| project.services.keys().copied().map(str::to_owned).collect());
+        names.ok_or_else(|| log.into_error())
     }
 
     /// Returns the files that the variable `COMPOSE_FILE` names.
@@ -114,7 +126,12 @@ impl ComposeSources {
         Some(Application { name, team, ..Application::default() })
     }
 
-    fn translate(&self, log: &RemarkLog) -> Option<ComposeApplication> {
+    /// Reads the files, and passes the project and its name to a function.
+    fn with_project<T>(
+        &self,
+        log: &RemarkLog,
+        read: impl FnOnce(&ComposeProject<'_>, String) -> T,
+    ) -> Option<T> {
         let mut context = self.context(log);
         // The files can use the name as a variable, so they are read twice. The second pass reports their problems.
         let name = self.find_identity(&context, &RemarkLog::default()).unwrap_or_default().name;
@@ -124,6 +141,7 @@ impl ComposeSources {
         if let Some(listed) = context.variables.get("COMPOSE_PROFILES").filter(|_| profiles.is_empty()) {
             profiles.extend(listed.split_terminator(',').map(str::trim));
         }
-        Some(ComposeProject::new(ComposeKey::new(&tree, "", log), &profiles)?.translate(name))
+        let project = ComposeProject::new(ComposeKey::new(&tree, "", log), &profiles)?;
+        Some(read(&project, name))
     }
 }

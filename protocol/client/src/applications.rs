@@ -41,14 +41,14 @@ impl Client {
         self.ask_scheduler(&Request::post(application::UP, &request))
     }
 
-    /// Removes the jobs of an application. With `volumes`, it also destroys their data.
+    /// Removes jobs of an application, and on request destroys their data.
     ///
     /// # Errors
     /// The code is `forbidden` unless this client may remove all of them.
-    pub fn remove_application(&self, name: &JobId, volumes: bool) -> Result<ApplicationReceipt, ClientError> {
+    pub fn remove_application(&self, request: &DownRequest) -> Result<ApplicationReceipt, ClientError> {
         self.ask_scheduler(&Request::post(
             application::DOWN,
-            &DownRequest { name: self.qualified(name), volumes },
+            &DownRequest { name: self.qualified(&request.name), ..request.clone() },
         ))
     }
 }

@@ -40,6 +40,7 @@ use access::AccessPolicy;
 use api::job_file::JobId;
 use libactor::Time;
 
+pub use applications::ApplicationSubmission;
 pub(super) use applications::ApplicationUpdate;
 pub(super) use catalog::CatalogEntry;
 pub use catalog::JobCatalog;

@@ -125,7 +125,7 @@ impl Admission<'_> {
 
     /// Lets an unfinished batch job retain its environment and the size that the scheduler has chosen.
     /// [`Self::check_update`] ensures that no other command gets that environment.
-    fn continue_batch(&self, submission: &mut Submission) {
+    pub(super) fn continue_batch(&self, submission: &mut Submission) {
         let name = &submission.spec.name;
         let Some(old) = self.tables.active_version(name).filter(|old| old.spec.kind() == JobKind::Batch)
         else {
@@ -330,6 +330,7 @@ impl Admission<'_> {
     fn version_with_same_tasks(&self, submission: &Submission, is_resized: bool) -> Option<&Arc<JobVersion>> {
         let spec = &submission.spec;
         let fields = spec.task_fields();
+        let builds = &self.tables.current(&spec.name).digests;
         self.tables.versions.of(&spec.name).rev().map(|(_, version)| version).find(|version| {
             version.spec.task_fields() == fields
                 && version.origin.framework() == submission.origin.framework()
@@ -337,6 +338,8 @@ impl Admission<'_> {
                 // New files get the secrets and the rights of whoever has launched the task.
                 && (!spec.rewrites_files() || version.principal == submission.principal)
                 && (!spec.task.force_pull || is_resized || self.is_in_service(version))
+                // An earlier description must not bring back the build that a pull has replaced.
+                && (!version.digests.contradict(builds) || self.is_in_service(version))
         })
     }
 

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use api::application::{MemberChange, MemberEffect};
+use api::application::{DownRequest, MemberChange, MemberEffect};
 use api::events::EventKind;
 use api::job_file::JobId;
 
 use crate::core::admission::{
-    AdmittedVersions, ApplicationUpdate, CatalogEntry, EnvironmentParts, Submission,
+    AdmittedVersions, ApplicationSubmission, ApplicationUpdate, CatalogEntry, EnvironmentParts, Submission,
 };
 use crate::core::answers::Refusal;
 use crate::core::store::{JobRecord, JobVersion, VersionKey};
@@ -137,17 +137,17 @@ impl Jobs {
         }
     }
 
-    /// Makes these submissions the only active jobs of an application. It destroys no data.
+    /// Creates, updates and removes jobs of an application. It destroys no data.
     ///
     /// # Errors
     /// One of the jobs is refused. Nothing changes then.
     pub fn start_application(
         &mut self,
         application: &JobId,
-        submissions: Vec<Submission>,
+        request: ApplicationSubmission,
     ) -> Result<Vec<MemberChange>, Refusal> {
         let ApplicationUpdate { mut changes, versions } =
-            self.admission().compare_application(application, submissions)?;
+            self.admission().compare_application(application, request)?;
         self.install(versions);
         self.apply_removals(&changes);
         for change in changes.iter_mut().filter(|change| change.effect == MemberEffect::Unchanged) {
@@ -174,15 +174,15 @@ impl Jobs {
         }
     }
 
-    /// Stops all jobs of an application, and removes those that hold no data. With `destroys_volumes`, nothing remains.
-    pub fn remove_application(&mut self, application: &JobId, destroys_volumes: bool) -> Vec<MemberChange> {
-        let members = self.tables.application_jobs(application);
+    /// Stops jobs of an application, and removes those that hold no data, or whose data the request destroys.
+    /// The request has the stored name of the application.
+    pub fn remove_application(&mut self, request: &DownRequest) -> Vec<MemberChange> {
+        let mut members = self.tables.application_jobs(&request.name);
+        members.retain(|name| request.removes(name));
         let changes: Vec<_> =
-            members.iter().map(|name| self.admission().removal_of(name, destroys_volumes)).collect();
+            members.iter().map(|name| self.admission().removal_of(name, request.volumes)).collect();
         self.apply_removals(&changes);
-        if destroys_volumes {
-            self.release_application_volumes(&application.team(), application.base());
-        }
+        self.release_application_volumes(request);
         changes
     }
 

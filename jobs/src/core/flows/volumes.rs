@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use api::application::DownRequest;
 use api::job_file::JobId;
 use api::volumes::{VolumeAction, VolumeSummary};
-use protocol::TeamName;
 
 use crate::core::answers::Refusal;
 use crate::core::store::VolumeKey;
@@ -53,9 +53,10 @@ impl Jobs {
         Ok(())
     }
 
-    /// Destroys the volumes of an application as soon as no task uses them, except those that an active job needs.
-    pub fn release_application_volumes(&mut self, team: &TeamName, application: &str) {
-        for name in self.volume_view().unneeded_volumes(team, application) {
+    /// Destroys the volumes that a request names as soon as no task uses them, except those that an active job needs.
+    pub fn release_application_volumes(&mut self, request: &DownRequest) {
+        let unneeded = self.volume_view().unneeded_volumes(&request.name.team(), request.name.base());
+        for name in unneeded.into_iter().filter(|name| request.destroys(name)) {
             self.edit_volumes(|volumes| volumes.release_volume(&VolumeKey::Named(name)));
         }
     }

@@ -44,13 +44,13 @@ impl JobView<'_> {
     /// migration would reject the newer database, and so no new secret could reach the service.
     fn continues_rollback(&self) -> bool {
         let mut first = self.version;
-        if first.spec.task.force_pull && first.digests.by_name.is_empty() {
+        if (first.spec.task.force_pull || first.digests.bypasses_cache) && first.digests.by_name.is_empty() {
             // The restart may bring a newer build.
             return false;
         }
         let fields = first.spec.task_fields();
         for (_, earlier) in self.tables.versions.of(self.name).rev() {
-            if earlier.spec.task_fields() != fields {
+            if earlier.spec.task_fields() != fields || earlier.digests.contradict(&first.digests) {
                 return first.template < earlier.template && self.record.stable >= Some(first.number);
             }
             first = earlier;

@@ -39,7 +39,7 @@ impl ImageDigests {
         let mut by_name = self.by_name.clone();
         by_name
             .retain(|name, _| !spec.task.force_pull && spec.task.tagged_images().any(|image| image == name));
-        Self { by_name, is_incomplete: false }
+        Self { by_name, ..Self::default() }
     }
 
     pub(in crate::core) fn are_awaited(&self, spec: &JobSpec) -> bool {

@@ -455,6 +455,9 @@ pub struct ImageDigests {
     pub by_name: BTreeMap<String, String>,
     /// Whether a task has started without all digests. Archives and the agents of Apache Mesos report none.
     pub is_incomplete: bool,
+    /// Whether the images without a digest are pulled again, as with `force_pull`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub bypasses_cache: bool,
 }
 
 /// A version's reference to its environment. No response may contain it, because a digest confirms a guessed password.

@@ -1,20 +1,85 @@
 //! Several jobs that change together.
 
+use api::application::DownRequest;
 use api::application::MemberEffect::{self, Removed, Started, Stopped, Unchanged, Updated};
 
-use super::{ModelCluster, Refusal, command, id, submission};
+use super::{ModelCluster, Refusal, command, id, image, submission};
+use crate::core::ApplicationSubmission;
 
 const DB: [&str; 3] = ["db", "service", "command='db';volumes=[{path='data',size=10}]"];
 const SEED: [&str; 3] = ["seed", "batch", "command='exit 0';after=['shop/db']"];
 const WEB: [&str; 3] = ["web", "service", "command='web';ports=[{service_port=8000}]"];
 
-fn up(cluster: &mut ModelCluster, jobs: &[[&str; 3]]) -> Result<Vec<MemberEffect>, Refusal> {
+fn request(jobs: &[[&str; 3]]) -> ApplicationSubmission {
     let submissions = jobs.iter().map(|[name, kind, lines]| {
         submission(&format!("shop/{name}"), kind, &format!("application='shop';{lines}"))
     });
-    let changes = cluster.jobs.at(cluster.now).start_application(&id("shop"), submissions.collect())?;
+    ApplicationSubmission { jobs: submissions.collect(), ..ApplicationSubmission::default() }
+}
+
+fn send(cluster: &mut ModelCluster, request: ApplicationSubmission) -> Result<Vec<MemberEffect>, Refusal> {
+    let changes = cluster.jobs.at(cluster.now).start_application(&id("shop"), request)?;
     cluster.run(10);
     Ok(changes.iter().map(|change| change.effect).collect())
+}
+
+/// Makes these jobs the only ones of the application.
+fn up(cluster: &mut ModelCluster, jobs: &[[&str; 3]]) -> Result<Vec<MemberEffect>, Refusal> {
+    let leaving = cluster.jobs.tables.application_jobs(&id("shop")).into_iter().collect();
+    send(cluster, ApplicationSubmission { leaving, ..request(jobs) })
+}
+
+/// Submits jobs with the image `app` from an account, after a lookup that has found the cluster's build.
+fn pull(cluster: &mut ModelCluster, account: &str, jobs: &[[&str; 3]]) -> Vec<MemberEffect> {
+    let digest = cluster.build.map(|build| format!("sha256:{}", build.to_string().repeat(64)));
+    let mut request = request(jobs);
+    for job in &mut request.jobs {
+        job.spec.task.user = account.to_owned();
+        request.with_default_account.insert(job.spec.name.clone());
+        let digests = digest.iter().map(|digest| ("app".to_owned(), digest.clone()));
+        request.pulled.insert(job.spec.name.clone(), digests.collect());
+    }
+    send(cluster, request).unwrap()
+}
+
+#[test]
+fn only_a_moved_tag_replaces_tasks_and_their_account() {
+    let cluster = &mut ModelCluster { build: Some('a'), ..ModelCluster::new(1) };
+    let jobs = [
+        ["api", "service", "image='app';force_pull=true"],
+        ["seed", "batch", "image='app';command='exit 0'"],
+    ];
+    pull(cluster, "ann", &jobs);
+    cluster.launched.clear();
+    assert_eq!(pull(cluster, "ben", &jobs), [Unchanged, Unchanged]);
+    cluster.build = Some('b');
+    assert_eq!(pull(cluster, "ben", &jobs), [Updated, Started]);
+    assert_eq!(cluster.launched.len(), 2);
+    assert!(cluster.launched.iter().all(|task| image(task).unwrap().ends_with('b')));
+    assert_eq!(cluster.jobs.current(&id("shop/api")).spec.task.user, "ben");
+}
+
+#[test]
+fn image_without_a_digest_is_pulled_by_new_tasks() {
+    let cluster = &mut ModelCluster { build: None, ..ModelCluster::new(1) };
+    let jobs = [["api", "service", "image='app'"]];
+    pull(cluster, "ann", &jobs);
+    assert_eq!(pull(cluster, "ann", &jobs), [Updated]);
+    assert!(!cluster.launched[1].details().container.unwrap().mesos.unwrap().image.unwrap().cached());
+}
+
+#[test]
+fn new_build_after_a_rollback_runs_its_migration() {
+    let cluster = &mut ModelCluster { build: Some('a'), ..ModelCluster::new(1) };
+    let first = ["api", "service", "image='app';command='v1';before_update.command='exit 0'"];
+    pull(cluster, "ann", &[first]);
+    pull(cluster, "ann", &[["api", "service", "image='app';command='v2'"]]);
+    cluster.jobs.at(cluster.now).roll_back(&id("shop/api"), None).unwrap();
+    cluster.run(20);
+    cluster.launched.clear();
+    cluster.build = Some('b');
+    pull(cluster, "ann", &[first]);
+    assert_eq!(Vec::from_iter(cluster.launched.iter().map(command)), ["exit 0", "v1"]);
 }
 
 #[test]
@@ -37,12 +102,20 @@ fn data_outlasts_its_job_until_its_removal_is_requested() {
     };
     let first = claims(&cluster);
     assert_eq!(up(&mut cluster, &[WEB]).unwrap(), [Started, Removed, Stopped]);
-    cluster.jobs.at(cluster.now).remove_application(&id("shop"), false);
+    cluster.jobs.at(cluster.now).remove_application(&DownRequest {
+        name: id("shop"),
+        volumes: false,
+        only: None,
+    });
     cluster.run(5);
     up(&mut cluster, &[DB]).unwrap();
     assert_eq!(cluster.census(command), "db");
     assert_eq!(claims(&cluster), first);
-    cluster.jobs.at(cluster.now).remove_application(&id("shop"), true);
+    cluster.jobs.at(cluster.now).remove_application(&DownRequest {
+        name: id("shop"),
+        volumes: true,
+        only: None,
+    });
     cluster.run(5);
     assert!(claims(&cluster).is_empty() && cluster.jobs.tables.jobs.is_empty());
 }
@@ -84,7 +157,8 @@ fn plan_counts_the_jobs_together() {
     let mut cluster = ModelCluster::new(2);
     cluster.run(1);
     let large = |name| submission(name, "service", "application='shop';command='x';resources.cpus=3");
-    let submissions = ["shop/a", "shop/b", "shop/c"].map(large).to_vec();
+    let jobs = ["shop/a", "shop/b", "shop/c"].map(large).to_vec();
+    let submissions = ApplicationSubmission { jobs, ..ApplicationSubmission::default() };
     let plan = cluster.jobs.at(cluster.now).admission().plan_application(&id("shop"), submissions).unwrap();
     assert_eq!(Vec::from_iter(plan.plans.iter().map(|job| job.fits)), [true, true, false]);
 }
@@ -146,4 +220,37 @@ fn service_that_has_exited_cleanly_starts_again() {
     cluster.run(5);
     assert_eq!(up(&mut cluster, &[db]).unwrap(), [Started]);
     assert_eq!(cluster.census(command), "db");
+}
+
+#[test]
+fn earlier_description_retains_the_pulled_build() {
+    let cluster = &mut ModelCluster { build: Some('a'), ..ModelCluster::new(1) };
+    let first = ["api", "service", "image='app';command='v1'"];
+    up(cluster, &[first]).unwrap();
+    cluster.build = Some('b');
+    pull(cluster, "", &[["api", "service", "image='app';command='v2'"]]);
+    cluster.run(20);
+    cluster.launched.clear();
+    up(cluster, &[first]).unwrap();
+    assert!(image(&cluster.launched[0]).unwrap().ends_with('b'));
+}
+
+#[test]
+fn running_batch_job_cannot_get_another_build() {
+    let mut cluster = ModelCluster::new(1);
+    let jobs = [["seed", "batch", "image='app'"]];
+    up(&mut cluster, &jobs).unwrap();
+    let mut request = request(&jobs);
+    request.pulled.entry(id("shop/seed")).or_default();
+    assert!(send(&mut cluster, request).unwrap_err().to_string().contains("cannot get a new build"));
+}
+
+#[test]
+fn jobs_of_all_files_count_towards_the_limit() {
+    let mut cluster = ModelCluster::new(1);
+    up(&mut cluster, &[WEB]).unwrap();
+    let names: Vec<_> =
+        (0..api::application::MAX_APPLICATION_JOBS).map(|number| format!("j{number}")).collect();
+    let jobs: Vec<_> = names.iter().map(|name| [name.as_str(), "service", "command='x'"]).collect();
+    assert!(send(&mut cluster, request(&jobs)).unwrap_err().to_string().contains("would have more than"));
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use api::application::DownRequest;
 use api::volumes::{VolumeAction, VolumeState, VolumeSummary};
-use protocol::TeamName;
 
 use super::*;
 
@@ -54,7 +54,7 @@ fn volume_outlives_updates_its_job_and_the_leader_until_it_is_released() {
     let volume = volumes(cluster).remove(0);
     assert_eq!(volume.name, Some(id("shop/data")));
     assert!(cluster.jobs.change_volume(&volume, VolumeAction::Remove { together_with: Vec::new() }).is_err());
-    cluster.jobs.release_application_volumes(&TeamName::default(), "shop");
+    cluster.jobs.release_application_volumes(&DownRequest { name: id("shop"), volumes: true, only: None });
     cluster.jobs.remove(&id("shop/db"));
     cluster.run(5);
     cluster.fail_over();
@@ -66,7 +66,7 @@ fn volume_outlives_updates_its_job_and_the_leader_until_it_is_released() {
         assert_eq!(task.needs.borrowed_volumes[0].id, volume.address.volume_id);
     }
     cluster.jobs.remove(&id("shop/postgres"));
-    cluster.jobs.release_application_volumes(&TeamName::default(), "shop");
+    cluster.jobs.release_application_volumes(&DownRequest { name: id("shop"), volumes: true, only: None });
     cluster.run(10);
     assert_eq!(cluster.agents, empty);
 }

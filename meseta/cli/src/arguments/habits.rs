@@ -24,6 +24,7 @@ const NOUNS: Translations = &[
 const ACTIONS: Translations = &[
     ("up", "up"),
     ("down", "down"),
+    ("pull", "up --pull=always"),
     ("apply run start update", "submit FILE"),
     ("diff validate", "plan FILE"),
     ("cancel", "stop JOB"),

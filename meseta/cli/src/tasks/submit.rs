@@ -91,6 +91,7 @@ pub(super) fn submit(
     format: Format,
 ) -> anyhow::Result<ExitCode> {
     let has_results = !request.job.results.is_empty();
+    let pulls = request.job.force_pull && request.job.kind() == api::job_file::JobKind::Service;
     let receipt = client.submit_job(request)?;
     match format.structured(&receipt) {
         // Scripts expect one document, which is then the result.
@@ -100,6 +101,12 @@ pub(super) fn submit(
     }
     if !receipt.changed {
         print_progress("submit", "the job is unchanged");
+        if pulls {
+            print_progress(
+                "submit",
+                &format!("it keeps its build; 'meseta restart {}' pulls the image again", receipt.name),
+            );
+        }
     }
     if let Some(warning) = &receipt.warning {
         print_progress("submit", warning);

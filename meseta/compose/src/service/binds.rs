@@ -92,6 +92,16 @@ fn store_in_volume(relative: &str, volume: &mut VolumeSpec) {
     volume.subpath = Some(rest.to_owned()).filter(|rest| !rest.is_empty());
 }
 
+/// Reports whether the volume with a short name stands for a mounted directory, which Docker would never remove.
+pub fn is_directory_volume(name: &str) -> bool {
+    let is_tree = name == "project-files"
+        || (["project.", "project_2f_"].iter().any(|start| name.starts_with(start))
+            && name.ends_with("-files"));
+    is_tree
+        || name == ANCHOR_VOLUME
+        || name.trim_start_matches("home.").trim_start_matches("parent.").starts_with("dir.")
+}
+
 /// Stores `~/data` in a volume. As a host path, the data would depend on the teammate who runs `meseta up`.
 pub(super) fn bind_home(rest: &str, volume: &mut VolumeSpec, key: &ComposeKey<'_>) {
     let inside = container_path(&format!("{rest}/{}", volume.subpath.take().unwrap_or_default()));
@@ -171,6 +181,10 @@ impl ComposeService<'_> {
         if volume.name.is_some() {
             if path.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
                 key.warn(&format!("copies {name} into a volume, which keeps deleted files, and takes your edits unless 'meseta logs' reports a conflict: add ':ro' for an exact copy"));
+            } else if !volume.read_only {
+                key.warn(&format!(
+                    "stores the files of {name} in a volume of the cluster, and not in your directory"
+                ));
             }
             return;
         }

@@ -19,6 +19,7 @@ use api::application::SecretOrigin;
 use api::job_file::{BatchSpec, JobFile, JobKind, JobSpec, ServiceSpec, Workload};
 
 pub(crate) use binds::WrittenPaths;
+pub use binds::is_directory_volume;
 pub(crate) use container::ulimits;
 pub(crate) use network::{check_networks, extra_hosts};
 pub(crate) use process::passed_variables;

@@ -93,10 +93,17 @@ impl ComposeService<'_> {
         if name.starts_with(['/', ':']) || name.ends_with(['/', ':', '@']) {
             image.refuse(&format!("has the incomplete name '{name}': set its variables"));
         }
+        // Docker has one build for each tag, so a pull also updates the other services with that image.
+        self.job.task.force_pull = image.is_used()
+            && self.project.services.values().any(|service| {
+                service.get("pull_policy").text() == Some("always")
+                    && service.get("image").text().is_some_and(|other| {
+                        other.trim_end_matches(":latest") == name.trim_end_matches(":latest")
+                    })
+            });
         let policy = self.key.get("pull_policy");
         match policy.text() {
-            None | Some("missing" | "if_not_present" | "build") => {}
-            Some("always") => self.job.task.force_pull = image.is_used(),
+            None | Some("missing" | "if_not_present" | "build" | "always") => {}
             Some(_) => policy.warn("has no effect: agents pull an image if they lack it, or with 'always'"),
         }
         self.key.without_effect(&["pull_refresh_after"], "use 'pull_policy: always'");

@@ -207,3 +207,9 @@ fn networks_become_segments() {
     assert!(jobs(&(with_keys("") + "networks: {default: {internal: true}}"))[0].network_access.internal);
     assert_refused(&with_keys("networks: [typo]"), "uses 'typo', which is not defined");
 }
+
+#[test]
+fn pull_policy_applies_to_all_services_with_that_image() {
+    let all = jobs("services: {a: {image: x, pull_policy: always}, b: {image: 'x:latest'}, c: {image: z}}");
+    assert_eq!(Vec::from_iter(all.iter().map(|job| job.force_pull)), [true, true, false]);
+}

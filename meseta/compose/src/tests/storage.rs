@@ -21,6 +21,9 @@ fn each_kind_of_mount_gets_its_kind_of_volume() {
     ] {
         let text = with_keys(&format!("volumes: ['{written}']"))
             + "volumes: {data: , old: {external: true}}\n=== conf/a";
+        if let Some(name) = &jobs(&text)[0].volumes[0].name {
+            assert_eq!(crate::is_directory_volume(name), written.starts_with(['.', '~']), "{name}");
+        }
         assert_eq!(
             jobs(&text)[0].volumes,
             expected(&format!("volumes = [{{path = '/x', {volume}}}]")).volumes

@@ -93,9 +93,36 @@ fn job_of_a_disabled_profile_stays_until_it_leaves_the_file() {
     std::fs::write(&path, format!("{base}  debug: {{image: b, profiles: [debug], depends_on: [web]}}"))
         .unwrap();
     user.expect(&["up", file, "--no-wait", "--profile=debug"], 0, "job shop/debug is submitted");
-    user.expect(&["up", file, "--no-wait"], 0, "job shop/debug is unchanged");
+    user.expect(&["up", file, "--no-wait", "--remove-orphans"], 0, "job shop/web is unchanged");
     std::fs::write(&path, base).unwrap();
-    user.expect(&["up", file, "--no-wait"], 0, "job shop/debug is removed");
+    user.expect(&["up", file, "--no-wait", "--remove-orphans"], 0, "job shop/debug is removed");
+}
+
+#[test]
+fn second_file_touches_neither_the_jobs_nor_the_data_of_the_first() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
+    let user = JobsUser::of(&address);
+    let [db, tool] = ["db", "tool"].map(|name| {
+        let path = directory.path().join(format!("{name}.toml"));
+        let text = format!(
+            "name='shop'\n[jobs.{name}]\ncommand='exec sleep 600'\nupdate.min_healthy_time=0\n\
+             volumes=[{{path='data',name='{name}',size='1MB'}}]"
+        );
+        std::fs::write(&path, text).unwrap();
+        path.display().to_string()
+    });
+    user.expect(&["up", &db, "--no-wait"], 0, "is submitted");
+    user.expect(&["up", &tool, "--no-wait"], 0, "job shop/db is not in this file, and stays");
+    // The volumes exist from the first launch on, even if an agent without root cannot mount them.
+    for name in ["shop/db", "shop/tool"] {
+        user.until(name, |job| job["tasks"][0].is_object());
+    }
+    user.expect(&["down", &tool, "--volumes"], 0, "volume shop/tool is being destroyed");
+    user.expect(&["up", &db, "--no-wait"], 0, "job shop/db is unchanged");
+    user.expect(&["down", &db], 0, "job shop/db is removed");
+    user.expect(&["down", &tool, "--volumes"], 0, "volume shop/db is kept");
 }
 
 #[test]

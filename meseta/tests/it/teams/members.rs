@@ -174,3 +174,18 @@ fn refusal_of_a_compose_file_names_the_key_that_needs_a_right() {
         assert_refused(cluster.command(&cluster.owner, &plan), &format!("'services.web.{expected}"));
     }
 }
+
+#[test]
+fn teammate_takes_over_an_unchanged_application_only_after_its_submitter_has_left() {
+    let cluster = University::start();
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("compose.yaml");
+    std::fs::write(&file, "services: {db: {image: a, scale: 0}}").unwrap();
+    let up = format!("up --no-wait --team=ml --name=shop --file={}", file.display());
+    cluster.command(&cluster.teammate, &up).unwrap();
+    let output = cluster.command(&cluster.owner, &up).unwrap();
+    assert!(output.contains("is unchanged"), "{output}");
+    cluster.command(&cluster.owner, "team remove ml --members=bob").unwrap();
+    let output = cluster.command(&cluster.owner, &up).unwrap();
+    assert!(output.contains("is being updated"), "{output}");
+}

@@ -163,6 +163,11 @@ impl ApplicationFiles {
         Ok(Application { name: name.unwrap_or_default(), team, ..Application::default() })
     }
 
+    /// Returns the short names of the jobs, which need no variables.
+    pub fn job_names(&self) -> Vec<String> {
+        self.document["jobs"].as_object().into_iter().flatten().map(|(name, _)| name.clone()).collect()
+    }
+
     /// Returns the whole application.
     ///
     /// # Errors

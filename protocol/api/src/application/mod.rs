@@ -18,8 +18,8 @@ use serde::{Deserialize, Serialize};
 pub use self::file::{ApplicationFiles, ApplicationText, merge_tables};
 pub use self::names::{check_application_name, start_order};
 pub use self::requests::{
-    ApplicationPlan, ApplicationReceipt, ApplicationStatus, DOWN, DownRequest, MemberChange, MemberEffect,
-    PLAN, STATUS, UP, UpRequest,
+    ApplicationPart, ApplicationPlan, ApplicationReceipt, ApplicationStatus, DOWN, DownRequest, MemberChange,
+    MemberEffect, PLAN, STATUS, UP, UpRequest,
 };
 use crate::job_file::{JobFile, JobFileError, SpecError};
 

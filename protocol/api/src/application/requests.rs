@@ -1,6 +1,6 @@
 //! Requests and responses for whole applications. As for jobs, `NAME@TEAM` selects a team.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::resources::bounded;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -19,7 +19,7 @@ pub const UP: &str = "/meseta/v1/jobs/applications/up";
 /// `POST` of a [`DownRequest`] returns an [`ApplicationReceipt`].
 pub const DOWN: &str = "/meseta/v1/jobs/applications/down";
 
-/// The complete description of an application. Its present jobs that the request does not list are removed.
+/// Creates, updates and removes jobs of an application. The jobs that the request does not name stay as they are.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UpRequest {
@@ -29,10 +29,13 @@ pub struct UpRequest {
     #[serde(serialize_with = "serialize_jobs", deserialize_with = "deserialize_jobs")]
     #[schema(value_type = Vec<Object>)]
     pub jobs: Vec<JobFile>,
-    /// The whole names of present jobs that stay as they are, with the rights of their submitters. Jobs that do not
-    /// exist, have ended or are stopping are skipped.
+    /// The whole names of the jobs to remove. Their data remains, and jobs that do not exist are skipped.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub keep: BTreeSet<String>,
+    pub remove: BTreeSet<String>,
+    /// The jobs that must run the newest builds of their images, by their whole names. Each value maps the names of
+    /// images to the digests that they have now. A job gets new tasks if one of its digests differs or is missing.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub pulled: BTreeMap<String, BTreeMap<String, String>>,
     /// The Unix account for the jobs that name none, as in the submission of one job.
     #[serde(default)]
     pub default_user: Option<String>,
@@ -50,7 +53,7 @@ fn serialize_jobs<S: Serializer>(jobs: &[JobFile], serializer: S) -> Result<S::O
     serializer.collect_seq(jobs.iter().map(JobFile::to_json))
 }
 
-/// Stops and removes all jobs of an application at once.
+/// Stops and removes the jobs of an application at once.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DownRequest {
@@ -59,6 +62,31 @@ pub struct DownRequest {
     /// Destroy the data in its persistent volumes.
     #[serde(default)]
     pub volumes: bool,
+    /// Limits the request to a part of the application. Default: all jobs and volumes.
+    #[serde(default)]
+    pub only: Option<ApplicationPart>,
+}
+
+/// Some jobs and volumes of an application, such as those of one file.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ApplicationPart {
+    /// The whole names of the jobs, such as `shop/db`.
+    pub jobs: BTreeSet<String>,
+    /// The whole names of the named volumes, such as `shop/data`.
+    pub volumes: BTreeSet<String>,
+}
+
+impl DownRequest {
+    /// Reports whether the request removes a job of its application.
+    pub fn removes(&self, job: &JobId) -> bool {
+        self.only.as_ref().is_none_or(|part| part.jobs.contains(job.base()))
+    }
+
+    /// Reports whether the request destroys a named volume of its application.
+    pub fn destroys(&self, volume: &JobId) -> bool {
+        self.volumes && self.only.as_ref().is_none_or(|part| part.volumes.contains(volume.base()))
+    }
 }
 
 /// The effect of a request on one job of an application.

@@ -524,13 +524,35 @@ fn job_that_an_application_keeps_retains_the_rights_of_its_submitter() {
     let job = |name: &str| json!({ "name": name, "type": "service", "command": "x" });
     let up = format!("POST {}", api::application::UP);
     client.by("bob").expect(200, &up, json!({ "name": "shop@ml", "jobs": [job("shop/debug")] }));
-    let request =
-        json!({ "name": "shop@ml", "jobs": [job("shop/web")], "keep": ["shop/debug", "shop/absent"] });
+    let request = json!({ "name": "shop@ml", "jobs": [job("shop/web")] });
     client.by("alice").expect(200, &up, request);
     client.cluster.run(6);
     let kept = client.cluster.jobs.current(&"shop/debug@ml".into());
     assert_eq!((kept.number, kept.spec.task.user.as_str()), (1, "bob"));
     assert!(client.cluster.jobs.is_active(&"shop/debug@ml".into()));
+}
+
+#[test]
+fn build_that_a_teammate_chooses_runs_with_the_rights_of_that_teammate() {
+    let mut client = cluster();
+    let up = format!("POST {}", api::application::UP);
+    let plain =
+        json!({ "name": "shop@ml", "jobs": [{ "name": "shop/web", "type": "service", "image": "app" }] });
+    let pulled = |job: &str, image: &str, digest: &str| {
+        merged(plain.clone(), json!({ "pulled": { job: { image: digest } } }))
+    };
+    let digest = format!("sha256:{}", "b".repeat(64));
+    client.by("bob").expect(200, &up, plain.clone());
+    for (request, status, principal) in [
+        (plain.clone(), 200, "bob"),
+        (pulled("shop/web", "app", "b"), 400, "bob"),
+        (pulled("shop/web", "other", &digest), 400, "bob"),
+        (pulled("shop/other", "app", &digest), 400, "bob"),
+        (pulled("shop/web", "app", &digest), 200, "alice"),
+    ] {
+        client.by("alice").expect(status, &up, request);
+        assert_eq!(client.cluster.jobs.current(&"shop/web@ml".into()).principal.as_deref(), Some(principal));
+    }
 }
 
 #[test]

@@ -82,6 +82,12 @@ impl ApplicationFlags {
         self.compose_sources(Path::new("."), &[])?.files_of_variable().map_err(report)
     }
 
+    /// Returns the names of the services in the enabled profiles.
+    pub(super) fn compose_services(&self, paths: &[PathBuf]) -> anyhow::Result<Vec<String>> {
+        let directory = std::path::absolute(&paths[0])?.with_file_name("");
+        self.compose_sources(&directory, paths)?.service_names().map_err(report)
+    }
+
     pub(super) fn load_compose(
         &self,
         paths: &[PathBuf],

@@ -1,14 +1,18 @@
 //! `meseta down`: stops the jobs of an application in reverse order, and removes them.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::ExitCode;
 
-use api::application::{ApplicationReceipt, ApplicationStatus, MemberEffect, start_order};
+use anyhow::Context as _;
+use api::application::{
+    ApplicationPart, ApplicationReceipt, ApplicationStatus, DownRequest, MemberEffect, start_order,
+};
 use api::jobs::{JobAction, JobId, JobState};
 use clap::Args;
 use client::{Client, if_found};
 
-use super::source::{ApplicationFlags, is_application_file};
+use super::source::{ApplicationFlags, ReadExtent, explain, is_application_file};
 use super::up::change_line;
 use crate::exit::{not_found, usage};
 use crate::output::{Progress, print, print_progress};
@@ -17,15 +21,16 @@ use crate::tasks::job::{JobReportArgs, headline};
 /// The arguments of `meseta down`.
 #[derive(Debug, Args)]
 pub struct DownArgs {
-    /// The name or the file of the application (default: the file in the current directory)
+    /// The name of an application to remove all its jobs, or a file to remove the jobs in it (default: the file in the
+    /// current directory)
     #[arg(value_name = "APPLICATION|FILE")]
     target: Option<String>,
-    /// Destroy the data in the application's persistent volumes
+    /// Destroy the data in the persistent volumes of the application, or in those of the file
     #[arg(short, long)]
     volumes: bool,
-    /// Remove the jobs that have left the file, as is always the case
-    #[arg(id = "remove_orphans", long = "remove_orphans", hide = true)]
-    _remove_orphans: bool,
+    /// Also remove the jobs of the application that are not in the file
+    #[arg(long)]
+    remove_orphans: bool,
     #[command(flatten)]
     source: ApplicationFlags,
     #[command(flatten)]
@@ -78,10 +83,30 @@ impl DownArgs {
         };
         let client = self.report.connect()?;
         let mut volumes = Vec::new();
-        if let Some(status) = client.find_application(&name)? {
+        let mut has_other_jobs = false;
+        // An application that appears in the meantime is not the one that the user means.
+        let mut request =
+            DownRequest { name: name.clone(), volumes: self.volumes, only: Some(ApplicationPart::default()) };
+        if let Some(mut status) = client.find_application(&name)? {
+            request.only = self.part_in_files(&status)?;
+            for job in status.jobs.iter().filter(|job| !request.removes(&job.name)) {
+                has_other_jobs = true;
+                let remedy = "add --remove_orphans to remove it";
+                print_progress(
+                    "down",
+                    &format!(
+                        "job {} stays, because it is not in this file or its enabled profiles; {remedy}",
+                        job.name
+                    ),
+                );
+            }
+            status.jobs.retain(|job| request.removes(&job.name));
             if self.volumes {
                 crate::tasks::volume::announce_loss(&client, status.name.team(), |volume| {
-                    volume.name.as_ref().is_some_and(|name| status.volumes.contains(name))
+                    volume
+                        .name
+                        .as_ref()
+                        .is_some_and(|name| status.volumes.contains(name) && request.destroys(name))
                         || status.jobs.iter().any(|job| volume.job.as_ref() == Some(&job.name))
                 })?;
             }
@@ -91,9 +116,13 @@ impl DownArgs {
             let remedy = "write NAME@TEAM for another team, or use 'meseta stop' for a job";
             return Err(not_found(format!("there is no application '{name}'; {remedy}")));
         }
-        let receipt = client.remove_application(&name, self.volumes)?;
+        let receipt = client.remove_application(&request)?;
         print(
-            &self.report.format().structured(&receipt).unwrap_or_else(|| self.describe(&receipt, &volumes)),
+            &self
+                .report
+                .format()
+                .structured(&receipt)
+                .unwrap_or_else(|| Self::describe(&request, &receipt, &volumes, has_other_jobs)),
         );
         for warning in &receipt.warnings {
             print_progress("down", warning);
@@ -101,26 +130,84 @@ impl DownArgs {
         Ok(ExitCode::SUCCESS)
     }
 
+    /// Returns the part of an application that the files describe, or nothing if the user has only given its name.
+    fn part_in_files(&self, status: &ApplicationStatus) -> anyhow::Result<Option<ApplicationPart>> {
+        if self.target.is_some() {
+            return Ok(None);
+        }
+        let Some(names) = self.source.job_names()? else { return Ok(None) };
+        let mut part = ApplicationPart::default();
+        part.jobs.extend(names.iter().map(|short| format!("{}/{short}", status.name.base())));
+        if self.remove_orphans {
+            part.jobs.extend(status.jobs.iter().map(|job| job.name.base().to_owned()));
+        }
+        if self.volumes {
+            let found = self.volumes_in_files();
+            if status.volumes.is_empty() {
+                // There is nothing to choose from, so the file may lack its variables.
+                return Ok(Some(part));
+            }
+            part.volumes = found.with_context(|| {
+                format!(
+                    "cannot find the volumes of the file ('meseta down {} --volumes' needs no file)",
+                    status.name
+                )
+            })?;
+        }
+        Ok(Some(part))
+    }
+
+    /// Returns the whole names of the volumes that the files mount, except for those that stand for directories.
+    fn volumes_in_files(&self) -> anyhow::Result<BTreeSet<String>> {
+        let application = self.source.load(ReadExtent::Whole)?.application;
+        let mut names = BTreeSet::new();
+        for job in application.qualified_jobs().map_err(explain)? {
+            names.extend(job.draft().named_volumes().iter().map(|name| name.base().to_owned()));
+        }
+        for name in names.iter().filter(|name| !name.contains('/')) {
+            print_progress(
+                "down",
+                &format!(
+                    "volume {name} is kept, because it belongs to the team; 'meseta volume rm' destroys it"
+                ),
+            );
+        }
+        names.retain(|name| {
+            name.split_once('/').is_some_and(|(_, short)| !compose::is_directory_volume(short))
+        });
+        Ok(names)
+    }
+
     /// Describes the fate of the jobs, and of the named volumes that the application had.
-    fn describe(&self, receipt: &ApplicationReceipt, volumes: &[JobId]) -> String {
+    fn describe(
+        request: &DownRequest,
+        receipt: &ApplicationReceipt,
+        volumes: &[JobId],
+        has_other_jobs: bool,
+    ) -> String {
         let name = &receipt.name;
         let mut lines: Vec<String> = receipt.jobs.iter().map(change_line).collect();
         for volume in volumes {
             let fate = if !receipt.volumes.contains(volume) {
                 "is being destroyed"
-            } else if self.volumes {
+            } else if request.destroys(volume) {
                 "is kept, because another job mounts it"
             } else {
                 "is kept"
             };
             lines.push(format!("volume {volume} {fate}\n"));
         }
-        let has_data =
-            !volumes.is_empty() || receipt.jobs.iter().any(|job| job.effect == MemberEffect::Stopped);
+        let has_data = volumes.iter().any(|volume| !request.destroys(volume))
+            || receipt.jobs.iter().any(|job| job.effect == MemberEffect::Stopped);
         if lines.is_empty() {
-            lines.push(format!("application {name} has no jobs\n"));
-        } else if has_data && !self.volumes {
-            lines.push(format!("'meseta down {name} --volumes' destroys the data\n"));
+            lines.push(format!("application {name} has no jobs to remove\n"));
+        } else if has_data {
+            let effect = if has_other_jobs {
+                "removes the other jobs too, and destroys all data"
+            } else {
+                "destroys the data"
+            };
+            lines.push(format!("'meseta down {name} --volumes' {effect}\n"));
         }
         lines.concat()
     }

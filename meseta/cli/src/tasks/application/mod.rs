@@ -3,6 +3,8 @@
 mod builder;
 mod compose_files;
 mod down;
+mod notices;
+mod pull;
 mod secrets;
 mod source;
 mod status;

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use api::application::SecretOrigin;
+use api::job_file::JobFile;
 use api::secrets::SecretName;
 use client::Client;
 use compose::LocalReads;
@@ -70,6 +71,11 @@ impl LocalSecrets {
             }
         };
         Ok(self.names().map(describe).collect())
+    }
+
+    /// Removes and returns the secrets with which these jobs pull their images.
+    pub(super) fn take_logins(&mut self, jobs: &[JobFile]) -> Self {
+        Self(jobs.iter().filter_map(|job| self.0.remove_entry(job.pull_secret.as_ref()?)).collect())
     }
 
     /// Stores the secrets. The master ignores a value that it already has.

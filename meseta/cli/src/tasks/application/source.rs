@@ -126,6 +126,21 @@ impl ApplicationFlags {
         Ok(request_name(&self.load(ReadExtent::Identity)?.application, team))
     }
 
+    /// Returns the short names of the jobs in the files, or nothing if there is no file. Required variables may be missing.
+    pub(super) fn job_names(&self) -> anyhow::Result<Option<Vec<String>>> {
+        let paths = self.paths()?;
+        let Some(first) = paths.first() else { return Ok(None) };
+        if is_compose_file(first) {
+            return self.compose_services(&paths).map(Some);
+        }
+        Ok(Some(self.read_toml(&paths)?.job_names()))
+    }
+
+    fn read_toml(&self, paths: &[PathBuf]) -> anyhow::Result<ApplicationFiles> {
+        let texts = paths.iter().map(|path| read_file(path)).collect::<anyhow::Result<_>>()?;
+        ApplicationFiles::read(texts, self.variables()?).map_err(explain)
+    }
+
     fn paths(&self) -> anyhow::Result<Vec<PathBuf>> {
         let mut paths = self.file.clone();
         if paths.is_empty() && !Path::new(DEFAULT_FILE).is_file() {
@@ -188,8 +203,7 @@ impl ApplicationFlags {
                 "--env_file and --profile are for Compose files; use --var_file, or a further --file",
             ));
         }
-        let texts = paths.iter().map(|path| read_file(path)).collect::<anyhow::Result<_>>()?;
-        let files = ApplicationFiles::read(texts, self.variables()?).map_err(explain)?;
+        let files = self.read_toml(paths)?;
         let read = if extent == ReadExtent::Identity { files.identity() } else { files.application() };
         let mut application = read.map_err(explain)?;
         let directory = std::path::absolute(&paths[0])?.with_file_name("").canonicalize()?;

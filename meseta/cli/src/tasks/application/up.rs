@@ -1,15 +1,19 @@
 //! `meseta up`: creates or updates all jobs of an application.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::ensure;
 use api::application::{ApplicationPlan, MemberChange, MemberEffect, UpRequest};
+use api::job_file::{JobFile, JobId, JobKind, JobSpec};
+use api::jobs::{JobState, JobSummary};
 use clap::Args;
 use client::Client;
 use protocol::notation::ByteSize;
 
+use super::pull::{PullChoice, TagLookup};
 use super::secrets::LocalSecrets;
 use super::source::{ApplicationFlags, LoadedApplication, ReadExtent, explain, request_name};
 use super::wait::ApplicationWait;
@@ -46,9 +50,12 @@ pub struct UpArgs {
     /// Build the images of a Compose file, as is always the case
     #[arg(id = "build", long = "build", hide = true)]
     _build: bool,
-    /// Remove the jobs that have left the file, as is always the case
-    #[arg(id = "remove_orphans", long = "remove_orphans", hide = true)]
-    _remove_orphans: bool,
+    /// Remove the jobs of the application that are not in the file; their data remains
+    #[arg(long)]
+    remove_orphans: bool,
+    /// Choose the jobs that are updated if the tag of their image names a new build
+    #[arg(long, value_enum, value_name = "WHEN", default_value = "policy")]
+    pull: PullChoice,
     #[command(flatten)]
     reading: ReadFlags,
     #[command(flatten)]
@@ -84,6 +91,31 @@ fn preview(plan: &ApplicationPlan, of_secrets: &[String]) -> String {
     format!("{}\n", parts.concat().trim_end())
 }
 
+/// Warns if a new service writes to the volume of a service that stays, as it does after a database was renamed.
+fn warn_of_shared_data(client: &Client, request: &UpRequest, present: &[JobSummary]) -> anyhow::Result<()> {
+    let new =
+        request.jobs.iter().filter(|job| present.iter().all(|old| old.name.base() != job.name.as_str()));
+    let writers = new.map(JobFile::draft).filter(JobSpec::serves_named_volume);
+    let volumes: Vec<JobId> = writers.flat_map(|spec| spec.named_volumes()).collect();
+    for old in present.iter().filter(|old| {
+        !matches!(old.state, JobState::Succeeded | JobState::Failed | JobState::Stopped)
+            && !volumes.is_empty()
+    }) {
+        let name = old.name.base();
+        if request.remove.contains(name) || request.jobs.iter().any(|job| job.name.as_str() == name) {
+            continue;
+        }
+        for volume in client.job(&old.name.exact())?.spec.named_volumes() {
+            if volumes.iter().any(|other| other.base() == volume.base()) {
+                print_note(&format!(
+                    "job {name} and a new service both use the volume {volume}; two servers can damage its data, so if you have renamed the service, add --remove_orphans"
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
 impl UpArgs {
     pub(in crate::tasks) fn run(mut self) -> anyhow::Result<ExitCode> {
         if let Some(path) = self.path.take() {
@@ -99,32 +131,72 @@ impl UpArgs {
         for note in &loaded.application.notes {
             print_note(note);
         }
-        let secrets = LocalSecrets::read(&mut loaded)?;
+        let mut secrets = LocalSecrets::read(&mut loaded)?;
         let client = self.report.connect()?;
         self.prepare(&mut loaded, &client)?;
-        let request = UpRequest {
+        let mut request = UpRequest {
             name: request_name(&loaded.application, self.report.scheduler.team_flag()),
             jobs: loaded.application.qualified_jobs().map_err(explain)?,
-            // The jobs of disabled profiles have not left the file.
-            keep: loaded.disabled.iter().map(|short| loaded.application.whole_name(short)).collect(),
+            remove: BTreeSet::new(),
+            pulled: BTreeMap::new(),
             default_user: Some(default_user()),
             own_secrets: secrets.names().cloned().collect(),
         };
+        let present = client.find_application(&request.name)?.map(|status| status.jobs).unwrap_or_default();
+        request.remove = self.choose_removals(&loaded, &present);
+        warn_of_shared_data(&client, &request, &present)?;
         // A new secret restarts services, so nothing is stored before the scheduler has checked all jobs.
         let plan = client.plan_application(&request).inspect_err(|refusal| {
             for hint in loaded.hints.explain(&refusal.to_string()) {
                 print_note(&hint);
             }
         })?;
+        let pulling = self.pull.select(&request.jobs, &plan);
         if self.dry_run {
+            if !pulling.is_empty() {
+                print_note("a plan pulls no images; 'meseta up' also updates the jobs whose tags have moved");
+            }
             let of_secrets = secrets.preview(&client, &plan.name.team())?;
             print(&self.report.format().structured(&plan).unwrap_or_else(|| preview(&plan, &of_secrets)));
             let can_start = plan.missing_secrets.is_empty() && plan.plans.iter().all(|job| job.fits);
             return Ok(if can_start { ExitCode::SUCCESS } else { exit::FAILED.into() });
         }
         ensure!(plan.missing_secrets.is_empty(), "{}", plan.missing_secrets.join("; "));
-        secrets.store(&client, &plan.name.team())?;
-        self.start(&client, &request)
+        if pulling.iter().any(|job| !job.force_pull) {
+            print_note(
+                "agents may retain older builds, so use --pull=always again after 'meseta down' or 'meseta stop'",
+            );
+        }
+        let team = plan.name.team();
+        secrets.take_logins(&pulling).store(&client, &team)?;
+        let mut lookup = TagLookup::new(&client, team.clone());
+        for job in &pulling {
+            request.pulled.insert(job.name.to_string(), lookup.digests(job)?);
+        }
+        if !request.pulled.is_empty() {
+            client.plan_application(&request)?;
+        }
+        secrets.store(&client, &team)?;
+        self.start(&client, &request, &present)
+    }
+
+    /// Returns the present jobs to remove, and warns about those that stay although the file lacks them.
+    fn choose_removals(&self, loaded: &LoadedApplication, present: &[JobSummary]) -> BTreeSet<String> {
+        let application = &loaded.application;
+        let enabled = application.jobs.iter().map(|job| job.name.as_str());
+        let short_names = enabled.chain(loaded.disabled.iter().map(String::as_str));
+        let described: BTreeSet<String> = short_names.map(|short| application.whole_name(short)).collect();
+        let orphans = present.iter().filter(|job| !described.contains(job.name.base()));
+        if self.remove_orphans {
+            return orphans.map(|job| job.name.base().to_owned()).collect();
+        }
+        for job in orphans.filter(|job| !matches!(job.state, JobState::Stopping | JobState::Stopped)) {
+            print_note(&format!(
+                "job {} is not in this file, and stays; add --remove_orphans to remove it, or --name for a separate application",
+                job.name
+            ));
+        }
+        BTreeSet::new()
     }
 
     /// Gets the local files of the jobs to the cluster. A dry run only computes their hashes.
@@ -149,7 +221,12 @@ impl UpArgs {
         Ok(())
     }
 
-    fn start(&self, client: &Client, request: &UpRequest) -> anyhow::Result<ExitCode> {
+    fn start(
+        &self,
+        client: &Client,
+        request: &UpRequest,
+        present: &[JobSummary],
+    ) -> anyhow::Result<ExitCode> {
         let receipt = client.start_application(request)?;
         match self.report.format().structured(&receipt) {
             // Scripts expect one document, which is then the result.
@@ -159,6 +236,22 @@ impl UpArgs {
         }
         for warning in &receipt.warnings {
             print_progress("up", warning);
+        }
+        for job in present.iter().filter(|job| job.kind == JobKind::Batch && job.state == JobState::Succeeded)
+        {
+            let name = &job.name;
+            if receipt
+                .jobs
+                .iter()
+                .any(|change| change.name == *name && change.effect == MemberEffect::Unchanged)
+            {
+                print_progress(
+                    "up",
+                    &format!(
+                        "{name} has succeeded before, and does not run again; 'meseta restart {name}' repeats it"
+                    ),
+                );
+            }
         }
         if !self.wait {
             return Ok(ExitCode::SUCCESS);

@@ -9,8 +9,9 @@ use api::application::{ApplicationReceipt, ApplicationStatus, MemberChange, Memb
 use api::ingress::AddressState;
 use api::job_file::JobKind;
 use api::jobs::{JobId, JobState, JobSummary, WaitReason};
-use client::Client;
+use client::{Client, SandboxClient};
 
+use super::notices::print_notices;
 use super::status::{address_lines, services};
 use crate::output::{Progress, print, print_progress};
 use crate::tasks::ingress::await_addresses;
@@ -99,6 +100,7 @@ impl ApplicationWait<'_> {
                 "the application {name} has not come up as described; correct it, and run 'meseta up' again"
             );
         }
+        self.show_notices();
         let routes = await_addresses(self.client, &services(&status))?;
         if let Some(route) = routes.iter().find(|route| route.state != AddressState::Works) {
             bail!("the jobs of {name} are ready, but {route}");
@@ -110,6 +112,17 @@ impl ApplicationWait<'_> {
             }
         }
         Ok(ExitCode::SUCCESS)
+    }
+
+    fn show_notices(&self) {
+        let mut sandboxes = SandboxClient::new(self.client.clone());
+        for change in &self.receipt.jobs {
+            if matches!(change.effect, MemberEffect::Started | MemberEffect::Updated)
+                && let Err(error) = print_notices(self.client, &mut sandboxes, &change.name)
+            {
+                tracing::debug!(job = %change.name, %error, "cannot read the start of the output");
+            }
+        }
     }
 
     fn change_of(&self, name: &JobId) -> Option<&MemberChange> {

@@ -50,6 +50,7 @@ pub(in crate::tasks) fn scan_mount(
 #[cfg(test)]
 mod tests {
     use std::fs::{self, File};
+    use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
 
@@ -62,12 +63,13 @@ mod tests {
     }
 
     #[test]
-    fn archive_depends_on_the_content_and_not_on_the_time() {
+    fn archive_depends_on_the_content_and_not_on_the_time_or_the_umask() {
         let project = tempfile::tempdir().unwrap();
         let path = project.path().join("conf");
         fs::write(&path, "a").unwrap();
         let first = archive(project.path(), "conf").unwrap();
         File::open(&path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o664)).unwrap();
         assert_eq!(archive(project.path(), "conf").unwrap(), first);
         fs::write(&path, "b").unwrap();
         assert_ne!(archive(project.path(), "conf").unwrap(), first);

@@ -227,7 +227,11 @@ impl FileTree {
             let source: PathBuf = self.root.iter().chain(path).collect();
             let name: PathBuf = base.iter().chain(path).collect();
             let added = if metadata.is_dir() {
-                archive.append_data(&mut header(EntryType::Directory, metadata.mode(), 0), name, io::empty())
+                archive.append_data(
+                    &mut header(EntryType::Directory, archived_mode(metadata, self.kind), 0),
+                    name,
+                    io::empty(),
+                )
             } else if metadata.is_symlink() {
                 let mut link = header(EntryType::Symlink, 0o777, 0);
                 fs::read_link(&source).and_then(|target| archive.append_link(&mut link, name, target))
@@ -260,6 +264,15 @@ impl Extent {
     }
 }
 
+/// Returns the mode of an entry. The umasks 002 and 022 give the same mount, so a teammate's checkout restarts nothing.
+fn archived_mode(metadata: &Metadata, kind: TreeKind) -> u32 {
+    match metadata.mode() & 0o777 {
+        0o664 if kind == TreeKind::Mount => 0o644,
+        0o775 if kind == TreeKind::Mount => 0o755,
+        other => other,
+    }
+}
+
 /// Adds a regular file, and returns its stamp.
 fn append_file(
     archive: &mut Builder<impl Write>,
@@ -271,7 +284,7 @@ fn append_file(
     let metadata = file.metadata()?;
     // A task can start within the second in which the user has saved a file. Its write must still change the stamp.
     let modified = metadata.mtime().saturating_sub(1).clamp(0, u32::MAX.into());
-    let mut header = header(EntryType::Regular, metadata.mode(), metadata.len());
+    let mut header = header(EntryType::Regular, archived_mode(&metadata, kind), metadata.len());
     header.set_mtime(if kind == TreeKind::Mount { 0 } else { modified.unsigned_abs() });
     let mut content = file.take(metadata.len());
     archive.append_data(&mut header, name, &mut content)?;
