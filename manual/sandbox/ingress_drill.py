@@ -263,4 +263,21 @@ async def acme():
     assert Path("pebble.log").read_text().count("Issued certificate") == 2
 
 
-asyncio.run({drill.__name__: drill for drill in [serve, streams, sleep, secrets, acme]}[sys.argv[1]]())
+async def access():
+    shell("meseta local start && meseta ingress start")
+    for name in ["web", "api"]:
+        write_job("v1", [{"hosts": ["web.test"], "paths": [f"/{name}"], "strip_path": True}], name=name)
+        shell("meseta submit web.json --wait")
+    shell("meseta ingress authority > ca.pem")
+    follower = subprocess.Popen(["meseta", "logs", "--access", "-f", "web"], text=True, stdout=subprocess.PIPE)
+    for number in range(3):
+        post("web.test", "ca.pem", "/api/other")
+        post("web.test", "ca.pem", f"/web/{number}?password=x")
+        words = follower.stdout.readline().split()
+        assert words[1:3] + words[6:] == ["127.0.0.1", "200", "POST", f"https://web.test/web/{number}"], words
+    follower.kill()
+    assert len(shell("meseta logs --access --tail=2 api", "/api/other").splitlines()) == 2
+    shell("meseta logs --access ingress", "has a route", succeeds=False)
+
+
+asyncio.run({drill.__name__: drill for drill in [serve, streams, sleep, secrets, acme, access]}[sys.argv[1]]())

@@ -90,7 +90,7 @@ pub(crate) use queue::ShareBalance;
 pub use queue::{QueueView, ShareSettings, UnfitAgent};
 pub use reconcile::JobView;
 pub use recovery::RecoveryView;
-pub(crate) use routing::{CertificateCondition, CertificateNeed, CertificateNeeds, group_of};
+pub(crate) use routing::{AccessLogs, CertificateCondition, CertificateNeed, CertificateNeeds, group_of};
 pub use routing::{ClusterRange, InvalidClusterRange, PortSettings};
 pub use status::Explainer;
 pub use store::{

@@ -1,11 +1,15 @@
 //! The endpoints of the ingress, and the checks of routes that need the client's rights or the secrets.
 
-use access::Level;
+use access::launch::user_of;
+use access::{ActionKind, Level};
 use api::ApiError;
-use api::ingress::{IngressInstructions, IngressReport, IngressStatus, REPORT, STATUS};
+use api::ingress::{
+    ACCESS_LOG, AccessLogPage, AccessLogQuery, IngressInstructions, IngressReport, IngressStatus, REPORT,
+    STATUS,
+};
 use api::job_file::JobSpec;
 use protocol::{Owner, TeamName};
-use router::{Failure, Json};
+use router::{Failure, Json, Query};
 use utoipa::OpenApi;
 
 use super::{Caller, ClientSession, Timing};
@@ -13,7 +17,7 @@ use crate::core::Refusal;
 use crate::ingress::certificates::SiteCertificate;
 
 #[derive(OpenApi)]
-#[openapi(paths(status, report))]
+#[openapi(paths(status, access_log, report))]
 pub(super) struct IngressApi;
 
 /// The response to a report before it has certificates.
@@ -27,6 +31,16 @@ struct AcceptedReport {
     responses((status = OK, body = IngressStatus), (status = "default", body = ApiError)))]
 pub(super) async fn status(session: ClientSession) -> Result<Json<IngressStatus>, Failure> {
     session.ask(Timing::default(), |caller| Ok(caller.ingress_status())).await
+}
+
+/// Returns the recent requests for the routes of a service.
+#[utoipa::path(get, path = ACCESS_LOG, tag = "jobs", operation_id = "read_access_log", params(AccessLogQuery),
+    responses((status = OK, body = AccessLogPage), (status = "default", body = ApiError)))]
+pub(super) async fn access_log(
+    session: ClientSession,
+    Query(query): Query<AccessLogQuery>,
+) -> Result<Json<AccessLogPage>, Failure> {
+    session.ask(Timing::default(), move |caller| caller.access_log(&query)).await
 }
 
 /// Receives the state of a copy of the ingress, and returns its settings and certificates.
@@ -68,6 +82,13 @@ impl Caller<'_> {
                 .and_then(|settings| Some(settings.acme.as_ref()?.server.clone())),
             authority: self.jobs.routing.ingress.authority(),
         }
+    }
+
+    fn access_log(&self, query: &AccessLogQuery) -> Result<AccessLogPage, Refusal> {
+        let name = self.resolve(&query.name)?;
+        let user = user_of(None, &self.jobs.current(&name).spec.task.user);
+        self.require(ActionKind::AccessSandbox, Some(user), &name.team())?;
+        Ok(self.jobs.routing.ingress.access_logs.page(&name, query.from))
     }
 
     fn accept_report(&mut self, mut report: IngressReport) -> Result<AcceptedReport, Refusal> {

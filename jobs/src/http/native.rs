@@ -31,7 +31,7 @@ fn docker_warning(spec: &api::job_file::JobSpec, action: JobAction) -> Option<St
 }
 
 impl Caller<'_> {
-    fn resolve(&self, name: &JobId) -> Result<JobId, Refusal> {
+    pub(super) fn resolve(&self, name: &JobId) -> Result<JobId, Refusal> {
         Ok(self.resolve_part(name)?.name)
     }
 

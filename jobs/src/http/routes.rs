@@ -93,6 +93,7 @@ pub(crate) fn router(scheduler: Arc<dyn Scheduler>) -> Router {
         .route(jobs::TASKS, get(tasks))
         .route(jobs::ENDPOINTS, get(endpoints))
         .route(api::ingress::STATUS, get(super::ingress::status))
+        .route(api::ingress::ACCESS_LOG, get(super::ingress::access_log))
         .route(api::ingress::REPORT, post(super::ingress::report))
         .route(jobs::WATCH, get(watch))
         .route(api::events::LIST, get(events))

@@ -17,6 +17,7 @@ use super::haproxy::{self, BoundPort, ProxyFrontends, ServerLines};
 use super::limits::{POLL_INTERVAL, REPORT_INTERVAL};
 use super::process::{ProxyError, check};
 use super::proxy::Haproxy;
+use super::request_log::RequestLog;
 use super::routing::Routing;
 use super::settings::BalancerSettings;
 use crate::discovery::{AskError, ask};
@@ -64,6 +65,7 @@ struct LeaderExchange<'a> {
     services: watch::Sender<Arc<Vec<ServiceEndpoints>>>,
     instructions: watch::Sender<Arc<IngressInstructions>>,
     report: watch::Sender<IngressReport>,
+    requests: RequestLog,
 }
 
 /// Runs HAProxy until `stop` completes. If the masters become unreachable, it continues with the last configuration.
@@ -80,7 +82,8 @@ pub async fn serve(
         exchange = LeaderExchange::start(&settings, client) => exchange?,
         () = &mut stop => return Ok(()),
     };
-    let proxy = Haproxy::new(&settings, exchange.report.borrow().clone()).map_err(ProxyError::from)?;
+    let proxy = Haproxy::new(&settings, &exchange.requests, exchange.report.borrow().clone())
+        .map_err(ProxyError::from)?;
     tracing::info!(services = exchange.services.borrow().len(), "load balancer started");
     let read = repeat(&exchange.client, POLL_INTERVAL, "continuing with the last routes", async || {
         exchange.services.send_replace(Arc::new(ask(&exchange.client, Client::service_endpoints).await?));
@@ -128,6 +131,7 @@ impl<'a> LeaderExchange<'a> {
         };
         let exchange = Self {
             settings,
+            requests: RequestLog::start(client.clock().clone()).map_err(ProxyError::from)?,
             client: client.without_retries(),
             services: watch::Sender::new(Arc::new(services)),
             instructions: watch::Sender::new(Arc::new(own)),
@@ -142,8 +146,11 @@ impl<'a> LeaderExchange<'a> {
     }
 
     async fn send_report(&self) -> Result<(), AskError> {
-        let report = self.report.borrow().clone();
-        let received = ask(&self.client, move |client| client.report_ingress(&report)).await?;
+        let now = self.client.clock().now();
+        let report = IngressReport { requests: self.requests.take(now), ..self.report.borrow().clone() };
+        let logged: Vec<_> = report.requests.keys().cloned().collect();
+        let response = ask(&self.client, move |client| client.report_ingress(&report)).await;
+        let received = response.inspect_err(|_| self.requests.note_loss(&logged, now))?;
         self.instructions.send_modify(|known| {
             let known = Arc::make_mut(known);
             if self.settings.is_job {

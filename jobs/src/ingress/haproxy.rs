@@ -74,6 +74,8 @@ pub(super) struct ProxyFrontends {
     pub(super) own: BTreeMap<u16, String>,
     pub(super) acme_hosts: BTreeSet<String>,
     pub(super) thumbprint: Option<String>,
+    /// The lines with which the requests of routes are logged.
+    pub(super) logging: Vec<String>,
 }
 
 /// Whether a configuration lists the instances.
@@ -134,6 +136,7 @@ fn add_sites(lines: &mut Vec<String>, routing: &Routing<'_>, frontends: &ProxyFr
     lines.extend(frontends.http.iter().chain(&frontends.https).map(|port| format!("  bind {}", port.socket)));
     limit_clients(lines);
     lines.extend([HTTP_FRONTEND, SITE_VARIABLES].map(str::to_owned));
+    lines.extend_from_slice(&frontends.logging);
     if let Some(thumbprint) = frontends.thumbprint.as_ref().filter(|_| !frontends.acme_hosts.is_empty()) {
         lines.extend(
             frontends.acme_hosts.iter().map(|host| format!("  acl acme var(txn.host) -m str {host}")),

@@ -48,6 +48,15 @@ pub(crate) const MAX_CERTIFICATE_CHECKS: usize = 17;
 /// Time after a rejected certificate for which the other certificates of its team are not checked.
 pub(crate) const REJECTION_PAUSE: Duration = Duration::from_secs(2);
 
+/// Maximum length of a line in an access log, in bytes.
+pub(crate) const MAX_ACCESS_LINE_BYTES: usize = 1024;
+/// Maximum size of the access log of one service, in bytes.
+pub(crate) const MAX_SERVICE_ACCESS_BYTES: usize = 2 << 20;
+/// Maximum size of all access logs at the leader, in bytes.
+pub(crate) const MAX_STORED_ACCESS_BYTES: usize = 64 << 20;
+/// Maximum size of the access logs in one report, in bytes.
+pub(crate) const MAX_REPORTED_ACCESS_BYTES: usize = 128 << 10;
+
 /// Time over which a copy averages the requests of a service.
 pub(crate) const TRAFFIC_WINDOW: Duration = Duration::from_secs(10);
 /// Maximum number of connections that wait for sleeping services at one copy.

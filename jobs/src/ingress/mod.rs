@@ -7,6 +7,7 @@
 //! | `proxy`, `reloads`, `sockets`, `key_files` | each copy | reloads, and the descriptors that HAProxy inherits |
 //! | [`process`] | each copy | one HAProxy with its runtime API |
 //! | `traffic`, `waiting_room`, `slots` | each copy | the load for the autoscaler, and the requests for sleeping services |
+//! | `request_log` | each copy | the lines for the access logs |
 //! | [`certificates`] | the leader | ACME, the authority for routes, and certificates from secrets |
 
 pub mod balancer;
@@ -17,6 +18,7 @@ pub(crate) mod limits;
 pub mod process;
 mod proxy;
 mod reloads;
+mod request_log;
 mod routing;
 pub mod settings;
 mod slots;

@@ -17,6 +17,7 @@ use super::key_files::{KeyFiles, check_files};
 use super::limits::RELOAD_PAUSE;
 use super::process::{ProxyError, ProxyProcess};
 use super::reloads::{ReloadCauses, ReloadPacing, TeamLayouts, process_to_kill};
+use super::request_log::RequestLog;
 use super::routing::{BackendPool, Routing};
 use super::settings::BalancerSettings;
 use super::sockets::{PortUse, ProxySockets};
@@ -37,6 +38,7 @@ struct OpenedPorts {
 /// The processes of HAProxy with their sockets and certificates.
 pub(super) struct Haproxy<'a> {
     settings: &'a BalancerSettings,
+    requests: &'a RequestLog,
     sockets: ProxySockets,
     keys: KeyFiles,
     rooms: WaitingRooms,
@@ -89,9 +91,14 @@ pub(super) fn team_layouts(
 }
 
 impl<'a> Haproxy<'a> {
-    pub(super) fn new(settings: &'a BalancerSettings, report: IngressReport) -> io::Result<Self> {
+    pub(super) fn new(
+        settings: &'a BalancerSettings,
+        requests: &'a RequestLog,
+        report: IngressReport,
+    ) -> io::Result<Self> {
         Ok(Self {
             settings,
+            requests,
             sockets: ProxySockets::new(settings.bind),
             keys: KeyFiles::new()?,
             rooms: WaitingRooms::new(),
@@ -118,6 +125,7 @@ impl<'a> Haproxy<'a> {
         now: Time,
     ) {
         let mut routing = Routing::new(services, self.settings.served_groups());
+        self.requests.follow(&routing);
         self.rooms.update(&mut routing);
         if let Err(error) = self.follow_instances(&routing).await {
             tracing::warn!(%error, "HAProxy has failed; starting it again");
@@ -221,6 +229,7 @@ impl<'a> Haproxy<'a> {
     fn open_ports(&mut self, routing: &Routing<'_>, instructions: &IngressInstructions) -> OpenedPorts {
         let mut ports = OpenedPorts::default();
         let frontends = &mut ports.frontends;
+        frontends.logging = self.requests.directives();
         if let Some(bundle) = &instructions.certificates {
             frontends.acme_hosts.clone_from(&bundle.acme_hosts);
             frontends.thumbprint.clone_from(&bundle.thumbprint);

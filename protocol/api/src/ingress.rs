@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::job_file::JobId;
 
@@ -13,6 +13,8 @@ use crate::job_file::JobId;
 pub const STATUS: &str = "/meseta/v1/jobs/ingress";
 /// `POST` of an [`IngressReport`] returns [`IngressInstructions`].
 pub const REPORT: &str = "/meseta/v1/jobs/ingress/report";
+/// `GET` with an [`AccessLogQuery`] returns an [`AccessLogPage`].
+pub const ACCESS_LOG: &str = "/meseta/v1/jobs/ingress/log";
 
 /// The name of the job that runs the ingress, in the team `default`.
 pub const JOB_NAME: &str = "ingress";
@@ -59,6 +61,41 @@ pub struct IngressReport {
     pub secured: BTreeSet<String>,
     /// The names whose newest certificates HAProxy has rejected.
     pub rejected: BTreeSet<String>,
+    /// The requests for the routes of each service since the previous report.
+    #[schema(value_type = BTreeMap<String, Vec<AccessLine>>)]
+    pub requests: BTreeMap<JobId, Vec<AccessLine>>,
+}
+
+/// A line of an access log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AccessLine {
+    /// The time at which the request has ended, in milliseconds since 1970.
+    pub at_ms: u64,
+    /// The description of a request, or of requests that are missing from the log.
+    pub text: String,
+}
+
+/// Selects lines from the access log of a service.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct AccessLogQuery {
+    /// The name of the service.
+    pub name: JobId,
+    /// The value of `next` in the previous response. Default: start with the oldest line.
+    #[serde(default)]
+    pub from: u64,
+}
+
+/// The recent requests for the routes of a service.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct AccessLogPage {
+    /// The lines, in the order in which the leader has received them.
+    pub lines: Vec<AccessLine>,
+    /// Number of requested lines that newer ones have displaced.
+    pub displaced: u64,
+    /// The position after the last line.
+    pub next: u64,
 }
 
 /// A service at one copy of the ingress.

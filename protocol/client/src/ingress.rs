@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use api::ingress::{IngressInstructions, IngressReport, IngressStatus, REPORT, STATUS};
+use api::ingress::{
+    ACCESS_LOG, AccessLogPage, AccessLogQuery, IngressInstructions, IngressReport, IngressStatus, REPORT,
+    STATUS,
+};
+use api::jobs::JobId;
 
 use crate::contexts::job::EnclosingJob;
 use crate::{Client, ClientError, Cluster, Request};
@@ -25,6 +29,15 @@ impl Client {
     /// See [`Client::send`].
     pub fn ingress_status(&self) -> Result<IngressStatus, ClientError> {
         self.ask_scheduler(&Request::get(STATUS))
+    }
+
+    /// Returns the access log of a service from a position.
+    ///
+    /// # Errors
+    /// The job does not exist, or this client may not read its output.
+    pub fn access_log(&self, name: &JobId, from: u64) -> Result<AccessLogPage, ClientError> {
+        let query = AccessLogQuery { name: self.qualified(name), from };
+        self.ask_scheduler(&Request::get(ACCESS_LOG).with_query(&query))
     }
 
     /// Sends the state of a copy of the ingress.

@@ -28,6 +28,7 @@ impl Jobs {
         self.touch_deployment(name);
         self.indexes.catalog.remove(name);
         self.indexes.claims.release(name);
+        self.routing.ingress.access_logs.remove(name);
         self.stale.extend(self.reviews.take_followers(name));
     }
 

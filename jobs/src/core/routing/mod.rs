@@ -24,7 +24,7 @@ mod network;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use ingress::{CertificateCondition, CertificateNeed, CertificateNeeds};
+pub(crate) use ingress::{AccessLogs, CertificateCondition, CertificateNeed, CertificateNeeds};
 pub(super) use ingress::{IngressMemory, IngressView};
 pub(crate) use network::group_of;
 pub(super) use network::{CONTAINER_ADDRESSES, ClusterNetwork, full_name, is_listed, max_backends, ports_of};

@@ -32,3 +32,9 @@ fn certificate_from_acme_is_issued_once_and_renewed_under_load() {
 fn sleeping_service_wakes_for_each_protocol_and_loses_no_request() {
     drill("sleep", "nobody");
 }
+
+#[test]
+#[ignore = "nightly test: needs root, HAProxy and Python"]
+fn access_log_has_the_requests_of_one_service_without_their_queries() {
+    drill("access", "root");
+}

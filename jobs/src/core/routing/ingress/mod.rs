@@ -2,8 +2,10 @@
 //!
 //! | module | content |
 //! |---|---|
+//! | `access_logs` | the recent requests of each service |
 //! | `addresses` | whether the addresses of a service work |
 
+mod access_logs;
 mod addresses;
 
 use std::collections::BTreeMap;
@@ -14,9 +16,10 @@ use api::job_file::{AcmeSpec, CertificateSource, IngressSpec, JobId};
 use libactor::Time;
 use protocol::{Owner, TaskId};
 
+pub(crate) use self::access_logs::AccessLogs;
 use crate::core::answers::Refusal;
 use crate::core::store::{Attempt, JobVersion, Tables};
-use crate::ingress::limits::{MAX_COPIES, REPORT_LIFETIME};
+use crate::ingress::limits::{MAX_COPIES, MAX_STORED_ACCESS_BYTES, REPORT_LIFETIME};
 use crate::ingress::port_certificate_name;
 
 /// The domains for which no public authority issues certificates.
@@ -68,6 +71,7 @@ pub(crate) struct IngressMemory {
     certificates: BTreeMap<String, CertificateCondition>,
     /// The certificate of the authority for routes, in PEM format.
     authority: Option<String>,
+    pub(crate) access_logs: AccessLogs,
 }
 
 impl IngressMemory {
@@ -103,6 +107,12 @@ impl IngressMemory {
             return Err(Refusal::Conflict(format!(
                 "the ingress can have at most {MAX_COPIES} copies; select agents with 'meseta ingress start --constraint'"
             )));
+        }
+        let requests = std::mem::take(&mut report.requests);
+        for (job, lines) in requests.into_iter().filter(|(job, _)| tables.jobs.contains_key(job)) {
+            for line in lines {
+                self.access_logs.append(&job, line, MAX_STORED_ACCESS_BYTES);
+            }
         }
         let task = tables.task(&name.as_str().into());
         let is_of_task = task.is_some();

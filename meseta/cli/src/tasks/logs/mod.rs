@@ -1,5 +1,6 @@
 //! `meseta logs`: prints and follows the output of tasks.
 
+mod requests;
 mod selection;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,6 +64,9 @@ pub struct LogsArgs {
     /// Include every task with this name, even replaced tasks and those from earlier jobs
     #[arg(short, long)]
     all: bool,
+    /// Show the recent requests for the routes of services at the ingress, instead of their output
+    #[arg(long)]
+    access: bool,
     #[command(flatten)]
     framework: FrameworkArg,
     #[command(flatten)]
@@ -112,6 +116,9 @@ impl LogsArgs {
         }
         let client = self.scheduler.connect()?;
         self.find_applications(&client)?;
+        if self.access {
+            return self.print_requests(&client);
+        }
         let mut names = self.first_names(&client, wanted)?;
         let mut followed = Followed::new(&names);
         let tasks = followed.add(names.iter().flat_map(|named| named.select(wanted)));
