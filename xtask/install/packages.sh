@@ -52,6 +52,8 @@ chaos)
     need libfaketime compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1'
     ;;
 nightly)
+    # The comparison with Docker Compose.
+    programs dockerd:docker.io iptables
     # Interactive jobs.
     programs tmux ssh:openssh-client rsync
     programs javac:default-jdk-headless c++:g++ curl

@@ -165,6 +165,7 @@ fn programs() -> Result<(), TaskError> {
         "monitoring",
         "pymesos",
         "dcos",
+        "compose",
         "recipes",
         "research",
         "actionlint",

@@ -63,3 +63,12 @@ fn error_of_a_plan_names_that_command() {
     let error = error_in_project("services:\n  web:\n    imag: a", "plan app.yaml");
     assert!(error.contains("meseta plan: "), "{error}");
 }
+
+#[test]
+#[ignore = "nightly test: needs root, Docker and Docker Compose"]
+fn histories_differ_from_those_of_docker_compose_only_as_listed() {
+    let script = manual::root().join("meseta/tests/compose_comparison/compare.py");
+    let compose = crate::support::installed_client("compose").join("env/bin/docker-compose");
+    let output = Command::new("python3").arg("-B").arg(script).arg(PROGRAM).arg(compose).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+}
