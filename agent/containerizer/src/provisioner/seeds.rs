@@ -113,7 +113,7 @@ impl Provisioner {
 
 /// Adds a line to the output of the task, which has not started yet.
 pub(super) fn tell_user(sandbox: &TaskDir, line: &str) -> io::Result<()> {
-    let mut output = match sandbox.create_file("stderr", 0o640) {
+    let mut output = match sandbox.create_file("stderr", 0o644) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => sandbox.overwrite_file("stderr")?,
         created => created?,
     };

@@ -282,7 +282,12 @@ fn create_files(
 ) -> io::Result<OutputWriter> {
     let sandbox = TaskDir::open(&spec.sandbox)?;
     if let Some(user) = user {
+        // The agent may have written warnings for the user. The writer would replace a file of another owner.
+        let warnings = sandbox.overwrite_file(Stream::Stderr.name());
         user.take_over(&sandbox)?;
+        if let Ok(file) = warnings {
+            user.chown(&file)?;
+        }
     }
     // An earlier container with the same ID may have had this sandbox.
     sandbox.remove_tree(DIRECTORY)?;
