@@ -8,6 +8,8 @@ import os
 import re
 import sys
 
+sys.path.append(os.path.dirname(sys.path[0]))
+
 import differences
 from observe import observe
 from scenarios import SCENARIOS
@@ -37,7 +39,7 @@ def find_problems(name, of_docker, of_meseta, entries):
 def report(of_docker, of_meseta):
     """Prints the problems of all scenarios, and returns whether there are none."""
     entries = {name: [] for name in SCENARIOS}
-    for difference in differences.read():
+    for difference in differences.read("compose"):
         for name in difference.get("lines", {}):
             entries[name].append(difference)
     failures = 0
@@ -60,8 +62,7 @@ def main():
     names = [name for name in SCENARIOS if any(word in name for word in arguments.words)]
     if not names:
         parser.error("no scenario has such a name")
-    if differences.PAGE.read_text() != differences.updated_page():
-        sys.exit(f"{differences.PAGE} is out of date; run differences.py")
+    differences.require_current_page("compose")
     of_docker = observe("docker", arguments.compose, names)
     of_meseta = observe("meseta", arguments.program, names)
     sys.exit(0 if report(of_docker, of_meseta) else 1)

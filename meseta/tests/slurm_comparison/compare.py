@@ -10,6 +10,8 @@ import re
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
+sys.path.append(os.path.dirname(sys.path[0]))
+
 import differences
 import sites
 
@@ -46,7 +48,7 @@ def find_problems(of_slurm, of_meseta, patterns):
 def report(of_slurm, of_meseta):
     """Prints the problems of all scenarios, and returns whether there are none."""
     patterns = {name: [] for name in read_scenarios()}
-    for difference in differences.read():
+    for difference in differences.read("slurm"):
         for name, lines in difference.get("lines", {}).items():
             patterns[name] += lines
     failures = 0
@@ -68,8 +70,7 @@ def main():
     scenarios = {name: script for name, script in read_scenarios().items() if any(word in name for word in arguments.words)}
     if not scenarios:
         parser.error("no scenario has such a name")
-    if differences.updated_page() != differences.PAGE.read_text():
-        sys.exit(f"{differences.PAGE} is out of date; run differences.py")
+    differences.require_current_page("slurm")
     with ThreadPoolExecutor() as pool:
         of_slurm = pool.submit(sites.observe, scenarios)
         of_meseta = pool.submit(sites.observe, scenarios, arguments.program)
