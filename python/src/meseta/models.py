@@ -11,6 +11,29 @@ from typing import Annotated, Any, Literal, TypeAlias
 from meseta._model import OPEN_ENUM, ClosedModel, Model
 
 
+class AccessLine(Model):
+    """A line of an access log."""
+
+    at_ms: int
+    """The time at which the request has ended, in milliseconds since 1970."""
+
+    text: str
+    """The description of a request, or of requests that are missing from the log."""
+
+
+class AccessLogPage(Model):
+    """The recent requests for the routes of a service."""
+
+    displaced: int
+    """Number of requested lines that newer ones have displaced."""
+
+    lines: Sequence[AccessLine]
+    """The lines, in the order in which the leader has received them."""
+
+    next: int
+    """The position after the last line."""
+
+
 class AcmeSpec(ClosedModel):
     """A certificate authority with the ACME protocol, such as Let's Encrypt."""
 
@@ -261,6 +284,16 @@ class ApiError(Model):
 
     message: str
     """A human-readable message. Its wording may change in any version."""
+
+
+class ApplicationPart(ClosedModel):
+    """Some jobs and volumes of an application, such as those of one file."""
+
+    jobs: Sequence[str]
+    """The whole names of the jobs, such as `shop/db`."""
+
+    volumes: Sequence[str]
+    """The whole names of the named volumes, such as `shop/data`."""
 
 
 MemberEffect: TypeAlias = Annotated[Literal["started", "updated", "unchanged", "stopped", "removed"], OPEN_ENUM]
@@ -879,6 +912,10 @@ class ChangeTeam(ClosedModel):
     """Entries to remove. Each must exist. Members and groups are removed regardless of access level."""
 
 
+ImageCheckSetting: TypeAlias = Annotated[Literal["interval", "timeout", "retries"], OPEN_ENUM]
+"""A setting of an image's HEALTHCHECK."""
+
+
 class CheckSpec(ClosedModel):
     """A check that probes the task. If you set none of `http`, `https`, `grpc`, `command`, `program` or
     `from_image`, the check tries to open a TCP connection."""
@@ -893,8 +930,8 @@ class CheckSpec(ClosedModel):
     """Health checks: kill the task after this many consecutive failures. Use 0 to never kill it."""
 
     from_image: bool | None = None
-    """Readiness checks: run the command of the image's HEALTHCHECK, with the timing of this check. The task
-    fails if its image has none."""
+    """Readiness checks: run the command of the image's HEALTHCHECK. The task fails if its image has none,
+    unless the check is `optional`."""
 
     grace: TextOrNumber | None = None
     """Health checks: startup grace period. Failures are ignored until it ends or the check first passes."""
@@ -909,8 +946,16 @@ class CheckSpec(ClosedModel):
     https: str | None = None
     """Health checks: like `http`, but over TLS. The certificate is not verified."""
 
+    inherit: Sequence[ImageCheckSetting] | None = None
+    """With `from_image`: the settings of the HEALTHCHECK that replace those of this check, if the image has
+    them."""
+
     interval: TextOrNumber | None = None
     """Time between probes."""
+
+    optional: bool | None = None
+    """With `from_image`: accept an image without a HEALTHCHECK. Its task is ready at once, or, if you set
+    `port`, while that port is open."""
 
     port: TextOrNumber | None = None
     """The name of one of the job's ports, or a number. Default: the first port."""
@@ -1240,10 +1285,12 @@ class DockerSpec(ClosedModel):
 
 
 class DownRequest(ClosedModel):
-    """Stops and removes all jobs of an application at once."""
+    """Stops and removes the jobs of an application at once."""
 
     name: JobId
     """The name of the application."""
+
+    only: ApplicationPart | None = None
 
     volumes: bool | None = None
     """Destroy the data in its persistent volumes."""
@@ -1714,6 +1761,9 @@ class IngressReport(Model):
 
     rejected: Sequence[str] | None = None
     """The names whose newest certificates HAProxy has rejected."""
+
+    requests: Mapping[str, Sequence[AccessLine]] | None = None
+    """The requests for the routes of each service since the previous report."""
 
     revision: int | None = None
     """The revision of the certificates that the copy has received."""
@@ -2450,6 +2500,10 @@ class Schedule(ClosedModel):
     paused: bool | None = None
     """Pause the schedule, so that it starts no new runs."""
 
+    start_within: TextOrNumber | None = None
+    """Fail a run whose first task has not started within this time. Default: a run waits until it can
+    start."""
+
     time_zone: TextOrNumber | None = None
     """A time zone, such as "Europe/Berlin". Default: UTC."""
 
@@ -3073,17 +3127,30 @@ class NodeReport(Model):
     """All resources of the agent."""
 
 
+class PartitionReport(Model):
+    """A partition, with the limits that apply to the client's jobs in it."""
+
+    default_time_secs: int | None = None
+    """The time limit of the client's jobs that set none, in seconds."""
+
+    max_nodes: int | None = None
+    """The highest number of nodes of a job."""
+
+    max_time_secs: int | None = None
+    """The highest time limit of the client's jobs, in seconds."""
+
+    name: str
+    """The name by which jobs select the partition."""
+
+    teams: Sequence[str]
+    """The teams that may use the partition; empty for all."""
+
+
 class NodeList(Model):
     """A page of the agents, with the partitions and the limits that apply to the client."""
 
     default_partition: str
     """The partition of the batch jobs that name none."""
-
-    default_time_secs: int | None = None
-    """The time limit of the client's jobs that set none, in seconds."""
-
-    max_time_secs: int | None = None
-    """The highest time limit of the client's jobs, in seconds."""
 
     next: int | None = None
     """The value of `offset` for the next page; absent on the last page."""
@@ -3091,8 +3158,8 @@ class NodeList(Model):
     nodes: Sequence[NodeReport]
     """Up to 1,000 agents."""
 
-    partitions: Sequence[str]
-    """The names of all partitions, including `all`."""
+    partitions: Sequence[PartitionReport]
+    """All partitions, including `all`."""
 
 
 class ReceiverReport(Model):
@@ -3800,8 +3867,8 @@ class UnpinHost(ClosedModel):
 
 
 class UpRequest(ClosedModel):
-    """The complete description of an application. Its present jobs that the request does not list are
-    removed."""
+    """Creates, updates and removes jobs of an application. The jobs that the request does not name stay as
+    they are."""
 
     default_user: str | None = None
     """The Unix account for the jobs that name none, as in the submission of one job."""
@@ -3809,15 +3876,19 @@ class UpRequest(ClosedModel):
     jobs: Sequence[Mapping[str, Any]]
     """The job files, with whole names such as `shop/db`."""
 
-    keep: Sequence[str] | None = None
-    """The whole names of present jobs that stay as they are, with the rights of their submitters. Jobs that
-    do not exist, have ended or are stopping are skipped."""
-
     name: JobId
     """The name of the application, such as `shop` or `shop@web`."""
 
     own_secrets: Sequence[str] | None = None
     """The secrets that the client stores for the application. They are not reported as missing."""
+
+    pulled: Mapping[str, Mapping[str, str]] | None = None
+    """The jobs that must run the newest builds of their images, by their whole names. Each value maps the
+    names of images to the digests that they have now. A job gets new tasks if one of its digests differs or
+    is missing."""
+
+    remove: Sequence[str] | None = None
+    """The whole names of the jobs to remove. Their data remains, and jobs that do not exist are skipped."""
 
 
 class UsageGroup(Model):
