@@ -146,7 +146,10 @@ fn list_predicts_only_the_first_jobs_and_still_has_all_of_them() {
         let workload = RecordedWorkload { jobs, ..RecordedWorkload::default() };
         let mut replay = Replay::new(&cluster, &workload);
         replay.settle();
-        replay.submit_many(&workload.jobs, workload.jobs.len());
+        // Only the team `default` may have this many jobs.
+        for job in &workload.jobs {
+            replay.submit(job);
+        }
         replay.wait(3);
         let entries = replay.scheduler.queue_view().queue(0, usize::MAX);
         let places = entries.iter().map(|entry| entry.place.position);
