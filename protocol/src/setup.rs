@@ -11,6 +11,10 @@ use serde::{Deserialize, Serialize};
 pub const IN_SANDBOX: &str = "$MESOS_SANDBOX";
 /// The start of an argument that names one of [`TaskSetup::scripts`]. The executor inserts the sandbox.
 pub const SCRIPT_PREFIX: &str = "$MESOS_SANDBOX/";
+/// The directory in a sandbox for temporary files. The executor creates it, and the agent removes it after the run.
+pub const SCRATCH_DIRECTORY: &str = ".meseta-scratch";
+/// The directory in a sandbox with the files of a private `/tmp`. The agent also removes it after the run.
+pub const PRIVATE_TMP_DIRECTORY: &str = ".meseta-tmp";
 
 /// The directory and the files of a command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,6 +11,7 @@ use containerizer::launch::logger::layout::DIRECTORY;
 use containerizer::reading;
 use files::Files;
 use libactor::sync::lock;
+use protocol::setup::{PRIVATE_TMP_DIRECTORY, SCRATCH_DIRECTORY};
 use protocol::{ContainerId, ExecutorId, FrameworkId, Owner, TaskSpec};
 use serde::{Deserialize, Serialize};
 
@@ -75,7 +76,8 @@ struct Runs {
 
 /// Returns the served files: the log file for now; sandboxes are added as they are created.
 pub(crate) fn files(log_file: Option<&Path>) -> Files {
-    let files = Files::hiding(DIRECTORY).with_redirects(sandbox_mounts::resolve);
+    let files = Files::hiding(&[DIRECTORY, SCRATCH_DIRECTORY, PRIVATE_TMP_DIRECTORY])
+        .with_redirects(sandbox_mounts::resolve);
     if let Some(log_file) = log_file
         && let Err(error) = files.attach(LOG_PATH, log_file)
     {

@@ -271,7 +271,7 @@ async fn tmp_is_private() {
     let sandbox = containers.sandbox(&id);
     assert_eq!((status, output), (0, format!("0\n1777\n{}\nhere\n", sandbox.display())));
     assert!(!Path::new("/tmp").join(&id).exists() && !Path::new("/var/tmp").join(&id).exists());
-    assert!(sandbox.join(".private/tmp").join(&id).exists());
+    assert!(sandbox.join(".meseta-tmp/tmp").join(&id).exists());
     containers.assert_no_mounts();
 }
 

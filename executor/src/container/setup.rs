@@ -2,13 +2,13 @@
 //!
 //! The task chooses all paths. That is safe only because this process has exactly the rights of the task.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use protocol::container::TaskRuntime;
-use protocol::setup::{SCRIPT_PREFIX, TaskSetup};
+use protocol::setup::{SCRATCH_DIRECTORY, SCRIPT_PREFIX, TaskSetup};
 use protocol::{Command, CommandInfo, TaskInfo};
 
 use super::credential_mask::CredentialMask;
@@ -19,6 +19,9 @@ use crate::process;
 
 /// Variables of the agent that are only defaults, which those of the submitter replace.
 const REPLACEABLE: [&str; 3] = ["PATH", "LD_LIBRARY_PATH", "HOME"];
+/// The variables with the path of the scratch directory. `TMPDIR` is not among them, because programs create Unix
+/// sockets there, and the path of a sandbox is too long for those.
+const SCRATCH_VARIABLES: [&str; 2] = ["MESETA_SCRATCH", "SLURM_TMPDIR"];
 
 /// The reason why a command cannot start in its place.
 #[derive(Debug, thiserror::Error)]
@@ -36,6 +39,8 @@ pub(crate) enum SetupError {
         path.display()
     )]
     Directory { path: PathBuf, source: io::Error },
+    #[error("cannot create the scratch directory in the sandbox: {0}")]
+    Scratch(io::Error),
     #[error("cannot open the input file '{}': {source}", path.display())]
     Input { path: PathBuf, source: io::Error },
     #[error("cannot open the output file '{}': {source}", path.display())]
@@ -57,6 +62,9 @@ impl CommandPlace {
         task: &mut TaskInfo,
         context: &LaunchContext,
     ) -> Result<(), LaunchFailure> {
+        if let Some(command) = task.command.as_mut().filter(|_| task.execution.has_scratch) {
+            add_scratch(command, context).map_err(SetupError::Scratch)?;
+        }
         let Some(setup) = task.execution.setup.clone() else { return Ok(()) };
         let command = task.command.as_mut().ok_or(LaunchFailure::NoCommand)?;
         if !has_rights_of(command, context)? {
@@ -127,6 +135,22 @@ pub(super) fn has_rights_of(command: &CommandInfo, context: &LaunchContext) -> R
 pub(super) fn sandbox_of(context: &LaunchContext) -> PathBuf {
     let variable = context.environment.iter().rfind(|(name, _)| name == "MESOS_SANDBOX");
     context.sandbox.clone().or_else(|| variable.map(|(_, path)| path.into())).unwrap_or_default()
+}
+
+/// Creates the scratch directory, and sets its variables unless the job has its own values.
+fn add_scratch(command: &mut CommandInfo, context: &LaunchContext) -> io::Result<()> {
+    let directory = if matches!(context.runtime, TaskRuntime::Docker { .. }) {
+        // This process is outside of the container, whose own files are private and temporary.
+        PathBuf::from("/tmp")
+    } else {
+        let directory = sandbox_of(context).join(SCRATCH_DIRECTORY);
+        DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
+        directory
+    };
+    for name in SCRATCH_VARIABLES {
+        command.environment.0.insert(0, (name.to_owned(), directory.to_string_lossy().into_owned()));
+    }
+    Ok(())
 }
 
 /// Writes a script, and inserts its path wherever the command names it.

@@ -129,6 +129,7 @@ impl TaskContext<'_> {
         Execution {
             setup: None,
             has_steps: member.is_own && spec.steps().is_some(),
+            has_scratch: member.is_own && self.version.is_finite(),
             warning: spec.batch().and_then(|batch| batch.signal.as_deref()).copied(),
             readiness: readiness
                 .map(|check| check.readiness_policy(spec.task.port_of(check, &self.inner_ports())))

@@ -101,6 +101,8 @@ pub struct Execution {
     pub setup: Option<Box<TaskSetup>>,
     /// Whether the command runs under a [step server](crate::steps).
     pub has_steps: bool,
+    /// Whether the command gets a [scratch directory](crate::setup::SCRATCH_DIRECTORY).
+    pub has_scratch: bool,
     /// The signal that precedes the time limit.
     pub warning: Option<WarningSignal>,
     /// Further settings of the general check.

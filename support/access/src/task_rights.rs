@@ -32,6 +32,7 @@ pub(crate) struct TaskRights<'a> {
 
 impl<'a> TaskRights<'a> {
     /// Collects the requests of a task. `group_executor` is the executor of a task group.
+    #[expect(clippy::too_many_lines, reason = "names every field, so that a new one needs a decision")]
     pub(crate) fn of(
         default_user: &'a str,
         group_executor: Option<&'a ExecutorInfo>,
@@ -65,7 +66,14 @@ impl<'a> TaskRights<'a> {
             refusal: _,
         } = task;
         // The executor applies these with the task's own account.
-        let Execution { setup: _, has_steps: _, warning: _, readiness: _, serving_statuses: _ } = execution;
+        let Execution {
+            setup: _,
+            has_steps: _,
+            has_scratch: _,
+            warning: _,
+            readiness: _,
+            serving_statuses: _,
+        } = execution;
         let ContainerNeeds {
             options,
             disk,

@@ -82,10 +82,10 @@ where
 
 async fn browse(files: &Files, request: &HttpRequest) -> Result<HttpResponse, FilesError> {
     let found = files.find(path(request)?)?;
-    let hidden_name = files.shared.hidden_name;
+    let hidden_names = files.shared.hidden_names;
     files
         .access(found, move |found| {
-            let infos = list::visible(found, hidden_name)?;
+            let infos = list::visible(found, hidden_names)?;
             json(&infos.iter().map(InfoJson::new).collect::<Vec<_>>())
         })
         .await

@@ -81,8 +81,8 @@ pub type Redirect = fn(&Path, &str) -> Result<String, FilesError>;
 struct Shared {
     roots: RwLock<Roots>,
     downloads: Arc<Semaphore>,
-    /// Name of the files that lists omit.
-    hidden_name: Option<&'static str>,
+    /// Names of the files that lists omit.
+    hidden_names: &'static [&'static str],
 }
 
 impl Default for Files {
@@ -94,17 +94,17 @@ impl Default for Files {
 impl Files {
     /// Creates an empty set.
     pub fn new() -> Self {
-        Self::create(None)
+        Self::create(&[])
     }
 
-    /// Creates an empty set whose lists omit files with this name. They can still be requested.
-    pub fn hiding(name: &'static str) -> Self {
-        Self::create(Some(name))
+    /// Creates an empty set whose lists omit files with these names. They can still be requested.
+    pub fn hiding(names: &'static [&'static str]) -> Self {
+        Self::create(names)
     }
 
-    fn create(hidden_name: Option<&'static str>) -> Self {
+    fn create(hidden_names: &'static [&'static str]) -> Self {
         let shared =
-            Shared { hidden_name, roots: RwLock::default(), downloads: Arc::new(Semaphore::new(DOWNLOADS)) };
+            Shared { hidden_names, roots: RwLock::default(), downloads: Arc::new(Semaphore::new(DOWNLOADS)) };
         Self {
             shared: Arc::new(shared),
             redirect: None,
@@ -117,7 +117,7 @@ impl Files {
     /// Creates an empty set with the settings and the threads of this one.
     #[must_use]
     pub fn without_attachments(&self) -> Self {
-        Self { shared: Self::create(self.shared.hidden_name).shared, ..self.clone() }
+        Self { shared: Self::create(self.shared.hidden_names).shared, ..self.clone() }
     }
 
     /// Returns the same set for a party, such as a team. Slow files of one party do not delay the other parties.
@@ -179,8 +179,8 @@ impl Files {
     /// # Errors
     /// The path does not exist, is not accessible, or has too many entries.
     pub async fn browse(&self, path: &str) -> Result<Vec<FileInfo>, FilesError> {
-        let hidden_name = self.shared.hidden_name;
-        self.access(self.find(path)?, move |found| list::visible(found, hidden_name)).await
+        let hidden_names = self.shared.hidden_names;
+        self.access(self.find(path)?, move |found| list::visible(found, hidden_names)).await
     }
 
     /// Calls a function with a directory on a blocking thread.

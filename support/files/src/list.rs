@@ -63,10 +63,10 @@ pub(super) fn list(found: &ResolvedPath, resolver: Resolver) -> Result<Vec<FileI
     )
 }
 
-/// Returns the entries of a directory, except one with the hidden name.
-pub(super) fn visible(found: &ResolvedPath, hidden_name: Option<&str>) -> Result<Vec<FileInfo>, FilesError> {
+/// Returns the entries of a directory, except those with the hidden names.
+pub(super) fn visible(found: &ResolvedPath, hidden_names: &[&str]) -> Result<Vec<FileInfo>, FilesError> {
     let mut infos = list(found, Resolver::Kernel)?;
-    infos.retain(|info| info.path.rsplit('/').next() != hidden_name);
+    infos.retain(|info| info.path.rsplit('/').next().is_none_or(|name| !hidden_names.contains(&name)));
     Ok(infos)
 }
 

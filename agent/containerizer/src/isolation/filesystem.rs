@@ -33,7 +33,7 @@ pub use super::settings::FilesystemSettings;
 
 /// Directories that all users can write to, and their private replacements in the sandbox.
 pub(crate) const SHARED_DIRECTORIES: [(&str, &str); 2] =
-    [("/tmp", ".private/tmp"), ("/var/tmp", ".private/var_tmp")];
+    [("/tmp", ".meseta-tmp/tmp"), ("/var/tmp", ".meseta-tmp/var_tmp")];
 /// Directories in which root creates the host paths of a team with Docker's defaults. Elsewhere, as in /etc, a
 /// directory of a user could control programs of root.
 const DATA_DIRECTORIES: [&str; 4] = ["/data", "/media", "/mnt", "/srv"];
@@ -410,12 +410,12 @@ mod tests {
     #[test]
     fn fetched_file_in_the_place_of_a_private_tmp_is_not_changed() {
         let sandbox = tempfile::tempdir().unwrap();
-        let file = sandbox.path().join(".private/tmp");
-        std::fs::create_dir(sandbox.path().join(".private")).unwrap();
+        let file = sandbox.path().join(".meseta-tmp/tmp");
+        std::fs::create_dir(sandbox.path().join(protocol::setup::PRIVATE_TMP_DIRECTORY)).unwrap();
         std::fs::write(&file, "").unwrap();
         std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600)).unwrap();
         let error = private_tmp(sandbox.path(), &mut LaunchPlan::default()).unwrap_err();
-        assert!(error.to_string().contains("'.private/tmp' in the sandbox is not a directory"), "{error}");
+        assert!(error.to_string().contains("'.meseta-tmp/tmp' in the sandbox is not a directory"), "{error}");
         assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o7777, 0o600);
         std::fs::remove_file(&file).unwrap();
         let mut plan = LaunchPlan::default();

@@ -10,6 +10,7 @@ use libactor::{Clock, Gauge, Node, Time};
 use protocol::{ContainerId, TeamName};
 
 use super::policy::{COPYING_TIME, Millionths, Policy, Removal};
+use super::scratch;
 use super::settings::SandboxGcSettings;
 use super::work_dir::{self, FoundSandbox, ParentsLock};
 use crate::disk_ledger::DiskLedger;
@@ -184,7 +185,11 @@ impl GcActor {
             self.rescan = true;
             return;
         };
-        let end = RunEnd { sandbox, at };
+        self.finish_run(RunEnd { sandbox, at });
+    }
+
+    /// Removes the temporary files of a run, and records its end.
+    fn finish_run(&mut self, end: RunEnd) {
         // Runs that end at about the same time share a thread.
         match &mut self.unrecorded {
             Some(waiting) => waiting.push(end),
@@ -199,6 +204,8 @@ impl GcActor {
         self.unrecorded = Some(Vec::new());
         let record = move || {
             for RunEnd { sandbox, at } in ends {
+                // First, because it changes the time of the sandbox.
+                scratch::remove(&sandbox);
                 work_dir::record_end(&sandbox, at);
             }
             Ok(())
@@ -251,7 +258,11 @@ impl GcActor {
         match found {
             Ok(found) => {
                 let now = self.clock.now();
-                for FoundSandbox { container_id, path, modified, team, has_results } in found {
+                for FoundSandbox { container_id, path, modified, team, has_results, has_scratch } in found {
+                    if has_scratch && self.policy.is_unknown(&container_id) {
+                        // The run has ended while the agent or its host was down.
+                        self.finish_run(RunEnd { sandbox: path.clone(), at: now });
+                    }
                     self.ledger.note_team(&team);
                     self.policy.assign(container_id.clone(), team);
                     if has_results {

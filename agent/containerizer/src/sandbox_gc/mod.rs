@@ -6,11 +6,13 @@
 //! | `actor` | the actor that knows all runs, and removes their sandboxes one at a time |
 //! | `policy` | decides which sandbox is removed, and when |
 //! | `reclaim` | removes sandboxes at once, for work that needs their space |
+//! | `scratch` | removes the temporary files of a run when it ends |
 //! | `work_dir` | finds the sandboxes in the work directory, and records the ends of their runs |
 
 mod actor;
 mod policy;
 pub(crate) mod reclaim;
+mod scratch;
 pub(crate) mod settings;
 #[cfg(test)]
 mod tests;

@@ -72,6 +72,11 @@ impl Policy {
         self.running.insert(container_id, sandbox);
     }
 
+    /// Reports whether a run has neither been started nor been found before.
+    pub(super) fn is_unknown(&self, container_id: &ContainerId) -> bool {
+        !self.running.contains_key(container_id) && !self.completed.contains_key(container_id)
+    }
+
     pub(super) fn assign(&mut self, container_id: ContainerId, team: TeamName) {
         if !team.is_default() {
             self.teams.insert(container_id, team);

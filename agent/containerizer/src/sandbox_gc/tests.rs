@@ -114,6 +114,27 @@ async fn end_time_of_a_run_is_recorded_in_its_sandbox() {
 }
 
 #[libactor::test]
+async fn restarted_agent_removes_the_scratch_of_ended_runs_only() {
+    let settings = SandboxGcSettings { delay: 1_000_000 * HOUR, ..Default::default() };
+    let dir = TestDir::with(settings, |_| 0).await;
+    let temporary = [".meseta-scratch", ".meseta-tmp/tmp", "containers/main/.meseta-scratch"];
+    let [running, ended] = ["running", "ended"].map(|name| dir.directory.path().join(dir.run(name, name)));
+    for path in temporary {
+        fs::create_dir_all(running.join(path).join("data")).unwrap();
+        fs::create_dir_all(ended.join(path).join("data")).unwrap();
+    }
+    std::os::unix::fs::symlink(&running, ended.join("containers/link")).unwrap();
+    dir.clock.advance(9 * HOUR);
+    let restart = UNIX_EPOCH + Duration::from_nanos(dir.clock.now().as_nanos());
+    dir.collector.start(&["running".into()], &Reclaimer::default());
+    dir.wait_until(|| fs::metadata(&ended).unwrap().modified().unwrap() >= restart).await;
+    for path in temporary {
+        assert!(running.join(path).join("data").exists() && !ended.join(path).exists(), "{path}");
+    }
+    assert!(ended.join("stdout").exists());
+}
+
+#[libactor::test]
 async fn restarted_agent_removes_results_last() {
     let dir = TestDir::new().await;
     mark_results(&dir.directory.path().join(dir.run("a", "a"))).unwrap();

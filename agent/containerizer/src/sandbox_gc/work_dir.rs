@@ -47,6 +47,7 @@ pub(super) struct FoundSandbox {
     pub(super) modified: Time,
     pub(super) team: TeamName,
     pub(super) has_results: bool,
+    pub(super) has_scratch: bool,
 }
 
 /// Excludes the creation of sandboxes while empty directories above them are removed.
@@ -68,6 +69,7 @@ pub(super) fn scan(work_dir: &Path, parents: &ParentsLock) -> Vec<FoundSandbox> 
             found.push(FoundSandbox {
                 container_id,
                 team: DiskLabel::read(&run).unwrap_or_default().team,
+                has_scratch: super::scratch::exists(&run),
                 path: run,
                 modified: Time::default() + since_epoch,
                 has_results,

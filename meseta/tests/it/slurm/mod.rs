@@ -8,6 +8,7 @@ mod idleness;
 mod interactive;
 mod many_nodes;
 mod mpi;
+mod scratch;
 mod scripts;
 mod site;
 mod steps;

@@ -7,6 +7,7 @@ use linux::procfs::Stat;
 use protocol::container::image_name;
 use protocol::container_options::{ContainerOptions, is_network_sysctl};
 use protocol::gpus;
+use protocol::setup::PRIVATE_TMP_DIRECTORY;
 use protocol::wire::v1::ContainerInfo;
 use protocol::wire::v1::linux_info::IpcMode;
 
@@ -253,7 +254,7 @@ fn shared_mounts(LaunchSpec { plan, sandbox, .. }: &LaunchSpec) -> Vec<SharedMou
     let shared = plan
         .mounts
         .iter()
-        .filter(|mount| mount.target != *sandbox && !is_below(mount, &sandbox.join(".private")));
+        .filter(|mount| mount.target != *sandbox && !is_below(mount, &sandbox.join(PRIVATE_TMP_DIRECTORY)));
     let shared = shared.map(|mount| SharedMount {
         target: mount.target.clone(),
         checks_access: mount.checks_access,

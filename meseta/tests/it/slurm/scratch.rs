@@ -1,0 +1,38 @@
+//! The directory for the temporary files of a job.
+
+use std::fs;
+use std::path::Path;
+
+use super::Site;
+use crate::support::wait_until;
+
+#[test]
+fn each_node_has_a_private_scratch_directory_until_the_job_is_killed() {
+    let site = Site::start();
+    let script = r#"#!/bin/sh -e
+        srun sh -ec 'cd $SLURM_TMPDIR; mkdir -p data/part; chmod 500 data; stat -c "%a %n" $PWD' >new
+        mv new scratch
+        sleep 600"#;
+    site.write("job.sh", script);
+    let job = site.run("SLURM_TMPDIR=/of/outer/job sbatch --parsable -N2 job.sh");
+    wait_until("the job names its directories", || site.home.join("scratch").exists());
+    let lines = fs::read_to_string(site.home.join("scratch")).unwrap();
+    let paths = Vec::from_iter(lines.lines().map(|line| Path::new(line.strip_prefix("700 ").unwrap())));
+    assert!(paths.len() == 2 && paths[0] != paths[1], "{lines}");
+    assert!(paths.iter().all(|path| path.join("data/part").exists()));
+    site.run(&format!("scancel {job}"));
+    for path in paths {
+        wait_until("the directory is removed", || !path.exists());
+        assert!(path.parent().unwrap().exists(), "the sandbox must stay");
+    }
+}
+
+#[test]
+fn native_job_has_a_scratch_directory() {
+    let site = Site::start();
+    let command = "touch ${MESETA_SCRATCH:?}/data && echo $MESETA_SCRATCH";
+    let output = site.run(&format!("meseta run --workplace=sandbox -- sh -c '{command}'"));
+    let path = Path::new(output.trim_end());
+    assert!(path.parent().unwrap().exists(), "{output}");
+    wait_until("the directory is removed", || !path.exists());
+}
