@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use api::application::{ApplicationPlan, MemberEffect};
-use api::job_file::{CommandLine, JobFile, JobId, JobKind};
+use api::job_file::{ALL_AGENTS, CommandLine, JobFile, JobId, JobKind};
 use api::jobs::{JobAction, SubmitRequest};
 use clap::ValueEnum;
 use client::{Client, if_found};
@@ -23,6 +23,8 @@ use crate::tasks::scheduler::default_user;
 const QUEUE_LIMIT: Duration = Duration::from_secs(60);
 /// Time after which the scheduler stops a lookup, also if this command was killed.
 const LOOKUP_LEASE: Duration = Duration::from_secs(1800);
+/// Partitions with a `max_time` admit no job without a time limit. The download does not count.
+const LOOKUP_TIME_LIMIT: &str = "10s";
 
 /// The jobs whose tags are looked up.
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -50,6 +52,35 @@ impl PullChoice {
         let tagged = jobs.iter().filter(|job| job.draft().task.tagged_images().next().is_some());
         tagged.filter(needs_lookup).cloned().collect()
     }
+}
+
+/// Returns a job that pulls an image on one of the agents where another job can run.
+fn lookup_job(job: &JobFile, image: &str, team: &TeamName) -> JobFile {
+    let mut file = JobFile {
+        title: Some("pull".to_owned()),
+        team: Some(team.clone()),
+        kind: Some(JobKind::Batch),
+        command: Some(CommandLine::Words(vec!["true".to_owned()])),
+        image: Some(image.to_owned()),
+        force_pull: true,
+        pull_secret: job.pull_secret.clone(),
+        docker: job.docker.as_ref().map(|_| Default::default()),
+        // The image must not reach more than it does in its own job.
+        network: job.network.as_ref().map(|_| NO_NETWORK.to_owned()),
+        user: job.user.clone(),
+        role: job.role.clone(),
+        constraints: job.constraints.clone(),
+        time_limit: Some(LOOKUP_TIME_LIMIT.parse().expect("the constant must be a duration")),
+        ..JobFile::default()
+    };
+    file.resources.cpus = "0.01".parse().expect("the constant must be a number");
+    file.resources.mem = "32MB".parse().expect("the constant must be a size");
+    file.queue.partitions.clone_from(&job.queue.partitions);
+    if file.queue.partitions.is_empty() && (job.kind() == JobKind::Service || job.draft().task.is_bound()) {
+        // These jobs ignore the default partition, which may not admit their team.
+        file.queue.partitions.push(ALL_AGENTS.to_owned());
+    }
+    file
 }
 
 /// Looks up each tag once, so that the jobs with one image get the same build.
@@ -89,24 +120,7 @@ impl<'a> TagLookup<'a> {
     }
 
     fn look_up(&self, job: &JobFile, image: &str) -> anyhow::Result<Option<String>> {
-        let mut file = JobFile {
-            title: Some("pull".to_owned()),
-            team: Some(self.team.clone()),
-            kind: Some(JobKind::Batch),
-            command: Some(CommandLine::Words(vec!["true".to_owned()])),
-            image: Some(image.to_owned()),
-            force_pull: true,
-            pull_secret: job.pull_secret.clone(),
-            docker: job.docker.as_ref().map(|_| Default::default()),
-            // The image must not reach more than it does in its own job.
-            network: job.network.as_ref().map(|_| NO_NETWORK.to_owned()),
-            user: job.user.clone(),
-            role: job.role.clone(),
-            constraints: job.constraints.clone(),
-            ..JobFile::default()
-        };
-        file.resources.cpus = "0.01".parse().expect("the constant must be a number");
-        file.resources.mem = "32MB".parse().expect("the constant must be a size");
+        let file = lookup_job(job, image, &self.team);
         let request = SubmitRequest { default_user: Some(default_user()), ..SubmitRequest::new(file) };
         let name = self.client.submit_job(request.with_lease(LOOKUP_LEASE))?.name.exact();
         let answer = self.await_answer(&name);
@@ -132,5 +146,20 @@ impl<'a> TagLookup<'a> {
             ensure!(self.client.clock().now().since(start) < limit, "{}", headline(&details.summary));
             self.client.pause();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lookup_may_use_the_partitions_of_its_service() {
+        let mut service = JobFile { kind: Some(JobKind::Service), ..JobFile::default() };
+        let lookup = lookup_job(&service, "app", &TeamName::default());
+        assert_eq!(lookup.queue.partitions, [ALL_AGENTS]);
+        assert!(lookup.time_limit.is_some());
+        service.queue.partitions.push("web".to_owned());
+        assert_eq!(lookup_job(&service, "app", &TeamName::default()).queue.partitions, ["web"]);
     }
 }
