@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::application::{MemberChange, MemberEffect};
 use api::job_file::{CommandLine, JobId, JobKind, JobSpec, Workload};
 use libactor::Time;
 
@@ -164,6 +165,21 @@ impl Jobs {
             child.base(),
             name.base()
         )))
+    }
+
+    /// Returns a warning for each stopped or removed job of an application that a schedule still waits for.
+    pub(crate) fn stranded_children(&self, changes: &[MemberChange]) -> Vec<String> {
+        let ended = changes
+            .iter()
+            .filter(|change| matches!(change.effect, MemberEffect::Stopped | MemberEffect::Removed));
+        let warnings = ended.filter_map(|change| {
+            let child = self.children(&change.name).into_iter().next()?;
+            Some(format!(
+                "{child} runs after {}, so it will not run until that job is started again",
+                change.name
+            ))
+        });
+        warnings.collect()
     }
 
     /// Returns the active jobs whose schedule names this one as a parent.

@@ -254,3 +254,16 @@ fn jobs_of_all_files_count_towards_the_limit() {
     let jobs: Vec<_> = names.iter().map(|name| [name.as_str(), "service", "command='x'"]).collect();
     assert!(send(&mut cluster, request(&jobs)).unwrap_err().to_string().contains("would have more than"));
 }
+
+#[test]
+fn removal_warns_about_an_outside_schedule_that_loses_its_parent() {
+    let mut cluster = ModelCluster::new(1);
+    let child = "command='exit 0';schedule.parents=['shop/dump']";
+    let dump = ["dump", "scheduled", "command='exit 0';schedule.cron='@daily'"];
+    up(&mut cluster, &[dump, ["check", "scheduled", child]]).unwrap();
+    cluster.submit("upload", "scheduled", child, 1);
+    let request = DownRequest { name: id("shop"), volumes: false, only: None };
+    let changes = cluster.jobs.at(cluster.now).remove_application(&request);
+    let warning = "upload runs after shop/dump, so it will not run until that job is started again";
+    assert_eq!(cluster.jobs.stranded_children(&changes), [warning]);
+}
