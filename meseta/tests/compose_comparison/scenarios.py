@@ -306,6 +306,15 @@ def healthy_dependency(project):
 
 
 @scenario
+def dependency_without_a_check(project):
+    project.describe(db=SHORT_UPDATE, api="depends_on: {db: {condition: service_healthy}}")
+    project.note("succeeds", project.try_up().returncode == 0)
+    project.describe(db="healthcheck: {test: 'true', interval: 1s}", api="depends_on: {db: {condition: service_healthy}}")
+    project.up()
+    project.note_runs("repaired")
+
+
+@scenario
 def broken_release(project):
     project.describe(web=f"{ALWAYS}, ports: ['{project.port}:80'], {SHORT_UPDATE}")
     project.push("one", Cmd=["site"], Healthcheck=check("wget -qO- 127.0.0.1"))
