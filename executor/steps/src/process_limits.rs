@@ -29,6 +29,8 @@ const RESOURCES: &[(&str, Resource)] = &[
 ];
 /// The limits that protect a login host, but would break InfiniBand and large jobs on a node.
 const OF_HOST: [&str; 2] = ["MEMLOCK", "NPROC"];
+/// The end of a value that does not lower the limit of a node.
+const AT_LEAST: char = '+';
 
 /// The limits to pass on, in the notation of `--propagate`: `ALL`, `NONE`, or a list such as `STACK,CORE`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,9 +66,13 @@ impl FromStr for LimitSelection {
 }
 
 impl LimitSelection {
-    /// Returns the default for a command that runs outside of the job.
-    pub fn between_hosts() -> Self {
-        Self(Self::default().0.into_iter().filter(|name| !OF_HOST.contains(name)).collect())
+    /// Returns the variables of a command that selects no limits. Those that protect its host can only raise a node's.
+    pub fn default_variables(prefix: &str) -> BTreeMap<String, String> {
+        let mut variables = Self::default().variables(prefix);
+        for name in OF_HOST {
+            variables.entry(format!("{prefix}{name}")).and_modify(|value| value.push(AT_LEAST));
+        }
+        variables
     }
 
     /// Returns the variables that carry the selected limits of this process into a job.
@@ -78,8 +84,8 @@ impl LimitSelection {
     pub(crate) fn read(&self, prefix: &str) -> SoftLimits {
         let mut limits = self.own();
         for (name, soft) in &mut limits {
-            let sent = std::env::var(format!("{prefix}{name}")).ok().and_then(|text| text.parse().ok());
-            *soft = sent.unwrap_or(*soft);
+            let sent = std::env::var(format!("{prefix}{name}")).unwrap_or_default();
+            *soft = inherit(&sent, *soft);
         }
         SoftLimits(limits)
     }
@@ -89,6 +95,14 @@ impl LimitSelection {
         selected
             .filter_map(|&(name, resource)| Some((name.to_owned(), getrlimit(resource).ok()?.0)))
             .collect()
+    }
+}
+
+/// Returns the limit that results from the value of a variable and the limit of this process.
+fn inherit(sent: &str, own: u64) -> u64 {
+    match sent.strip_suffix(AT_LEAST) {
+        Some(minimum) => own.max(minimum.parse().unwrap_or(0)),
+        None => sent.parse().unwrap_or(own),
     }
 }
 
@@ -123,5 +137,19 @@ impl SoftLimits {
             settings.push(LimitSetting { resource, soft: soft.min(hard), hard });
         }
         settings
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn limits_of_a_login_host_only_raise_those_of_a_node() {
+        let sent = LimitSelection::default_variables("");
+        for name in OF_HOST {
+            assert_eq!(inherit(&sent[name], 0), LimitSelection::default().own()[name]);
+        }
+        assert_eq!(["16+", "99+", "16", ""].map(|sent| inherit(sent, 64)), [64, 99, 16, 64]);
     }
 }

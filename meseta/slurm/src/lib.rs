@@ -100,7 +100,8 @@ impl SlurmCommand {
                 print_diagnostic(&line);
             }
             self.report(format!("{error:#}"));
-            if self.creates_jobs() && error.is::<OptionError>() {
+            let is_conflict = matches!(error.downcast_ref(), Some(OptionError::SeveralMemorySizes));
+            if self.creates_jobs() && error.is::<OptionError>() && !is_conflict {
                 INVALID_OPTION.into()
             } else {
                 ExitCode::FAILURE

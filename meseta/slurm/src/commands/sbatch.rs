@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, bail};
 use api::job_file::limits::MAX_SCRIPT_BYTES;
-use api::jobs::{JobSelector, SubmitRequest};
+use api::jobs::{Export, JobSelector, SubmitRequest};
 use client::Client;
 
 use super::outage;
@@ -57,6 +57,12 @@ fn submit(call: &Invocation<'_>, script: &BatchScript<'_>) -> Result<ExitCode> {
     let default_output = if job.batch.array.is_some() { "slurm-%A_%a.out" } else { "slurm-%j.out" };
     job.batch.streams.get_or_insert_default().stdout.get_or_insert(default_output.parse()?);
     job.spec.task.env.insert("ENVIRONMENT".to_owned(), "BATCH".to_owned());
+    // The default of `srun --export`. In an image, the steps would lose the image's own variables.
+    if let Some(names) = job.export.as_ref().and_then(Export::restriction)
+        && job.spec.task.image.is_none()
+    {
+        job.spec.task.env.insert("SLURM_EXPORT_ENV".to_owned(), names);
+    }
     let client = call.frontend.connect()?;
     let request = job.into_request(call, &client)?;
     if call.options.has(OptionKey::TestOnly) {

@@ -130,11 +130,10 @@ impl SlurmJob {
 
 /// Returns the variables that carry the limits of this process into a job.
 pub(crate) fn propagated_limits(options: &GivenOptions, prefix: &str) -> Result<BTreeMap<String, String>> {
-    let selection: LimitSelection = if options.has(OptionKey::Propagate) {
-        options.parse(OptionKey::Propagate)?.unwrap_or_default()
-    } else {
-        LimitSelection::between_hosts()
-    };
+    if !options.has(OptionKey::Propagate) {
+        return Ok(LimitSelection::default_variables(prefix));
+    }
+    let selection: LimitSelection = options.parse(OptionKey::Propagate)?.unwrap_or_default();
     Ok(selection.variables(prefix))
 }
 

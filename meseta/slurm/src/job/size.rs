@@ -8,7 +8,7 @@ use api::jobs::TaskSpread;
 
 use super::gres::{GpuScope, ScopedGpus, add_other_resources, requested_gpus};
 use super::{SlurmJob, requested_hosts};
-use crate::options::{GivenOptions, OptionKey};
+use crate::options::{GivenOptions, MEMORY_KEYS, OptionKey};
 use crate::values::size::parse_megabytes;
 
 /// The value of `--nodes`.
@@ -205,8 +205,12 @@ impl SlurmJob {
     }
 
     fn set_memory(&mut self, options: &GivenOptions, cpus: u32) -> Result<()> {
-        let key = options.last_of(&[OptionKey::Memory, OptionKey::MemoryPerCpu, OptionKey::MemoryPerGpu]);
-        let key = key.unwrap_or(OptionKey::Memory);
+        let given: Vec<OptionKey> =
+            MEMORY_KEYS.into_iter().filter(|key| options.text(*key).is_some()).collect();
+        let key = options.last_of(&given).unwrap_or(OptionKey::Memory);
+        for word in options.to_words(|other| other != key && given.contains(&other)) {
+            self.warnings.push(format!("{word} has no effect: another option for memory takes precedence"));
+        }
         let Some(megabytes) = options.read(key, parse_megabytes)? else { return Ok(()) };
         let factor = match key {
             OptionKey::MemoryPerCpu => cpus,

@@ -21,6 +21,10 @@ pub(crate) use self::key::OptionKey;
 use self::table::{Argument, Definition, Treatment, definitions};
 use crate::SlurmCommand;
 
+/// The options for memory, which exclude each other.
+pub(crate) const MEMORY_KEYS: [OptionKey; 3] =
+    [OptionKey::Memory, OptionKey::MemoryPerCpu, OptionKey::MemoryPerGpu];
+
 /// A mistake in the options of a command.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OptionError {
@@ -46,6 +50,9 @@ pub(crate) enum OptionError {
         "heterogeneous steps are not supported: use --multi-prog, or put -- before a program that takes ':'"
     )]
     SeveralPrograms,
+    /// One source of options has several of [`MEMORY_KEYS`]. Source: Slurm, for the message.
+    #[error("--mem, --mem-per-cpu, and --mem-per-gpu are mutually exclusive")]
+    SeveralMemorySizes,
 }
 
 /// An occurrence of an option that works.
@@ -117,6 +124,9 @@ impl GivenOptions {
                     break;
                 }
             }
+        }
+        if MEMORY_KEYS.into_iter().filter_map(|key| options.text(key)).count() > 1 {
+            return Err(OptionError::SeveralMemorySizes);
         }
         options.operands.extend(words.map(str::to_owned));
         Ok(options)

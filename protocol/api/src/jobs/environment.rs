@@ -28,7 +28,7 @@ const OF_USER: &str = "MESOS_MASTER MESOS_CONTEXT MESETA_CONTEXT MESETA_TEAM MES
 const OF_OUTER_JOB: &str = "RANK NODE_RANK LOCAL_RANK GROUP_RANK WORLD_SIZE LOCAL_WORLD_SIZE MASTER_ADDR MASTER_PORT \
     PET_* TORCHELASTIC_* PORT PORTS PORT_* PORT0 PORT1* PORT2* PORT3* PORT4* PORT5* PORT6* PORT7 PORT8 PORT9 HYDRA_LAUNCHER* \
     HYDRA_HOST_FILE HYDRA_RMK OMPI_COMM_* OMPI_MCA_plm* OMPI_MCA_orte_* OMPI_MCA_ess* OMPI_MCA_ras* PRTE_MCA_* CUDA_MPS_* \
-    SLURM_RLIMIT_*";
+    SLURM_RLIMIT_* SLURM_EXPORT_ENV";
 
 fn is_listed(list: &str, name: &str) -> bool {
     list.split(' ')
@@ -155,14 +155,21 @@ fn split_value(text: &str) -> (&str, &str) {
 }
 
 impl Export {
+    /// Returns the selection without its values, unless it includes all variables.
+    pub fn restriction(&self) -> Option<String> {
+        let names: Vec<&str> = self.names.iter().chain(self.values.keys()).map(String::as_str).collect();
+        self.is_selective.then(|| if names.is_empty() { "NONE".to_owned() } else { names.join(",") })
+    }
+
     /// Returns the part of a process's environment that a step inherits. A step belongs to the same job, so no
-    /// variable is stale.
+    /// variable is stale. It always gets the `PATH`, because the default could lead to another program of the same name.
     pub fn select_for_step(
         &self,
         own: impl IntoIterator<Item = (OsString, OsString)>,
     ) -> BTreeMap<OsString, OsString> {
-        let is_selected =
-            |name: &OsString| !self.is_selective || self.names.contains(&*name.to_string_lossy());
+        let is_selected = |name: &OsString| {
+            !self.is_selective || name == "PATH" || self.names.contains(&*name.to_string_lossy())
+        };
         let assigned = self.values.iter().map(|(name, value)| (name.into(), value.into()));
         own.into_iter().filter(|(name, _)| is_selected(name)).chain(assigned).collect()
     }
