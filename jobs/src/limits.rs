@@ -397,3 +397,8 @@ pub(crate) const BACKUP_RETRY_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Maximum number of released network disks that are recorded, so that no recovery adopts them again.
 pub const MAX_DISK_RELEASES: usize = 1000;
+
+/// Maximum number of records of steps that one team adds to accounting in a [`STEP_BUDGET_PERIOD`]. They take about 3 MB.
+pub(crate) const MAX_TEAM_STEP_RECORDS: usize = 10_000;
+/// The time after which [`MAX_TEAM_STEP_RECORDS`] is renewed. Healthy masters empty the outbox within it.
+pub(crate) const STEP_BUDGET_PERIOD: Duration = Duration::from_secs(10);

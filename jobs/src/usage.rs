@@ -40,7 +40,6 @@ pub(crate) fn end_of(task: &Attempt, now: Time) -> Time {
 /// Returns the record of a task whose end the scheduler learns `now`.
 pub(crate) fn record(job: &JobRecord, version: &JobVersion, task: &Attempt, now: Time) -> EndedTask {
     let spec = &version.spec;
-    let report = task.final_report.as_deref().copied().unwrap_or_default();
     let ended_at = end_of(task, now);
     // A new leader may learn of the exit without having seen the start.
     let started_at = task.started_at.or(task.exit_status.map(|_| task.launched_at));
@@ -69,6 +68,6 @@ pub(crate) fn record(job: &JobRecord, version: &JobVersion, task: &Attempt, now:
         reason: verdict.reason.map(|reason| reason.name().to_owned()),
         exit_status: verdict.exit_status,
         failed: task.has_failed(),
-        used: report.used,
+        used: task.final_report.as_ref().map(|report| report.used).unwrap_or_default(),
     }
 }

@@ -73,6 +73,7 @@ pub mod secret;
 pub mod serving;
 pub mod setup;
 pub mod status;
+pub mod step_history;
 pub mod steps;
 pub mod store;
 pub mod task;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use libactor::{Node, SpawnError};
+use protocol::step_history::StepHistory;
 use protocol::wire::v1::ContainerStatus;
 use protocol::{ContainerId, Resources};
 
@@ -72,6 +73,11 @@ pub trait Meter: Send + Sync + 'static {
     /// Returns the totals of an executor's container that runs or has just ended, as of their last measurement. Does not
     /// block.
     fn consumption(&self, _container_id: &ContainerId) -> Option<Consumption> {
+        None
+    }
+
+    /// Returns the steps that the job in such a container had recorded at the last measurement. Does not block.
+    fn step_history(&self, _container_id: &ContainerId) -> Option<Arc<StepHistory>> {
         None
     }
 

@@ -89,6 +89,7 @@ impl Agent {
         // A task has few states, and a lost end would turn its success into a failure.
         if changes_state && !self.has_room_for(&team, &status) && message_size(&status) > SMALL_UPDATE_BYTES {
             status.images.clear();
+            status.omit_steps();
             status.details = None;
         }
         let is_essential = changes_state && message_size(&status) <= SMALL_UPDATE_BYTES;
@@ -210,7 +211,7 @@ impl Agent {
         let status = TaskStatus::new(task_id.clone(), termination.state, Source::Agent);
         let mut status = status.because(termination.reason, termination.message);
         status.uuid = Some(Uuid::from_random(self.random.next_u128()));
-        status.usage = termination.usage.map(Box::new);
+        status.usage = termination.usage.cloned().map(Box::new);
         status.cause = termination.cause;
         self.shorten_update(&self.team_of_task(framework_id, task_id), &mut status);
         if let Some(limitation) = termination.limitation {

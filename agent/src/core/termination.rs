@@ -17,7 +17,7 @@ pub(super) struct TaskTermination<'a> {
     /// The limit that the task's container exceeded.
     pub(super) limitation: Option<&'a Limitation>,
     /// The consumption of the task's container.
-    pub(super) usage: Option<TaskUsage>,
+    pub(super) usage: Option<&'a TaskUsage>,
     pub(super) cause: Option<StatusCause>,
 }
 

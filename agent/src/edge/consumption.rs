@@ -36,12 +36,14 @@ fn terminal_updates(call: &mut ExecutorCallKind) -> Vec<&mut TaskStatus> {
 impl UsageSource {
     /// Returns the last measurement of a container.
     pub(crate) fn latest(&self, container_id: &ContainerId) -> Option<TaskUsage> {
-        let total = self.0.as_ref()?.consumption(container_id)?;
+        let meter = self.0.as_ref()?;
+        let total = meter.consumption(container_id)?;
         Some(TaskUsage {
             cpu_ms: total.cpu_time.and_then(|time| time.as_millis().try_into().ok()),
             peak_mem_bytes: total.peak_mem_bytes,
             gpu_percent: total.gpu_percent(),
             peak_gpu_mem_bytes: total.peak_gpu_mem_bytes,
+            steps: meter.step_history(container_id),
         })
     }
 

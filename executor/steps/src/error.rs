@@ -17,7 +17,9 @@ pub enum StepError {
     #[error("cannot create the step: {0}")]
     Layout(LayoutError),
     /// The time to wait for other steps is over.
-    #[error("other steps occupy the CPUs or GPUs; wait for them, or share their resources with --overlap")]
+    #[error(
+        "other steps occupy the CPUs, GPUs or memory; wait for them, or share their resources with --overlap"
+    )]
     Busy,
     /// The request has no program for this rank.
     #[error("task {0} has no command; name a program for every task")]

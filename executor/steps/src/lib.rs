@@ -35,12 +35,13 @@ pub use self::client::run;
 pub use self::core::layout::LayoutError;
 pub use self::core::roster::MissingNodes;
 pub use self::error::StepError;
-pub use self::link::{allocation, is_inside_job};
+pub use self::link::{allocation, is_inside_job, own_history};
 #[cfg(target_os = "linux")]
 pub use self::node::{SUPERVISOR_COMMAND, serve, supervise};
 pub use self::process_limits::{LimitSelection, UnknownLimitError};
 pub use self::request::{
-    CpuBinding, Distribution, MpiInterface, StepGpus, StepRequest, StepShape, StreamRoute, VariableMap,
+    CpuBinding, Distribution, MpiInterface, StepGpus, StepMemory, StepRequest, StepShape, StreamRoute,
+    VariableMap,
 };
 
 /// Runs a future, which may spawn local tasks, on the current thread.

@@ -24,7 +24,23 @@ pub(crate) const SPARE_FILES: u64 = 32;
 pub(crate) const MAX_PMI_REQUEST_BYTES: usize = 64 << 10;
 /// Maximum size of the keys and values that the ranks of one node store through PMI, in bytes.
 pub(crate) const MAX_PMI_STORE_BYTES: usize = 64 << 20;
+/// Maximum length of the name in the record of a step, in characters.
+pub(crate) const MAX_RECORDED_NAME_CHARS: usize = 64;
+/// Maximum size of the list of hosts in the record of a step, in bytes.
+pub(crate) const MAX_RECORDED_HOSTS_BYTES: usize = 500;
+/// The speed at which a step is assumed to approach its memory limit, in bytes per millisecond.
+pub(crate) const GROWTH_BYTES_PER_MS: u64 = 4 << 20;
+/// Minimum ratio between the pause after a sample of memory and the CPU time of that sample.
+pub(crate) const SAMPLE_PAUSE_FACTOR: u32 = 50;
 
+/// Time between two samples of a step that is close to its memory limit.
+pub(crate) const MIN_SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
+/// Time between two samples of other steps and of the script.
+pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum time between two samples, however expensive they are.
+pub(crate) const MAX_SAMPLE_PAUSE: Duration = Duration::from_secs(15);
+/// Time for which a client waits until the first node has recorded its result.
+pub(crate) const RECORD_PATIENCE: Duration = Duration::from_secs(10);
 /// Time in which a client must prove the job's key.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time for which a client repeats its attempts to connect to a server.

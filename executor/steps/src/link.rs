@@ -10,6 +10,7 @@ use std::time::Duration;
 use api::allocation::{ALLOCATION_VARIABLE, AllocatedNode, Allocation};
 use bytes::Bytes;
 use protocol::job_access::{CREDENTIALS_VARIABLE, KEY_VARIABLE, find_credential};
+use protocol::step_history::{HISTORY_FILE, StepHistory};
 use ring::hmac;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -49,6 +50,12 @@ pub fn allocation() -> Result<Allocation, StepError> {
     let text = std::env::var(ALLOCATION_VARIABLE).unwrap_or_default();
     let job = serde_json::from_str::<Allocation>(&text).ok();
     job.filter(|job| job.own_node < job.node_count).ok_or(StepError::OutsideJob(ALLOCATION_VARIABLE))
+}
+
+/// Returns the steps that the job of this process has started so far. Only its first node has them.
+pub fn own_history() -> Option<StepHistory> {
+    let sandbox = std::path::PathBuf::from(std::env::var_os(crate::core::variables::SANDBOX_VARIABLE)?);
+    std::fs::File::open(sandbox.join(HISTORY_FILE)).and_then(StepHistory::read).ok()
 }
 
 /// Proves and verifies the possession of a job's key.

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 
 use api::allocation::AllocatedNode;
 use bytes::Bytes;
+use protocol::step_history::StepUsage;
 use serde::{Deserialize, Serialize};
 
 use crate::core::layout::{Layout, LayoutError};
@@ -20,6 +21,7 @@ pub(crate) enum NodeRequest {
     /// Reports to the first node that the server at this position in the job listens. [`Joined`] follows.
     Join { position: usize, node: AllocatedNode },
     /// Asks the first node for resources, which the step holds until the connection ends. [`ReservationReply`] follows.
+    /// Finally, the client sends a `StepResult`, and waits for the end of the connection.
     Reserve(Reservation),
     /// Starts the tasks of one node, which are killed when the connection ends. The client continues with a [`Launch`].
     /// Then [`Order`] and [`Event`] follow.
@@ -33,6 +35,8 @@ pub(crate) struct Joined;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Reservation {
     pub(crate) shape: StepShape,
+    /// The name for the step's record.
+    pub(crate) name: String,
     /// The step in which the client itself runs.
     pub(crate) parent: Option<u32>,
     /// The process of the client, if it runs on the first node.
@@ -67,6 +71,8 @@ pub(crate) struct NodeShare {
     pub(crate) gpus: Vec<u32>,
     /// The CPUs that the step occupies, as positions among those of the container.
     pub(crate) cpus: protocol::Ranges,
+    /// The memory that the tasks may use together, in megabytes.
+    pub(crate) mem_limit_mb: Option<u64>,
     pub(crate) binding: CpuBinding,
     pub(crate) tasks: Vec<TaskLaunch>,
 }
@@ -199,6 +205,13 @@ pub(crate) enum StepProgress {
     Fence(Fence),
     /// The tasks of the node have got SIGTERM, and may be saving their work.
     Terminating,
+    /// The tasks of the node are being killed at their memory limit. `rank` is the largest one.
+    OutOfMemory {
+        rank: u32,
+        limit_mb: u64,
+    },
+    /// All processes of the node have ended, with this consumption.
+    Measured(StepUsage),
     /// The tasks of the node run, but not quite as requested.
     Warning(String),
     Failed {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use api::job_file::FilePattern;
@@ -24,7 +24,7 @@ pub struct StepRequest {
     pub shape: StepShape,
     /// Whether each task runs only on its own CPUs.
     pub binding: CpuBinding,
-    /// The name for `%x` in the names of files. Default: the title of the job.
+    /// The name for `%x` in the names of files, and for the step's record. Default: the job's title and the program.
     pub name: Option<String>,
     /// The working directory. Default: that of this process.
     pub directory: Option<PathBuf>,
@@ -52,7 +52,7 @@ pub struct StepRequest {
     pub time_limit: Option<Duration>,
     /// Terminates the remaining tasks this long after the first one has exited.
     pub wait_after_first_exit: Option<Duration>,
-    /// Fails if other steps occupy the CPUs or GPUs for this long. Default: no limit.
+    /// Fails if other steps occupy the resources for this long. Default: no limit.
     pub start_timeout: Option<Duration>,
     /// Omits messages that report no error.
     pub quiet: bool,
@@ -60,6 +60,14 @@ pub struct StepRequest {
     pub mpi: MpiInterface,
     /// Sets `RANK`, `MASTER_ADDR` and the other variables of PyTorch. Tools for Slurm expect them to be absent.
     pub sets_torch_variables: bool,
+}
+
+impl StepRequest {
+    /// Returns the name for the step's record.
+    pub(crate) fn recorded_name(&self) -> String {
+        let program = self.command.first().and_then(|word| Path::new(word).file_name());
+        self.name.clone().unwrap_or_else(|| program.unwrap_or_default().to_string_lossy().into_owned())
+    }
 }
 
 /// The number and the places of a step's tasks. Absent values follow from the others, or from the job.
@@ -78,6 +86,8 @@ pub struct StepShape {
     pub gpus: Option<StepGpus>,
     /// Lets the tasks of a node see each other's GPUs, even if these are requested for each task.
     pub pools_gpus: bool,
+    /// The memory that the step occupies, and at which it is killed. Without it, the step shares that of the job.
+    pub memory: Option<StepMemory>,
     /// The hosts to use.
     pub hosts: Vec<String>,
     /// The hosts to avoid.
@@ -86,7 +96,7 @@ pub struct StepShape {
     pub relative: Option<u32>,
     /// The order in which ranks are assigned to nodes.
     pub distribution: Distribution,
-    /// Shares CPUs and GPUs with other steps, instead of waiting for them.
+    /// Shares CPUs, GPUs and memory with other steps, instead of waiting for them.
     pub overlap: bool,
     /// Allows more tasks than CPUs.
     pub overcommit: bool,
@@ -102,6 +112,15 @@ pub enum CpuBinding {
     Always,
     /// Lets each task use all CPUs of the job.
     Never,
+}
+
+/// An amount of memory for a step, in megabytes. The tasks of one node share their amounts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StepMemory {
+    /// The amount on each node.
+    PerNode(u64),
+    /// The amount for each CPU that the step occupies.
+    PerCpu(u64),
 }
 
 /// A number of GPUs for a step. Zero hides all GPUs.

@@ -19,7 +19,7 @@ use utoipa::{IntoParams, OpenApi};
 
 use crate::Accounting;
 use crate::database::{Database, DatabaseError, ScanPosition};
-use crate::limits::{PAGE_RECORDS, READER_WAIT};
+use crate::limits::{PAGE_RECORDS, PAGE_STEPS, READER_WAIT};
 use crate::report::ReportBuilder;
 
 #[derive(OpenApi)]
@@ -64,15 +64,17 @@ impl RecordSelection {
         let principal = self.subject.principal.clone().filter(|_| !self.subject.is_admin());
         let users = if filter.mine && principal.is_some() { principal.as_slice() } else { &filter.users };
         let mut page = JobRowPage { warnings: self.warnings(database)?, ..JobRowPage::default() };
+        let mut steps = 0;
         database.scan_rows(filter, users, |row| {
             let number = row.number;
             if filter.admits_state(row.state)
                 && filter.admits_job(&row, principal.as_deref())
                 && self.is_row_visible(&row)
             {
+                steps += row.steps.as_ref().map_or(0, |history| history.records.len());
                 page.rows.extend(row.select(&filter.jobs));
             }
-            page.next = (page.rows.len() == PAGE_RECORDS).then_some(number);
+            page.next = (page.rows.len() == PAGE_RECORDS || steps >= PAGE_STEPS).then_some(number);
             if page.next.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
         Ok(page)

@@ -11,11 +11,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::database::{Database, DatabaseError, signed, unsigned};
-use crate::limits::{MAX_CANDIDATE_ROWS, PAGE_RECORDS};
+use crate::limits::{MAX_CANDIDATE_ROWS, PAGE_RECORDS, PAGE_STEP_BYTES};
 use crate::shared::SharedValues;
 
 /// The fields that differ between most rows, as JSON pointers. They are the first columns of the table.
-const OWN_FIELDS: [&str; 14] = [
+const OWN_FIELDS: [&str; 15] = [
     "/number",
     "/job_number",
     TASK_INDEX,
@@ -30,6 +30,7 @@ const OWN_FIELDS: [&str; 14] = [
     "/used/peak_mem_bytes",
     "/used/gpu_percent",
     "/used/peak_gpu_mem_bytes",
+    "/steps",
 ];
 const TASK_INDEX: &str = "/array/0/first";
 
@@ -87,8 +88,8 @@ pub(crate) fn insert(
 ) -> Result<(), DatabaseError> {
     let mut remove_older = connection.prepare("DELETE FROM jobs WHERE number = ?1 AND revision <= ?2")?;
     let mut newer = connection.prepare("SELECT 1 FROM jobs WHERE number = ?1")?;
-    let mut insert =
-        connection.prepare("INSERT INTO jobs VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)")?;
+    let mut insert = connection
+        .prepare("INSERT INTO jobs VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)")?;
     let defaults = serde_json::to_value(JobRow::default())?;
     for ArchivedRow { revision, document } in rows {
         let row: JobRow = serde_json::from_str(document)?;
@@ -116,6 +117,7 @@ fn take_column(field: &mut Value) -> Option<SqlValue> {
     let column = match &*field {
         Value::String(text) => SqlValue::Text(text.clone()),
         Value::Number(number) if number.is_f64() => SqlValue::Real(number.as_f64()?),
+        Value::Object(_) => SqlValue::Blob(field.to_string().into_bytes()),
         other => SqlValue::Integer(other.as_i64()?),
     };
     *field = Value::Null;
@@ -123,7 +125,7 @@ fn take_column(field: &mut Value) -> Option<SqlValue> {
 }
 
 /// Joins the columns of a row with its shared fields.
-fn read_document(row: &Row<'_>) -> Result<Value, DatabaseError> {
+fn read_document(row: &Row<'_>, with_steps: bool) -> Result<Value, DatabaseError> {
     let mut document: Value = serde_json::from_str(&row.get::<_, String>("document")?)?;
     for (column, field) in OWN_FIELDS.into_iter().enumerate() {
         let Some(field) = document.pointer_mut(field) else { continue };
@@ -131,6 +133,7 @@ fn read_document(row: &Row<'_>) -> Result<Value, DatabaseError> {
             SqlValue::Text(text) => *field = text.into(),
             SqlValue::Real(number) => *field = number.into(),
             SqlValue::Integer(number) => *field = number.into(),
+            SqlValue::Blob(object) if with_steps => *field = serde_json::from_slice(&object)?,
             SqlValue::Null | SqlValue::Blob(_) => {}
         }
     }
@@ -141,10 +144,19 @@ impl Database {
     /// Returns the revision at which a page of rows after another revision is full.
     pub(crate) fn end_of_row_page(&self, after: u64) -> Result<u64, DatabaseError> {
         let query =
-            "SELECT (SELECT revision FROM jobs WHERE revision > ?1 ORDER BY revision LIMIT 1 OFFSET ?2)";
-        let end: Option<i64> =
-            self.0.query_row(query, [signed(after), PAGE_RECORDS as i64], |row| row.get(0))?;
-        Ok(end.map_or(u64::MAX, unsigned))
+            "SELECT revision, coalesce(length(steps), 0) FROM jobs WHERE revision > ?1 ORDER BY revision";
+        let mut statement = self.0.prepare(query)?;
+        let mut rows = statement.query([signed(after)])?;
+        let mut count = 0;
+        let mut step_bytes = 0;
+        while let Some(row) = rows.next()? {
+            count += 1;
+            step_bytes += unsigned(row.get(1)?);
+            if count > PAGE_RECORDS || step_bytes >= PAGE_STEP_BYTES {
+                return Ok(unsigned(row.get(0)?));
+            }
+        }
+        Ok(u64::MAX)
     }
 
     /// Returns the rows after a revision, up to another one.
@@ -153,7 +165,7 @@ impl Database {
         let rows = statement.query_and_then([signed(after), signed(last)], |row| {
             Ok(ArchivedRow {
                 revision: unsigned(row.get("revision")?),
-                document: read_document(row)?.to_string(),
+                document: read_document(row, true)?.to_string(),
             })
         })?;
         rows.collect()
@@ -225,7 +237,7 @@ impl Database {
             let mut rows =
                 statement.query(params![signed(first.max(start)), signed(last), since, titles, users])?;
             while let Some(row) = rows.next()? {
-                if visit(serde_json::from_value(read_document(row)?)?).is_break() {
+                if visit(serde_json::from_value(read_document(row, filter.steps)?)?).is_break() {
                     return Ok(());
                 }
             }

@@ -14,6 +14,10 @@ pub(crate) const COPY_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) const MAX_OUTBOX_BYTES: usize = 48 << 20;
 /// Number of records in a page, or in one removal.
 pub(crate) const PAGE_RECORDS: usize = 2000;
+/// Size of the records of steps at which a page for another master is full, in bytes.
+pub(crate) const PAGE_STEP_BYTES: u64 = 2 << 20;
+/// Number of steps at which a page for a client is full.
+pub(crate) const PAGE_STEPS: usize = 10_000;
 /// Interval in which old records expire.
 pub(crate) const EXPIRY_INTERVAL: Duration = Duration::from_secs(3600);
 /// Maximum time span of the records that expire at once. A wrong clock would otherwise remove all of them.

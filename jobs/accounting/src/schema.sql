@@ -87,7 +87,7 @@ FROM attempts
     JOIN shared AS agent ON agent.id = attempts.agent;
 
 -- The ended batch jobs and array tasks. The first columns are `job_rows::OWN_FIELDS`, and `settings` refers to the other
--- fields in `shared`. Only the row of exactly one array task has a `task_index`.
+-- fields in `shared`. Only the row of exactly one array task has a `task_index`. `steps` is JSON.
 CREATE TABLE IF NOT EXISTS jobs (
     number INTEGER PRIMARY KEY,
     job_number INTEGER NOT NULL,
@@ -103,6 +103,7 @@ CREATE TABLE IF NOT EXISTS jobs (
     peak_mem_bytes INTEGER,
     gpu_percent INTEGER,
     peak_gpu_mem_bytes INTEGER,
+    steps BLOB,
     revision INTEGER NOT NULL,
     team INTEGER NOT NULL,
     settings INTEGER NOT NULL
@@ -123,10 +124,12 @@ CREATE TRIGGER IF NOT EXISTS attempt_removed AFTER DELETE ON attempts BEGIN
 END;
 CREATE TRIGGER IF NOT EXISTS job_added AFTER INSERT ON jobs BEGIN
     UPDATE teams SET records = records + 1, bytes = bytes + 150 + octet_length(concat(new.name, new.title, new.title))
+        + coalesce(octet_length(new.steps), 0)
     WHERE id = new.team;
 END;
 CREATE TRIGGER IF NOT EXISTS job_removed AFTER DELETE ON jobs BEGIN
     UPDATE teams SET records = records - 1, bytes = bytes - 150 - octet_length(concat(old.name, old.title, old.title))
+        - coalesce(octet_length(old.steps), 0)
     WHERE id = old.team;
     UPDATE shared SET uses = uses - 1 WHERE id = old.settings;
     DELETE FROM shared WHERE id = old.settings AND uses = 0;

@@ -7,12 +7,15 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use api::job_file::{Array, FilePattern, GpuRequest, Notation as _};
 use api::jobs::Export;
-use steps::{CpuBinding, Distribution, MpiInterface, StepGpus, StepRequest, StepShape, StreamRoute};
+use steps::{
+    CpuBinding, Distribution, MpiInterface, StepGpus, StepMemory, StepRequest, StepShape, StreamRoute,
+};
 
 use crate::invocation::read_file;
 use crate::job::{GpuScope, NodeRange, parse_open_mode, requested_gpus, requested_hosts};
 use crate::limits::{MAX_OPTION_FILE_BYTES, MAX_PROGRAMS};
 use crate::options::{GivenOptions, OptionKey, split_words};
+use crate::values::size::parse_megabytes;
 use crate::values::{duration, hosts};
 
 /// The options that only a step has.
@@ -49,6 +52,8 @@ pub(crate) const OF_STEP_OR_JOB: &[OptionKey] = &[
     OptionKey::Gres,
     OptionKey::Immediate,
     OptionKey::JobName,
+    OptionKey::Memory,
+    OptionKey::MemoryPerCpu,
     OptionKey::NodeFile,
     OptionKey::NodeList,
     OptionKey::Nodes,
@@ -126,6 +131,7 @@ fn shape(options: &GivenOptions) -> Result<StepShape> {
         cpus_per_task: options.count(OptionKey::CpusPerTask)?,
         gpus: per_task.map(|gpus| StepGpus::PerTask(gpus.count.devices())).or(shared),
         pools_gpus: options.has(OptionKey::GpuBind),
+        memory: memory(options)?,
         hosts: requested_hosts(options)?,
         excluded_hosts: options.read(OptionKey::Exclude, hosts::expand_or_read)?.unwrap_or_default(),
         relative: options.parse(OptionKey::Relative)?,
@@ -134,6 +140,13 @@ fn shape(options: &GivenOptions) -> Result<StepShape> {
         overlap: options.has(OptionKey::Overlap) || options.has(OptionKey::Terminal),
         overcommit: options.has(OptionKey::Overcommit),
     })
+}
+
+/// Returns the memory of the step. Zero stands for all memory of the job, without occupying it.
+fn memory(options: &GivenOptions) -> Result<Option<StepMemory>> {
+    let per_node = options.read(OptionKey::Memory, parse_megabytes)?.filter(|megabytes| *megabytes > 0);
+    let per_cpu = options.read(OptionKey::MemoryPerCpu, parse_megabytes)?.filter(|megabytes| *megabytes > 0);
+    Ok(per_node.map(StepMemory::PerNode).or(per_cpu.map(StepMemory::PerCpu)))
 }
 
 fn parse_route(text: &str) -> Result<StreamRoute> {

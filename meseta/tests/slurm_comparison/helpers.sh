@@ -30,6 +30,12 @@ accounted() {
     until sacct -nX -j "$job" -o State,JobName >states && [ -s states ] && ! grep -qE 'PEND|RUNN|COMPLETING|allocation' states; do sleep 0.3; done
     sacct -nXP -j "$job" -o "${1:-State,ExitCode}"
 }
+# Prints fields of $job and of its steps, once accounting has all their ends.
+accounted_steps() {
+    accounted >/dev/null
+    while sacct -n -j "$job" -o State | grep -q RUNN; do sleep 0.3; done
+    sacct -nP -j "$job" -o "$1"
+}
 # Selects keys from the output of scontrol.
 keys() { tr ' ' '\n' | grep -E "^($1)="; }
 # Sorts an environment, and hides the values that change with every run.

@@ -50,6 +50,8 @@ pub struct AllocatedNode {
     pub cpus: u32,
     /// The number of GPUs, rounded up.
     pub gpus: u32,
+    /// The memory in megabytes, rounded up.
+    pub mem_mb: u32,
 }
 
 impl Allocation {

@@ -1,7 +1,10 @@
 //! The facts about the end of a task that its agent observes.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
+use crate::step_history::StepHistory;
 use crate::{Carried, Reason, Resources, TaskStatus, wire};
 
 /// The cause of an end for which no [`Reason`] is precise enough. Mesos's clients would reject further reasons.
@@ -55,7 +58,7 @@ pub struct ContainerResult {
 }
 
 /// The consumption of all containers of a task. Values that the agent did not measure are absent.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskUsage {
     /// CPU time of all processes, in milliseconds.
     pub cpu_ms: Option<u64>,
@@ -65,9 +68,18 @@ pub struct TaskUsage {
     pub gpu_percent: Option<u32>,
     /// Peak memory usage of all GPUs together.
     pub peak_gpu_mem_bytes: Option<u64>,
+    /// The steps that the task has recorded, if it has run any.
+    pub steps: Option<Arc<StepHistory>>,
 }
 
 impl TaskStatus {
+    /// Removes the records of steps to save space. Their count remains, so that users learn of the omission.
+    pub fn omit_steps(&mut self) {
+        if let Some(steps) = self.usage.as_mut().and_then(|usage| usage.steps.as_mut()) {
+            *steps = Arc::new(StepHistory { records: Vec::new(), ..**steps });
+        }
+    }
+
     /// Adds the cause and the resources of a limitation to a terminal update. Source: Mesos, `TaskStatus.limitation`.
     pub fn add_limitation(&mut self, limitation: &Limitation) {
         let mut details = self.details.as_ref().map(Carried::read).unwrap_or_default();

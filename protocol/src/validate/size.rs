@@ -92,8 +92,10 @@ fn task_size(task: &TaskInfo) -> usize {
 /// Estimates the size of a task's record with its statuses, in bytes.
 pub fn task_record_size(task: &Task) -> usize {
     let status = |status: &TaskStatus| {
+        let steps = status.usage.as_ref().and_then(|usage| usage.steps.as_ref());
         text(status.message.as_ref())
             + status.data.len()
+            + steps.map_or(0, |steps| list(&steps.records, |step| step.name.len() + step.hosts.len()))
             + labels(&status.labels)
             + list(&status.images, |image| image.name.len() + image.digest.len())
             + status.details.as_ref().map_or(0, Carried::len)

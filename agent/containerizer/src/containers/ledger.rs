@@ -1,10 +1,11 @@
 //! The resources that the container of each executor has consumed, together with the containers in it.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use libactor::sync::lock;
 use protocol::ContainerId;
+use protocol::step_history::StepHistory;
 
 use crate::plan::{Consumption, Usage};
 
@@ -18,6 +19,7 @@ struct LedgerEntry {
     parts: BTreeMap<ContainerId, Consumption>,
     /// The sum of the parts that have ended.
     ended: Consumption,
+    step_history: Option<Arc<StepHistory>>,
     /// Number of intervals since a part was running.
     idle_intervals: u32,
 }
@@ -36,6 +38,16 @@ impl UsageLedger {
         if let Some(part) = lock(&self.0).get_mut(&id.root()).and_then(|entry| entry.parts.get_mut(id)) {
             part.advance(reading);
         }
+    }
+
+    pub(super) fn record_steps(&self, id: &ContainerId, history: StepHistory) {
+        if let Some(entry) = lock(&self.0).get_mut(&id.root()) {
+            entry.step_history = Some(Arc::new(history));
+        }
+    }
+
+    pub(super) fn step_history(&self, root: &ContainerId) -> Option<Arc<StepHistory>> {
+        lock(&self.0).get(root)?.step_history.clone()
     }
 
     pub(super) fn close(&self, id: &ContainerId) {

@@ -1,11 +1,14 @@
 //! Reads the resource usage of containers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use linux::procfs;
+use linux::task_dir::TaskFile;
 use protocol::ContainerId;
+use protocol::step_history::{HISTORY_FILE, StepHistory};
 use protocol::wire::v1::ContainerStatus;
 
 use super::family::origin::ContainerKind;
@@ -56,6 +59,10 @@ impl Meter for ContainerMeter {
 
     fn consumption(&self, container_id: &ContainerId) -> Option<Consumption> {
         self.0.upgrade()?.ledger.total(container_id)
+    }
+
+    fn step_history(&self, container_id: &ContainerId) -> Option<Arc<StepHistory>> {
+        self.0.upgrade()?.ledger.step_history(container_id)
     }
 
     fn processes(&self, container_id: &ContainerId, main: u32) -> Option<Vec<i32>> {
@@ -119,12 +126,31 @@ impl ContainerParts {
             }
             self.ledger.record(&id, reading);
         }
+        self.read_step_history(root);
     }
 
     /// Records the last counters of a container whose cgroups are about to be removed. May block.
     pub(super) fn finish_consumption(&self, id: &ContainerId) {
         self.ledger.record(id, self.counters(id));
+        self.read_step_history(id);
         self.ledger.close(id);
+    }
+
+    /// Records the steps in the sandbox of a container. Unlike a report of its executor, they survive its kill.
+    fn read_step_history(&self, id: &ContainerId) {
+        let found = self.family.find(id).filter(|container| container.origin.kind != ContainerKind::Session);
+        let Some(container) = found else { return };
+        let read = || {
+            let path = container.sandbox_without_links()?.join(HISTORY_FILE);
+            StepHistory::read(TaskFile::locate(&path)?.read()?)
+        };
+        match read() {
+            Ok(history) => self.ledger.record_steps(id, history),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => {
+                tracing::debug!(container_id = %id, cause = %error.kind(), "ignoring the records of steps")
+            }
+        }
     }
 
     fn counters(&self, id: &ContainerId) -> Consumption {

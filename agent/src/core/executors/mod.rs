@@ -197,8 +197,14 @@ impl Agent {
             None => text,
         };
         let state = if was_killed { TaskState::Killed } else { self.state_after(container_id, reason) };
-        let termination =
-            TaskTermination { state, reason, message: &text, limitation, usage: end.usage, cause: None };
+        let termination = TaskTermination {
+            state,
+            reason,
+            message: &text,
+            limitation,
+            usage: end.usage.as_ref(),
+            cause: None,
+        };
         self.remove_executor(now, container_id, status, termination, out);
     }
 

@@ -6,13 +6,15 @@ mod plan;
 mod session;
 
 use api::allocation::{AllocatedNode, Allocation};
+use protocol::step_history::StepResult;
 use protocol::steps::STEP_LIMIT_PREFIX;
+use tokio::io::AsyncReadExt;
 use tokio::task::spawn_local;
 
 use self::plan::Plan;
 use crate::core::variables::STEP_VARIABLE;
 use crate::error::print_notice;
-use crate::limits::{CONNECT_PATIENCE, SPARE_FILES, allow_open_files};
+use crate::limits::{CONNECT_PATIENCE, RECORD_PATIENCE, SPARE_FILES, allow_open_files};
 use crate::link::{JobKey, Link, allocation, lost, receive, send};
 use crate::messages::{Grant, NodeRequest, Reservation, ReservationReply};
 use crate::{StepError, StepRequest};
@@ -37,19 +39,33 @@ pub fn run(request: &StepRequest) -> Result<u8, StepError> {
     crate::block_on(async {
         let mut reservation = key.connect(&job.first, CONNECT_PATIENCE).await?;
         let grant = reserve(&mut reservation, request, &job).await?;
-        if grant.nodes.len() as u64 + SPARE_FILES > limit {
-            return Err(StepError::OpenFiles { nodes: grant.nodes.len(), limit });
-        }
-        let plan = Plan::new(request, &job, &grant, limits)?;
-        let links = connect(&key, &grant.nodes).await?;
-        session::run(&plan, links).await
+        let running = async {
+            if grant.nodes.len() as u64 + SPARE_FILES > limit {
+                return Err(StepError::OpenFiles { nodes: grant.nodes.len(), limit });
+            }
+            let plan = Plan::new(request, &job, &grant, limits)?;
+            let links = connect(&key, &grant.nodes).await?;
+            session::run(&plan, links).await
+        };
+        let outcome = running.await;
+        let result = *outcome.as_ref().unwrap_or(&StepResult { status: 1, ..StepResult::default() });
+        // If the first node is lost, so are all records. The caller still needs the status.
+        let _ = tokio::time::timeout(RECORD_PATIENCE, record(reservation, result)).await;
+        outcome.map(|_| result.status)
     })
+}
+
+/// Waits until the first node has recorded a result, because the job may end right after the step.
+async fn record(mut reservation: Link, result: StepResult) -> std::io::Result<()> {
+    send(&mut reservation, &result).await?;
+    reservation.read_u8().await.map(drop)
 }
 
 async fn reserve(link: &mut Link, request: &StepRequest, job: &Allocation) -> Result<Grant, StepError> {
     let failed = |cause| lost(&job.first, cause);
     let reservation = Reservation {
         shape: request.shape.clone(),
+        name: request.recorded_name(),
         parent: std::env::var(STEP_VARIABLE).ok().and_then(|number| number.parse().ok()),
         pid: (job.own_node == 0).then(|| std::process::id().cast_signed()),
     };
@@ -60,9 +76,10 @@ async fn reserve(link: &mut Link, request: &StepRequest, job: &Allocation) -> Re
             ReservationReply::Granted(grant) => return Ok(grant),
             ReservationReply::Refused(error) => return Err(StepError::Layout(error)),
             ReservationReply::Waiting if request.quiet => {}
-            ReservationReply::Waiting => {
-                print_notice(request.caller, "waiting for CPUs or GPUs that other steps of the job occupy")
-            }
+            ReservationReply::Waiting => print_notice(
+                request.caller,
+                "waiting for CPUs, GPUs or memory that other steps of the job occupy",
+            ),
         }
         reply = match request.start_timeout {
             Some(limit) => tokio::time::timeout(limit, receive(link)).await.map_err(|_| StepError::Busy)?,

@@ -155,6 +155,7 @@ impl<'a> Plan<'a> {
                 part,
                 gpus: occupied.gpus,
                 cpus: occupied.cpus,
+                mem_limit_mb: self.request.shape.memory.map(|_| occupied.mem_mb),
                 binding: self.request.binding,
                 tasks,
             });

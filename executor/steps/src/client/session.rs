@@ -5,6 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
+use protocol::step_history::StepResult;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::task::{spawn_blocking, spawn_local};
@@ -51,8 +52,8 @@ struct StepSession<'a> {
     unprinted: VecDeque<Printed>,
 }
 
-/// Launches the tasks, and returns the status of the step once all output is written.
-pub(super) async fn run(plan: &Plan<'_>, links: Vec<Link>) -> Result<u8, StepError> {
+/// Launches the tasks, and returns the result of the step once all output is written.
+pub(super) async fn run(plan: &Plan<'_>, links: Vec<Link>) -> Result<StepResult, StepError> {
     // The shares refer to the files that this creates.
     let printer = Printer::open(plan)?;
     let shares = plan.shares()?;
@@ -93,8 +94,10 @@ pub(super) async fn run(plan: &Plan<'_>, links: Vec<Link>) -> Result<u8, StepErr
     }
     drop(printing);
     match printed.await.map_err(StepError::system("write the output"))? {
-        Err(StepError::File { cause, .. }) if cause.kind() == io::ErrorKind::BrokenPipe => Ok(BROKEN_PIPE),
-        result => result.map(|()| session.course.status()),
+        Err(StepError::File { cause, .. }) if cause.kind() == io::ErrorKind::BrokenPipe => {
+            Ok(StepResult { status: BROKEN_PIPE, ..session.course.result() })
+        }
+        result => result.map(|()| session.course.result()),
     }
 }
 

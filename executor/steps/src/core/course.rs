@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use protocol::step_history::{StepResult, StepUsage};
+
 use super::ranks::RankMap;
 use crate::StepRequest;
 use crate::limits::{KILL_GRACE, SECOND_INTERRUPT};
@@ -10,6 +12,8 @@ use crate::messages::{Exit, Fence, FenceKind, Order, StepProgress};
 
 /// The status of a step that has run out of time, as after SIGTERM.
 const OUT_OF_TIME: u8 = 143;
+/// The status of a step that has exceeded its memory. Source: Slurm.
+const OUT_OF_MEMORY: u8 = 1;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Action {
@@ -43,6 +47,8 @@ pub(crate) struct Course {
     /// The contributions of each part to incomplete fences.
     fences: BTreeMap<FenceKind, BTreeMap<usize, VecDeque<Fence>>>,
     actions: Vec<Action>,
+    is_out_of_memory: bool,
+    used: Option<StepUsage>,
 }
 
 impl Course {
@@ -63,6 +69,10 @@ impl Course {
 
     pub(crate) fn status(&self) -> u8 {
         self.verdict.unwrap_or(self.highest_status)
+    }
+
+    pub(crate) fn result(&self) -> StepResult {
+        StepResult { status: self.status(), out_of_memory: self.is_out_of_memory, used: self.used }
     }
 
     pub(crate) fn is_terminating(&self) -> bool {
@@ -126,6 +136,16 @@ impl Course {
             }
             StepProgress::Fence(fence) => self.gather(part, fence),
             StepProgress::Terminating => self.terminate(),
+            StepProgress::OutOfMemory { rank, limit_mb } => {
+                self.is_out_of_memory |= self.verdict.is_none();
+                // Tools search for "Out Of Memory" and "oom-kill". Source: Slurm.
+                let message = format!(
+                    "{}: task {rank}: Out Of Memory: oom-kill at the step's limit of {limit_mb} MB; raise it with --mem",
+                    self.hosts[part]
+                );
+                self.fail(now, OUT_OF_MEMORY, message);
+            }
+            StepProgress::Measured(used) => self.used.get_or_insert_default().include(used),
             StepProgress::Warning(text) => {
                 self.actions.push(Action::Report(format!("{}: {text}", self.hosts[part])))
             }

@@ -1,4 +1,4 @@
-//! Assigns the tasks of a step to the nodes, CPUs and GPUs of its job.
+//! Assigns the tasks of a step to the nodes, CPUs, GPUs and memory of its job.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ranks::RankMap;
 use super::roster::Roster;
-use crate::{StepGpus, StepShape};
+use crate::{StepGpus, StepMemory, StepShape};
 
 /// The reason why a step can never start in its job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -39,6 +39,9 @@ pub enum LayoutError {
         /// The nodes of the step.
         nodes: usize,
     },
+    /// The step requests more memory than its job has. Source: Slurm, for the first words.
+    #[error("Memory required by task is not available; request less for the step, or more for the job")]
+    Memory,
     /// The job has reached its limit of steps.
     #[error("too many steps run or wait already; start fewer at a time")]
     TooManySteps,
@@ -64,13 +67,14 @@ pub(crate) struct Part {
     pub(crate) occupied: Room,
 }
 
-/// CPUs and GPUs of one node.
+/// CPUs, GPUs and memory of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Room {
     /// Positions among the CPUs of the container.
     pub(crate) cpus: Ranges,
     /// Positions among the GPUs of the container.
     pub(crate) gpus: Vec<u32>,
+    pub(crate) mem_mb: u64,
 }
 
 impl Room {
@@ -80,7 +84,7 @@ impl Room {
         for (position, node) in roster.nodes() {
             let last = roster.job().cpus_on(position, node).checked_sub(1);
             let cpus = last.map(|last| (0, u64::from(last))).into_iter().collect();
-            rooms.push(Self { cpus, gpus: (0..node.gpus).collect() });
+            rooms.push(Self { cpus, gpus: (0..node.gpus).collect(), mem_mb: node.mem_mb.into() });
         }
         rooms
     }
@@ -105,6 +109,8 @@ pub(crate) struct Demand {
     nodes: usize,
     candidates: Vec<usize>,
     required: BTreeSet<usize>,
+    /// The most CPUs for which the step gets memory on one node.
+    max_cpus: u32,
 }
 
 impl Demand {
@@ -113,6 +119,8 @@ impl Demand {
             return Err(LayoutError::Zero);
         }
         let mut demand = Self::count(shape, roster)?;
+        // The memory is checked last, so that it does not cost the step the defaults of its job.
+        demand.shape.memory = None;
         let job = roster.job();
         let idle = Room::of_idle(roster);
         if demand.place(&idle).is_none() {
@@ -122,6 +130,10 @@ impl Demand {
         demand.inherit(&idle, |own| own.cpus_per_task = own.cpus_per_task.or(job.steps.cpus_per_task));
         demand.inherit(&idle, |own| own.gpus = own.gpus.or(job.steps.gpus_per_task.map(StepGpus::PerTask)));
         demand.inherit(&idle, |own| own.tasks_per_node = own.tasks_per_node.or(job.steps.tasks_per_node));
+        demand.shape.memory = shape.memory;
+        if shape.memory.is_some() && demand.place(&idle).is_none() {
+            return Err(LayoutError::Memory);
+        }
         Ok(demand)
     }
 
@@ -175,7 +187,8 @@ impl Demand {
             .take(nodes)
             .map(|node| shape.tasks_per_node.unwrap_or(roster.job().tasks_on(*node)));
         let tasks = shape.tasks.unwrap_or(defaults.fold(0, u32::saturating_add));
-        Ok(Self { shape: shape.clone(), tasks, nodes, candidates, required })
+        let max_cpus = if shape.overcommit { roster.job().own.cpus.max(1) } else { u32::MAX };
+        Ok(Self { shape: shape.clone(), tasks, nodes, candidates, required, max_cpus })
     }
 
     /// Returns the places of the tasks, or `None` if the step must wait.
@@ -195,6 +208,7 @@ impl Demand {
             let occupied = Room {
                 cpus: free[node].first_cpus(count.saturating_mul(self.shape.cpus_per_task.unwrap_or(1))),
                 gpus: free[node].gpus.iter().copied().take(self.gpus_for(count) as usize).collect(),
+                mem_mb: self.memory_for(count),
             };
             parts.push(Part { node, occupied });
         }
@@ -217,6 +231,18 @@ impl Demand {
         }
     }
 
+    /// Returns the megabytes that this many tasks occupy on one node.
+    fn memory_for(&self, tasks: u32) -> u64 {
+        match self.shape.memory {
+            None => 0,
+            Some(StepMemory::PerNode(megabytes)) => megabytes,
+            Some(StepMemory::PerCpu(megabytes)) => {
+                let cpus = u64::from(tasks) * u64::from(self.shape.cpus_per_task.unwrap_or(1));
+                megabytes.saturating_mul(cpus.min(self.max_cpus.into()))
+            }
+        }
+    }
+
     /// Returns the number of the step's tasks that fit into some room.
     fn capacity(&self, room: &Room) -> u32 {
         let mut most = self.shape.tasks_per_node.unwrap_or(u32::MAX).min(self.tasks).min(MAX_TASKS_PER_NODE);
@@ -225,7 +251,10 @@ impl Demand {
                 (room.cpus.count() as u32).checked_div(self.shape.cpus_per_task.unwrap_or(1)).unwrap_or(0),
             );
         }
-        (1..=most).rev().find(|tasks| self.gpus_for(*tasks) as usize <= room.gpus.len()).unwrap_or(0)
+        let fits = |tasks: &u32| {
+            self.gpus_for(*tasks) as usize <= room.gpus.len() && self.memory_for(*tasks) <= room.mem_mb
+        };
+        (1..=most).rev().find(fits).unwrap_or(0)
     }
 }
 

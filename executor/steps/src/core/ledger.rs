@@ -144,6 +144,7 @@ fn subtract(free: &mut [Room], layout: &Layout) {
     for part in &layout.parts {
         let room = &mut free[part.node];
         room.cpus.subtract(&part.occupied.cpus);
+        room.mem_mb = room.mem_mb.saturating_sub(part.occupied.mem_mb);
         room.gpus.retain(|gpu| !part.occupied.gpus.contains(gpu));
     }
 }

@@ -23,7 +23,7 @@ use crate::{StepGpus, StepRequest, StepShape, VariableMap};
 const START: Duration = Duration::ZERO;
 
 fn node(host: &str) -> AllocatedNode {
-    AllocatedNode { host: host.to_owned(), cpus: 4, gpus: 2, ..AllocatedNode::default() }
+    AllocatedNode { host: host.to_owned(), cpus: 4, gpus: 2, mem_mb: 1000, ..AllocatedNode::default() }
 }
 
 /// Returns nodes with four CPUs, two GPUs and two tasks each.
@@ -133,6 +133,30 @@ fn concurrent_steps_get_distinct_gpus_and_wait_for_free_ones() {
     let started = ledger.release(ClientId(2));
     assert_eq!(started.len(), 1);
     assert_eq!(place(&started[&ClientId(5)].layout), "1:0");
+}
+
+#[test]
+fn steps_wait_for_the_memory_that_others_have_requested() {
+    let mut ledger = Ledger::new(job());
+    let mut reserve = |client, fields: &str| {
+        let shape = shape(&format!("'tasks':2,'cpus_per_task':1{fields}"));
+        ledger.reserve(ClientId(client), Reservation { shape, ..Reservation::default() })
+    };
+    let large = ",'memory':{'PerNode':600}";
+    for (client, fields) in (0..).zip([large, "", &format!("{large},'overlap':true")]) {
+        assert!(matches!(reserve(client, fields), ReservationReply::Granted(_)), "{fields}");
+    }
+    assert_eq!(reserve(3, large), ReservationReply::Waiting);
+    assert!(ledger.release(ClientId(1)).is_empty());
+    assert!(ledger.release(ClientId(0)).contains_key(&ClientId(3)));
+}
+
+#[test]
+fn memory_of_a_step_must_fit_into_its_job() {
+    assert_eq!(layout("'memory':{'PerCpu':100}").unwrap().parts[0].occupied.mem_mb, 400);
+    for memory in ["'PerNode':1001", "'PerCpu':251", "'PerCpu':18446744073709551615"] {
+        assert_eq!(layout(&format!("'memory':{{{memory}}}")), Err(LayoutError::Memory));
+    }
 }
 
 #[test]

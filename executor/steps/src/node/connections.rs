@@ -9,11 +9,13 @@ use std::rc::Rc;
 
 use api::allocation::{AllocatedNode, Allocation};
 use protocol::job_access::PROGRAM_VARIABLE;
+use protocol::step_history::StepResult;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::spawn_local;
 
+use super::recorder::StepRecorder;
 use super::tasks::socket_pair;
 use super::{CALLER, SUPERVISOR_COMMAND, process};
 use crate::StepError;
@@ -26,6 +28,9 @@ use crate::messages::{
     Event, Grant, Joined, Launch, NodeRequest, NodeShare, Order, Reservation, ReservationReply, StepProgress,
 };
 
+/// The result of a step whose client has disappeared, so that its tasks get SIGKILL.
+const ABANDONED: StepResult = StepResult { status: 137, out_of_memory: false, used: None };
+
 pub(super) struct Connections {
     ledger: RefCell<Ledger>,
     waiting: RefCell<BTreeMap<ClientId, oneshot::Sender<Grant>>>,
@@ -35,6 +40,7 @@ pub(super) struct Connections {
     /// Whether all nodes of the job have joined this one.
     is_complete: watch::Sender<bool>,
     pub(super) step_ended: Notify,
+    pub(super) recorder: RefCell<StepRecorder>,
 }
 
 impl Connections {
@@ -47,6 +53,7 @@ impl Connections {
             steps: RefCell::default(),
             supervisors: RefCell::default(),
             step_ended: Notify::new(),
+            recorder: RefCell::default(),
         }
     }
 
@@ -120,18 +127,31 @@ impl Connections {
         send(&mut link, &Joined).await
     }
 
-    /// Reserves resources until the client closes its connection.
-    async fn hold(&self, client: ClientId, mut link: Link, reservation: Reservation) -> io::Result<()> {
+    /// Reserves resources until the client reports its result or closes its connection, and records the step.
+    async fn hold(&self, client: ClientId, mut link: Link, mut reservation: Reservation) -> io::Result<()> {
         self.await_nodes().await;
         let (grant, granted) = oneshot::channel();
         self.waiting.borrow_mut().insert(client, grant);
+        let name = std::mem::take(&mut reservation.name);
         let reply = self.ledger.borrow_mut().reserve(client, reservation);
-        send(&mut link, &reply).await?;
-        tokio::select! {
-            Ok(grant) = granted => send(&mut link, &ReservationReply::Granted(grant)).await?,
-            closed = link.read_u8() => return closed.map(drop),
-        }
-        link.read_u8().await.map(drop)
+        let grant = if let ReservationReply::Granted(grant) = reply {
+            grant
+        } else {
+            send(&mut link, &reply).await?;
+            tokio::select! {
+                Ok(grant) = granted => grant,
+                closed = link.read_u8() => return closed.map(drop),
+            }
+        };
+        let number = grant.layout.step;
+        self.recorder.borrow_mut().start(&name, &grant, self.roster().job().node_count);
+        let running = async {
+            send(&mut link, &ReservationReply::Granted(grant)).await?;
+            receive::<StepResult>(&mut link).await
+        };
+        let result = running.await.unwrap_or(ABANDONED);
+        self.recorder.borrow_mut().end(number, result);
+        Ok(())
     }
 
     /// Connects the client to a new supervisor until the client closes its connection. If the server closed it first,

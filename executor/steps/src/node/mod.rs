@@ -4,15 +4,18 @@
 //! |---|---|
 //! | `server`, `connections` | the container's first process: runs the script, admits clients, and starts supervisors |
 //! | `supervisor`, `tasks` | the parent of the tasks of one step |
+//! | `memory`, `recorder` | the measurement and the limit of memory; the file with the records of all steps |
 //! | `pmi`, `pmix`, `shared_host` | the supervisor's interfaces for MPI libraries |
 //! | `admission`, `process` | unauthenticated connections; child processes |
 
 mod admission;
 mod connections;
 mod credentials;
+mod memory;
 mod pmi;
 mod pmix;
 mod process;
+mod recorder;
 mod server;
 mod shared_host;
 mod supervisor;

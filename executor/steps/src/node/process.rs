@@ -6,15 +6,16 @@ use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
+use std::time::Duration;
 
 use linux::procfs;
 use nix::errno::Errno;
 use nix::libc;
 use nix::sys::prctl;
-use nix::sys::resource::setrlimit;
+use nix::sys::resource::{UsageWho, getrusage, setrlimit};
 use nix::sys::signal::{Signal, kill};
+use nix::sys::time::TimeValLike;
 use nix::unistd::{Pid, setsid};
-use rustix::process::{WaitOptions, wait};
 use rustix::thread::{CpuSet, sched_setaffinity};
 use tokio::signal::unix::{self, SignalKind};
 
@@ -105,8 +106,14 @@ pub(super) fn spawn_program(command: &mut Command, limits: Vec<LimitSetting>) ->
     spawn(command)
 }
 
+pub(super) struct ReapedChild {
+    pub(super) exit: Exit,
+    /// Peak resident memory of the largest process among the child and the descendants that it has reaped.
+    pub(super) peak_bytes: u64,
+}
+
 pub(super) struct Reaped {
-    pub(super) exits: BTreeMap<i32, Exit>,
+    pub(super) exits: BTreeMap<i32, ReapedChild>,
     pub(super) has_children: bool,
 }
 
@@ -114,14 +121,33 @@ pub(super) struct Reaped {
 pub(super) fn reap() -> Reaped {
     let mut exits = BTreeMap::new();
     loop {
-        let result = wait(WaitOptions::NOHANG);
-        let Ok(Some((pid, status))) = result else { return Reaped { exits, has_children: result.is_ok() } };
-        let exit = match status.terminating_signal() {
-            Some(signal) => Exit::Signal(signal as u8),
-            None => Exit::Code(status.exit_status().unwrap_or(1) as u8),
+        let mut status = 0;
+        // SAFETY: the structure consists of numbers.
+        let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
+        // SAFETY: both pointers are valid during the call.
+        let pid = unsafe { libc::wait4(-1, &raw mut status, libc::WNOHANG, &raw mut usage) };
+        if pid <= 0 {
+            return Reaped { exits, has_children: pid == 0 };
+        }
+        let exit = if libc::WIFSIGNALED(status) {
+            Exit::Signal(libc::WTERMSIG(status) as u8)
+        } else {
+            Exit::Code(libc::WEXITSTATUS(status) as u8)
         };
-        exits.insert(pid.as_raw_nonzero().get(), exit);
+        exits.insert(pid, ReapedChild { exit, peak_bytes: (usage.ru_maxrss as u64) << 10 });
     }
+}
+
+/// Returns the CPU time of this process, or of its reaped descendants.
+pub(super) fn cpu_time(who: UsageWho) -> Duration {
+    let micros =
+        getrusage(who).map_or(0, |usage| (usage.user_time() + usage.system_time()).num_microseconds());
+    Duration::from_micros(micros.unsigned_abs())
+}
+
+pub(super) fn page_bytes() -> u64 {
+    // SAFETY: this request takes numbers only.
+    unsafe { libc::sysconf(libc::_SC_PAGESIZE) as u64 }
 }
 
 /// Signals a process, or with a negative ID a process group.

@@ -1,26 +1,27 @@
 //! The step server: runs the job's script on the first node, and carries out the orders of the executor.
 
+use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::Command;
 use std::rc::Rc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use api::allocation::{AllocatedNode, Allocation};
 use api::job_file::format_time;
 use nix::sys::signal::Signal;
-use protocol::UnixTime;
 use protocol::steps::{JOB_LIMIT_PREFIX, ORDERS_VARIABLE, ServerOrder};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::unix::pipe;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::task::spawn_local;
-use tokio::time::timeout;
+use tokio::time::{sleep_until, timeout};
 
 use super::admission::admit;
 use super::connections::Connections;
-use super::{CALLER, process};
+use super::memory::MemoryGauge;
+use super::{CALLER, process, recorder};
 use crate::core::roster::Roster;
 use crate::core::variables::script_variables;
 use crate::error::print_notice;
@@ -42,6 +43,8 @@ struct StepServer {
     connections: Rc<Connections>,
     script: ScriptState,
     is_stopping: bool,
+    /// Measures the script as the task with rank 0.
+    memory: MemoryGauge,
 }
 
 pub(super) async fn run(command: &[OsString]) -> Result<u8, StepError> {
@@ -62,7 +65,12 @@ pub(super) async fn run(command: &[OsString]) -> Result<u8, StepError> {
     let clients = admit(listener, move |socket| admitting.clone().accept(socket));
     spawn_local(connections.clone().serve(clients));
     let script = if job.own_node == 0 { ScriptState::AwaitingNodes } else { ScriptState::Absent };
-    let mut server = StepServer { connections: connections.clone(), script, is_stopping: false };
+    let mut server = StepServer {
+        connections: connections.clone(),
+        script,
+        is_stopping: false,
+        memory: MemoryGauge::new(None),
+    };
     loop {
         tokio::select! {
             ready = &mut nodes_ready, if server.script == ScriptState::AwaitingNodes => {
@@ -79,6 +87,9 @@ pub(super) async fn run(command: &[OsString]) -> Result<u8, StepError> {
                 if let Ok(order) = serde_json::from_str(&line) {
                     server.obey(&order, &job).await;
                 }
+            }
+            () = sleep_until(server.memory.next_sample()), if matches!(server.script, ScriptState::Running(_)) => {
+                server.memory.sample(&BTreeMap::new(), |pid| connections.is_supervisor(pid));
             }
             _ = exits.recv() => {}
             () = connections.step_ended.notified() => {}
@@ -142,10 +153,12 @@ impl StepServer {
     /// Reaps children, and returns the result of the container once it is due.
     fn outcome(&mut self) -> Option<Exit> {
         let reaped = process::reap();
-        for (pid, exit) in reaped.exits {
+        for (pid, child) in reaped.exits {
             self.connections.forget_process(pid);
             if self.script == ScriptState::Running(pid) {
-                self.script = ScriptState::Ended(exit);
+                self.script = ScriptState::Ended(child.exit);
+                self.memory.raise_peak(0, child.peak_bytes);
+                self.connections.recorder.borrow_mut().end_script(self.memory.usage().max_rss_bytes);
             }
         }
         // A shell exits at SIGTERM, while its tasks still need their grace period.
@@ -187,7 +200,7 @@ impl StepServer {
         self.stop();
         if is_interrupted {
             let host = &job.own.host;
-            let now = format_time(UnixTime(UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos() as u64));
+            let now = format_time(recorder::now());
             // Tools search for these words. Source: Slurm.
             print_notice(CALLER, format!("*** JOB {} ON {host} CANCELLED AT {now} {ending}", job.job));
         }

@@ -13,10 +13,12 @@ use nix::sys::stat::{Mode, umask};
 use tokio::net::UnixStream;
 use tokio::sync::mpsc;
 use tokio::task::spawn_local;
+use tokio::time::sleep_until;
 
+use super::memory::MemoryGauge;
 use super::pmi::PmiService;
 use super::pmix::PmixService;
-use super::process;
+use super::process::{self, ReapedChild};
 use super::tasks::TaskStreams;
 use crate::core::variables::{NodeView, set};
 use crate::error::print_notice;
@@ -42,6 +44,7 @@ struct Supervisor {
     /// The files of Open MPI, which are removed with the step.
     mpi_files: Option<tempfile::TempDir>,
     phase: SupervisorPhase,
+    memory: MemoryGauge,
 }
 
 pub(super) async fn run() -> Result<(), StepError> {
@@ -72,6 +75,7 @@ pub(super) async fn run() -> Result<(), StepError> {
         pmix: None,
         mpi_files: None,
         phase: SupervisorPhase::Running,
+        memory: MemoryGauge::new(share.mem_limit_mb),
     };
     let view =
         NodeView { job: &allocation()?, launch: &launch, share: &share, own: &std::env::vars_os().collect() };
@@ -81,6 +85,9 @@ pub(super) async fn run() -> Result<(), StepError> {
     while supervisor.reap() || !supervisor.streams.unsent.is_empty() {
         tokio::select! {
             biased;
+            () = sleep_until(supervisor.memory.next_sample()), if supervisor.phase != SupervisorPhase::Killing => {
+                supervisor.check_memory();
+            }
             Some(order) = orders.recv() => supervisor.obey(order),
             _ = exits.recv() => {}
             Some(_) = supervisor.streams.unsent.join_next() => {}
@@ -92,6 +99,7 @@ pub(super) async fn run() -> Result<(), StepError> {
         supervisor.fail(&error);
         supervisor.streams.unsent.join_next().await;
     }
+    post(&events, Event::Progress(StepProgress::Measured(supervisor.memory.usage()))).await;
     // The job may end right after the step, so temporary files are removed first.
     drop(supervisor);
     post(&events, Event::Done).await;
@@ -170,11 +178,19 @@ impl Supervisor {
         self.streams.report(Event::Progress(failure));
     }
 
+    fn check_memory(&mut self) {
+        if let Some(excess) = self.memory.sample(&self.ranks, |_| false) {
+            self.streams.report(Event::Progress(excess));
+            self.phase = SupervisorPhase::Killing;
+        }
+    }
+
     /// Reports the tasks that have exited, and kills what they leave behind. Returns whether any process remains.
     fn reap(&mut self) -> bool {
         let reaped = process::reap();
-        for (pid, exit) in reaped.exits {
+        for (pid, ReapedChild { exit, peak_bytes }) in reaped.exits {
             if let Some(rank) = self.ranks.remove(&pid) {
+                self.memory.raise_peak(rank, peak_bytes);
                 self.streams.report(Event::Progress(StepProgress::Exited { rank, exit }));
             }
         }

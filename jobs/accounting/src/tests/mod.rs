@@ -3,6 +3,7 @@
 mod costs;
 mod replication;
 mod reports;
+mod steps;
 
 use access::{AccessPolicy, Subject};
 use api::job_file::{JobId, JobKind};

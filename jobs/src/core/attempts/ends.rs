@@ -91,6 +91,9 @@ impl Attempt {
         if let Some(used) = MeasuredUse::of(status).filter(|used| used.cpu_ms >= report.used.cpu_ms) {
             report.used = used;
         }
+        if let Some(steps) = status.usage.as_ref().and_then(|usage| usage.steps.as_deref()) {
+            report.steps = Some(Box::new(steps.clone()));
+        }
         report.was_terminating |= self.state == TaskState::Killing;
         report.fault = stated_fault(status).or(report.fault);
     }

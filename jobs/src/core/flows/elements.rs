@@ -44,12 +44,17 @@ impl Jobs {
         if spec.rank(task.position) < MAX_LISTED_HOSTS {
             notes.hosts.insert(spec.rank(task.position), task.host.clone());
         }
-        notes.add_use(task.final_report.as_deref().copied().unwrap_or_default().used);
+        let report = task.final_report.as_deref().cloned().unwrap_or_default();
+        notes.add_use(report.used);
+        if spec.steps().is_some() && spec.rank(task.position) == 0 {
+            notes.steps = report.steps;
+        }
         let heir = self.tables.members(key, task.position).next_back().map(|(heir, _)| heir.clone());
         if let Some(heir) = heir {
             let inherited = &mut self.tables.tasks.edit(&heir).element;
             inherited.hosts.extend(notes.hosts);
             inherited.add_use(notes.used);
+            inherited.steps = notes.steps.or(inherited.steps.take());
             inherited.late.add(&notes.late);
         } else {
             if notes.is_completed() {
@@ -211,7 +216,12 @@ impl Jobs {
     fn archive_rows(&mut self, name: &JobId, rows: impl IntoIterator<Item = JobRow>) {
         // The leader that can read a frozen job sees the ends of its tasks again.
         if self.current(name).job_number != 0 && !self.tables.is_frozen(name) {
-            self.tables.ended_rows.extend(rows);
+            for mut row in rows {
+                if let Some(steps) = &mut row.steps {
+                    self.tables.step_budget.charge(self.clock.now(), name.team(), steps);
+                }
+                self.tables.ended_rows.push(row);
+            }
         }
     }
 }

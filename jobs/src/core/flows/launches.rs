@@ -30,6 +30,7 @@ impl Jobs {
             server_port: ports.get(1).copied().unwrap_or_default(),
             cpus: whole_units(member.fit.parts[0].cpus()),
             gpus: whole_units(member.fit.parts[0].gpus()),
+            mem_mb: whole_units(member.fit.parts[0].mem()),
         }
     }
 

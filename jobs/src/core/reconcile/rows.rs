@@ -78,6 +78,7 @@ impl JobView<'_> {
             exclusive: spec.placement.queue.exclusive,
             directory: directory.map(|path| path.chars().take(MAX_NOTE_BYTES).collect()),
             comment: spec.placement.queue.comment.clone(),
+            has_script: spec.steps().is_some() && version.lease.is_none(),
             ..JobRow::default()
         }
     }
@@ -89,6 +90,7 @@ impl JobView<'_> {
             ended_at: Some(seconds(end_of(last, self.now))),
             hosts: notes.hosts.into_values().collect(),
             used: notes.used,
+            steps: notes.steps,
             ..with_task(&self.common_row(), self.spec, last)
         };
         Some(result.apply_to(row))

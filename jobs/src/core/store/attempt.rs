@@ -10,6 +10,7 @@ use api::usage::MeasuredUse;
 use libactor::Time;
 use protocol::idle::IdleReport;
 use protocol::messages::Call;
+use protocol::step_history::StepHistory;
 use protocol::task::TaskOrder;
 use protocol::{AgentId, FrameworkId, Ranges, Reason, Resources, TaskId, TaskState};
 use serde::{Deserialize, Serialize};
@@ -122,12 +123,15 @@ pub struct Attempt {
 }
 
 /// The facts in the terminal updates of a task's containers.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct FinalReport {
     /// The last end, by the clock of its reporter.
     pub(crate) at: Option<Time>,
     /// The last measurement of all containers together.
     pub(crate) used: MeasuredUse,
+    /// The steps that the task has recorded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) steps: Option<Box<StepHistory>>,
     /// The fault of the cluster to which the end of any container has pointed.
     pub(crate) fault: Option<ClusterFault>,
     /// Whether a sidecar has ended in a way for which the executor kills the other containers.
@@ -286,6 +290,9 @@ pub(in crate::core) struct ElementNotes {
     pub(crate) hosts: BTreeMap<u32, String>,
     /// The measurements of these members.
     pub(crate) used: MeasuredUse,
+    /// The steps that rank 0 has recorded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) steps: Option<Box<StepHistory>>,
     pub(crate) late: LateRanks,
     /// Whether a recovery has found that these tasks cannot give the element its result: it was launched again, or
     /// the end of a member is unknown.

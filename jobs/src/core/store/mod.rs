@@ -11,6 +11,7 @@
 //! | `causes` | the causes for which attempts end, with their effects |
 //! | `queries`, `positions` | the questions that the records alone answer |
 //! | `digests`, `environments` | the builds of images and the variables that versions share |
+//! | `step_budget` | the bound on the steps in the rows for accounting |
 //! | `times` | the correction of records after a clock was wrong |
 //! | `gate`, `revisions` | the pending write, and the counter of changes for clients |
 //! | `tokens` | the signatures by which the tokens of tasks survive a restore |
@@ -31,6 +32,7 @@ mod positions;
 mod queries;
 mod records;
 mod revisions;
+mod step_budget;
 mod table;
 mod task_index;
 #[cfg(test)]

@@ -77,6 +77,8 @@ macro_rules! tables {
             pub(in crate::core) outbox: Vec<EndedTask>,
             /// The rows of ended elements for the next write.
             pub(in crate::core) ended_rows: Vec<JobRow>,
+            /// Limits the steps in those rows.
+            pub(in crate::core) step_budget: super::step_budget::StepBudget,
             /// The jobs with records that this release cannot read.
             pub(in crate::core) unreadable: UnreadableJobs,
         }

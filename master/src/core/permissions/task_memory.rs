@@ -163,6 +163,7 @@ fn shorten_statuses(task: &mut Task) {
         status.message = Some(SHORTENED.to_owned());
         status.labels = Vec::new();
         status.images = Vec::new();
+        status.omit_steps();
         status.details = None;
     }
 }

@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use api::host_list::HostList;
 use api::job_file::{FilePattern, Written};
 use clap::Args;
-use protocol::notation::Span;
-use steps::{Distribution, StepGpus, StepRequest, StepShape, StreamRoute};
+use protocol::notation::{ByteSize, Span};
+use steps::{Distribution, StepGpus, StepMemory, StepRequest, StepShape, StreamRoute};
 
 /// The arguments of `meseta step`.
 #[derive(Debug, Args)]
@@ -30,13 +30,16 @@ pub struct StepArgs {
     /// GPUs that each task has for itself
     #[arg(long, value_name = "N")]
     gpus_per_task: Option<u32>,
+    /// Memory that the step occupies on each node, and at which it is killed (default: share that of the job)
+    #[arg(long, value_name = "SIZE")]
+    mem: Option<Written<ByteSize>>,
     /// Use only these nodes of the job
     #[arg(long, value_name = "HOST,...")]
     hosts: Option<HostList>,
     /// Assign ranks to the nodes in turn, instead of giving each node consecutive ranks
     #[arg(long)]
     cyclic: bool,
-    /// Share CPUs and GPUs with other steps, instead of waiting for them
+    /// Share CPUs, GPUs and memory with other steps, instead of waiting for them
     #[arg(long)]
     overlap: bool,
     /// Start each line of output with the rank of its task
@@ -62,6 +65,7 @@ pub struct StepArgs {
 impl StepArgs {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let file = |pattern: Written<FilePattern>| StreamRoute::File(FilePattern::clone(&pattern));
+        let megabytes = self.mem.map(|size| size.bytes().div_ceil(1 << 20));
         let request = StepRequest {
             caller: "meseta step",
             command: self.program.into_iter().map(OsString::from).collect(),
@@ -71,6 +75,7 @@ impl StepArgs {
                 tasks_per_node: self.tasks_per_node,
                 cpus_per_task: self.cpus_per_task,
                 gpus: self.gpus_per_task.map(StepGpus::PerTask),
+                memory: megabytes.filter(|amount| *amount > 0).map(StepMemory::PerNode),
                 hosts: self.hosts.unwrap_or_default().0,
                 distribution: if self.cyclic { Distribution::Cyclic } else { Distribution::Block },
                 overlap: self.overlap,

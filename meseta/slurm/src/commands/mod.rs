@@ -12,3 +12,4 @@ pub(crate) mod sinfo;
 pub(crate) mod squeue;
 pub(crate) mod srun;
 pub(crate) mod sshare;
+mod step_selection;

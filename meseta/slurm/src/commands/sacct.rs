@@ -1,4 +1,4 @@
-//! `sacct` lists past and present jobs with their use.
+//! `sacct` lists past and present jobs with their steps and their use.
 
 use std::process::ExitCode;
 
@@ -6,6 +6,7 @@ use anyhow::{Result, bail};
 
 use super::scontrol::batch_script;
 use super::selection::JobSelection;
+use super::step_selection::StepSelection;
 use crate::CLUSTER_NAME;
 use crate::invocation::{Invocation, print};
 use crate::options::{GivenOptions, OptionKey};
@@ -20,9 +21,12 @@ const BRIEF_FORMAT: &str = "JobID,State,ExitCode";
 const LONG_FORMAT: &str = "JobID,JobIDRaw,JobName,Partition,MaxRSS,TotalCPU,AllocCPUS,Elapsed,State,ExitCode,ReqMem,AllocTRES,TRESUsageInTot";
 
 /// The fields that only the job's file has.
-const OF_FILE: &[&str] = &["Constraints", "NTasks", "StdErr", "StdIn", "StdOut"];
+const OF_FILE: &[&str] = &["Constraints", "StdErr", "StdIn", "StdOut"];
+/// The fields that are empty in the row of a step.
+const OF_JOB_ONLY: &str = "Comment Constraints DerivedExitCode GID Group Partition Planned Priority QOS Reason ReqMem \
+    ReqTRES Reserved Restarts StdErr StdIn StdOut SystemComment Timelimit TimelimitRaw UID User WorkDir";
 /// Fields of Slurm that stay empty. Scripts often end with a report that has some of them, and should not fail there.
-const UNRECORDED: &str = "AdminComment AssocID AveCPU AveCPUFreq AveDiskRead AveDiskWrite AvePages AveRSS AveVMSize \
+const UNRECORDED: &str = "AdminComment AssocID AveCPUFreq AveDiskRead AveDiskWrite AvePages AveVMSize \
     BlockID ConsumedEnergy ConsumedEnergyRaw Container DBIndex Extra FailedNode Flags Layout Licenses MaxDiskRead \
     MaxDiskReadNode MaxDiskReadTask MaxDiskWrite MaxDiskWriteNode MaxDiskWriteTask MaxPages MaxPagesNode MaxPagesTask \
     MaxRSSNode MaxRSSTask MaxVMSize MaxVMSizeNode MaxVMSizeTask McsLabel MinCPU MinCPUNode MinCPUTask QOSRAW \
@@ -37,6 +41,12 @@ const FIELDS: &[ReportField<ShownJob>] = &[
         |job| if job.row.hosts.is_empty() { "0".into() } else { job.row.nodes.to_string() },
     ),
     field("AllocTRES", 10, |job| job.row.started_at.map(|_| job.trackable()).unwrap_or_default()),
+    field("AveCPU", 10, |job| {
+        per_task(job, job.row.used.cpu_ms).map(|millis| duration::long(millis / 1000)).unwrap_or_default()
+    }),
+    field("AveRSS", 10, |job| {
+        per_task(job, total_memory(job)).map(|bytes| measured(job, bytes)).unwrap_or_default()
+    }),
     field("Cluster", 10, |_| CLUSTER_NAME.into()),
     field("Comment", 14, |job| job.row.comment.clone().unwrap_or_default()),
     field("Constraints", 19, ShownJob::features),
@@ -50,8 +60,8 @@ const FIELDS: &[ReportField<ShownJob>] = &[
     field("ExitCode", 8, ShownJob::exit_code),
     field("GID", 6, ShownJob::gid),
     field("Group", 9, ShownJob::group),
-    field("JobID", -12, ShownJob::id),
-    field("JobIDRaw", -12, ShownJob::number),
+    field("JobID", -12, |job| job.id() + &step_suffix(job)),
+    field("JobIDRaw", -12, |job| job.number() + &step_suffix(job)),
     field("JobName", 10, ShownJob::title),
     field("MaxRSS", 10, |job| {
         job.row.used.peak_mem_bytes.map(|bytes| measured(job, bytes)).unwrap_or_default()
@@ -59,7 +69,7 @@ const FIELDS: &[ReportField<ShownJob>] = &[
     field("NCPUS", 10, ShownJob::cpus),
     field("NNodes", 8, |job| job.row.nodes.to_string()),
     field("NodeList", 15, |job| if job.row.hosts.is_empty() { "None assigned".into() } else { job.hosts() }),
-    field("NTasks", 8, ShownJob::tasks),
+    field("NTasks", 8, |job| job.step.as_ref().map(|step| step.tasks.to_string()).unwrap_or_default()),
     field("Partition", 10, |job| job.row.partition.clone()),
     field("Planned", 10, waited),
     field("Priority", 10, |job| job.priority().to_string()),
@@ -88,6 +98,18 @@ const FIELDS: &[ReportField<ShownJob>] = &[
     field("WorkDir", 20, |job| job.row.directory.clone().unwrap_or_default()),
 ];
 
+fn step_suffix(job: &ShownJob) -> String {
+    job.step.as_ref().map(|step| format!(".{}", step.id)).unwrap_or_default()
+}
+
+fn total_memory(job: &ShownJob) -> Option<u64> {
+    job.step.as_ref().map_or(job.row.used.peak_mem_bytes, |step| step.total_rss_bytes)
+}
+
+fn per_task(job: &ShownJob, total: Option<u64>) -> Option<u64> {
+    total?.checked_div(job.step.as_ref()?.tasks.into())
+}
+
 fn allocated_cpu_secs(job: &ShownJob) -> u64 {
     (job.elapsed_secs() as f64 * job.row.resources.cpus) as u64
 }
@@ -107,7 +129,7 @@ fn usage(job: &ShownJob) -> String {
         used.cpu_ms.map(|millis| format!("cpu={}", duration::long(millis / 1000))),
         used.peak_gpu_mem_bytes.map(|bytes| format!("gres/gpumem={}", measured(job, bytes))),
         used.gpu_percent.map(|percent| format!("gres/gpuutil={percent}")),
-        used.peak_mem_bytes.map(|bytes| format!("mem={}", measured(job, bytes))),
+        total_memory(job).map(|bytes| format!("mem={}", measured(job, bytes))),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(",")
 }
@@ -120,6 +142,9 @@ fn columns(call: &Invocation<'_>) -> Result<Vec<ReportField<ShownJob>>> {
         None => DEFAULT_FORMAT.to_owned(),
     };
     let mut fields = FIELDS.to_vec();
+    for field in fields.iter_mut().filter(|field| OF_JOB_ONLY.split(' ').any(|name| name == field.name)) {
+        field.is_blank = |job| job.step.is_some();
+    }
     fields.extend(
         UNRECORDED
             .split(' ')
@@ -134,10 +159,11 @@ fn columns(call: &Invocation<'_>) -> Result<Vec<ReportField<ShownJob>>> {
     Ok(columns)
 }
 
-fn selection(options: &GivenOptions) -> Result<JobSelection> {
+fn selection(options: &GivenOptions, steps: &StepSelection) -> Result<JobSelection> {
     let clock = LocalClock::read();
     let moment = |text: &str| clock.parse(text, DefaultDay::Today);
-    let mut selection = JobSelection::of(options)?;
+    let mut selection = JobSelection::with_jobs(options, steps.jobs())?;
+    selection.filter.steps = !options.has(OptionKey::Allocations);
     let default_start = selection.filter.jobs.is_empty().then_some(moment("today")?);
     selection.filter.since = options.read(OptionKey::Start, moment)?.or(default_start);
     // The master's clock may be ahead, and "now" must include a job that was just submitted.
@@ -155,7 +181,8 @@ pub(crate) fn run(call: &Invocation<'_>) -> Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let columns = columns(call)?;
-    let selection = selection(options)?;
+    let steps = StepSelection::of(options)?;
+    let selection = selection(options, &steps)?;
     let client = call.frontend.connect()?;
     if options.has(OptionKey::Batch) {
         let [job] = &selection.filter.jobs[..] else { bail!("--batch-script needs one job: add --jobs=JOB") };
@@ -170,6 +197,9 @@ pub(crate) fn run(call: &Invocation<'_>) -> Result<ExitCode> {
     let mut jobs = ShownJob::of_rows(rows, options.read(OptionKey::Units, SizeUnit::parse)?.or(unconverted));
     if columns.iter().any(|column| OF_FILE.contains(&column.name)) {
         load_files(&client, &mut jobs)?;
+    }
+    if selection.filter.steps {
+        jobs = steps.expand(call, jobs);
     }
     print(&report::render(&columns, &jobs, options))?;
     Ok(ExitCode::SUCCESS)

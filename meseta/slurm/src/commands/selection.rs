@@ -36,7 +36,7 @@ pub(super) fn parse_job(text: &str) -> Result<JobSelector> {
     let job = text.strip_suffix(".batch").unwrap_or(text);
     ensure!(
         !job.contains('.'),
-        "Invalid job id {text}: steps have no IDs here; name the job, or signal its srun"
+        "Invalid job id {text}: only 'sacct --jobs' accepts steps; name the job, or signal its srun"
     );
     job.parse().ok().with_context(|| format!("Invalid job id {text}"))
 }
@@ -62,9 +62,17 @@ impl JobSelection {
 
     /// Reads the options, and takes the operands as jobs.
     pub(super) fn of(options: &GivenOptions) -> Result<Self> {
+        Self::with_jobs(
+            options,
+            [options.list(OptionKey::Jobs, parse_job)?, parse_jobs(&options.operands)?].concat(),
+        )
+    }
+
+    /// Reads the options apart from those that name jobs.
+    pub(super) fn with_jobs(options: &GivenOptions, jobs: Vec<JobSelector>) -> Result<Self> {
         let named = |user: String| user.parse().map(Uid::from_raw).map_or(user, user_name);
         let filter = RowFilter {
-            jobs: [options.list(OptionKey::Jobs, parse_job)?, parse_jobs(&options.operands)?].concat(),
+            jobs,
             titles: options.names(OptionKey::JobName)?,
             users: options.names(OptionKey::Users)?.into_iter().map(named).collect(),
             teams: [

@@ -54,7 +54,7 @@ fn run_in_new_job(call: &Invocation<'_>) -> Result<ExitCode> {
     let options = &call.options;
     let mut job = SlurmJob::of(options, options.operands.first().map_or("srun", String::as_str))?;
     let mut words = vec!["srun".to_owned()];
-    words.extend(options.to_words(|key| OF_STEP_ONLY.contains(&key)));
+    words.extend(options.to_words(|key| OF_STEP_ONLY.contains(&key) || key == OptionKey::JobName));
     words.push("--".to_owned());
     words.extend_from_slice(&options.operands);
     job.spec.task.command = Some(CommandLine::Words(words));

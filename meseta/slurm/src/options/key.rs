@@ -6,6 +6,7 @@ pub(crate) enum OptionKey {
     Account,
     AllPartitions,
     AllUsers,
+    Allocations,
     Array,
     Batch,
     Brief,

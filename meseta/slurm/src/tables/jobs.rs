@@ -10,6 +10,7 @@ use api::jobs::{JobRow, JobSelector, RowState, WaitReason};
 use client::Client;
 use nix::unistd::{Group, User};
 
+use super::steps::ShownStep;
 use super::{NULL, or_null};
 use crate::limits::MAX_EXPANDED_ROWS;
 use crate::values::moment::LocalClock;
@@ -25,6 +26,8 @@ const NO_LIMIT: &str = "UNLIMITED";
 /// A job or some of its array tasks, with all that is needed to format it.
 pub(crate) struct ShownJob {
     pub(crate) row: JobRow,
+    /// Present if `row` describes a step of the job.
+    pub(crate) step: Option<ShownStep>,
     /// The job file, if [`load_files`] has found it.
     pub(crate) spec: Option<Rc<JobSpec>>,
     pub(crate) clock: LocalClock,
@@ -62,7 +65,7 @@ pub(crate) fn load_files(client: &Client, jobs: &mut [ShownJob]) -> Result<()> {
 impl ShownJob {
     pub(crate) fn of_rows(rows: Vec<JobRow>, unit: Option<SizeUnit>) -> Vec<Self> {
         let clock = LocalClock::read();
-        rows.into_iter().map(|row| Self { row, spec: None, clock: clock.clone(), unit }).collect()
+        rows.into_iter().map(|row| Self { row, step: None, spec: None, clock: clock.clone(), unit }).collect()
     }
 
     fn is_range(&self) -> bool {
@@ -146,7 +149,7 @@ impl ShownJob {
     }
 
     pub(crate) fn hosts(&self) -> String {
-        hosts::compress(&self.row.hosts)
+        self.step.as_ref().map_or_else(|| hosts::compress(&self.row.hosts), |step| step.hosts.clone())
     }
 
     pub(crate) fn cpus(&self) -> String {
@@ -224,6 +227,7 @@ impl ShownJob {
             // Source: Slurm, which has a number of its own for this case.
             (RowState::OutOfMemory, _) => "0:125".to_owned(),
             (RowState::Failed, Some(signal)) => format!("0:{signal}"),
+            (RowState::Cancelled, Some(signal)) if self.step.is_some() => format!("0:{signal}"),
             (RowState::Failed, None) => format!("{}:0", self.row.exit_status),
             _ => "0:0".to_owned(),
         }

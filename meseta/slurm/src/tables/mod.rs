@@ -4,6 +4,7 @@ pub(crate) mod format;
 pub(crate) mod jobs;
 pub(crate) mod nodes;
 pub(crate) mod report;
+pub(crate) mod steps;
 
 /// The text for a missing value.
 pub(crate) const NULL: &str = "(null)";

@@ -11,6 +11,8 @@ pub(crate) struct ReportField<T> {
     /// The default width, which is negative for values that are aligned to the left.
     width: i16,
     value: fn(&T) -> String,
+    /// Selects the rows in which the column stays empty.
+    pub(crate) is_blank: fn(&T) -> bool,
 }
 
 impl<T> Clone for ReportField<T> {
@@ -20,7 +22,7 @@ impl<T> Clone for ReportField<T> {
 }
 
 pub(crate) const fn field<T>(name: &'static str, width: i16, value: fn(&T) -> String) -> ReportField<T> {
-    ReportField { name, width, value }
+    ReportField { name, width, value, is_blank: |_| false }
 }
 
 /// Returns the names of fields, one in each line.
@@ -64,8 +66,12 @@ impl<T> ReportField<T> {
         fit(text, self.characters(), self.width > 0) + " "
     }
 
+    fn text(&self, row: &T) -> String {
+        if (self.is_blank)(row) { String::new() } else { harmless(&(self.value)(row)) }
+    }
+
     fn cell(&self, row: &T) -> String {
-        let text = harmless(&(self.value)(row));
+        let text = self.text(row);
         if text.chars().count() > self.characters() {
             fit(&text, self.characters().saturating_sub(1), false) + "+ "
         } else {
@@ -91,8 +97,7 @@ pub(crate) fn render<T>(columns: &[ReportField<T>], rows: &[T], options: &GivenO
             + &line(&|column| column.padded(&"-".repeat(column.characters())))
     };
     for row in rows {
-        text +=
-            &line(&|column| if style.is_some() { harmless(&(column.value)(row)) } else { column.cell(row) });
+        text += &line(&|column| if style.is_some() { column.text(row) } else { column.cell(row) });
     }
     text
 }

@@ -12,7 +12,7 @@ fn script_runs_in_place_and_is_accounted() {
         "id=$(GREETING=hi sbatch --parsable --wait -J fit -A lab job.sh -x 2>warnings) || echo status $?
          sort fit.out
          grep -c 'no mail server' warnings
-         sacct -nP -j $id -o jobname,account,state,exitcode,nnodes",
+         sacct -nXP -j $id -o jobname,account,state,exitcode,nnodes",
     );
     assert_eq!(output, "status 3\n0: -x hi\n1: -x hi\n1\nfit|lab|FAILED|3:0|2");
 
@@ -53,7 +53,7 @@ fn srun_and_salloc_allocate_and_release() {
         "echo in | srun -n2 sh -c 'cat; exit 4' || echo status $?
          mkdir below
          salloc -N2 sh -c 'cd below; LATE=$SLURM_NNODES srun sh -c \"echo \\$LATE \\${PWD##*/}\"'
-         sacct -nP -o state,exitcode",
+         sacct -nXP -o state,exitcode",
     );
     assert_eq!(output, "in\nin\nstatus 4\n2 below\n2 below\nFAILED|4:0\nCOMPLETED|0:0");
 }

@@ -106,4 +106,57 @@ fn steps_run_on_two_nodes_beside_sidecars() {
     let fields = "type = 'batch'\ncommand = './job'\nnodes = 2\nsteps = {}\nworkplace = 'shared'";
     site.write("pod.toml", &format!("name = 'pod'\n{fields}\n{}", crate::support::SIDECARS));
     assert_eq!(site.run("meseta run --job_file=pod.toml >&2; cat nodes"), "0 1");
+    assert_eq!(site.run("sacct -nP -o jobname,state"), "pod|COMPLETED\nsh|COMPLETED");
+}
+
+#[test]
+fn step_is_killed_at_its_own_memory_limit_and_gets_its_own_row() {
+    let site = site_with(
+        r#"hog='{ head -c 60M /dev/zero; sleep 600; } | tail'
+        srun -n1 -r1 --mem=30 sh -c "$hog"; echo $? >status
+        meseta step -n1 --mem=30MB bash -c "$hog"
+        srun -J brief sh -c 'head -c 40M /dev/zero | tail >/dev/null; exit 3'
+        sacct -nP -j $SLURM_JOB_ID.2 -o state >>status"#,
+    );
+    let output = site.run(
+        "id=$(sbatch --parsable --wait -N2 --mem=500 -o out job); cat status; grep -c 'Out Of Memory' out
+        sacct -nP -j $id -o jobid,jobname,state,exitcode,ntasks,ncpus,nnodes,reqmem | sed s/^$id/ID/",
+    );
+    let expected = "1\nFAILED\n2\nID|job|COMPLETED|0:0||2|2|1000M\nID.batch|batch|COMPLETED|0:0|1|1|1|\n\
+                    ID.0|sh|OUT_OF_MEMORY|0:125|1|1|1|\nID.1|bash|OUT_OF_MEMORY|0:125|1|1|1|\nID.2|brief|FAILED|3:0|2|2|2|";
+    assert_eq!(output, expected);
+    let used = site.run("sacct -nP -j $(sacct -nXP -o jobid).2 -o maxrss,totalcpu");
+    let (kilobytes, cpu) = used.split_once("K|").unwrap();
+    assert!((39_000..80_000).contains(&kilobytes.parse::<u32>().unwrap()), "{used}");
+    assert!(cpu.contains(|digit| ('1'..='9').contains(&digit)), "{used}");
+}
+
+#[test]
+fn memory_that_processes_share_counts_once_for_their_step() {
+    let output = run_script(
+        "srun -n1 --mem=60 bash -c 'printf -v data %10000000s; for _ in {1..12}; do (sleep 1; :) & done; wait'; echo $?",
+    );
+    assert_eq!(output, "0");
+}
+
+#[test]
+fn steps_of_a_killed_job_have_rows_and_forged_records_do_no_harm() {
+    let site = site_with("srun true; srun sh -c \"kill -9 $PPID; sleep 600\"");
+    let output = site.run(
+        r#"! sbatch -Q --wait job
+        sbatch -Q --wait --wrap='mkfifo $MESOS_SANDBOX/.meseta-steps'
+        sbatch -Q --wait --wrap='echo {\"records\":[],\"count\":7,\"cpu_ms\":0} >$MESOS_SANDBOX/.meseta-steps'
+        sacct -nP -o jobname,state 2>warnings | grep -v '^wrap\|^batch'; grep -o '7 of the 7 steps' warnings"#,
+    );
+    assert_eq!(output, "job|FAILED\ntrue|COMPLETED\nsh|CANCELLED\n7 of the 7 steps");
+}
+
+#[test]
+fn export_of_sbatch_restricts_steps_and_sizes_of_memory_exclude_each_other() {
+    let site = site_with("#SBATCH --mem=300\nexport B=2; srun printenv A B; srun --export=ALL printenv B");
+    let output = site.run(
+        "sbatch --wait --export=A=1 --mem-per-cpu=400 -o out -e errors job 2>&1 | grep -o '.-mem=300 has no effect'; cat out
+        sbatch --mem=1G --mem-per-cpu=1G job || echo status $?",
+    );
+    assert_eq!(output, "--mem=300 has no effect\n1\n2\nstatus 1");
 }

@@ -59,8 +59,10 @@ fn psij_sees_jobs_succeed_fail_and_be_cancelled() {
 #[test]
 #[ignore = "nightly test: needs Snakemake"]
 fn snakemake_runs_its_rules_as_jobs() {
-    let command = format!("{SNAKEMAKE} >&2 && sort -u all.txt | wc -l");
-    assert_eq!(run_tool("Snakefile", include_str!("tools/Snakefile"), &command), "2");
+    let count_steps = r"grep -c '[0-9]\.0,.*[0-9]K,' efficiency_report_*.csv";
+    let command =
+        format!("{SNAKEMAKE} --slurm-efficiency-report >&2 && sort -u all.txt | wc -l && {count_steps}");
+    assert_eq!(run_tool("Snakefile", include_str!("tools/Snakefile"), &command), "2\n2");
 }
 
 #[test]

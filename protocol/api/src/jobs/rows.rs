@@ -134,6 +134,13 @@ pub struct JobRow {
     pub comment: Option<String>,
     /// The use of the last run, once it has ended: the CPU time of all nodes, and the highest peaks of any node.
     pub used: MeasuredUse,
+    /// Whether the job can start steps, and runs its command without an attached client.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_script: bool,
+    /// The steps of the last run, once it has ended: their `count`, and at most 100 `records`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub steps: Option<Box<protocol::step_history::StepHistory>>,
 }
 
 impl JobRow {
@@ -245,6 +252,8 @@ pub struct RowFilter {
     pub since: Option<f64>,
     /// Omit the rows that were submitted after this time.
     pub until: Option<f64>,
+    /// Include the steps of ended rows.
+    pub steps: bool,
     /// The value of `next` in the previous page.
     pub after: Option<u64>,
 }

@@ -53,7 +53,7 @@ pub(super) fn delegated(all: &Relatives, id: &ContainerId) -> Resources {
 }
 
 impl Family {
-    pub(super) fn find(&self, id: &ContainerId) -> Option<Arc<Relative>> {
+    pub(crate) fn find(&self, id: &ContainerId) -> Option<Arc<Relative>> {
         lock(&self.relatives).get(id).cloned()
     }
 

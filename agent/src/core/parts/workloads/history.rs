@@ -66,6 +66,9 @@ impl Workloads {
         out: &mut Vec<Output>,
     ) {
         let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
+        for status in &mut task.statuses {
+            status.omit_steps();
+        }
         shorten::task(&framework.info, &mut task);
         let runs = framework.completed_executors.iter_mut().rev();
         let run = runs.filter(|run| run.unacknowledged.contains(&task.task_id)).map(Arc::make_mut).next();
