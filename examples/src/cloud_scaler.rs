@@ -83,6 +83,7 @@ impl AgentPool {
         let is_member = |name: &String| name == ALL_AGENTS || partitions.contains(name);
         let is_model = |name: &str| name.eq_ignore_ascii_case(&self.settings.gpu_type);
         (need.partitions.is_empty() || need.partitions.iter().any(is_member))
+            && (partitions.is_empty() || partitions.iter().any(|name| !need.closed_partitions.contains(name)))
             && need.gpu_type.as_ref().is_none_or(|names| names.split('|').any(is_model))
             && need.gpu_mem_bytes <= self.settings.gpu_mem.map(|memory| memory.bytes())
     }

@@ -114,5 +114,5 @@ pub use resources::{Ranges, Resource, Resources, Scalar};
 pub use secret::{CarriedSecrets, MissingSecret, SecretText, SecretVariable};
 pub use status::{Reason, Source, StatusUpdate, TaskStatus};
 pub use task::{KillPolicy, Task, TaskInfo, TaskSpec, TaskState};
-pub use team::{JobClass, Owner, TeamName};
+pub use team::{JobClass, Owner, QosName, TeamName};
 pub use time::UnixTime;

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use api::job_file::{JobId, JobKind};
 use api::usage::{EndedTask, MeasuredUse, RequestedResources, UsageFilter};
-use protocol::{AgentId, JobClass, Role, TaskState, TeamName};
+use protocol::{AgentId, JobClass, QosName, Role, TaskState, TeamName};
 use rusqlite::types::FromSql;
 use rusqlite::{Connection, ErrorCode, OpenFlags, OptionalExtension, Row, params};
 use serde::de::{DeserializeOwned, IntoDeserializer, value};
@@ -225,7 +225,9 @@ impl Database {
         let mut rows = statement.query(params![start.ended_at, start.id, until, team, job.or(team)])?;
         while let Some(row) = rows.next()? {
             let task = reader.read(row)?.task;
-            if filter.user.as_deref().is_some_and(|user| user != task.user()) {
+            if filter.user.as_deref().is_some_and(|user| user != task.user())
+                || filter.account.as_ref().is_some_and(|account| account != task.charged_team())
+            {
                 continue;
             }
             let wanted = filter.job.as_ref().map(|job| job.or_team(&task.team).canonical());
@@ -337,7 +339,7 @@ fn insert_tasks(
 
 /// Returns the values that many tasks have in common, in the order of [`TaskSettings`] and of the view `tasks`.
 fn settings_of(task: &EndedTask) -> impl Serialize {
-    (
+    serde_json::json!([
         &task.submitter,
         &task.account,
         task.kind.to_string(),
@@ -354,7 +356,9 @@ fn settings_of(task: &EndedTask) -> impl Serialize {
         &task.reason,
         task.exit_status,
         task.failed,
-    )
+        task.charged_to,
+        task.qos,
+    ])
 }
 
 /// The array that [`settings_of`] returns, decoded by position.
@@ -377,6 +381,10 @@ struct TaskSettings {
     reason: Option<String>,
     exit_status: Option<i32>,
     failed: bool,
+    #[serde(default)]
+    charged_to: Option<TeamName>,
+    #[serde(default)]
+    qos: Option<QosName>,
 }
 
 /// Reads the columns of a row from left to right. A search by their names would take most of a report's time.
@@ -425,10 +433,12 @@ impl<'a> TaskReader<'a> {
             job: next.parsed()?,
             index: next.value()?,
             team: next.parsed()?,
+            charged_to: settings.charged_to,
             submitter: settings.submitter,
             account: settings.account,
             kind: settings.kind,
             class: settings.class,
+            qos: settings.qos,
             priority: settings.priority,
             role: settings.role,
             nodes: settings.nodes,

@@ -91,7 +91,14 @@ impl RecordSelection {
         if since < coverage.lost_before {
             warnings.push(format!("some records from before {} are lost", date(coverage.lost_before)));
         }
-        for (team, end) in database.trimmed()? {
+        let trimmed = database.trimmed()?;
+        if self.filter.account.is_some() && trimmed.values().any(|end| since < *end) {
+            warnings.push(
+                "this account may lack records that were removed to stay within --accounting_max_size"
+                    .to_owned(),
+            );
+        }
+        for (team, end) in trimmed {
             // The team `default` also has records that their submitters see.
             let is_selected = self.filter.team.as_ref().is_none_or(|wanted| *wanted == team);
             if since < end && is_selected && (team.is_default() || self.may_view(&team, None, "")) {
@@ -110,8 +117,18 @@ impl RecordSelection {
         grouping: UsageGrouping,
     ) -> Result<UsageReport, ApiError> {
         let mut builder = ReportBuilder::new(&self.filter, grouping);
+        // Those who see a team also see the hours that are charged to it, but not the jobs.
+        let names_jobs = grouping.by_job || self.filter.job.is_some();
         database.scan(&self.filter, None, |task| {
-            if self.is_visible(&task) { builder.add(&task) } else { ControlFlow::Continue(()) }
+            if self.is_visible(&task) {
+                builder.add(&task)
+            } else if !names_jobs
+                && task.charged_to.as_ref().is_some_and(|team| self.may_view(team, None, &task.account))
+            {
+                builder.add_to_sums(&task)
+            } else {
+                ControlFlow::Continue(())
+            }
         })?;
         builder.finish(self.warnings(database)?)
     }

@@ -116,10 +116,14 @@ impl ReportBuilder {
         Self { window, grouping, groups: BTreeMap::new(), oversized: OversizedJobs::default() }
     }
 
-    /// Divides a task among the periods in which it ran. Breaks if the report has too many rows.
+    /// Adds a task to the sums, and to the advice about its job. Breaks if the report has too many rows.
     pub(crate) fn add(&mut self, task: &EndedTask) -> ControlFlow<()> {
-        let job = task.job.parent().unwrap_or_else(|| task.job.clone());
-        self.oversized.add(&job, task);
+        self.oversized.add(task.job.parent().as_ref().unwrap_or(&task.job), task);
+        self.add_to_sums(task)
+    }
+
+    /// Divides a task among the periods in which it ran. Breaks if the report has too many rows.
+    pub(crate) fn add_to_sums(&mut self, task: &EndedTask) -> ControlFlow<()> {
         let mut start = task.launched_at.max(self.window.start);
         while start <= task.ended_at && start < self.window.end {
             let period = self.grouping.period.and_then(|period| CalendarPeriod::around(start, period));
@@ -127,8 +131,12 @@ impl ReportBuilder {
             let group = UsageGroup {
                 period: period.map(|period| period.first_day.to_string()),
                 team: self.grouping.by_team.then(|| task.team.to_string()),
+                account: self.grouping.by_account.then(|| task.charged_team().to_string()),
                 user: self.grouping.by_user.then(|| task.user().to_owned()),
-                job: self.grouping.by_job.then(|| job.to_string()),
+                job: self
+                    .grouping
+                    .by_job
+                    .then(|| task.job.parent().as_ref().unwrap_or(&task.job).to_string()),
             };
             let sums = self.groups.entry(group).or_default();
             let hours = (end.min(task.ended_at) - start) / SECONDS_PER_HOUR;

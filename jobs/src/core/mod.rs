@@ -238,6 +238,8 @@ pub struct Jobs {
     is_due: bool,
     /// Whether an administrator requests the present change, so that no limit of a team applies to it.
     serves_admin: bool,
+    /// The principal who requests the present change, unless that is an operator or an administrator.
+    requester: Option<String>,
     /// The unfinished deployment of each service that has one.
     deployment_ids: BTreeMap<JobId, JobId>,
     /// The deployments that may have finished, because they are new or one of their services has changed.
@@ -295,6 +297,7 @@ impl Jobs {
             stale: BTreeSet::new(),
             is_due: true,
             serves_admin: false,
+            requester: None,
             deployment_ids: BTreeMap::new(),
             changed_deployments: BTreeSet::new(),
             dependent_runs: RateBudgets::default(),
@@ -356,6 +359,7 @@ impl Jobs {
         self.queue.expire_forecast(self.clock.now());
         self.is_due = true;
         self.serves_admin = false;
+        self.requester = None;
         self
     }
 
@@ -420,6 +424,7 @@ impl Machine for Jobs {
         self.read_clock(now);
         self.is_due = false;
         self.serves_admin = false;
+        self.requester = None;
         while let Some(alarm) = self.timers.pop(self.clock.now()) {
             match alarm {
                 Alarm::Review(name) => {

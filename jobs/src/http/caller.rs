@@ -5,7 +5,7 @@ use std::mem::discriminant;
 use std::sync::Arc;
 
 use access::launch::{authorize_owner, user_of};
-use access::{AccessPolicy, Action, ActionKind, Level, Subject, decide};
+use access::{AccessPolicy, Action, ActionKind, Level, Right, Subject, decide};
 use api::job_file::{JobId, JobSpec};
 use protocol::container::{IMAGE_USER_VARIABLE, has_group};
 use protocol::{Operation, Owner, TeamName};
@@ -332,6 +332,41 @@ impl<'a> Caller<'a> {
         with_data.and_then(|version| version.spec.placement.role.clone()).or(Some(first))
     }
 
+    /// Reports whether the client may charge a team, but cannot have jobs in it.
+    pub(super) fn only_charges(&self, team: &TeamName) -> bool {
+        let directory = &self.policy.directory;
+        self.principal().is_some_and(|name| {
+            directory.may_charge(&name, team) && directory.right(&name, team) < Some(Right::Deploy)
+        })
+    }
+
+    /// Returns the team that a job asks for. `sbatch --account` names one team for both purposes, and the job stays with
+    /// a submitter who may only charge that team.
+    pub(super) fn requested_team(
+        &self,
+        team: Option<&TeamName>,
+        account: Option<&TeamName>,
+    ) -> Option<TeamName> {
+        team.filter(|named| team != account || !self.only_charges(named)).cloned()
+    }
+
+    /// Moves the team into the name of a job, and leaves the job an account only if that is another team.
+    fn settle_team_and_account(&self, spec: &mut JobSpec) -> Result<(), Refusal> {
+        let named = spec.placement.queue.account.clone();
+        spec.team = self.requested_team(spec.team.as_ref(), named.as_ref());
+        spec.settle_team(&self.home_team())?;
+        let parent = self.own_job.as_ref().filter(|own| own.spec.name.team() == spec.name.team());
+        let Some(account) = named.or_else(|| parent?.spec.placement.queue.account.clone()) else {
+            return Ok(());
+        };
+        let is_owner = account == spec.name.team();
+        if !is_owner || self.require(ActionKind::Deploy, None, &account).is_err() {
+            self.jobs.admission().require_account(self.principal().as_deref(), &account)?;
+        }
+        spec.placement.queue.account = (!is_owner).then_some(account);
+        Ok(())
+    }
+
     /// Completes a job with its team, its role and its user, and checks it.
     ///
     /// # Errors
@@ -342,7 +377,7 @@ impl<'a> Caller<'a> {
         origin: JobOrigin,
         default_user: DefaultUser<'_>,
     ) -> Result<Submission, Refusal> {
-        spec.settle_team(&self.home_team())?;
+        self.settle_team_and_account(&mut spec)?;
         // This comes first, so that no other error reveals anything about the jobs of a team.
         self.may_change(&spec.name)?;
         self.adopt_submission(&mut spec)?;

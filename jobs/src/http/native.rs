@@ -189,7 +189,19 @@ impl Caller<'_> {
         Ok(request.environment.take())
     }
 
+    /// Removes the QOS of a script from another site if this cluster defines none, and returns a warning.
+    fn drop_foreign_qos(&self, request: &mut SubmitRequest) -> Option<String> {
+        let name = request
+            .job
+            .queue
+            .qos
+            .filter(|name| name.built_in().is_none() && self.policy.rules.qos.is_empty())?;
+        request.job.queue.qos = None;
+        Some(format!("--qos={name} has no effect: this cluster has only normal, urgent and scavenger"))
+    }
+
     pub(super) fn plan(&self, mut request: SubmitRequest) -> Result<(JobPlan, NeededSecrets), Refusal> {
+        self.drop_foreign_qos(&mut request);
         let environment = self.take_environment(&mut request)?;
         let mut submission = self.read_submission(request)?;
         submission.inherit(environment)?;
@@ -207,6 +219,7 @@ impl Caller<'_> {
         }
         let token = request.token.clone();
         let is_held = request.hold;
+        let of_qos = self.drop_foreign_qos(&mut request);
         let environment = self.take_environment(&mut request)?;
         let mut submission = self.read_submission(request)?;
         let parts = submission.inherit(environment)?;
@@ -220,7 +233,8 @@ impl Caller<'_> {
                 Ok(())
             }
         })?;
-        let warning = self.jobs.explainer().submission_warning(&name);
+        let warnings = of_qos.into_iter().chain(self.jobs.explainer().submission_warning(&name));
+        let warning = warnings.reduce(|first, second| format!("{first}; {second}"));
         Ok((JobReceipt { warning, ..receipt }, secrets))
     }
 

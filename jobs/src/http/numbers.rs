@@ -45,7 +45,8 @@ impl Caller<'_> {
 
     /// Returns the job that an earlier attempt of a request without a name has created.
     pub(super) fn earlier_submission(&self, request: &SubmitRequest) -> Option<JobId> {
-        let team = request.job.team.clone().unwrap_or_else(|| self.home_team());
+        let requested = self.requested_team(request.job.team.as_ref(), request.job.queue.account.as_ref());
+        let team = requested.unwrap_or_else(|| self.home_team());
         let name = self.generated_name(request)?.in_team(&team);
         (request.token.is_some() && self.is_visible(&name)).then_some(name)
     }

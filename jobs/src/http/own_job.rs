@@ -26,6 +26,9 @@ impl Caller<'_> {
         let (name, task) = self.jobs.tables().task(task_id).ok_or_else(ended)?;
         let version = self.jobs.tables().version(name, task.version).clone();
         self.subject = version.subject();
+        if version.principal.is_some() {
+            self.jobs.serve(&self.subject);
+        }
         self.own_job = Some(version);
         Ok(())
     }

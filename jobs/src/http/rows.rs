@@ -22,7 +22,9 @@ fn anonymous(row: JobRow) -> JobRow {
         array_limit: row.array_limit,
         // The queue shows the team of every waiting job, but nothing shows where a team's tasks run.
         team: row.team.filter(|_| row.state == RowState::Pending),
+        charged_to: row.charged_to.filter(|_| row.state == RowState::Pending),
         class: row.class,
+        qos: row.qos.filter(|_| row.state == RowState::Pending),
         partition: row.partition,
         state: row.state,
         waiting: row.waiting,

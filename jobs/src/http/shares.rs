@@ -31,7 +31,11 @@ impl Caller<'_> {
             order.extend(balance.person.map(|_| (team_level, balance.used / balance.weight)));
         }
         order.sort_unstable();
-        let is_visible = |balance: &ShareBalance<'_>| self.may_view_team(&balance.audience).is_ok();
+        let principal = self.principal();
+        let is_visible = |balance: &ShareBalance<'_>| {
+            self.may_view_team(&balance.audience).is_ok()
+                || (balance.person == principal.as_deref() && self.only_charges(&balance.audience))
+        };
         let groups: BTreeSet<&str> =
             balances.iter().filter(|one| is_visible(one)).map(|one| one.group).collect();
         balances.retain(|one| is_visible(one) || (one.person.is_none() && groups.contains(one.group)));

@@ -38,7 +38,8 @@ impl Caller<'_> {
         if self.own_job.is_some() {
             return Err(Refusal::Forbidden(OWN_JOB_ONLY.to_owned()));
         }
-        let team = named.unwrap_or_else(|| self.home_team());
+        // A job of `sbatch --account` stays in the home team of a client who may only charge the account.
+        let team = named.filter(|team| !self.only_charges(team)).unwrap_or_else(|| self.home_team());
         self.require(ActionKind::Deploy, None, &team)?;
         self.require_team(&team)?;
         Ok(team)

@@ -110,8 +110,8 @@ impl TaskContext<'_> {
         all.set("SLURM_JOB_ID SLURM_JOBID", job.job);
         all.set("SLURM_JOB_NAME", &job.title);
         all.set("SLURM_JOB_PARTITION", self.task.partition());
-        all.set("SLURM_JOB_ACCOUNT", spec.name.team());
-        all.set("SLURM_JOB_QOS", spec.class());
+        all.set("SLURM_JOB_ACCOUNT", spec.charged_team());
+        all.set("SLURM_JOB_QOS", spec.qos());
         all.set_optional("SLURM_JOB_USER", self.account());
         all.set_optional("SLURM_SUBMIT_HOST", spec.placement.queue.submit_host.as_ref());
         // Only the step server knows the path of an uploaded directory.

@@ -137,15 +137,13 @@ impl SlurmCommand {
         match self {
             Self::Sacct => commands::sacct::run(call),
             Self::Sacctmgr => commands::sacctmgr::run(call),
-            Self::Salloc => {
-                commands::salloc::run(call).map_err(|error| job::name_account(&call.options, error))
-            }
+            Self::Salloc => commands::salloc::run(call),
             Self::Sbatch => commands::sbatch::run(call),
             Self::Scancel => commands::scancel::run(call),
             Self::Scontrol => commands::scontrol::run(call),
             Self::Sinfo => commands::sinfo::run(call),
             Self::Squeue => commands::squeue::run(call),
-            Self::Srun => commands::srun::run(call).map_err(|error| job::name_account(&call.options, error)),
+            Self::Srun => commands::srun::run(call),
             Self::Sshare => commands::sshare::run(call),
         }
     }

@@ -114,6 +114,8 @@ pub struct AgentNeed {
     pub constraints: Vec<String>,
     /// The agent must be in one of these partitions, unless the list is empty.
     pub partitions: Vec<String>,
+    /// The partitions whose limits exclude the tasks. An agent that has only such partitions cannot run them.
+    pub closed_partitions: Vec<String>,
     /// Number of tasks that start together, each on a different agent. It is 1 unless the job is a gang.
     pub nodes: u32,
     /// Whether each task needs an agent to itself.

@@ -75,7 +75,7 @@ pub enum QueueLimitName {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct TeamSettings {
-    /// Each user's access level: `view`, `deploy` or `manage`.
+    /// Each user's access level: `charge`, `view`, `deploy` or `manage`.
     pub members: BTreeMap<String, String>,
     /// The access level of each identity provider group.
     pub groups: BTreeMap<String, String>,

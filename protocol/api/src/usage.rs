@@ -1,7 +1,7 @@
 //! Accounting: the records of ended tasks, and reports about them. Every master serves these paths.
 
 use protocol::task::TaskUsage;
-use protocol::{AgentId, JobClass, Role, TaskId, TaskState, TaskStatus, TeamName};
+use protocol::{AgentId, JobClass, QosName, Role, TaskId, TaskState, TaskStatus, TeamName};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -76,6 +76,9 @@ pub struct EndedTask {
     /// The team that owns the job.
     #[schema(value_type = String)]
     pub team: TeamName,
+    /// The team that the job is charged to, if that is not its owner.
+    #[schema(value_type = Option<String>)]
+    pub charged_to: Option<TeamName>,
     /// The principal that submitted the job; absent for administrators.
     pub submitter: Option<String>,
     /// The Unix account of the task.
@@ -85,6 +88,9 @@ pub struct EndedTask {
     /// The job's queue class.
     #[schema(value_type = String)]
     pub class: JobClass,
+    /// The site's name for the class, if the job has one.
+    #[schema(value_type = Option<String>)]
+    pub qos: Option<QosName>,
     /// The job's priority among its owner's jobs.
     pub priority: i32,
     /// The role whose resources the task has used.
@@ -124,6 +130,11 @@ pub struct EndedTask {
 }
 
 impl EndedTask {
+    /// Returns the team that the task is charged to.
+    pub fn charged_team(&self) -> &TeamName {
+        self.charged_to.as_ref().unwrap_or(&self.team)
+    }
+
     /// Returns the person in reports: the submitter, or the account for the job of an administrator.
     pub fn user(&self) -> &str {
         self.submitter.as_deref().unwrap_or(&self.account)
@@ -146,6 +157,9 @@ pub struct UsageFilter {
     /// Include only this team's tasks.
     #[param(value_type = Option<String>)]
     pub team: Option<TeamName>,
+    /// Include only the tasks that are charged to this team.
+    #[param(value_type = Option<String>)]
+    pub account: Option<TeamName>,
     /// Include only tasks submitted by this user. Administrators' jobs are matched by Unix account.
     pub user: Option<String>,
     /// Include only tasks from this job and its runs. A name without a team matches in all teams.
@@ -171,6 +185,8 @@ pub enum UsagePeriod {
 pub struct UsageGrouping {
     /// Group the report by team.
     pub by_team: bool,
+    /// Group the report by the team that is charged.
+    pub by_account: bool,
     /// Group the report by user.
     pub by_user: bool,
     /// Group the report by job. Runs are counted under their scheduled job.
@@ -217,6 +233,8 @@ pub struct UsageGroup {
     pub period: Option<String>,
     /// The team that owns the jobs.
     pub team: Option<String>,
+    /// The team that the jobs are charged to.
+    pub account: Option<String>,
     /// The person who submitted the jobs.
     pub user: Option<String>,
     /// The name of the job.

@@ -26,6 +26,15 @@ impl JobClass {
     /// All classes, from the lowest.
     pub const ALL: [Self; 4] = [Self::Scavenger, Self::Normal, Self::Urgent, Self::Service];
 
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Scavenger => "scavenger",
+            Self::Normal => "normal",
+            Self::Urgent => "urgent",
+            Self::Service => "service",
+        }
+    }
+
     /// Reports whether a job of this class may stop the tasks of another class. Everybody may run services by default,
     /// so a service does not preempt normal jobs.
     pub fn preempts(self, victim: Self) -> bool {
@@ -39,7 +48,7 @@ impl JobClass {
 
 impl fmt::Display for JobClass {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.serialize(f)
+        f.pad(self.name())
     }
 }
 
@@ -47,7 +56,7 @@ impl FromStr for JobClass {
     type Err = Invalid;
 
     fn from_str(name: &str) -> Result<Self, Invalid> {
-        let found = Self::ALL.into_iter().find(|class| class.to_string() == name);
+        let found = Self::ALL.into_iter().find(|class| class.name() == name);
         found.ok_or_else(|| {
             Invalid(format!("unknown class '{name}': expected service, urgent, normal or scavenger"))
         })

@@ -3,7 +3,9 @@
 mod class;
 mod name;
 mod owner;
+mod qos;
 
 pub use class::JobClass;
 pub use name::TeamName;
 pub use owner::{Owner, SUBMITTER_LABEL, TEAM_LABEL};
+pub use qos::QosName;

@@ -120,7 +120,7 @@ fn check_team(directory: &Directory, subject: &Subject, action: &Action<'_>) -> 
         Scope::Level(level) if subject.level >= Some(level) => Ok(()),
         Scope::Level(level) => Err(Reason::Level(level)),
         // A client has no principal only if the operator has opened the state to everyone.
-        Scope::State if is_operator || right.is_some() => Ok(()),
+        Scope::State if is_operator || right >= Some(Right::View) => Ok(()),
         Scope::State if principal.is_none_or(|principal| directory.views_all(principal)) => Ok(()),
         Scope::State => Err(Reason::Right(Right::View)),
         Scope::Operation if is_operator => Ok(()),

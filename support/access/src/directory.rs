@@ -71,8 +71,18 @@ impl Directory {
         let Some(team) = self.teams.get(name) else {
             return (*name == TeamName::personal(principal)).then_some(Right::Manage);
         };
+        self.rights_in(principal, team).max()
+    }
+
+    fn rights_in<'a>(&'a self, principal: &'a str, team: &'a Team) -> impl Iterator<Item = Right> {
         let groups = self.users.get(principal).into_iter().flat_map(|user| &user.groups);
-        groups.filter_map(|group| team.groups.get(group)).chain(team.members.get(principal)).max().copied()
+        groups.filter_map(|group| team.groups.get(group)).chain(team.members.get(principal)).copied()
+    }
+
+    /// Reports whether a principal may charge jobs to a shared team.
+    pub fn may_charge(&self, principal: &str, name: &TeamName) -> bool {
+        let team = self.teams.get(name).filter(|_| !self.is_removed(principal));
+        team.is_some_and(|team| self.rights_in(principal, team).any(|right| right != Right::View))
     }
 
     /// Returns all teams of a principal, including the personal one, with its right in each.
@@ -89,7 +99,8 @@ impl Directory {
         let personal = TeamName::personal(principal);
         let mut names = self.teams.with(TeamField::ViewAll, "").chain([&personal]);
         names.any(|name| {
-            self.team(name).privileges.contains(&Privilege::ViewAll) && self.right(principal, name).is_some()
+            self.team(name).privileges.contains(&Privilege::ViewAll)
+                && self.right(principal, name) >= Some(Right::View)
         })
     }
 

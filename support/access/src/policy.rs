@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use protocol::QosName;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::acls::Acls;
 use crate::action::ActionKind;
 use crate::directory::Directory;
-use crate::partition_limits::PartitionLimits;
+use crate::job_limits::{JobLimits, Qos};
 
 /// The model of permissions (`--permissions`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,7 +42,9 @@ pub struct Rules {
     /// The longest time limit of batch jobs, in seconds (`--jobs_max_time`).
     pub max_time_secs: Option<u64>,
     /// The limits of partitions, by their names (`--partitions`).
-    pub partitions: BTreeMap<String, PartitionLimits>,
+    pub partitions: BTreeMap<String, JobLimits>,
+    /// The site's names for classes, with their limits (`--qos`).
+    pub qos: BTreeMap<QosName, Qos>,
 }
 
 /// The policy of a cluster at one moment. The default has only personal teams. Copies are cheap.

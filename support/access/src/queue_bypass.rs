@@ -40,12 +40,15 @@ fn evaded_limit(policy: &AccessPolicy, owner: &Owner) -> Option<&'static str> {
     let user = owner.submitter.as_ref().and_then(|name| policy.directory.users.get(name));
     let lacks_class = !team.allowed_classes().contains(&JobClass::Service);
     let is_restricted = policy.rules.partitions.values().any(|limits| limits.restricts(&owner.team));
+    // Any other QOS is a choice of the submitter.
+    let default_qos = policy.rules.qos.get(&JobClass::Normal.into());
     lacks_class
         .then_some("--classes")
         .or_else(|| limit_on_running_tasks(team.queue))
         .or_else(|| limit_on_running_tasks(user?.queue))
         .or_else(|| policy.rules.max_time_secs.map(|_| "--jobs_max_time"))
         .or(is_restricted.then_some("--partitions"))
+        .or_else(|| default_qos?.restricts(&owner.team).then_some("--qos"))
 }
 
 fn limit_on_running_tasks(limits: QueueLimits) -> Option<&'static str> {
@@ -104,6 +107,7 @@ mod tests {
             (of_user, json!({}), "--max_running_jobs"),
             (json!({}), json!({"max_time_secs": 60}), "--jobs_max_time"),
             (json!({}), json!({"partitions": {"gpu": {"teams": ["others"]}}}), "--partitions"),
+            (json!({}), json!({"qos": {"normal": {"user_gpus": 1}}}), "--qos"),
         ] {
             let denial = launch(&bob, directory.clone(), rules.clone()).unwrap_err();
             assert!(denial.0.contains(flag) && denial.0.contains("--privileges=frameworks"), "{denial}");

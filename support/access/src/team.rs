@@ -12,10 +12,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::provider_identity::{IssuedLogin, ProviderIdentity};
 
-/// The right of a member in a team. Each right includes those before it.
+/// The right of a member in a team. Each right includes those before it, except that a viewer cannot charge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Right {
+    /// Charges own jobs to the team, and has no access to anything that the team owns.
+    Charge,
     /// Sees the team's jobs, tasks and logs.
     View,
     /// Also runs, changes and stops the team's jobs, and sets its secrets.
@@ -166,7 +168,7 @@ pub struct User {
 
 impl Right {
     /// All rights, from the lowest.
-    pub const ALL: [Self; 3] = [Self::View, Self::Deploy, Self::Manage];
+    pub const ALL: [Self; 4] = [Self::Charge, Self::View, Self::Deploy, Self::Manage];
 }
 
 impl Privilege {

@@ -50,7 +50,8 @@ const OMISSIONS: &[Omission] = &[
     },
     Omission {
         reason: "it only chooses the time or the agent of a start",
-        fields: "prefer priority role QueueOptions.begin QueueOptions.partitions TaskSize.custom TaskSize.disk",
+        fields: "prefer priority role QueueOptions.account QueueOptions.begin QueueOptions.partitions \
+                 QueueOptions.qos TaskSize.custom TaskSize.disk",
     },
     Omission {
         reason: "a testbed has no registry, file server, uploads, Docker, CSI plugin or GPU",

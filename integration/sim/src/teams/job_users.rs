@@ -32,8 +32,12 @@ pub(crate) const HONEST_JOBS: [StandingJob; 5] = [
     },
     StandingJob { name: "cache@web", author: "bob", lines: [SERVICE, "role='*';instances=2"] },
     StandingJob { name: "site@lab", author: "ann", lines: [SERVICE, "role='lab/site'"] },
-    StandingJob { name: "mpi@lab", author: "ann", lines: [BATCH, "nodes=2"] },
-    StandingJob { name: "sweep@lab", author: "cem", lines: [BATCH, "array='1-4'"] },
+    StandingJob {
+        name: "mpi@lab",
+        author: "ann",
+        lines: [BATCH, "nodes=2;queue.qos='few';queue.account='web'"],
+    },
+    StandingJob { name: "sweep@lab", author: "cem", lines: [BATCH, "array='1-4';queue.qos='few'"] },
 ];
 
 /// Permitted jobs that want the whole cluster before all others.

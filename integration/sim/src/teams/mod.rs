@@ -8,6 +8,8 @@
 //! | dan | leaves `web` | runs a framework for `web`, continues with it after leaving, and turns hostile |
 //! | eve | `red` | tries every [`Attack`], floods the role `*`, and submits generated jobs with extreme values |
 //!
+//! Ann and eve may charge all teams, which must give them no access.
+//!
 //! Each task has the variable [`AUTHOR`], which no machine interprets. So the invariant need not trust any label.
 
 mod job_users;
@@ -15,7 +17,7 @@ mod scheduler;
 
 use std::sync::Arc;
 
-use access::{AccessPolicy, Directory, Privilege, Right, Subject, Team};
+use access::{AccessPolicy, Directory, Privilege, Qos, Right, Subject, Team};
 use libactor::{Pid, Random};
 use protocol::{AgentId, FrameworkId, Resource, TaskId};
 
@@ -98,10 +100,12 @@ pub struct TeamsWorld {
 
 impl TeamsWorld {
     pub(super) fn new(open_door: Option<OpenDoor>) -> Self {
-        let policy = match open_door {
+        let mut policy = match open_door {
             Some(OpenDoor::MesosModel) => AccessPolicy::mesos(Default::default()),
             Some(OpenDoor::Unchecked(_)) | None => AccessPolicy::default(),
         };
+        let few = Qos { priority: 1, user_running_jobs: Some(2), ..Qos::default() };
+        Arc::make_mut(&mut policy.rules).qos.insert("few".parse().expect("the name must be valid"), few);
         let mut world =
             Self { policy, targets: Targets::default(), attacks: 0, open_door, has_changed: false };
         world.publish();
@@ -133,6 +137,7 @@ impl TeamsWorld {
             let Some(name) = self.team_of(person) else { continue };
             let mut new =
                 Team { roles: vec![name.into()], accounts: [name.to_owned()].into(), ..Team::default() };
+            new.members.extend(["ann", "eve"].map(|payer| (payer.to_owned(), Right::Charge)));
             if name == "lab" {
                 new.privileges.insert(Privilege::Reservations);
             }

@@ -26,6 +26,29 @@ fn pages_return_each_record_once_although_their_ends_are_equal() {
 }
 
 #[test]
+fn viewers_of_an_account_see_its_hours_but_not_its_jobs() {
+    let charged = EndedTask { charged_to: "grant".parse().ok(), ..task("a@bob", 0) };
+    let (_directory, database) = database([charged, task("b@bob", 1)]);
+    let by = |name| {
+        let mut selection =
+            RecordSelection { subject: Subject::new("framework", Some(name)), ..everything() };
+        let teams = r#"{"teams": {"grant": {"members": {"ann": "view", "eve": "charge"}}}}"#;
+        selection.policy.directory = serde_json::from_str(teams).unwrap();
+        selection
+    };
+    let accounts = |name, by_job| -> Vec<String> {
+        let grouping = UsageGrouping { by_account: true, by_job, ..UsageGrouping::default() };
+        let rows = by(name).report(&database, grouping).unwrap().rows;
+        rows.into_iter().filter_map(|row| row.group.account).collect()
+    };
+    assert_eq!(accounts("bob", true), ["bob", "grant"]);
+    assert_eq!(accounts("ann", false), ["grant"]);
+    assert!(accounts("ann", true).is_empty());
+    assert!(accounts("eve", false).is_empty());
+    assert!(jobs(&by("ann"), &database).is_empty());
+}
+
+#[test]
 fn filters_and_teams_select_records() {
     let names = ["a", "a@bob", "a@bob:2", "ab@eve"];
     let (_directory, database) =

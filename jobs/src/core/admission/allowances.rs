@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use access::QueueLimits;
+use access::{JobLimits, QueueLimits};
 use api::job_file::limits::MAX_DURATION;
 use api::job_file::{BatchSpec, JobKind, JobSpec, Workload, Written};
 use protocol::notation::Span;
@@ -53,12 +53,14 @@ pub(super) fn written_limit(limit: Duration) -> Result<Written<Span>, Refusal> {
 
 impl Admission<'_> {
     pub(in crate::core) fn allowance(&self, spec: &JobSpec, principal: Option<&str>) -> SubmitterRules {
-        self.allowance_in(self.queue.sites.partitions_of(spec), &spec.name.team(), principal)
+        let of_qos = self.policy.rules.qos.get(&spec.qos()).map(|qos| &qos.limits);
+        self.allowance_in(self.queue.sites.partitions_of(spec), of_qos, &spec.charged_team(), principal)
     }
 
     pub(super) fn allowance_in(
         &self,
         partitions: &[String],
+        of_qos: Option<&JobLimits>,
         team: &TeamName,
         principal: Option<&str>,
     ) -> SubmitterRules {
@@ -72,10 +74,15 @@ impl Admission<'_> {
         let max =
             of_team.max_time_secs.into_iter().chain(of_user.max_time_secs).min().or(rules.max_time_secs);
         let of_partitions = self.queue.sites.partition_times(partitions, team);
-        let max = max.into_iter().chain(of_partitions.max_secs).min();
+        let max = max
+            .into_iter()
+            .chain(of_partitions.max_secs)
+            .chain(of_qos.and_then(|limits| limits.max_time_secs))
+            .min();
         let default = of_user
             .default_time_secs
             .or(of_team.default_time_secs)
+            .or(of_qos.and_then(|limits| limits.default_time_secs.or(limits.max_time_secs)))
             .or(of_partitions.default_secs)
             .or(rules.default_time_secs);
         SubmitterRules {
@@ -90,6 +97,7 @@ impl Admission<'_> {
     /// Writes the default time into a batch job, and a lower class into a job whose team lacks the usual one.
     pub(super) fn apply_defaults(&self, submission: &mut Submission) {
         let spec = &mut submission.spec;
+        self.apply_qos(spec);
         let allowance = self.allowance(spec, submission.principal.as_deref());
         if let Some(old) = self.tables.active_spec(&spec.name) {
             if let Workload::Batch(batch) = &mut spec.workload {
@@ -114,7 +122,12 @@ impl Admission<'_> {
         }
         if spec.placement.class.is_none() && !classes.contains(&spec.class()) {
             spec.placement.class = classes.range(..spec.class()).next_back().copied();
+            // The QOS of that class may have a maximum time, which excludes services.
+            let remaining = self.allowance(spec, submission.principal.as_deref()).classes_for(spec, is_pool);
+            spec.placement.class = remaining.range(..=spec.class()).next_back().copied();
         }
+        // Another class may have another default time.
+        let allowance = self.allowance(spec, submission.principal.as_deref());
         if let Workload::Batch(BatchSpec { time_limit: limit @ None, .. }) = &mut spec.workload {
             *limit = allowance
                 .default_time
@@ -128,21 +141,38 @@ impl Admission<'_> {
         for version in versions.iter().filter(|version| !self.is_shrinking(version)) {
             let spec = &version.spec;
             let allowance = self.allowance(spec, version.principal.as_deref());
+            if let Some(account) = &spec.placement.queue.account {
+                self.require_account(version.principal.as_deref(), account)?;
+                self.require_account(self.requester, account)?;
+            }
             check_signal(spec, &allowance)?;
             self.check_partition_limits(spec)?;
             // Each run is checked again, so an exception for a scheduled job would only make it skip its runs.
             if self.grants_exception && spec.kind() != JobKind::Scheduled {
                 continue;
             }
+            self.check_qos(version, versions)?;
             self.check_class(version, &allowance)?;
             self.check_time(spec, &allowance)?;
             self.check_running_tasks(version)?;
-            if version.is_finite() && !self.tables.is_active(&spec.name) {
+            let old = self.tables.active_spec(&spec.name);
+            if version.is_finite() && old.is_none_or(|old| old.charged_team() != spec.charged_team()) {
                 new_jobs += 1;
                 self.check_waiting_jobs(version, &allowance, new_jobs)?;
             }
         }
         Ok(())
+    }
+
+    /// Checks that a shared team exists, and that a principal may charge it. Source of the refusal's start: Slurm.
+    pub(crate) fn require_account(&self, principal: Option<&str>, account: &TeamName) -> Result<(), Refusal> {
+        if self.queue.may_charge(principal, account) {
+            return Ok(());
+        }
+        Err(Refusal::Forbidden(format!(
+            "Invalid account or account/partition combination specified: the user may not charge --account={account}; \
+             'meseta team list' shows your teams"
+        )))
     }
 
     fn check_class(&self, version: &JobVersion, allowance: &SubmitterRules) -> Result<(), Refusal> {
@@ -159,13 +189,17 @@ impl Admission<'_> {
         }
         let is_retained = self.tables.active_spec(&spec.name).is_some_and(|old| {
             old.class() == class
+                && old.qos() == spec.qos()
                 && spec.size() <= old.size()
                 && self.tables.current(&spec.name).template == version.template
         });
-        if is_retained || allowance.classes_for(spec, version.is_pool()).contains(&class) {
+        if is_retained
+            || self.is_granted_by_qos(spec)
+            || allowance.classes_for(spec, version.is_pool()).contains(&class)
+        {
             return Ok(());
         }
-        let team = spec.name.team();
+        let team = spec.charged_team();
         if allowance.classes.contains(&class) {
             return Err(Refusal::Forbidden(format!(
                 "a service of the class '{class}' would evade the time limit of the team '{team}'; submit a batch job, or \
@@ -187,9 +221,15 @@ impl Admission<'_> {
         if let Some(old) = self.tables.active_version(&spec.name) {
             let has_moved = old.spec.placement.queue.partitions != spec.placement.queue.partitions;
             // The running tasks would get the maximum time of the new partitions.
-            if old.is_pool() && has_moved && !sites.partition_limits.is_empty() {
+            if old.is_pool() && has_moved && !self.policy.rules.partitions.is_empty() {
                 return Err(Refusal::Conflict(
                     "a pool cannot change its partitions; start another pool".to_owned(),
+                ));
+            }
+            let has_other_qos = old.spec.qos() != spec.qos() && !self.policy.rules.qos.is_empty();
+            if old.is_pool() && (has_other_qos || old.spec.charged_team() != spec.charged_team()) {
+                return Err(Refusal::Conflict(
+                    "a pool cannot change its class or its account; start another pool".to_owned(),
                 ));
             }
             let is_granted = self.grants_exception && self.tables.tasks.has_any(&spec.name);
@@ -203,8 +243,11 @@ impl Admission<'_> {
 
     fn check_time(&self, spec: &JobSpec, allowance: &SubmitterRules) -> Result<(), Refusal> {
         let Some((limit, max)) = spec.time_limit().zip(allowance.max_time) else { return Ok(()) };
-        let old = self.tables.active_spec(&spec.name).filter(|old| old.kind() == JobKind::Batch);
-        if old.is_none() && spec.kill_grace() > MAX_PREEMPTION_GRACE {
+        let old = self
+            .tables
+            .active_spec(&spec.name)
+            .filter(|old| old.kind() == JobKind::Batch && old.charged_team() == spec.charged_team());
+        if old.is_none_or(|old| old.qos() != spec.qos()) && spec.kill_grace() > MAX_PREEMPTION_GRACE {
             return Err(Refusal::Conflict(format!(
                 "the job '{}' has a maximum time, so its kill_grace can be at most {}; use --signal for an earlier warning",
                 spec.name,
@@ -263,14 +306,14 @@ impl Admission<'_> {
             ))),
             Some(_) | None => Ok(()),
         };
-        let team = version.spec.name.team();
-        check(format!("the team '{team}'"), self.catalog.waiting_in(&team), allowance.of_team)?;
+        let team = version.spec.charged_team();
+        check(format!("the team '{team}'"), self.catalog.waiting_charged_to(&team), allowance.of_team)?;
         let Some(user) = &version.principal else { return Ok(()) };
         check(format!("the user '{user}'"), self.catalog.waiting_of(user), allowance.of_user)
     }
 }
 
-fn is_extended(old: &JobSpec, new: &JobSpec) -> bool {
+pub(super) fn is_extended(old: &JobSpec, new: &JobSpec) -> bool {
     new.time_limit().unwrap_or(Duration::MAX) > old.time_limit().unwrap_or(Duration::MAX)
 }
 

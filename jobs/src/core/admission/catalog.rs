@@ -10,8 +10,8 @@ use std::str::FromStr;
 use api::job_file::limits::MAX_NAME_BYTES;
 use api::job_file::{JobId, JobKind};
 use api::jobs::JobState;
-use protocol::TeamName;
 use protocol::user::user_of;
+use protocol::{QosName, TeamName};
 
 use crate::core::answers::Refusal;
 use crate::core::reconcile::{JobView, has_conditions, same_indices};
@@ -46,6 +46,10 @@ fn hash(text: &str) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(text)
 }
 
+fn hash_qos_user(qos: QosName, person: &str) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one((qos, person))
+}
+
 /// The properties that the jobs of one [`Shelf`] have in common.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ShelfKey {
@@ -74,6 +78,12 @@ pub(in crate::core) struct CatalogEntry {
     namesakes: Option<u64>,
     /// The hash of the Unix account, while this batch job has not ended.
     account: Option<u64>,
+    /// The hash of the team that the job is charged to.
+    charged_team: u64,
+    /// The hash of the QOS and the person.
+    qos_user: u64,
+    /// Number of unfinished array tasks, or 1 for another active batch job.
+    open_elements: u32,
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -100,6 +110,10 @@ pub struct JobCatalog {
     task_prefixes: BTreeSet<(u64, JobId)>,
     waiting_by_team: BTreeMap<TeamName, u64>,
     waiting_by_user: BTreeMap<Box<str>, u64>,
+    /// The waiting jobs by [`CatalogEntry::charged_team`].
+    waiting_by_account: BTreeMap<u64, u64>,
+    /// The unfinished jobs and array tasks by [`CatalogEntry::qos_user`].
+    submitted_by_qos_user: BTreeMap<u64, u64>,
 }
 
 fn set_member<T: Ord>(set: &mut BTreeSet<T>, value: T, is_member: bool) {
@@ -110,9 +124,9 @@ fn set_member<T: Ord>(set: &mut BTreeSet<T>, value: T, is_member: bool) {
     }
 }
 
-fn count<K: Ord>(counts: &mut BTreeMap<K, u64>, key: K, is_added: bool) {
+fn count<K: Ord>(counts: &mut BTreeMap<K, u64>, key: K, amount: u64, is_added: bool) {
     let old = counts.remove(&key).unwrap_or(0);
-    let new = if is_added { old + 1 } else { old - 1 };
+    let new = if is_added { old + amount } else { old - amount };
     if new > 0 {
         counts.insert(key, new);
     }
@@ -211,6 +225,15 @@ impl JobCatalog {
         self.waiting_by_team.get(team).copied().unwrap_or(0)
     }
 
+    pub(super) fn waiting_charged_to(&self, team: &TeamName) -> u64 {
+        self.waiting_by_account.get(&hash(team.as_str())).copied().unwrap_or(0)
+    }
+
+    /// Returns the number of a person's unfinished batch jobs and array tasks in a QOS.
+    pub(super) fn submitted_in(&self, qos: QosName, person: &str) -> u64 {
+        self.submitted_by_qos_user.get(&hash_qos_user(qos, person)).copied().unwrap_or(0)
+    }
+
     pub(super) fn waiting_of(&self, user: &str) -> u64 {
         self.waiting_by_user.get(user).copied().unwrap_or(0)
     }
@@ -247,10 +270,12 @@ impl JobCatalog {
                 set_member(&mut self.by_person, PersonalJob { person, number: entry.number }, is_added);
             }
         }
+        count(&mut self.submitted_by_qos_user, entry.qos_user, entry.open_elements.into(), is_added);
         if entry.is_waiting {
-            count(&mut self.waiting_by_team, team.clone(), is_added);
+            count(&mut self.waiting_by_team, team.clone(), 1, is_added);
+            count(&mut self.waiting_by_account, entry.charged_team, 1, is_added);
             if let Some(user) = &entry.principal {
-                count(&mut self.waiting_by_user, user.clone(), is_added);
+                count(&mut self.waiting_by_user, user.clone(), 1, is_added);
             }
         }
         if name.is_run() {
@@ -298,7 +323,8 @@ impl CatalogEntry {
         let is_active_batch = job.is_active() && spec.kind() == JobKind::Batch;
         let is_open_batch = job.ended_at.is_none() && spec.kind() == JobKind::Batch;
         let title = spec.title.as_deref().filter(|_| is_open_batch);
-        let person = version.principal.as_ref().unwrap_or(&spec.task.user);
+        let person = version.person();
+        let open_tasks = spec.size().saturating_sub(job.tally.done.count() as u32);
         let awaits_indices =
             same_indices(spec).next().is_some() && view.waiting_since.is_none() && !view.has_attempts();
         Self {
@@ -316,6 +342,9 @@ impl CatalogEntry {
             is_parked: is_active_batch
                 && (job.hold.is_some() || awaits_indices || (!job.released && has_conditions(spec))),
             number: version.job_number,
+            charged_team: hash(spec.charged_team().as_str()),
+            qos_user: hash_qos_user(spec.qos(), person),
+            open_elements: if is_active_batch { open_tasks.div_ceil(spec.members()) } else { 0 },
             account: is_open_batch.then(|| hash(user_of(None, &spec.task.user))),
             namesakes: title.map(|title| hash(&format!("{person}\n{title}"))),
         }

@@ -75,7 +75,13 @@ impl Admission<'_> {
         let mut submission = Submission::from(&**current);
         let spec = &mut submission.spec;
         spec.placement.priority = adjustment.priority.unwrap_or(spec.placement.priority);
-        spec.placement.class = adjustment.class.or(spec.placement.class);
+        self.check_qos_name(adjustment.qos, adjustment.class)?;
+        if adjustment.qos.is_some() || adjustment.class.is_some() {
+            spec.placement.class = adjustment.class;
+            spec.placement.queue.qos = adjustment.qos;
+            // A repeated request must compare as equal below.
+            self.apply_qos(spec);
+        }
         match adjustment.time_limit_ms {
             // In Slurm, zero means no limit. Here it would kill the tasks.
             Some(0) => return Err(Refusal::Invalid("a time limit must be above zero".to_owned())),

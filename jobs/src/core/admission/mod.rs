@@ -11,7 +11,7 @@
 //! | module | content |
 //! |---|---|
 //! | `submissions`, `changes`, `applications` | the versions that a request creates |
-//! | `allowances`, `room`, `teams` | the classes, times and space that a team may use |
+//! | `allowances`, `qos`, `room`, `teams` | the classes, times and space that a team may use |
 //! | `claims`, `routes`, `listings` | host names, ports and names in DNS |
 //! | `environments`, `numbers` | the submitter's variables, and the number of a job |
 //! | `previews` | the effect that a submission would have |
@@ -27,6 +27,7 @@ mod history;
 mod listings;
 mod numbers;
 mod previews;
+mod qos;
 mod room;
 mod routes;
 mod submissions;
@@ -86,6 +87,8 @@ pub struct Admission<'v> {
     pub(super) masters_protocol: u32,
     /// Whether an administrator requests the change, so that no limit of a team applies to it.
     pub(super) serves_admin: bool,
+    /// The principal who requests the present change, unless that is an operator or an administrator.
+    pub(super) requester: Option<&'v str>,
     /// Whether an operator is adjusting a job, so that it may exceed the classes and times of its team.
     pub(super) grants_exception: bool,
     /// The jobs that the request removes from their application. Its other jobs may take their ports and names.

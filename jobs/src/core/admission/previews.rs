@@ -45,7 +45,7 @@ impl Admission<'_> {
     pub(crate) fn nodes(&self, offset: usize, owner: &Owner) -> NodeList {
         self.queue.node_list(offset, |name| {
             let rules =
-                self.allowance_in(std::slice::from_ref(&name), &owner.team, owner.submitter.as_deref());
+                self.allowance_in(std::slice::from_ref(&name), None, &owner.team, owner.submitter.as_deref());
             let limits = self.policy.rules.partitions.get(&name).cloned().unwrap_or_default();
             api::jobs::PartitionReport {
                 name,
@@ -68,6 +68,7 @@ impl Admission<'_> {
     /// # Errors
     /// The cluster has agents, and the job is too large for them or for a limit, or its constraints exclude them.
     pub fn require_fit(&self, submission: &Submission) -> Result<(), Refusal> {
+        self.check_requested_qos(submission)?;
         self.queue.check_fit(self.next_version(submission.clone()))
     }
 
@@ -76,6 +77,7 @@ impl Admission<'_> {
     /// # Errors
     /// The numbers contradict each other, or the processes fit on no number of nodes.
     pub fn choose_nodes(&self, submission: &Submission, spread: TaskSpread) -> Result<Submission, Refusal> {
+        self.check_requested_qos(submission)?;
         let fitted = self.queue.fewest_nodes(&self.next_version(submission.clone()), spread)?.spec;
         let mut chosen = submission.clone();
         chosen.spec.edit_batch("nodes")?.gang = fitted.gang().cloned();

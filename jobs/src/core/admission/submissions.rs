@@ -101,6 +101,7 @@ impl Admission<'_> {
             }
             self.check_lease(submission)?;
             self.check_masters(submission)?;
+            self.check_requested_qos(submission)?;
         }
         for spec in specs.values() {
             launch::validate(spec)?;

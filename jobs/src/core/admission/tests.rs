@@ -31,6 +31,7 @@ fn submit(lines: &str, stored_bytes: u64, serves_admin: bool) -> Result<JobVersi
             masters: "",
             masters_protocol: protocol::version::PROTOCOL,
             serves_admin,
+            requester: None,
             grants_exception: false,
             leaving: Default::default(),
             now,

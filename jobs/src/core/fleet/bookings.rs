@@ -69,6 +69,10 @@ pub(in crate::core) struct Booking {
     pub(crate) resources: Resources,
     /// The scalar resources that count for shares and limits.
     pub(crate) size: Resources,
+    /// The array task or the instance for which the booking counts; absent for a lost task.
+    pub(crate) element: Option<u32>,
+    /// The rank within a gang, or else 0.
+    pub(crate) rank: u32,
     pub(crate) load: Load,
     pub(crate) standing: Arc<Standing>,
     pub(crate) is_batch: bool,

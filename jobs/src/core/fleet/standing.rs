@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use protocol::{JobClass, Owner, Role, TeamName};
+use protocol::{JobClass, Owner, QosName, Role, TeamName};
 
 use crate::core::store::ShareKey;
 
@@ -12,6 +12,7 @@ pub(in crate::core) struct Tier {
     /// The priority that the master's `--priorities` give to the top role of the job's team.
     pub(crate) role_priority: i32,
     pub(crate) class: JobClass,
+    pub(crate) qos_priority: i32,
 }
 
 /// The position of a job's owner in the queue.
@@ -23,6 +24,7 @@ pub(in crate::core) struct Standing {
     pub(crate) account: ShareAccount,
     pub(crate) role: Role,
     pub(crate) owner: Owner,
+    /// The limits that apply. The first one is that of the charged team.
     pub(crate) scopes: Vec<LimitScope>,
     /// Whether jobs with a higher role priority may preempt the tasks, whatever their class is.
     pub(crate) has_preemptible_role: bool,
@@ -52,6 +54,13 @@ pub(in crate::core) enum LimitScope {
     Role(Role),
     Team(TeamName),
     User(String),
+    /// The jobs that one submitter charges to another team than their owner. None starts without the right to do so.
+    Account(Owner),
+    /// The jobs of one person in a QOS.
+    Qos {
+        name: QosName,
+        person: String,
+    },
 }
 
 /// The upper level of the tree of shares.
@@ -80,6 +89,8 @@ impl fmt::Display for LimitScope {
             Self::Role(role) => write!(f, "the role '{role}'"),
             Self::Team(team) => write!(f, "the team '{team}'"),
             Self::User(user) => write!(f, "the user '{user}'"),
+            Self::Account(payer) => write!(f, "the account '{}'", payer.team),
+            Self::Qos { name, .. } => write!(f, "each user in the QOS '{name}'"),
         }
     }
 }

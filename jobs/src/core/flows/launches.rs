@@ -121,7 +121,7 @@ impl Jobs {
         task.gpus = gpus;
         task.special_resources = is_special.then(|| parts.iter().sum::<Resources>());
         if let Some(partition) =
-            self.sites().partition_on(&version.spec, &agent.info).filter(|name| *name != ALL_AGENTS)
+            self.sites().partition_on(&version.spec, &agent.info).ok().filter(|name| *name != ALL_AGENTS)
         {
             task.element.partition = Some(partition.to_owned());
         }

@@ -1,6 +1,6 @@
 //! The effects of the policy on jobs that exist already.
 
-use access::{AccessPolicy, Subject};
+use access::{AccessPolicy, Level, Subject};
 use api::job_file::JobId;
 use protocol::TeamName;
 
@@ -24,10 +24,11 @@ impl Jobs {
         {
             self.routing.network.reconsider_ports();
         }
-        let has_new_partitions = !std::sync::Arc::ptr_eq(&self.policy.rules, &policy.rules)
-            && self.policy.rules.partitions != policy.rules.partitions;
+        let has_new_limits = !std::sync::Arc::ptr_eq(&self.policy.rules, &policy.rules)
+            && (self.policy.rules.partitions != policy.rules.partitions
+                || self.policy.rules.qos != policy.rules.qos);
         let old = std::mem::replace(&mut self.policy, policy.clone()).directory;
-        if has_new_partitions {
+        if has_new_limits {
             self.rebuild_queue();
             self.is_due = true;
         }
@@ -55,6 +56,7 @@ impl Jobs {
     /// Exempts the changes until the next call of [`Self::at`] from the limits of teams, if they are an administrator's.
     pub fn serve(&mut self, subject: &Subject) {
         self.serves_admin = subject.is_admin();
+        self.requester = subject.principal.clone().filter(|_| subject.level < Some(Level::Operator));
     }
 
     /// Stops the jobs of a team if that team, or its person, was removed.

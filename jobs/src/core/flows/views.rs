@@ -129,6 +129,7 @@ impl Jobs {
             masters: &self.inputs.issuer.contact.masters,
             masters_protocol: self.masters_protocol,
             serves_admin: self.serves_admin,
+            requester: self.requester.as_deref(),
             grants_exception: false,
             leaving: Default::default(),
             now: self.clock.now(),

@@ -174,7 +174,7 @@ impl Jobs {
             hosts.retain(|host| {
                 placer.check_abilities(&sites, host).is_ok()
                     && placer.check_constraints(host).is_ok()
-                    && sites.partition_on(&version.spec, host.info()).is_some()
+                    && sites.partition_on(&version.spec, host.info()).is_ok()
                     && host.total.find(&size, &version.spec.role()).is_some()
             });
             if version.spec.kind() == JobKind::Service && self.is_active(name) {

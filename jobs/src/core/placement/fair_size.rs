@@ -55,6 +55,13 @@ fn rounded(millis: u64, default: u64, limit: Option<Scalar>) -> String {
 }
 
 impl Sites<'_> {
+    /// Returns the most CPUs that the QOS of a job allows on each of its nodes, in thousandths.
+    fn cpus_within_qos(&self, spec: &JobSpec) -> u64 {
+        let qos = self.volumes.policy.rules.qos.get(&spec.qos());
+        let max = qos.and_then(|qos| qos.max_cpus.into_iter().chain(qos.user_cpus).min());
+        max.map_or(u64::MAX, |max| u64::from(max) * UNIT / u64::from(spec.members()))
+    }
+
     /// Returns the size for the tasks of a version, unless no agent could run them.
     fn fair_size(&self, version: &Arc<JobVersion>) -> Option<TaskSize> {
         let spec = &version.spec;
@@ -65,7 +72,7 @@ impl Sites<'_> {
             part_of(host, spec, need).is_some()
                 && has_gpu_model(host, spec)
                 && placer.check_constraints(host).is_ok()
-                && self.partition_on(spec, host.info()).is_some()
+                && self.partition_on(spec, host.info()).is_ok()
         };
         for mut similar in self.fleet.by_hardware().map(Iterator::peekable) {
             let part = similar.peek().and_then(|host| part_of(host, spec, Load { disk: 0, ..need }));
@@ -83,7 +90,8 @@ impl Sites<'_> {
         let own = Load::of(&size.resources());
         let limits = &spec.task.limits;
         if size.cpus.is_default() && own.gpus > 0 {
-            let rest = part.cpus.saturating_add(own.cpus).saturating_sub(need.cpus);
+            let rest =
+                part.cpus.min(self.cpus_within_qos(spec)).saturating_add(own.cpus).saturating_sub(need.cpus);
             size.cpus = rounded(rest, own.cpus, limits.cpus.as_deref().copied()).parse().ok()?;
         }
         if size.mem.is_default() {

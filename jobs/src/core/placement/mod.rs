@@ -58,7 +58,6 @@ pub(super) struct Sites<'v> {
     pub(super) rosters: &'v BTreeMap<JobId, Roster>,
     /// The partition of the batch jobs that name none; empty for all agents.
     pub(super) default_partition: &'v [String],
-    pub(super) partition_limits: &'v BTreeMap<String, access::PartitionLimits>,
     /// Varies the ports of tasks and the IDs of volumes.
     pub(super) salt: u64,
 }
@@ -68,7 +67,7 @@ impl<'v> Sites<'v> {
     pub(super) fn meets_constraints(&self, spec: &JobSpec, id: &AgentId) -> bool {
         self.fleet.get(id).is_some_and(|host| {
             spec.placement.constraints.iter().all(|constraint| constraint.admits(host.info()))
-                && self.partition_on(spec, host.info()).is_some()
+                && self.partition_on(spec, host.info()).is_ok()
         })
     }
 

@@ -3,10 +3,11 @@
 //! The partition `all` is no way around the limits of the others: it contains an agent only for the jobs that one of the
 //! agent's own partitions admits.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use access::{JobLimits, LimitBarrier};
 use api::job_file::{ALL_AGENTS, JobKind, JobSpec, PARTITION_ATTRIBUTE, attribute_words};
-use protocol::notation::Span;
 use protocol::{AgentInfo, JobClass, TeamName};
 
 use super::Sites;
@@ -19,18 +20,11 @@ pub(in crate::core) struct PartitionTimes {
     pub(crate) max_secs: Option<u64>,
 }
 
-/// The limit of a partition that a job exceeds. It continues a sentence about the partition.
-#[derive(Debug, thiserror::Error)]
-enum PartitionBarrier {
-    #[error("is only for other teams")]
-    Team,
-    #[error("is only for jobs with a time limit of at most {0}")]
-    Time(Span),
-    #[error("is only for jobs on at most {0} node(s)")]
-    Nodes(u32),
-}
-
 impl<'v> Sites<'v> {
+    fn partition_limits(&self) -> &'v BTreeMap<String, JobLimits> {
+        &self.volumes.policy.rules.partitions
+    }
+
     /// Returns the partitions that a job may use. An empty list admits all agents.
     pub(in crate::core) fn partitions_of(&self, spec: &'v JobSpec) -> &'v [String] {
         // A job with volumes must follow them to their agent.
@@ -46,7 +40,7 @@ impl<'v> Sites<'v> {
     /// Returns the default time of the first partition that admits a team, and the longest time of all that do.
     pub(in crate::core) fn partition_times(&self, names: &[String], team: &TeamName) -> PartitionTimes {
         let open = names.iter().filter_map(|name| {
-            let Some(limits) = self.partition_limits.get(name) else {
+            let Some(limits) = self.partition_limits().get(name) else {
                 return Some(PartitionTimes::default());
             };
             let default_secs = limits.default_time_secs.or(limits.max_time_secs);
@@ -63,7 +57,7 @@ impl<'v> Sites<'v> {
 
     /// Reports whether the tasks of a job could run longer than a partition allows.
     fn may_outlast(&self, spec: &'v JobSpec, max: Duration) -> bool {
-        let times = || self.partition_times(self.partitions_of(spec), &spec.name.team());
+        let times = || self.partition_times(self.partitions_of(spec), &spec.charged_team());
         let limit = match spec.kind() {
             JobKind::Batch => spec.time_limit(),
             JobKind::Scheduled => spec.time_limit().or_else(|| times().default_secs.map(Duration::from_secs)),
@@ -78,21 +72,14 @@ impl<'v> Sites<'v> {
     }
 
     /// Returns the limit that keeps a job out of a partition.
-    fn barrier(&self, spec: &'v JobSpec, partition: &str) -> Option<PartitionBarrier> {
-        let limits = self.partition_limits.get(partition)?;
-        if !limits.admits_team(&spec.name.team()) {
-            return Some(PartitionBarrier::Team);
-        }
-        if let Some(max) = limits.max_nodes.filter(|max| spec.members() > *max) {
-            return Some(PartitionBarrier::Nodes(max));
-        }
-        let max = Duration::from_secs(limits.max_time_secs?);
-        self.may_outlast(spec, max).then_some(PartitionBarrier::Time(Span(max)))
+    fn barrier(&self, spec: &'v JobSpec, partition: &str) -> Option<LimitBarrier> {
+        let limits = self.partition_limits().get(partition)?;
+        limits.barrier(&spec.charged_team(), spec.members(), |max| self.may_outlast(spec, max))
     }
 
     /// Returns the partitions whose limits keep a job from agents that it asks for.
     pub(in crate::core) fn closed_partitions(&self, spec: &'v JobSpec) -> Vec<String> {
-        let relevant = self.partition_limits.keys().filter(|name| self.asks_for(spec, name));
+        let relevant = self.partition_limits().keys().filter(|name| self.asks_for(spec, name));
         relevant.filter(|name| self.barrier(spec, name).is_some()).cloned().collect()
     }
 
@@ -102,21 +89,28 @@ impl<'v> Sites<'v> {
     }
 
     /// Returns the first partition of a job that contains an agent, and admits the job.
-    pub(in crate::core) fn partition_on(&self, spec: &'v JobSpec, agent: &AgentInfo) -> Option<&'v str> {
+    pub(in crate::core) fn partition_on(
+        &self,
+        spec: &'v JobSpec,
+        agent: &AgentInfo,
+    ) -> Result<&'v str, Obstacle> {
         let wanted = self.partitions_of(spec);
-        if wanted.is_empty() && self.partition_limits.is_empty() {
-            return Some(ALL_AGENTS);
+        if wanted.is_empty() && self.partition_limits().is_empty() {
+            return Ok(ALL_AGENTS);
         }
         let mut present = attribute_words(agent, PARTITION_ATTRIBUTE);
-        let has_partitions = !present.is_empty();
-        present.retain(|name| self.barrier(spec, name).is_none());
-        if has_partitions && present.is_empty() {
-            return None;
+        present.retain(|name| self.asks_for(spec, name));
+        if let Some(reasons) = self.describe_barriers(spec, &present) {
+            return Err(Obstacle::PartitionLimit(reasons));
         }
         if wanted.is_empty() {
-            return Some(ALL_AGENTS);
+            return Ok(ALL_AGENTS);
         }
-        wanted.iter().find(|name| *name == ALL_AGENTS || present.contains(name)).map(String::as_str)
+        present.retain(|name| self.barrier(spec, name).is_none());
+        let first = wanted.iter().find(|name| *name == ALL_AGENTS || present.contains(name));
+        first
+            .map(String::as_str)
+            .ok_or_else(|| Obstacle::Constraint(format!("{PARTITION_ATTRIBUTE} HAS {}", wanted.join("|"))))
     }
 
     /// Checks that an agent has no partition, or one that admits a job.
@@ -136,15 +130,5 @@ impl<'v> Sites<'v> {
             reasons.push(format!("the partition '{name}' {}", self.barrier(spec, name)?));
         }
         (!reasons.is_empty()).then(|| reasons.join(", and "))
-    }
-
-    /// Explains why a job has no partition on an agent.
-    pub(super) fn partition_obstacle(&self, spec: &'v JobSpec, agent: &AgentInfo) -> Obstacle {
-        let mut present = attribute_words(agent, PARTITION_ATTRIBUTE);
-        present.retain(|name| self.asks_for(spec, name));
-        if let Some(reasons) = self.describe_barriers(spec, &present) {
-            return Obstacle::PartitionLimit(reasons);
-        }
-        Obstacle::Constraint(format!("{PARTITION_ATTRIBUTE} HAS {}", self.partitions_of(spec).join("|")))
     }
 }

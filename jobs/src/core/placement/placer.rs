@@ -129,7 +129,7 @@ impl Placer {
         if !host.total_load.contains(need)
             || self.barred.contains(&host.id)
             || self.check_abilities(sites, host).is_err()
-            || sites.partition_on(spec, host.info()).is_none()
+            || sites.partition_on(spec, host.info()).is_err()
         {
             return false;
         }
@@ -338,10 +338,10 @@ impl Placer {
             Some(claim) if claim.agent_id != host.id => Err(Obstacle::Volume(claim.host.clone())),
             Some(_) => Ok(()),
             None if self.barred.contains(&host.id) => Err(Obstacle::FailedLaunches),
-            None if sites.partition_on(&self.version.spec, host.info()).is_none() => {
-                Err(sites.partition_obstacle(&self.version.spec, host.info()))
+            None => {
+                sites.partition_on(&self.version.spec, host.info())?;
+                self.check_neighbors(sites.fleet, host)
             }
-            None => self.check_neighbors(sites.fleet, host),
         }
     }
 

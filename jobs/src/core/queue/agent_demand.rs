@@ -35,6 +35,7 @@ fn need_of(demand: &Demand, tasks: u64) -> AgentNeed {
             .filter(|name| !shape.closed_partitions.contains(name))
             .cloned()
             .collect(),
+        closed_partitions: shape.closed_partitions.clone(),
         nodes: shape.members as u32,
         exclusive: shape.is_whole_agent,
         since: seconds(demand.since),

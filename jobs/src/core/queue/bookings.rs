@@ -93,20 +93,25 @@ impl<'v> QueueView<'v> {
         &self,
         key: BookingKey,
         version: &JobVersion,
+        position: u32,
         agent_id: &AgentId,
         resources: Resources,
     ) -> Booking {
         let current = self.tables.current(key.job());
         let mut class = current.spec.class();
+        let mut qos = current.spec.qos();
         if current.template != version.template {
             // An update must not protect the old tasks, which may have started only because they can be preempted.
             class = class.min(version.spec.class());
+            qos = version.spec.qos();
         }
         Booking {
-            standing: self.standing(version, class),
+            standing: self.standing(version, class, qos),
             key,
             agent_id: agent_id.clone(),
             size: size_of_task(&version.spec),
+            element: Some(version.spec.element(position)),
+            rank: version.spec.rank(position),
             load: Load::of(&resources),
             resources,
             is_batch: version.spec.kind() != JobKind::Service || version.is_pool(),
@@ -137,7 +142,7 @@ impl QueueEditor<'_> {
         let task = &self.tables.tasks[key];
         let version = self.tables.version(&key.job, task.version);
         let holder = BookingKey::Task(key.clone());
-        self.view().new_booking(holder, version, &task.agent_id, self.view().resources_of(key))
+        self.view().new_booking(holder, version, task.position, &task.agent_id, self.view().resources_of(key))
     }
 
     /// Books an active task, in place of its previous booking.
@@ -152,6 +157,7 @@ impl QueueEditor<'_> {
         if terms.is_lost {
             // The replacement needs the task's part of the limits.
             booking.size = Resources::new();
+            booking.element = None;
         }
         booking.start = task.launched_at;
         let current = self.tables.current(&key.job);
@@ -226,7 +232,13 @@ impl QueueEditor<'_> {
             };
             if let Ok(fit) = placer.carve(&self.view().sites, host, &host.free, position) {
                 let resources = with_gpu_entries(fit.parts.iter().sum(), fit.gpus.as_deref(), name);
-                self.book(self.view().new_booking(key_of(position), &version, &agent_id, resources));
+                self.book(self.view().new_booking(
+                    key_of(position),
+                    &version,
+                    position,
+                    &agent_id,
+                    resources,
+                ));
             }
         }
     }

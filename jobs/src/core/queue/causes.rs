@@ -117,8 +117,30 @@ impl<'a> HostSearch<'a> {
         wait.unwrap_or_else(|| Wait::new(WaitReason::Offer, "is about to start"))
     }
 
+    /// Explains that the job has lost its account or its QOS.
+    fn explain_revocation(self) -> Option<Wait> {
+        let version = self.demand.version();
+        if let Some(account) = &version.spec.placement.queue.account
+            && !self.view.may_charge(version.principal.as_deref(), account)
+        {
+            let message = format!("waits because its submitter may not charge the account '{account}'");
+            return Some(Wait::new(WaitReason::SubmitterLeft, message));
+        }
+        let name = version.spec.placement.queue.qos?;
+        if self.view.policy.rules.qos.contains_key(&name) {
+            return None;
+        }
+        let message = format!(
+            "waits because its QOS '{name}' has been removed; choose another one with 'meseta job set --qos'"
+        );
+        Some(Wait::new(WaitReason::UnknownQos, message))
+    }
+
     /// Explains why the task would not start even if all agents were idle.
     pub(super) fn explain_impossible(self) -> Option<Wait> {
+        if let Some(wait) = self.explain_revocation() {
+            return Some(wait);
+        }
         let volumes = &self.view.sites.volumes;
         let spec = &self.demand.version().spec;
         if volumes.claim_in_replacement(spec, self.position).is_some() {
@@ -228,6 +250,9 @@ impl<'a> HostSearch<'a> {
 
     /// Explains why limits or guarantees do not allow a number of starts.
     pub(super) fn explain_limits(self, starts: u64) -> Option<Wait> {
+        if let Some(wait) = self.explain_revocation() {
+            return Some(wait);
+        }
         let queue = self.view.queue;
         let group = &self.demand.group;
         for limit in self.view.allowances(group) {
@@ -249,7 +274,7 @@ impl<'a> HostSearch<'a> {
                 limit.key.counted,
                 if is_kept { ", and the rest is kept for an earlier job" } else { "" }
             );
-            return Some(Wait::new(WaitReason::Limit, message));
+            return Some(Wait::new(limit.key.wait_reason(), message));
         }
         let pause = queue.last_pause(group)?;
         let message = format!("waits because the master has refused it: {}", pause.message);
@@ -340,7 +365,9 @@ impl<'v> QueueView<'v> {
         let own = demand.standing();
         let other = ahead.standing();
         let turn = self.turn_of(ahead);
-        if other.tier > own.tier {
+        if other.tier.class == own.tier.class && other.tier.qos_priority > own.tier.qos_priority {
+            "a job of a higher QOS"
+        } else if other.tier > own.tier {
             "a job of a higher class or role"
         } else if turn.is_firm() {
             "a job with a reservation"
@@ -362,8 +389,12 @@ impl<'v> QueueView<'v> {
         demand: &Demand,
         place: impl FnOnce() -> Option<QueuePlace>,
     ) -> Wait {
-        use WaitReason::{BusyAgents, Limit, Maintenance, Preempting, Reservation};
-        if ![BusyAgents, Limit, Maintenance, Preempting, Reservation].contains(&wait.reason) {
+        use WaitReason::{
+            BusyAgents, Limit, Maintenance, Preempting, QosCpuLimit, QosGpuLimit, QosJobLimit, Reservation,
+        };
+        if ![BusyAgents, Limit, Maintenance, Preempting, QosCpuLimit, QosGpuLimit, QosJobLimit, Reservation]
+            .contains(&wait.reason)
+        {
             return wait;
         }
         let Some(place) = place() else {

@@ -100,7 +100,7 @@ impl QueueView<'_> {
             let whole = Allowance { needed: limit.needed.saturating_mul(size.into()), ..limit };
             if whole.key.counted != Counted::RunningJobs && whole.exceeds_max() {
                 return Err(Refusal::Conflict(format!(
-                    "the job can never fit: its {size} tasks exceed a limit of {} {} for its team, user or role",
+                    "the job can never fit: its {size} tasks exceed a limit of {} {} for its team, user, role or QOS",
                     Scalar::from_millis(whole.max),
                     whole.key.counted
                 )));
@@ -158,7 +158,7 @@ impl QueueView<'_> {
         let placer = Placer::new(&self.sites, demand.version(), []);
         let is_admitted = |host: &&Host| {
             placer.check_constraints(host).is_ok()
-                && self.sites.partition_on(&version.spec, host.info()).is_some()
+                && self.sites.partition_on(&version.spec, host.info()).is_ok()
         };
         let admitted: Vec<&Host> = fleet.all().filter(is_admitted).collect();
         let mut examined = 0;

@@ -60,17 +60,8 @@ impl JobQueue {
         let QueueInputs { now, policy, focus, subscription, faults, network, disks, rosters } = inputs;
         let volumes = VolumeView { tables, fleet, disks, policy };
         let default_partition = self.default_partition.as_slice();
-        let sites = Sites {
-            tables,
-            fleet,
-            volumes,
-            network,
-            faults,
-            rosters,
-            default_partition,
-            partition_limits: &policy.rules.partitions,
-            salt: self.salt,
-        };
+        let sites =
+            Sites { tables, fleet, volumes, network, faults, rosters, default_partition, salt: self.salt };
         QueueView { queue: self, fleet, tables, sites, now, policy, focus, subscription }
     }
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use api::job_file::{ALL_AGENTS, FEATURES_ATTRIBUTE, JobSpec, PARTITION_ATTRIBUTE, attribute_words};
-use api::jobs::{MAX_PAGE, NodeList, NodeReport, NodeState, PartitionReport};
-use protocol::Resources;
+use api::jobs::{MAX_PAGE, NodeList, NodeReport, NodeState, PartitionReport, QosReport};
+use protocol::{JobClass, Resources};
 
 use super::JobQueue;
 use super::handles::QueueView;
@@ -82,7 +82,7 @@ impl QueueView<'_> {
             .chain(self.fleet.all())
             .flat_map(|host| attribute_words(host.info(), PARTITION_ATTRIBUTE));
         let configured =
-            self.queue.default_partition.iter().chain(self.sites.partition_limits.keys()).cloned();
+            self.queue.default_partition.iter().chain(self.policy.rules.partitions.keys()).cloned();
         [ALL_AGENTS.to_owned()].into_iter().chain(configured).chain(of_agents)
     }
 
@@ -105,6 +105,28 @@ impl QueueView<'_> {
         }
     }
 
+    fn qos_reports(&self) -> Vec<QosReport> {
+        let mut all = self.policy.rules.qos.clone();
+        for class in JobClass::ALL {
+            all.entry(class.into()).or_default().class = class;
+        }
+        let reports = all.into_iter().map(|(name, qos)| QosReport {
+            name: name.to_string(),
+            class: qos.class,
+            priority: qos.priority,
+            teams: qos.limits.teams.iter().map(ToString::to_string).collect(),
+            max_time_secs: qos.limits.max_time_secs,
+            max_nodes: qos.limits.max_nodes,
+            max_cpus: qos.max_cpus,
+            max_gpus: qos.max_gpus,
+            user_cpus: qos.user_cpus,
+            user_gpus: qos.user_gpus,
+            user_running_jobs: qos.user_running_jobs,
+            user_submitted_jobs: qos.user_submitted_jobs,
+        });
+        reports.collect()
+    }
+
     /// Returns a page of the agents, with a report for each partition.
     pub(in crate::core) fn node_list(
         &self,
@@ -118,6 +140,7 @@ impl QueueView<'_> {
             nodes: hosts.skip(offset).take(MAX_PAGE).map(Host::report).collect(),
             partitions: self.sorted_partitions().into_iter().map(report).collect(),
             default_partition: self.queue.default_partition.as_deref().unwrap_or(ALL_AGENTS).to_owned(),
+            qos: self.qos_reports(),
         }
     }
 }

@@ -8,7 +8,7 @@ use api::jobs::JobPlan;
 use protocol::{AgentId, Resources};
 
 use super::handles::QueueView;
-use super::quotas::{Allowance, Counted};
+use super::quotas::Allowance;
 use super::search::HostSearch;
 use super::waiting::Demand;
 use crate::core::answers::Wait;
@@ -243,9 +243,8 @@ impl QueueView<'_> {
             let task = &self.tables.tasks[*key];
             let booking = &self.queue.bookings[&BookingKey::Task((*key).clone())];
             let frees_limit = |limit: &Allowance| {
-                let Counted::Resource(name) = &limit.key.counted else { return false };
                 booking.standing.scopes.contains(&limit.key.scope)
-                    && booking.size.scalar(name).millis() >= limit.missing_for(1)
+                    && limit.key.counted.amount_of(booking) >= limit.missing_for(1)
             };
             let others = self.tables.tasks(name).filter(|other| other.id != task.id);
             let placer = Placer::new(&self.sites, demand.version(), others);

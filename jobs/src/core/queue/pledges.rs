@@ -63,14 +63,16 @@ impl QueueView<'_> {
         reached
     }
 
-    /// Returns the first releases within the limit of a resource, by their times. They add up to `wanted` if possible.
+    /// Returns the first releases within a limit, by their times. They add up to `wanted` if possible.
     pub(super) fn limit_releases(
         &self,
         waiting: &Standing,
         key: &LimitKey,
         wanted: u64,
     ) -> Vec<LimitRelease<'_>> {
-        let Counted::Resource(name) = &key.counted else { return Vec::new() };
+        if key.counted == Counted::RunningJobs {
+            return Vec::new();
+        }
         let fleet = self.fleet;
         let is_headroom = key.scope == LimitScope::Headroom;
         let mut releases = Vec::new();
@@ -87,7 +89,7 @@ impl QueueView<'_> {
                 fleet.count_steps(1);
                 let at = booking.end_for(waiting, self.now);
                 if at < NEVER && (!is_headroom || fleet.accepts_tasks(&booking.agent_id)) {
-                    let amount = booking.size.scalar(name).millis();
+                    let amount = key.counted.amount_of(booking);
                     missing = missing.saturating_sub(amount);
                     releases.push(LimitRelease { at, amount, booking });
                 }
@@ -96,7 +98,7 @@ impl QueueView<'_> {
         releases.sort_by_key(|LimitRelease { at, booking, .. }| {
             (*at, booking.end > *at, booking.standing.tier, Reverse(booking.start))
         });
-        if is_headroom {
+        if is_headroom && let Counted::Resource(name) = &key.counted {
             self.withhold_guaranteed(waiting, name, &mut releases);
         }
         releases.retain(|release| release.amount > 0);

@@ -1,4 +1,4 @@
-//! The limits of roles, teams and users, and the guarantees of roles. The master enforces the quotas of roles too; the
+//! The limits of roles, teams, users and QOS, and the guarantees of roles. The master enforces the quotas of roles too; the
 //! scheduler needs them to plan and to explain.
 
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use access::QueueLimits;
 use api::job_file::JobId;
 use api::jobs::WaitReason;
 use libactor::Time;
-use protocol::{Resources, Role, Scalar, validate};
+use protocol::{QosName, Resources, Role, Scalar, TeamName, validate};
 
 use super::handles::QueueView;
 use super::waiting::GroupKey;
@@ -21,13 +21,26 @@ use crate::core::fleet::{Booking, BookingKey, LimitScope, Standing};
 pub(super) enum Counted {
     Resource(String),
     RunningJobs,
+    /// Running jobs as Slurm counts them: each task of an array is one.
+    Elements,
+}
+
+impl Counted {
+    /// Returns the amount that the end of a booking is expected to release, in thousandths.
+    pub(super) fn amount_of(&self, booking: &Booking) -> u64 {
+        match self {
+            Self::Resource(name) => booking.size.scalar(name).millis(),
+            Self::RunningJobs => 0,
+            Self::Elements => ONE_JOB * u64::from(booking.element.is_some() && booking.rank == 0),
+        }
+    }
 }
 
 impl fmt::Display for Counted {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Resource(name) => f.write_str(name),
-            Self::RunningJobs => f.write_str("running jobs"),
+            Self::RunningJobs | Self::Elements => f.write_str("running jobs"),
         }
     }
 }
@@ -37,6 +50,19 @@ impl fmt::Display for Counted {
 pub(super) struct LimitKey {
     pub(super) scope: LimitScope,
     pub(super) counted: Counted,
+}
+
+impl LimitKey {
+    pub(super) fn wait_reason(&self) -> WaitReason {
+        if !matches!(self.scope, LimitScope::Qos { .. }) {
+            return WaitReason::Limit;
+        }
+        match &self.counted {
+            Counted::Resource(name) if name == "gpus" => WaitReason::QosGpuLimit,
+            Counted::Resource(_) => WaitReason::QosCpuLimit,
+            Counted::RunningJobs | Counted::Elements => WaitReason::QosJobLimit,
+        }
+    }
 }
 
 /// The amount for which one job counts.
@@ -88,9 +114,25 @@ type BookingsByEnd = BTreeMap<(Time, BookingKey), Arc<Booking>>;
 #[derive(Debug, Default)]
 struct ScopeUse {
     all: Resources,
+    /// Number of tasks by job and element, in the scopes that limit them.
+    elements: BTreeMap<(JobId, u32), usize>,
     bookings: BTreeMap<Arc<Standing>, BookingsByEnd>,
     /// Number of tasks of each batch job.
     jobs: BTreeMap<JobId, usize>,
+}
+
+fn element_in(scope: &LimitScope, booking: &Booking) -> Option<(JobId, u32)> {
+    let element =
+        booking.element.filter(|_| matches!(scope, LimitScope::Account(_) | LimitScope::Qos { .. }))?;
+    Some((booking.key.job().clone(), element))
+}
+
+fn remove_task<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K) {
+    match counts.get_mut(key) {
+        Some(1) => drop(counts.remove(key)),
+        Some(tasks) => *tasks -= 1,
+        None => {}
+    }
 }
 
 /// The booked resources by scope.
@@ -111,7 +153,7 @@ impl Consumption {
     }
 
     pub(super) fn booked_with(&self, standing: &Standing) -> impl Iterator<Item = &BookingKey> + use<'_> {
-        let of_team = self.0.get(&LimitScope::Team(standing.owner.team.clone()));
+        let of_team = standing.scopes.first().and_then(|scope| self.0.get(scope));
         let bookings = of_team.and_then(|used| used.bookings.get(standing));
         bookings.into_iter().flat_map(BTreeMap::keys).map(|(_, key)| key)
     }
@@ -120,6 +162,9 @@ impl Consumption {
         for scope in &booking.standing.scopes {
             let used = self.0.entry(scope.clone()).or_default();
             used.all += &booking.size;
+            if let Some(element) = element_in(scope, booking) {
+                *used.elements.entry(element).or_default() += 1;
+            }
             if booking.is_batch {
                 *used.jobs.entry(booking.key.job().clone()).or_default() += 1;
             }
@@ -132,11 +177,10 @@ impl Consumption {
         for scope in &booking.standing.scopes {
             let Some(used) = self.0.get_mut(scope) else { continue };
             used.all -= &booking.size;
-            match used.jobs.get_mut(booking.key.job()) {
-                Some(1) => drop(used.jobs.remove(booking.key.job())),
-                Some(tasks) => *tasks -= 1,
-                None => {}
+            if let Some(element) = element_in(scope, booking) {
+                remove_task(&mut used.elements, &element);
             }
+            remove_task(&mut used.jobs, booking.key.job());
             if let Some(similar) = used.bookings.get_mut(&booking.standing) {
                 similar.remove(&(booking.end, booking.key.clone()));
                 if similar.is_empty() {
@@ -165,7 +209,11 @@ impl QueueView<'_> {
                 let limits = self.queue.roles.limits.get(role).into_iter().flatten();
                 return limits.map(|(name, max)| (Counted::Resource(name.clone()), *max)).collect();
             }
-            LimitScope::Headroom => QueueLimits::default(),
+            LimitScope::Qos { name, .. } => return self.maxima_of_qos(*name),
+            LimitScope::Account(payer) if !self.may_charge(payer.submitter.as_deref(), &payer.team) => {
+                return [(Counted::Elements, Scalar::ZERO)].into();
+            }
+            LimitScope::Headroom | LimitScope::Account(_) => QueueLimits::default(),
             LimitScope::Team(team) if team.is_default() => QueueLimits::default(),
             LimitScope::Team(team) => directory.team(team).queue,
             LimitScope::User(name) => directory.users.get(name).map(|user| user.queue).unwrap_or_default(),
@@ -180,21 +228,63 @@ impl QueueView<'_> {
         maxima
     }
 
+    /// Reports whether a shared team exists, and a principal may charge it. Administrators have no principal.
+    pub(in crate::core) fn may_charge(&self, principal: Option<&str>, account: &TeamName) -> bool {
+        let directory = &self.policy.directory;
+        directory.teams.contains_key(account)
+            && principal.is_none_or(|name| directory.may_charge(name, account))
+    }
+
+    fn maxima_of_qos(&self, name: QosName) -> BTreeMap<Counted, Scalar> {
+        let Some(qos) = self.policy.rules.qos.get(&name) else {
+            // The jobs of a removed QOS must not start in its class without its limits.
+            return name
+                .built_in()
+                .is_none()
+                .then_some((Counted::Elements, Scalar::ZERO))
+                .into_iter()
+                .collect();
+        };
+        let limits = [
+            (Counted::Resource("cpus".to_owned()), qos.user_cpus),
+            (Counted::Resource("gpus".to_owned()), qos.user_gpus),
+            (Counted::Elements, qos.user_running_jobs),
+        ];
+        limits
+            .into_iter()
+            .filter_map(|(counted, max)| Some((counted, Scalar::from_units(max?.into()))))
+            .collect()
+    }
+
     /// Reports whether a limit, or the guarantee of another role, restricts the GPUs of a group.
     pub(super) fn limits_gpus(&self, group: &GroupKey) -> bool {
         let gpus = Counted::Resource("gpus".to_owned());
-        group.standing.scopes.iter().any(|scope| self.maxima(scope).contains_key(&gpus))
+        let limits_each_job = |scope: &LimitScope| {
+            let LimitScope::Qos { name, .. } = scope else { return false };
+            self.policy.rules.qos.get(name).is_some_and(|qos| qos.max_gpus.is_some())
+        };
+        group
+            .standing
+            .scopes
+            .iter()
+            .any(|scope| limits_each_job(scope) || self.maxima(scope).contains_key(&gpus))
             || self.headroom(group, "gpus").is_some()
     }
 
     fn used_within(&self, key: &LimitKey) -> u64 {
         let own = self.queue.consumption.0.get(&key.scope);
-        let Counted::Resource(name) = &key.counted else {
-            return own.map_or(0, |own| own.jobs.len() as u64 * ONE_JOB);
+        let name = match &key.counted {
+            Counted::Resource(name) => name,
+            Counted::RunningJobs => return own.map_or(0, |own| own.jobs.len() as u64 * ONE_JOB),
+            Counted::Elements => return own.map_or(0, |own| own.elements.len() as u64 * ONE_JOB),
         };
         let of_others = match &key.scope {
             LimitScope::Role(role) => self.queue.used_by_others.get(role),
-            LimitScope::Headroom | LimitScope::Team(_) | LimitScope::User(_) => None,
+            LimitScope::Headroom
+            | LimitScope::Team(_)
+            | LimitScope::User(_)
+            | LimitScope::Account(_)
+            | LimitScope::Qos { .. } => None,
         };
         let parts = own.map(|own| &own.all).into_iter().chain(of_others);
         parts.map(|used| used.scalar(name).millis()).fold(0, u64::saturating_add)
@@ -208,6 +298,7 @@ impl QueueView<'_> {
                 let needed = match &counted {
                     Counted::Resource(name) => group.need(name),
                     Counted::RunningJobs => ONE_JOB * u64::from(group.starts_job),
+                    Counted::Elements => ONE_JOB,
                 };
                 let key = LimitKey { scope: scope.clone(), counted };
                 allowances.push(Allowance {

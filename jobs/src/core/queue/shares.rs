@@ -79,9 +79,9 @@ impl ShareRecord {
 
 impl ShareAccount {
     pub(super) fn of(version: &JobVersion, policy: &RolePolicy) -> Self {
-        let team = version.spec.name.team();
+        let team = version.spec.charged_team();
         let role = version.spec.role();
-        let mut person = version.principal.clone().unwrap_or_else(|| version.spec.task.user.clone());
+        let mut person = version.person().to_owned();
         let mut personal_role = None;
         let is_personal = version.principal.as_deref().is_some_and(|name| TeamName::personal(name) == team)
             || role.is_in(&team.personal_role());

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use api::job_file::{GpuFilter, JobId, JobSpec};
 use libactor::Time;
-use protocol::{AgentId, JobClass, Resources, Role, TeamName};
+use protocol::{AgentId, JobClass, Owner, QosName, Resources, Role, TeamName};
 
 use super::JobQueue;
 use super::bookings::{Tenure, size_of_task};
@@ -259,7 +259,7 @@ impl QueueView<'_> {
             shape.job = Some(name.clone());
         }
         let key = GroupKey {
-            standing: self.standing(&wanted.version, current.class()),
+            standing: self.standing(&wanted.version, current.class(), current.qos()),
             shape,
             starts_job: tenure != Tenure::Endless && !self.tables.tasks.has_any(name),
             has_limit: tenure < Tenure::Unknown,
@@ -276,8 +276,13 @@ impl QueueView<'_> {
         }
     }
 
-    /// Returns the standing of the tasks of a version. Their class is that of the job's current version.
-    pub(in crate::core) fn standing(&self, version: &JobVersion, class: JobClass) -> Arc<Standing> {
+    /// Returns the standing of the tasks of a version. Their class and QOS are those of the job's current version.
+    pub(in crate::core) fn standing(
+        &self,
+        version: &JobVersion,
+        class: JobClass,
+        qos: QosName,
+    ) -> Arc<Standing> {
         let policy = &self.queue.roles;
         let role = version.spec.role();
         let owner = version.owner();
@@ -286,13 +291,24 @@ impl QueueView<'_> {
         let (inner, top) = path.split_at(path.len().saturating_sub(top_levels));
         let priority =
             |roles: &[Role]| roles.iter().find_map(|role| policy.priorities.get(role)).map_or(0, |one| *one);
-        let mut scopes = vec![LimitScope::Team(owner.team.clone())];
+        let mut scopes = vec![LimitScope::Team(version.spec.charged_team())];
         scopes.extend(owner.submitter.clone().map(LimitScope::User));
+        if let Some(team) = version.spec.placement.queue.account.clone() {
+            scopes.push(LimitScope::Account(Owner { team, submitter: owner.submitter.clone() }));
+        }
+        let settings = self.policy.rules.qos.get(&qos);
+        if settings.is_some() || qos.built_in().is_none() {
+            scopes.push(LimitScope::Qos { name: qos, person: version.person().to_owned() });
+        }
         let has_quota =
             |role: &&Role| policy.limits.contains_key(*role) || policy.guarantees.contains_key(*role);
         scopes.extend(path.iter().filter(has_quota).cloned().map(LimitScope::Role));
         let standing = Standing {
-            tier: Tier { role_priority: priority(top), class },
+            tier: Tier {
+                role_priority: priority(top),
+                class,
+                qos_priority: settings.map_or(0, |qos| qos.priority),
+            },
             inner_priority: priority(inner),
             account: ShareAccount::of(version, policy),
             has_preemptible_role: policy.preemption_notice.is_some()

@@ -122,6 +122,11 @@ impl JobVersion {
         Owner { team: self.spec.name.team(), submitter: self.principal.clone() }
     }
 
+    /// Returns the submitter, or the Unix account for the job of an administrator.
+    pub(crate) fn person(&self) -> &str {
+        self.principal.as_ref().unwrap_or(&self.spec.task.user)
+    }
+
     /// Returns the part of a new task's ID that precedes its index. Marathon's clients derive the app from it.
     pub(crate) fn task_id_prefix(&self) -> String {
         let name = &self.spec.name;

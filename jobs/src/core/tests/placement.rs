@@ -81,6 +81,13 @@ fn no_choice_of_partitions_evades_their_limits() {
 }
 
 #[test]
+fn demand_for_agents_names_the_closed_partitions_of_a_job_in_all() {
+    let mut cluster = with_limits();
+    cluster.submit("a", "batch", "command='x';time_limit='1h';resources.cpus=99;queue.partitions=['all']", 2);
+    assert_eq!(cluster.jobs.agent_demand().needs[0].closed_partitions, ["short"]);
+}
+
+#[test]
 fn job_that_is_too_long_for_an_agent_does_not_block_a_shorter_one() {
     let mut cluster = with_limits();
     let lines = "constraints=['features IS ib']";

@@ -45,17 +45,8 @@ impl SampleState {
     pub(crate) fn snapshot(&self) -> StateSnapshot<'_> {
         let Self { tables, fleet, rosters, disks, network, faults, queue, reviews, now } = self;
         let volumes = VolumeView { tables, fleet, disks, policy: &POLICY };
-        let sites = Sites {
-            tables,
-            fleet,
-            volumes,
-            network,
-            faults,
-            rosters,
-            default_partition: &[],
-            partition_limits: &POLICY.rules.partitions,
-            salt: 0,
-        };
+        let sites =
+            Sites { tables, fleet, volumes, network, faults, rosters, default_partition: &[], salt: 0 };
         StateSnapshot { sites, queue, reviews, now: *now }
     }
 

@@ -70,7 +70,6 @@ const FLAGS: Translations = &[
     ("job-name J", "name"),
     ("namespace account", "team"),
     ("partition nodelist node-selector C", "constraint"),
-    ("qos", "class"),
     ("completions", "array"),
     ("workdir chdir w D", "cwd"),
     ("wrap entrypoint", "command"),

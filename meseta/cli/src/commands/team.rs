@@ -81,7 +81,7 @@ pub struct EditTeamArgs {
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case")]
 pub struct TeamEntryArgs {
-    /// Users, each with an access level: view, deploy (the default) or manage
+    /// Users, each with an access level: charge, view, deploy (the default) or manage
     #[arg(long, value_name = "USER[:RIGHT],...", value_delimiter = ',')]
     members: Vec<String>,
     /// Identity provider groups whose users belong to the team

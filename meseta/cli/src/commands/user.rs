@@ -42,7 +42,7 @@ pub struct UserArgs {
     /// Unix account that the user's tasks run as [default: unchanged, or the user name for a new user]
     #[arg(long, value_name = "NAME")]
     account: Option<String>,
-    /// Shared teams to join, each with an access level: view, deploy (the default) or manage
+    /// Shared teams to join, each with an access level: charge, view, deploy (the default) or manage
     #[arg(long, value_name = "TEAM[:RIGHT],...", value_delimiter = ',')]
     teams: Vec<String>,
     #[command(flatten)]

@@ -20,6 +20,7 @@ use crate::output::{Format, ListArgs, Listing, print_error, single_line};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum GroupColumn {
     Team,
+    Account,
     User,
     Job,
     Day,
@@ -45,6 +46,9 @@ pub struct UsageArgs {
     /// Count only the jobs that this person has submitted
     #[arg(long, value_name = "USER")]
     user: Option<String>,
+    /// Count only the jobs that are charged to this team
+    #[arg(long, value_name = "TEAM")]
+    account: Option<protocol::TeamName>,
     /// Count only this job and its runs
     #[arg(long, value_name = "JOB")]
     job: Option<String>,
@@ -75,6 +79,7 @@ impl UsageArgs {
             since: Some(self.since),
             until: self.until,
             team: self.team.selected()?,
+            account: self.account,
             user: self.user,
             job: self.job.map(JobId::from),
         };
@@ -98,6 +103,7 @@ impl UsageArgs {
         for column in &self.by {
             match column {
                 GroupColumn::Team => grouping.by_team = true,
+                GroupColumn::Account => grouping.by_account = true,
                 GroupColumn::User => grouping.by_user = true,
                 GroupColumn::Job => grouping.by_job = true,
                 GroupColumn::Day => periods.push(UsagePeriod::Day),
@@ -148,6 +154,7 @@ fn report_listing(mut report: UsageReport, grouping: UsageGrouping, style: Amoun
     let names = [
         grouping.period.map(|_| "PERIOD"),
         grouping.by_team.then_some("TEAM"),
+        grouping.by_account.then_some("ACCOUNT"),
         grouping.by_user.then_some("USER"),
         grouping.by_job.then_some("JOB"),
     ];
@@ -156,7 +163,8 @@ fn report_listing(mut report: UsageReport, grouping: UsageGrouping, style: Amoun
     let rows = std::mem::take(&mut report.rows);
     let mut listing = Listing::new(&columns, &[]).within(&report, "rows");
     for row in rows {
-        let values = [&row.group.period, &row.group.team, &row.group.user, &row.group.job];
+        let values =
+            [&row.group.period, &row.group.team, &row.group.account, &row.group.user, &row.group.job];
         let group =
             names.iter().zip(values).filter_map(|(name, value)| name.map(|_| optional(value.as_ref())));
         let sums = [
@@ -194,7 +202,18 @@ fn task_listing(tasks: Vec<EndedTask>, style: AmountStyle) -> Listing {
             "TASK", "USER", "STATE", "EXIT", "ENDED", "TIME", "CPUS", "CPU TIME", "MEM", "PEAK MEM", "GPUS",
             "GPU USED",
         ],
-        &["PEAK GPU MEM", "JOB", "TEAM", "CLASS", "HOST", "SUBMITTED", "LAUNCHED", "REASON"],
+        &[
+            "PEAK GPU MEM",
+            "JOB",
+            "TEAM",
+            "ACCOUNT",
+            "CLASS",
+            "QOS",
+            "HOST",
+            "SUBMITTED",
+            "LAUNCHED",
+            "REASON",
+        ],
     );
     for task in tasks {
         let cells = [
@@ -213,7 +232,9 @@ fn task_listing(tasks: Vec<EndedTask>, style: AmountStyle) -> Listing {
             style.bytes(task.used.peak_gpu_mem_bytes),
             task.job.to_string(),
             task.team.to_string(),
+            task.charged_team().to_string(),
             task.class.to_string(),
+            optional(task.qos),
             task.host.clone(),
             date(Some(task.submitted_at)),
             date(Some(task.launched_at)),

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
-use access::{Acls, PartitionLimits, PermissionModel, Rules};
+use access::{Acls, JobLimits, PermissionModel, Qos, Rules};
 use anyhow::{Context as _, bail, ensure};
 use api::job_file::ALL_AGENTS;
 use clap::Args;
+use protocol::{JobClass, QosName};
 
 use crate::flags::parsers::{Names, positive_duration};
 
@@ -38,7 +39,11 @@ pub struct ModelFlags {
     jobs_max_time: Option<u64>,
     /// Limits of partitions, such as 'short max_time=1h; gpu default_time=2h max_nodes=4 teams=ml,bio' (default: none).
     #[arg(long, value_name = "LIMITS", value_parser = partitions)]
-    partitions: Option<BTreeMap<String, PartitionLimits>>,
+    partitions: Option<BTreeMap<String, JobLimits>>,
+    /// Your own names for classes, with their limits, such as 'debug priority=10 max_time=30m user_running_jobs=2; low
+    /// class=scavenger' (default: none).
+    #[arg(long, value_name = "LIMITS", value_parser = qos_table)]
+    qos: Option<BTreeMap<QosName, Qos>>,
 }
 
 impl ModelFlags {
@@ -53,6 +58,7 @@ impl ModelFlags {
             default_time_secs: self.jobs_default_time,
             max_time_secs: self.jobs_max_time,
             partitions: self.partitions.clone().unwrap_or_default(),
+            qos: self.qos.clone().unwrap_or_default(),
         })
     }
 }
@@ -72,42 +78,99 @@ fn permission_model(text: &str) -> anyhow::Result<PermissionModel> {
 }
 
 /// Reads entries of the form `NAME KEY=VALUE...`, which semicolons or line breaks separate.
-fn partitions(text: &str) -> anyhow::Result<BTreeMap<String, PartitionLimits>> {
+fn entries<K: Ord, V>(
+    text: &str,
+    start: fn(&str) -> anyhow::Result<(K, V)>,
+    set: fn(&mut V, &str, &str) -> anyhow::Result<()>,
+) -> anyhow::Result<BTreeMap<K, V>> {
     let mut all = BTreeMap::new();
-    for entry in text.split([';', '\n']) {
-        let mut words = entry.split_whitespace();
+    for line in text.split([';', '\n']) {
+        let mut words = line.split_whitespace();
         let Some(name) = words.next() else { continue };
-        ensure!(!name.contains(['=', ',', ':']), "expected the name of one partition instead of '{name}'");
-        ensure!(
-            name != ALL_AGENTS,
-            "the partition '{ALL_AGENTS}' has no limits of its own; use --jobs_max_time"
-        );
-        let mut limits = PartitionLimits::default();
+        ensure!(!name.contains(['=', ',', ':']), "expected one name instead of '{name}'");
+        let (id, mut entry) = start(name)?;
         for word in words {
-            set_limit(&mut limits, word).map_err(|error| anyhow::anyhow!("'{word}' of '{name}': {error}"))?;
+            let (key, value) =
+                word.split_once('=').with_context(|| format!("'{word}' of '{name}': expected KEY=VALUE"))?;
+            set(&mut entry, key, value).map_err(|error| anyhow::anyhow!("'{word}' of '{name}': {error}"))?;
         }
-        let is_too_long = limits.max_time_secs.is_some() && limits.default_time_secs > limits.max_time_secs;
-        ensure!(!is_too_long, "the default_time of '{name}' exceeds its max_time");
-        ensure!(all.insert(name.to_owned(), limits).is_none(), "the partition '{name}' appears twice");
+        ensure!(all.insert(id, entry).is_none(), "'{name}' appears twice");
     }
     Ok(all)
 }
 
-fn set_limit(limits: &mut PartitionLimits, word: &str) -> anyhow::Result<()> {
-    let (key, value) = word.split_once('=').context("expected KEY=VALUE")?;
+fn partitions(text: &str) -> anyhow::Result<BTreeMap<String, JobLimits>> {
+    let all = entries(text, |name| Ok((name.to_owned(), JobLimits::default())), set_limit)?;
+    ensure!(
+        !all.contains_key(ALL_AGENTS),
+        "the partition '{ALL_AGENTS}' has no limits of its own; use --jobs_max_time"
+    );
+    Ok(all)
+}
+
+fn qos_table(text: &str) -> anyhow::Result<BTreeMap<QosName, Qos>> {
+    let all = entries(text, new_qos, set_qos)?;
+    for (name, qos) in &all {
+        ensure!(qos.class != JobClass::Service, "'{name}': a QOS cannot have the class 'service'");
+        ensure!(
+            name.built_in().is_none_or(|class| class == qos.class),
+            "'{name}' is a class, and cannot stand for another one"
+        );
+    }
+    Ok(all)
+}
+
+fn new_qos(name: &str) -> anyhow::Result<(QosName, Qos)> {
+    let name: QosName = name.parse()?;
+    Ok((name, Qos { class: name.built_in().unwrap_or_default(), ..Qos::default() }))
+}
+
+fn set_qos(qos: &mut Qos, key: &str, value: &str) -> anyhow::Result<()> {
+    match key {
+        "class" => qos.class = value.parse()?,
+        "priority" => qos.priority = value.parse()?,
+        "max_cpus" => qos.max_cpus = Some(value.parse()?),
+        "max_gpus" => qos.max_gpus = Some(value.parse()?),
+        "user_cpus" => qos.user_cpus = Some(value.parse()?),
+        "user_gpus" => qos.user_gpus = Some(value.parse()?),
+        "user_running_jobs" => qos.user_running_jobs = Some(value.parse()?),
+        "user_submitted_jobs" => qos.user_submitted_jobs = Some(value.parse()?),
+        _ => set_limit(&mut qos.limits, key, value)?,
+    }
+    Ok(())
+}
+
+fn set_limit(limits: &mut JobLimits, key: &str, value: &str) -> anyhow::Result<()> {
     match key {
         "default_time" => limits.default_time_secs = Some(limit_secs(value)?),
         "max_time" => limits.max_time_secs = Some(limit_secs(value)?),
         "max_nodes" => limits.max_nodes = Some(value.parse::<NonZeroU32>()?.get()),
         "teams" => limits.teams = value.split(',').map(str::parse).collect::<Result<_, _>>()?,
-        _ => bail!("expected default_time, max_time, max_nodes or teams"),
+        _ => bail!(
+            "expected default_time, max_time, max_nodes or teams; a QOS also has class, priority, max_cpus, max_gpus, \
+             user_cpus, user_gpus, user_running_jobs and user_submitted_jobs"
+        ),
     }
+    let is_too_long = limits.max_time_secs.is_some() && limits.default_time_secs > limits.max_time_secs;
+    ensure!(!is_too_long, "the default_time exceeds the max_time");
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn qos_cannot_redefine_a_class_or_stand_for_services() {
+        let all = qos_table("Long max_time=1h user_gpus=2; scavenger").unwrap();
+        assert_eq!(
+            Vec::from_iter(all.values().map(|qos| qos.class)),
+            [JobClass::Normal, JobClass::Scavenger]
+        );
+        for text in ["normal class=urgent", "service", "a class=service", "a; A", "a user_gpus=-1", "a/b"] {
+            assert!(qos_table(text).is_err(), "{text}");
+        }
+    }
 
     #[test]
     fn mistakes_in_the_limits_of_partitions_are_refused() {

@@ -73,7 +73,7 @@ const FIELDS: &[ReportField<ShownJob>] = &[
     field("Partition", 10, |job| job.row.partition.clone()),
     field("Planned", 10, waited),
     field("Priority", 10, |job| job.priority().to_string()),
-    field("QOS", 10, |job| job.row.class.to_string()),
+    field("QOS", 10, |job| job.row.qos_or_class().to_string()),
     field("Reason", 22, ShownJob::reason),
     field("ReqCPUS", 8, ShownJob::cpus),
     field("ReqMem", 10, |job| size::format_megabytes(job.row.resources.mem, job.unit)),

@@ -3,9 +3,10 @@
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
+use api::jobs::QosReport;
 use api::teams::{QueueLimitName, TeamDescription};
 use client::Client;
-use protocol::{JobClass, TeamName};
+use protocol::TeamName;
 
 use crate::CLUSTER_NAME;
 use crate::invocation::{Invocation, print};
@@ -13,6 +14,7 @@ use crate::options::split_list;
 use crate::tables::report::{self, ReportField, field};
 use crate::values::duration;
 
+const QOS_FORMAT: &str = "Name,Priority,MaxTRES,MaxWall,MaxTRESPU,MaxJobsPU,MaxSubmitPU";
 const SUPPORTED: &str = "only 'show user', 'association', 'account', 'qos' and 'cluster' are supported; \
                          make changes with 'meseta team' and 'meseta user'";
 
@@ -28,6 +30,7 @@ struct Association {
     classes: String,
     max_time_secs: Option<u64>,
     max_jobs: Option<u64>,
+    qos: QosReport,
 }
 
 const FIELDS: &[ReportField<Association>] = &[
@@ -37,22 +40,49 @@ const FIELDS: &[ReportField<Association>] = &[
         if row.user.is_empty() { String::new() } else { TeamName::personal(&row.user).to_string() }
     }),
     field("MaxJobs", 7, |row| row.max_jobs.map(|jobs| jobs.to_string()).unwrap_or_default()),
+    field("MaxJobsPerUser", 9, |row| limit(row.qos.user_running_jobs)),
+    field("MaxJobsPU", 9, |row| limit(row.qos.user_running_jobs)),
+    field("MaxSubmitJobsPerUser", 11, |row| limit(row.qos.user_submitted_jobs)),
+    field("MaxSubmitJobsPU", 11, |row| limit(row.qos.user_submitted_jobs)),
+    field("MaxSubmitPU", 11, |row| limit(row.qos.user_submitted_jobs)),
+    field("MaxTRES", 13, |row| tres(row.qos.max_cpus, row.qos.max_gpus, row.qos.max_nodes)),
+    field("MaxTRESPerJob", 13, |row| tres(row.qos.max_cpus, row.qos.max_gpus, row.qos.max_nodes)),
+    field("MaxTRESPerUser", 13, |row| tres(row.qos.user_cpus, row.qos.user_gpus, None)),
+    field("MaxTRESPU", 13, |row| tres(row.qos.user_cpus, row.qos.user_gpus, None)),
     field("MaxWall", 11, |row| row.max_time_secs.map(duration::long).unwrap_or_default()),
     field("Name", 10, |row| row.name.clone()),
     field("Partition", 10, |_| String::new()),
+    field("Priority", 10, |row| row.qos.priority.to_string()),
     field("QOS", 20, |row| row.classes.clone()),
     field("User", 10, |row| row.user.clone()),
 ];
+
+fn limit(max: Option<u32>) -> String {
+    max.map(|max| max.to_string()).unwrap_or_default()
+}
+
+/// Returns limits in Slurm's notation for trackable resources.
+fn tres(cpus: Option<u32>, gpus: Option<u32>, nodes: Option<u32>) -> String {
+    let all = [("cpu", cpus), ("gres/gpu", gpus), ("node", nodes)];
+    Vec::from_iter(all.into_iter().filter_map(|(name, max)| Some(format!("{name}={}", max?)))).join(",")
+}
 
 impl Association {
     fn named(name: impl ToString) -> Self {
         Self { name: name.to_string(), ..Self::default() }
     }
 
-    fn of_team(team: &TeamDescription) -> Self {
+    fn of_qos(qos: QosReport) -> Self {
+        Self { name: qos.name.clone(), max_time_secs: qos.max_time_secs, qos, ..Self::default() }
+    }
+
+    fn of_team(team: &TeamDescription, all_qos: &[QosReport]) -> Self {
+        let usable = all_qos.iter().filter(|qos| {
+            qos.teams.contains(&team.name) || (qos.teams.is_empty() && team.classes.contains(&qos.class))
+        });
         Self {
             team: team.name.clone(),
-            classes: team.classes.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
+            classes: usable.map(|qos| qos.name.as_str()).collect::<Vec<_>>().join(","),
             max_time_secs: team.queue.get(&QueueLimitName::MaxTimeSecs).copied(),
             max_jobs: team.queue.get(&QueueLimitName::RunningJobs).copied(),
             ..Self::named(&team.name)
@@ -60,7 +90,7 @@ impl Association {
     }
 }
 
-fn memberships(client: &Client) -> Result<Vec<Association>> {
+fn memberships(client: &Client, all_qos: &[QosReport]) -> Result<Vec<Association>> {
     let teams = client.teams()?.teams;
     let mut rows = Vec::new();
     for user in client.users()?.users {
@@ -71,7 +101,11 @@ fn memberships(client: &Client) -> Result<Vec<Association>> {
                 team: name.clone(),
                 user: user.name.clone(),
                 unix_account: user.account.clone().unwrap_or_default(),
-                ..teams.iter().find(|team| team.name == *name).map(Association::of_team).unwrap_or_default()
+                ..teams
+                    .iter()
+                    .find(|team| team.name == *name)
+                    .map(|team| Association::of_team(team, all_qos))
+                    .unwrap_or_default()
             });
         }
     }
@@ -84,12 +118,14 @@ pub(crate) fn run(call: &Invocation<'_>) -> Result<ExitCode> {
         bail!(SUPPORTED);
     }
     let client = call.frontend.connect()?;
+    let all_qos = &client.job_nodes()?.qos;
     let (mut format, mut rows) = match kind.to_ascii_lowercase().get(..3) {
-        Some("use" | "ass") => ("Cluster,Account,User,MaxJobs,MaxWall,QOS", memberships(&client)?),
-        Some("acc") => {
-            ("Account,MaxJobs,MaxWall,QOS", client.teams()?.teams.iter().map(Association::of_team).collect())
-        }
-        Some("qos") => ("Name", JobClass::ALL.map(Association::named).into()),
+        Some("use" | "ass") => ("Cluster,Account,User,MaxJobs,MaxWall,QOS", memberships(&client, all_qos)?),
+        Some("acc") => (
+            "Account,MaxJobs,MaxWall,QOS",
+            client.teams()?.teams.iter().map(|team| Association::of_team(team, all_qos)).collect(),
+        ),
+        Some("qos") => (QOS_FORMAT, all_qos.iter().cloned().map(Association::of_qos).collect()),
         Some("clu") => ("Cluster", vec![Association::named(CLUSTER_NAME)]),
         _ => bail!(SUPPORTED),
     };

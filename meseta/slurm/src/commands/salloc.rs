@@ -123,7 +123,7 @@ fn variables(job: &ShownJob) -> Option<BTreeMap<&'static str, String>> {
         ("JOB_NODELIST", job.hosts()),
         ("JOB_NUM_NODES", nodes.to_string()),
         ("JOB_PARTITION", job.row.partition.clone()),
-        ("JOB_QOS", job.row.class.to_string()),
+        ("JOB_QOS", job.row.qos_or_class().to_string()),
         ("JOBID", job.number()),
         ("MEM_PER_NODE", whole(job.per_node(job.row.resources.mem)).to_string()),
         ("NNODES", nodes.to_string()),

@@ -9,7 +9,7 @@ use client::Client;
 
 use super::outage;
 use crate::invocation::{Invocation, print, read_file, read_text};
-use crate::job::{BatchScript, name_account};
+use crate::job::BatchScript;
 use crate::options::{GivenOptions, OptionKey};
 use crate::values::hosts;
 use crate::values::moment::LocalClock;
@@ -49,7 +49,7 @@ pub(crate) fn run(given: &Invocation<'_>) -> Result<ExitCode> {
     let text = read_script(&given.options)?;
     let script = BatchScript { text: &text, words: &given.options.operands };
     let call = Invocation { options: script.directives()?.overridden_by(given.options.clone()), ..*given };
-    submit(&call, &script).map_err(|error| name_account(&call.options, error))
+    submit(&call, &script)
 }
 
 fn submit(call: &Invocation<'_>, script: &BatchScript<'_>) -> Result<ExitCode> {

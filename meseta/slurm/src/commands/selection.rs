@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use api::jobs::{JobRow, JobSelector, RowFilter};
 use client::Client;
 use nix::unistd::{Uid, User};
-use protocol::JobClass;
+use protocol::QosName;
 
 use crate::invocation::Invocation;
 use crate::limits::MIN_JOB_AGE_SECS;
@@ -20,7 +20,7 @@ pub(super) const UNKNOWN_JOB: &str = "Invalid job id specified";
 pub(super) struct JobSelection {
     pub(super) filter: RowFilter,
     partitions: Vec<String>,
-    classes: Vec<JobClass>,
+    qos: Vec<QosName>,
     hosts: Vec<String>,
     /// Whether only states were requested that no job can have.
     is_impossible: bool,
@@ -87,7 +87,7 @@ impl JobSelection {
             is_impossible: options.has(OptionKey::States) && filter.states.is_empty(),
             filter,
             partitions: options.names(OptionKey::Partition)?,
-            classes: options.list(OptionKey::Qos, str::parse)?,
+            qos: options.list(OptionKey::Qos, str::parse)?,
             hosts: options.list(OptionKey::NodeList, hosts::expand)?.concat(),
         };
         if options.has(OptionKey::Me) {
@@ -115,7 +115,7 @@ impl JobSelection {
         let is_in = |partition: &String| row.partition.split(',').any(|own| own == partition);
         !self.is_impossible
             && (self.partitions.is_empty() || self.partitions.iter().any(is_in))
-            && (self.classes.is_empty() || self.classes.contains(&row.class))
+            && (self.qos.is_empty() || self.qos.contains(&row.qos_or_class()))
             && (self.hosts.is_empty() || row.hosts.iter().any(|host| self.hosts.contains(host)))
     }
 

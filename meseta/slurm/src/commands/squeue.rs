@@ -43,7 +43,7 @@ const FIELDS: &[FormatField<ShownJob>] = &[
     field("n reqnodes", "REQ_NODES", |job| named_hosts(job, |list| (!list.starts_with('!')).then_some(list))),
     field("o command", "COMMAND", ShownJob::command),
     field("p priority", "PRIORITY", |job| format!("{:.14}", job.priority() as f64 / TOP_PRIORITY as f64)),
-    field("q qos", "QOS", |job| job.row.class.to_string()),
+    field("q qos", "QOS", |job| job.row.qos_or_class().to_string()),
     field("r reason", "REASON", ShownJob::reason),
     field("t statecompact", "ST", |job| state::names(job.row.state).short.into()),
     field("u username", "USER", ShownJob::user),

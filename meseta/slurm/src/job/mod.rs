@@ -11,11 +11,10 @@ mod tests;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use api::ErrorCode;
+use anyhow::{Context as _, Result, bail, ensure};
 use api::job_file::{BatchSpec, Gang, JobSpec, VolumeSpec, Workload, Written};
 use api::jobs::{Export, SubmitRequest, TaskSignal, TaskSpread};
-use client::{Client, ClientError};
+use client::Client;
 use protocol::steps::JOB_LIMIT_PREFIX;
 use protocol::time_limit::WarningSignal;
 use steps::LimitSelection;
@@ -80,7 +79,6 @@ impl SlurmJob {
         job.set_size(options)?;
         let has_one_node = job.batch.gang.as_ref().is_none_or(|gang| gang.nodes <= 1) && job.spread.is_none();
         queueing::apply(&mut job, options, has_one_node)?;
-        job.set_class(options);
         job.set_time_limit(options)?;
         job.set_mail(options)?;
         Ok(job)
@@ -89,17 +87,6 @@ impl SlurmJob {
     /// Returns the job, without the submitter's directory.
     pub fn to_spec(&self) -> JobSpec {
         JobSpec { workload: Workload::Batch(self.batch.clone()), ..self.spec.clone() }
-    }
-
-    /// Tolerates the QOS names of other sites. Unlike partitions and accounts, no operator can create them here.
-    fn set_class(&mut self, options: &GivenOptions) {
-        let Some(name) = options.text(OptionKey::Qos) else { return };
-        match name.to_ascii_lowercase().parse() {
-            Ok(class) => self.spec.placement.class = Some(class),
-            Err(_) => {
-                self.warnings.push(format!("--qos={name} has no effect: choose normal, urgent or scavenger"))
-            }
-        }
     }
 
     fn set_time_limit(&mut self, options: &GivenOptions) -> Result<()> {
@@ -135,17 +122,6 @@ pub(crate) fn propagated_limits(options: &GivenOptions, prefix: &str) -> Result<
     }
     let selection: LimitSelection = options.parse(OptionKey::Propagate)?.unwrap_or_default();
     Ok(selection.variables(prefix))
-}
-
-/// Adds the account to a denial. Scripts from other sites often name one that is no team here.
-pub(crate) fn name_account(options: &GivenOptions, error: anyhow::Error) -> anyhow::Error {
-    let code = error.downcast_ref::<ClientError>().map(ClientError::code);
-    match options.text(OptionKey::Account).filter(|_| code == Some(ErrorCode::Forbidden)) {
-        Some(team) => {
-            anyhow!("{error:#} (the job has --account={team}; 'meseta team list' shows your teams)")
-        }
-        None => error,
-    }
 }
 
 pub(crate) fn current_directory() -> Result<String> {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Result, ensure};
 use api::job_file::{Constraint, Dependency, FEATURES_ATTRIBUTE, Written, format_time};
 use api::jobs::JobSelector;
-use protocol::UnixTime;
+use protocol::{QosName, UnixTime};
 
 use super::SlurmJob;
 use crate::options::{GivenOptions, OptionKey, split_list};
@@ -21,6 +21,10 @@ const SINGLETON: &str = "singleton";
 pub(super) fn apply(job: &mut SlurmJob, options: &GivenOptions, has_one_node: bool) -> Result<()> {
     let items = |key| split_list(options.text(key).unwrap_or_default());
     job.spec.team = options.read(OptionKey::Account, account::parse)?;
+    job.spec.placement.queue.account.clone_from(&job.spec.team);
+    let qos: Option<QosName> = options.parse(OptionKey::Qos)?;
+    job.spec.placement.class = qos.and_then(QosName::built_in);
+    job.spec.placement.queue.qos = qos.filter(|name| name.built_in().is_none());
     job.spec.placement.role = options.parse(OptionKey::Reservation)?;
     job.spec.placement.priority = match options.last_of(&[OptionKey::Nice, OptionKey::Priority]) {
         Some(key @ OptionKey::Nice) => options.parse(key)?.unwrap_or(DEFAULT_NICE).saturating_neg(),

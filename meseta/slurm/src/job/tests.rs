@@ -95,10 +95,8 @@ fn impossible_requests_are_refused() {
 }
 
 #[test]
-fn qos_of_another_site_causes_a_warning() {
-    let job = translate("--qos=long").unwrap();
-    assert!(job.spec.placement.class.is_none());
-    assert!(job.warnings[0].starts_with("--qos=long has no effect"));
+fn qos_is_a_class_or_a_name_of_the_site() {
+    assert_eq!(translate("--qos=Long").unwrap().spec.qos().as_str(), "long");
     assert!(translate("--qos=scavenger").unwrap().spec.placement.class.is_some());
 }
 
@@ -132,17 +130,6 @@ fn contradicting_numbers_of_gpus_cause_a_warning() {
     for directives in ["-N2 -G8 --gres=gpu:4", "-G16 --gpus-per-task=2"] {
         assert!(translate(directives).unwrap().warnings.is_empty(), "{directives}");
     }
-}
-
-#[test]
-fn denial_names_the_account() {
-    let options = GivenOptions::from_script("#SBATCH -A elsewhere").unwrap();
-    let message = |code: ErrorCode| {
-        let error = anyhow::Error::from(ClientError::Rejected(api::ApiError::new(code, "no")));
-        name_account(&options, error.context("failed")).to_string()
-    };
-    assert!(message(ErrorCode::Forbidden).contains("--account=elsewhere"));
-    assert_eq!(message(ErrorCode::Conflict), "failed");
 }
 
 #[test]

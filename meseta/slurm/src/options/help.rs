@@ -19,7 +19,7 @@ fn synopsis(command: SlurmCommand) -> &'static str {
   show hostnames|hostlist|hostlistsorted [HOSTS]
   show config
   hold|release|requeue|requeuehold JOB...
-  update JobId=JOB [TimeLimit=[+|-]TIME] [Nice=N] [QOS=CLASS] [ArrayTaskThrottle=N]
+  update JobId=JOB [TimeLimit=[+|-]TIME] [Nice=N] [QOS=NAME] [ArrayTaskThrottle=N]
   update NodeName=HOSTS State=DRAIN|DOWN|RESUME
   write batch_script JOB [FILE|-]
   ping"

@@ -24,9 +24,15 @@ fn advice(key: &str) -> Option<&'static str> {
         "allowaccounts" | "allowgroups" | "denyaccounts" | "rootonly" => {
             "list only the permitted teams in 'teams'"
         }
-        "allowqos" | "denyqos" | "qos" => {
-            "the classes are normal, urgent and scavenger; teams and users have limits"
+        "allowqos" | "denyqos" => {
+            "each QOS in the masters' --qos is valid in all partitions; restrict both with 'teams'"
         }
+        "qos" => "put its time and nodes into --partitions, and its limits for users into the masters' --qos",
+        "accountingstorageenforce" => {
+            "limits always apply; copy 'sacctmgr show qos' to the masters' --qos, and create each account with \
+             'meseta team create NAME --members=USER:charge'"
+        }
+        "priorityweightqos" => "a 'priority' in the masters' --qos comes before fair share",
         "defmempercpu" | "defmempergpu" | "defmempernode" | "defcpupergpu" => {
             "a job gets a fair part of its node"
         }

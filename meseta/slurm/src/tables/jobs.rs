@@ -118,7 +118,7 @@ impl ShownJob {
     }
 
     pub(crate) fn team(&self) -> String {
-        self.row.team.as_ref().map_or(NULL, |team| team.as_str()).to_owned()
+        self.row.charged_team().map_or(NULL, |team| team.as_str()).to_owned()
     }
 
     pub(crate) fn state(&self) -> String {

@@ -534,6 +534,9 @@ impl JobSpec {
         let mut spec = self.clone();
         spec.notify = Sparse::default();
         spec.placement = PlacementSpec { priority: 0, class: None, prefer: Vec::new(), ..spec.placement };
+        if spec.placement.queue.qos.is_some() {
+            spec.placement.queue.qos = None;
+        }
         spec.lifecycle = LifecycleSpec {
             after: Vec::new(),
             restart: Sparse::default(),

@@ -3,7 +3,7 @@
 //! An *element* is one task of an array, or the whole job if it has no array. Each element has one *member* for each
 //! node, and the members of an element have adjacent positions.
 
-use protocol::UnixTime;
+use protocol::{QosName, TeamName, UnixTime};
 use serde::{Deserialize, Serialize};
 
 use super::limits::{MAX_ARRAY_TASKS, MAX_LIST_ITEMS, MAX_NAME_BYTES, MAX_NOTE_BYTES, MAX_TITLE_BYTES};
@@ -28,6 +28,14 @@ pub struct QueueOptions {
     /// "all" for services.
     #[serde(skip_serializing_if = "is_default")]
     pub partitions: Vec<String>,
+    /// Batch jobs: a quality of service that your site has defined. It sets the job's class and limits.
+    #[serde(skip_serializing_if = "is_default")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub qos: Option<QosName>,
+    /// The shared team to charge the job to. That team gets no access to the job. Default: the job's own team.
+    #[serde(skip_serializing_if = "is_default")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub account: Option<TeamName>,
     /// Batch jobs: give each task a whole agent. The job's `resources` are then the minimum size of that agent.
     #[serde(skip_serializing_if = "is_default")]
     pub exclusive: bool,
@@ -64,6 +72,16 @@ fn check_line(field: &str, text: Option<&str>, max_bytes: usize) -> Validity {
 }
 
 impl JobSpec {
+    /// Returns the QOS that the job names, or else that of its class.
+    pub fn qos(&self) -> QosName {
+        self.placement.queue.qos.unwrap_or_else(|| self.class().into())
+    }
+
+    /// Returns the job's account: the team whose share and limits in the queue apply to it.
+    pub fn charged_team(&self) -> TeamName {
+        self.placement.queue.account.clone().unwrap_or_else(|| self.name.team())
+    }
+
     /// Returns the title of the job, or else its name without the team.
     pub fn title_or_name(&self) -> &str {
         self.title.as_deref().unwrap_or(self.name.base())
@@ -104,9 +122,11 @@ impl JobSpec {
         for partition in &options.partitions {
             check_line("queue.partitions", Some(partition), MAX_NAME_BYTES)?;
         }
-        for (field, is_set) in
-            [("queue.exclusive", options.exclusive), ("queue.no_requeue", options.no_requeue)]
-        {
+        for (field, is_set) in [
+            ("queue.exclusive", options.exclusive),
+            ("queue.no_requeue", options.no_requeue),
+            ("queue.qos", options.qos.is_some()),
+        ] {
             require(!is_set || self.kind() != JobKind::Service, field, "is not for services: remove it")?;
         }
         let is_batch = self.kind() == JobKind::Batch;

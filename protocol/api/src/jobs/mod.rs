@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use protocol::{AgentId, FrameworkId, JobClass, Reason, TaskId, TaskState, TeamName};
+use protocol::{AgentId, FrameworkId, JobClass, QosName, Reason, TaskId, TaskState, TeamName};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -19,7 +19,9 @@ pub use self::environment::{
     SubmitterEnvironment, is_cluster_variable,
 };
 pub use self::files::{JobText, ParsedJob, TemplateQuery};
-pub use self::nodes::{NodeList, NodeQuery, NodeReport, NodeState, PartitionReport, ShareList, ShareReport};
+pub use self::nodes::{
+    NodeList, NodeQuery, NodeReport, NodeState, PartitionReport, QosReport, ShareList, ShareReport,
+};
 pub use self::reach::ServiceReach;
 pub use self::rows::{JobRow, JobRowPage, RowFilter, RowState};
 pub use self::selector::JobSelector;
@@ -352,6 +354,9 @@ pub struct JobAdjustment {
     /// The job's queue class.
     #[schema(value_type = Option<String>)]
     pub class: Option<JobClass>,
+    /// The job's quality of service, which also sets its class.
+    #[schema(value_type = Option<String>)]
+    pub qos: Option<QosName>,
 }
 
 impl JobAction {
@@ -480,6 +485,14 @@ pub enum WaitReason {
     Preempting,
     /// The job's team, user or role has reached a limit, or the resources are guaranteed to other roles.
     Limit,
+    /// The user runs as many jobs as the job's QOS allows.
+    QosJobLimit,
+    /// The user has as many CPUs as the job's QOS allows.
+    QosCpuLimit,
+    /// The user has as many GPUs as the job's QOS allows.
+    QosGpuLimit,
+    /// The job's QOS has been removed.
+    UnknownQos,
     /// The task would not end before the maintenance of the agents that have room.
     Maintenance,
     /// A user has held the job.

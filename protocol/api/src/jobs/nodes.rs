@@ -25,6 +25,8 @@ pub struct NodeList {
     pub partitions: Vec<PartitionReport>,
     /// The partition of the batch jobs that name none.
     pub default_partition: String,
+    /// The qualities of service, including those of the built-in classes.
+    pub qos: Vec<QosReport>,
 }
 
 /// A partition, with the limits that apply to the client's jobs in it.
@@ -40,6 +42,36 @@ pub struct PartitionReport {
     pub default_time_secs: Option<u64>,
     /// The highest time limit of the client's jobs, in seconds.
     pub max_time_secs: Option<u64>,
+}
+
+/// A quality of service: a class with a priority and limits.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct QosReport {
+    /// The name by which jobs select the QOS.
+    pub name: String,
+    /// The class of the jobs.
+    #[schema(value_type = String)]
+    pub class: protocol::JobClass,
+    /// The rank within the class. The highest is served first.
+    pub priority: i32,
+    /// The teams that may use the QOS; empty for all that may use the class.
+    pub teams: Vec<String>,
+    /// The highest time limit, in seconds.
+    pub max_time_secs: Option<u64>,
+    /// The highest number of nodes of a job.
+    pub max_nodes: Option<u32>,
+    /// The most CPUs of a job, on all its nodes together.
+    pub max_cpus: Option<u32>,
+    /// The most GPUs of a job, on all its nodes together.
+    pub max_gpus: Option<u32>,
+    /// The CPUs that one user's jobs use at once.
+    pub user_cpus: Option<u32>,
+    /// The GPUs that one user's jobs use at once.
+    pub user_gpus: Option<u32>,
+    /// The jobs and array tasks of one user that run at once. Further ones wait.
+    pub user_running_jobs: Option<u32>,
+    /// The jobs and array tasks of one user that wait or run. Further ones are refused.
+    pub user_submitted_jobs: Option<u32>,
 }
 
 /// An agent with its resources.

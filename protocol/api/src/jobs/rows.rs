@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use protocol::{JobClass, Ranges, TeamName};
+use protocol::{JobClass, QosName, Ranges, TeamName};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -85,6 +85,9 @@ pub struct JobRow {
     /// The team that owns the job.
     #[schema(value_type = Option<String>)]
     pub team: Option<TeamName>,
+    /// The team that the job is charged to, if that is not its owner.
+    #[schema(value_type = Option<String>)]
+    pub charged_to: Option<TeamName>,
     /// The principal that submitted the job; absent for administrators.
     pub submitter: Option<String>,
     /// The Unix account of the tasks.
@@ -92,6 +95,9 @@ pub struct JobRow {
     /// The job's queue class.
     #[schema(value_type = String)]
     pub class: JobClass,
+    /// The site's name for the class, if the job has one.
+    #[schema(value_type = Option<String>)]
+    pub qos: Option<QosName>,
     /// The job's priority among its owner's jobs.
     pub priority: i32,
     /// The partition in which the row has started, or else all that the job may use, separated by commas.
@@ -148,6 +154,16 @@ impl JobRow {
     pub fn indices(&self) -> Option<String> {
         let parts: Vec<String> = self.array.iter().map(ToString::to_string).collect();
         (!parts.is_empty()).then(|| parts.join(","))
+    }
+
+    /// Returns the QOS that the job names, or else that of its class.
+    pub fn qos_or_class(&self) -> QosName {
+        self.qos.unwrap_or_else(|| self.class.into())
+    }
+
+    /// Returns the job's account, unless that is hidden.
+    pub fn charged_team(&self) -> Option<&TeamName> {
+        self.charged_to.as_ref().or(self.team.as_ref())
     }
 
     /// Returns the number of array tasks in the row, or 1 for a job without an array.
@@ -238,7 +254,7 @@ pub struct RowFilter {
     #[serde(with = "super::lines", skip_serializing_if = "Vec::is_empty")]
     #[param(value_type = Option<String>)]
     pub users: Vec<String>,
-    /// Names of teams, one per line.
+    /// Names of the teams that the jobs are charged to, one per line.
     #[serde(with = "super::lines", skip_serializing_if = "Vec::is_empty")]
     #[param(value_type = Option<String>)]
     pub teams: Vec<TeamName>,
@@ -271,7 +287,7 @@ impl RowFilter {
         };
         is_of_user
             && admits(&self.titles, row.title.as_ref())
-            && admits(&self.teams, row.team.as_ref())
+            && admits(&self.teams, row.charged_team())
             && self.until.is_none_or(|until| row.submitted_at <= until)
     }
 

@@ -1,6 +1,8 @@
 //! Teams in all three APIs. Alice and bob deploy in the team `ml`, carol views it, and eve is no member.
 
+mod accounts;
 mod allowances;
+mod qos;
 
 use std::sync::Arc;
 

@@ -14,6 +14,7 @@ fn requirements(need: &AgentNeed) -> String {
     if !need.partitions.is_empty() {
         parts.push(format!("partition {}", need.partitions.join(" or ")));
     }
+    parts.extend(need.closed_partitions.iter().map(|name| format!("not partition {name}")));
     if need.nodes > 1 {
         parts.push(format!("gang of {} agents", need.nodes));
     }

@@ -2,8 +2,8 @@
 
 use api::job_file::{JobFile, ValueError, Written, format_time};
 use clap::Args;
-use protocol::UnixTime;
 use protocol::notation::Span;
+use protocol::{QosName, TeamName, UnixTime};
 
 use super::{BATCH, RESOURCES, TASK, set_optional};
 use crate::exit::usage;
@@ -21,6 +21,12 @@ pub(super) struct QueueFlags {
     /// Run only on agents in one of these partitions
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', help_heading = RESOURCES)]
     partition: Vec<String>,
+    /// Quality of service that your site has defined; it sets the class and the limits
+    #[arg(long, value_name = "NAME", help_heading = BATCH)]
+    qos: Option<QosName>,
+    /// Charge the job to this shared team, which gets no access to it
+    #[arg(long, value_name = "TEAM", help_heading = RESOURCES)]
+    account: Option<TeamName>,
     /// Give each task a whole agent
     #[arg(long, help_heading = BATCH)]
     exclusive: bool,
@@ -50,6 +56,8 @@ impl QueueFlags {
         let options = &mut spec.queue;
         set_optional(&mut options.comment, &self.comment);
         set_optional(&mut options.begin, &self.begin);
+        set_optional(&mut options.qos, &self.qos);
+        set_optional(&mut options.account, &self.account);
         options.exclusive |= self.exclusive;
         options.singleton |= self.singleton;
         options.no_requeue |= self.no_requeue;

@@ -79,6 +79,9 @@ pub enum JobCommand {
         /// Class in the queue: service, urgent, normal or scavenger
         #[arg(long)]
         class: Option<JobClass>,
+        /// Quality of service that your site has defined
+        #[arg(long, value_name = "NAME")]
+        qos: Option<protocol::QosName>,
         #[command(flatten)]
         change: JobChangeArgs,
     },
@@ -267,11 +270,11 @@ impl JobCommand {
             Self::Scale { name, count, change } => {
                 change.apply(&[name], JobAction::Scale { instances: count }, "is being scaled")
             }
-            Self::Set { names, priority, time_limit, class, change } => {
+            Self::Set { names, priority, time_limit, class, qos, change } => {
                 let time_limit_ms = time_limit.map(|limit| limit.0.as_millis() as u64);
-                let adjustment = JobAdjustment { priority, time_limit_ms, class };
+                let adjustment = JobAdjustment { priority, time_limit_ms, class, qos };
                 if adjustment == JobAdjustment::default() {
-                    return Err(usage("'meseta job set' needs --priority, --time_limit or --class"));
+                    return Err(usage("'meseta job set' needs --priority, --time_limit, --class or --qos"));
                 }
                 change.apply(&names, JobAction::Set(adjustment), "is changed")
             }

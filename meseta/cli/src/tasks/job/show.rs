@@ -174,6 +174,8 @@ pub(super) fn status(client: &Client, name: &JobId, list: &ListArgs) -> anyhow::
     notes.extend(job.images.iter().map(|image| single_line(&format!("image: {image}"))));
     notes.extend(job.scaling.iter().flat_map(scaling_lines));
     notes.extend(job.spec.placement.class.map(|class| format!("class: {class}")));
+    notes.extend(job.spec.placement.queue.qos.map(|name| format!("QOS: {name}")));
+    notes.extend(job.spec.placement.queue.account.iter().map(|team| format!("charged to: {team}")));
     let time_limit = job.spec.batch().and_then(|batch| batch.time_limit.as_ref());
     notes.extend(time_limit.map(|limit| format!("time limit: {limit}")));
     notes.push(headline(&job.summary));

@@ -53,8 +53,15 @@ impl JobSession {
             JobLink { client: client.clone(), name: request.job.name.clone(), events: event_sender };
         let for_control = link.clone();
         thread::Builder::new().name("watch".into()).spawn(move || {
+            // Only the receipt reports that a QOS has no effect. Without a QOS, its warning repeats why the job waits.
+            let names_qos = request.job.queue.qos.is_some();
             match link.submit(request.with_lease(lease)) {
-                Ok(receipt) => link.name = receipt.name.exact(),
+                Ok(receipt) => {
+                    link.name = receipt.name.exact();
+                    if let Some(warning) = receipt.warning.filter(|_| names_qos) {
+                        link.report(SessionEvent::Note(warning));
+                    }
+                }
                 Err(error) => {
                     link.report(SessionEvent::Rejected(error));
                     return;

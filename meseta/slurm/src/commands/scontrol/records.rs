@@ -22,7 +22,13 @@ pub(super) fn job(job: &ShownJob) -> Vec<String> {
     let mut lines = vec![
         format!("{identity} JobName={}", job.title()),
         format!("UserId={}({}) GroupId={}({})", job.user(), job.uid(), job.group(), job.gid()),
-        format!("Priority={} Nice={} Account={} QOS={}", job.priority(), job.nice(), job.team(), row.class),
+        format!(
+            "Priority={} Nice={} Account={} QOS={}",
+            job.priority(),
+            job.nice(),
+            job.team(),
+            row.qos_or_class()
+        ),
         format!("JobState={} Reason={} Dependency={}", job.state(), job.reason(), job.dependencies()),
         format!(
             "Requeue={requeue} Restarts={} BatchFlag={batch} Reboot=0 ExitCode={}",

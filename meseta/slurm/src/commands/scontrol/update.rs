@@ -72,7 +72,7 @@ fn job_actions(
             }
             "priority" if value == "0" => actions.push(JobAction::Hold),
             "priority" => adjustment.priority = Some(value.parse().with_context(invalid)?),
-            "qos" => adjustment.class = Some(value.parse()?),
+            "qos" => adjustment.qos = Some(value.parse()?),
             "arraytaskthrottle" => {
                 let limit: u32 = value.parse().with_context(invalid)?;
                 let instances = if limit == 0 { api::job_file::limits::MAX_INSTANCES } else { limit };
