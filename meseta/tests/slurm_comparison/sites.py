@@ -15,7 +15,9 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 ROOT = Path("/run/site")
 NODES = ["n1", "n2", "n3"]
-ACCOUNTS = ["lab", "project_4650"]
+# The user's right in the team of each account.
+ACCOUNTS = {"lab": "deploy", "project_4650": "charge"}
+QOS = "debug priority=5 max_time=10m max_nodes=1 max_cpus=1 user_running_jobs=1 user_submitted_jobs=3; owners teams=project_4650 user_cpus=1"
 USER_ID = 61001
 SECOND_GROUP_ID = 61002
 # Both sites number their jobs from here on, so that the numbers can be recognized in any text.
@@ -95,7 +97,11 @@ class SlurmSite(Site):
         wait_for("munge -n && echo >/dev/tcp/127.0.0.1/3306")
         self.start_database()
         run(f"""sacctmgr -i add cluster meseta; sacctmgr -i add account ada,{','.join(ACCOUNTS)}
-            sacctmgr -i add user ada account=ada,{','.join(ACCOUNTS)} defaultaccount=ada""")
+            sacctmgr -i add user ada account=ada,{','.join(ACCOUNTS)} defaultaccount=ada
+            sacctmgr -i add qos debug Flags=DenyOnLimit Priority=5 MaxWall=10 MaxTRES=cpu=1,node=1 MaxJobsPU=1 MaxSubmitJobsPU=3
+            sacctmgr -i add qos owners Flags=DenyOnLimit MaxTRESPU=cpu=1
+            sacctmgr -i modify user ada set qos+=debug
+            sacctmgr -i modify user ada where account=project_4650 set qos+=owners""")
         self.start_controller()
         for node in NODES:
             start(node, f"slurmd -D -N {node}")
@@ -122,8 +128,8 @@ class MesetaSite(Site):
         run(f"chmod 755 {ROOT}/bin/meseta; meseta slurm link {ROOT}/bin")
         self.start_controller()
         run("meseta user add ada 2>&1")
-        for account in ACCOUNTS:
-            run(f"meseta team create {account} --members=ada 2>&1")
+        for account, right in ACCOUNTS.items():
+            run(f"meseta team create {account} --members=ada:{right} 2>&1")
         for number, node in enumerate(NODES, 1):
             start(node, f"meseta agent --master=127.0.0.1:5050 --ip=127.0.1.{number} --hostname={node} --work_dir={ROOT}/{node} "
                         f"--runtime_dir=/run/{node} --cgroups_root=slurm_comparison_{node} --attributes=partition:main "
@@ -131,7 +137,7 @@ class MesetaSite(Site):
         wait_for(f"scancel $(sbatch --parsable --hold --array=1-{FIRST_JOB} --wrap=true)")
 
     def start_controller(self):
-        self.controller = start("login", f"meseta master --ip=127.0.0.1 --work_dir={ROOT}/master --workplace=shared --default_partition=main")
+        self.controller = start("login", f"meseta master --ip=127.0.0.1 --work_dir={ROOT}/master --workplace=shared --default_partition=main '--qos={QOS}'")
         wait_for("meseta job list")
 
 
