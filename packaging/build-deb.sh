@@ -21,7 +21,7 @@ Section: admin
 Priority: optional
 Description: cluster manager for services, batch jobs and distributed programs
  Contains the master, the agent and the command line. No service is started
- until you run 'meseta init' or 'meseta join'.
+ until you run 'meseta cluster init' or 'meseta host join'.
  .
  Replacements for the programs of Mesos and for libmesos.so are in
  /usr/lib/meseta, so Apache Mesos can be installed at the same time.

@@ -62,7 +62,7 @@ stage_package() {
     [ -e "$libmesos" ] || fail "$libmesos does not exist; build it with 'cargo build --release -p meseta-libmesos'"
     stage_system
     stage_manuals "$root/usr/share" "$2"
-    # The first installation copies these to /etc/meseta. The package does not own the copies, which 'meseta init' changes.
+    # The first installation copies these to /etc/meseta. The package does not own the copies, which 'meseta cluster init' changes.
     install -D -m 644 -t "$root/usr/share/meseta" "$packaging"/config/*.toml
     install -D -m 644 -t "$root/$1" "$packaging"/systemd/*.service
     # Neither shells nor the dynamic linker search this directory, so an installed Apache Mesos is not affected.

@@ -109,12 +109,12 @@ print_next_steps() {
         echo "  export PATH=\"$prefix/bin:\$PATH\""
     fi
     if [ "$(uname)" != Linux ]; then
-        echo "To connect to a cluster, see: meseta help context"
+        echo "To connect to a cluster, see: meseta help auth context"
     elif grep -qsF "$prefix/bin/meseta" /etc/systemd/system/meseta-*.service; then
         echo "To restart the services with this version: sudo systemctl try-restart 'meseta-*'"
     else
         echo "To try Meseta on this machine: meseta local"
-        echo "To set up a server:            sudo $prefix/bin/meseta init"
+        echo "To set up a server:            sudo $prefix/bin/meseta cluster init"
     fi
 }
 

@@ -13,7 +13,7 @@ License: Apache-2.0
 
 %description
 Contains the master, the agent and the command line. No service is started
-until you run 'meseta init' or 'meseta join'.
+until you run 'meseta cluster init' or 'meseta host join'.
 
 %install
 mkdir -p "%{buildroot}"

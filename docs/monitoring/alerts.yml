@@ -25,7 +25,7 @@ groups:
           severity: warning
         annotations:
           summary: "The last update of {{ $labels.job_name }}@{{ $labels.team }} has failed"
-          description: "`meseta events {{ $labels.job_name }}@{{ $labels.team }}` shows the reason. The alert ends with the next version."
+          description: "`meseta job events {{ $labels.job_name }}@{{ $labels.team }}` shows the reason. The alert ends with the next version."
 
       - alert: MesetaScheduledJobFailing
         expr: max by (job, team, job_name) (max_over_time(meseta_job_consecutive_failures[1m])) > 0
@@ -41,7 +41,7 @@ groups:
           severity: info
         annotations:
           summary: "A job of the team {{ $labels.team }} has waited for more than a day"
-          description: "`meseta queue` shows the waiting jobs, and `meseta why JOB` the reason."
+          description: "`meseta job queue` shows the waiting jobs, and `meseta job why JOB` the reason."
 
       - alert: MesetaIdleGpus
         expr: sum by (job, team, job_name) (meseta_job_busy_gpus) < 0.05 * sum by (job, team, job_name) (meseta_job_allocated_gpus)
@@ -59,7 +59,7 @@ groups:
           severity: warning
         annotations:
           summary: "Notifications of the team {{ $labels.team }} do not arrive"
-          description: "`meseta notify list` shows the errors."
+          description: "`meseta team notify list` shows the errors."
 
       - alert: MesetaAgentsInQuarantine
         expr: max by (job) (meseta_quarantined_agents) > 0
@@ -67,7 +67,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value }} agents are in quarantine"
-          description: "`meseta agents` shows why their launches fail."
+          description: "`meseta host list` shows why their launches fail."
 
       - alert: MesetaJobMetricsIncomplete
         expr: meseta_sees_all_teams == 0 or labeled_metrics_missing == 1 or meseta_omitted_teams > 0 or meseta_team_omitted_jobs > 0
@@ -87,7 +87,7 @@ groups:
           severity: critical
         annotations:
           summary: "No master leads"
-          description: "No tasks can start. Start a majority of the masters; `meseta masters` shows them. If most are lost for good, use `meseta masters recover`."
+          description: "No tasks can start. Start a majority of the masters; `meseta cluster master list` shows them. If most are lost for good, use `meseta cluster master recover`."
 
       - alert: MesetaMasterMissing
         expr: count by (job) (master_elected) < max by (job) (registrar_log_ensemble_size)
@@ -131,7 +131,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value }} agents are unreachable"
-          description: "Repair their hosts, or remove them with `meseta agents gone`."
+          description: "Repair their hosts, or remove them with `meseta host gone`."
 
       - alert: MesetaAgentNotRegistered
         expr: slave_registered == 0
@@ -158,7 +158,7 @@ groups:
           severity: warning
         annotations:
           summary: "The certificate authority expires within 30 days"
-          description: "Replace it with 'meseta keys rotate'."
+          description: "Replace it with 'meseta cluster keys rotate'."
 
       - alert: MesetaKeyRotationStuck
         expr: keys_rotation_in_progress == 1
@@ -167,7 +167,7 @@ groups:
           severity: warning
         annotations:
           summary: "A rotation of keys does not finish"
-          description: "'meseta keys status' shows what it waits for."
+          description: "'meseta cluster keys status' shows what it waits for."
 
       - alert: MesetaTasksFailing
         expr: increase(master_tasks_failed[10m]) > 10 + increase(master_tasks_finished[10m])
@@ -214,7 +214,7 @@ groups:
           severity: critical
         annotations:
           summary: "The cluster is on hold after a recovery, so jobs start no tasks"
-          description: "Read `meseta recovery status`, and run `meseta recovery confirm`."
+          description: "Read `meseta cluster recovery status`, and run `meseta cluster recovery confirm`."
 
       - alert: MesetaBackupFailing
         expr: backup_healthy == 0
@@ -223,7 +223,7 @@ groups:
           severity: warning
         annotations:
           summary: "The master {{ $labels.instance }} cannot write or upload a complete backup"
-          description: "Its log has the reason. For the leader, `meseta backup status` shows it too."
+          description: "Its log has the reason. For the leader, `meseta cluster backup status` shows it too."
 
       - alert: MesetaBackupKeyNotSaved
         expr: backup_key_saved == 0 and master_elected == 1
@@ -232,4 +232,4 @@ groups:
           severity: warning
         annotations:
           summary: "Only the masters have the key of the backups"
-          description: "Run `meseta backup key FILE`, and store the file outside the cluster."
+          description: "Run `meseta cluster backup key FILE`, and store the file outside the cluster."

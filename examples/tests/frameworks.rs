@@ -221,7 +221,7 @@ fn typed_messages_cross_a_cluster_with_logins_and_certificates() {
     let cluster = RealCluster::start();
     let master = format!("--master={}", cluster.address);
     // The role `framework` could not launch the executor when the test runs as root.
-    let create = ["token", "create", &master, "--principal=ada", "--role=admin"];
+    let create = ["auth", "token", "create", &master, "--principal=ada", "--role=admin"];
     let token = String::from_utf8(Command::new(meseta()).args(create).output().unwrap().stdout).unwrap();
     let login = format!("MESETA_TOKEN={}", token.trim());
     let output =

@@ -42,7 +42,7 @@ pub(crate) fn builder(
         Ok(token) => builder.token(token),
         Err(_) => {
             tracing::warn!(
-                "the secret of the credential is not used: replace it with a token of 'meseta token create'"
+                "the secret of the credential is not used: replace it with a token of 'meseta auth token create'"
             );
             builder
         }

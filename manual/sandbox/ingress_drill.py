@@ -60,7 +60,7 @@ def shell(command, expected="", succeeds=True):
 def until(condition):
     deadline = time.monotonic() + 120
     while not condition():
-        assert time.monotonic() < deadline, shell("meseta ingress status; meseta status web; meseta logs ingress")
+        assert time.monotonic() < deadline, shell("meseta cluster ingress status; meseta status web; meseta logs ingress")
         time.sleep(0.3)
 
 
@@ -137,7 +137,7 @@ async def streams():
     ]
     write_job("v1", routes)
     shell("meseta local start && meseta submit web.json --wait", "no ingress runs", succeeds=False)
-    shell("meseta ingress start && meseta ingress authority > ca.pem", "/socket works")
+    shell("meseta cluster ingress start && meseta cluster ingress authority > ca.pem", "/socket works")
     assert post("web.test", "ca.pem", "/api/users?a=1") == "200 v1 /users?a=1 https"
     assert post("web.test", "ca.pem", "/apis") == "200 v1 /apis https"
     shell(f"curl -si -H Host:web.test localhost:{HTTP}/a?b", f"https://web.test:{HTTPS}/a?b")
@@ -172,7 +172,7 @@ async def streams():
         shell("meseta wait web && meseta scale web 1 --wait")
         assert await channel.unary_unary("/Echo/Talk")(b"ping") == b"v2"
     until(lambda: subprocess.check_output(["pgrep", "-cx", "haproxy"]) == b"1\n")
-    shell("meseta ingress stop && meseta status web", "no ingress runs")
+    shell("meseta cluster ingress stop && meseta status web", "no ingress runs")
 
 
 async def sleep():
@@ -180,10 +180,10 @@ async def sleep():
     routes.append({"hosts": ["localhost"], "http2": True})
     autoscale = {"min": 0, "max": 2, "requests_per_second": 5, "scale_down_after": "1s"}
     write_job("v1", routes, autoscale=autoscale)
-    shell("meseta local start && meseta ingress start && meseta submit web.json --wait")
-    shell("meseta ingress authority > ca.pem")
+    shell("meseta local start && meseta cluster ingress start && meseta submit web.json --wait")
+    shell("meseta cluster ingress authority > ca.pem")
     until(lambda: "sleeps" in status())
-    shell("meseta plan web.json && meseta submit web.json --wait", "0 to start")
+    shell("meseta job plan web.json && meseta submit web.json --wait", "0 to start")
     until(lambda: "not ready" not in status())
     context = ssl.create_default_context(cafile="ca.pem")
     peer = await websockets.connect(
@@ -208,10 +208,10 @@ async def sleep():
 
 
 async def secrets():
-    shell("meseta local start && meseta ingress start")
+    shell("meseta local start && meseta cluster ingress start")
     labels = {"VHOST": "web.test", "SSL_CERT": "/etc/ssl/site.pem", "REDIRECT_TO_HTTPS": "true", "USE_HSTS": "true"}
     write_job("v1", [], labels={f"HAPROXY_0_{name}": value for name, value in labels.items()})
-    shell("meseta plan web.json", "There is no secret 'site.pem'", succeeds=False)
+    shell("meseta job plan web.json", "There is no secret 'site.pem'", succeeds=False)
     for name, host in [("other", "other.test"), ("first", "web.test"), ("second", "web.test")]:
         self_signed(name, host)
     store = "cat {0}.crt {0}.key | meseta secret set site.pem".format
@@ -252,7 +252,7 @@ async def acme():
     shell(f"{curl} https://localhost:15000/roots/0 > ca.pem")
     shell(f"""{curl} -d '{{"host": "elsewhere.test", "addresses": ["192.0.2.1"]}}' localhost:8055/add-a""")
     flags = "--acme_server=https://localhost:14000/dir --acme_roots=pebble.crt --acme_email=ops@example.com"
-    shell(f"meseta local start && meseta ingress start {flags}")
+    shell(f"meseta local start && meseta cluster ingress start {flags}")
     write_job("v1", [{"hosts": ["web.test", "elsewhere.test"]}])
     output = shell("meseta submit web.json --wait", "https://web.test works (certificate from ACME", succeeds=False)
     assert "cannot verify the host name" in output
@@ -264,11 +264,11 @@ async def acme():
 
 
 async def access():
-    shell("meseta local start && meseta ingress start")
+    shell("meseta local start && meseta cluster ingress start")
     for name in ["web", "api"]:
         write_job("v1", [{"hosts": ["web.test"], "paths": [f"/{name}"], "strip_path": True}], name=name)
         shell("meseta submit web.json --wait")
-    shell("meseta ingress authority > ca.pem")
+    shell("meseta cluster ingress authority > ca.pem")
     follower = subprocess.Popen(["meseta", "logs", "--access", "-f", "web"], text=True, stdout=subprocess.PIPE)
     for number in range(3):
         post("web.test", "ca.pem", "/api/other")

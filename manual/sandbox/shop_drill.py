@@ -71,9 +71,9 @@ def disturb(cluster):
     [database] = running_tasks("shop/db")
     for host in HOSTS:
         with load.during(f"drain {host}", uses_database=host != database["host"]):
-            run(f"meseta drain {host} --wait")
+            run(f"meseta host drain {host} --wait")
             assert all(task["host"] != host for task in running_tasks("shop/api"))
-            run(f"meseta agents reactivate {host}; meseta wait shop/db; meseta wait shop/api")
+            run(f"meseta host reactivate {host}; meseta wait shop/db; meseta wait shop/api")
 
     with load.during("rotate a secret"):
         run("echo second >receipt_key.txt; meseta up")
@@ -81,7 +81,7 @@ def disturb(cluster):
         assert run(f"meseta exec {task['id']} -- cat /run/secrets/receipt_key") == "second\n"
 
     with load.during("kill the leader"):
-        run("meseta masters transfer 2")
+        run("meseta cluster master transfer 2")
         cluster.masters[HOSTS[1]].kill()
         run("meseta wait shop/api")
     with load.during("lose the majority of the masters"):
@@ -107,7 +107,7 @@ def main():
         for host in HOSTS:
             cluster.start_agent(host)
         run("echo first | tee db_password.txt receipt_key.txt")
-        print(run("meseta ingress start; meseta up; meseta ingress authority >ca.pem"))
+        print(run("meseta cluster ingress start; meseta up; meseta cluster ingress authority >ca.pem"))
         disturb(cluster)
     except BaseException:
         subprocess.run("tail -n 15 /tmp/agent-*.log; meseta status shop; meseta logs shop --tail=8", shell=True)

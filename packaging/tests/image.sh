@@ -15,5 +15,5 @@ unshare --mount --pid --fork --kill-child sh -euc '
         touch "$0/dev/$device"
         mount --bind "/dev/$device" "$0/dev/$device"
     done
-    chroot "$0" meseta config check
+    chroot "$0" meseta host config check
     exec chroot "$0" env -i PATH=/usr/bin:/bin meseta local --run "readlink /bin/sh"' "$work/bundle/rootfs" | grep -x busybox

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# systemd.sh SCENARIO PACKAGE: installs a Debian package or an RPM under systemd, and starts a cluster with 'meseta init'. The scenario
+# systemd.sh SCENARIO PACKAGE: installs a Debian package or an RPM under systemd, and starts a cluster with 'meseta cluster init'. The scenario
 # 'upgrade' then upgrades and removes the package, and 'join' adds a second host. This happens in a kernel of its own, whose changes
 # are discarded. The third argument is the step, for the calls of this script within that kernel.
 set -euo pipefail
@@ -70,7 +70,7 @@ fails() {
     grep -q -- "$1" /output
 }
 on_second() { nsenter --all --root --wd --target "$(head -n 1 /sys/fs/cgroup/second/init.scope/cgroup.procs)" "$@"; }
-task_runs() { [[ "$(meseta ps --filter=state=running -o name)" = survivor.0.* ]] && [ "$(meseta logs survivor)" = started ]; }
+task_runs() { [[ "$(meseta task list --filter=state=running -o name)" = survivor.0.* ]] && [ "$(meseta logs survivor)" = started ]; }
 main_process() { systemctl show --property=MainPID --value meseta-agent; }
 # Reading the database of the host would take a minute.
 mkdir /run/dpkg
@@ -94,8 +94,8 @@ init_cluster() {
     ip route add default via 10.0.0.2
     # The emulated host has one slow processor.
     echo 'election_timeout = "3s"' >>/etc/meseta/master.toml
-    meseta init --timeout=5m | tee /init.log
-    invitation=$(sed -n 's/.*sudo meseta join //p' /init.log)
+    meseta cluster init --timeout=5m | tee /init.log
+    invitation=$(sed -n 's/.*sudo meseta host join //p' /init.log)
     grep election_timeout /etc/meseta/master.toml
     systemctl is-enabled meseta-master
     systemctl is-enabled meseta-agent
@@ -113,7 +113,7 @@ test_upgrade() {
 
     install_package
     [ "$(main_process)" = 0 ]
-    meseta config check
+    meseta host config check
     init_cluster
     meseta run --master_timeout=5m --name=survivor --cpus=0.1 --mem=64MB \
         --command='echo started; until [ -e /release ]; do sleep 1; done' &
@@ -152,16 +152,16 @@ test_upgrade() {
 
 test_join() {
     install_package
-    fails 'with sudo' setpriv --reuid=nobody meseta init
-    fails 'set --ip' meseta init
-    fails 'cannot listen on 10.9.9.9' meseta init --ip=10.9.9.9
+    fails 'with sudo' setpriv --reuid=nobody meseta cluster init
+    fails 'set --ip' meseta cluster init
+    fails 'cannot listen on 10.9.9.9' meseta cluster init --ip=10.9.9.9
     init_cluster
 
     # A repetition restarts nothing, and does not move the master.
     before=$(main_process)
-    meseta init --timeout=5m
+    meseta cluster init --timeout=5m
     [ "$(main_process)" = "$before" ]
-    fails 'another ip' meseta init --ip=127.0.0.1
+    fails 'another ip' meseta cluster init --ip=127.0.0.1
 
     nsenter --net=/run/netns/second unshare --mount --uts --pid --fork --mount-proc \
         bash "$script" "$scenario" "$package" second-host >/dev/null &
@@ -173,17 +173,17 @@ test_join() {
     [ -z "$(on_second ls -A /etc/meseta)" ]
     fails disabled on_second systemctl is-enabled meseta-master
 
-    on_second meseta join --timeout=5m - <<<"$invitation"
+    on_second meseta host join --timeout=5m - <<<"$invitation"
     on_second grep ExecStart=/usr/local/bin/meseta /etc/systemd/system/meseta-agent.service
     [ "$(on_second ls -A /etc/meseta)" = agent.toml ]
     [ "$(meseta run --cpus=0.1 --mem=64MB --constraint='hostname == second' hostname)" = second ]
-    fails 'another cluster' on_second meseta init
+    fails 'another cluster' on_second meseta cluster init
 
     echo 'election_timeout = "3s"' | on_second tee /etc/meseta/master.toml
-    invitation=$(meseta token create --role=master)@10.0.0.1:5050
-    on_second meseta join --timeout=5m --as_master=2 "$invitation"
-    on_second meseta join --timeout=5m --as_master=2 "$invitation"
-    meseta masters | grep -E '10.0.0.2:5050.*(follower|leader)'
+    invitation=$(meseta auth token create --role=master)@10.0.0.1:5050
+    on_second meseta host join --timeout=5m --as_master=2 "$invitation"
+    on_second meseta host join --timeout=5m --as_master=2 "$invitation"
+    meseta cluster master list | grep -E '10.0.0.2:5050.*(follower|leader)'
     if on_second grep -r 'accounting records are lost' /var/lib/meseta/master/log; then exit 1; fi
     # The second systemd would delay the shutdown.
     echo 1 >/sys/fs/cgroup/second/cgroup.kill

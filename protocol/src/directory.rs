@@ -30,7 +30,7 @@ pub const PROXY_USER: u32 = 65_533;
 pub const VXLAN_PORT: u16 = 4799;
 /// The default ports of masters and agents. Commands try them, whichever ports the cluster uses.
 pub const NODE_PORTS: [u16; 2] = [5050, 5051];
-/// The default ports of `meseta dns`, for DNS and for HTTP.
+/// The default ports of `meseta cluster dns`, for DNS and for HTTP.
 pub const DNS_PORTS: [u16; 2] = [53, 8123];
 /// Distance between the port of an agent and its port for WireGuard.
 const WIREGUARD_PORT_OFFSET: u16 = 10_000;

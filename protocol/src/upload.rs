@@ -118,7 +118,7 @@ pub enum UploadError {
     Lost,
     /// A later attempt may succeed.
     #[error(
-        "too few masters respond to requests for uploaded files; 'meseta master list' shows whether they run and \
+        "too few masters respond to requests for uploaded files; 'meseta cluster master list' shows whether they run and \
          have been upgraded"
     )]
     Unavailable,

@@ -99,4 +99,4 @@ class Daemons(ExitStack):
     def add_member(self) -> str:
         """Adds alice to the team ml, and returns her token."""
         self.command("team", "create", "ml", "--members=alice")
-        return self.command("user", "add", "alice", "--account=nobody").strip()
+        return self.command("auth", "user", "add", "alice", "--account=nobody").strip()

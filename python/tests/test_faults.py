@@ -36,7 +36,7 @@ def test_context_works_across_a_new_authority_until_its_user_is_removed(daemons:
     daemons.start_agent()
     token = daemons.add_member()
     subprocess.run(
-        [find_program(), "context", "add", "lab", daemons.masters[0], f"--token={token}"], check=True
+        [find_program(), "auth", "context", "add", "lab", daemons.masters[0], f"--token={token}"], check=True
     )
     client = Client(team="ml")
     job = client.submit(JobSpec(name="hello", type="batch", command="echo hello"))
@@ -44,11 +44,11 @@ def test_context_works_across_a_new_authority_until_its_user_is_removed(daemons:
     assert job.wait().submitter == "alice"
     assert client.job("hello").output() == "hello\n"
 
-    subprocess.run([find_program(), "context", "unset"], check=True)
-    daemons.command("keys", "rotate", "authority")
+    subprocess.run([find_program(), "auth", "context", "unset"], check=True)
+    daemons.command("cluster", "keys", "rotate", "authority")
     client.close()
     assert job.status().state == "succeeded"
-    daemons.command("user", "rm", "alice")
+    daemons.command("auth", "user", "rm", "alice")
     with pytest.raises(meseta.LoginError):
         job.status()
 
@@ -196,7 +196,7 @@ def test_other_users_cannot_reach_a_worker(daemons: Daemons, tmp_path: Path) -> 
     daemons.start_masters(1)
     daemons.start_agent()
     client = Client(daemons.masters[0], team="ml", environment={"MESETA_TOKEN": daemons.add_member()})
-    token = daemons.command("user", "add", "mallory", "--account=daemon").strip()
+    token = daemons.command("auth", "user", "add", "mallory", "--account=daemon").strip()
     (tmp_path / "data").touch()
     with ClusterExecutor(client=client, project=tmp_path) as executor:
         actor = executor.spawn(journal_class())

@@ -236,7 +236,7 @@ impl SchedulerDriver {
     }
 
     /// Requests a gang with one member for each request, or cancels it without any. The master ignores the call unless the
-    /// framework has the label `meseta.gangs=true`. Repeat it after each subscription. `meseta why` reports an invalid gang.
+    /// framework has the label `meseta.gangs=true`. Repeat it after each subscription. `meseta job why` reports an invalid gang.
     pub fn request_resources(&self, requests: Vec<Request>) -> Status {
         self.call(Call::Request { requests })
     }

@@ -17,7 +17,7 @@ export const changeJob = (name, action) => post(`${API}/jobs/change`, { name: ex
 export const eventsOf = (name, last) => endpoint(`/${API}/jobs/events`, { job: name && exact(name), last: String(last) });
 
 /**
- * Returns the name under which `meseta dns` lists a job in its default zone, by the rules of jobs/src/discovery/dns.rs.
+ * Returns the name under which `meseta cluster dns` lists a job in its default zone, by the rules of jobs/src/discovery/dns.rs.
  * `discovery` comes from one of the job's tasks. The result is null if the team's domain contains a hash.
  */
 export function dnsName({ name, team }, discovery) {

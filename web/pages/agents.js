@@ -41,7 +41,7 @@ const NOTICES = endpoint('/meseta/v1/jobs/agents');
 const MAX_LINKS = 10;
 
 const STATES = {
-  unhealthy: 'This agent reports a problem, so it gets no new tasks. "meseta agents" shows the reason.',
+  unhealthy: 'This agent reports a problem, so it gets no new tasks. "meseta host list" shows the reason.',
   draining: 'The services of this agent move away, and then its other tasks are killed. It gets no new ones.',
   drained: 'This agent is empty and ready for maintenance. Reactivate it afterwards.',
   deactivated: 'This agent gets no new tasks. Its running tasks continue.',
@@ -158,7 +158,7 @@ function map(rows) {
 export async function index(page) {
   const summary = h('div.live');
   watch(NOTICES, page.signal, (notices) => update(summary, quarantineSummary(notices)));
-  const none = ['No agents yet. To add a server, run ', code('sudo meseta join TOKEN@HOST:PORT'), ' on it.'];
+  const none = ['No agents yet. To add a server, run ', code('sudo meseta host join TOKEN@HOST:PORT'), ' on it.'];
   const common = { label: 'Agents', sort: 'host', states: ['active'], none };
   const columns = [
     column('Agent', 'host', ({ id, host, attributes }) =>

@@ -54,7 +54,7 @@ function breakdown(rows, group, measures) {
     ]),
   ];
   const largest = rows.toSorted((one, other) => other.cpu_hours - one.cpu_hours).slice(0, MAX_ROWS);
-  const rest = `The ${MAX_ROWS} largest of ${number(rows.length)}. The command "meseta usage" lists all.`;
+  const rest = `The ${MAX_ROWS} largest of ${number(rows.length)}. The command "meseta team usage" lists all.`;
   return [table('Usage', columns, largest), rows.length > MAX_ROWS && h('footer', quiet(rest))];
 }
 

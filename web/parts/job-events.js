@@ -1,4 +1,4 @@
-// The events of jobs, as `meseta events` prints them. They survive a change of the leader.
+// The events of jobs, as `meseta job events` prints them. They survive a change of the leader.
 
 import { h } from '../lib/dom.js';
 import { sentence } from '../lib/format.js';

@@ -60,7 +60,7 @@ function instances(job) {
 
 function dnsLine(job, task) {
   const name = !hasEnded(job) && task.definition && dnsName(job, task.definition.discovery);
-  const title = "This name resolves through 'meseta dns', if that server runs with its default zone.";
+  const title = "This name resolves through 'meseta cluster dns', if that server runs with its default zone.";
   return name && h('div.dns', { title }, code(name), quiet(' in DNS'));
 }
 

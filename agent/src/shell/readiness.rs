@@ -1,4 +1,4 @@
-//! The reasons why an agent cannot run tasks, for the endpoint `/ready` and for `meseta keys trust`.
+//! The reasons why an agent cannot run tasks, for the endpoint `/ready` and for `meseta cluster keys trust`.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Weak};
@@ -16,7 +16,7 @@ use crate::core::RegistrationPhase;
 const MAX_WRITE_TIME: Duration = Duration::from_secs(5);
 /// Interval at which the free space is measured.
 const SPACE_INTERVAL: Duration = Duration::from_secs(2);
-/// File in the work directory that exists while no master has accepted the agent. `meseta keys trust` waits for its removal.
+/// File in the work directory that exists while no master has accepted the agent. `meseta cluster keys trust` waits for its removal.
 const UNREGISTERED_FILE: &str = "security/unregistered";
 
 /// Collects what the readiness of an agent depends on. Clones share their state.

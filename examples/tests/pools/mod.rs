@@ -90,8 +90,8 @@ fn waiting_pool_says_why_and_ctrl_c_ends_all_pools_with_their_children() {
     let cluster = RealCluster::start();
     let mut owner = cluster.probe(&["resources=cpus:1", "pool=2", START_CHILD, "pool=1"]);
     let lock = lock_of_child(&mut owner);
-    let job = owner.wait_for("see 'meseta why ").replace('\'', "");
-    assert_contains(&cluster.command(&["why", &job]), &["cpus"]);
+    let job = owner.wait_for("see 'meseta job why ").replace('\'', "");
+    assert_contains(&cluster.command(&["job", "why", &job]), &["cpus"]);
     owner.signal("INT");
     owner.exits_with(130);
     assert_contains(&cluster.command(&["status", &job]), &["stop"]);
@@ -196,8 +196,8 @@ fn forward(listener: TcpListener, target: String) {
 fn member_whose_laptop_reaches_only_the_master_owns_a_private_pool() {
     let cluster = RealCluster::start();
     RunningProgram::start("chmod", &["755", cluster.directory.path().to_str().unwrap()]).exits_with(0);
-    let alice = cluster.command(&["user", "add", "alice", "--account=nobody"]);
-    let bob = cluster.command(&["user", "add", "bob"]);
+    let alice = cluster.command(&["auth", "user", "add", "alice", "--account=nobody"]);
+    let bob = cluster.command(&["auth", "user", "add", "bob"]);
     let done = cluster.directory.path().join("done");
     let steps = [
         "pool=2",

@@ -64,33 +64,33 @@ impl LabCluster {
         let peer = format!("--from_peer={}", self.daemons[other].address);
         let id = format!("--id={}", self.id_of(master));
         // The host of the other master has the login, and sees all disks.
-        let repair = ["masters", "repair", &self.daemons[master].work_dir_flag(), &id, &peer];
+        let repair = ["cluster", "master", "repair", &self.daemons[master].work_dir_flag(), &id, &peer];
         self.run_beside(other, LONG_COMMAND, &repair)?;
         self.start(master)?;
         eventually(|| self.check_nodes())
     }
 
     pub(crate) fn remove_and_add_master(&mut self, master: usize) -> Result<()> {
-        self.administer(LONG_COMMAND, &["masters", "remove", &self.id_of(master).to_string()])?;
+        self.administer(LONG_COMMAND, &["cluster", "master", "rm", &self.id_of(master).to_string()])?;
         let other = self.lose_master(master)?;
         self.assign_new_id(master);
         self.daemons[master].flags =
             vec![format!("--id={}", self.id_of(master)), format!("--join={}", self.daemons[other].address)];
         self.start(master)?;
         self.configure();
-        self.administer(LONG_COMMAND, &["masters", "add", &self.member(master)])?;
+        self.administer(LONG_COMMAND, &["cluster", "master", "add", &self.member(master)])?;
         eventually(|| self.check_nodes())
     }
 
     pub(crate) fn rotate_keys(&mut self) -> Result<()> {
-        self.administer(LONG_COMMAND, &["keys", "rotate"])?;
+        self.administer(LONG_COMMAND, &["cluster", "keys", "rotate"])?;
         eventually(|| self.check_nodes())
     }
 
     /// Erases the disk of an agent without power, which then joins as a new one.
     pub(crate) fn mark_gone(&mut self, agent: usize) -> Result<()> {
         self.distribute_tokens(self.find_leader()?)?;
-        self.administer(SHORT_COMMAND, &["agents", "gone", &self.hosts[agent].name])?;
+        self.administer(SHORT_COMMAND, &["host", "gone", &self.hosts[agent].name])?;
         self.daemons[agent].erase_disk()
     }
 
@@ -99,7 +99,7 @@ impl LabCluster {
         let agent = agent.ok_or(RequestFailure::Unavailable)?;
         let notices: AgentNotices = self.read(api::jobs::AGENTS)?;
         if agent.deactivated || notices.quarantines.iter().any(|one| one.agent_id.as_str() == agent.id) {
-            self.administer(SHORT_COMMAND, &["agents", "reactivate", &agent.id])?;
+            self.administer(SHORT_COMMAND, &["host", "reactivate", &agent.id])?;
         }
         Ok(())
     }
@@ -111,8 +111,8 @@ impl LabCluster {
     pub(crate) fn back_up(&self) -> Result<()> {
         let draft = tempfile::tempdir_in(&self.root)?;
         let path = draft.path().display();
-        self.administer(SHORT_COMMAND, &["backup", &format!("--file={path}/state")])?;
-        self.administer(SHORT_COMMAND, &["backup", "key", &format!("{path}/key")])?;
+        self.administer(SHORT_COMMAND, &["cluster", "backup", &format!("--file={path}/state")])?;
+        self.administer(SHORT_COMMAND, &["cluster", "backup", "key", &format!("{path}/key")])?;
         system::copy_directory(draft.path(), &self.backup_directory())
     }
 
@@ -131,7 +131,7 @@ impl LabCluster {
         for master in self.masters().filter(|master| *master != first) {
             self.daemons[master].erase_disk()?;
         }
-        let recover = ["masters", "recover", &self.daemons[first].work_dir_flag()];
+        let recover = ["cluster", "master", "recover", &self.daemons[first].work_dir_flag()];
         self.run_beside(first, LONG_COMMAND, &[&recover, flags].concat())?;
         self.start_masters_from(first)
     }
@@ -170,12 +170,16 @@ impl LabCluster {
         result
     }
 
-    /// Runs `meseta keys trust` on the hosts that need it, as far as they are available.
+    /// Runs `meseta cluster keys trust` on the hosts that need it, as far as they are available.
     pub(crate) fn spread_trust(&mut self) -> Result<()> {
         for agent in self.distrustful.clone() {
             let daemon = &self.daemons[agent];
             if let Some(token) = daemon.join_token.as_ref().filter(|_| self.is_reachable(agent)) {
-                self.run_beside(agent, SHORT_COMMAND, &["keys", "trust", token, &daemon.work_dir_flag()])?;
+                self.run_beside(
+                    agent,
+                    SHORT_COMMAND,
+                    &["cluster", "keys", "trust", token, &daemon.work_dir_flag()],
+                )?;
                 self.distrustful.remove(&agent);
             }
         }

@@ -212,9 +212,9 @@ impl RealTestbed {
             Reconnect(host) => cluster.hosts[position(host)].reconnect()?,
             BreakAgent(host) => self.inject(FaultFamily::BrokenAgent, position(host))?,
             RepairAgent(host) => cluster.daemons[position(host)].lock_sandboxes(false)?,
-            Drain(host) => cluster.administer(SHORT_COMMAND, &["agents", "drain", &host.to_string()])?,
+            Drain(host) => cluster.administer(SHORT_COMMAND, &["host", "drain", &host.to_string()])?,
             ForceDrain(host) => {
-                let command = ["agents", "drain", &host.to_string(), "--max_grace_period=1secs"];
+                let command = ["host", "drain", &host.to_string(), "--max_grace_period=1secs"];
                 cluster.administer(SHORT_COMMAND, &command)?;
             }
             Reactivate(host) => cluster.reactivate(host)?,
@@ -224,7 +224,7 @@ impl RealTestbed {
             }
             MoveLeader(host) => {
                 let id = cluster.id_of(cluster.masters().start + position(host));
-                cluster.administer(SHORT_COMMAND, &["masters", "transfer", &id.to_string()])?;
+                cluster.administer(SHORT_COMMAND, &["cluster", "master", "transfer", &id.to_string()])?;
             }
             RestartLeader => {
                 let master = self.injector.choose_master(cluster)?;
@@ -236,7 +236,7 @@ impl RealTestbed {
             RestoreCopies => cluster.restore_copies()?,
             EraseMasters => cluster.erase_masters()?,
             EraseKeys => cluster.erase_keys()?,
-            ConfirmRecovery => cluster.administer(SHORT_COMMAND, &["recovery", "confirm"])?,
+            ConfirmRecovery => cluster.administer(SHORT_COMMAND, &["cluster", "recovery", "confirm"])?,
             SetSecret { ref name, value } => {
                 let value = Some(value.to_string());
                 let request = api::secrets::SetSecret { name: name.clone(), value, ..Default::default() };
@@ -256,7 +256,7 @@ impl RealTestbed {
     fn copy_results(&self, job: &JobDetails) -> Result<Vec<ResultFile>> {
         let directory = tempfile::tempdir_in(&self.cluster.root)?;
         let into = format!("--into={}", directory.path().display());
-        self.cluster.administer(LONG_COMMAND, &["results", job.summary.name.as_str(), &into])?;
+        self.cluster.administer(LONG_COMMAND, &["job", "results", job.summary.name.as_str(), &into])?;
         read_results(directory.path())
     }
 

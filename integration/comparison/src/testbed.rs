@@ -61,13 +61,13 @@ pub enum Intervention {
     BreakAgent(HostNumber),
     /// Let its launches succeed again.
     RepairAgent(HostNumber),
-    /// Run `meseta agents drain`.
+    /// Run `meseta host drain`.
     Drain(HostNumber),
     /// Repeat that command with `--max_grace_period=1secs`, for services that have no other host.
     ForceDrain(HostNumber),
-    /// Run `meseta agents reactivate` if the agent is deactivated or in quarantine.
+    /// Run `meseta host reactivate` if the agent is deactivated or in quarantine.
     Reactivate(HostNumber),
-    /// Run `meseta agents gone` for a host without power, and erase the agent's disk.
+    /// Run `meseta host gone` for a host without power, and erase the agent's disk.
     MarkGone(HostNumber),
     /// Transfer the leadership to the master of a host.
     MoveLeader(HostNumber),
@@ -75,7 +75,7 @@ pub enum Intervention {
     RestartLeader,
     /// Make a backup of the cluster.
     BackUp,
-    /// Replace all masters with `meseta masters recover` from the last backup.
+    /// Replace all masters with `meseta cluster master recover` from the last backup.
     RestoreBackup,
     /// Stop the masters, copy their work directories, and start them again.
     CopyMasters,
@@ -85,7 +85,7 @@ pub enum Intervention {
     EraseMasters,
     /// Restart the masters with a new authority, which cannot read the stored secrets.
     EraseKeys,
-    /// Run `meseta recovery confirm`.
+    /// Run `meseta cluster recovery confirm`.
     ConfirmRecovery,
     /// Run `meseta secret set`.
     SetSecret {
@@ -98,7 +98,7 @@ pub enum Intervention {
     CrashService(String),
 }
 
-/// The file that `meseta results` has copied from one task.
+/// The file that `meseta job results` has copied from one task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ResultFile {
     /// The index in the array, or else 0.
@@ -109,7 +109,7 @@ pub struct ResultFile {
     pub is_complete: bool,
 }
 
-/// Returns the attempts whose sandboxes `meseta results` reads.
+/// Returns the attempts whose sandboxes `meseta job results` reads.
 pub fn chosen_attempts(job: &JobDetails) -> Vec<&TaskReport> {
     let mut attempts = BTreeMap::new();
     for task in job.tasks.iter().filter(|task| !task.earlier && !task.superseded) {
@@ -145,7 +145,7 @@ pub trait Testbed {
     /// Returns the data of `meseta status JOB`.
     fn status(&self, job: &str) -> Result<JobDetails, RequestFailure>;
 
-    /// Returns the files that `meseta results` copies.
+    /// Returns the files that `meseta job results` copies.
     fn results(&self, job: &JobDetails) -> Vec<ResultFile>;
 
     /// Changes the cluster.

@@ -1,4 +1,4 @@
-//! Replays a workload through the real scheduler of jobs, in virtual time. `meseta simulate` is its command.
+//! Replays a workload through the real scheduler of jobs, in virtual time. `meseta cluster simulate` is its command.
 //!
 //! | module | content |
 //! |---|---|

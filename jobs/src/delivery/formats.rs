@@ -35,7 +35,7 @@ pub(super) fn summary(event: &LoggedEvent) -> String {
 
 fn note_about_drops(notification: &Notification) -> Option<String> {
     let count = notification.dropped;
-    (count > 0).then(|| format!("{count} further events could not be delivered; see 'meseta events'"))
+    (count > 0).then(|| format!("{count} further events could not be delivered; see 'meseta job events'"))
 }
 
 /// Returns a line for each event.

@@ -2,7 +2,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`name_server`] | the sockets of `meseta dns`, and the refresh of its records |
+//! | [`name_server`] | the sockets of `meseta cluster dns`, and the refresh of its records |
 //! | [`dns`], `state`, `lookup` | the records as plain functions |
 
 pub mod dns;

@@ -1,4 +1,4 @@
-//! The server of `meseta dns`: it serves the names of Mesos-DNS, and its lookups over HTTP.
+//! The server of `meseta cluster dns`: it serves the names of Mesos-DNS, and its lookups over HTTP.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

@@ -122,8 +122,10 @@ impl Caller<'_> {
             RuleAction::Remove if exists => self.jobs.event_writer().remove_receiver(&key),
             RuleAction::Test if exists => self.jobs.event_writer().test_receiver(&key),
             RuleAction::Remove | RuleAction::Test => {
-                let problem =
-                    format!("the team '{team}' has no rule '{:.200}'; see 'meseta notify list'", key.name);
+                let problem = format!(
+                    "the team '{team}' has no rule '{:.200}'; see 'meseta team notify list'",
+                    key.name
+                );
                 return Err(Refusal::Unknown(problem));
             }
         }

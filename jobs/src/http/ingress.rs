@@ -97,13 +97,14 @@ impl Caller<'_> {
             if self.may_view_team(&TeamName::default()).is_ok() {
                 self.jobs.ingress_report_refused();
             }
-            let problem = "only the ingress, operators and administrators may report; run the load balancer with 'meseta ingress start'";
+            let problem = "only the ingress, operators and administrators may report; run the load balancer with 'meseta cluster ingress start'";
             return Err(Refusal::Forbidden(problem.to_owned()));
         }
         let may_have_keys = self.subject.is_admin();
         if !may_have_keys {
             report.copy.problem = Some(
-                "gets no certificates with the login of an operator; use 'meseta ingress start'".to_owned(),
+                "gets no certificates with the login of an operator; use 'meseta cluster ingress start'"
+                    .to_owned(),
             );
         }
         self.jobs.ingress_reported(report)?;

@@ -13,10 +13,10 @@ use crate::core::{JobVersion, Refusal, is_plain_script};
 const PARENT_LABEL: &str = "submitted_by_job";
 /// The reason for a request that no token of a job permits.
 pub(crate) const OWN_JOB_ONLY: &str = "the token of a job can only inspect, signal, requeue and stop that job; \
-    for anything else, store a login in your shared home directory with 'meseta login' or 'meseta context add'";
+    for anything else, store a login in your shared home directory with 'meseta auth login' or 'meseta auth context add'";
 const NO_SUBMISSION: &str = "without your login, a job can only submit new sbatch jobs, and both \
     jobs must run under your own account in a shared directory, without images, secrets, volumes or webhooks; store a \
-    login in your shared home directory with 'meseta login' or 'meseta context add', or pass MESETA_TOKEN as a secret";
+    login in your shared home directory with 'meseta auth login' or 'meseta auth context add', or pass MESETA_TOKEN as a secret";
 
 impl Caller<'_> {
     /// Lets a client with the token of a task act as that task's submitter, but only on its job.

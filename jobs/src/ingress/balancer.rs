@@ -1,4 +1,4 @@
-//! The server of `meseta lb`, which is one copy of the ingress.
+//! The server of `meseta cluster lb`, which is one copy of the ingress.
 //!
 //! Reading the services, reporting, and controlling HAProxy are separate loops, so a silent leader delays nothing here.
 

@@ -31,7 +31,7 @@ mod waiting_room;
 use api::job_file::{JobSpec, PortSpec};
 
 /// The reason why a route gets no certificate from ACME.
-pub(crate) const NO_ACME: &str = "the ingress has no ACME server; an administrator can set one with 'meseta ingress \
+pub(crate) const NO_ACME: &str = "the ingress has no ACME server; an administrator can set one with 'meseta cluster ingress \
                                   start --acme_email=ADDRESS', or you can remove 'certificate' from the route";
 
 /// Returns the name under which copies receive the certificate of a service port.

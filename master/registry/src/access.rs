@@ -68,7 +68,7 @@ pub enum AccessRejection {
     TooManyTokens,
     #[error("the cluster has too many valid tokens for a further login: an administrator must revoke some")]
     TooManyLogins,
-    #[error("there is no such token, or it was revoked: 'meseta token list' shows all")]
+    #[error("there is no such token, or it was revoked: 'meseta auth token list' shows all")]
     UnknownToken,
     #[error("the token has expired: create another one")]
     ExpiredToken,
@@ -80,7 +80,7 @@ pub enum AccessRejection {
     TooManyAttributes,
     #[error(
         "a token gives attributes only to new hosts: join with a token without attributes, and let an administrator \
-         run 'meseta agents assign'"
+         run 'meseta host assign'"
     )]
     KnownHost,
     #[error(
@@ -91,7 +91,7 @@ pub enum AccessRejection {
     TooLargeSecrets,
     #[error("there is no such secret: 'meseta secret list' shows all")]
     UnknownSecret,
-    #[error("the keys have changed in the meantime: 'meseta keys status' shows them")]
+    #[error("the keys have changed in the meantime: 'meseta cluster keys status' shows them")]
     KeysChanged,
     #[error(transparent)]
     Policy(#[from] PolicyRejection),

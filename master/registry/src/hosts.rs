@@ -137,17 +137,17 @@ pub enum HostChange {
 pub enum DescriptionRejection {
     #[error(
         "this host has first registered with {before}; restore that, or let an administrator run \
-         'meseta agents unpin {host}' and start the agent again"
+         'meseta host unpin {host}' and start the agent again"
     )]
     Changed { host: HostKey, before: String },
     #[error(
         "only administrators assign the attribute '{0}'; remove it from --attributes, and let an administrator run \
-         'meseta agents assign AGENT --attributes={0}:VALUE'"
+         'meseta host assign AGENT --attributes={0}:VALUE'"
     )]
     Protected(String),
     #[error(
         "a host with another address has this host name; choose another --hostname, or if this host replaces that \
-         one, let an administrator run 'meseta agents unpin {0}'"
+         one, let an administrator run 'meseta host unpin {0}'"
     )]
     NameTaken(HostKey),
 }

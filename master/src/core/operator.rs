@@ -35,7 +35,7 @@ impl Master {
             OperatorRequest::DrainAgent { .. } | OperatorRequest::StartMaintenance { .. }
                 if self.is_on_hold() =>
             {
-                let reason = "The cluster is on hold after a recovery; see 'meseta recovery status'";
+                let reason = "The cluster is on hold after a recovery; see 'meseta cluster recovery status'";
                 turn.respond(request_id, Response::Rejected(RejectionKind::Conflict, reason.to_owned()));
             }
             OperatorRequest::MarkAgentGone { agent_id } => self.mark_agent_gone(turn, request_id, &agent_id),

@@ -20,10 +20,10 @@ pub enum BackupError {
     #[error(transparent)]
     Registry(#[from] registry::codec::Unreadable),
     #[error(
-        "the key does not fit this backup; use the newest file that 'meseta backup key' has written for its cluster"
+        "the key does not fit this backup; use the newest file that 'meseta cluster backup key' has written for its cluster"
     )]
     WrongKey,
-    #[error("the key of the backups is not valid; expected the text that 'meseta backup key' writes")]
+    #[error("the key of the backups is not valid; expected the text that 'meseta cluster backup key' writes")]
     InvalidKey,
     #[error("the key of the backups has been replaced too often")]
     TooManyKeys,

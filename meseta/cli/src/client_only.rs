@@ -7,10 +7,14 @@ use anyhow::Result;
 use clap::{Args as _, Command, Subcommand as _};
 
 use crate::arguments::PROGRAM;
+use crate::arguments::grammar::descend;
 use crate::doctor::DoctorArgs;
 use crate::exit::{report, usage};
 use crate::manual::pages::{SECTIONS, Section};
 use crate::{CommandLine, Installation, UserCommand};
+
+/// The description of a placeholder.
+const NEEDS_LINUX: &str = "Only available on Linux";
 
 /// Runs the command in the arguments of the process.
 pub fn main() -> ExitCode {
@@ -30,20 +34,26 @@ fn commands() -> Command {
     root = root.subcommand(DoctorArgs::augment_args(Command::new("doctor")));
     for name in SECTIONS.iter().flat_map(Section::names) {
         if root.find_subcommand(name).is_none() {
-            root = root.subcommand(Command::new(name).about("Only available on Linux"));
+            root = root.subcommand(placeholder(name));
         }
     }
-    root
+    let of_cluster = ["init", "backup", "simulate", "migrate", "lb", "dns", "scheduler"];
+    root = root.mut_subcommand("cluster", |noun| noun.subcommands(of_cluster.map(placeholder)));
+    root.mut_subcommand("host", |noun| noun.subcommands(["join", "leave", "config"].map(placeholder)))
+}
+
+fn placeholder(name: &'static str) -> Command {
+    Command::new(name).about(NEEDS_LINUX)
 }
 
 fn run(line: &CommandLine) -> Result<ExitCode> {
     if line.name() == "doctor" {
         return line.parse_arguments::<DoctorArgs>()?.run(|_| Vec::new());
     }
-    if !UserCommand::has_subcommand(line.name()) {
+    if descend(&commands(), line.path()).get_about().is_some_and(|text| text.to_string() == NEEDS_LINUX) {
         return Err(usage(
             "this command needs Linux. Run it on a Linux host or in a virtual machine; to use an existing \
-             cluster from here, see 'meseta help context'",
+             cluster from here, see 'meseta help auth context'",
         ));
     }
     line.parse::<UserCommand>()?.run(&Installation { root: commands, configured_masters: || None })
@@ -59,7 +69,7 @@ mod tests {
 
     #[test]
     fn commands_of_daemons_report_that_they_need_linux() {
-        for line in ["meseta local --run true", "meseta agent --work_dir=/w", "meseta init"] {
+        for line in ["meseta local --run true", "meseta agent --work_dir=/w", "meseta cluster init"] {
             let error = run(&read(line)).unwrap_err();
             assert!(error.to_string().contains("needs Linux"), "{line}: {error}");
         }
@@ -67,7 +77,9 @@ mod tests {
 
     #[test]
     fn commands_for_users_work_without_the_daemons() {
-        for line in ["meseta agent list", "meseta master logs", "meseta ps", "meseta status web"] {
+        for line in
+            ["meseta host list", "meseta cluster master logs", "meseta task list", "meseta status web"]
+        {
             assert!(UserCommand::has_subcommand(read(line).name()), "{line}");
             read(line).parse::<UserCommand>().unwrap();
         }

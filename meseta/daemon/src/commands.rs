@@ -39,29 +39,34 @@ pub fn add_commands(root: Command) -> Command {
             command::<LocalStatusFlags>("status"),
             command::<LocalStopFlags>("stop"),
         ]),
-        command::<SchedulerFlags>("jobs"),
-        command::<SimulateFlags>("simulate"),
-        command::<NameServerFlags>("dns"),
-        command::<BalancerFlags>("lb"),
+        command::<DoctorArgs>("doctor"),
+    ];
+    let of_host =
+        [command::<JoinHostFlags>("join"), command::<LeaveFlags>("leave"), command::<ConfigArgs>("config")];
+    root.subcommands(commands)
+        .mut_subcommand("host", |host| host.subcommands(of_host))
+        .mut_subcommand("cluster", add_cluster_verbs)
+}
+
+fn add_cluster_verbs(cluster: Command) -> Command {
+    let of_master = [
+        command::<RepairFlags>("repair"),
+        command::<RecoverFlags>("recover"),
+        command::<LogEntriesFlags>("log"),
+    ];
+    cluster.mut_subcommand("master", |master| master.subcommands(of_master)).subcommands([
+        command::<InitFlags>("init"),
         command::<CreateBackupFlags>("backup").subcommands([
             command::<BackupKeyFlags>("key"),
             command::<BackupStatusFlags>("status"),
             command::<InspectBackupFlags>("inspect"),
         ]),
-        command::<DoctorArgs>("doctor"),
-        command::<InitFlags>("init"),
-        command::<JoinHostFlags>("join"),
-        command::<LeaveFlags>("leave"),
-        command::<ConfigArgs>("config"),
+        command::<SimulateFlags>("simulate"),
         command::<MigrateArgs>("migrate"),
-    ];
-    root.subcommands(commands).mut_subcommand("masters", |masters| {
-        masters.subcommands([
-            command::<RepairFlags>("repair"),
-            command::<RecoverFlags>("recover"),
-            command::<LogEntriesFlags>("log"),
-        ])
-    })
+        command::<BalancerFlags>("lb"),
+        command::<NameServerFlags>("dns"),
+        command::<SchedulerFlags>("scheduler"),
+    ])
 }
 
 fn command<T: Args>(name: &'static str) -> Command {
@@ -87,28 +92,30 @@ pub fn run(line: &CommandLine, program: &Program) -> Option<ExitCode> {
         ["local", "start"] => local::start(arguments).map_err(failed_start),
         ["local", "status"] => line.parse_arguments().and_then(LocalStatusFlags::run),
         ["local", "stop"] => line.parse_arguments().and_then(LocalStopFlags::run),
-        ["jobs"] => line.parse_arguments().and_then(|flags: SchedulerFlags| flags.run(program)),
-        ["simulate"] => line.parse_arguments().and_then(SimulateFlags::run),
-        ["dns"] => line.parse_arguments().and_then(NameServerFlags::run),
-        ["lb"] => line.parse_arguments().and_then(BalancerFlags::run),
-        ["masters", "repair"] => line.parse_arguments().and_then(RepairFlags::run),
-        ["masters", "recover"] => line.parse_arguments().and_then(RecoverFlags::run),
-        ["masters", "log"] => line.parse_arguments().and_then(LogEntriesFlags::run),
-        ["backup"] => line.parse_arguments().and_then(CreateBackupFlags::run),
-        ["backup", "key"] => line.parse_arguments().and_then(BackupKeyFlags::run),
-        ["backup", "status"] => line.parse_arguments().and_then(BackupStatusFlags::run),
-        ["backup", "inspect"] => line.parse_arguments().and_then(InspectBackupFlags::run),
+        ["cluster", "scheduler"] => {
+            line.parse_arguments().and_then(|flags: SchedulerFlags| flags.run(program))
+        }
+        ["cluster", "simulate"] => line.parse_arguments().and_then(SimulateFlags::run),
+        ["cluster", "dns"] => line.parse_arguments().and_then(NameServerFlags::run),
+        ["cluster", "lb"] => line.parse_arguments().and_then(BalancerFlags::run),
+        ["cluster", "master", "repair"] => line.parse_arguments().and_then(RepairFlags::run),
+        ["cluster", "master", "recover"] => line.parse_arguments().and_then(RecoverFlags::run),
+        ["cluster", "master", "log"] => line.parse_arguments().and_then(LogEntriesFlags::run),
+        ["cluster", "backup"] => line.parse_arguments().and_then(CreateBackupFlags::run),
+        ["cluster", "backup", "key"] => line.parse_arguments().and_then(BackupKeyFlags::run),
+        ["cluster", "backup", "status"] => line.parse_arguments().and_then(BackupStatusFlags::run),
+        ["cluster", "backup", "inspect"] => line.parse_arguments().and_then(InspectBackupFlags::run),
         ["doctor"] => line
             .parse_arguments()
             .and_then(|doctor: DoctorArgs| doctor.run(|work_dir| examine_host(work_dir, program))),
-        ["init"] => line.parse_arguments().and_then(|flags: InitFlags| flags.run(program)),
-        ["join"] => line.parse_arguments().and_then(|flags: JoinHostFlags| flags.run(program)),
-        ["leave"] => line.parse_arguments().and_then(|flags: LeaveFlags| flags.run(program)),
-        ["config"] => ConfigArgs::read(arguments).and_then(|command| command.run(program)),
-        ["migrate"] => MigrateArgs::read(arguments).run(),
+        ["cluster", "init"] => line.parse_arguments().and_then(|flags: InitFlags| flags.run(program)),
+        ["host", "join"] => line.parse_arguments().and_then(|flags: JoinHostFlags| flags.run(program)),
+        ["host", "leave"] => line.parse_arguments().and_then(|flags: LeaveFlags| flags.run(program)),
+        ["host", "config"] => ConfigArgs::read(arguments).and_then(|command| command.run(program)),
+        ["cluster", "migrate"] => MigrateArgs::read(arguments).run(),
         _ => return None,
     };
-    Some(result.unwrap_or_else(|error| exit::report(line.name(), &with_status(error))))
+    Some(result.unwrap_or_else(|error| exit::report(line.typed_name(), &with_status(error))))
 }
 
 /// Runs a master or an agent, and completes its stored log with the error that ends it.
@@ -143,8 +150,10 @@ mod tests {
 
     #[test]
     fn flags_have_unique_names_and_descriptions() {
-        let root = add_commands(Command::new("meseta").subcommand(Command::new("masters")));
-        for command in root.get_subcommands() {
+        let cluster = Command::new("cluster").subcommand(Command::new("master"));
+        let root = add_commands(Command::new("meseta").subcommands([cluster, Command::new("host")]));
+        let verbs = root.get_subcommands().flat_map(Command::get_subcommands);
+        for command in root.get_subcommands().chain(verbs) {
             for flag in command.get_arguments() {
                 let help = flag.get_help().map(ToString::to_string).unwrap_or_default();
                 assert!(help.starts_with(char::is_uppercase) && !help.ends_with('.'), "{flag:?}");

@@ -1,4 +1,4 @@
-//! `meseta config`: checks and shows the configuration of a daemon without starting it.
+//! `meseta host config`: checks and shows the configuration of a daemon without starting it.
 
 use std::fmt;
 use std::path::Path;
@@ -13,11 +13,11 @@ use crate::flags::FlagValues;
 use crate::program::Program;
 use crate::{agent, master};
 
-const EXPECTED: &str = "expected 'meseta config check|show master|agent [FILE]'";
+const EXPECTED: &str = "expected 'meseta host config check|show master|agent [FILE]'";
 
 /// Check or show the configuration of a master or an agent.
 #[derive(Debug, Parser)]
-#[command(override_usage = "meseta config check|show [master|agent] [FILE] [flags of the daemon]")]
+#[command(override_usage = "meseta host config check|show [master|agent] [FILE] [flags of the daemon]")]
 pub struct ConfigArgs {
     /// Use 'check' to validate files, variables and flags, or 'show' to list each setting and its source.
     action: ConfigAction,
@@ -90,7 +90,7 @@ impl ConfigArgs {
         for daemon in daemons {
             let values = check(daemon, &flags, program).map_err(|error| anyhow!("{daemon}: {error}"))?;
             for warning in &values.warnings {
-                print_progress("config", &format!("{daemon}: {warning}"));
+                print_progress("host config", &format!("{daemon}: {warning}"));
             }
             match self.action {
                 ConfigAction::Check => print(&format!("the configuration of the {daemon} is valid\n")),

@@ -1,4 +1,4 @@
-//! `meseta dns` and `meseta lb`, through which clients find the tasks of services.
+//! `meseta cluster dns` and `meseta cluster lb`, through which clients find the tasks of services.
 
 use std::net::{IpAddr, SocketAddr};
 use std::process::ExitCode;
@@ -18,7 +18,7 @@ use crate::process;
 use crate::process::logging::LogFlags;
 use crate::process::signals::TerminationSignals;
 
-/// The argument with which `meseta lb` starts itself to become HAProxy.
+/// The argument with which `meseta cluster lb` starts itself to become HAProxy.
 pub const BECOME_HAPROXY: &str = "become-haproxy";
 
 /// Port of a resolver that names none.
@@ -28,7 +28,7 @@ const DNS_PORT: u16 = 53;
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case", next_help_heading = "Cluster")]
 pub struct ServiceSourceFlags {
-    /// Address of the job scheduler, if you run it separately with 'meseta jobs'.
+    /// Address of the job scheduler, if you run it separately with 'meseta cluster scheduler'.
     #[arg(long, value_name = "HOST:PORT")]
     scheduler: Option<String>,
     #[command(flatten)]
@@ -117,7 +117,7 @@ pub struct BalancerFlags {
     /// Port for routes over HTTPS, opened if a service has one (default: 443, or 8443 without root).
     #[arg(long, value_name = "PORT", value_parser = port)]
     https_port: Option<u16>,
-    /// Run as a task of 'meseta ingress start', with the login and the ports of that job.
+    /// Run as a task of 'meseta cluster ingress start', with the login and the ports of that job.
     #[arg(long, hide = true, conflicts_with_all = ["http_port", "https_port"])]
     as_job: bool,
     /// Serve only services whose HAPROXY_GROUP label matches (default: all services with a route, HAPROXY_ labels
@@ -145,7 +145,7 @@ impl BalancerFlags {
         self.log.start("lb")?;
         let client = if self.as_job {
             let client = Client::of_enclosing_job()
-                .context("--as_job is only for the tasks of 'meseta ingress start'")?;
+                .context("--as_job is only for the tasks of 'meseta cluster ingress start'")?;
             client.with_leader_timeout(Duration::MAX)
         } else {
             self.source.connect()?

@@ -6,7 +6,7 @@
 //! | `fetch` | agents | downloads a URI into a sandbox |
 //! | `network-process` | agents | runs the network `cluster` on the host |
 //! | `inspect-journal` | masters and agents | checks a journal before the daemon opens it |
-//! | `lb become-haproxy` | `meseta lb` | drops its privileges and becomes HAProxy |
+//! | `lb become-haproxy` | `meseta cluster lb` | drops its privileges and becomes HAProxy |
 
 use std::ffi::OsString;
 use std::path::Path;

@@ -7,14 +7,14 @@
 //! | `flags` | reads the flags of a daemon from Mesos's sources into its struct |
 //! | `process`, `program` | runtime, signals, log and work directory; what the program contributes |
 //! | `node` | socket, logins and permissions, which masters and agents have in common |
-//! | `backups` | `meseta backup`, and the flags for scheduled backups |
+//! | `backups` | `meseta cluster backup`, and the flags for scheduled backups |
 //! | `monitoring` | the flags for notifications, and the targets of Prometheus |
-//! | `scheduler`, `discovery` | the scheduler of jobs; `meseta dns` and `meseta lb` |
+//! | `scheduler`, `discovery` | the scheduler of jobs; `meseta cluster dns` and `meseta cluster lb` |
 //! | `master`, `agent` | `meseta master` and `meseta agent` |
 //! | `local` | a whole cluster in one process |
 //! | `config`, `migrate` | check a configuration; translate that of Mesos |
 //! | `doctor` | finds and examines the daemons of this host |
-//! | `setup` | `meseta init` and `meseta join`, which configure and start the services of a server |
+//! | `setup` | `meseta cluster init` and `meseta host join`, which configure and start the services of a server |
 //! | `helpers` | the processes that daemons start, such as `meseta launch` |
 //! | `commands` | adds all these commands to the tree of the command line, and runs them |
 //!

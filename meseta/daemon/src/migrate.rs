@@ -1,4 +1,4 @@
-//! `meseta migrate`: translates the configuration of Mesos to command lines. It changes nothing.
+//! `meseta cluster migrate`: translates the configuration of Mesos to command lines. It changes nothing.
 
 use std::path::Path;
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! The scheduler of jobs: within a master, or apart as `meseta jobs`.
+//! The scheduler of jobs: within a master, or apart as `meseta cluster scheduler`.
 
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
@@ -101,7 +101,7 @@ pub struct CommonSchedulerFlags {
     /// Service ports that teams can choose without a grant (default: [1024-29000]).
     #[arg(long, value_name = "RANGES", value_parser = port_ranges)]
     service_ports: Option<Ranges>,
-    /// Other ports that the tasks and services of teams cannot take, such as those of 'meseta dns' and 'meseta lb'.
+    /// Other ports that the tasks and services of teams cannot take, such as those of 'meseta cluster dns' and 'meseta cluster lb'.
     #[arg(long, value_name = "PORT,...", value_delimiter = ',', value_parser = port)]
     daemon_ports: Vec<u16>,
     #[command(flatten)]
@@ -144,7 +144,7 @@ impl EmbeddedSchedulerFlags {
         if !self.jobs && self.notifications.are_set() {
             return Err(invalid(
                 "jobs",
-                "the scheduler sends the notifications; give their flags to 'meseta jobs'",
+                "the scheduler sends the notifications; give their flags to 'meseta cluster scheduler'",
             ));
         }
         for (flag, is_set, duty) in [
@@ -156,7 +156,10 @@ impl EmbeddedSchedulerFlags {
             ("workplace", self.common.workplace.is_some(), "publishes the default"),
         ] {
             if is_set && !self.jobs {
-                return Err(invalid(flag, format!("the scheduler {duty}; give the flag to 'meseta jobs'")));
+                return Err(invalid(
+                    flag,
+                    format!("the scheduler {duty}; give the flag to 'meseta cluster scheduler'"),
+                ));
             }
         }
         self.notifications.courier(None).map(drop)

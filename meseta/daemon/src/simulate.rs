@@ -1,4 +1,4 @@
-//! `meseta simulate`: replays a trace or the cluster's history through the scheduler.
+//! `meseta cluster simulate`: replays a trace or the cluster's history through the scheduler.
 
 use std::fs::File;
 use std::io::Read;
@@ -108,7 +108,7 @@ impl SimulateFlags {
             cluster.weights.insert(team.clone(), weight.millis());
         }
         print_progress(
-            "simulate",
+            "cluster simulate",
             &format!("replaying {} jobs on {} agents", workload.jobs.len(), cluster.agents.len()),
         );
         let report = cluster.replay(&workload)?;
@@ -135,7 +135,7 @@ impl SimulateFlags {
         let since = units::now() - self.since.unwrap_or(DEFAULT_PERIOD).as_secs_f64();
         let history = client.ended_tasks(&UsageFilter { since: Some(since), ..UsageFilter::default() })?;
         for warning in &history.warnings {
-            print_progress("simulate", warning);
+            print_progress("cluster simulate", warning);
         }
         cluster
             .weights

@@ -24,7 +24,7 @@ pub const DATABASE: &str = "accounting.db";
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case", next_help_heading = "Jobs")]
 pub struct AccountingFlags {
-    /// How long to keep records of finished tasks for 'meseta usage'.
+    /// How long to keep records of finished tasks for 'meseta team usage'.
     #[arg(long, value_name = "DURATION", default_value = "366days", value_parser = positive_duration)]
     accounting_history: Duration,
     /// Remove the oldest usage records early if their total size exceeds this limit; a million tasks take about

@@ -127,7 +127,7 @@ describe('the console', () => {
     await assertAccessible(page);
 
     const other = await open(test, '#/queue', REMOTE);
-    await other.getByLabel('Token or password').fill(await cluster.command('user', 'add', 'eve'));
+    await other.getByLabel('Token or password').fill(await cluster.command('auth', 'user', 'add', 'eve'));
     await click(other, 'button', 'Log in');
     await shows(other, '.period.batch', 'Job of another team');
     assert.doesNotMatch(await other.locator('main').innerHTML(), /first|second/);

@@ -29,7 +29,7 @@ describe('a closed cluster', () => {
   after(() => Promise.all([browser?.close(), cluster.stop()]));
 
   it('shows a viewer the linked page without actions, until the token is revoked', async (test) => {
-    const token = await cluster.command('token', 'create', '--principal=alice', '--role=viewer');
+    const token = await cluster.command('auth', 'token', 'create', '--principal=alice', '--role=viewer');
     const page = await open(test, '#/agents');
     await logIn(page, 'wrong');
     await shows(page, '[role=alert]', 'The token or password is wrong');
@@ -40,7 +40,7 @@ describe('a closed cluster', () => {
     assert.equal(await status('GET', '/meseta/v1/tokens', await sessionOf(page)), 403);
     await visit(page, '#/audit');
     await shows(page, '[role=alert]', 'at least the role admin');
-    await cluster.command('token', 'revoke', token);
+    await cluster.command('auth', 'token', 'revoke', token);
     await shows(page, 'h1', 'Log in');
   });
 

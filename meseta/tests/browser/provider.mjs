@@ -75,17 +75,17 @@ describe('a cluster with an identity provider', () => {
   after(() => Promise.all([browser?.close(), cluster.stop(), server.close()]));
 
   it('logs a command in and out, with the teams of its groups', async (test) => {
-    await cluster.start('login', cluster.address).prints(new RegExp(`add (${authority})`));
+    await cluster.start('auth', 'login', cluster.address).prints(new RegExp(`add (${authority})`));
     person = '1/alice';
-    const login = cluster.start('login', cluster.address, authority);
+    const login = cluster.start('auth', 'login', cluster.address, authority);
     const page = await openPage(test, browser, await login.prints(/Open (\S+) in/));
     await click(page, 'button', 'Continue');
     await login.prints(/(logged in as alice until)/);
     await cluster.start('auth', 'can-i', 'manage_tokens').prints(/(needs the role admin)/);
-    assert.match(await cluster.command('user', 'list'), /alice.*ml/);
-    assert.match(await cluster.command('token', 'list'), /alice +framework +in 6days/);
-    await cluster.start('logout').prints(/(its token is revoked)/);
-    assert.doesNotMatch(await cluster.command('token', 'list'), /alice/);
+    assert.match(await cluster.command('auth', 'user', 'list'), /alice.*ml/);
+    assert.match(await cluster.command('auth', 'token', 'list'), /alice +framework +in 6days/);
+    await cluster.start('auth', 'logout').prints(/(its token is revoked)/);
+    assert.doesNotMatch(await cluster.command('auth', 'token', 'list'), /alice/);
   });
 
   it('binds a user to one person, until the user is removed', async (test) => {
@@ -94,7 +94,7 @@ describe('a cluster with an identity provider', () => {
     assert.doesNotMatch(page.url(), /code=/);
     await shows(await logIn(test, '3/bob'), 'form', 'has this name already');
     await shows(await logIn(test, '3/daemon'), 'form', 'belongs to a program');
-    await cluster.command('user', 'rm', 'bob');
+    await cluster.command('auth', 'user', 'rm', 'bob');
     await shows(page, 'h1', 'Log in');
     assert.deepEqual(await accessibilityProblems(page), []);
     await shows(await logIn(test, '2/robert'), 'form', 'was removed');

@@ -180,16 +180,16 @@ class Meseta(Project):
             (SCRATCH / name).write_text(Path("/etc", name).read_text() + accounts)
             output_of(run(["mount", "--bind", SCRATCH / name, f"/etc/{name}"]))
         start_daemon("master", [program, "master", f"--ip={HOST}", f"--work_dir={work}/master"])
-        login = [program, "token", "create", f"--master={cls.master}", "--principal=admin", "--role=admin"]
+        login = [program, "auth", "token", "create", f"--master={cls.master}", "--principal=admin", "--role=admin"]
         cls.tokens = {"admin": until(lambda: run(login).stdout.strip())}
         join_token = (work / "master/security/agent_token").read_text().strip()
         flags = [f"--master={cls.master}", f"--ip={HOST}", f"--join_token={join_token}", f"--work_dir={work}/agent"]
         flags += [f"--cgroups_root={work.name}", f"--insecure_registries={registry.address}"]
         start_daemon("agent", [program, "agent", "--resources=cpus:8;mem:8192;disk:50000;ports:[31000-32000]", *flags])
-        until(lambda: " active" in cls.administer("agents").stdout)
+        until(lambda: " active" in cls.administer("host").stdout)
         output_of(cls.administer("team", "create", "web", f"--members={','.join(PEOPLE)}"))
         for person in PEOPLE:
-            cls.tokens[person] = output_of(cls.administer("user", "add", person)).split()[-1]
+            cls.tokens[person] = output_of(cls.administer("auth", "user", "add", person)).split()[-1]
 
     @classmethod
     def administer(cls, *words):
@@ -226,7 +226,7 @@ class Meseta(Project):
 
     def read_reports(self, service):
         self.command("logs", f"{self.name}/{service}")
-        self.command("events")
+        self.command("job", "events")
 
     def remove(self):
         self.command("down", self.name, "--volumes")

@@ -1,4 +1,4 @@
-//! `meseta agents`, with real masters and agents.
+//! `meseta host`, with real masters and agents.
 
 use std::path::Path;
 use std::time::Instant;
@@ -42,12 +42,12 @@ impl TwoAgentCluster {
         Self { directory, _master: master, agents, address }
     }
 
-    /// Runs `meseta agents` and returns its exit code, standard output and standard error.
+    /// Runs `meseta host` and returns its exit code, standard output and standard error.
     fn run(&self, arguments: &[&str]) -> (Option<i32>, String, String) {
         let master = format!("--master={}", self.address);
         // The proxy does not exist: the command must not use it.
         let proxy = [("http_proxy", "http://127.0.0.1:1"), ("ALL_PROXY", "http://127.0.0.1:1")];
-        let command = Meseta::start_with(&[&["agents", &master], arguments].concat(), &proxy);
+        let command = Meseta::start_with(&[&["host", &master], arguments].concat(), &proxy);
         let (status, stdout, stderr) = command.wait();
         (status.code(), stdout.join("\n"), stderr.join("\n"))
     }
@@ -97,9 +97,9 @@ fn agents_are_listed_deactivated_drained_and_removed() {
     assert_eq!(cluster.agent("one", |_| true)["state"], "deactivated");
     assert!(cluster.succeed(&["reactivate", "one"]).ends_with("on one is reactivated"));
     assert!(cluster.succeed(&["reactivate", "one"]).ends_with("on one is already active"));
-    cluster.fail(66, &["drain", "three"], "unknown agent 'three'; 'meseta agents' lists all agents");
-    cluster.fail(64, &["drain"], "<AGENT>... is missing; expected 'meseta agents drain");
-    cluster.fail(64, &["empty"], "unknown action 'meseta agents empty'");
+    cluster.fail(66, &["drain", "three"], "unknown agent 'three'; 'meseta host list' lists all agents");
+    cluster.fail(64, &["drain"], "<AGENT>... is missing; expected 'meseta host drain");
+    cluster.fail(64, &["empty"], "unknown action 'meseta host empty'");
     cluster.fail(64, &["gone", "one", "--wait"], "unknown flag '--wait'");
     cluster.fail(64, &["drain", "one", "--max_grace_period=soon"], "max_grace_period");
 
@@ -189,7 +189,7 @@ fn a_disconnected_agent_drains_when_it_reregisters() {
 #[test]
 fn a_missing_master_is_reported() {
     let (status, _, stderr) =
-        Meseta::start(&["agents", "--master=127.0.0.1:1", "--master_timeout=1secs"]).wait();
+        Meseta::start(&["host", "list", "--master=127.0.0.1:1", "--master_timeout=1secs"]).wait();
     assert_eq!(status.code(), Some(69));
     let output = stderr.last().expect("the error is printed");
     assert!(output.contains("no master answers (127.0.0.1:1: Connection refused"), "{output}");

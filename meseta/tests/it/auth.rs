@@ -35,7 +35,8 @@ fn viewers_without_access_to_the_registry_can_list_agents() {
     let (_master, address) = start_master_with(directory.path(), &[r#"--acls={"permissive": false}"#]);
     let master = format!("--master={address}");
     let (_, token, _) =
-        Meseta::start(&["token", "create", &master, "--principal=bob", "--role=viewer"]).wait();
-    let (status, _, stderr) = Meseta::start_with(&["agents", &master], &[("MESETA_TOKEN", &token[0])]).wait();
+        Meseta::start(&["auth", "token", "create", &master, "--principal=bob", "--role=viewer"]).wait();
+    let (status, _, stderr) =
+        Meseta::start_with(&["host", "list", &master], &[("MESETA_TOKEN", &token[0])]).wait();
     assert_eq!(status.code(), Some(0), "{stderr:?}");
 }

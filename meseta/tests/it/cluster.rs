@@ -274,13 +274,13 @@ fn agents_of_two_terms_have_different_numbers_and_short_ids() {
         assert!(status.success(), "{words:?}: {stderr:?}");
         stdout.join("\n")
     };
-    let listed: serde_json::Value = serde_json::from_str(&command(&["agents", "--json"])).unwrap();
+    let listed: serde_json::Value = serde_json::from_str(&command(&["host", "list", "--json"])).unwrap();
     let ids = listed.as_array().unwrap().iter().map(|agent| agent["id"].as_str().unwrap());
     let mut numbers = Vec::new();
     for id in ids {
         let number = id.rsplit_once('-').unwrap().1;
         for name in [number, &format!("{id:.8}-{number}")] {
-            assert!(command(&["agents", "show", name]).contains(id), "{name}");
+            assert!(command(&["host", "show", name]).contains(id), "{name}");
         }
         numbers.push(number);
     }

@@ -10,7 +10,12 @@ fn a_converted_file_means_the_same_and_contains_no_secret() {
     let convert = |name: &str, text: &str| {
         let path = directory.path().join(name);
         std::fs::write(&path, text).unwrap();
-        let output = Command::new(PROGRAM).arg("convert").arg(path).env("KEY", "swordfish").output().unwrap();
+        let output = Command::new(PROGRAM)
+            .args(["job", "convert"])
+            .arg(path)
+            .env("KEY", "swordfish")
+            .output()
+            .unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap()
     };
@@ -60,8 +65,8 @@ fn down_does_not_guess_a_name_whose_variables_are_missing() {
 
 #[test]
 fn error_of_a_plan_names_that_command() {
-    let error = error_in_project("services:\n  web:\n    imag: a", "plan app.yaml");
-    assert!(error.contains("meseta plan: "), "{error}");
+    let error = error_in_project("services:\n  web:\n    imag: a", "job plan app.yaml");
+    assert!(error.contains("meseta job plan: "), "{error}");
 }
 
 #[test]

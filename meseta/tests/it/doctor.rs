@@ -72,19 +72,19 @@ fn cluster_is_examined_with_and_without_a_leader() {
             "ok versions",
             "ok agents",
             "ok crashes",
-            "meseta backup key FILE",
+            "meseta cluster backup key FILE",
         ],
     );
-    assert_contains(&output(&address, &["master", "logs", "2"]), &["--id=2"]);
+    assert_contains(&output(&address, &["cluster", "master", "logs", "2"]), &["--id=2"]);
 
     masters.kill(2);
     masters.kill(3);
     wait_until("a master still leads", || findings(&[&cluster]).contains("failed quorum"));
     let archive = directory.path().join("report.tar.gz");
     let found = findings(&[&cluster, &format!("--bundle={}", archive.display())]);
-    assert_contains(&found, &["meseta masters recover", "master 3 does not answer", "skipped agents"]);
+    assert_contains(&found, &["meseta cluster master recover", "master 3 does not answer", "skipped agents"]);
     assert_contains(&unpack(&archive), &["masters/1/log.txt", "containerizer started", "missing.txt"]);
-    assert_contains(&output(&address, &["agent", "logs", "127.0.0.1"]), &["containerizer started"]);
+    assert_contains(&output(&address, &["host", "logs", "127.0.0.1"]), &["containerizer started"]);
 
     masters.kill(1);
     assert_contains(&findings(&[&cluster]), &["failed quorum no master answers"]);
@@ -98,14 +98,14 @@ fn followed_log_continues_after_a_restart_and_names_the_sender_of_a_signal() {
     let (_master, address) = start_master(directory.path());
     let cluster = format!("--master={address}");
     let agent = start_agent_with(directory.path(), &address, &AGENT, &[]);
-    let mut follower = Meseta::start(&["agent", "logs", "S0", "-f", &cluster]);
+    let mut follower = Meseta::start(&["host", "logs", "S0", "-f", &cluster]);
     follower.wait_for("registered agent_id=");
     agent.signal(Signal::SIGTERM);
     agent.wait();
     let agent = start_agent_with(directory.path(), &address, &AGENT, &[]);
     assert_eq!(follower.wait_for("received SIGTERM sender_pid="), std::process::id().to_string());
     follower.wait_for("reregistered agent_id=");
-    assert_eq!(output(&address, &["agent", "logs", "S0", "-n", "3"]).lines().count(), 3);
+    assert_eq!(output(&address, &["host", "logs", "S0", "-n", "3"]).lines().count(), 3);
     let host = format!("--host={}", directory.path().join("agent").display());
     assert_contains(&findings(&[&host]), &["ok crashes", "ok clocks"]);
 
@@ -134,8 +134,11 @@ fn fatal_signals_leave_a_report_that_outlasts_the_process() {
     }
     let (mut master, address) = start_master(directory.path());
     master.wait_for("master machine started");
-    assert_contains(&output(&address, &["master", "logs"]), &["fatal signal SIGSEGV", SIGNAL_HANDLER]);
-    assert_contains(&output(&address, &["master", "logs", "--crash"]), &["fatal signal SIGFPE"]);
+    assert_contains(
+        &output(&address, &["cluster", "master", "logs"]),
+        &["fatal signal SIGSEGV", SIGNAL_HANDLER],
+    );
+    assert_contains(&output(&address, &["cluster", "master", "logs", "--crash"]), &["fatal signal SIGFPE"]);
 }
 
 #[test]
@@ -156,8 +159,10 @@ fn only_operators_and_administrators_examine_daemons() {
     let directory = tempfile::tempdir().unwrap();
     let (_master, address) = start_master(directory.path());
     for (role, expected) in [("viewer", "403"), ("framework", "403"), ("operator", "200")] {
-        let created =
-            output(&address, &["token", "create", &format!("--principal={role}"), &format!("--role={role}")]);
+        let created = output(
+            &address,
+            &["auth", "token", "create", &format!("--principal={role}"), &format!("--role={role}")],
+        );
         let token = created.lines().next().unwrap();
         for path in ["log", "details", "masters", "agents"] {
             let response = get_with(
@@ -188,7 +193,7 @@ fn bundles_contain_no_planted_secret() {
         r#"--docker_config={"auths":{"r":{"username":"u","password":"HUSH-docker"}}}"#,
     ];
     let _agent = start_agent_with(directory.path(), &address, &flags, &[("OWN", "HUSH-daemon")]);
-    let token = output(&address, &["token", "create", "--principal=ann", "--role=admin"]);
+    let token = output(&address, &["auth", "token", "create", "--principal=ann", "--role=admin"]);
     let mut set = Command::new("sh");
     set.args(["-c", "printf HUSH-secret | \"$0\" \"$@\"", env!("CARGO_BIN_EXE_meseta")]);
     assert!(
@@ -206,7 +211,7 @@ fn bundles_contain_no_planted_secret() {
     );
     std::fs::write(path("job.toml"), job).unwrap();
     assert_contains(&output(&address, &["submit", &path("job.toml")]), &["fetching"]);
-    wait_until("the URL is not logged", || output(&address, &["agent", "logs", "S0"]).contains("HUSH-path"));
+    wait_until("the URL is not logged", || output(&address, &["host", "logs", "S0"]).contains("HUSH-path"));
 
     findings(&[&format!("--master={address}"), &format!("--bundle={}", path("cluster.tgz"))]);
     findings(&[&format!("--host={}", path("agent")), &format!("--bundle={}", path("host.tgz"))]);

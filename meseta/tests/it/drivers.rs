@@ -72,7 +72,7 @@ fn logins_of_scheduler_drivers_are_audited_and_rejections_explained() {
     let (_master, address) = start_master(directory.path());
     let master = format!("--master={address}");
     let (_, token, _) =
-        Meseta::start(&["token", "create", &master, "--principal=ada", "--role=framework"]).wait();
+        Meseta::start(&["auth", "token", "create", &master, "--principal=ada", "--role=framework"]).wait();
     let start = |token: &str| {
         let builder = SchedulerDriver::builder(IdleScheduler, FrameworkInfo::new("idle"), &address);
         let driver = builder.token(token.parse().unwrap()).build().unwrap();

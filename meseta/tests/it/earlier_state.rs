@@ -36,9 +36,9 @@ fn state_of_an_earlier_build_is_refused_and_not_changed() {
     for (command, flag, file) in [
         ("master --port=0", "--work_dir", "replica/journal/db"),
         ("master --port=0", "--work_dir", "accounting.db"),
-        ("masters log", "--work_dir", "replica/journal/db"),
-        ("masters recover", "--work_dir", "replica/journal/db"),
-        ("masters repair --from_peer=127.0.0.1:1", "--work_dir", "replica/journal/db"),
+        ("cluster master log", "--work_dir", "replica/journal/db"),
+        ("cluster master recover", "--work_dir", "replica/journal/db"),
+        ("cluster master repair --from_peer=127.0.0.1:1", "--work_dir", "replica/journal/db"),
         ("agent --master=127.0.0.1:1 --port=0 --no-strict", "--work_dir", "checkpoint/journal/db"),
         (new_agent.as_str(), "--runtime_dir", "containers"),
         ("local --port=0", "--work_dir", "local-master/replica/journal/db"),

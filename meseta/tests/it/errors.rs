@@ -103,7 +103,7 @@ fn invalid_requests_to_masters_are_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let work_dir = format!("--work_dir={}", directory.path().display());
     for (arguments, expected) in [
-        (&["count"][..], "unknown action 'meseta masters count': expected list, add, remove"),
+        (&["count"][..], "unknown action 'meseta cluster master count': expected list, add, rm"),
         (&["add", "4"], "'4' is not ID=HOST:PORT"),
         (&["--master=nowhere", "list"], "expected HOST:PORT, or several"),
         (&["--timeout=0secs", "remove", "1"], "expected a duration above zero"),
@@ -117,7 +117,7 @@ fn invalid_requests_to_masters_are_rejected() {
         ),
         (&["repair", "--from-peer=127.0.0.1:1", &work_dir, "--id=2"], "no master answers (127.0.0.1:1"),
     ] {
-        let message = error(&[&["masters"], arguments].concat());
+        let message = error(&[&["cluster", "master"], arguments].concat());
         assert!(message.contains(expected), "{arguments:?}: {message}");
     }
     assert!(!directory.path().join("replica").exists(), "a failed repair creates nothing");

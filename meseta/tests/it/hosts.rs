@@ -80,22 +80,29 @@ fn root_on_a_master_needs_no_token_for_the_daemons_of_other_hosts() {
     agent.wait_for("registered agent_id=");
 
     // Only the agent demands a login if the master of this host leads.
-    hosts.expect(1, "masters --master=10.78.0.1:5001 transfer 1", 0);
+    hosts.expect(1, "cluster master --master=10.78.0.1:5001 transfer 1", 0);
     hosts.expect(1, "submit --master=10.78.0.1:5001 --name=nap --instances=1 --wait -- sleep 600", 0);
     for master in ["10.78.0.1:5001", "10.78.0.2:5002"] {
-        for command in
-            ["images", "images prune", "ps", "masters", "token list", "status", "logs nap", "task files nap"]
-        {
+        for command in [
+            "host image",
+            "host image prune",
+            "task list",
+            "cluster master",
+            "auth token list",
+            "status",
+            "logs nap",
+            "task files nap",
+        ] {
             hosts.expect(1, &format!("{command} --master={master}"), 0);
         }
         hosts.expect(1, &format!("exec --master={master} --via=agent nap -- true"), 0);
         assert!(hosts.expect(1, &format!("run --master={master} -- echo hello"), 0).contains("hello"));
     }
-    hosts.expect(1, "masters --master=10.78.0.2:5002 transfer 2", 0);
+    hosts.expect(1, "cluster master --master=10.78.0.2:5002 transfer 2", 0);
     assert!(
         hosts.expect(1, "ui --master=10.78.0.2:5002", 0).starts_with("https://10.78.0.2:5002/#/?ticket=")
     );
-    assert!(hosts.expect(2, "ps --master=10.78.0.1:5050", 77).contains("a login is required"));
+    assert!(hosts.expect(2, "task list --master=10.78.0.1:5050", 77).contains("a login is required"));
     agent.signal(Signal::SIGUSR1);
     agent.wait();
 }

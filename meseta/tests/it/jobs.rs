@@ -200,7 +200,7 @@ fn run_explains_that_it_needs_the_scheduler_of_jobs() {
     let _agent = start_agent(directory.path(), &address);
     let (status, _, stderr) = run(&address, &["--", "true"]).wait();
     assert!(status.code() == Some(65) && stderr.concat().contains("--scheduler"), "{status} {stderr:?}");
-    let mut scheduler = Meseta::start(&["jobs", &format!("--master={address}"), "--port=0"]);
+    let mut scheduler = Meseta::start(&["cluster", "scheduler", &format!("--master={address}"), "--port=0"]);
     let flag = format!("--scheduler={}", scheduler.wait_for("scheduler listening on "));
     let (_, stdout, stderr) = run(&address, &[&flag, "--", "echo", "apart"]).wait();
     assert_eq!(stdout, ["apart"], "{stderr:?}");

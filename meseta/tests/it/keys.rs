@@ -1,4 +1,4 @@
-//! `meseta keys`, with real masters and agents.
+//! `meseta cluster keys`, with real masters and agents.
 
 use std::fs;
 use std::path::Path;
@@ -33,7 +33,7 @@ fn succeed(command: &str) -> String {
 }
 
 fn status(masters: &str) -> Value {
-    serde_json::from_str(&succeed(&format!("keys status --json --master={masters}"))).unwrap()
+    serde_json::from_str(&succeed(&format!("cluster keys status --json --master={masters}"))).unwrap()
 }
 
 fn authority(work_dir: &Path) -> Authority {
@@ -73,7 +73,7 @@ fn rotation_keeps_tasks_secrets_and_saved_logins() {
     let join_token = agent_token(&host.join("master"));
     let mut agent = start_agent(host, &address, &join_token);
     assert_eq!(secret(&address, &["set", "db"], "hunter2").0, Some(0));
-    let token = succeed(&format!("token create {master} --principal=boss --role=admin"));
+    let token = succeed(&format!("auth token create {master} --principal=boss --role=admin"));
     let saved = host.join("meseta/token");
     fs::create_dir(host.join("meseta")).unwrap();
     fs::write(&saved, &token).unwrap();
@@ -96,7 +96,7 @@ fn rotation_keeps_tasks_secrets_and_saved_logins() {
 
     let before = certificate(host);
     for _ in 0..2 {
-        succeed(&format!("keys rotate {master}"));
+        succeed(&format!("cluster keys rotate {master}"));
         agent.wait_for("signing key replaced");
     }
     assert!(is_in_state("TASK_RUNNING"));
@@ -107,7 +107,7 @@ fn rotation_keeps_tasks_secrets_and_saved_logins() {
         certificate(host).authority_fingerprint() == fingerprint
     });
     assert_eq!(certificate(host).identity().node, before.identity().node);
-    output(Meseta::start_with(&["ps", &master], &[("XDG_CONFIG_HOME", host.to_str().unwrap())]));
+    output(Meseta::start_with(&["task", "list", &master], &[("XDG_CONFIG_HOME", host.to_str().unwrap())]));
     assert!(fs::read_to_string(saved).unwrap().trim().ends_with(&fingerprint.to_string()));
 
     // The executor logs in again, with a token of the first signing key.
@@ -129,7 +129,7 @@ fn rotation_survives_a_failover_and_reaches_nodes_that_were_away() {
     let leader = masters.leader();
     let away = leader % 3 + 1;
     masters.kill(away);
-    start(&format!("keys rotate --master={all} --timeout=1ms")).wait_for("the rotation still waits");
+    start(&format!("cluster keys rotate --master={all} --timeout=1ms")).wait_for("the rotation still waits");
     masters.process(away % 3 + 1).wait_for("keys updated");
 
     // The next election needs the master that lacks the new authority.
@@ -150,9 +150,9 @@ fn master_gets_no_keys_for_the_authority_of_a_finished_rotation() {
     let away = leader % 3 + 1;
     let other = away % 3 + 1;
     masters.kill(away);
-    start(&format!("keys rotate --master={all} --timeout=1ms")).wait_for("the rotation still waits");
+    start(&format!("cluster keys rotate --master={all} --timeout=1ms")).wait_for("the rotation still waits");
     masters.process(other).wait_for("keys updated");
-    succeed(&format!("keys finish --master={all}"));
+    succeed(&format!("cluster keys finish --master={all}"));
     masters.process(other).wait_for("keys updated");
     masters.launch(away, &[]);
     masters.process(away).wait_for("the authority of this node is retired");
@@ -172,7 +172,7 @@ fn retired_key_admits_no_agent_and_attracts_none() {
     let stolen = authority(&host.join("master"));
     let token = agent_token(&host.join("master"));
     let agent = start_agent(host, &address, &token);
-    succeed(&format!("keys rotate authority --master={address}"));
+    succeed(&format!("cluster keys rotate authority --master={address}"));
     wait_until("the agent must store its new certificate", || {
         certificate(host).authority() != stolen.certificate()
     });
@@ -191,7 +191,7 @@ fn retired_key_admits_no_agent_and_attracts_none() {
     let (_impostor, address) = start_master(&thief);
     let _agent = start_rejected_agent(host, &address, &token, "does not fit the peer's cluster");
     // The same master could come from an old backup, so the operator can overrule the agent.
-    succeed(&format!("keys trust --work_dir={}/agent {token}", host.display()));
+    succeed(&format!("cluster keys trust --work_dir={}/agent {token}", host.display()));
     assert_eq!(certificate(host).authority(), stolen.certificate());
 }
 
@@ -204,7 +204,7 @@ fn lost_keys_are_replaced_only_on_request() {
     let mut agent = start_agent(host, &address, &agent_token(&work_dir));
     assert_eq!(secret(&address, &["set", "db"], "hunter2").0, Some(0));
     fs::rename(work_dir.join("security"), host.join("lost")).unwrap();
-    succeed(&format!("keys rotate secrets --master={address}"));
+    succeed(&format!("cluster keys rotate secrets --master={address}"));
     master.wait_for("missing files of keys written again");
 
     drop(master);
@@ -213,10 +213,10 @@ fn lost_keys_are_replaced_only_on_request() {
         format!("master --work_dir={} --ip={}", work_dir.display(), address.replace(':', " --port="));
     assert!(start(&restart).wait().2.concat().contains("this master has lost its keys"));
     let _master = start(&format!("{restart} --new_authority"));
-    agent.wait_for("'meseta keys trust'");
-    succeed(&format!("keys trust --work_dir={}/agent {}", host.display(), agent_token(&work_dir)));
+    agent.wait_for("'meseta cluster keys trust'");
+    succeed(&format!("cluster keys trust --work_dir={}/agent {}", host.display(), agent_token(&work_dir)));
     agent.wait_for("reregistered agent_id=");
-    succeed(&format!("keys rotate --master={address}"));
+    succeed(&format!("cluster keys rotate --master={address}"));
     assert_eq!(status(&address)["unreadable_secrets"][0], "db@default");
 }
 
@@ -240,7 +240,7 @@ fn site_supplies_an_intermediate_authority_at_the_start_and_by_rotation() {
     let flags = [format!("--authority_certificate={first}"), format!("--authority_key={first}")];
     let (_master, address) = start_master_with(host, &[&flags[0], &flags[1]]);
     let _agent = start_agent(host, &address, &agent_token(&host.join("master")));
-    let rotate = format!("keys rotate --master={address}");
+    let rotate = format!("cluster keys rotate --master={address}");
     start(&rotate).wait_for("this cluster uses your own authority");
     for (certificate, key, problem) in [
         (&leaf, &leaf, "is no authority"),

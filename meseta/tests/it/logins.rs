@@ -42,14 +42,14 @@ fn streams_are_charged_to_their_user_and_end_when_that_is_removed() {
     fs::write(&passwords, "spark secret").unwrap();
     let (_master, address) =
         start_master_with(directory.path(), &[&format!("--credentials={}", passwords.display())]);
-    succeed(&address, "user add spark");
+    succeed(&address, "auth user add spark");
     let bob = format!(
         "Authorization: Bearer {}\r\n",
-        succeed(&address, "token create --principal=bob --role=viewer")
+        succeed(&address, "auth token create --principal=bob --role=viewer")
     );
     let streams = [(); 16].map(|()| watch(&address, PASSWORD));
     assert_eq!([PASSWORD, &bob, ""].map(|login| watch(&address, login).0), ["429", "200", "200"]);
-    succeed(&address, "user rm spark");
+    succeed(&address, "auth user rm spark");
     for (status, stream) in streams {
         assert_eq!(status, "200");
         // An open stream would reach this length with its heartbeats.
@@ -66,9 +66,9 @@ fn streams_are_charged_to_their_user_and_end_when_that_is_removed() {
 fn tokens_expire_by_default() {
     let directory = tempfile::tempdir().unwrap();
     let (_master, address) = start_master(directory.path());
-    succeed(&address, "token create --principal=a --role=viewer");
-    succeed(&address, "token create --principal=b --role=admin --expires=never");
-    let table = succeed(&address, "token list");
+    succeed(&address, "auth token create --principal=a --role=viewer");
+    succeed(&address, "auth token create --principal=b --role=admin --expires=never");
+    let table = succeed(&address, "auth token list");
     assert!(table.contains("viewer  in 89days") && table.contains("admin   never"), "{table}");
 }
 
@@ -120,7 +120,7 @@ fn kernel_identifies_people_on_masters_and_login_hosts_but_not_their_tasks() {
     let (master, address) = start_master(directory.path());
     let agent = start_agent(directory.path(), &address);
     assert!(request([&address, "GET", "/ui/api/session"]).contains(" 401 "));
-    succeed(&address, "user add alice --account=nobody");
+    succeed(&address, "auth user add alice --account=nobody");
     assert!(
         request([&address, "GET", "/ui/api/session"]).contains(r#""principal":"alice","role":"framework""#)
     );
@@ -134,7 +134,7 @@ fn kernel_identifies_people_on_masters_and_login_hosts_but_not_their_tasks() {
         start_master_with(directory.path(), &[&format!("--login_hosts={}", certificate.identity().node)]);
     let _agent = start_agent(directory.path(), &address);
     assert!(at_agent(&address).contains(r#""principal":"alice""#));
-    succeed(&address, "user rm alice");
+    succeed(&address, "auth user rm alice");
     assert!(at_agent(&address).contains(" 403 "));
     assert!(request([&address, "GET", "/ui/api/session"]).contains(" 401 "));
 }

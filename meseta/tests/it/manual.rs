@@ -178,7 +178,7 @@ fn reference_of_metrics_is_current() {
     succeed("submit --name=web --instances=1 -- sleep 600");
     succeed("submit --name=batch -- sleep 600");
     succeed("submit --name=report --cron=@yearly -- true");
-    succeed("notify add chat secret:url");
+    succeed("team notify add chat secret:url");
     let scrape = || get(&cluster.address, "/metrics") + &get(agent, "/metrics");
 
     let page = manual::read("docs/reference/metrics.md").unwrap();

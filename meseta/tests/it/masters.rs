@@ -1,4 +1,4 @@
-//! `meseta masters`, with several masters as processes.
+//! `meseta cluster master`, with several masters as processes.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -107,11 +107,12 @@ impl Masters {
         drop(self.processes[id - 1].take());
     }
 
-    /// Runs `meseta masters` and returns its exit code, its output, and the last line of standard error.
+    /// Runs `meseta cluster master` and returns its exit code, its output, and the last line of standard error.
     fn run(&self, arguments: &[&str]) -> (Option<i32>, String, String) {
         let all: Vec<_> = (1..=4).map(|id| self.address(id)).collect();
         let master = format!("--master={}", all.join(","));
-        let (status, stdout, stderr) = Meseta::start(&[&["masters", &master], arguments].concat()).wait();
+        let (status, stdout, stderr) =
+            Meseta::start(&[&["cluster", "master", &master], arguments].concat()).wait();
         (status.code(), stdout.join("\n"), stderr.last().cloned().unwrap_or_default())
     }
 
@@ -151,7 +152,7 @@ fn masters_are_added_removed_and_restarted_in_a_running_cluster() {
     let mut masters = Masters::start();
     let join = format!("--join={}", masters.address(1));
     masters.launch(4, &[&join]);
-    masters.process(4).wait_for("waiting to be added to the cluster: run 'meseta masters --master=");
+    masters.process(4).wait_for("waiting to be added to the cluster: run 'meseta cluster master --master=");
     let fourth = format!("4={}", masters.address(4));
     let output = masters.succeed(&["add", &fourth]);
     assert_eq!(output, format!("added master 4 at {}", masters.address(4)));
@@ -198,8 +199,11 @@ fn a_damaged_work_directory_is_repaired_as_the_error_says() {
     let (status, _, stderr) = masters.take(damaged).wait();
     assert_eq!(status.code(), Some(1), "{stderr:?}");
     let error = stderr.last().expect("the error is printed");
-    assert!(error.contains("is damaged") && error.contains("meseta masters repair --work_dir="), "{error}");
-    let repair = ["masters", "repair", &masters.work_dir(damaged), &format!("--from-peer={peer}")];
+    assert!(
+        error.contains("is damaged") && error.contains("meseta cluster master repair --work_dir="),
+        "{error}"
+    );
+    let repair = ["cluster", "master", "repair", &masters.work_dir(damaged), &format!("--from-peer={peer}")];
     let (status, stdout, stderr) = Meseta::start(&repair).wait();
     assert!(status.success(), "{stderr:?}");
     let output = stdout.join("\n");
@@ -267,7 +271,7 @@ fn master_defers_unknown_tokens_until_it_has_caught_up() {
     masters.kill(3);
     let others = format!("--master={},{}", masters.address(1), masters.address(2));
     let (_, token, _) =
-        Meseta::start(&["token", "create", &others, "--principal=ada", "--role=viewer"]).wait();
+        Meseta::start(&["auth", "token", "create", &others, "--principal=ada", "--role=viewer"]).wait();
     let login = |token: &str| format!("Authorization: Bearer {token}\r\n");
     masters.kill(1);
     masters.kill(2);
@@ -300,10 +304,10 @@ fn master_defers_unknown_tokens_until_it_has_caught_up() {
 fn log_of_a_stopped_master_is_printed() {
     let directory = tempfile::tempdir().unwrap();
     let (master, address) = start_master(directory.path());
-    let weigh = Meseta::start(&["role", "weight", "web", "2", &format!("--master={address}")]);
+    let weigh = Meseta::start(&["cluster", "role", "weight", "web", "2", &format!("--master={address}")]);
     assert!(weigh.wait().0.success());
     let work_dir = format!("--work_dir={}", directory.path().join("master").display());
-    let read = |range| Meseta::start(&["master", "log", &work_dir, range]).wait();
+    let read = |range| Meseta::start(&["cluster", "master", "log", &work_dir, range]).wait();
     assert!(!read("--from=1").0.success(), "the log of a running master is locked");
     drop(master);
     let (_, lines, errors) = read("--from=1");

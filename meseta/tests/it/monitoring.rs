@@ -46,7 +46,7 @@ fn dashboard_and_alerts_use_metrics_that_exist() {
     std::fs::write(&file, job).unwrap();
     succeed(&format!("submit {}", file.display()));
     succeed("submit --name=report --cron=@yearly -- true");
-    succeed("notify add chat secret:url");
+    succeed("team notify add chat secret:url");
     let mut queries = dashboard_queries();
     queries.extend(ALERTS.lines().filter_map(|line| Some(line.split_once("expr: ")?.1.to_owned())));
     let words = queries

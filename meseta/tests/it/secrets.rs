@@ -160,7 +160,8 @@ fn only_frameworks_of_listed_principals_get_a_secret() {
     let token = |principal: &str| {
         let master = format!("--master={address}");
         let principal = format!("--principal={principal}");
-        let created = Meseta::start(&["token", "create", &master, &principal, "--role=framework"]).wait();
+        let created =
+            Meseta::start(&["auth", "token", "create", &master, &principal, "--role=framework"]).wait();
         created.1.join("")
     };
     // The tasks run as the user of this test, who may be root.

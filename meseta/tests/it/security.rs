@@ -67,7 +67,7 @@ fn replaced_join_tokens_admit_no_node() {
     let (master, address) = start_master(directory.path());
     let read = || std::fs::read_to_string(directory.path().join("master/security/agent_token")).unwrap();
     let former = read();
-    let (status, ..) = Meseta::start(&["token", "rotate", &format!("--master={address}")]).wait();
+    let (status, ..) = Meseta::start(&["auth", "token", "rotate", &format!("--master={address}")]).wait();
     assert_eq!(status.code(), Some(0));
     wait_until("the file contains a new token", || read().len() == former.len() && read() != former);
     let rejected = |address: &str, name: &str| {

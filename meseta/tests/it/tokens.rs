@@ -1,4 +1,4 @@
-//! `meseta token` and `meseta node`, with a real master.
+//! `meseta auth token` and `meseta host revoke`, with a real master.
 
 use nix::sys::signal::Signal;
 use serde_json::Value;
@@ -25,25 +25,26 @@ fn tokens_are_created_listed_and_revoked() {
         let (code, stdout, stderr) = run(&address, arguments);
         assert_eq!(
             (code, stdout.as_str()),
-            (Some(if arguments == ["node"] { 64 } else { 1 }), ""),
+            (Some(if arguments == ["auth"] { 64 } else { 1 }), ""),
             "{arguments:?}: {stderr}"
         );
         assert!(stderr.contains(message), "{arguments:?}: {stderr}");
     };
-    let token = succeed(&["token", "create", "--principal=alice", "--role=operator", "--expires=30days"]);
+    let token =
+        succeed(&["auth", "token", "create", "--principal=alice", "--role=operator", "--expires=30days"]);
     let (id, secret) = token.split_once('.').expect("the output is only the token");
-    let table = succeed(&["token"]);
+    let table = succeed(&["auth", "token"]);
     assert!(table.contains(&format!("{id}  alice      operator  in 29days")), "{table}");
     assert!(!table.contains(secret), "{table}");
 
     // The whole token works as well as its ID.
-    assert_eq!(succeed(&["token", "revoke", &token]), format!("token {id} is revoked"));
-    fail(&["token", "revoke", id], "there is no such token, or it was revoked");
-    fail(&["token", "create", "--role=operator"], "'principal' is missing");
+    assert_eq!(succeed(&["auth", "token", "revoke", &token]), format!("token {id} is revoked"));
+    fail(&["auth", "token", "revoke", id], "there is no such token, or it was revoked");
+    fail(&["auth", "token", "create", "--role=operator"], "'principal' is missing");
 
-    assert!(succeed(&["node", "revoke", "node7"]).starts_with("node node7 is revoked"));
-    fail(&["node"], "'meseta node' needs an action: revoke");
-    let state: Value = serde_json::from_str(&succeed(&["token", "list", "--json"])).unwrap();
+    assert!(succeed(&["host", "revoke", "node7"]).starts_with("node node7 is revoked"));
+    fail(&["auth"], "'meseta auth' needs an action: login");
+    let state: Value = serde_json::from_str(&succeed(&["auth", "token", "list", "--json"])).unwrap();
     assert_eq!(
         (&state["tokens"], &state["revoked_nodes"][0]["name"]),
         (&Value::Array(Vec::new()), &"node7".into())
@@ -54,7 +55,7 @@ fn tokens_are_created_listed_and_revoked() {
 fn link_to_the_web_interface_names_the_address_of_the_command() {
     let directory = tempfile::tempdir().unwrap();
     let (_master, address) = start_master(directory.path());
-    let (_, token, _) = run(&address, &["token", "create", "--principal=alice", "--role=admin"]);
+    let (_, token, _) = run(&address, &["auth", "token", "create", "--principal=alice", "--role=admin"]);
     let (status, stdout, stderr) =
         Meseta::start_with(&["ui", "--master", &address], &[("MESETA_TOKEN", &token)]).wait();
     assert!(
@@ -79,7 +80,7 @@ fn link_to_the_web_interface_names_the_address_of_the_command() {
 fn starting_master_never_rejects_a_valid_token() {
     let directory = tempfile::tempdir().unwrap();
     let (mut master, address) = start_master(directory.path());
-    let (_, token, _) = run(&address, &["token", "create", "--principal=alice", "--role=viewer"]);
+    let (_, token, _) = run(&address, &["auth", "token", "create", "--principal=alice", "--role=viewer"]);
     let login = format!("Authorization: Bearer {token}\r\n");
     for _ in 0..3 {
         drop(master);
@@ -100,7 +101,7 @@ fn starting_master_never_rejects_a_valid_token() {
 fn agent_defers_tokens_and_is_not_ready_until_a_master_has_responded() {
     let directory = tempfile::tempdir().unwrap();
     let (master, address) = start_master(directory.path());
-    let (_, token, _) = run(&address, &["token", "create", "--principal=alice", "--role=viewer"]);
+    let (_, token, _) = run(&address, &["auth", "token", "create", "--principal=alice", "--role=viewer"]);
     let login = format!("Authorization: Bearer {token}\r\n");
     master.signal(Signal::SIGSTOP);
     let work_dir = format!("--work_dir={}", directory.path().join("agent").display());

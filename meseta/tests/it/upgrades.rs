@@ -177,7 +177,8 @@ fn change_hosts<'a>(
         host.start();
         host.wait_until_joined();
         wait_until("all masters must have caught up", || {
-            let status: Value = serde_json::from_str(&users.succeed(&["masters", "--json"])).unwrap();
+            let status: Value =
+                serde_json::from_str(&users.succeed(&["cluster", "master", "list", "--json"])).unwrap();
             status["masters"].as_array().unwrap().iter().all(|master| master["lag"] == 0)
         });
         users.check(&format!("{step}-restarted"), services);

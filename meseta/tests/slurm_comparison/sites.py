@@ -127,7 +127,7 @@ class MesetaSite(Site):
         shutil.copy(program, ROOT / "bin/meseta")
         run(f"chmod 755 {ROOT}/bin/meseta; meseta slurm link {ROOT}/bin")
         self.start_controller()
-        run("meseta user add ada 2>&1")
+        run("meseta auth user add ada 2>&1")
         for account, right in ACCOUNTS.items():
             run(f"meseta team create {account} --members=ada:{right} 2>&1")
         for number, node in enumerate(NODES, 1):

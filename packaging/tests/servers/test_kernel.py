@@ -5,7 +5,7 @@ from runbooks import Operator
 from workloads import await_database, await_web, busybox_image, start_database, start_web
 
 # The manual's commands wait for a minute, which is too short here.
-INIT = "meseta init --timeout=8m"
+INIT = "meseta cluster init --timeout=8m"
 RUN = "meseta run --quiet --master_timeout=5m --cpus=0.1"
 
 
@@ -29,8 +29,8 @@ class OwnKernel(ServerTest):
     def test_containers_of_two_hosts_communicate_through_wireguard(self):
         first, second = self.start(1, 2, kind=VirtualServer)
         first.run(INIT)
-        token = first.run("meseta token create --role=agent 2>/dev/null")
-        second.run(f"meseta join --timeout=8m {token}@{first.address}:5050")
+        token = first.run("meseta auth token create --role=agent 2>/dev/null")
+        second.run(f"meseta host join --timeout=8m {token}@{first.address}:5050")
         start_web(first, second)
         await_web(second, first)
         eventually(lambda: first.run("ip link show type wireguard"))
@@ -50,7 +50,7 @@ class OwnKernel(ServerTest):
         self.assertIn("Permission denied", server.fail("ls /nfs/alice"))
         server.run(INIT)
 
-        server.run("meseta user add alice; meseta team create lab --members=alice; meseta team add lab --host_paths=/nfs/alice")
+        server.run("meseta auth user add alice; meseta team create lab --members=alice; meseta team add lab --host_paths=/nfs/alice")
         job = f"{RUN} --team=lab --mem=64MB --workplace=shared"
         server.run(f"""runuser --user=alice -- sh -ec '
             cd /nfs/alice/project
@@ -61,4 +61,4 @@ class OwnKernel(ServerTest):
         self.assertEqual(server.run("cd /srv/nfs/alice/project; stat --format=%U from-image; cat from-image"), "alice\nhello")
 
         Operator().back_up(server)
-        self.assertIn("verified", server.run("meseta backup inspect /srv/nfs/backups --key=prod.key"))
+        self.assertIn("verified", server.run("meseta cluster backup inspect /srv/nfs/backups --key=prod.key"))

@@ -1,4 +1,4 @@
-"""The runbooks of the manual, on servers that were set up with the package, `meseta init` and `meseta join`."""
+"""The runbooks of the manual, on servers that were set up with the package, `meseta cluster init` and `meseta host join`."""
 
 from types import SimpleNamespace
 
@@ -27,13 +27,13 @@ class Routine(ServerTest):
         start_database(first, second)
         start_web(first, second)
         await_web(first, second)
-        self.assertIn("add --force", second.fail("meseta leave"))
+        self.assertIn("add --force", second.fail("meseta host leave"))
         first.run("meseta stop db; meseta job rm db --volumes")
         eventually(lambda: not second.run("find /var/lib/meseta/agent/volumes/roles -mindepth 2"))
 
         operator.follow("install.md", "Remove a host", second)
         self.assertEqual(second.run(FOOTPRINT), before)
-        self.assertNotIn(second.name, first.run("meseta agents"))
+        self.assertNotIn(second.name, first.run("meseta host list"))
         operator.follow("install.md", "Add more hosts", second)
         await_web(first, second)
 
@@ -43,10 +43,10 @@ class Routine(ServerTest):
         operator.set_up(first, second)
         start_database(first, second)
         second.run("systemctl stop meseta-agent; rm -r /var/lib/meseta/agent/security")
-        self.assertIn("tasks are running", second.fail("meseta leave --force"))
+        self.assertIn("tasks are running", second.fail("meseta host leave --force"))
         await_database(second, "start")
         second.await_boot(second.begin_reboot("systemctl reboot"))
-        second.run("meseta leave --force")
+        second.run("meseta host leave --force")
 
     def test_drained_host_stops_its_database_cleanly_and_returns(self):
         first, second = self.start(1, 2)
@@ -66,8 +66,8 @@ class Routine(ServerTest):
         operator.follow("install.md", "Remove a host", [first, third])
         await_masters(second, 1)
         await_task(second, second)
-        self.assertIn("last master", second.fail("meseta leave"))
-        second.run("meseta leave --force")
+        self.assertIn("last master", second.fail("meseta host leave"))
+        second.run("meseta host leave --force")
         operator.set_up(second)
 
     def test_reboots_of_one_host_and_of_all_stop_the_database_cleanly(self):
@@ -118,7 +118,7 @@ class Routine(ServerTest):
         server.run("""mkdir /srv/backups; echo 'backup_dir = "/srv/backups"' >>/etc/meseta/master.toml""")
         Operator().set_up(server)
         Operator().back_up(server)
-        self.assertIn("verified", server.run("meseta backup inspect /srv/backups --key=prod.key"))
+        self.assertIn("verified", server.run("meseta cluster backup inspect /srv/backups --key=prod.key"))
 
     def test_reboot_stops_the_database_cleanly_although_the_agent_is_stopped(self):
         [server] = self.start(1)
@@ -161,7 +161,7 @@ class Disasters(ServerTest):
         """Returns the first host as the place of a command that must wait until the database's agent has reported."""
 
         def run(command):
-            eventually(lambda: self.first.run(f"meseta agents | grep {self.worker.name} | grep -w active"))
+            eventually(lambda: self.first.run(f"meseta host list | grep {self.worker.name} | grep -w active"))
             return self.first.run(command)
 
         return SimpleNamespace(run=run)
@@ -177,7 +177,7 @@ class Disasters(ServerTest):
         cluster = cluster_id(self.second)
         self.first.run("systemctl stop meseta-master; rm -r /var/lib/meseta/master; systemctl start meseta-master")
         eventually(lambda: self.first.run("journalctl --unit=meseta-master | grep 'founds no cluster by itself'"))
-        self.assertIn("has belonged to a cluster", self.first.fail("meseta init"))
+        self.assertIn("has belonged to a cluster", self.first.fail("meseta cluster init"))
         self.recover("masters.md", "Replace a failed disk", self.second, self.second, self.first)
         self.assertEqual(cluster_id(self.first), cluster)
         self.assert_healthy()
@@ -188,8 +188,8 @@ class Disasters(ServerTest):
         self.worker.run("systemctl restart meseta-agent")
         await_task(self.second, self.worker)
         self.assertIn(f"cannot reach the master {self.first.address}", self.worker.run("meseta doctor --host"))
-        token = self.second.run("meseta token create --principal=monitor --role=viewer 2>/dev/null")
-        self.assertIn(self.worker.name, self.worker.run(f"sudo --user=alice MESETA_TOKEN={token} meseta agents"))
+        token = self.second.run("meseta auth token create --principal=monitor --role=viewer 2>/dev/null")
+        self.assertIn(self.worker.name, self.worker.run(f"sudo --user=alice MESETA_TOKEN={token} meseta host list"))
 
     def test_newly_installed_host_replaces_the_first_master(self):
         self.first = self.replace(self.first)
@@ -240,7 +240,7 @@ class Disasters(ServerTest):
 
     def test_cluster_is_recovered_from_a_backup_with_retired_keys(self):
         backup = self.save_backup()
-        self.first.run("meseta keys rotate")
+        self.first.run("meseta cluster keys rotate")
         self.lose_all_masters(backup)
         self.recover("recovery.md", "Recover a backup from before a rotation", *[self.first] * 3, self.worker, self.first)
         self.recover("recovery.md", "Bring back the other masters", self.first, self.second, self.third)
@@ -304,11 +304,11 @@ class Administration(ServerTest):
         operator.set_up_three_masters(first, second, third)
         start_database(first, first)
         operator.follow("masters.md", "Move the leadership before maintenance", first)
-        eventually(lambda: third.address in first.run("meseta masters | grep -w leader"))
+        eventually(lambda: third.address in first.run("meseta cluster master list | grep -w leader"))
 
         operator.follow("masters.md", "Move a master to another host", first, fourth, third)
         await_masters(fourth, 3)
-        self.assertNotIn(third.address, fourth.run("meseta masters"))
+        self.assertNotIn(third.address, fourth.run("meseta cluster master list"))
         second.cut_power()
         await_task(fourth, fourth)
         operator.follow("masters.md", "Remove or replace a master", fourth)

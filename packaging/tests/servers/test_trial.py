@@ -33,7 +33,7 @@ class Trial(ServerTest):
             server.await_boot(server.begin_reboot(reboot))
             self.assert_healthy(servers, "start" if server is first else "start end start")
 
-        leader = first.run("meseta masters | grep -w leader")
+        leader = first.run("meseta cluster master list | grep -w leader")
         for server in sorted(servers, key=lambda server: server.address in leader):
             server.download_next_release()
             operator.follow("upgrades.md", "Upgrade host by host", server)

@@ -77,14 +77,14 @@ def await_web(client, server, port=10080):
 
 
 def cluster_id(server):
-    return eventually(lambda: server.run("meseta masters | sed -n 's/^cluster //p'"))
+    return eventually(lambda: server.run("meseta cluster master list | sed -n 's/^cluster //p'"))
 
 
 def await_masters(server, count):
     """Waits until the cluster has this many masters, and all of them vote and respond."""
 
     def are_complete():
-        rows = server.run("meseta masters | grep :5050").splitlines()
+        rows = server.run("meseta cluster master list | grep :5050").splitlines()
         return len(rows) == count and all(("leader" in row or "follower" in row) and row.endswith("yes") for row in rows)
 
     eventually(are_complete)

@@ -14,7 +14,7 @@ pub const KEY: &str = "/meseta/v1/backups/key";
 
 /// Warning for a cluster whose key nobody has saved.
 pub const KEY_NOT_SAVED: &str = "only the masters have the key of the backups, so no backup can be read if they are \
-    all lost; run 'meseta backup key FILE', and store that file outside the cluster";
+    all lost; run 'meseta cluster backup key FILE', and store that file outside the cluster";
 
 /// A backup in the directory of a master.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 /// Message of a master that cannot serve a request because no master leads.
 pub const NO_LEADER: &str =
-    "no master leads; if most masters are lost for good, use 'meseta masters recover'";
+    "no master leads; if most masters are lost for good, use 'meseta cluster master recover'";
 
 /// `GET` returns a [`MasterStatus`].
 pub const STATUS: &str = "/masters/status";

@@ -121,7 +121,7 @@ impl Confirmation {
         (missing_agents > 0 && !self.without_missing_agents).then(|| {
             format!(
                 "{missing_agents} of the agents did not report yet, so work on them could start a second time. Wait \
-                 for them ('meseta recovery status' names them), or add --without_missing_agents"
+                 for them ('meseta cluster recovery status' names them), or add --without_missing_agents"
             )
         })
     }

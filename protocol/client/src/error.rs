@@ -7,9 +7,9 @@ use api::{ApiError, ErrorCode};
 
 use crate::listeners::TRUST_VARIABLE;
 
-const NO_LOGIN: &str = "a login is required; set MESETA_TOKEN, store a token with 'meseta context add', use \
-                        'meseta login', or run the command as root on the host of a master";
-const NAME_OTHERS: &str = "start a master, or name others with --master or 'meseta context'";
+const NO_LOGIN: &str = "a login is required; set MESETA_TOKEN, store a token with 'meseta auth context add', use \
+                        'meseta auth login', or run the command as root on the host of a master";
+const NAME_OTHERS: &str = "start a master, or name others with --master or 'meseta auth context'";
 
 /// Reason why a call has failed. Most callers decide by [`ClientError::code`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -378,7 +378,7 @@ impl Client {
             if waited >= REPORTED_DELAY
                 && let Some(report) = on_delay.take()
             {
-                report(&format!("{problem}; still trying, 'meseta master list' shows the masters"));
+                report(&format!("{problem}; still trying, 'meseta cluster master list' shows the masters"));
             }
             self.pause();
         }

@@ -13,7 +13,7 @@
 //! | `sandbox`, `mesos_output` | files and output of tasks |
 //! | `uploads`, `chunks` | local files for jobs |
 //! | `probe` | the readiness and the time of a daemon, without a login |
-//! | `provider_login` | the requests of `meseta login` |
+//! | `provider_login` | the requests of `meseta auth login` |
 //! | `listeners` | the servers of this host that a client trusts without TLS |
 //! | `http`, `recent`, `login`, `tickets` | connections, with a token, a certificate, or a ticket for an agent |
 //!

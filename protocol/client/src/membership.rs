@@ -103,7 +103,7 @@ pub enum MembershipError {
     #[error("{0} (the request was repeated, because the first leader was lost)")]
     RejectedAfterFailover(ApiError),
     /// The time is over, and the leader may still complete the change.
-    #[error("timed out: the cluster has not yet {0}, but may still do so; see 'meseta masters'")]
+    #[error("timed out: the cluster has not yet {0}, but may still do so; see 'meseta cluster master list'")]
     TimedOut(Change),
 }
 

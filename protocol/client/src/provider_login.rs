@@ -1,4 +1,4 @@
-//! The requests of `meseta login`. They can go to any master, which passes them on to the leader.
+//! The requests of `meseta auth login`. They can go to any master, which passes them on to the leader.
 
 use std::time::Duration;
 

@@ -50,7 +50,7 @@ impl ClusterStatus {
         if newest.masters.is_empty() {
             let id = newest.id;
             return Some(format!(
-                "master {id} does not belong to a cluster yet; add it with 'meseta masters --master=HOST:PORT add \
+                "master {id} does not belong to a cluster yet; add it with 'meseta cluster master --master=HOST:PORT add \
                  {id}=HOST:PORT', where --master names a master of the cluster"
             ));
         }
@@ -61,7 +61,7 @@ impl ClusterStatus {
         Some(if answering < majority {
             format!(
                 "no master leads: {answering} of {all} voting masters answer, and {majority} are needed; start the others, \
-                 or use 'meseta masters recover' if they are lost for good"
+                 or use 'meseta cluster master recover' if they are lost for good"
             )
         } else {
             "no master leads at the moment: an election is in progress, try again".to_owned()
@@ -130,7 +130,7 @@ pub(crate) mod tests {
         assert_eq!(
             reason(vec![status(1, 7, None, 9, voters())]),
             "no master leads: 1 of 3 voting masters answer, and 2 are needed; start the others, \
-                 or use 'meseta masters recover' if they are lost for good"
+                 or use 'meseta cluster master recover' if they are lost for good"
         );
         let two = vec![status(1, 7, None, 9, voters()), status(2, 7, None, 9, voters())];
         assert!(reason(two).contains("an election is in progress"));

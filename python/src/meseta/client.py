@@ -106,7 +106,7 @@ class Client:
         by_job: bool = False,
         period: Literal["day", "week", "month"] | None = None,
     ) -> UsageReport:
-        """Adds up the resources of ended tasks, as `meseta usage` does.
+        """Adds up the resources of ended tasks, as `meseta team usage` does.
 
         `since`, `until`, `user`, `job` and the client's team select the tasks. The other arguments divide the
         report into rows.

@@ -2638,7 +2638,7 @@ class Sidecar(ClosedModel):
     """Secrets to expose as environment variables. Maps each variable name to a secret name."""
 
     tty: bool | None = None
-    """Run the command in a terminal that you can connect to with 'meseta attach'."""
+    """Run the command in a terminal that you can connect to with 'meseta task attach'."""
 
     user: str | None = None
     """User to run this container as. The default is the same as for the main container."""
@@ -2796,7 +2796,7 @@ class JobSpec(ClosedModel):
     """A container image, such as "nginx:1.27"."""
 
     ingress: IngressSpec | None = None
-    """Marks the job that runs the ingress. 'meseta ingress start' sets this table."""
+    """Marks the job that runs the ingress. 'meseta cluster ingress start' sets this table."""
 
     instances: int | None = None
     """Services: the number of tasks. Default: 1."""
@@ -2872,7 +2872,7 @@ class JobSpec(ClosedModel):
 
     results: Sequence[str] | None = None
     """Batch jobs: the files and directories to bring back from the sandboxes, such as "out" or "**/*.csv".
-    'meseta run', 'meseta submit --wait' and 'meseta results' copy them into the current directory."""
+    'meseta run', 'meseta submit --wait' and 'meseta job results' copy them into the current directory."""
 
     retries: int | None = None
     """Batch jobs: how many times to retry a failed task."""
@@ -2921,7 +2921,7 @@ class JobSpec(ClosedModel):
 
     steps: StepsSpec | None = None
     """Jobs with `nodes`: run the command only on the first node, and let it start tasks on all nodes with
-    'meseta step', 'srun' or 'mpirun'. The job ends with the command."""
+    'meseta job step', 'srun' or 'mpirun'. The job ends with the command."""
 
     streams: StreamFiles | None = None
     """Batch jobs: files for the command's input and output. 'meseta logs' still shows the output."""
@@ -2938,7 +2938,7 @@ class JobSpec(ClosedModel):
     new job with a generated name."""
 
     tty: bool | None = None
-    """Run the command in a terminal that you can connect to with 'meseta attach'."""
+    """Run the command in a terminal that you can connect to with 'meseta task attach'."""
 
     type: JobKind | None
     """The job type (required). A service runs until it is stopped, a batch job runs to completion, and a

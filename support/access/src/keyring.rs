@@ -21,7 +21,7 @@ const KEYRING_PURPOSE: &str = "meseta keyring 1";
 /// Reason why keys cannot be read, written or replaced.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
-    #[error("a rotation is in progress; 'meseta keys status' shows what it waits for")]
+    #[error("a rotation is in progress; 'meseta cluster keys status' shows what it waits for")]
     InProgress,
     #[error("the operating system provides no random numbers")]
     NoRandomness,

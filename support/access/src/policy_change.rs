@@ -67,7 +67,7 @@ pub enum PolicyRejection {
     InvalidAccount,
     #[error("there is no such team: 'meseta team list' shows all")]
     UnknownTeam,
-    #[error("a member was removed from the cluster: 'meseta user add' brings a user back")]
+    #[error("a member was removed from the cluster: 'meseta auth user add' brings a user back")]
     RemovedMember,
     #[error("the team was changed at the same time: repeat the request")]
     Outdated,
@@ -83,12 +83,14 @@ pub enum PolicyRejection {
         "a cluster has at most {MAX_TEAMS} teams and {MAX_USERS} users, and a team {MAX_MEMBERS} members"
     )]
     TooMany,
-    #[error("this user was removed from the cluster: an administrator can undo that with 'meseta user add'")]
+    #[error(
+        "this user was removed from the cluster: an administrator can undo that with 'meseta auth user add'"
+    )]
     RemovedUser,
     #[error("this user has logged in too often: try again in ten minutes")]
     TooManyLogins,
     #[error(
-        "anybody can still choose this name at the identity provider: let the person run 'meseta login' first"
+        "anybody can still choose this name at the identity provider: let the person run 'meseta auth login' first"
     )]
     NoLoginYet,
 }

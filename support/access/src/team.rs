@@ -156,7 +156,7 @@ pub struct User {
     pub groups: BTreeSet<String>,
     /// The only person at the identity provider who can log in as this user. Set by the first login.
     pub identity: Option<ProviderIdentity>,
-    /// The latest tokens from `meseta login`, the oldest first.
+    /// The latest tokens from `meseta auth login`, the oldest first.
     pub logins: Vec<IssuedLogin>,
     /// Settings of the personal team. Absent: those of `users`.
     pub personal_team: Option<Box<Team>>,

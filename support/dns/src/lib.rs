@@ -1,4 +1,4 @@
-//! The parts that `meseta dns` and the name servers of the network `cluster` share.
+//! The parts that `meseta cluster dns` and the name servers of the network `cluster` share.
 //!
 //! | module | content |
 //! |---|---|

@@ -171,7 +171,7 @@ fn work(run: &RunIdentity, teamwork: Teamwork) -> Result<Ending> {
         }
         (Teamwork::Script, _) => {
             // `env` unblocks the signals that this process has blocked.
-            let step = ["--default-signal", "meseta", "step", PROGRAM_NAME, STEP_ARGUMENT];
+            let step = ["--default-signal", "meseta", "job", "step", PROGRAM_NAME, STEP_ARGUMENT];
             let status = Command::new("env").args(step).status()?;
             // The signal for the whole task can reach the child first.
             if status.signal() == Some(Signal::SIGTERM as i32) {

@@ -186,7 +186,7 @@ impl SimulatedTestbed {
         Ok(())
     }
 
-    /// Returns the work directories after `meseta masters recover` on the first master. The others are empty.
+    /// Returns the work directories after `meseta cluster master recover` on the first master. The others are empty.
     fn recovered_masters(&self) -> SavedMasters {
         let SimulatedBackup { state, secrets, at } = self.backup.clone().expect("a backup must exist");
         let mut state = Arc::unwrap_or_clone(state);

@@ -2,7 +2,7 @@
 
 usage: run.py MASTER DNS [ARGUMENTS OF PYTEST]
 
-MASTER is the host:port of a cluster with two agents, and DNS is that of the HTTP API of 'meseta dns'.
+MASTER is the host:port of a cluster with two agents, and DNS is that of the HTTP API of 'meseta cluster dns'.
 The script writes its files into the working directory.
 """
 

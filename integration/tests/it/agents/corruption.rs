@@ -211,7 +211,10 @@ fn masters_explain_corrupted_replicas() {
         let last = failure_message(&master.wait(), &context);
         explained += 1;
         panics += u64::from(last.contains("sled panicked"));
-        assert!(last.contains("is damaged") && last.contains("meseta masters repair"), "{context}: {last}");
+        assert!(
+            last.contains("is damaged") && last.contains("meseta cluster master repair"),
+            "{context}: {last}"
+        );
     }
     println!("{explained} of {trials} corruptions prevent a start, {panics} of them with a panic of sled");
     assert!(explained > 0, "no corruption has prevented a start");

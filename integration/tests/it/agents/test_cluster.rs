@@ -72,7 +72,7 @@ impl TestCluster {
         let address = master.address();
         let member = format!("{id}={address}");
         let masters = format!("--master={}", self.addresses());
-        let exit = Daemon::start(&["masters", "add", &member, &masters]).wait();
+        let exit = Daemon::start(&["cluster", "master", "add", &member, &masters]).wait();
         assert_eq!(exit.code, Some(0), "{:#?} {:#?}", master.log(), exit.log);
         self.masters.insert(id, (address, master));
     }

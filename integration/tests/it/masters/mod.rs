@@ -96,7 +96,7 @@ fn tasks_continue_when_the_leader_fails() {
 fn check_logins_of_commands(hosts: &NetworkHosts, leader: u8) {
     let follower = leader % 3 + 1;
     let master = format!("--master={}:{}", hosts.address(follower), processes::PORT);
-    let list_tokens = |host| hosts.on(host, || Daemon::start(&["token", "list", &master])).wait();
+    let list_tokens = |host| hosts.on(host, || Daemon::start(&["auth", "token", "list", &master])).wait();
     let local = list_tokens(follower);
     assert_eq!(local.code, Some(0), "{:?}", local.log);
     let remote = list_tokens(0);

@@ -11,10 +11,12 @@
 //! | `scheduler.rs` | the parts of the scheduler import each other in one direction |
 //! | `skips.rs` | tests that pass without having run |
 //! | `architecture.rs` | tests and paths that documents name exist |
+//! | `commands.rs` | commands that messages and documents name exist |
 //! | `crates.rs` | allowed dependencies of crates, and their documentation |
 //! | `statements.rs` | statements that do several things at once |
 
 mod architecture;
+mod commands;
 mod crates;
 mod language;
 mod layout;
@@ -25,7 +27,7 @@ mod statements;
 
 use std::path::{Path, PathBuf};
 
-/// A Rust source file.
+/// A source file or a document.
 #[derive(Clone, Debug)]
 struct Source {
     /// Relative to the root of the workspace.
@@ -45,6 +47,10 @@ fn root() -> PathBuf {
 
 /// Returns all Rust sources of the workspace, without generated ones.
 fn sources() -> Vec<Source> {
+    files_with(&[".rs"])
+}
+
+fn files_with(extensions: &[&str]) -> Vec<Source> {
     let mut found = Vec::new();
     let mut directories = vec![root()];
     while let Some(directory) = directories.pop() {
@@ -55,7 +61,7 @@ fn sources() -> Vec<Source> {
                 if name != "target" && name != "generated" && !name.starts_with('.') {
                     directories.push(path);
                 }
-            } else if name.ends_with(".rs") {
+            } else if extensions.iter().any(|extension| name.ends_with(extension)) {
                 let relative = path.strip_prefix(root()).unwrap().to_string_lossy().into_owned();
                 found.push(Source { path: relative, text: std::fs::read_to_string(&path).unwrap() });
             }

@@ -230,7 +230,7 @@ impl PoolJob {
         let wait =
             known.get_or_insert(PoolWait { reason: reason?, text, note_at: Some(now + WATCH_INTERVAL) });
         if wait.note_at.take_if(|due| *due <= now).is_some() {
-            note(format_args!("{}; see 'meseta why {}'", wait.text, self.name()));
+            note(format_args!("{}; see 'meseta job why {}'", wait.text, self.name()));
         }
         Some(wait.text.clone())
     }

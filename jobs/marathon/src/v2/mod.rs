@@ -206,7 +206,7 @@ impl ApiCall<'_> {
             (&Method::GET, ["leader"]) => ok(json!({ "leader": self.address })),
             (&Method::DELETE, ["leader"]) => Err(Fault::new(
                 StatusCode::FORBIDDEN,
-                "The scheduler leads together with its master: use 'meseta masters transfer'",
+                "The scheduler leads together with its master: use 'meseta cluster master transfer'",
             )),
             (&Method::GET, ["plugins"]) => ok(json!({ "plugins": [] })),
             _ => Err(Fault::no_route()),

@@ -157,7 +157,7 @@ impl Admission<'_> {
             None => self.tables.fallback(name).or_else(|| self.last_other_version(name)),
         };
         let Some(target) = target else {
-            let problem = format!("'{name}' has no such earlier version; see 'meseta history {name}'");
+            let problem = format!("'{name}' has no such earlier version; see 'meseta job history {name}'");
             return Err(Refusal::Unknown(problem));
         };
         let mut submission = Submission::from(&**target);

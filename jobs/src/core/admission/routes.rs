@@ -83,7 +83,7 @@ fn check_ports(spec: &JobSpec, ingress: &IngressSpec) -> Result<(), Refusal> {
         {
             return Err(Refusal::Conflict(format!(
                 "both '{}' and the ingress need the port {number}; give the service a route instead of publishing that \
-                 port, or choose other ports with 'meseta ingress start --http_port=N --https_port=N'",
+                 port, or choose other ports with 'meseta cluster ingress start --http_port=N --https_port=N'",
                 spec.name
             )));
         }

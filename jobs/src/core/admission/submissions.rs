@@ -175,7 +175,7 @@ impl Admission<'_> {
         }
         Err(Refusal::Conflict(format!(
             "the job '{}' uses a feature that a master with an older release lacks; upgrade all masters first \
-             ('meseta masters' shows their versions)",
+             ('meseta cluster master list' shows their versions)",
             spec.name
         )))
     }

@@ -55,7 +55,9 @@ impl Jobs {
     pub fn release_hold(&mut self, name: &JobId, mandate: Mandate) -> Result<(), Refusal> {
         self.tables.require_active(name)?;
         let Some(hold) = self.tables.jobs[name].hold else {
-            return Err(Refusal::Conflict(format!("the job '{name}' is not held; see 'meseta why {name}'")));
+            return Err(Refusal::Conflict(format!(
+                "the job '{name}' is not held; see 'meseta job why {name}'"
+            )));
         };
         if mandate < hold {
             return Err(Refusal::Forbidden(format!(

@@ -194,7 +194,9 @@ impl Jobs {
         }
         // The records may lack a task that uses the volumes.
         if self.recovery().hold().is_some() {
-            return refuse("the cluster is being recovered; run 'meseta recovery confirm' first".to_owned());
+            return refuse(
+                "the cluster is being recovered; run 'meseta cluster recovery confirm' first".to_owned(),
+            );
         }
         if let Some(name) = bundle.jobs.iter().find(|name| self.tables.is_frozen(name)) {
             return refuse(format!(
@@ -205,7 +207,7 @@ impl Jobs {
             let task = &self.tables.tasks[&key];
             if !self.fleet.is_connected(&bundle.agent_id) {
                 return refuse(format!(
-                    "{} may still run on {}; turn that host off, and run 'meseta agents gone {}'",
+                    "{} may still run on {}; turn that host off, and run 'meseta host gone {}'",
                     task.id, task.host, task.agent_id
                 ));
             }

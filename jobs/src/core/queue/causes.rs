@@ -153,7 +153,7 @@ impl<'a> HostSearch<'a> {
             && self.placer.choose_members(self.suitable_hosts()).is_none()
         {
             let message = format!(
-                "waits for the agent {}, which is in quarantine; see 'meseta agents'",
+                "waits for the agent {}, which is in quarantine; see 'meseta host list'",
                 host.info().hostname
             );
             return Some(Wait::new(WaitReason::NoAgents, message));
@@ -261,8 +261,7 @@ impl<'a> HostSearch<'a> {
                 continue;
             }
             if limit.is_headroom() {
-                let message =
-                    "waits because the free resources are guaranteed to other roles; see 'meseta quota'";
+                let message = "waits because the free resources are guaranteed to other roles; see 'meseta cluster quota'";
                 return Some(Wait::new(WaitReason::Limit, message));
             }
             let is_kept = limit.used.saturating_add(limit.needed.saturating_mul(starts)) <= limit.max;
@@ -405,7 +404,7 @@ impl<'v> QueueView<'v> {
                     "; has a reservation behind tasks without a time limit".to_owned()
                 };
             }
-            wait.message += "; its place in the long queue is not computed, see 'meseta queue'";
+            wait.message += "; its place in the long queue is not computed, see 'meseta job queue'";
             return wait;
         };
         wait.message += &format!("; number {} in the queue", place.position);

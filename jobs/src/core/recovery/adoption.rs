@@ -46,7 +46,7 @@ impl RecoveryView<'_> {
             return Some(format!("cannot adopt its running task {} yet; {steps}", stray.task.id));
         }
         Some(format!(
-            "cannot adopt its running task {}; wait for its end or use 'meseta kill', and submit the job again",
+            "cannot adopt its running task {}; wait for its end or use 'meseta task kill', and submit the job again",
             stray.task.id
         ))
     }

@@ -17,7 +17,7 @@ use crate::core::answers::Wait;
 use crate::time::format_time;
 
 const ON_HOLD: &str = "starts and stops no tasks until an administrator confirms the recovery of the cluster; see \
-                       'meseta recovery status'";
+                       'meseta cluster recovery status'";
 const SUBMIT_AGAIN: &str = "left alone; submit the job again to adopt";
 /// Number of hosts that a sentence names.
 const NAMED_HOSTS: usize = 3;

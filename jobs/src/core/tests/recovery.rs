@@ -73,7 +73,7 @@ fn array_continues_where_the_agents_have_left_it() {
         cluster.end_first(state);
     }
     cluster.restore(backup);
-    cluster.assert_explains("sim", "meseta recovery status");
+    cluster.assert_explains("sim", "meseta cluster recovery status");
     cluster.assert_reports("sim has finished tasks: 2 succeeded, 1 failed");
     // This end overtakes the next inventory.
     let agent_id = cluster.running[&cluster.first_task()].info.agent_id.clone();

@@ -52,7 +52,7 @@ impl VolumeView<'_> {
             .find(|task| is_absent(&task.agent_id))
         {
             return Err(Refusal::Conflict(format!(
-                "{} may still run on {}; turn that host off, and run 'meseta agents gone {}'",
+                "{} may still run on {}; turn that host off, and run 'meseta host gone {}'",
                 task.id, task.host, task.agent_id
             )));
         }

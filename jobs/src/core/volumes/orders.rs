@@ -91,7 +91,7 @@ impl VolumeEditor<'_> {
         for other in all.iter().filter(|other| other.job == volume.job && other.instance == volume.instance) {
             let id = &other.address.volume_id;
             if other.state == VolumeState::InUse || !other.used_by.is_empty() {
-                return Err(conflict(other, "is in use; 'meseta volume describe' names the jobs"));
+                return Err(conflict(other, "is in use; 'meseta volume show' names the jobs"));
             }
             if other.address != volume.address && !confirmed.contains(id) {
                 return Err(conflict(

@@ -36,7 +36,7 @@ pub enum DiskError {
 
 fn repair_command(directory: &Path) -> String {
     let work_dir = directory.parent().unwrap_or(directory);
-    format!("meseta masters repair --work_dir={} --from-peer=HOST:PORT", work_dir.display())
+    format!("meseta cluster master repair --work_dir={} --from-peer=HOST:PORT", work_dir.display())
 }
 
 /// Adds the directory to a fault.

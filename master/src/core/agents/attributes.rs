@@ -37,7 +37,7 @@ impl Master {
         let trusted = self.hosts.trusted_attributes(&host, &info.attributes);
         if info.attributes.0.iter().any(|one| !trusted.0.contains(one)) {
             let declared = &info.attributes;
-            tracing::warn!(%from, %declared, %trusted, "agent attributes overridden; 'meseta agents assign' changes them");
+            tracing::warn!(%from, %declared, %trusted, "agent attributes overridden; 'meseta host assign' changes them");
         }
         info.attributes = trusted;
         true

@@ -272,7 +272,7 @@ fn host_cannot_change_its_description_by_registering_as_a_new_agent() {
     let renamed = AgentInfo { hostname: "vault".to_owned(), ..with_attributes(first) };
     for changed in [with_attributes("zone:finance"), with_attributes(""), renamed] {
         let message = host_registers(master, 1, changed);
-        assert!(message.contains("'meseta agents unpin 0101010101010101'"), "{message}");
+        assert!(message.contains("'meseta host unpin 0101010101010101'"), "{message}");
     }
     change_hosts(master, HostChange::Unpin { host: host_key(2) });
     let with_new_gpu = "level:1.5;slots:[1-3];zone:students;gpu_model:A100";
@@ -295,7 +295,7 @@ fn assigned_attribute_is_taken_from_hosts_that_have_only_declared_it() {
     assert_eq!(host_registers(master, 2, with_attributes("zone:finance")), "");
     assert_eq!(host_registers(master, 3, with_attributes("zone:finance")), "zone:students");
     let message = host_registers(master, 4, with_attributes("zone:other"));
-    assert!(message.contains("'meseta agents assign AGENT --attributes=zone:VALUE'"), "{message}");
+    assert!(message.contains("'meseta host assign AGENT --attributes=zone:VALUE'"), "{message}");
 }
 
 #[test]
@@ -304,7 +304,7 @@ fn new_host_cannot_take_the_name_of_a_host_at_another_address() {
     let agent = || with_attributes("rack:r1");
     assert_eq!(registers_at(master, 1, "10.0.0.1:5051", agent()), "rack:r1");
     let message = registers_at(master, 2, "10.0.0.2:5051", agent());
-    assert!(message.contains("'meseta agents unpin 0101010101010101'"), "{message}");
+    assert!(message.contains("'meseta host unpin 0101010101010101'"), "{message}");
     change_hosts(master, HostChange::Unpin { host: host_key(1) });
     assert_eq!(registers_at(master, 2, "10.0.0.2:5051", agent()), "rack:r1");
     assert_eq!(registers_at(master, 3, "10.0.0.2:5052", agent()), "rack:r1");

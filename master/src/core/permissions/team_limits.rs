@@ -45,7 +45,7 @@ impl Permissions {
             return Ok(());
         }
         Err(Invalid(format!(
-            "The team '{team}' has reached its limit of {limit} frameworks; remove one with 'meseta framework \
+            "The team '{team}' has reached its limit of {limit} frameworks; remove one with 'meseta cluster framework \
              teardown', or ask an administrator to raise --max_frameworks"
         )))
     }

@@ -129,7 +129,7 @@ impl Comparison<'_> {
         let Some(hold) = self.marker.hold() else { return RecoveryReport::default() };
         let mut differences = Vec::new();
         for id in self.silent_agents() {
-            let remedy = format!("wait for it; if it is lost for good, run 'meseta agents gone {id}'");
+            let remedy = format!("wait for it; if it is lost for good, run 'meseta host gone {id}'");
             differences.push(DifferenceKind::Agent.of(self.host_name(id), "has not reported yet", remedy));
         }
         let missing_agents = differences.len();
@@ -137,7 +137,7 @@ impl Comparison<'_> {
             differences.push(DifferenceKind::Agent.of(
                 self.host_name(id),
                 "has a drain in the restored state",
-                "its tasks continue; it gets no new ones until 'meseta agents reactivate'",
+                "its tasks continue; it gets no new ones until 'meseta host reactivate'",
             ));
         }
         for framework in

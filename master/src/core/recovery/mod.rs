@@ -46,7 +46,7 @@ impl RecoveryState {
         self.marker = HoldMarker::load(registry);
         self.stamps.first_revision = registry.scheduler_revision();
         if self.marker.hold().is_some() {
-            tracing::warn!("cluster on hold: its state was restored; see 'meseta recovery status'");
+            tracing::warn!("cluster on hold: its state was restored; see 'meseta cluster recovery status'");
         }
     }
 
@@ -222,7 +222,7 @@ impl Master {
         let is_known = self.registry.settings(id).is_some();
         let cause = self.recovery.stamps.contradiction(&self.recovery.marker, &self.info.id, stamp, is_known);
         let Some(cause) = cause.filter(|_| !self.is_on_hold()) else { return };
-        tracing::warn!(agent_id = %id, ?cause, "cluster on hold: an agent has seen a newer state; see 'meseta recovery status'");
+        tracing::warn!(agent_id = %id, ?cause, "cluster on hold: an agent has seen a newer state; see 'meseta cluster recovery status'");
         let hold = RecoveryHold { cause, restored_at: turn.unix_time(), state_at: None };
         turn.propose(Operation::set_recovery_hold(Some(&hold)));
         self.recovery.marker.start(hold);

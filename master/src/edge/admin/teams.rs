@@ -94,7 +94,7 @@ pub(crate) async fn update_team(
             return Err(ApiError::new(denial.code, reason).into());
         }
         if let Some(new) = team.members.keys().find(|member| !directory.users.contains_key(*member)) {
-            let reason = format!("there is no user '{new}'; an administrator can run 'meseta user add'");
+            let reason = format!("there is no user '{new}'; an administrator can run 'meseta auth user add'");
             return Err(ApiError::new(ErrorCode::NotFound, reason).into());
         }
         if team == expected {
@@ -226,7 +226,7 @@ pub(crate) async fn remove_user(
     if !directory.users.contains_key(&name) && access.tokens.of_principal(&name).next().is_none() {
         return Err(ApiError::new(
             ErrorCode::NotFound,
-            "there is no such user: 'meseta user list' shows all",
+            "there is no such user: 'meseta auth user list' shows all",
         )
         .into());
     }

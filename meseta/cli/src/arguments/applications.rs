@@ -1,4 +1,4 @@
-//! `meseta plan` and `meseta submit` with an application are forms of `meseta up`, and have the flags of that command.
+//! `meseta job plan` and `meseta submit` with an application are forms of `meseta up`, and have the flags of that command.
 
 use std::path::Path;
 

@@ -63,10 +63,7 @@ pub fn describe(
 }
 
 fn missing_action(command: &Command, topic: &str) -> String {
-    // In most other cluster managers, agents are called nodes.
-    let hint =
-        if topic == "node" { "; to list the machines of the cluster, use 'meseta agents'" } else { "" };
-    format!("'meseta {topic}' needs an action: {}{hint}", verbs(command))
+    format!("'meseta {topic}' needs an action: {}", verbs(command))
 }
 
 fn context(error: &clap::Error, kind: ContextKind) -> Vec<String> {

@@ -1,32 +1,18 @@
 //! Finds the command that the words of a command line select.
 //!
-//! The grammar is `meseta NOUN VERB`. Nouns may be plural, verbs have synonyms, and frequent verbs need no noun.
+//! Daily actions are `meseta VERB`, and all others are `meseta NOUN VERB`. Each action has one place in the tree, and
+//! other places lead to advice. Nouns may be plural, and the verbs for listing, showing, adding and removing have synonyms.
 
 use clap::Command;
 use clap::error::{ContextKind, ContextValue};
 
 use super::habits::command_for;
-use super::scan::{ItemKind, flags_in, scan};
+use super::scan::{ItemKind, scan};
 use crate::exit::usage;
 
-/// Words that stand for a command, or for a command and its verb.
-pub const SHORT_FORMS: &[(&str, &str)] = &[
-    ("drain", "agents drain"),
-    ("status", "job status"),
-    ("wait", "job wait"),
-    ("scale", "job scale"),
-    ("restart", "job restart"),
-    ("rollback", "job rollback"),
-    ("history", "job history"),
-    ("stop", "job stop"),
-    ("slave", "agent"),
-    ("ls", "ps"),
-    ("log", "logs"),
-    ("--help", "help"),
-    ("-h", "help"),
-    ("--version", "version"),
-    ("-V", "version"),
-];
+/// Flags that stand for a command.
+const COMMAND_FLAGS: &[(&str, &str)] =
+    &[("--help", "help"), ("-h", "help"), ("--version", "version"), ("-V", "version")];
 
 /// Verbs with the same meaning. Each stands for the one that a command has.
 const SYNONYMS: &[&[&str]] = &[
@@ -52,6 +38,11 @@ impl Selection {
     fn new(name: &str, arguments: Vec<String>) -> Self {
         Self { path: vec![name.to_owned()], arguments }
     }
+
+    fn short_help(mut topic: Vec<String>) -> Self {
+        topic.push("--short".to_owned());
+        Self::new("help", topic)
+    }
 }
 
 /// Returns the command to run. That is `help` or `version` if a flag requests it.
@@ -59,12 +50,16 @@ impl Selection {
 /// # Errors
 /// No such command or verb exists.
 pub fn select(root: &Command, words: Vec<String>) -> anyhow::Result<Selection> {
-    let Some(mut selection) = locate(root, words)? else { return Ok(Selection::new("help", Vec::new())) };
+    if words == ["-h"] {
+        return Ok(Selection::short_help(Vec::new()));
+    }
+    let Some(mut selection) = locate(root, words)? else { return Ok(Selection::short_help(Vec::new())) };
     let command = descend(root, &selection.path);
     for item in scan(command, &selection.arguments) {
         if matches!(item.kind, ItemKind::UnknownFlag) {
             match selection.arguments[item.position].as_str() {
-                "--help" | "-h" => return Ok(Selection::new("help", selection.path)),
+                "-h" => return Ok(Selection::short_help(selection.path)),
+                "--help" => return Ok(Selection::new("help", selection.path)),
                 "--version" => return Ok(Selection::new("version", Vec::new())),
                 _ => {}
             }
@@ -72,6 +67,8 @@ pub fn select(root: &Command, words: Vec<String>) -> anyhow::Result<Selection> {
     }
     if command.find_subcommand(DEFAULT_VERB).is_some() {
         selection.path.push(DEFAULT_VERB.to_owned());
+    } else if command.is_subcommand_required_set() && selection.arguments.is_empty() {
+        return Ok(Selection::new("help", selection.path));
     }
     Ok(selection)
 }
@@ -83,15 +80,14 @@ pub fn select(root: &Command, words: Vec<String>) -> anyhow::Result<Selection> {
 pub fn locate(root: &Command, mut words: Vec<String>) -> anyhow::Result<Option<Selection>> {
     let Some(position) = position_of_command(&words) else { return Ok(None) };
     let typed = words.remove(position);
-    let mut long_form = long_form_of(&typed);
-    let noun = long_form.next().unwrap_or_default();
-    let command = root.find_subcommand(noun).or_else(|| root.find_subcommand(noun.strip_suffix('s')?));
+    let command = find_command(root, long_form_of(&typed));
     let mut command = command.ok_or_else(|| unknown_command(root, &typed, &words[position..]))?;
-    words.splice(..0, long_form.map(str::to_owned));
-    if let Some(manager) = manager_of(root, command)
-        && !is_for_daemon(command, manager, &words)
+    if let Some(manager) = manager_of(command.get_name())
+        && first_positional(command, &words).is_some()
     {
-        command = manager;
+        return Err(usage(format!(
+            "'meseta {typed}' starts a daemon, and takes only flags; to manage a cluster, use 'meseta {manager}'"
+        )));
     }
 
     let mut path = vec![command.get_name().to_owned()];
@@ -100,7 +96,7 @@ pub fn locate(root: &Command, mut words: Vec<String>) -> anyhow::Result<Option<S
     {
         let word = words.remove(position);
         command = find_verb(command, &word).ok_or_else(|| {
-            let advice = match command_for(root, &[&path[0], &word]) {
+            let advice = match command_for(root, &[command.get_name(), &word]) {
                 Some(own) => format!("use 'meseta {own}'"),
                 None => format!("expected {}", verbs(command)),
             };
@@ -111,9 +107,9 @@ pub fn locate(root: &Command, mut words: Vec<String>) -> anyhow::Result<Option<S
     Ok(Some(Selection { path, arguments: words }))
 }
 
-/// Returns the name of the command in a command line, with a short form expanded. The command may not exist.
+/// Returns the name of the command in a command line. The command may not exist.
 pub fn noun(words: &[String]) -> Option<&str> {
-    long_form_of(&words[position_of_command(words)?]).next()
+    Some(long_form_of(&words[position_of_command(words)?]))
 }
 
 /// Returns the index of the first word after the flags that select a cluster.
@@ -127,9 +123,20 @@ fn position_of_command(words: &[String]) -> Option<usize> {
     (position < words.len()).then_some(position)
 }
 
-fn long_form_of(typed: &str) -> impl Iterator<Item = &str> {
-    let short_form = SHORT_FORMS.iter().find(|(short, _)| *short == typed);
-    short_form.map_or(typed, |(_, long)| long).split(' ')
+fn long_form_of(typed: &str) -> &str {
+    let flag = COMMAND_FLAGS.iter().find(|(flag, _)| *flag == typed);
+    flag.map_or(typed, |(_, command)| command)
+}
+
+/// Returns the paths of all visible commands below a command. Each noun precedes its verbs.
+pub fn paths(parent: &Command) -> Vec<Vec<String>> {
+    let mut all = Vec::new();
+    for command in parent.get_subcommands().filter(|command| !command.is_hide_set()) {
+        let own = vec![command.get_name().to_owned()];
+        all.push(own.clone());
+        all.extend(paths(command).into_iter().map(|below| [own.clone(), below].concat()));
+    }
+    all
 }
 
 /// Returns the last command of a path.
@@ -147,18 +154,23 @@ pub fn verbs(command: &Command) -> String {
     visible.map(Command::get_name).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns the command that has the verbs of a daemon's noun: `meseta agent list` is `meseta agents list`.
-pub fn manager_of<'a>(root: &'a Command, daemon: &Command) -> Option<&'a Command> {
-    match daemon.get_name() {
-        "agent" => root.find_subcommand("agents"),
-        "master" => root.find_subcommand("masters"),
-        "jobs" => root.find_subcommand("job"),
+/// Returns the noun that manages the running daemons of a kind.
+pub fn manager_of(daemon: &str) -> Option<&'static str> {
+    match daemon {
+        "agent" => Some("host"),
+        "master" => Some("cluster master"),
         _ => None,
     }
 }
 
+/// Finds a command by its name, or a noun by its plural.
+fn find_command<'a>(parent: &'a Command, word: &str) -> Option<&'a Command> {
+    let by_plural = || parent.find_subcommand(word.strip_suffix('s')?).filter(|noun| noun.has_subcommands());
+    parent.find_subcommand(word).or_else(by_plural)
+}
+
 fn find_verb<'a>(command: &'a Command, word: &str) -> Option<&'a Command> {
-    command.find_subcommand(word).or_else(|| {
+    find_command(command, word).or_else(|| {
         let synonyms = SYNONYMS.iter().find(|synonyms| synonyms.contains(&word))?;
         synonyms.iter().find_map(|verb| command.find_subcommand(verb))
     })
@@ -179,21 +191,18 @@ fn first_positional(command: &Command, words: &[String]) -> Option<usize> {
     None
 }
 
-/// Returns whether arguments are those of a daemon: they have no verb, and no flag that only its manager has.
-fn is_for_daemon(daemon: &Command, manager: &Command, words: &[String]) -> bool {
-    let is_only_of_manager =
-        |word: &String| flags_in(manager, word).is_some() && flags_in(daemon, word).is_none();
-    first_positional(daemon, words).is_none() && !words.iter().any(is_only_of_manager)
-}
-
 fn unknown_command(root: &Command, typed: &str, rest: &[String]) -> anyhow::Error {
     let words: Vec<&str> = [typed].into_iter().chain(rest.iter().map(String::as_str)).collect();
     if let Some(own) = command_for(root, &words) {
         return usage(format!("unknown command '{typed}': use 'meseta {own}'"));
     }
-    let visible = root.get_subcommands().filter(|command| !command.is_hide_set()).map(Command::get_name);
-    let short_forms = SHORT_FORMS.iter().map(|(short, _)| *short).filter(|short| !short.starts_with('-'));
-    let names = visible.chain(short_forms).map(|name| Command::new(name.to_owned()));
+    let nouns = root.get_subcommands().filter(|noun| noun.find_subcommand(typed).is_some());
+    let places = Vec::from_iter(nouns.map(|noun| format!("'meseta {} {typed}'", noun.get_name())));
+    if !places.is_empty() {
+        return usage(format!("unknown command '{typed}': use {}", places.join(" or ")));
+    }
+    let visible = root.get_subcommands().filter(|command| !command.is_hide_set());
+    let names = visible.map(|command| Command::new(command.get_name().to_owned()));
     // clap offers its search for similar names only as a part of its errors.
     let all = Command::new("").no_binary_name(true).disable_help_subcommand(true).subcommands(names);
     let error = all.try_get_matches_from([typed]).err();

@@ -4,6 +4,7 @@
 
 use clap::Command;
 
+use super::grammar::{descend, paths};
 use super::scan::find_flag;
 
 /// Words of other tools, separated by spaces, and the spelling that Meseta has for them.
@@ -11,13 +12,13 @@ type Translations = &'static [(&'static str, &'static str)];
 
 const NOUNS: Translations = &[
     ("pod po alloc allocation container", "task"),
-    ("node no host machine agent", "agents"),
+    ("node no machine agent", "host"),
     ("deployment deploy service svc cronjob statefulset replicaset app all job", "job"),
     ("namespace ns account", "team"),
     ("pv pvc persistentvolume persistentvolumeclaim", "volume"),
     ("configmap var", "secret"),
-    ("resourcequota", "quota"),
-    ("server member master", "masters"),
+    ("resourcequota", "cluster quota"),
+    ("server member master", "cluster master"),
 ];
 
 /// Verbs that mean the same with any noun.
@@ -25,12 +26,14 @@ const ACTIONS: Translations = &[
     ("up", "up"),
     ("down", "down"),
     ("pull", "up --pull=always"),
-    ("apply run start update", "submit FILE"),
-    ("diff validate", "plan FILE"),
-    ("cancel", "stop JOB"),
-    ("undo revert", "rollback JOB"),
+    ("apply submit run start update", "submit FILE"),
+    ("diff validate", "job plan FILE"),
+    ("scale", "scale JOB COUNT"),
+    ("wait", "wait JOB"),
+    ("cancel stop", "stop JOB"),
+    ("undo revert rollback", "rollback JOB"),
     ("restart", "restart JOB"),
-    ("history", "history JOB"),
+    ("history", "job history JOB"),
     ("edit", "job file JOB"),
     ("new", "job init"),
     ("dispatch periodic", "job trigger JOB"),
@@ -38,27 +41,29 @@ const ACTIONS: Translations = &[
     ("release", "job release JOB"),
     ("logs", "logs JOB"),
     ("exec shell", "exec TASK"),
-    ("ssh", "ssh JOB"),
-    ("ps", "ps"),
-    ("stats sstat", "top"),
-    ("drain", "drain AGENT"),
-    ("cordon eligibility", "agents deactivate AGENT"),
-    ("uncordon", "agents reactivate AGENT"),
-    ("use-context", "context use NAME"),
-    ("get-contexts current-context", "context list"),
+    ("ssh", "job ssh JOB"),
+    ("ps", "task list"),
+    ("stats sstat", "cluster top"),
+    ("drain", "host drain HOST"),
+    ("cordon eligibility", "host deactivate HOST"),
+    ("uncordon", "host reactivate HOST"),
+    ("use-context", "auth context use NAME"),
+    ("get-contexts current-context", "auth context list"),
+    ("slave", "agent"),
     ("dashboard", "ui"),
     ("info cluster-info", "doctor"),
     ("qsub", "submit -- ./SCRIPT"),
-    ("qstat sprio", "queue"),
-    ("seff sreport", "usage"),
+    ("qstat sprio", "job queue"),
+    ("seff sreport", "team usage"),
 ];
 
 /// Verbs that need a noun, and the verbs of Meseta that may be their counterparts.
 const VERBS: Translations = &[
     ("get list ls", "list"),
     ("describe inspect show status", "show status"),
-    ("delete rm remove", "rm remove kill"),
-    ("create", "create add submit set"),
+    ("delete rm remove", "rm delete kill"),
+    ("create", "create add join init set"),
+    ("add", "add create join set"),
 ];
 
 const FLAGS: Translations = &[
@@ -91,20 +96,27 @@ fn translate(table: Translations, word: &str) -> impl Iterator<Item = &'static s
     table.iter().filter(move |(foreign, _)| foreign.split(' ').any(|one| one == word)).map(|(_, own)| *own)
 }
 
-fn noun<'a>(root: &'a Command, word: &str) -> Option<&'a Command> {
+/// Returns the path of the noun that a word means.
+fn noun(root: &Command, word: &str) -> Option<Vec<String>> {
     // kubectl also takes `deployment/web`.
     let word = word.split('/').next()?;
-    let mut forms = [word, word.trim_end_matches('s')].into_iter();
-    let translated = forms.clone().find_map(|form| translate(NOUNS, form).next());
-    match translated {
-        Some(name) => root.find_subcommand(name),
-        None => forms.find_map(|form| root.find_subcommand(form)),
-    }
+    let forms = [word, word.trim_end_matches('s')];
+    let translated = forms.iter().find_map(|form| translate(NOUNS, form).next());
+    paths(root).into_iter().find(|path| {
+        let command = descend(root, path);
+        match translated {
+            Some(own) => path.join(" ") == own,
+            None => command.has_subcommands() && forms.contains(&command.get_name()),
+        }
+    })
 }
 
 /// Returns the command that does what these words do in another tool, without the name of the program.
 pub(super) fn command_for(root: &Command, words: &[&str]) -> Option<String> {
-    let is_wrapper = |word: &&str| ["compose", "rollout", "config"].contains(word);
+    // With any other verb, `config` means `host config`.
+    let is_about_context = words.get(1).is_some_and(|verb| verb.contains("context"));
+    let is_wrapper =
+        |word: &&str| ["compose", "rollout"].contains(word) || (*word == "config" && is_about_context);
     let mut words = words.iter().copied().skip_while(is_wrapper).filter(|word| !word.starts_with('-'));
     let first = words.next()?;
     let second = words.next();
@@ -112,23 +124,32 @@ pub(super) fn command_for(root: &Command, words: &[&str]) -> Option<String> {
         return Some(action.to_owned());
     }
     if let Some(verbs) = translate(VERBS, first).next() {
-        let object = second.and_then(|word| noun(root, word)).or_else(|| root.find_subcommand("job"))?;
-        return Some(with_verb(object, verbs));
+        let object = second.and_then(|word| noun(root, word)).or_else(|| noun(root, "job"))?;
+        return with_verb(root, &object, verbs).or_else(|| Some(object.join(" ")));
     }
     let object = noun(root, first)?;
     let verb = second.unwrap_or("list");
-    if let Some(action) = translate(ACTIONS, verb).next() {
-        return ["job", "task", "agents"].contains(&object.get_name()).then(|| action.to_owned());
+    let verbs = translate(VERBS, verb).next().unwrap_or(verb);
+    if let Some(own) = with_verb(root, &object, verb).or_else(|| with_verb(root, &object, verbs)) {
+        return Some(own);
     }
-    let is_foreign = object.get_name().trim_end_matches('s') != first.trim_end_matches('s');
-    is_foreign.then(|| with_verb(object, translate(VERBS, verb).next().unwrap_or(verb)))
+    let action = translate(ACTIONS, verb).next();
+    match (object.join(" ").as_str(), action) {
+        ("job" | "task", Some(action)) => Some(action.to_owned()),
+        ("host", Some(action)) if action.starts_with("host ") => Some(action.to_owned()),
+        (own, _) => (descend(root, &object).get_name() != first).then(|| own.to_owned()),
+    }
 }
 
-fn with_verb(object: &Command, verbs: &str) -> String {
-    match verbs.split(' ').find(|verb| object.find_subcommand(verb).is_some()) {
-        Some(verb) => format!("{} {verb}", object.get_name()),
-        None => object.get_name().to_owned(),
-    }
+/// Returns the command for the first of some verbs that a noun has.
+fn with_verb(root: &Command, object: &[String], verbs: &str) -> Option<String> {
+    verbs.split(' ').find_map(|verb| {
+        if object == ["job"] && verb == "status" {
+            return Some("status JOB".to_owned());
+        }
+        descend(root, object).find_subcommand(verb)?;
+        Some(format!("{} {verb}", object.join(" ")))
+    })
 }
 
 /// Returns the flag of a command that does what an unknown flag does in another tool.
@@ -149,14 +170,21 @@ mod tests {
         for (typed, expected) in [
             ("get pods", "'meseta task list'"),
             ("get secrets", "'meseta secret list'"),
-            ("nodes", "'meseta agents'"),
-            ("node status", "'meseta agents show'"),
-            ("describe deployment/web", "'meseta job status'"),
+            ("nodes", "'meseta host list'"),
+            ("node status", "'meseta host show'"),
+            ("describe deployment/web", "'meseta status JOB'"),
+            ("job stop web", "'meseta stop JOB'"),
+            ("why web", "'meseta job why'"),
+            ("token create", "'meseta auth token create'"),
+            ("masters", "'meseta cluster master list'"),
+            ("agent list", "'meseta host'"),
+            ("host rm node7", "expected list, show"),
+            ("config use-context a", "'meseta auth context use NAME'"),
             ("rollout undo web", "'meseta rollback JOB'"),
             ("compose up -d", "'meseta up'"),
             ("alloc logs a", "'meseta logs JOB'"),
-            ("job validate a", "'meseta plan FILE'"),
-            ("qstat -u ann", "'meseta queue'"),
+            ("job validate a", "'meseta job plan FILE'"),
+            ("qstat -u ann", "'meseta job queue'"),
             ("submit --replicas=3", "'--instances'"),
             ("submit -o a.out", "use --stdout"),
             ("submit -f a.toml", "'--job_file'"),

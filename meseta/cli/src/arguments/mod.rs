@@ -1,6 +1,6 @@
 //! Turns the words of a command line into a typed command, in three steps.
 //!
-//! 1. `grammar` finds the command: it knows plurals, synonyms, short forms and default verbs.
+//! 1. `grammar` finds the command: it knows plurals, synonyms and default verbs.
 //! 2. `spelling` rewrites Mesos's ways to set a flag (`--no-NAME`, `MESOS_NAME`, `file://`) as plain arguments.
 //! 3. clap parses and checks these arguments, and `errors` reports a mistake in one line.
 //!
@@ -66,7 +66,7 @@ impl CommandLine {
     fn select(mut root: Command, program: &Path, words: Vec<String>) -> anyhow::Result<Self> {
         let words = old_names::expand(&root, program, words)?;
         let typed = grammar::select(&root, words)?;
-        let typed_name = typed.path[0].clone();
+        let typed_name = typed.path.join(" ");
         let selection = applications::redirect(&root, typed);
         let definition = root.find_subcommand_mut(&selection.path[0]).map(std::mem::take);
         let definition =
@@ -74,17 +74,17 @@ impl CommandLine {
         Ok(Self { selection, definition, typed_name })
     }
 
-    /// Returns the name of the command without its verb, such as `agents`.
+    /// Returns the name of the command without its verb, such as `host`.
     pub fn name(&self) -> &str {
         self.definition.get_name()
     }
 
-    /// Returns the name for messages, which stays `plan` when that command runs as a form of `up`.
+    /// Returns the command with its verbs for messages. It stays `job plan` when that command runs as a form of `up`.
     pub fn typed_name(&self) -> &str {
         &self.typed_name
     }
 
-    /// Returns the names of the command and of its verb, such as `agents` and `drain`.
+    /// Returns the names of the command and of its verb, such as `host` and `drain`.
     pub fn path(&self) -> &[String] {
         &self.selection.path
     }
@@ -128,7 +128,7 @@ impl CommandLine {
 fn partial_tree(words: &[String]) -> Option<Command> {
     let definitions = match grammar::noun(words)? {
         "version" => vec![Command::new("version")],
-        name => TaskCommand::frequent_definitions(name, words)?,
+        name => TaskCommand::frequent_definitions(name)?,
     };
     Some(Command::new(PROGRAM).subcommands(definitions))
 }

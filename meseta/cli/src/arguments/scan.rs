@@ -77,7 +77,7 @@ pub fn find_flag<'a>(command: &'a Command, name: &str) -> Option<FlagUse<'a>> {
 }
 
 /// Returns the flags in a word such as `--master=a:1`, `-it` or `-ojson`, or `None` if one is unknown.
-pub fn flags_in<'a>(command: &'a Command, word: &str) -> Option<Vec<FlagUse<'a>>> {
+fn flags_in<'a>(command: &'a Command, word: &str) -> Option<Vec<FlagUse<'a>>> {
     if let Some(long) = word.strip_prefix("--") {
         let Some((name, value)) = long.split_once('=') else { return Some(vec![find_flag(command, long)?]) };
         return Some(vec![FlagUse { value: Some(value.to_owned()), ..find_flag(command, name)? }]);

@@ -9,8 +9,7 @@ pub fn root() -> Command {
     let daemon = |name: &'static str| {
         Command::new(name).args(["work_dir", "port", "master"].map(|flag| Arg::new(flag).long(flag)))
     };
-    UserCommand::augment_subcommands(Command::new(PROGRAM))
-        .subcommands(["agent", "master", "jobs"].map(daemon))
+    UserCommand::augment_subcommands(Command::new(PROGRAM)).subcommands(["agent", "master"].map(daemon))
 }
 
 fn read(line: &str) -> anyhow::Result<CommandLine> {
@@ -46,7 +45,8 @@ fn definitions_are_consistent() {
 
 #[test]
 fn frequent_commands_do_not_build_the_whole_tree() {
-    for typed in ["version", "--version", "submit -- true", "--master a:1 run true", "status web", "ls"] {
+    for typed in ["version", "--version", "submit -- true", "--master a:1 run true", "status web", "task ls"]
+    {
         let arguments = [PROGRAM].into_iter().chain(typed.split(' ')).map(Into::into);
         let line = CommandLine::read(|| panic!("the whole tree was built"), arguments).unwrap();
         UserCommand::from_arg_matches(&line.matches(&BTreeMap::new()).unwrap()).unwrap();
@@ -56,15 +56,8 @@ fn frequent_commands_do_not_build_the_whole_tree() {
 #[test]
 fn status_does_not_build_the_flags_of_a_submission() {
     let tree = partial_tree(&["status".to_owned(), "web".to_owned()]).unwrap();
-    let job = tree.find_subcommand("job").unwrap();
-    assert!(job.find_subcommand("status").is_some());
-    assert!(job.find_subcommand("submit").is_none());
-    let root = root();
-    for verb in root.find_subcommand("job").unwrap().get_subcommands() {
-        let tree = partial_tree(&["job".to_owned(), verb.get_name().to_owned()]).unwrap();
-        let own = tree.find_subcommand("job").unwrap().find_subcommand(verb.get_name());
-        assert_eq!(format!("{own:?}"), format!("{:?}", Some(verb)));
-    }
+    assert!(tree.find_subcommand("status").is_some());
+    assert!(tree.find_subcommand("submit").is_none());
 }
 
 #[test]
@@ -72,7 +65,7 @@ fn partial_trees_have_the_definitions_of_the_whole_tree() {
     let root = root();
     let describe =
         |command: &Command| format!("{:?}", command.clone().about("").long_about("").display_order(0));
-    let words = |command: &Command| [command.get_name().to_owned(), "submit".to_owned()];
+    let words = |command: &Command| [command.get_name().to_owned()];
     for part in root.get_subcommands().filter_map(|command| partial_tree(&words(command))) {
         for command in part.get_subcommands() {
             assert_eq!(describe(command), describe(root.find_subcommand(command.get_name()).unwrap()));
@@ -90,7 +83,6 @@ fn partial_trees_select_the_same_commands_as_the_whole_tree() {
     let verbs = root.find_subcommand("job").unwrap().get_subcommands();
     let mut commands: Vec<_> = verbs.map(|verb| format!("job {}", verb.get_name())).collect();
     commands.extend(root.get_subcommands().map(|command| command.get_name().to_owned()));
-    commands.extend(grammar::SHORT_FORMS.iter().map(|(short, _)| (*short).to_owned()));
     for command in commands {
         for arguments in ["", file, &format!("--file {file}"), "web", "-- true", "--help"] {
             let typed = format!("{command} {arguments}");
@@ -104,32 +96,31 @@ fn partial_trees_select_the_same_commands_as_the_whole_tree() {
             }
         }
     }
-    for verb in ["submit", "plan"] {
-        assert_eq!(read(&format!("job {verb} {file}")).unwrap().name(), "up", "{verb}");
+    for verb in ["submit", "job plan"] {
+        assert_eq!(read(&format!("{verb} {file}")).unwrap().name(), "up", "{verb}");
     }
 }
 
 #[test]
 fn spellings_lead_to_their_commands() {
     for (typed, expected) in [
-        ("", "help"),
+        ("", "help --short"),
+        ("-h", "help --short"),
         ("tasks -a", "task list -a"),
         ("task --agent S1", "task list --agent S1"),
         ("task ls -o json", "task list -o json"),
-        ("task logs -f list", "task logs -f list"),
+        ("task kill -a list", "task kill -a list"),
         ("task describe a", "task show a"),
-        ("drain S7 --wait", "agents drain S7 --wait"),
         ("agent --work_dir list", "agent --work_dir list"),
         ("agent --wrk_dir /a", "agent --wrk_dir /a"),
-        ("--context prod agent ls", "agents list --context prod"),
-        ("--master=a:1 master rm 2", "masters remove --master=a:1 2"),
+        ("--context prod host ls", "host list --context prod"),
+        ("--master a:1 cluster masters remove 2", "cluster master rm --master a:1 2"),
         ("secrets delete rm", "secret rm rm"),
         ("jobs -w", "job list -w"),
-        ("jobs --port=1", "jobs --port=1"),
-        ("jobs logs web", "job logs web"),
         ("run ls", "run ls"),
-        ("agents --help", "help agents"),
-        ("agent drain -h", "help agents drain"),
+        ("cluster", "help cluster"),
+        ("host --help", "help host"),
+        ("host drain -h", "help host drain --short"),
         ("master --version", "version"),
     ] {
         let line = read(typed).unwrap();
@@ -148,25 +139,25 @@ fn flags_of_a_program_are_not_those_of_the_command() {
 #[test]
 fn flags_have_the_spellings_of_mesos() {
     assert_eq!(
-        respelled("agents --sort-by -mem --no-headers -wojson --master-timeout=1s", &[]),
+        respelled("host --sort-by -mem --no-headers -wojson --master-timeout=1s", &[]),
         "--sort_by=-mem --headers=false --watch=true --output=json --master_timeout=1s"
     );
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "a:1\n").unwrap();
-    assert_eq!(respelled(&format!("agents --master=file://{}", file.path().display()), &[]), "--master=a:1");
-    parse("agents -o json -o yaml --headers=0").unwrap();
+    assert_eq!(respelled(&format!("host --master=file://{}", file.path().display()), &[]), "--master=a:1");
+    parse("host -o json -o yaml --headers=0").unwrap();
 }
 
 #[test]
 fn variables_set_the_flags_that_the_command_line_leaves_open() {
     let variables =
         [("MESOS_MASTER", "a:1"), ("MESOS_NO_HEADERS", ""), ("MESOS_OUTPUT", ""), ("MESOS_X", "1")];
-    assert_eq!(respelled("agents", &variables), "--master=a:1 --headers=false");
-    assert_eq!(respelled("agents --master=b:1 --headers", &variables), "--master=b:1 --headers=true");
-    assert_eq!(respelled("agents --context=prod", &variables[..1]), "--context=prod");
+    assert_eq!(respelled("host", &variables), "--master=a:1 --headers=false");
+    assert_eq!(respelled("host --master=b:1 --headers", &variables), "--master=b:1 --headers=true");
+    assert_eq!(respelled("host --context=prod", &variables[..1]), "--context=prod");
     assert_eq!(respelled("man", &[("MESOS_DIRECTORY", "/sandbox")]), "");
     let invalid = BTreeMap::from([("MESOS_OUTPUT".to_owned(), "xml".to_owned())]);
-    let error = read("agents").unwrap().matches(&invalid).unwrap_err().to_string();
+    let error = read("host").unwrap().matches(&invalid).unwrap_err().to_string();
     assert!(
         error.contains("'--output' (environment variable MESOS_OUTPUT): expected one of table"),
         "{error}"
@@ -176,19 +167,19 @@ fn variables_set_the_flags_that_the_command_line_leaves_open() {
 #[test]
 fn mistakes_are_explained_in_one_line() {
     for (line, expected) in [
-        ("agents --wach", "unknown flag '--wach' (command line), did you mean '--watch'?"),
-        ("agents --master", "flag '--master' needs a value"),
-        ("agents --no-headers=1", "takes no value"),
+        ("host --wach", "unknown flag '--wach' (command line), did you mean '--watch'?"),
+        ("host --master", "flag '--master' needs a value"),
+        ("host --no-headers=1", "takes no value"),
         (
-            "agents --master=nowhere",
+            "host --master=nowhere",
             "invalid value 'nowhere' for flag '--master' (command line): expected HOST",
         ),
-        ("agents --master=zk://a:x/mesos", "'a:x' is not an address"),
-        ("agents polish", "unknown action 'meseta agents polish': expected list, show, demand, drain"),
-        ("agents drain", "<AGENT>... is missing; expected 'meseta agents drain"),
-        ("agents list S1", "too many arguments; expected 'meseta agents list"),
-        ("agents deactivate S1 --wait", "unknown flag '--wait'"),
-        ("node", "'meseta node' needs an action: revoke"),
+        ("host --master=zk://a:x/mesos", "'a:x' is not an address"),
+        ("host polish", "unknown action 'meseta host polish': expected list, show, demand, drain"),
+        ("host drain", "<AGENT>... is missing; expected 'meseta host drain"),
+        ("host list S1", "too many arguments; expected 'meseta host list"),
+        ("host deactivate S1 --wait", "unknown flag '--wait'"),
+        ("auth --context=a", "'meseta auth' needs an action: login"),
     ] {
         let message = rejection(line);
         assert!(message.contains(expected) && !message.contains('\n'), "{line}: {message}");

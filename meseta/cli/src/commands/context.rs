@@ -1,4 +1,4 @@
-//! `meseta context`: stores the addresses and logins of clusters.
+//! `meseta auth context`: stores the addresses and logins of clusters.
 
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
 use std::process::ExitCode;
@@ -19,7 +19,7 @@ use crate::output::{ListArgs, Listing, print};
 /// Maximum length of a line with a token, in bytes. Tokens are far shorter.
 const MAX_TOKEN_BYTES: u64 = 4096;
 
-/// The verbs of `meseta context`.
+/// The verbs of `meseta auth context`.
 #[derive(Debug, Subcommand)]
 pub enum ContextVerb {
     /// List the contexts; this is the default
@@ -42,7 +42,7 @@ pub enum ContextVerb {
     },
 }
 
-/// Arguments of `meseta context add`.
+/// Arguments of `meseta auth context add`.
 #[derive(Debug, Args)]
 pub struct AddContextArgs {
     /// Name of the context, for use with --context

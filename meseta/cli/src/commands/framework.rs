@@ -1,4 +1,4 @@
-//! `meseta framework`: lists and removes frameworks.
+//! `meseta cluster framework`: lists and removes frameworks.
 
 use std::process::ExitCode;
 
@@ -13,7 +13,7 @@ use crate::connection::ConnectionArgs;
 use crate::exit::{not_found, usage};
 use crate::output::{Listing, print, single_line};
 
-/// The verbs of `meseta framework`.
+/// The verbs of `meseta cluster framework`.
 #[derive(Debug, Subcommand)]
 pub enum FrameworkVerb {
     /// List the frameworks; this is the default
@@ -92,7 +92,7 @@ fn find(client: &Client, name: &str) -> anyhow::Result<FrameworkId> {
     match &found[..] {
         [framework] => Ok(framework.id.clone()),
         [] => Err(not_found(format!(
-            "unknown framework '{name}'; 'meseta framework list' shows all frameworks"
+            "unknown framework '{name}'; 'meseta cluster framework list' shows all frameworks"
         ))),
         _ => Err(usage(format!("several frameworks have the name '{name}'; give the ID of one"))),
     }

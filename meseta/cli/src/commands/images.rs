@@ -1,4 +1,4 @@
-//! `meseta image`: lists and removes the images that agents have stored.
+//! `meseta host image`: lists and removes the images that agents have stored.
 
 use std::process::ExitCode;
 
@@ -19,7 +19,7 @@ use crate::tasks::check_agent_name;
 /// Number of agents that are asked at once.
 const PARALLEL_REQUESTS: usize = 32;
 
-/// The verbs of `meseta image`.
+/// The verbs of `meseta host image`.
 #[derive(Debug, Subcommand)]
 pub enum ImageVerb {
     /// List the images stored on agents; this is the default
@@ -28,7 +28,7 @@ pub enum ImageVerb {
     Prune(ImageArgs),
 }
 
-/// Arguments of the verbs of `meseta image`.
+/// Arguments of the verbs of `meseta host image`.
 #[derive(Debug, Args)]
 pub struct ImageArgs {
     /// IDs or host names [default: all agents]
@@ -75,7 +75,7 @@ impl ImageArgs {
                 match answer {
                     Ok(images) => push_images(&mut listing, agent, &images),
                     Err(error) => {
-                        print_error("image", &format!("agent {}: {error}", agent.id));
+                        print_error("host image", &format!("agent {}: {error}", agent.id));
                         is_complete = false;
                     }
                 }
@@ -93,7 +93,7 @@ fn select_agents(client: &Client, names: &[String]) -> anyhow::Result<Vec<AgentS
     for name in names {
         check_agent_name(name, agents.iter().map(|agent| agent.id.as_str()))?;
         if !agents.iter().any(|agent| is_named(agent, name)) {
-            return Err(not_found(format!("unknown agent '{name}'; 'meseta agent list' shows all agents")));
+            return Err(not_found(format!("unknown agent '{name}'; 'meseta host list' shows all agents")));
         }
     }
     agents.retain(|agent| names.is_empty() || names.iter().any(|name| is_named(agent, name)));

@@ -1,4 +1,4 @@
-//! `meseta keys`: shows and replaces the keys of a cluster.
+//! `meseta cluster keys`: shows and replaces the keys of a cluster.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, lchown};
@@ -27,7 +27,7 @@ const UNREGISTERED_FILE: &str = "unregistered";
 /// Time after which a command reports what the rotation waits for.
 const REPORTED_DELAY: Duration = Duration::from_secs(3);
 
-/// The verbs of `meseta keys`.
+/// The verbs of `meseta cluster keys`.
 #[derive(Debug, Subcommand)]
 pub enum KeysVerb {
     /// Show the keys, and the progress of their rotation
@@ -55,7 +55,7 @@ enum KeyKind {
     Signing,
 }
 
-/// Arguments of `meseta keys rotate`.
+/// Arguments of `meseta cluster keys rotate`.
 #[derive(Debug, Args)]
 pub struct RotateArgs {
     /// The keys to replace [default: all]
@@ -84,7 +84,7 @@ pub struct RotationWait {
     connection: ConnectionArgs,
 }
 
-/// Arguments of `meseta keys trust`.
+/// Arguments of `meseta cluster keys trust`.
 #[derive(Debug, Args)]
 pub struct TrustArgs {
     /// Agent token from the new masters, a file that contains it, or - for standard input
@@ -136,7 +136,7 @@ impl RotateArgs {
         if request.authority.is_some() {
             print(
                 "\nThe join tokens and authority.crt in <work_dir>/security of the masters are new: update your copies.\n\
-                 Older backups contain the retired authority. Next: meseta backup\n",
+                 Older backups contain the retired authority. Next: meseta cluster backup\n",
             );
         }
         Ok(())
@@ -171,7 +171,7 @@ impl RotationWait {
                 "the new keys are in use, but the rotation still waits for {remaining}"
             );
             if waited >= REPORTED_DELAY && remaining != reported {
-                print_progress("keys", &format!("the new keys are in use; waiting for {remaining}"));
+                print_progress("cluster keys", &format!("the new keys are in use; waiting for {remaining}"));
                 reported = remaining;
             }
             client.pause();
@@ -292,7 +292,7 @@ fn describe(status: &KeyStatus) -> String {
 fn remaining_work(rotation: &RotationProgress) -> String {
     if !rotation.waiting_for_masters.is_empty() {
         let masters = rotation.waiting_for_masters.join(" and ");
-        format!("the master at {}: start it, or run 'meseta keys finish'", printable(&masters))
+        format!("the master at {}: start it, or run 'meseta cluster keys finish'", printable(&masters))
     } else if rotation.waiting_for_secrets > 0 {
         format!("the encryption of {} secrets", rotation.waiting_for_secrets)
     } else if rotation.waiting_for_connections > 0 {

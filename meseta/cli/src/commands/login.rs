@@ -1,4 +1,4 @@
-//! `meseta login` and `meseta logout`. The person confirms a login in any browser, so it also works over SSH.
+//! `meseta auth login` and `meseta auth logout`. The person confirms a login in any browser, so it also works over SSH.
 
 use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
@@ -23,7 +23,7 @@ const SLOW_DOWN_SECS: u64 = 5;
 /// Variables that have precedence over the current context.
 const OVERRIDING_VARIABLES: [&str; 2] = ["MESETA_TOKEN", "MESOS_MASTER"];
 
-/// Arguments of `meseta login`.
+/// Arguments of `meseta auth login`.
 #[derive(Debug, Args)]
 pub struct LoginArgs {
     /// Addresses of the masters; one is enough [default: the context's masters]
@@ -40,7 +40,7 @@ pub struct LoginArgs {
     authority: Option<Fingerprint>,
 }
 
-/// Arguments of `meseta logout`.
+/// Arguments of `meseta auth logout`.
 #[derive(Debug, Args)]
 pub struct LogoutArgs {
     /// Context to log out of [default: the current one]
@@ -90,7 +90,7 @@ impl LoginArgs {
             date(description.expires)
         ));
         for variable in OVERRIDING_VARIABLES.into_iter().filter(|name| std::env::var_os(name).is_some()) {
-            print_error("login", &format!("unset {variable}, or commands will not use this login"));
+            print_error("auth login", &format!("unset {variable}, or commands will not use this login"));
         }
         Ok(ExitCode::SUCCESS)
     }
@@ -131,11 +131,13 @@ fn wait_for_person(client: &LoginClient, login: &DeviceLogin) -> Result<CreatedT
             Ok(DeviceProgress::Confirmed(token)) => return Ok(token),
             Ok(DeviceProgress::Pending { slow_down: true }) => pause_secs += SLOW_DOWN_SECS,
             Ok(DeviceProgress::Pending { slow_down: false }) => {}
-            Err(error) if error.is_unreachable() => print_error("login", &format!("{error}; still trying")),
+            Err(error) if error.is_unreachable() => {
+                print_error("auth login", &format!("{error}; still trying"))
+            }
             Err(error) => return Err(error.into()),
         }
     }
-    bail!("the code has expired; run 'meseta login' again")
+    bail!("the code has expired; run 'meseta auth login' again")
 }
 
 impl LogoutArgs {
@@ -150,13 +152,14 @@ impl LogoutArgs {
         let cluster = Cluster { masters: saved.masters.clone(), token: Some(token.parse()?) };
         let client = Client::new(cluster).with_leader_timeout(DEFAULT_MASTER_TIMEOUT);
         let outcome =
-            match client.failing_fast(|delay| print_error("logout", delay)).post(LOGOUT, &api::Empty {}) {
+            match client.failing_fast(|delay| print_error("auth logout", delay)).post(LOGOUT, &api::Empty {})
+            {
                 Ok(Logout { id: Some(_) }) => "its token is revoked",
                 Ok(Logout { id: None }) => "its token is from an administrator, so other copies stay valid",
                 Err(error) if error.code() == ErrorCode::Unauthenticated => "its token was no longer valid",
                 Err(error) => {
                     return Err(error)
-                        .context("cannot revoke the token ('meseta context rm' only forgets it)");
+                        .context("cannot revoke the token ('meseta auth context rm' only forgets it)");
                 }
             };
         Contexts::update(|all| {

@@ -1,4 +1,4 @@
-//! `meseta maintenance`: announces, starts and ends the maintenance of hosts.
+//! `meseta host maintenance`: announces, starts and ends the maintenance of hosts.
 
 use std::net::IpAddr;
 use std::process::ExitCode;
@@ -18,7 +18,7 @@ use crate::exit::{not_found, usage};
 use crate::output::units::{date, duration, optional};
 use crate::output::{Listing, print};
 
-/// The verbs of `meseta maintenance`.
+/// The verbs of `meseta host maintenance`.
 #[derive(Debug, Subcommand)]
 pub enum MaintenanceVerb {
     /// List the hosts with a maintenance window; this is the default
@@ -36,13 +36,13 @@ pub enum MaintenanceVerb {
     },
     /// Cancel maintenance windows that have not been started
     Cancel(HostArgs),
-    /// Shut down the agents and tasks on hosts scheduled for maintenance; 'meseta drain' is less disruptive
+    /// Shut down the agents and tasks on hosts scheduled for maintenance; 'meseta host drain' is less disruptive
     Start(HostArgs),
     /// End maintenance on hosts, so that their agents can register again
     Stop(HostArgs),
 }
 
-/// The hosts that a verb of `meseta maintenance` changes.
+/// The hosts that a verb of `meseta host maintenance` changes.
 #[derive(Debug, Args)]
 pub struct HostArgs {
     /// Host names or IP addresses
@@ -98,8 +98,9 @@ impl HostArgs {
 
     /// Returns the machines of the hosts, all of which must have a window.
     fn scheduled(&self, schedule: &Schedule) -> anyhow::Result<Vec<MachineId>> {
-        let missing =
-            |host| not_found(format!("{host} has no window; 'meseta maintenance schedule {host}' adds one"));
+        let missing = |host| {
+            not_found(format!("{host} has no window; 'meseta host maintenance schedule {host}' adds one"))
+        };
         self.hosts.iter().map(|host| find(schedule, host).ok_or_else(|| missing(host))).collect()
     }
 }

@@ -11,6 +11,7 @@ mod login;
 mod maintenance;
 mod masters;
 mod node;
+mod nouns;
 mod offer;
 mod queue_limits;
 mod quota;
@@ -49,67 +50,23 @@ pub struct Installation {
 pub enum UserCommand {
     #[command(flatten)]
     Tasks(TaskCommand),
-    /// Show live CPU and memory usage for agents and tasks
-    Top(top::TopArgs),
-    /// Browse and manage the cluster in an interactive terminal view
-    Tui(tui::TuiArgs),
     /// Print a one-time login link for the web interface
     Ui(ui::UiArgs),
-    /// List, drain, deactivate or remove agents
+    /// Add, list, drain or remove the hosts that run tasks
     #[command(subcommand)]
-    Agents(agents::AgentsVerb),
-    /// List, add, replace or remove masters
+    Host(nouns::HostCommand),
+    /// Create, watch, configure or back up a cluster
     #[command(subcommand)]
-    Masters(masters::MastersVerb),
-    /// List, describe or remove frameworks
+    Cluster(nouns::ClusterCommand),
+    /// Manage teams, their limits, usage and notifications
     #[command(subcommand)]
-    Framework(framework::FrameworkVerb),
-    /// List roles, or set their weights
-    #[command(subcommand)]
-    Role(role::RoleVerb),
-    /// List, set or remove guarantees and limits of roles
-    #[command(subcommand)]
-    Quota(quota::QuotaVerb),
-    /// List or remove the images that agents have stored
-    #[command(subcommand)]
-    Image(images::ImageVerb),
-    /// List the offers that frameworks hold
-    #[command(subcommand)]
-    Offer(offer::OfferVerb),
-    /// Schedule, start or stop the maintenance of hosts
-    #[command(subcommand)]
-    Maintenance(maintenance::MaintenanceVerb),
-    /// Review and confirm the state of a restored cluster
-    #[command(subcommand)]
-    Recovery(recovery::RecoveryVerb),
-    /// Log in through a cluster's identity provider
-    Login(login::LoginArgs),
-    /// Log out of a cluster
-    Logout(login::LogoutArgs),
-    /// Store clusters with their logins, and switch between them
-    #[command(subcommand)]
-    Context(context::ContextVerb),
-    /// Create teams, and set their members, grants and limits
-    #[command(subcommand)]
-    Team(team::TeamVerb),
-    /// List, add or remove the people and programs that use the cluster
-    #[command(subcommand)]
-    User(user::UserVerb),
-    /// List, create or revoke the tokens of people, frameworks and nodes
-    #[command(subcommand)]
-    Token(token::TokenVerb),
+    Team(nouns::TeamCommand),
     /// List, set or remove the secrets of tasks
     #[command(subcommand)]
     Secret(secret::SecretVerb),
-    /// Revoke the certificates of nodes
+    /// Log in, switch between clusters, and manage users and tokens
     #[command(subcommand)]
-    Node(node::NodeVerb),
-    /// Show or replace the certificate authority and the other keys
-    #[command(subcommand)]
-    Keys(keys::KeysVerb),
-    /// Check permissions, or export your login for other programs
-    #[command(subcommand)]
-    Auth(auth::AuthVerb),
+    Auth(nouns::AuthCommand),
     /// Print a script that completes commands, flags and IDs
     Completion(CompletionArgs),
     /// Print or install the manual pages
@@ -135,27 +92,11 @@ impl UserCommand {
         connection::use_configured_masters(installation.configured_masters);
         match self {
             Self::Tasks(command) => command.run(),
-            Self::Top(arguments) => arguments.run(),
-            Self::Tui(arguments) => arguments.run(),
             Self::Ui(arguments) => arguments.run(),
-            Self::Agents(verb) => verb.run(),
-            Self::Masters(verb) => verb.run(),
-            Self::Framework(verb) => verb.run(),
-            Self::Role(verb) => verb.run(),
-            Self::Quota(verb) => verb.run(),
-            Self::Image(verb) => verb.run(),
-            Self::Offer(verb) => verb.run(),
-            Self::Maintenance(verb) => verb.run(),
-            Self::Recovery(verb) => verb.run(),
-            Self::Login(arguments) => arguments.run(),
-            Self::Logout(arguments) => arguments.run(),
-            Self::Context(verb) => verb.run(),
+            Self::Host(verb) => verb.run(),
+            Self::Cluster(verb) => verb.run(),
             Self::Team(verb) => verb.run(),
-            Self::User(verb) => verb.run(),
-            Self::Token(verb) => verb.run(),
             Self::Secret(verb) => verb.run(),
-            Self::Node(verb) => verb.run(),
-            Self::Keys(verb) => verb.run(),
             Self::Auth(verb) => verb.run(),
             Self::Completion(arguments) => Ok(arguments.run()),
             Self::Man(arguments) => arguments.run(&(installation.root)()),

@@ -1,4 +1,4 @@
-//! `meseta node`: revokes the certificates of nodes.
+//! `meseta host revoke`: revokes the certificates of nodes.
 
 use std::process::ExitCode;
 
@@ -8,7 +8,7 @@ use clap::Subcommand;
 use crate::connection::ConnectionArgs;
 use crate::output::print;
 
-/// The verbs of `meseta node`.
+/// The verb of `meseta host` for certificates.
 #[derive(Debug, Subcommand)]
 pub enum NodeVerb {
     /// Revoke the certificates of masters or agents, for example after a host is stolen
@@ -28,7 +28,7 @@ impl NodeVerb {
         for name in names {
             client.revoke_node(&name).with_context(|| format!("cannot revoke node {name}"))?;
             print(&format!(
-                "node {name} is revoked; if others know its join token, also run 'meseta token rotate'\n"
+                "node {name} is revoked; if others know its join token, also run 'meseta auth token rotate'\n"
             ));
         }
         Ok(ExitCode::SUCCESS)

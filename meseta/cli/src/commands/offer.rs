@@ -1,4 +1,4 @@
-//! `meseta offer`: lists the offers that frameworks have not answered.
+//! `meseta cluster offer`: lists the offers that frameworks have not answered.
 
 use std::process::ExitCode;
 
@@ -13,7 +13,7 @@ use super::common::{ViewArgs, resources};
 use crate::output::Listing;
 use crate::output::units::short_agent_id;
 
-/// The verbs of `meseta offer`.
+/// The verbs of `meseta cluster offer`.
 #[derive(Debug, Subcommand)]
 pub enum OfferVerb {
     /// List the offers; this is the default

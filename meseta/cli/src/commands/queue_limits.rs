@@ -1,4 +1,4 @@
-//! The limits in the queue, which `meseta team` and `meseta user` have in common.
+//! The limits in the queue, which `meseta team` and `meseta auth user` have in common.
 
 use std::collections::BTreeMap;
 

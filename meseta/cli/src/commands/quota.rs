@@ -1,4 +1,4 @@
-//! `meseta quota`: lists, sets and removes quotas of roles.
+//! `meseta cluster quota`: lists, sets and removes quotas of roles.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -17,7 +17,7 @@ use crate::exit::usage;
 use crate::output::units::pairs;
 use crate::output::{Listing, print};
 
-/// The verbs of `meseta quota`.
+/// The verbs of `meseta cluster quota`.
 #[derive(Debug, Subcommand)]
 pub enum QuotaVerb {
     /// List the quotas and their use; this is the default
@@ -34,7 +34,7 @@ pub enum QuotaVerb {
     },
 }
 
-/// Arguments of `meseta quota set`.
+/// Arguments of `meseta cluster quota set`.
 #[derive(Debug, Args)]
 pub struct SetQuotaArgs {
     /// Full name of the role, such as eng/web
@@ -74,7 +74,9 @@ impl SetQuotaArgs {
         let guarantees = self.guarantee.clone().unwrap_or_default().0;
         let limits = self.limit.clone().unwrap_or_default().0;
         if guarantees.is_empty() && limits.is_empty() {
-            return Err(usage("'meseta quota set' needs --guarantee, --limit or both; 'rm' removes a quota"));
+            return Err(usage(
+                "'meseta cluster quota set' needs --guarantee, --limit or both; 'rm' removes a quota",
+            ));
         }
         Ok(QuotaConfig { role: self.role.clone(), guarantees, limits })
     }
@@ -115,26 +117,35 @@ mod tests {
     use super::*;
     use crate::UserCommand;
     use crate::arguments::tests::{parse, rejection};
+    use crate::commands::nouns::ClusterCommand;
 
     fn config(line: &str) -> anyhow::Result<QuotaConfig> {
-        let UserCommand::Quota(QuotaVerb::Set(set)) = parse(line)? else { panic!("{line}") };
+        let UserCommand::Cluster(ClusterCommand::Quota(QuotaVerb::Set(set))) = parse(line)? else {
+            panic!("{line}")
+        };
         set.config()
     }
 
     #[test]
     fn arguments_are_parsed() {
-        assert!(matches!(parse("quota"), Ok(UserCommand::Quota(QuotaVerb::List(_)))));
+        assert!(matches!(
+            parse("cluster quota"),
+            Ok(UserCommand::Cluster(ClusterCommand::Quota(QuotaVerb::List(_))))
+        ));
         let limits = [("cpus".into(), Scalar { value: 4.0 }), ("gpus".into(), Scalar { value: 0.0 })].into();
         let expected = QuotaConfig { role: "eng/a".into(), guarantees: BTreeMap::new(), limits };
-        assert_eq!(config("quota set eng/a --limit=cpus:4;gpus:0").unwrap(), expected);
+        assert_eq!(config("cluster quota set eng/a --limit=cpus:4;gpus:0").unwrap(), expected);
         assert!(
-            config("quota set a").unwrap_err().to_string().contains("needs --guarantee, --limit or both")
+            config("cluster quota set a")
+                .unwrap_err()
+                .to_string()
+                .contains("needs --guarantee, --limit or both")
         );
         for (line, expected) in [
-            ("quota set", "<ROLE> is missing"),
-            ("quota set a --limit=ports:[1-2]", "'ports' has no amount"),
-            ("quota rm", "<ROLE>... is missing"),
-            ("quota show", "expected list, set, rm"),
+            ("cluster quota set", "<ROLE> is missing"),
+            ("cluster quota set a --limit=ports:[1-2]", "'ports' has no amount"),
+            ("cluster quota rm", "<ROLE>... is missing"),
+            ("cluster quota show", "expected list, set, rm"),
         ] {
             let message = rejection(line);
             assert!(message.contains(expected), "{line}: {message}");

@@ -1,4 +1,4 @@
-//! `meseta recovery`: reviews and confirms a restored state.
+//! `meseta cluster recovery`: reviews and confirms a restored state.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -21,10 +21,10 @@ use crate::output::{JsonArgs, print, print_progress, single_line};
 
 const UNKNOWABLE: &str = "Agents cannot report changes that have started or ended no task: jobs that only waited, stopped \
                           schedules,\nand changes of teams, tokens, secrets and quotas. Repeat those yourself, above all revocations.\n";
-const TRUST_ADVICE: &str = "If the restored state is older than a 'meseta keys rotate', the agents reject these masters: run \
-                            'meseta keys trust AGENT_TOKEN' on their hosts, with security/agent_token of the leading master";
+const TRUST_ADVICE: &str = "If the restored state is older than a 'meseta cluster keys rotate', the agents reject these masters: run \
+                            'meseta cluster keys trust AGENT_TOKEN' on their hosts, with security/agent_token of the leading master";
 
-/// The verbs of `meseta recovery`.
+/// The verbs of `meseta cluster recovery`.
 #[derive(Debug, Subcommand)]
 pub enum RecoveryVerb {
     /// Show how the agents differ from the restored state, and what confirming will do
@@ -38,7 +38,7 @@ pub enum RecoveryVerb {
     Confirm(ConfirmArgs),
 }
 
-/// The flags of `meseta recovery confirm`.
+/// The flags of `meseta cluster recovery confirm`.
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case")]
 pub struct ConfirmArgs {
@@ -102,7 +102,9 @@ impl ConfirmArgs {
         let Some(remaining) = remaining else { return Ok(()) };
         if kill_unknown {
             kill_through_master(&client, &remaining)?;
-            print("The unknown tasks are being killed; 'meseta recovery status' shows what remains.\n");
+            print(
+                "The unknown tasks are being killed; 'meseta cluster recovery status' shows what remains.\n",
+            );
         } else {
             print(&remainder(&remaining));
         }
@@ -122,7 +124,7 @@ fn await_agents(client: &Client, choice: Confirmation, timeout: Duration) -> any
             bail!("{objection}. {TRUST_ADVICE}");
         }
         if !std::mem::replace(&mut is_announced, true) {
-            print_progress("recovery", "waiting for the reports of the agents");
+            print_progress("cluster recovery", "waiting for the reports of the agents");
         }
         client.pause();
     }
@@ -136,11 +138,14 @@ fn kill_through_master(client: &Client, response: &RecoveryReport) -> anyhow::Re
         let request =
             KillTaskRequest { framework_id: framework.into(), task_id: task.into(), grace_period_secs: None };
         if let Err(error) = client.kill_task(&request) {
-            print_progress("recovery", &single_line(&format!("cannot kill task {task}: {error}")));
+            print_progress("cluster recovery", &single_line(&format!("cannot kill task {task}: {error}")));
             failures += 1;
         }
     }
-    ensure!(failures == 0, "cannot kill {failures} of the unknown tasks; see 'meseta recovery status'");
+    ensure!(
+        failures == 0,
+        "cannot kill {failures} of the unknown tasks; see 'meseta cluster recovery status'"
+    );
     Ok(())
 }
 
@@ -150,7 +155,7 @@ fn agent_count(report: &RecoveryReport) -> String {
     if report.hold.is_some_and(|hold| hold.cause == HoldCause::NoState) {
         return format!(
             "Agents that have reported: {reported}. New masters cannot know the total. If you have more, run 'meseta \
-             keys trust' on them now:\nafter the confirmation, submitted jobs start without the tasks and volumes of absent agents.\n"
+             cluster keys trust' on them now:\nafter the confirmation, submitted jobs start without the tasks and volumes of absent agents.\n"
         );
     }
     let known = reported + report.missing_agents;
@@ -170,7 +175,7 @@ fn fetch(client: &Client) -> anyhow::Result<RecoveryReport> {
             report.differences.extend(of_jobs.differences);
         }
         None => print_progress(
-            "recovery",
+            "cluster recovery",
             "the masters run no scheduler; if one runs apart, repeat this with --scheduler",
         ),
     }
@@ -217,5 +222,5 @@ fn describe(report: &RecoveryReport) -> String {
         "Differences, and what confirming will do:\n"
     };
     text.extend(report.differences.iter().map(lines));
-    format!("{text}\n{UNKNOWABLE}\nNext: meseta recovery confirm\n")
+    format!("{text}\n{UNKNOWABLE}\nNext: meseta cluster recovery confirm\n")
 }

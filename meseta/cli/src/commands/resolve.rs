@@ -25,7 +25,7 @@ impl ResolveArgs {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let client = Client::new(Cluster::with_own_token(self.masters.0)?);
         let status = await_leader(&client, self.master_timeout.0)?;
-        let leader = status.leader().context("no master leads; 'meseta master list' shows why")?;
+        let leader = status.leader().context("no master leads; 'meseta cluster master list' shows why")?;
         print(&format!("{}\n", leader.answered_at));
         Ok(ExitCode::SUCCESS)
     }

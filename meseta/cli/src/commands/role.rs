@@ -1,4 +1,4 @@
-//! `meseta role`: lists roles and sets their weights.
+//! `meseta cluster role`: lists roles and sets their weights.
 
 use std::process::ExitCode;
 
@@ -12,7 +12,7 @@ use crate::exit::not_found;
 use crate::output::units::pairs;
 use crate::output::{Listing, print};
 
-/// The verbs of `meseta role`.
+/// The verbs of `meseta cluster role`.
 #[derive(Debug, Subcommand)]
 pub enum RoleVerb {
     /// List the roles with their quotas and resources; this is the default
@@ -24,7 +24,7 @@ pub enum RoleVerb {
         #[command(flatten)]
         view: ViewArgs,
     },
-    /// Set the weight of a role; 'meseta quota' sets its guarantee and limit
+    /// Set the weight of a role; 'meseta cluster quota' sets its guarantee and limit
     Weight {
         /// Full name of the role, such as eng/web
         role: String,
@@ -49,7 +49,7 @@ impl RoleVerb {
                 let found = listing(client)?.only(&role);
                 if found.rows.is_empty() {
                     return Err(not_found(format!(
-                        "unknown role '{role}'; 'meseta role list' shows all roles"
+                        "unknown role '{role}'; 'meseta cluster role list' shows all roles"
                     )));
                 }
                 Ok(found)

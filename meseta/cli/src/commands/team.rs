@@ -279,8 +279,8 @@ impl TeamLimitArgs {
         }
         let [role] = team.settings.roles.as_slice() else {
             return Err(usage(
-                "the team has several roles; set the weight and the limit of each with 'meseta role weight' and \
-                 'meseta quota set'",
+                "the team has several roles; set the weight and the limit of each with 'meseta cluster role weight' and \
+                 'meseta cluster quota set'",
             ));
         };
         if let Some(weight) = self.weight {

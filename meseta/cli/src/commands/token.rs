@@ -1,4 +1,4 @@
-//! `meseta token`: lists, creates, revokes and rotates tokens.
+//! `meseta auth token`: lists, creates, revokes and rotates tokens.
 
 use std::convert::Infallible;
 use std::process::ExitCode;
@@ -18,7 +18,7 @@ use crate::output::{Format, JsonArgs, Listing, print, print_progress};
 /// Units of remaining times, in seconds.
 const UNITS: [u64; 4] = [24 * 3600, 3600, 60, 1];
 
-/// The verbs of `meseta token`.
+/// The verbs of `meseta auth token`.
 #[derive(Debug, Subcommand)]
 pub enum TokenVerb {
     /// List the tokens, without their secrets; this is the default
@@ -37,7 +37,7 @@ pub enum TokenVerb {
     Rotate(ConnectionArgs),
 }
 
-/// Arguments of `meseta token create`. The master checks how they fit together.
+/// Arguments of `meseta auth token create`. The master checks how they fit together.
 #[derive(Debug, Args)]
 pub struct CreateTokenArgs {
     /// Person or framework that uses the token
@@ -127,7 +127,10 @@ impl CreateTokenArgs {
             return Ok(());
         }
         let TokenDescription { id, principal, role, .. } = &created.description;
-        print_progress("token", &format!("token {id} of {principal} ({role}); it cannot be shown again:"));
+        print_progress(
+            "auth token",
+            &format!("token {id} of {principal} ({role}); it cannot be shown again:"),
+        );
         print(&format!("{}\n", created.token));
         Ok(())
     }
@@ -167,15 +170,16 @@ mod tests {
     use super::*;
     use crate::UserCommand;
     use crate::arguments::tests::{parse, rejection};
+    use crate::commands::nouns::AuthCommand;
 
     fn verb(line: &str) -> TokenVerb {
-        let UserCommand::Token(verb) = parse(line).unwrap() else { panic!("{line}") };
+        let UserCommand::Auth(AuthCommand::Token(verb)) = parse(line).unwrap() else { panic!("{line}") };
         verb
     }
 
     #[test]
     fn arguments_are_parsed() {
-        assert!(matches!(verb("token"), TokenVerb::List(_)));
+        assert!(matches!(verb("auth token"), TokenVerb::List(_)));
         let expected = CreateToken {
             principal: None,
             role: "agent".into(),
@@ -184,19 +188,19 @@ mod tests {
             uses: Some(3),
             attributes: None,
         };
-        let create = verb("token create --role=agent --expires=2mins --uses=3");
+        let create = verb("auth token create --role=agent --expires=2mins --uses=3");
         assert!(matches!(create, TokenVerb::Create(arguments) if arguments.request() == expected));
         let token = Token::generate().unwrap();
-        let revoke = verb(&format!("token revoke abcdefgh {token}"));
+        let revoke = verb(&format!("auth token revoke abcdefgh {token}"));
         assert!(matches!(revoke, TokenVerb::Revoke { ids, .. } if ids == ["abcdefgh", token.id()]));
         for (line, expected) in [
-            ("token create", "flag '--role' is required"),
-            ("token create --role=root", "expected one of admin"),
-            ("token create --role=admin --expires=10ms", "at least one second"),
-            ("token list --uses=3", "unknown flag '--uses'"),
-            ("token list x", "too many arguments"),
-            ("token revoke", "<TOKEN>... is missing"),
-            ("token delete", "expected list, create, revoke, rotate"),
+            ("auth token create", "flag '--role' is required"),
+            ("auth token create --role=root", "expected one of admin"),
+            ("auth token create --role=admin --expires=10ms", "at least one second"),
+            ("auth token list --uses=3", "unknown flag '--uses'"),
+            ("auth token list x", "too many arguments"),
+            ("auth token revoke", "<TOKEN>... is missing"),
+            ("auth token delete", "expected list, create, revoke, rotate"),
         ] {
             let message = rejection(line);
             assert!(message.contains(expected), "{line}: {message}");

@@ -1,4 +1,4 @@
-//! `meseta user`: adds, lists and removes the people and programs that use a cluster.
+//! `meseta auth user`: adds, lists and removes the people and programs that use a cluster.
 
 use std::process::ExitCode;
 
@@ -15,7 +15,7 @@ use crate::connection::ConnectionArgs;
 use crate::output::units::date;
 use crate::output::{Listing, print, print_progress, printable};
 
-/// The verbs of `meseta user`.
+/// The verbs of `meseta auth user`.
 #[derive(Debug, Subcommand)]
 pub enum UserVerb {
     /// Show your own user (all users, for operators); this is the default
@@ -34,7 +34,7 @@ pub enum UserVerb {
     },
 }
 
-/// Arguments of `meseta user add` and `set`.
+/// Arguments of `meseta auth user add` and `set`.
 #[derive(Debug, Args)]
 pub struct UserArgs {
     /// The name of the user, and of the user's personal team
@@ -57,7 +57,7 @@ impl UserVerb {
             Self::List(view) => return view.show(listing),
             Self::Add(user) => {
                 let client = user.connection.connect()?;
-                print_progress("user", &user.store(&client)?);
+                print_progress("auth user", &user.store(&client)?);
                 let request = CreateToken {
                     principal: Some(user.name),
                     role: "framework".to_owned(),
@@ -66,7 +66,7 @@ impl UserVerb {
                 let created = client.create_token(&request).context("cannot create a token for the user")?;
                 let end = date(created.description.expires);
                 print_progress(
-                    "user",
+                    "auth user",
                     &format!("this token is valid until {end}, and cannot be shown again:"),
                 );
                 print(&format!("{}\n", created.token));

@@ -166,7 +166,7 @@ impl ExaminedCluster {
             if agent.connection != AgentConnection::Active && !is_paused {
                 findings.warn(
                     format!("is {}", agent.state()),
-                    "Run 'meseta doctor --host' on its host. If the host is lost for good, run 'meseta agent gone AGENT'.",
+                    "Run 'meseta doctor --host' on its host. If the host is lost for good, run 'meseta host gone AGENT'.",
                 );
             } else if let Some(problem) = &agent.health_problem {
                 findings.warn(
@@ -176,7 +176,7 @@ impl ExaminedCluster {
             } else if let Some(notice) = &agent.quarantine {
                 findings.warn(
                     format!("is in quarantine: {}", notice.reason),
-                    "Find the cause with 'meseta agent logs AGENT', and then run 'meseta agent reactivate AGENT'.",
+                    "Find the cause with 'meseta host logs AGENT', and then run 'meseta host reactivate AGENT'.",
                 );
             }
         }
@@ -194,13 +194,14 @@ fn check_quorum(status: &ClusterStatus, diagnosis: &mut Diagnosis) {
         diagnosis.about(Topic::Quorum, "").fail(
             reason,
             "Running tasks continue. Start the missing masters, and fix the other failures. Only if a majority of the \
-             masters is lost for good, use 'meseta masters recover': see docs/recovery.md.",
+             masters is lost for good, use 'meseta cluster master recover': see docs/recovery.md.",
         );
     }
     if let Some(change) = &newest.change {
-        diagnosis
-            .about(Topic::Quorum, "")
-            .warn(format!("the members are changing: {change}"), "'meseta master list' shows the progress.");
+        diagnosis.about(Topic::Quorum, "").warn(
+            format!("the members are changing: {change}"),
+            "'meseta cluster master list' shows the progress.",
+        );
     }
     for other in status.0.values().filter(|other| other.cluster.is_some() && other.cluster != newest.cluster)
     {
@@ -212,7 +213,7 @@ fn check_quorum(status: &ClusterStatus, diagnosis: &mut Diagnosis) {
     for member in newest.masters.iter().filter(|member| member.id != newest.id) {
         let name = format!("master {}", member.id);
         let mut findings = diagnosis.about(Topic::Quorum, &name);
-        let advice = "Run 'meseta doctor --host' on its host. 'meseta master replace' replaces a lost master while another one leads.";
+        let advice = "Run 'meseta doctor --host' on its host. 'meseta cluster master replace' replaces a lost master while another one leads.";
         let lag = member.matched.map_or(0, |matched| newest.commit.saturating_sub(matched));
         if !status.0.contains_key(&member.id) {
             findings.warn(format!("does not answer at {}", member.address), advice);
@@ -226,7 +227,7 @@ fn check_quorum(status: &ClusterStatus, diagnosis: &mut Diagnosis) {
     if voters == 2 {
         diagnosis.about(Topic::Quorum, "").warn(
             "there are two voting masters, and the loss of either stops the cluster",
-            "Add a third master with 'meseta master add'.",
+            "Add a third master with 'meseta cluster master add'.",
         );
     }
     let spare = voters.saturating_sub(1) / 2;

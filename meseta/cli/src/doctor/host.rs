@@ -46,7 +46,7 @@ pub fn check(found: Vec<anyhow::Result<HostDaemon>>, diagnosis: &mut Diagnosis) 
             Ok(daemon) => daemons.push(daemon),
             Err(error) => diagnosis.about(Topic::Daemons, "").fail(
                 format!("{error:#}"),
-                "Run this command as the user of the daemon, usually root. 'meseta config check' checks a configuration.",
+                "Run this command as the user of the daemon, usually root. 'meseta host config check' checks a configuration.",
             ),
         }
     }

@@ -1,4 +1,4 @@
-//! `meseta masters logs` and `meseta agents logs`. Any master serves them, also while none leads.
+//! `meseta cluster master logs` and `meseta host logs`. Any master serves them, also while none leads.
 
 use std::process::ExitCode;
 

@@ -8,7 +8,7 @@
 //! | `safeguards` | checks backups, keys and an unconfirmed recovery |
 //! | `gpus` | tests GPUs from inside tasks |
 //! | `bundle`, `redact` | the archive of `--bundle`, and the removal of secrets |
-//! | `logs` | `meseta masters logs` and `meseta agents logs` |
+//! | `logs` | `meseta cluster master logs` and `meseta host logs` |
 //!
 //! Only the daemons can read their work directories, so they add this command to the tree.
 
@@ -118,7 +118,7 @@ impl DoctorArgs {
             Err(error) if error.is_denied() => Err(error.into()),
             Err(error) => {
                 let advice = "Run 'meseta doctor --host' on the host of a master. If all masters are lost, restore a \
-                              backup with 'meseta masters recover'.";
+                              backup with 'meseta cluster master recover'.";
                 diagnosis.about(Topic::Quorum, "no master answers").fail(error, advice);
                 Ok(None)
             }

@@ -57,7 +57,7 @@ fn check_backups(client: &Client, status: &ClusterStatus, diagnosis: &mut Diagno
                 for warning in (BackupStatus { key_saved: true, ..backups }).warnings(now() as u64) {
                     diagnosis.about(Topic::Backups, &name).warn(
                         warning,
-                        "'meseta backup status' has the details, and 'meseta backup' writes a backup now.",
+                        "'meseta cluster backup status' has the details, and 'meseta cluster backup' writes a backup now.",
                     );
                 }
             }
@@ -71,7 +71,7 @@ fn check_backups(client: &Client, status: &ClusterStatus, diagnosis: &mut Diagno
     if !is_key_saved {
         diagnosis.about(Topic::Backups, "").warn(
             "only the masters have the key of the backups",
-            "If all masters are lost, no backup can be read. Run 'meseta backup key FILE', and store that file outside the cluster.",
+            "If all masters are lost, no backup can be read. Run 'meseta cluster backup key FILE', and store that file outside the cluster.",
         );
     }
     match newest {
@@ -87,7 +87,7 @@ fn check_recovery(client: &Client, diagnosis: &mut Diagnosis) -> Result<(), Clie
         if let Some(hold) = if_served(client.get::<RecoveryReport>(path))?.and_then(|report| report.hold) {
             diagnosis.about(Topic::Recovery, "").fail(
                 format!("the cluster was restored {} ago, and waits for your confirmation", duration(now() - hold.since as f64)),
-                "Review the differences with 'meseta recovery status', and then run 'meseta recovery confirm'.",
+                "Review the differences with 'meseta cluster recovery status', and then run 'meseta cluster recovery confirm'.",
             );
             break;
         }
@@ -104,7 +104,7 @@ fn check_keys(keys: &KeyStatus, diagnosis: &mut Diagnosis) {
                 "a rotation of keys began {} ago, and has not finished",
                 duration(now() - rotation.started)
             ),
-            "'meseta keys status' shows what the rotation waits for.",
+            "'meseta cluster keys status' shows what the rotation waits for.",
         );
     }
     for name in &keys.unreadable_secrets {
@@ -113,7 +113,7 @@ fn check_keys(keys: &KeyStatus, diagnosis: &mut Diagnosis) {
             "Store the value again with 'meseta secret set'.",
         );
     }
-    let advice = "Replace the authority with 'meseta keys rotate authority': see docs/keys.md.";
+    let advice = "Replace the authority with 'meseta cluster keys rotate authority': see docs/keys.md.";
     check_expiry("the certificate authority", keys.authority.expires - now(), advice, findings);
 }
 

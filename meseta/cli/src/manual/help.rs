@@ -2,15 +2,20 @@
 
 use std::process::ExitCode;
 
-use clap::{Arg, Args, Command};
+use clap::{Arg, Args, Command, Id};
 
 use super::pages::{self, GRAMMAR, SECTIONS};
 use crate::arguments::grammar::{descend, locate, manager_of, verbs};
+use crate::arguments::scan::{ItemKind, scan};
 use crate::arguments::spelling::for_display;
 use crate::output::print;
 
 /// Number of columns that the help fills.
 const WIDTH: usize = 80;
+/// Maximum number of lines of the short help, which leaves one line of a standard terminal for the prompt.
+const HEIGHT: usize = 23;
+/// Number of columns before the description of a command in the overview.
+const INDENT: usize = 14;
 
 /// Arguments of `meseta help`.
 #[derive(Clone, Debug, Args)]
@@ -18,6 +23,9 @@ pub struct HelpArgs {
     /// A command, optionally with its verb
     #[arg(value_name = "COMMAND")]
     topic: Vec<String>,
+    /// Print only one screen, as -h does
+    #[arg(long, hide = true)]
+    short: bool,
 }
 
 impl HelpArgs {
@@ -27,6 +35,8 @@ impl HelpArgs {
     /// The tree has no such command.
     pub fn run(self, root: &Command) -> anyhow::Result<ExitCode> {
         match locate(root, self.topic)? {
+            Some(selection) if self.short => print(&short_page(root, &selection.path)),
+            None if self.short => print(&short_overview()),
             Some(selection) => print(&page(root, &selection.path)),
             None => print(&overview(root)),
         }
@@ -34,21 +44,49 @@ impl HelpArgs {
     }
 }
 
+fn short_overview() -> String {
+    let mut text = String::from("Examples:\n");
+    if cfg!(target_os = "linux") {
+        text.push_str("  meseta local start              starts a cluster on this computer\n");
+    }
+    text.push_str("  meseta auth login HOST          connects to an existing cluster\n");
+    text.push_str("  meseta run -- echo hello        runs a command on the cluster\n");
+    text.push_str("\nUsage: meseta COMMAND [flags]\n\n");
+    for section in SECTIONS {
+        text.push_str(&format!("  {:22} {}\n", section.title, Vec::from_iter(section.names()).join(", ")));
+    }
+    text + "\n'meseta help' describes all commands, and 'meseta COMMAND -h' shows examples.\n"
+}
+
 fn overview(root: &Command) -> String {
     let mut text = String::from("Meseta, a cluster manager.\n\nUsage: meseta COMMAND [flags]\n");
     for section in SECTIONS {
         text.push_str(&format!("\n{}:\n", section.title));
         for command in section.commands(root) {
-            text.push_str(&format!("  {:11} {}\n", command.get_name(), summary(command)));
+            let name = format!("  {}", command.get_name());
+            text.push_str(&format!("{name:INDENT$}{}\n", summary(command)));
+            text.push_str(&wrap(&verbs(command), INDENT + 2));
         }
     }
     text.push_str(&format!("\n{GRAMMAR}\n"));
-    text.push_str("\n'meseta help COMMAND' shows examples and flags.\n");
+    text.push_str("\n'meseta COMMAND -h' shows examples, and 'meseta help COMMAND' shows all flags.\n");
     if cfg!(target_os = "linux") {
         text.push_str("\nTo try it on this machine:\n");
-        text.push_str("  meseta local --run 'echo hello from $MESOS_TASK_ID'\n");
+        text.push_str("  meseta local --run 'echo hello'\n");
     }
     text
+}
+
+/// Breaks a text into indented lines that fit the terminal.
+fn wrap(text: &str, indent: usize) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split_whitespace() {
+        match lines.last_mut() {
+            Some(line) if line.len() + word.len() < WIDTH => line.push_str(&format!(" {word}")),
+            _ => lines.push(" ".repeat(indent) + word),
+        }
+    }
+    lines.into_iter().map(|line| line + "\n").collect()
 }
 
 /// Returns the description of a command in one line.
@@ -60,13 +98,64 @@ pub(super) fn summary(command: &Command) -> String {
 pub(super) fn description(root: &Command, path: &[String]) -> String {
     let command = descend(root, path);
     let text = command.get_long_about().map_or_else(|| summary(command), ToString::to_string);
-    match manager_of(root, command).filter(|_| path.len() == 1) {
-        Some(manager) => format!(
-            "{text}\n\nTo manage a running cluster instead, add a verb ({}). See 'meseta help {}'.",
-            verbs(manager),
-            manager.get_name()
-        ),
+    match manager_of(&path.join(" ")) {
+        Some(manager) => {
+            format!("{text}\n\nTo manage a running cluster instead, see 'meseta help {manager}'.")
+        }
         None => text,
+    }
+}
+
+/// Returns the examples of a command, and its verbs or as many of its flags as fit on a screen.
+fn short_page(root: &Command, path: &[String]) -> String {
+    let definition = descend(root, path);
+    let name = format!("meseta {}", path.join(" "));
+    let mut command = for_display(definition.clone()).bin_name(&name).subcommand_value_name("VERB");
+    let mut text = format!("Examples:\n  {}\n\n", pages::examples(path).join("\n  "));
+    text.push_str(&wrap(&summary(definition), 0));
+    text.push_str(&format!("{}\n", command.render_usage()));
+    if command.has_subcommands() {
+        text.push_str(&format!("\nVerbs:\n{}", wrap(&verbs(definition), 2)));
+    }
+    let end = format!("\n'{name} --help' has the details.\n");
+    let in_examples = flags_in_examples(definition, path);
+    let is_own = |flag: &&Arg| !flag.is_hide_set() && flag.get_help_heading() != Some("Cluster");
+    let mut flags = Vec::from_iter(command.get_arguments().filter(is_own));
+    flags.sort_by_key(|flag| !in_examples.contains(&flag.get_id()));
+    let mut list = String::new();
+    for flag in flags {
+        let longer = list.clone() + &short_entry(flag);
+        if format!("{text}\n{longer}{end}").lines().count() > HEIGHT {
+            break;
+        }
+        list = longer;
+    }
+    if list.is_empty() { text + &end } else { format!("{text}\n{list}{end}") }
+}
+
+fn flags_in_examples<'a>(command: &'a Command, path: &[String]) -> Vec<&'a Id> {
+    let mut flags = Vec::new();
+    for example in pages::examples(path) {
+        for item in scan(command, &pages::arguments_of(&example)[path.len()..]) {
+            if let ItemKind::Flag(used) = item.kind {
+                flags.push(used.flag.get_id());
+            }
+        }
+    }
+    flags
+}
+
+/// Describes a flag by the first clause of its help.
+fn short_entry(flag: &Arg) -> String {
+    const NAME_WIDTH: usize = 26;
+    let letter = flag.get_long().and(flag.get_short()).map(|letter| format!("-{letter}, "));
+    let name = format!("  {}{flag}", letter.unwrap_or_default());
+    let help = flag.get_help().map(ToString::to_string).unwrap_or_default();
+    let end = ["; ", ". ", " (default", " [default"].iter().filter_map(|mark| help.find(mark)).min();
+    let clause = wrap(&help[..end.unwrap_or(help.len())], NAME_WIDTH);
+    match clause.get(name.len()..) {
+        Some(rest) if name.len() + 2 <= NAME_WIDTH => name + rest,
+        _ => format!("{name}\n{clause}"),
     }
 }
 
@@ -78,7 +167,7 @@ fn page(root: &Command, path: &[String]) -> String {
     };
     let mut command = for_display(descend(root, path).clone()).mut_args(with_whole_help);
     command = command.about(format!("{name}: {}", description(root, path))).bin_name(&name).term_width(WIDTH);
-    let examples = pages::examples(root, path);
+    let examples = pages::examples(path);
     if !examples.is_empty() {
         command = command.before_help(format!("Examples:\n  {}", examples.join("\n  ")));
     }
@@ -95,13 +184,14 @@ fn page(root: &Command, path: &[String]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::arguments::grammar::paths;
     use crate::arguments::tests::{parse, root};
 
     #[test]
     fn help_fits_a_standard_terminal() {
         let root = root();
-        let pages = pages::paths(&root).into_iter().map(|path| page(&root, &path));
-        for page in pages.chain([overview(&root)]) {
+        let pages = paths(&root).into_iter().map(|path| page(&root, &path));
+        for page in pages.chain([overview(&root), short_overview()]) {
             for line in page.lines() {
                 assert!(line.chars().count() <= WIDTH, "{line}");
             }
@@ -109,25 +199,46 @@ mod tests {
     }
 
     #[test]
-    fn every_command_has_two_examples_that_it_accepts() {
+    fn every_verb_has_examples_that_it_accepts() {
         let root = root();
-        // The models of the daemons in this tree have no descriptions, and only some of the flags.
-        let described = root.get_subcommands().filter(|command| command.get_about().is_some());
-        for command in described.filter(|command| !command.is_hide_set()) {
-            let examples = pages::examples(&root, &[command.get_name().to_owned()]);
-            assert_eq!(examples.len(), 2, "add '{}' to manual/pages.rs", command.get_name());
-            for example in examples {
-                let words = pages::arguments_of(&example);
-                assert_eq!(locate(&root, words.clone()).unwrap().unwrap().path[0], command.get_name());
-                parse(&words.join(" ")).unwrap_or_else(|error| panic!("{example}: {error}"));
+        for path in paths(&root) {
+            let command = descend(&root, &path);
+            // This tree has only models of the daemons, without descriptions, and lacks their verbs.
+            if command.get_about().is_none() || command.has_subcommands() {
+                continue;
             }
+            let examples = pages::examples(&path);
+            assert!(!examples.is_empty(), "add {path:?} to manual/examples.txt");
+            for example in examples {
+                parse(&pages::arguments_of(&example).join(" "))
+                    .unwrap_or_else(|error| panic!("{example}: {error}"));
+            }
+        }
+    }
+
+    #[test]
+    fn short_help_starts_with_examples_and_fits_one_screen() {
+        let root = root();
+        for page in paths(&root).iter().map(|path| short_page(&root, path)).chain([short_overview()]) {
+            assert!(page.starts_with("Examples:\n  meseta "), "{page}");
+            assert!(page.lines().count() <= HEIGHT && page.lines().all(|line| line.len() <= WIDTH), "{page}");
+        }
+        assert!(short_page(&root, &["submit".to_owned()]).contains("--instances <N>"));
+    }
+
+    #[test]
+    fn overview_lists_every_command() {
+        let root = root();
+        let text = overview(&root);
+        for command in root.get_subcommands().filter(|command| !command.is_hide_set()) {
+            assert!(text.contains(&format!("\n  {} ", command.get_name())), "{}", command.get_name());
         }
     }
 
     #[test]
     fn descriptions_start_with_a_capital_and_have_no_final_period() {
         let root = root();
-        for path in pages::paths(&root) {
+        for path in paths(&root) {
             for help in descend(&root, &path).get_arguments().filter_map(Arg::get_help) {
                 let help = help.to_string();
                 assert!(help.starts_with(char::is_uppercase) && !help.ends_with('.'), "{help}");

@@ -12,7 +12,7 @@ use clap_mangen::roff::{Roff, bold, roman};
 use super::help::{description, summary};
 use super::pages::{self, ENVIRONMENT, FILES, GRAMMAR, SECTIONS};
 use crate::arguments::PROGRAM;
-use crate::arguments::grammar::{descend, locate};
+use crate::arguments::grammar::{descend, locate, paths};
 use crate::arguments::scan::find_flag;
 use crate::arguments::spelling::for_display;
 use crate::exit;
@@ -57,7 +57,7 @@ impl ManArgs {
 
 fn install(root: &Command, directory: &Path) -> io::Result<()> {
     std::fs::create_dir_all(directory)?;
-    for path in pages::paths(root) {
+    for path in paths(root) {
         std::fs::write(directory.join(format!("{}.1", page_name(&path))), page(root, &path)?)?;
     }
     std::fs::write(directory.join(format!("{PROGRAM}.1")), overview(root)?)
@@ -119,7 +119,7 @@ fn page(root: &Command, path: &[String]) -> io::Result<Vec<u8>> {
     } else if find_flag(command, "context").is_some() {
         glossary(&mut roff, "EXIT STATUS", exit::MEANINGS);
     }
-    let examples = pages::examples(root, path);
+    let examples = pages::examples(path);
     if !examples.is_empty() {
         verbatim(&mut roff, "EXAMPLES", examples.iter().map(String::as_str));
     }

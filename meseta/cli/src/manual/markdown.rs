@@ -4,7 +4,7 @@ use clap::{Arg, Command};
 
 use super::help::{description, summary};
 use super::pages::{self, ENVIRONMENT, FILES, GRAMMAR, SECTIONS};
-use crate::arguments::grammar::descend;
+use crate::arguments::grammar::{descend, paths};
 use crate::arguments::spelling::for_display;
 use crate::exit;
 
@@ -18,7 +18,7 @@ pub(super) fn reference(root: &Command) -> String {
         text += &format!("\n| {} | |\n|---|---|\n", section.title);
         text.extend(section.commands(root).map(|command| link_row("meseta", command)));
     }
-    let client = displayed(root, &["ps".to_owned()]);
+    let client = displayed(root, &["status".to_owned()]);
     let is_shared = |flag: &&Arg| flag.get_long().is_some_and(|name| CLUSTER_FLAGS.contains(&name));
     let shared: Vec<String> = client.get_arguments().filter(is_shared).map(flag_item).collect();
     text += &format!("\n## Flags that select the cluster\n\n{}", shared.concat());
@@ -27,7 +27,7 @@ pub(super) fn reference(root: &Command) -> String {
         text += &format!("\n## {title}\n\n");
         text.extend(entries.iter().map(|(term, meaning)| format!("- `{term}`: {}\n", escape(meaning))));
     }
-    let mut paths = pages::paths(root);
+    let mut paths = paths(root);
     paths.sort();
     text.extend(paths.iter().map(|path| chapter(root, path, &shared)));
     text
@@ -46,7 +46,7 @@ fn chapter(root: &Command, path: &[String], shared: &[String]) -> String {
     let name = format!("meseta {}", path.join(" "));
     let mut text = format!("\n#{} {name}\n\n{}\n", "#".repeat(path.len()), escape(&description(root, path)));
     text += &format!("\n```text\n{}\n```\n", command.render_usage());
-    let examples = pages::examples(root, path);
+    let examples = pages::examples(path);
     if !examples.is_empty() {
         text += &format!("\n```sh\n{}\n```\n", examples.join("\n"));
     }

@@ -1,4 +1,4 @@
-//! Connects the standard streams of this process to a container, for `meseta exec` and `meseta attach`.
+//! Connects the standard streams of this process to a container, for `meseta exec` and `meseta task attach`.
 
 use std::io::{self, IsTerminal, Read, Write};
 use std::os::unix::process::ExitStatusExt;

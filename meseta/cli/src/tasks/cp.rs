@@ -1,4 +1,4 @@
-//! `meseta cp`: copies files and directories from the sandbox of a task.
+//! `meseta task cp`: copies files and directories from the sandbox of a task.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -20,7 +20,7 @@ use crate::output::{Progress, print_progress, units};
 pub(super) const MAX_DEPTH: usize = 32;
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// The arguments of `meseta cp`.
+/// The arguments of `meseta task cp`.
 #[derive(Debug, Args)]
 pub struct CopyArgs {
     /// A task or a job, and a path within its sandbox
@@ -125,7 +125,7 @@ impl SandboxCopy {
         self.progress.erase();
         let pattern = directory.join("INDEX");
         print_progress(
-            "cp",
+            "task cp",
             &format!("copied from {copied} of {} tasks to {}", tasks.len(), pattern.display()),
         );
     }
@@ -175,7 +175,7 @@ impl SandboxCopy {
 
     fn report_skipped(&mut self, reason: &str) {
         self.progress.erase();
-        print_progress("cp", &format!("skipped: {reason}"));
+        print_progress("task cp", &format!("skipped: {reason}"));
     }
 
     /// Replaces the target only by a complete file.

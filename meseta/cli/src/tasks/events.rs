@@ -1,4 +1,4 @@
-//! `meseta events`: prints and follows what happens to jobs and agents.
+//! `meseta job events`: prints and follows what happens to jobs and agents.
 
 use std::process::ExitCode;
 
@@ -15,7 +15,7 @@ use crate::output::{print_error, single_line, write};
 /// Number of past events that are printed by default.
 const DEFAULT_TAIL: usize = 100;
 
-/// The flags of `meseta events`.
+/// The flags of `meseta job events`.
 #[derive(Debug, Args)]
 pub struct EventsArgs {
     /// Print only the events of this job and its runs
@@ -106,7 +106,7 @@ impl EventsArgs {
 fn advance(query: &mut EventQuery, page: EventPage) -> Vec<ClusterEvent> {
     if page.incomplete {
         print_error(
-            "events",
+            "job events",
             "some events may be missing: newer ones have replaced them in the cluster's log",
         );
     }
@@ -122,7 +122,7 @@ fn await_page(client: &Client, query: &EventQuery) -> Result<EventPage, ClientEr
         match client.events(query) {
             Err(error) if error.is_unreachable() => {
                 if !std::mem::replace(&mut is_reported, true) {
-                    print_error("events", &format!("{error}; still trying"));
+                    print_error("job events", &format!("{error}; still trying"));
                 }
                 client.pause();
             }

@@ -1,4 +1,4 @@
-//! `meseta exec` and `meseta attach`: run a command in the container of a task, or connect to the task
+//! `meseta exec` and `meseta task attach`: run a command in the container of a task, or connect to the task
 //! itself.
 
 use std::process::ExitCode;
@@ -41,7 +41,7 @@ pub struct ExecArgs {
     user: Option<String>,
 }
 
-/// The arguments of `meseta attach`.
+/// The arguments of `meseta task attach`.
 #[derive(Debug, Args)]
 pub struct AttachArgs {
     #[command(flatten)]
@@ -110,9 +110,9 @@ impl AttachArgs {
             match console.check_input() {
                 Ok(()) => {
                     console.has_input = true;
-                    print_progress("attach", "Ctrl-P Ctrl-Q detaches");
+                    print_progress("task attach", "Ctrl-P Ctrl-Q detaches");
                 }
-                Err(error) => print_progress("attach", &format!("showing only the output. {error}")),
+                Err(error) => print_progress("task attach", &format!("showing only the output. {error}")),
             }
         }
         finish(crate::block_on(console::run(&console, output))?, || {

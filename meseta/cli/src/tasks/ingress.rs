@@ -1,4 +1,4 @@
-//! `meseta ingress`: runs the load balancer as a job, and shows whether the addresses of services work.
+//! `meseta cluster ingress`: runs the load balancer as a job, and shows whether the addresses of services work.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -22,18 +22,18 @@ use crate::output::{Listing, Progress, print, single_line};
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 /// Time for which commands wait for copies and certificates.
 const PATIENCE: Duration = Duration::from_secs(45);
-const NO_INGRESS: &str = "no ingress runs; start it with 'meseta ingress start'";
+const NO_INGRESS: &str = "no ingress runs; start it with 'meseta cluster ingress start'";
 const JOB_FILE: &str = r#"
 name = "ingress"
 type = "service"
 every_agent = true
-command = 'exec "$MESETA_PROGRAM" lb --as_job'
+command = 'exec "$MESETA_PROGRAM" cluster lb --as_job'
 resources = { cpus = 0.1, mem = "64MB" }
 limits = { mem = "4GB" }
 restart = { max_delay = "10s" }
 "#;
 
-/// The verbs of `meseta ingress`.
+/// The verbs of `meseta cluster ingress`.
 #[derive(Debug, Subcommand)]
 pub enum IngressVerb {
     /// Show the hosts of the ingress, and whether each address works
@@ -46,7 +46,7 @@ pub enum IngressVerb {
     Authority(ConnectionArgs),
 }
 
-/// The flags of `meseta ingress start`.
+/// The flags of `meseta cluster ingress start`.
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case")]
 pub struct IngressStartArgs {
@@ -93,7 +93,7 @@ fn stored_job(client: &Client) -> anyhow::Result<Option<JobFile>> {
 }
 
 impl IngressVerb {
-    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+    pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::Status(view) => return view.show(listing),
             Self::Start(arguments) => return arguments.run(),
@@ -241,7 +241,7 @@ fn listing(client: &Client) -> anyhow::Result<Listing> {
         _ if status.copies.is_empty() => NO_INGRESS.to_owned(),
         Some(server) => single_line(&format!("certificates: from {server}")),
         None => {
-            "certificates: from the cluster's authority; 'meseta ingress authority' prints its certificate"
+            "certificates: from the cluster's authority; 'meseta cluster ingress authority' prints its certificate"
                 .to_owned()
         }
     });

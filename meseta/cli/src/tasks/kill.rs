@@ -1,4 +1,4 @@
-//! `meseta kill`: kills tasks of any framework, and stops jobs.
+//! `meseta task kill`: kills tasks of any framework, and stops jobs.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -21,10 +21,10 @@ use crate::output::{Format, Progress, print, print_error, printable};
 /// forwards it.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The arguments of `meseta kill`.
+/// The arguments of `meseta task kill`.
 #[derive(Debug, Args)]
 pub struct KillArgs {
-    /// Tasks to kill, or jobs to stop; 'meseta ps' lists them
+    /// Tasks to kill, or jobs to stop; 'meseta task list' lists them
     #[arg(value_name = "TASK|JOB", required = true)]
     names: Vec<String>,
     /// Time between SIGTERM and SIGKILL (default: the task's own grace period)
@@ -63,7 +63,7 @@ impl KillArgs {
             match self.kill(&client, &task) {
                 Ok(()) => killed.push(task),
                 Err(error) => {
-                    print_error("kill", &format!("{error:#}"));
+                    print_error("task kill", &format!("{error:#}"));
                     status = exit::status_of(&error).into();
                 }
             }

@@ -22,12 +22,12 @@ mod exec;
 mod file_sources;
 mod flags;
 mod follower;
-mod ingress;
+pub(crate) mod ingress;
 mod job;
 mod kill;
 mod logs;
 mod lookup;
-mod notify;
+pub(crate) mod notify;
 mod port_forward;
 mod project;
 mod ps;
@@ -38,7 +38,7 @@ mod ssh;
 mod step;
 mod submit;
 mod task;
-mod usage;
+pub(crate) mod usage;
 mod volume;
 mod why;
 mod workplace;
@@ -58,58 +58,26 @@ pub use self::workplace::share_workplace;
 /// The commands for jobs and tasks.
 #[derive(Debug, Subcommand)]
 pub enum TaskCommand {
-    /// Run a command as a task on a cluster, and exit with its status
+    /// Run a command on the cluster, show its output, and wait for it
     Run(Box<run::RunArgs>),
     /// Create or update a service, batch job or scheduled job
     Submit(Box<submit::SubmitArgs>),
-    /// Preview a submission; fail if there is no room for the job now
-    Plan(Box<submit::PlanArgs>),
     /// Start or update an application or a Compose file
     Up(Box<application::UpArgs>),
     /// Stop and remove an application, and keep its data
     Down(Box<application::DownArgs>),
-    /// Check a Compose file, and print it as an application file
-    Convert(Box<application::ConvertArgs>),
-    /// List waiting jobs with their positions and estimated start times
-    Queue(job::JobViewArgs),
-    /// Inspect, scale, hold, restart, roll back or stop jobs
+    #[command(flatten)]
+    Daily(job::DailyCommand),
+    /// Write job files, and inspect, change or remove jobs
     #[command(subcommand)]
     Job(JobVerb),
-    /// Print or follow what happens to jobs and agents
-    Events(events::EventsArgs),
-    /// Send a team's events to webhooks and email addresses
-    #[command(subcommand)]
-    Notify(notify::NotifyVerb),
-    /// Serve the routes of services over HTTPS
-    #[command(subcommand)]
-    Ingress(ingress::IngressVerb),
-    /// List tasks, newest first
-    Ps(ps::PsArgs),
-    /// List, describe or kill tasks, and read their files
+    /// Inspect or kill the single tasks of jobs, and copy their files
     #[command(subcommand)]
     Task(task::TaskVerb),
     /// Print or follow the output of tasks or jobs
     Logs(logs::LogsArgs),
-    /// Copy files from the sandbox of a task
-    Cp(cp::CopyArgs),
-    /// Copy the results of a job into the current directory
-    Results(project::ResultsArgs),
-    /// Run a command in the container of a task, and exit with its status
+    /// Run a command or a shell inside a running job
     Exec(exec::ExecArgs),
-    /// Start tasks on the nodes of the current job, from inside it
-    Step(Box<step::StepArgs>),
-    /// Connect to the output or the terminal of a task
-    Attach(exec::AttachArgs),
-    /// Open a shell in a job, or connect ssh, rsync and editors to it
-    Ssh(ssh::SshArgs),
-    /// Make ports of a job available on this host
-    PortForward(port_forward::PortForwardArgs),
-    /// Stop jobs or kill tasks; a framework may restart a killed task
-    Kill(kill::KillArgs),
-    /// Explain why a task, a job or a framework is waiting
-    Why(why::WhyArgs),
-    /// Report the resources that teams, users and jobs have used
-    Usage(usage::UsageArgs),
     /// List, grow, copy, move, restore or remove persistent volumes
     #[command(subcommand)]
     Volume(volume::VolumeVerb),
@@ -118,39 +86,23 @@ pub enum TaskCommand {
     Slurm(self::slurm::SlurmVerb),
 }
 
-/// The verbs of `meseta job`, some of which are also commands of their own.
-#[derive(Debug, Subcommand)]
-pub enum JobVerb {
-    #[command(flatten)]
-    Own(job::JobCommand),
-    /// Create or update a job, like 'meseta submit'
-    Submit(Box<submit::SubmitArgs>),
-    /// Show what a submission would change, like 'meseta plan'
-    Plan(Box<submit::PlanArgs>),
-    /// Print a job's output, like 'meseta logs'
-    Logs(logs::LogsArgs),
-}
-
 impl TaskCommand {
     /// Returns the definitions that a command needs, if scripts run that command in bulk. The derived code can only
     /// define all commands at once, and clap's `defer` would hide the flags from [`crate::arguments`].
-    pub(crate) fn frequent_definitions(name: &str, words: &[String]) -> Option<Vec<Command>> {
+    pub(crate) fn frequent_definitions(name: &str) -> Option<Vec<Command>> {
         let command = Command::new(name.to_owned());
         let noun = || command.clone().subcommand_required(true).arg_required_else_help(true);
-        // These verbs have more flags than all others together.
-        let has_large_verb = words.iter().any(|word| matches!(word.as_str(), "submit" | "plan" | "logs"));
-        // `submit` and `plan` select `up` for an application, also as verbs of `job`.
+        // `submit` and `job plan` select `up` for an application.
         let up = || application::UpArgs::augment_args(Command::new("up"));
         Some(match name {
             "submit" => vec![submit::SubmitArgs::augment_args(command), up()],
             "run" => vec![run::RunArgs::augment_args(command)],
-            "job" if has_large_verb => vec![JobVerb::augment_subcommands(noun()), up()],
-            "job" => vec![job::JobCommand::augment_subcommands(noun())],
-            "queue" => vec![job::JobViewArgs::augment_args(command)],
-            "ps" => vec![ps::PsArgs::augment_args(command)],
             "logs" => vec![logs::LogsArgs::augment_args(command)],
-            "step" => vec![step::StepArgs::augment_args(command)],
-            "kill" => vec![kill::KillArgs::augment_args(command)],
+            "job" => vec![JobVerb::augment_subcommands(noun()), up()],
+            "task" => vec![task::TaskVerb::augment_subcommands(noun())],
+            _ if job::DailyCommand::has_subcommand(name) => {
+                job::DailyCommand::augment_subcommands(command).get_subcommands().cloned().collect()
+            }
             _ => return None,
         })
     }
@@ -162,31 +114,58 @@ impl TaskCommand {
     pub fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::Run(arguments) => arguments.run(),
-            Self::Submit(arguments) | Self::Job(JobVerb::Submit(arguments)) => arguments.run(),
-            Self::Plan(arguments) | Self::Job(JobVerb::Plan(arguments)) => arguments.run(),
-            Self::Job(JobVerb::Own(command)) => command.run(),
+            Self::Submit(arguments) => arguments.run(),
+            Self::Daily(command) => command.run(),
+            Self::Job(verb) => verb.run(),
             Self::Up(arguments) => arguments.run(),
-            Self::Convert(arguments) => arguments.run(),
             Self::Down(arguments) => arguments.run(),
-            Self::Queue(view) => view.show_queue(),
-            Self::Events(arguments) => arguments.run(),
-            Self::Notify(verb) => verb.run(),
-            Self::Ingress(verb) => verb.run(),
-            Self::Ps(arguments) => arguments.run(),
             Self::Task(verb) => verb.run(),
-            Self::Logs(arguments) | Self::Job(JobVerb::Logs(arguments)) => arguments.run(),
-            Self::Results(arguments) => arguments.run(),
-            Self::Cp(arguments) => arguments.run(),
+            Self::Logs(arguments) => arguments.run(),
             Self::Exec(arguments) => arguments.run(),
-            Self::Step(arguments) => arguments.run(),
-            Self::Attach(arguments) => arguments.run(),
-            Self::Ssh(arguments) => arguments.run(),
-            Self::PortForward(arguments) => arguments.run(),
-            Self::Kill(arguments) => arguments.run(),
-            Self::Why(arguments) => arguments.run(),
-            Self::Usage(arguments) => arguments.run(),
             Self::Volume(verb) => verb.run(),
             Self::Slurm(verb) => verb.run(),
+        }
+    }
+}
+
+/// The verbs of `meseta job`.
+#[derive(Debug, Subcommand)]
+pub enum JobVerb {
+    #[command(flatten)]
+    Own(job::JobCommand),
+    /// Check a Compose file, and print it as an application file
+    Convert(Box<application::ConvertArgs>),
+    /// Preview a submission; fail if there is no room for the job now
+    Plan(Box<submit::PlanArgs>),
+    /// List waiting jobs with their positions and estimated start times
+    Queue(job::JobViewArgs),
+    /// Explain why a task, a job or a framework is waiting
+    Why(why::WhyArgs),
+    /// Print or follow what happens to jobs and agents
+    Events(events::EventsArgs),
+    /// Copy the results of a job into the current directory
+    Results(project::ResultsArgs),
+    /// Open a shell in a job, or connect ssh, rsync and editors to it
+    Ssh(ssh::SshArgs),
+    /// Make ports of a job available on this host
+    PortForward(port_forward::PortForwardArgs),
+    /// Start tasks on the nodes of the current job, from inside it
+    Step(Box<step::StepArgs>),
+}
+
+impl JobVerb {
+    fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::Own(verb) => verb.run(),
+            Self::Convert(arguments) => arguments.run(),
+            Self::Plan(arguments) => arguments.run(),
+            Self::Queue(view) => view.show_queue(),
+            Self::Why(arguments) => arguments.run(),
+            Self::Events(arguments) => arguments.run(),
+            Self::Results(arguments) => arguments.run(),
+            Self::Ssh(arguments) => arguments.run(),
+            Self::PortForward(arguments) => arguments.run(),
+            Self::Step(arguments) => arguments.run(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `meseta notify`: the webhooks and mail addresses of teams.
+//! `meseta team notify`: the webhooks and mail addresses of teams.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::output::{ListArgs, Listing, print, single_line};
 /// Time for which a test waits for its delivery. Mails are half a minute apart.
 const TEST_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// The verbs of `meseta notify`.
+/// The verbs of `meseta team notify`.
 #[derive(Debug, Subcommand)]
 pub enum NotifyVerb {
     /// List the receivers and their errors; this is the default
@@ -54,7 +54,7 @@ pub struct RuleArgs {
 }
 
 impl NotifyVerb {
-    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+    pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::List { list, scheduler } => {
                 let client = scheduler.connect()?;
@@ -63,7 +63,7 @@ impl NotifyVerb {
             Self::Add { rule, to, on } => {
                 let action = RuleAction::Set(NotifyRule { to, on: on.into_iter().collect() });
                 let name = rule.apply(&rule.scheduler.connect()?, action).context("cannot set the rule")?;
-                print(&format!("rule {name} is set; try it with 'meseta notify test {name}'\n"));
+                print(&format!("rule {name} is set; try it with 'meseta team notify test {name}'\n"));
             }
             Self::Test(rule) => {
                 let client = rule.scheduler.connect()?;
@@ -112,7 +112,7 @@ fn await_delivery(client: &Client, name: &str) -> anyhow::Result<()> {
         }
         ensure!(
             client.clock().now().since(start) < TEST_TIMEOUT,
-            "{} events still wait; see 'meseta notify list'",
+            "{} events still wait; see 'meseta team notify list'",
             receiver.pending
         );
         client.pause();

@@ -1,4 +1,4 @@
-//! `meseta port-forward`: makes ports of a task available on this host.
+//! `meseta job port-forward`: makes ports of a task available on this host.
 
 use std::convert::Infallible;
 use std::io::{self, Write as _};
@@ -25,7 +25,7 @@ const MAX_CONNECTIONS: usize = if cfg!(target_os = "linux") { 256 } else { 64 };
 /// Interval at which the task is looked up again.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The arguments of `meseta port-forward`.
+/// The arguments of `meseta job port-forward`.
 #[derive(Debug, Args)]
 pub struct PortForwardArgs {
     /// A job's name or number, or a task ID
@@ -125,7 +125,10 @@ async fn accept(
         let container = route.borrow().clone();
         libactor::task::spawn_local(async move {
             if let Err(error) = forward(stream, port, &container).await {
-                print_progress("port-forward", &format!("a connection to port {port} has failed: {error:#}"));
+                print_progress(
+                    "job port-forward",
+                    &format!("a connection to port {port} has failed: {error:#}"),
+                );
             }
             drop(slot);
         });

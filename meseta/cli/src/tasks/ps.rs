@@ -1,4 +1,4 @@
-//! `meseta ps`: lists the tasks of all frameworks.
+//! `meseta task list`: lists the tasks of all frameworks.
 
 use std::process::ExitCode;
 
@@ -12,7 +12,7 @@ use crate::connection::ConnectionArgs;
 use crate::output::units::{age, date, megabytes, optional, pairs};
 use crate::output::{ListArgs, Listing, is_terminal};
 
-/// The arguments of `meseta ps`.
+/// The arguments of `meseta task list`.
 #[derive(Debug, Args)]
 pub struct PsArgs {
     /// A task ID, ID prefix, task name or job name to match
@@ -56,16 +56,16 @@ impl PsArgs {
             tasks.retain(|task| team.as_ref().is_none_or(|team| task.team == *team));
             let mut listing = task_listing(&tasks);
             if listing.rows.is_empty() && !query.all && is_terminal() {
-                listing
-                    .notes
-                    .push("No task is active. 'meseta ps -a' also lists those that have ended.".to_owned());
+                listing.notes.push(
+                    "No task is active. 'meseta task list -a' also lists those that have ended.".to_owned(),
+                );
             }
             Ok(listing)
         })
     }
 }
 
-/// Returns the table of `meseta ps`.
+/// Returns the table of `meseta task list`.
 pub(crate) fn task_listing(tasks: &[FoundTask]) -> Listing {
     let wide = ["JOB", "ROLE", "USER", "RESOURCES", "STARTED", "ENDED", "MESSAGE"];
     let mut listing =

@@ -41,7 +41,7 @@ impl JobTeamArg {
 pub struct SchedulerArgs {
     #[command(flatten)]
     connection: ConnectionArgs,
-    /// Address of the job scheduler, if you run it separately with 'meseta jobs'
+    /// Address of the job scheduler, if you run it separately with 'meseta cluster scheduler'
     #[arg(long, value_name = "HOST:PORT", help_heading = "Cluster")]
     scheduler: Option<String>,
     #[command(flatten)]

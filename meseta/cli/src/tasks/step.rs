@@ -1,4 +1,4 @@
-//! `meseta step`: starts tasks on the nodes of the job in which the command runs.
+//! `meseta job step`: starts tasks on the nodes of the job in which the command runs.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -9,7 +9,7 @@ use clap::Args;
 use protocol::notation::{ByteSize, Span};
 use steps::{Distribution, StepGpus, StepMemory, StepRequest, StepShape, StreamRoute};
 
-/// The arguments of `meseta step`.
+/// The arguments of `meseta job step`.
 #[derive(Debug, Args)]
 pub struct StepArgs {
     /// Program to run, and its arguments
@@ -67,7 +67,7 @@ impl StepArgs {
         let file = |pattern: Written<FilePattern>| StreamRoute::File(FilePattern::clone(&pattern));
         let megabytes = self.mem.map(|size| size.bytes().div_ceil(1 << 20));
         let request = StepRequest {
-            caller: "meseta step",
+            caller: "meseta job step",
             command: self.program.into_iter().map(OsString::from).collect(),
             shape: StepShape {
                 tasks: self.tasks,

@@ -1,4 +1,4 @@
-//! `meseta submit` and `meseta plan`.
+//! `meseta submit` and `meseta job plan`.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -13,7 +13,7 @@ use super::project::{RESULTS_INCOMPLETE, fetch_results};
 use crate::exit;
 use crate::output::{Format, print, print_progress};
 
-/// The arguments of `meseta plan`, which `meseta submit` has too.
+/// The arguments of `meseta job plan`, which `meseta submit` has too.
 #[derive(Debug, Args)]
 pub struct PlanArgs {
     /// Job file in TOML or JSON, or a script, which may have #SBATCH lines. An application file or a Compose file takes
@@ -115,7 +115,10 @@ pub(super) fn submit(
         if has_results {
             print_progress(
                 "submit",
-                &format!("when the job has ended, get its results with 'meseta results {}'", receipt.name),
+                &format!(
+                    "when the job has ended, get its results with 'meseta job results {}'",
+                    receipt.name
+                ),
             );
         }
         return Ok(ExitCode::SUCCESS);

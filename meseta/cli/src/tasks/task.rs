@@ -1,4 +1,4 @@
-//! `meseta task`: describes a task and lists its files. Its other verbs are also commands of their own.
+//! `meseta task`: describes a task and lists its files. Its other verbs have their own modules.
 
 use std::process::ExitCode;
 
@@ -7,32 +7,24 @@ use client::SandboxClient;
 
 use super::lookup::{FrameworkArg, NamedTasks};
 use super::scheduler::SchedulerArgs;
-use super::{cp, exec, kill, logs, ps, run, why};
+use super::{cp, exec, kill, ps};
 use crate::output::{ListArgs, Listing, units};
 
 /// The verbs of `meseta task`.
 #[derive(Debug, Subcommand)]
 pub enum TaskVerb {
-    /// List tasks, like 'meseta ps'; this is the default
+    /// List tasks, newest first; this is the default
     List(ps::PsArgs),
     /// Describe a task, including why it ended
     Show(ShowTaskArgs),
     /// List a directory in a task's sandbox
     Files(FilesArgs),
-    /// Print output, like 'meseta logs'
-    Logs(logs::LogsArgs),
-    /// Copy files, like 'meseta cp'
+    /// Copy files from the sandbox of a task
     Cp(cp::CopyArgs),
-    /// Kill tasks, like 'meseta kill'
+    /// Kill tasks, which their job may then replace
     Kill(kill::KillArgs),
-    /// Run a command in a task's container, like 'meseta exec'
-    Exec(exec::ExecArgs),
-    /// Connect to a task's terminal, like 'meseta attach'
+    /// Connect to the output or the terminal of a task
     Attach(exec::AttachArgs),
-    /// Run a task, like 'meseta run'
-    Run(Box<run::RunArgs>),
-    /// Explain a task's state, like 'meseta why'
-    Why(why::WhyArgs),
 }
 
 /// The arguments of `meseta task show`.
@@ -65,13 +57,9 @@ impl TaskVerb {
             Self::List(arguments) => arguments.run(),
             Self::Show(arguments) => arguments.run(),
             Self::Files(arguments) => arguments.run(),
-            Self::Logs(arguments) => arguments.run(),
             Self::Cp(arguments) => arguments.run(),
             Self::Kill(arguments) => arguments.run(),
-            Self::Exec(arguments) => arguments.run(),
             Self::Attach(arguments) => arguments.run(),
-            Self::Run(arguments) => arguments.run(),
-            Self::Why(arguments) => arguments.run(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `meseta usage`: the resources that ended tasks have held and used.
+//! `meseta team usage`: the resources that ended tasks have held and used.
 
 use std::process::ExitCode;
 
@@ -28,7 +28,7 @@ enum GroupColumn {
     Month,
 }
 
-/// The flags of `meseta usage`.
+/// The flags of `meseta team usage`.
 #[derive(Debug, Args)]
 pub struct UsageArgs {
     /// Fields to group the report by
@@ -70,7 +70,7 @@ pub(super) fn parse_moment(text: &str) -> anyhow::Result<f64> {
 }
 
 impl UsageArgs {
-    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+    pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         let grouping = self.grouping()?;
         if self.until.is_some_and(|until| until <= self.since) {
             return Err(usage("--until must be later than --since, whose default is 30 days ago"));

@@ -1,4 +1,4 @@
-//! `meseta why`: explains why a job, a framework, a role or a task gets no resources.
+//! `meseta job why`: explains why a job, a framework, a role or a task gets no resources.
 
 use std::process::ExitCode;
 
@@ -15,7 +15,7 @@ use super::scheduler::SchedulerArgs;
 use crate::exit::{not_found, usage};
 use crate::output::{JsonArgs, single_line};
 
-/// The arguments of `meseta why`.
+/// The arguments of `meseta job why`.
 #[derive(Debug, Args)]
 pub struct WhyArgs {
     /// Name of a job, a framework or a role, or the ID of a task or a framework
@@ -47,7 +47,7 @@ impl WhyArgs {
 
     fn explain_job(&self, job: &JobSummary) -> anyhow::Result<()> {
         if self.role.is_some() || self.resources.is_some() {
-            return Err(usage("a job has its own role and resources; try others with 'meseta plan'"));
+            return Err(usage("a job has its own role and resources; try others with 'meseta job plan'"));
         }
         self.output.print(job, &(headline(job) + "\n"));
         Ok(())

@@ -1,4 +1,4 @@
-//! The parts that the full-screen views `meseta tui` and `meseta top` share.
+//! The parts that the full-screen views `meseta cluster tui` and `meseta cluster top` share.
 
 mod poller;
 mod screen;

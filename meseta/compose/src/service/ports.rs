@@ -104,7 +104,9 @@ impl ComposeService<'_> {
         let published =
             if ["", "0"].contains(&entry.published) { Vec::new() } else { numbers(entry.published, key)? };
         if published.is_empty() && is_loopback {
-            key.warn("has no effect without a number for 127.0.0.1: add one, or use 'meseta port-forward'");
+            key.warn(
+                "has no effect without a number for 127.0.0.1: add one, or use 'meseta job port-forward'",
+            );
             return None;
         }
         if targets.len() == 1 && published.len() > 1 {

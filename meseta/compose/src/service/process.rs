@@ -69,7 +69,7 @@ impl ComposeService<'_> {
         self.job.task.runtime.image_user = user.filter(|user| !user.is_empty()).map(str::to_owned);
         self.job.task.tty = self.key.get("tty").is_true();
         if self.key.get("stdin_open").is_true() && !self.job.task.tty {
-            self.key.without_effect(&["stdin_open"], "add 'tty: true' to use 'meseta attach'");
+            self.key.without_effect(&["stdin_open"], "add 'tty: true' to use 'meseta task attach'");
         }
         self.job.task.env = read_env_files(&self.key.get("env_file"));
         for (name, value) in passed_variables(&self.key.get("environment")) {

@@ -122,7 +122,7 @@ fn read_flags(arguments: &[String]) -> Result<FlagValues, FlagError> {
     Ok(values)
 }
 
-/// Adapts the configuration of `mesos-agent` for `meseta migrate`: replaces ZooKeeper, and adds a missing work directory.
+/// Adapts the configuration of `mesos-agent` for `meseta cluster migrate`: replaces ZooKeeper, and adds a missing work directory.
 ///
 /// # Errors
 /// The flags cannot be parsed.

@@ -1,4 +1,4 @@
-//! `meseta backup` and its verbs.
+//! `meseta cluster backup` and its verbs.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ const PART_TIMEOUT: Duration = Duration::from_secs(300);
 /// Write an encrypted backup of the cluster to a file.
 #[derive(Debug, Args)]
 #[command(
-    override_usage = "meseta backup [--file=FILE] [flags]\n       meseta backup key|status|inspect [flags]"
+    override_usage = "meseta cluster backup [--file=FILE] [flags]\n       meseta cluster backup key|status|inspect [flags]"
 )]
 pub struct CreateBackupFlags {
     /// File to write (default: a new file in the current directory).
@@ -161,7 +161,7 @@ pub struct InspectBackupFlags {
     /// A backup file, or a directory or s3:// folder to take the newest backup from.
     #[arg(value_name = "BACKUP")]
     source: BackupSource,
-    /// Key file written by 'meseta backup key' (default: request the key from the cluster).
+    /// Key file written by 'meseta cluster backup key' (default: request the key from the cluster).
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
     #[command(flatten)]
@@ -195,7 +195,7 @@ fn current_keys(client: &Client) -> Result<BackupKeyFile> {
 
 fn warn(warnings: &[String]) {
     for warning in warnings {
-        print_error("backup", &format!("warning: {warning}"));
+        print_error("cluster backup", &format!("warning: {warning}"));
     }
 }
 

@@ -1,4 +1,4 @@
-//! `meseta backup`, and the flags of a master for its scheduled backups.
+//! `meseta cluster backup`, and the flags of a master for its scheduled backups.
 
 mod commands;
 mod schedule;

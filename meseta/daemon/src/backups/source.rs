@@ -60,7 +60,7 @@ impl BackupSource {
     }
 }
 
-/// Reads a file that `meseta backup key` has written.
+/// Reads a file that `meseta cluster backup key` has written.
 ///
 /// # Errors
 /// The file cannot be read, or has another content.

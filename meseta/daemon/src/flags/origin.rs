@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-/// Source of a flag's value, for messages and for `meseta config show`.
+/// Source of a flag's value, for messages and for `meseta host config show`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
     CommandLine,

@@ -160,7 +160,7 @@ impl LocalCluster {
         let master_dir = &master_directory(directory);
         fs::create_dir_all(master_dir)?;
         if flags.work_dir.is_some() {
-            // `meseta masters log` can read this directory.
+            // `meseta cluster master log` can read this directory.
             StateKind::Master.record(master_dir)?;
         }
         RunRecord::new(program).serve(&master, master_dir, LogDirectory::new(master_dir, "master"))?;

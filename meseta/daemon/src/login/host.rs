@@ -78,7 +78,7 @@ impl LoginService {
         let directory = self.master.policy().current().directory;
         let Some(user) = directory.user_with_account(account) else {
             return Err(forbidden(format!(
-                "no user has the account '{account}'; 'meseta user add' adds one"
+                "no user has the account '{account}'; 'meseta auth user add' adds one"
             )));
         };
         let token = self.policy.vouchers.issue(user, self.new_token()?, self.node.clock().now()).to_string();

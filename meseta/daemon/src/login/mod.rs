@@ -49,7 +49,7 @@ enum LoginStep {
 
 const ROUTES: [(&str, LoginStep, &str); 8] = [
     (login::METHODS, LoginStep::Methods, "the identity provider and the certificate authority"),
-    (login::DEVICE_START, LoginStep::StartDevice, "starts 'meseta login'"),
+    (login::DEVICE_START, LoginStep::StartDevice, "starts 'meseta auth login'"),
     (login::DEVICE_FINISH, LoginStep::FinishDevice, "exchanges a confirmed login for a token"),
     ("/login/browser/start", LoginStep::StartBrowser, "starts the login of a browser"),
     ("/login/browser/finish", LoginStep::FinishBrowser, "exchanges a code of the provider for a session"),
@@ -79,8 +79,9 @@ impl LoginService {
     ) -> Result<(), SpawnError> {
         let Some(certificate) = node.security().certificate() else { return Ok(()) };
         let authority = certificate.authority_fingerprint();
-        let advice =
-            provider.is_some().then(|| format!("meseta login {} --authority={authority}", node.address()));
+        let advice = provider
+            .is_some()
+            .then(|| format!("meseta auth login {} --authority={authority}", node.address()));
         let service = Arc::new(Self { node: node.clone(), master: master.clone(), policy, provider });
         let install = |install: &mut Install<Stateless>| {
             for (path, step, help) in ROUTES {

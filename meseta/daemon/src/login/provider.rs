@@ -58,7 +58,7 @@ pub struct ProviderFlags {
     /// Scopes to request in addition to openid (default: profile, email and groups, if the provider supports them).
     #[arg(long, value_name = "SCOPE,...")]
     oidc_scopes: Option<Names>,
-    /// Lifetime of the tokens issued by 'meseta login' (default: 7days).
+    /// Lifetime of the tokens issued by 'meseta auth login' (default: 7days).
     #[arg(long, value_name = "DURATION", value_parser = positive_duration)]
     oidc_token_lifetime: Option<Duration>,
 }
@@ -256,7 +256,7 @@ impl LoginService {
     }
 
     fn provider(&self) -> Result<&Arc<ProviderLogins>, ApiError> {
-        let advice = "the masters have no --oidc_issuer; ask an administrator for a token, and store it with 'meseta context add'";
+        let advice = "the masters have no --oidc_issuer; ask an administrator for a token, and store it with 'meseta auth context add'";
         self.provider.as_ref().ok_or_else(|| ApiError::new(ErrorCode::UnknownEndpoint, advice))
     }
 

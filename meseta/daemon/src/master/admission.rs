@@ -118,7 +118,7 @@ impl TokenAdmission {
         let known = access.tokens.get(token.id());
         match known.filter(|known| SecretHash::from_bytes(known.hash.0) == token.secret_hash()) {
             Some(known) if known.has_expired(now) => Admitted::No(
-                "the token is not valid: it has expired, according to the clock of the master; 'meseta token create' on \
+                "the token is not valid: it has expired, according to the clock of the master; 'meseta auth token create' on \
                  the host of a master creates a new one"
                     .to_owned(),
             ),
@@ -133,7 +133,7 @@ impl TokenAdmission {
                 known.role, request.role
             )),
             None => Admitted::No(
-                "the token is not valid, or has expired or been revoked; 'meseta token list' on the host of a master shows \
+                "the token is not valid, or has expired or been revoked; 'meseta auth token list' on the host of a master shows \
                  the valid ones"
                     .to_owned(),
             ),
@@ -168,7 +168,7 @@ impl TokenAdmission {
             return admit(AGENT, None, None);
         }
         Admitted::No(
-            "the authority of this agent is retired, and the masters have no record of the agent; run 'meseta keys trust' \
+            "the authority of this agent is retired, and the masters have no record of the agent; run 'meseta cluster keys trust' \
              on its host"
                 .to_owned(),
         )
@@ -249,7 +249,7 @@ fn admit(role: &str, principal: Option<&str>, login: Option<&str>) -> Admitted {
 fn without_token(role: &str, client: &RemoteClient) -> Admitted {
     match role {
         _ if !client.is_trusted() => Admitted::No(
-            "a process of another host or user needs a token; 'meseta token create' on the host of a master creates one"
+            "a process of another host or user needs a token; 'meseta auth token create' on the host of a master creates one"
                 .to_owned(),
         ),
         CLIENT => admit(Level::Admin.name(), None, None),

@@ -46,7 +46,7 @@ pub struct AuthorityFlags {
     /// Private key of --authority_certificate, in PEM format.
     #[arg(long, value_name = "FILE")]
     authority_key: Option<PathBuf>,
-    /// Generate a new certificate authority if this master has lost its keys; you must then run 'meseta keys trust'
+    /// Generate a new certificate authority if this master has lost its keys; you must then run 'meseta cluster keys trust'
     /// on each agent.
     #[arg(long)]
     new_authority: bool,
@@ -84,7 +84,7 @@ impl AuthorityFlags {
     fn warn_if_unused(&self, node: &Node, used: &Authority) {
         match self.supplied(node) {
             Ok(Some(supplied)) if supplied.certificate() != used.certificate() => tracing::warn!(
-                "--authority_certificate is not used: the cluster has another authority; 'meseta keys rotate' replaces it"
+                "--authority_certificate is not used: the cluster has another authority; 'meseta cluster keys rotate' replaces it"
             ),
             Ok(_) => {}
             Err(error) => tracing::warn!(%error, "continuing with the stored authority"),
@@ -133,7 +133,7 @@ pub async fn protect(
     if matches!(read_authority(&directory), Ok(Some(copy)) if copy.certificate() != keyring.authority.certificate())
     {
         tracing::warn!(
-            "authority.crt differs from keyring.json, and is overwritten; 'meseta keys rotate' replaces the authority"
+            "authority.crt differs from keyring.json, and is overwritten; 'meseta cluster keys rotate' replaces the authority"
         );
     }
     flags.warn_if_unused(node, &keyring.authority);
@@ -177,7 +177,7 @@ async fn obtain_authority(
         ensure!(
             !has_lost_keys,
             "this master has lost its keys. Start it with the --join_token of another master, or restore them with \
-             'meseta masters recover --keys_only'. If no copy is left, start one master with --new_authority"
+             'meseta cluster master recover --keys_only'. If no copy is left, start one master with --new_authority"
         );
     }
     Ok(Authority::create(node.clock().now())?)
@@ -284,7 +284,7 @@ fn announce(node: &Node, keys: &MasterKeys, directory: &Path) {
     };
     tracing::info!("agents join with: meseta agent --master={} --join_token={token}", node.address());
     tracing::info!(
-        "people and frameworks log in with tokens: meseta token create --master={} --principal=NAME --role=viewer",
+        "people and frameworks log in with tokens: meseta auth token create --master={} --principal=NAME --role=viewer",
         node.address()
     );
 }

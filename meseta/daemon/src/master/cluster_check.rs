@@ -44,7 +44,7 @@ pub async fn watch_leadership(
             Leadership::Leading => tracing::info!("elected as the leading master"),
             Leadership::Following { leader } => tracing::info!(%leader, "following the leading master"),
             Leadership::Leaderless => tracing::warn!(
-                "no leading master is known; if most masters are lost for good, use 'meseta masters recover'"
+                "no leading master is known; if most masters are lost for good, use 'meseta cluster master recover'"
             ),
         }
         if current != Leadership::Leaderless && !checked {
@@ -137,7 +137,7 @@ fn warnings(
         && *peers != members
     {
         warnings.push(format!(
-            "flag '--peers={}' is ignored: the masters of this cluster are {}; use 'meseta masters' to change them",
+            "flag '--peers={}' is ignored: the masters of this cluster are {}; use 'meseta cluster master' to change them",
             format_members(peers),
             format_members(&members)
         ));
@@ -152,7 +152,7 @@ fn warnings(
     {
         warnings.push(format!(
             "this master advertises {own}, but the cluster has {address} for it; correct --ip and --port (or --advertise_ip and \
-             --advertise_port), or use an empty --work_dir and run 'meseta masters replace {id} {id}={own}'"
+             --advertise_port), or use an empty --work_dir and run 'meseta cluster master replace {id} {id}={own}'"
         ));
     }
     warnings

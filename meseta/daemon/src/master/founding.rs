@@ -73,7 +73,7 @@ pub fn check(work_dir: &Path, membership: &Membership, doubts: FoundingDoubts) -
         bail!(
             "{directory} has no registry, and this master founds no cluster by itself. If the host has belonged to a \
              cluster, mount its disk, or see 'Replace a failed disk' in docs/masters.md. To found a new cluster, run \
-             'meseta init', or create the file {directory}/{PERMIT}"
+             'meseta cluster init', or create the file {directory}/{PERMIT}"
         );
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! `meseta masters log`: prints the replicated log of a stopped master, in place of `mesos-log read`.
+//! `meseta cluster master log`: prints the replicated log of a stopped master, in place of `mesos-log read`.
 
 use std::fmt::Display;
 use std::path::PathBuf;

@@ -43,10 +43,10 @@ pub struct ReplicationFlags {
     /// All masters of a new cluster, including this one (default: this master alone).
     #[arg(long, value_name = "ID=HOST:PORT,...", value_parser = peers)]
     peers: Option<BTreeMap<MemberId, String>>,
-    /// Masters of an existing cluster; this master waits until 'meseta masters add' adds it.
+    /// Masters of an existing cluster; this master waits until 'meseta cluster master add' adds it.
     #[arg(long, value_name = "HOST:PORT,...", value_parser = joined_masters)]
     join: Option<JoinedMasters>,
-    /// Refuse to found a cluster with an empty work directory, unless 'meseta init' has prepared it.
+    /// Refuse to found a cluster with an empty work directory, unless 'meseta cluster init' has prepared it.
     #[arg(long)]
     pub require_init: bool,
     /// Elect a new leader if the current one is silent for one to two times this long; allowed range: 50ms to

@@ -7,15 +7,15 @@
 //! | `membership` | `--id`, `--peers` and `--join` |
 //! | [`zookeeper`] | advice and replacements for `--zk` |
 //! | `zookeeper_port` | publishes the leader to clients of ZooKeeper |
-//! | [`log_entries`] | `meseta masters log` |
+//! | [`log_entries`] | `meseta cluster master log` |
 //! | `hooks`, `authorizer`, [`web`] | programs as plug-ins, and the web interface |
 //! | `storage` | opens or creates the registry in the work directory |
 //! | `founding` | keeps a master that has lost its work directory from founding a second cluster |
 //! | `authority`, `missed_rotation` | the certificate authority of the cluster |
 //! | `admission`, `names` | decide which nodes get a certificate, and for which names |
 //! | `cluster_check` | compares the flags with the cluster that the master belongs to |
-//! | [`repair`] | `meseta masters repair` |
-//! | [`recover`], `staging` | `meseta masters recover`, and the atomic change of the work directory |
+//! | [`repair`] | `meseta cluster master repair` |
+//! | [`recover`], `staging` | `meseta cluster master recover`, and the atomic change of the work directory |
 //! | `rejoin` | the start of old and of empty masters after a recovery |
 
 mod admission;
@@ -364,7 +364,7 @@ fn log_start(membership: &Membership, opened: &OpenedRegistry, pid: &Pid) {
         && snapshot.state.masters.is_empty()
     {
         tracing::info!(
-            "waiting to be added to the cluster: run 'meseta masters --master={} add {}={}'",
+            "waiting to be added to the cluster: run 'meseta cluster master --master={} add {}={}'",
             masters.join(","),
             identity.id,
             pid.address()

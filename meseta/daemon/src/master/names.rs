@@ -76,7 +76,7 @@ fn agent_with(request: &NameRequest, name: &str, registry: &State) -> Option<Str
         unreachable.find(|(_, agent)| owns(agent.node.as_ref(), hostname(&agent.host).as_deref()))
     };
     let id = admitted.map(|(id, _)| id).or_else(|| unreachable().map(|(id, _)| id));
-    id.map(|id| format!("agent {id}; if its host is lost, run 'meseta agents gone {id}'"))
+    id.map(|id| format!("agent {id}; if its host is lost, run 'meseta host gone {id}'"))
 }
 
 fn is_among<'a>(

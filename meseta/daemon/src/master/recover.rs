@@ -1,4 +1,4 @@
-//! `meseta masters recover`: makes a new cluster from a backup, or from the work directory of one master.
+//! `meseta cluster master recover`: makes a new cluster from a backup, or from the work directory of one master.
 //!
 //! The command only changes the work directory. `docs/internals/backups.md` describes what happens when the master starts.
 
@@ -47,7 +47,7 @@ pub struct RecoverFlags {
     /// --work_dir).
     #[arg(long, value_name = "BACKUP")]
     from: Option<BackupSource>,
-    /// Key file written by 'meseta backup key' (default: the copy in --work_dir).
+    /// Key file written by 'meseta cluster backup key' (default: the copy in --work_dir).
     #[arg(long, value_name = "FILE", requires = "from")]
     key: Option<PathBuf>,
     /// ID of this master (default: read from --work_dir, or inferred from this host's address).
@@ -131,7 +131,7 @@ impl RecoverFlags {
         if !self.force {
             ensure!(
                 successor.is_none() || self.from.is_some(),
-                "the cluster was already recovered without this master; use 'meseta masters repair' to join it, or --force to \
+                "the cluster was already recovered without this master; use 'meseta cluster master repair' to join it, or --force to \
                  replace it by this older registry"
             );
             reject_leader(old_masters.values().chain(masters.values()).cloned().collect())?;
@@ -153,8 +153,9 @@ impl RecoverFlags {
     fn extract(&self, source: &BackupSource, staged: &Path) -> Result<OldRegistry> {
         let own_key = security_directory_of(&self.work_dir).join(backup::KEY_FILE);
         let key = self.key.clone().or(own_key.exists().then_some(own_key));
-        let keys =
-            read_keys(&key.context("--key is missing: name the file that 'meseta backup key' has written")?)?;
+        let keys = read_keys(
+            &key.context("--key is missing: name the file that 'meseta cluster backup key' has written")?,
+        )?;
         let history = (!self.keys_only).then(|| staged.join(DATABASE));
         let opened = source.open(&keys, staged, history.as_deref())?;
         print(&opened.summary().to_string());
@@ -208,12 +209,12 @@ impl RecoverFlags {
         let mut text = format!(
             "Master {id} at {} is ready to lead the recovered cluster. Next:\n\
              1. Start this master. Agents return by themselves, and their tasks continue.\n\
-             2. Read 'meseta recovery status', and then run 'meseta recovery confirm'.\n",
+             2. Read 'meseta cluster recovery status', and then run 'meseta cluster recovery confirm'.\n",
             masters[&id]
         );
         if masters.len() > 1 {
             text += &format!(
-                "3. Bring back the other masters with empty work directories and 'meseta join --as_master=ID':\n   {}\n   \
+                "3. Bring back the other masters with empty work directories and 'meseta host join --as_master=ID':\n   {}\n   \
                  Their token is in {}.\n",
                 format_members(masters.iter().filter(|(other, _)| **other != id)),
                 security_directory_of(&self.work_dir).join("master_token").display()
@@ -262,7 +263,7 @@ fn reject_leader(addresses: BTreeSet<String>) -> Result<()> {
         while let Some(probe) = probes.join_next().await {
             if let Ok(Some(leader)) = probe? {
                 bail!(
-                    "the master {leader} still leads, so no recovery is needed: 'meseta masters repair' replaces a single \
+                    "the master {leader} still leads, so no recovery is needed: 'meseta cluster master repair' replaces a single \
                      master. To discard that cluster and its newer changes, stop its masters, or use --force"
                 );
             }

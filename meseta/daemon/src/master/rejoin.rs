@@ -36,7 +36,7 @@ pub fn prepare(node: &Node, work_dir: &Path) -> Result<()> {
     if disk::successor(&directory)?.is_some() {
         bail!(
             "the cluster was recovered without this master, so its registry is outdated; to let it join again, run \
-             'meseta masters repair --work_dir={} --from-peer=HOST:PORT'",
+             'meseta cluster master repair --work_dir={} --from-peer=HOST:PORT'",
             work_dir.display()
         );
     }
@@ -62,7 +62,7 @@ pub async fn membership(node: &Node, flags: &Membership, work_dir: &Path) -> Mem
         if let Ok(Ok(Some(cluster))) = response
             && cluster.is_recovered()
         {
-            tracing::info!(%cluster, "joining the recovered cluster; if 'meseta masters' does not list this master, add it");
+            tracing::info!(%cluster, "joining the recovered cluster; if 'meseta cluster master list' does not list this master, add it");
             return Membership { id: flags.id, bootstrap: Bootstrap::Join(flags.other_masters()) };
         }
     }

@@ -1,4 +1,4 @@
-//! `meseta masters repair`: replaces the damaged work directory of a master by an empty one, which the other
+//! `meseta cluster master repair`: replaces the damaged work directory of a master by an empty one, which the other
 //! masters fill.
 //!
 //! The old data is moved aside, never deleted. The cluster is asked first to replace the old disk by a new
@@ -32,6 +32,7 @@ const ELECTION_PATIENCE: Duration = Duration::from_secs(10);
 /// Replace the damaged or outdated work directory of a stopped master on this host.
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case", next_help_heading = "Repair")]
+#[command(override_usage = "meseta cluster master repair --work_dir=DIR --from_peer=HOST:PORT [flags]")]
 pub struct RepairFlags {
     /// Another master of the same cluster.
     #[arg(long, value_name = "HOST:PORT")]
@@ -100,8 +101,8 @@ impl RepairFlags {
         };
         print(&format!(
             "master {id} has an empty registry in {}; {backup}\n\
-             Start the master now. It copies the registry from the others and then votes again; 'meseta masters' \
-             shows the progress. If it stays a learner, run 'meseta masters add {id}={address}'.\n",
+             Start the master now. It copies the registry from the others and then votes again; 'meseta cluster master list' \
+             shows the progress. If it stays a learner, run 'meseta cluster master add {id}={address}'.\n",
             directory.display()
         ));
         Ok(ExitCode::SUCCESS)
@@ -127,7 +128,7 @@ impl RepairFlags {
 }
 
 fn report(progress: &str) {
-    print_progress("masters", progress);
+    print_progress("cluster master", progress);
 }
 
 /// Returns the entry of a master in the leader's list of members.
@@ -136,7 +137,7 @@ fn member(leader: &MasterStatus, id: MemberId) -> Result<&Member> {
         let members: Vec<_> = leader.masters.iter().map(|member| member.id.to_string()).collect();
         format!(
             "master {id} is no longer a member of the cluster (members: {}); start a master with an empty \
-             --work_dir, a new --id and --join, and add it with 'meseta masters add'",
+             --work_dir, a new --id and --join, and add it with 'meseta cluster master add'",
             members.join(", ")
         )
     })

@@ -18,7 +18,7 @@ const VARIABLE: &str = "MESOS_JOIN_TOKEN";
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case", next_help_heading = "Security")]
 pub struct JoinFlags {
-    /// Token for joining a cluster, or a file that contains it; run 'meseta token' on a master's host to see it.
+    /// Token for joining a cluster, or a file that contains it; run 'meseta auth token' on a master's host to see it.
     #[arg(long, value_name = "TOKEN")]
     join_token: Option<SecretText>,
 }

@@ -273,7 +273,7 @@ impl DaemonPolicy {
             Realm::Executor => "executors send the token in MESOS_EXECUTOR_AUTHENTICATION_TOKEN",
             _ => {
                 "use 'curl -u PRINCIPAL:SECRET' or the header 'Authorization: Bearer TOKEN'; \
-                 'meseta token create' on the host of a master creates a token"
+                 'meseta auth token create' on the host of a master creates a token"
             }
         };
         HttpResponse::text(status, format!("{status}. {reason}: {advice}.\n"))

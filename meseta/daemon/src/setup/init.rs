@@ -1,4 +1,4 @@
-//! `meseta init`: starts a new cluster on this server.
+//! `meseta cluster init`: starts a new cluster on this server.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -62,16 +62,16 @@ impl InitFlags {
             let token = create_agent_token(&client, Duration::from_secs(TOKEN_HOURS * 3600), None)?;
             let masters = addresses_of_masters(&client)?.join(",");
             print(&format!("To add a host, install Meseta on it and run this within {TOKEN_HOURS} hours:\n"));
-            print(&format!("  sudo meseta join {token}@{masters}\n\n"));
+            print(&format!("  sudo meseta host join {token}@{masters}\n\n"));
         }
         if self.host.agent {
             print("To run a first task:        sudo meseta run echo hello\n");
         }
         if !master.has_flag("workplace") {
-            print("To run jobs in your files:  sudo meseta init --workplace=shared (or upload)\n");
+            print("To run jobs in your files:  sudo meseta cluster init --workplace=shared (or upload)\n");
         }
         print("To open the web interface:  sudo meseta ui\n");
-        print("To save the key of backups: sudo meseta backup key FILE\n");
+        print("To save the key of backups: sudo meseta cluster backup key FILE\n");
         Ok(ExitCode::SUCCESS)
     }
 

@@ -1,4 +1,4 @@
-//! `meseta join`: adds this server to a cluster.
+//! `meseta host join`: adds this server to a cluster.
 
 use std::io::{self, BufRead as _, Read as _};
 use std::net::{SocketAddr, ToSocketAddrs as _};
@@ -27,7 +27,7 @@ const MAX_INPUT_BYTES: u64 = 4096;
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case")]
 pub struct JoinHostFlags {
-    /// Token and master address, as printed by 'meseta init'; use - to read them from standard input.
+    /// Token and master address, as printed by 'meseta cluster init'; use - to read them from standard input.
     // The parser of arguments would repeat an invalid value, including its secret, in the error.
     #[arg(value_name = "TOKEN@HOST:PORT")]
     invitation: String,
@@ -137,7 +137,7 @@ impl JoinHostFlags {
         } else {
             self.host.start_agent(&mut agent, invitation.masters, Some(&invitation.token))?;
             print("\nThis host has joined the cluster. To see it, run this on the host of a master:\n");
-            print("  sudo meseta agents\n");
+            print("  sudo meseta host list\n");
         }
         Ok(ExitCode::SUCCESS)
     }
@@ -156,7 +156,7 @@ impl JoinHostFlags {
 
         let client = self.host.connect(invitation.masters.clone());
         let address = master.public_address().to_string();
-        // After 'meseta masters replace', the leader is adding this master already, and rejects any other change.
+        // After 'meseta cluster master replace', the leader is adding this master already, and rejects any other change.
         let is_changing =
             || client.status().map(|status| status.leader().is_some_and(|one| one.change.is_some()));
         client
@@ -164,7 +164,7 @@ impl JoinHostFlags {
             .context("cannot list the masters")?;
         let known = members(&client)?.into_iter().find(|member| member.id == id && member.address == address);
         if known.is_none_or(|member| member.role == MemberRole::Learner) {
-            let report = |progress: &str| print_progress("join", progress);
+            let report = |progress: &str| print_progress("host join", progress);
             let added = client.change_members(&Change::Add { id, address }, timeout, Until::Done, report);
             if let Err(error) = added {
                 bail!(

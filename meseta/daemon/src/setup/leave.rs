@@ -1,4 +1,4 @@
-//! `meseta leave`: removes this server from its cluster, and everything of the cluster from the server.
+//! `meseta host leave`: removes this server from its cluster, and everything of the cluster from the server.
 //!
 //! Each step does nothing if its work is done, so the command can be repeated after a failure.
 
@@ -96,7 +96,7 @@ impl LeaveFlags {
     fn unless_forced<T>(&self, result: Result<T>) -> Result<Option<T>> {
         match result {
             Err(error) if self.force => {
-                print_progress("leave", &format!("continuing because of --force: {error:#}"));
+                print_progress("host leave", &format!("continuing because of --force: {error:#}"));
                 Ok(None)
             }
             other => other.map(Some),
@@ -108,7 +108,7 @@ impl LeaveFlags {
         if !master.was_set_up && !founding::has_registry(master.work_dir()) {
             return Ok(None);
         }
-        let advice = "add --force, and run 'meseta masters remove' on another master's host";
+        let advice = "add --force, and run 'meseta cluster master rm' on another master's host";
         let identity = disk::identity(&disk::directory(master.work_dir()));
         let id =
             identity.with_context(|| format!("the registry of this master is lost or damaged; {advice}"))?.id;
@@ -128,7 +128,7 @@ impl LeaveFlags {
 
 impl MasterRemoval {
     fn perform(self, timeout: Duration) -> Result<()> {
-        let report = |progress: &str| print_progress("leave", progress);
+        let report = |progress: &str| print_progress("host leave", progress);
         self.client.change_members(&self.change, timeout, Until::Done, report)?;
         print(&format!("The cluster has {}\n", self.change));
         Ok(())

@@ -1,4 +1,4 @@
-//! `meseta init` and `meseta join`: turn a server into a member of a cluster. `meseta leave` undoes that.
+//! `meseta cluster init` and `meseta host join`: turn a server into a member of a cluster. `meseta host leave` undoes that.
 //!
 //! Both commands only do what an operator could do by hand, and keep no state of their own. The keys in the work directories
 //! show which cluster a host belongs to, so both can be repeated after a failure or an interruption.

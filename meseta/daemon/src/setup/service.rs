@@ -45,7 +45,7 @@ pub struct HostService<'a> {
     text: String,
     /// The daemon that `text` describes.
     planned: RunRecord,
-    /// Whether an earlier `meseta init` or `meseta join` has configured this master.
+    /// Whether an earlier `meseta cluster init` or `meseta host join` has configured this master.
     pub was_set_up: bool,
     /// The offset in the daemon's log up to which warnings have been shown.
     log_offset: u64,
@@ -68,7 +68,7 @@ impl<'a> HostService<'a> {
         // The files of Mesos may complete the configuration, and defaults must not override them.
         if plan(kind, &text, program).is_err() {
             text = with_defaults(original.as_deref().unwrap_or(packaged), packaged)
-                .with_context(|| format!("{} is invalid; see 'meseta config check'", path.display()))?;
+                .with_context(|| format!("{} is invalid; see 'meseta host config check'", path.display()))?;
         }
         let planned = plan(kind, &text, program)?;
         ensure!(

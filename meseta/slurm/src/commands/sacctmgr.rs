@@ -16,7 +16,7 @@ use crate::values::duration;
 
 const QOS_FORMAT: &str = "Name,Priority,MaxTRES,MaxWall,MaxTRESPU,MaxJobsPU,MaxSubmitPU";
 const SUPPORTED: &str = "only 'show user', 'association', 'account', 'qos' and 'cluster' are supported; \
-                         make changes with 'meseta team' and 'meseta user'";
+                         make changes with 'meseta team' and 'meseta auth user'";
 
 /// A row of any list. The fields that its kind lacks are empty.
 #[derive(Clone, Default)]

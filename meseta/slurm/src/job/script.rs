@@ -97,7 +97,7 @@ impl SlurmJob {
             .overridden_by(GivenOptions::from_words(SlurmCommand::Sbatch, flag.as_slice())?);
         ensure!(
             !options.has(OptionKey::TestOnly),
-            "remove --test-only from the script, and use 'meseta plan'"
+            "remove --test-only from the script, and use 'meseta job plan'"
         );
         // The author of a script may not read the submitter's files, and the hosts in them would become public.
         let names_file = |key| options.text(key).is_some_and(|text| text.contains('/'));

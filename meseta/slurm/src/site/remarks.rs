@@ -43,7 +43,7 @@ fn advice(key: &str) -> Option<&'static str> {
         "nodehostname" => "an agent has the name of its host, unless you set --hostname",
         "partitionname" => "that name is built in, so this partition was renamed",
         "preemptmode" | "preempttype" | "prioritytier" => "the classes of jobs decide about preemption",
-        "state" | "downnodes" => "use 'meseta agents deactivate'",
+        "state" | "downnodes" => "use 'meseta host deactivate'",
         _ if key.starts_with("priorityweight") => "classes and fair share order the queue",
         _ => return None,
     })

@@ -65,7 +65,7 @@ fn task_of_a_team_cannot_bind_the_ports_of_daemons_and_services() {
 #[ignore = "system test: needs root, BusyBox, curl, HAProxy, ip and nft"]
 fn routed_port_is_reachable_only_by_its_paths() {
     let site = ThreeHosts::start();
-    site.router.shell("meseta ingress start --constraint='hostname == n1'");
+    site.router.shell("meseta cluster ingress start --constraint='hostname == n1'");
     let job = r#"
         name = "web"
         type = "service"

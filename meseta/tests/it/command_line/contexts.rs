@@ -12,18 +12,18 @@ fn contexts_keep_addresses_and_logins() {
     let token = place.log_in("alice", "viewer");
     let file = std::fs::metadata(place.path("meseta/contexts.toml")).unwrap();
     assert_eq!(file.permissions().mode() & 0o777, 0o600);
-    assert!(!place.succeed("context -o json").contains(token.split_once('.').unwrap().1));
-    assert_eq!(place.succeed("context use alice"), "commands use the context alice");
-    place.fail("drain node1", 77, "'alice'");
+    assert!(!place.succeed("auth context -o json").contains(token.split_once('.').unwrap().1));
+    assert_eq!(place.succeed("auth context use alice"), "commands use the context alice");
+    place.fail("host drain node1", 77, "'alice'");
     place.succeed(&format!("--context=test token revoke {token}"));
-    place.fail("ps", 77, "the token is not valid");
-    place.succeed(&format!("ps --master={}", place.address));
+    place.fail("task list", 77, "the token is not valid");
+    place.succeed(&format!("task list --master={}", place.address));
     // A token does not turn a closed port into a rejected login, and nobody waits for a leader there.
-    place.fail(&format!("context add down 127.0.0.1:1 --token={token}"), 69, "Connection refused");
-    place.fail("ps --master=127.0.0.1:1", 69, "start a master");
+    place.fail(&format!("auth context add down 127.0.0.1:1 --token={token}"), 69, "Connection refused");
+    place.fail("task list --master=127.0.0.1:1", 69, "start a master");
     place.spawn("run --master=127.0.0.1:1 true", &[]).wait_for("Connection refused");
-    place.fail("ps --context=down", 66, "unknown context 'down'");
-    assert_eq!(place.succeed("context rm alice"), "removed alice; commands use the master of this host");
+    place.fail("task list --context=down", 66, "unknown context 'down'");
+    assert_eq!(place.succeed("auth context rm alice"), "removed alice; commands use the master of this host");
 }
 
 #[test]
@@ -31,7 +31,7 @@ fn frozen_master_is_reported_and_awaited() {
     let place = Workplace::start();
     place.log_in("alice", "viewer");
     place.master.signal(Signal::SIGSTOP);
-    let mut list = place.spawn("ps --context=alice", &[]);
+    let mut list = place.spawn("task list --context=alice", &[]);
     list.wait_for("no response within 1.8 s");
     place.master.signal(Signal::SIGCONT);
     assert!(list.wait().0.success());

@@ -35,7 +35,7 @@ impl Workplace {
         let (master, address) = start_master_with(directory.path(), master_flags);
         let mut place = Self { master, agent: None, address, directory };
         place.restart_agent(agent_flags);
-        place.succeed(&format!("context add test {} --no-check", place.address));
+        place.succeed(&format!("auth context add test {} --no-check", place.address));
         place
     }
 
@@ -84,13 +84,13 @@ impl Workplace {
 
     /// Returns the ID of the newest task of a job.
     fn task_id(&self, job: &str) -> String {
-        self.succeed(&format!("ps --all --last=1 -o name {job}"))
+        self.succeed(&format!("task list --all --last=1 -o name {job}"))
     }
 
     /// Adds a context with the name of a new principal.
     fn log_in(&self, principal: &str, role: &str) -> String {
-        let token = self.succeed(&format!("token create --principal={principal} --role={role}"));
-        self.succeed(&format!("context add {principal} {} --token={token} --no-check", self.address));
+        let token = self.succeed(&format!("auth token create --principal={principal} --role={role}"));
+        self.succeed(&format!("auth context add {principal} {} --token={token} --no-check", self.address));
         token
     }
 }

@@ -12,42 +12,45 @@ fn nouns_have_the_same_verbs_and_formats() {
     for noun in [
         "task",
         "job",
-        "image",
-        "agent",
-        "master",
-        "framework",
-        "role",
-        "offer",
-        "token",
+        "host image",
+        "host",
+        "cluster master",
+        "cluster framework",
+        "cluster role",
+        "cluster offer",
+        "auth token",
         "secret",
-        "quota",
-        "maintenance",
-        "context",
+        "cluster quota",
+        "host maintenance",
+        "auth context",
     ] {
         serde_json::from_str::<serde_json::Value>(&place.succeed(&format!("{noun} ls -o json"))).unwrap();
         assert!(!place.succeed(&format!("{noun} list -o wide")).contains('\x1b'));
         place.fail(&format!("{noun} list --sort-by=colour"), 64, "unknown column");
         place.fail(&format!("{noun} polish"), 64, "unknown action");
     }
-    assert!(place.succeed("agent show node1").contains("TASKS       1"));
-    place.succeed("role weight web 2.5");
-    assert_eq!(place.succeed("roles --filter weight=2.5 -o name"), "web");
-    place.succeed(&format!("framework teardown {}", place.succeed("frameworks --filter running=1 -o name")));
+    assert!(place.succeed("host show node1").contains("TASKS       1"));
+    place.succeed("cluster role weight web 2.5");
+    assert_eq!(place.succeed("cluster role list --filter weight=2.5 -o name"), "web");
+    place.succeed(&format!(
+        "cluster framework teardown {}",
+        place.succeed("cluster framework list --filter running=1 -o name")
+    ));
     assert!(!job.wait().0.success());
 }
 
 #[test]
 fn maintenance_is_scheduled_started_and_stopped() {
     let mut place = Workplace::start();
-    place.fail("maintenance start node1", 66, "has no window");
-    place.succeed("maintenance schedule Node1 10.0.0.9 --in=1h --duration=30m");
-    place.succeed("maintenance schedule other");
-    place.succeed("maintenance cancel 10.0.0.9");
-    place.succeed("maintenance start node1");
+    place.fail("host maintenance start node1", 66, "has no window");
+    place.succeed("host maintenance schedule Node1 10.0.0.9 --in=1h --duration=30m");
+    place.succeed("host maintenance schedule other");
+    place.succeed("host maintenance cancel 10.0.0.9");
+    place.succeed("host maintenance start node1");
     place.master.wait_for("agent removed");
-    assert_eq!(place.succeed("maintenance --filter state=down --filter duration=30m -o name"), "node1");
-    place.succeed("maintenance stop node1");
-    assert_eq!(place.succeed("maintenance -o name"), "other");
+    assert_eq!(place.succeed("host maintenance --filter state=down --filter duration=30m -o name"), "node1");
+    place.succeed("host maintenance stop node1");
+    assert_eq!(place.succeed("host maintenance -o name"), "other");
 }
 
 #[test]
@@ -66,14 +69,14 @@ fn configuration_files_are_checked_and_used() {
         ("work_dir = 'w'\n[[acls.run_task]]\na = 1", "'run_task' is not known"),
     ] {
         fs::write(&file, text).unwrap();
-        place.fail(&format!("config check {file}"), 1, problem);
+        place.fail(&format!("host config check {file}"), 1, problem);
     }
     fs::write(
         &file,
         format!("work_dir = '{work_dir}'\nmaster = ['a:1', 'b:1']\n[resources]\ncpus = 1.5\nports = '[1-2]'"),
     )
     .unwrap();
-    let shown = place.succeed(&format!("config show agent {file}"));
+    let shown = place.succeed(&format!("host config show agent {file}"));
     assert!(shown.contains("toml:2  a:1,b:1") && shown.contains("toml:3  cpus:1.5;ports:[1-2]"), "{shown}");
     assert!(!fs::exists(&work_dir).unwrap(), "a check changes nothing");
 

@@ -116,7 +116,7 @@ fn readers_are_told_how_many_bytes_were_removed() {
     assert!(rest == &all[missing..]);
 
     // The clients of Mesos see one file with all output.
-    let tasks: Value = serde_json::from_str(&place.succeed("ps -a -o json")).unwrap();
+    let tasks: Value = serde_json::from_str(&place.succeed("task list -a -o json")).unwrap();
     let read = |parameters: &str| {
         let path = format!("/files/read?path={}/stdout&{parameters}", tasks[0]["sandbox"].as_str().unwrap());
         get(tasks[0]["agent_address"].as_str().unwrap(), &path)
@@ -216,7 +216,7 @@ fn logger_has_the_user_and_the_cgroups_of_its_task() {
 fn huge_sparse_stdout_does_not_stop_the_rotation_of_other_tasks() {
     let place = Workplace::start_with(&[], &["--max_stdout_size=64KB"]);
     place.submit("--name=sparse", "truncate -s 1T stdout; echo more");
-    assert_eq!(place.succeed("cp sparse:stdout -"), "more");
+    assert_eq!(place.succeed("task cp sparse:stdout -"), "more");
     place.submit("--name=other", &format!("pwd -P >{}; seq 100000", place.path("where")));
     assert!(fs::metadata(place.sandbox().join("stdout")).unwrap().len() <= 64 << 10);
 }
@@ -242,7 +242,7 @@ fn logs_of_a_job_omit_an_earlier_job_of_the_same_name() {
     place.submit("--name=report", "echo old");
     place.submit("--name=report", "echo new");
     assert_eq!(place.succeed("logs report"), "new");
-    assert_eq!(place.succeed("cp report:stdout -"), "new");
+    assert_eq!(place.succeed("task cp report:stdout -"), "new");
     assert_eq!(place.succeed("logs report --previous"), "old");
     assert_eq!(place.succeed("logs report --all --no-prefix"), "old\nnew");
 }
@@ -266,10 +266,10 @@ fn logs_of_a_service_include_the_task_that_has_crashed() {
 fn copy_from_an_array_fetches_the_file_of_each_task() {
     let place = Workplace::start();
     place.submit("--name=sweep --array=0-3", "[ $MESETA_INDEX = 2 ] || echo $MESETA_INDEX > result.txt");
-    place.fail(&format!("cp sweep:result.txt {}", place.path("got")), 66, "copied from 3 of 4 tasks");
+    place.fail(&format!("task cp sweep:result.txt {}", place.path("got")), 66, "copied from 3 of 4 tasks");
     for index in ["0", "1", "3"] {
         assert_eq!(fs::read_to_string(place.path(&format!("got/{index}/result.txt"))).unwrap().trim(), index);
     }
-    place.fail("cp sweep:result.txt -", 64, "'sweep' matches 4 tasks");
+    place.fail("task cp sweep:result.txt -", 64, "'sweep' matches 4 tasks");
     place.fail("task files sweep", 64, "'sweep' matches 4 tasks");
 }

@@ -38,16 +38,16 @@ fn signals_are_forwarded() {
 #[test]
 fn quota_is_named_as_the_reason_of_a_wait() {
     let place = Workplace::start();
-    place.succeed("quota set batch --limit=cpus:1");
+    place.succeed("cluster quota set batch --limit=cpus:1");
     let mut limited = place.spawn("run --name=big --role=batch --cpus=2 true", &[]);
     place.spawn("run --gpus=1 true", &[]).wait_for("can never fit here: gpus: 1 needed, 0 available");
     limited.wait_for("the role 'batch'");
-    let reason = place.succeed("why big");
+    let reason = place.succeed("job why big");
     assert!(reason.contains("the role 'batch'") && reason.contains("limit"), "{reason}");
-    place.succeed("quota rm batch");
+    place.succeed("cluster quota rm batch");
     assert!(limited.wait().0.success());
-    assert!(place.succeed("why big").contains("succeeded"));
-    assert!(place.succeed("why big.0").contains("TASK_FINISHED"));
+    assert!(place.succeed("job why big").contains("succeeded"));
+    assert!(place.succeed("job why big.0").contains("TASK_FINISHED"));
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn commas_belong_to_the_values_of_flags() {
     fs::write(place.path("a,b"), "content").unwrap();
     assert_eq!(place.succeed(&format!("run --file={} cat a,b", place.path("a,b"))), "content");
     let (status, _, stderr) =
-        place.spawn("plan", &["--constraint=hostname LIKE node[0-9]{1,2}", "--", "true"]).wait();
+        place.spawn("job plan", &["--constraint=hostname LIKE node[0-9]{1,2}", "--", "true"]).wait();
     assert!(status.success(), "{stderr:?}");
     let _job = place.task("host", "sleep 1000");
     assert_eq!(place.succeed("exec -e V=a=1,b=2 host printenv V"), "a=1,b=2");

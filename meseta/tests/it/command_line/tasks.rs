@@ -16,19 +16,19 @@ fn failed_task_is_found_and_read_after_a_crash_of_its_agent() {
     let script = "seq 100; echo oops >&2; mkdir -p out/sub; cp /bin/sh 'out/sub/a b'; ln -s /etc/passwd out/link; exit 3";
     place.task("nightly", script).wait();
     place.restart_agent(&[]);
-    assert_eq!(place.succeed("ps --no-headers"), "");
+    assert_eq!(place.succeed("task list --no-headers"), "");
     assert_eq!(place.succeed("task ls --filter state=failed -o name"), place.task_id("nightly"));
     assert!(place.succeed("task show night").contains("status 3"));
-    assert!(place.succeed("ps -aoyaml").contains("\n  host: node1\n"));
+    assert!(place.succeed("task list -aoyaml").contains("\n  host: node1\n"));
     let (_, stdout, stderr) = place.spawn("logs -fn2 night", &[]).wait();
     assert_eq!((stdout.join(" "), stderr.join(" ")), ("99 100".into(), "oops".into()));
     assert_eq!(place.succeed("task files nightly out -o name"), "link\nsub");
-    place.fail(&format!("cp nightly:out {}", place.path("")), 0, "skipped: out/link");
+    place.fail(&format!("task cp nightly:out {}", place.path("")), 0, "skipped: out/link");
     assert!(fs::read(place.path("out/sub/a b")).unwrap() == fs::read("/bin/sh").unwrap());
-    assert_eq!(place.succeed("cp nightly:stderr -"), "oops");
-    place.fail("cp nightly:out/link -", 77, "inaccessible");
+    assert_eq!(place.succeed("task cp nightly:stderr -"), "oops");
+    place.fail("task cp nightly:out/link -", 77, "inaccessible");
     place.fail("task files nightly ../..", 77, "inaccessible");
-    place.fail("cp nightly:none -", 66, "has no file 'none'");
+    place.fail("task cp nightly:none -", 66, "has no file 'none'");
     place.fail("logs weekly", 66, "unknown task 'weekly'");
     fs::remove_dir_all(place.path("agent/slaves")).unwrap();
     place.fail("logs nightly", 66, "The sandbox was removed");
@@ -40,7 +40,7 @@ fn several_tasks_are_followed_until_they_are_killed() {
     let script = "trap 'echo bye; exit' TERM; echo hello; sleep 1000 & wait";
     let _first = [place.task("web-1", script), place.task("web-10", script)];
     let mut logs = place.spawn("logs -f web", &[]);
-    let mut watch = place.spawn("ps --watch", &[]);
+    let mut watch = place.spawn("task list --watch", &[]);
     logs.wait_for("| hello");
     logs.wait_for("| hello");
     watch.wait_for("web-10.0.");
@@ -48,13 +48,13 @@ fn several_tasks_are_followed_until_they_are_killed() {
     let [one, ten, two] = ["web-1", "web-10", "web-2"].map(|job| place.task_id(job));
     logs.wait_for(&format!("{two} | hello"));
     watch.wait_for(&two);
-    let top: Value = serde_json::from_str(&place.succeed("top tasks -o json")).unwrap();
+    let top: Value = serde_json::from_str(&place.succeed("cluster top tasks -o json")).unwrap();
     assert!(top[2]["usage"]["mem_rss_bytes"].as_u64() > Some(0), "{top}");
-    place.fail("kill web", 64, "'web' matches 3 tasks");
-    assert_eq!(place.succeed(&format!("kill {one} --grace-period=1m")), format!("task {one} is killed"));
-    assert_eq!(place.succeed(&format!("kill {one}")), format!("task {one} has already ended: killed"));
-    assert_eq!(place.succeed("ps -o name --sort-by=id --agent=node1"), format!("{two}\n{ten}"));
-    place.succeed("kill --all web --grace-period=1m");
+    place.fail("task kill web", 64, "'web' matches 3 tasks");
+    assert_eq!(place.succeed(&format!("task kill {one} --grace-period=1m")), format!("task {one} is killed"));
+    assert_eq!(place.succeed(&format!("task kill {one}")), format!("task {one} has already ended: killed"));
+    assert_eq!(place.succeed("task list -o name --sort-by=id --agent=node1"), format!("{two}\n{ten}"));
+    place.succeed("task kill --all web --grace-period=1m");
     let (status, mut lines, _) = logs.wait();
     lines.sort();
     let expected = [one, ten, two].map(|id| [format!("{id} | bye"), format!("{id} | hello")]);
@@ -88,7 +88,7 @@ fn files_and_kills_need_the_permission_of_master_and_agent() {
     let job = place.task("private --context=owner", "echo secret; sleep 1000");
     wait_until("the task has written", || place.succeed("logs private --context=owner") == "secret");
     for other in ["mia", "al"] {
-        place.fail(&format!("kill private.0 --context={other}"), 77, "teardown_frameworks");
+        place.fail(&format!("task kill private.0 --context={other}"), 77, "teardown_frameworks");
     }
     place.succeed("--context owner kill private.0");
     job.wait();
@@ -137,7 +137,7 @@ fn output_of_a_hidden_agent_is_followed_through_rotations() {
     let mut logs = place.spawn("logs -f hidden", &[]);
     logs.wait_for("40000");
     job.wait_for("40000");
-    assert!(place.succeed("cp hidden:stdout -").ends_with("\n40000"));
+    assert!(place.succeed("task cp hidden:stdout -").ends_with("\n40000"));
     fs::write(gate, "").unwrap();
     for (status, lines, errors) in [logs.wait(), job.wait()] {
         assert!(
@@ -157,8 +157,8 @@ fn logs_continue_after_a_crash_of_the_master() {
     logs.wait_for("lost connection to the master");
     let port = format!("--port={}", place.address.rsplit(':').next().unwrap());
     place.master = start_master_with(place.directory.path(), &["--ip=127.0.18.3", &port]).0;
-    wait_until("the agent is back", || place.succeed("ps -o name").starts_with("steady.0."));
-    place.succeed("kill steady.0 --grace-period=1m");
+    wait_until("the agent is back", || place.succeed("task list -o name").starts_with("steady.0."));
+    place.succeed("task kill steady.0 --grace-period=1m");
     let (status, lines, errors) = logs.wait();
     assert_eq!((status.code(), lines.join(" ")), (Some(0), "before after".into()), "{errors:?}");
 }
@@ -167,14 +167,14 @@ fn logs_continue_after_a_crash_of_the_master() {
 fn detached_task_is_a_job_for_all_commands() {
     let place = Workplace::start();
     place.succeed("run --detach --name=away sleep 1000");
-    wait_until("the task runs", || place.succeed("ps away").contains("running"));
-    assert_eq!(place.succeed("task exec away echo -h --version"), "-h --version");
-    place.fail("kill away typo", 66, "unknown task 'typo'");
+    wait_until("the task runs", || place.succeed("task list away").contains("running"));
+    assert_eq!(place.succeed("exec away echo -h --version"), "-h --version");
+    place.fail("task kill away typo", 66, "unknown task 'typo'");
     assert!(place.succeed("jobs").contains("running"));
     assert!(place.succeed("__complete -- job stop a").starts_with("away"));
-    assert_eq!(place.succeed("kill away"), "job away has ended");
+    assert_eq!(place.succeed("task kill away"), "job away has ended");
     let _namesake = start_foreign_task(&place.address, "away");
-    assert_eq!(place.succeed("kill away"), "task away is killed");
+    assert_eq!(place.succeed("task kill away"), "task away is killed");
 }
 
 #[test]
@@ -186,10 +186,10 @@ fn tasks_that_the_master_has_forgotten_are_read_by_the_history_of_their_job() {
     wait_until("the first run has ended", || place.succeed("status tick").contains("1 succeeded"));
     place.succeed("submit --name=sim --array=0-2 --wait -- printenv MESETA_INDEX");
     place.succeed("submit --name=sim2 --wait -- echo other");
-    wait_until("only one task is left", || place.succeed("ps -a -o name").lines().count() == 1);
+    wait_until("only one task is left", || place.succeed("task list -a -o name").lines().count() == 1);
     assert_eq!(place.succeed("logs sim --no-prefix"), "0\n1\n2");
-    assert_eq!(place.succeed("cp sim.1:stdout -"), "1");
-    assert_eq!([place.succeed("logs tick"), place.succeed("cp tick:1:stdout -")], ["tock"; 2]);
+    assert_eq!(place.succeed("task cp sim.1:stdout -"), "1");
+    assert_eq!([place.succeed("logs tick"), place.succeed("task cp tick:1:stdout -")], ["tock"; 2]);
     place.log_in("mia", "viewer");
     place.fail("logs sim --context=mia", 77, "access_sandboxes");
 }
@@ -199,5 +199,5 @@ fn kill_succeeds_if_the_master_forgets_the_task_at_once() {
     let place = Workplace::start_with(&["--max_completed_tasks_per_framework=1"], &[]);
     let mut job = place.task("pair --array=0-1", "sleep 1000");
     job.wait_for_start();
-    assert_eq!(place.succeed("kill --all pair.").lines().count(), 2);
+    assert_eq!(place.succeed("task kill --all pair.").lines().count(), 2);
 }

@@ -70,10 +70,10 @@ fn shells_complete_commands_flags_and_live_ids() {
         let window = TmuxWindow::open(&place, shell);
         window.press(&format!("{setup}; echo rea''dy\r"), "ready");
         window.press("meseta tas\tsh\tni\t--outp\tya\t\r", "id: nightly");
-        window.press("meseta cp ni\tstdo\t", "meseta cp nightly:stdout");
-        let agent = place.succeed("agents -o name");
-        window.press(&format!("\x15meseta agent dr\t{}\t", &agent[..8]), &format!("drain {agent}"));
-        window.press("\x15meseta kill x\t", r"meseta kill x\;reboot");
+        window.press("meseta task cp ni\tstdo\t", "meseta task cp nightly:stdout");
+        let agent = place.succeed("host list -o name");
+        window.press(&format!("\x15meseta host dr\t{}\t", &agent[..8]), &format!("host drain {agent}"));
+        window.press("\x15meseta task kill x\t", r"meseta task kill x\;reboot");
     }
 }
 
@@ -83,7 +83,7 @@ fn full_screen_view_browses_reads_kills_and_drains() {
     let place = Workplace::start();
     let _jobs = [place.task("web", "seq 100; echo oops >&2; sleep 1000"), place.task("db", "sleep 1000")];
     let window = TmuxWindow::open(&place, "bash --norc");
-    window.press("meseta top; meseta tui; echo status $?\r", "0.2/4");
+    window.press("meseta cluster top; meseta cluster tui; echo status $?\r", "0.2/4");
     window.press("q", "Tasks: 2");
     window.press("/id=web*\r", "Tasks: 1, matching");
     window.press("\r", "99\n100\n");

@@ -37,10 +37,10 @@ pages() {
     curl -fsS --retry 9 --retry-all-errors 'http://127.0.0.1:8088/{built,conf/file,seeded/file,new/runs,host/file,key}' | xargs
 }
 
-meseta plan
+meseta job plan
 meseta up --wait_timeout=2m
 test "$(pages)" = 'one one one run host secret'
-meseta plan | grep 'shop/web.* is unchanged'
+meseta job plan | grep 'shop/web.* is unchanged'
 meseta up | grep 'shop/web.* is unchanged'
 meseta logs shop/client | grep secret
 

@@ -1,4 +1,4 @@
-//! `meseta migrate`, and links with the names of Mesos's programs.
+//! `meseta cluster migrate`, and links with the names of Mesos's programs.
 
 use std::path::Path;
 use std::process::Command;
@@ -14,7 +14,7 @@ pub(super) fn write(root: &Path, name: &str, text: &str) -> String {
 }
 
 fn assert_migrates(argument: &str, code: i32, expected: &[&str]) {
-    let (status, output, errors) = Meseta::start(&["migrate", argument]).wait();
+    let (status, output, errors) = Meseta::start(&["cluster", "migrate", argument]).wait();
     let text = [output, errors].concat().join("\n");
     assert_eq!(status.code(), Some(code), "{text}");
     expected.iter().for_each(|part| assert!(text.contains(part), "{part}: {text}"));

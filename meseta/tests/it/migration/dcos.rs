@@ -19,7 +19,8 @@ fn tests_of_the_dcos_command_line_pass() {
             &[],
         )
     });
-    let mut dns = Meseta::start(&["dns", &format!("--master={address}"), "--port=0", "--http_port=0"]);
+    let mut dns =
+        Meseta::start(&["cluster", "dns", &format!("--master={address}"), "--port=0", "--http_port=0"]);
     let dns_address = dns.wait_for(" http=");
 
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../integration/tests/clients/dcos/run.py");

@@ -130,8 +130,11 @@ fn output_of(address: &str, token: &str, arguments: &[&str]) -> String {
 }
 
 fn create_token(address: &str, principal: &str) -> String {
-    let output =
-        output_of(address, "", &["token", "create", &format!("--principal={principal}"), "--role=operator"]);
+    let output = output_of(
+        address,
+        "",
+        &["auth", "token", "create", &format!("--principal={principal}"), "--role=operator"],
+    );
     output.lines().next().unwrap().to_owned()
 }
 
@@ -169,7 +172,7 @@ fn resolver_provides_the_secrets_of_the_owner_and_fails_closed() {
     let flag = format!("--secret_resolver={}", link_example(root.path(), "secret_resolver.py"));
     let (_master, address) = start_master_with(root.path(), &[&flag]);
     for name in ["ann", "bob"] {
-        output_of(&address, "", &["user", "add", name, "--account=nobody"]);
+        output_of(&address, "", &["auth", "user", "add", name, "--account=nobody"]);
     }
     let _agent = start_agent_with(root.path(), &address, &[], &[]);
     let check = |principal, name: &str, expected| {

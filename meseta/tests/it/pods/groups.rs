@@ -42,7 +42,7 @@ fn run_group_with_all_kinds_of_tasks(flags: &[&'static str]) {
     assert_eq!(by_container(&stdout), ["helper | helper", "own | prepared", "own | sent"]);
     assert_eq!(cluster.task("p+optional")["reason"], "REASON_CONTAINER_LAUNCH_FAILED");
     assert_eq!(cluster.meseta(&["logs", "p+helper"]).wait().1, ["helper"]);
-    assert_eq!(cluster.meseta(&["cp", "p:shared/file", "-"]).wait().1, ["prepared"]);
+    assert_eq!(cluster.meseta(&["task", "cp", "p:shared/file", "-"]).wait().1, ["prepared"]);
     eventually(vec![], || cluster.processes());
 }
 
@@ -64,14 +64,14 @@ fn volumes_can_be_copied_only_if_they_are_part_of_the_sandbox() {
     cluster.start_agent();
 
     let copy = cluster.path("copy");
-    let (status, _, messages) = cluster.meseta(&["cp", "t:", copy.to_str().unwrap()]).wait();
+    let (status, _, messages) = cluster.meseta(&["task", "cp", "t:", copy.to_str().unwrap()]).wait();
     assert_eq!(status.code(), Some(77), "{messages:#?}");
     assert!(
         messages.concat().contains("'host' is a volume that is not part of the sandbox"),
         "{messages:#?}"
     );
     assert_eq!(cluster.shell("cd copy; cat common/* own/*; ls"), "1\n2\nc\ncommon\nown\nstderr\nstdout");
-    assert_eq!(cluster.meseta(&["cp", "t:common/etc/passwd", "-"]).wait().0.code(), Some(77));
+    assert_eq!(cluster.meseta(&["task", "cp", "t:common/etc/passwd", "-"]).wait().0.code(), Some(77));
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn executor_shares_its_volumes_with_several_groups_and_exits_after_the_last() {
 
     for task in ["a", "d"] {
         cluster.exec("c", "true");
-        cluster.meseta(&["kill", "--no-wait", task]).wait();
+        cluster.meseta(&["task", "kill", "--no-wait", task]).wait();
         framework.expect(2, "TASK_KILLED");
     }
     assert_eq!(framework.next("failure")["status"], 0);

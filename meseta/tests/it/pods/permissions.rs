@@ -10,7 +10,7 @@ fn only_operators_and_the_owner_of_a_task_can_enter_it() {
     let logins = [("alice", "framework"), ("bob", "framework"), ("carol", "viewer"), ("dave", "operator")];
     let tokens = logins.map(|(name, role)| {
         cluster
-            .meseta(&["token", "create", &format!("--principal={name}"), &format!("--role={role}")])
+            .meseta(&["auth", "token", "create", &format!("--principal={name}"), &format!("--role={role}")])
             .wait()
             .1
             .remove(0)

@@ -28,7 +28,7 @@ fn fifty_pods_survive_their_agent_and_sessions_do_not() {
     for id in sidecars.as_array().unwrap().iter().map(|task| task["id"].as_str().unwrap()) {
         cluster.session(&child(&cluster.running(id), "again"), "echo $MESOS_TASK_ID", false).expect(id);
     }
-    assert!(cluster.meseta(&["kill", "p.7."]).wait().0.success());
+    assert!(cluster.meseta(&["task", "kill", "p.7."]).wait().0.success());
     eventually((98, 98), || (running(&cluster), cluster.processes().len()));
     assert!(cluster.processes().iter().all(|pid| before.contains(pid)));
 }

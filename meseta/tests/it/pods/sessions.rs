@@ -99,7 +99,7 @@ fn command_task_with_a_terminal_is_attached_detached_and_logged() {
     let container = cluster.running("shell");
     let id = child(&outer, "window");
 
-    let attach = format!("{PROGRAM} attach --master={} shell; echo status $?;", cluster.address);
+    let attach = format!("{PROGRAM} task attach --master={} shell; echo status $?;", cluster.address);
     let mut screen = cluster.session(&id, &format!("{attach} read a; {attach}"), true);
     screen.expect("hello");
     cluster.press(&id, "one\r");

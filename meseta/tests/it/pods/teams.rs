@@ -26,7 +26,7 @@ impl PodCluster {
 
     /// Creates a token, and waits until the agent has received it.
     fn token_of(&self, principal: &str, role: &str) -> String {
-        let token = self.administer(&format!("token create --principal={principal} --role={role}"));
+        let token = self.administer(&format!("auth token create --principal={principal} --role={role}"));
         eventually(200, || self.at_agent(&format!("Bearer {token}"), "/flags").0);
         token
     }
@@ -45,7 +45,7 @@ impl TeamCluster {
     fn start() -> Self {
         let mut cluster =
             PodCluster::start(if nix::unistd::geteuid().is_root() { &[] } else { &["--no-switch_user"] });
-        cluster.administer("user add alice --account=nobody");
+        cluster.administer("auth user add alice --account=nobody");
         cluster.administer("team create ml --members=alice,bob,carol:view");
         cluster.token = cluster.token_of("alice", "framework");
         let mut run = cluster.meseta(&[
@@ -110,7 +110,7 @@ fn commands_log_in_at_agents_only_with_tickets() {
     let team = TeamCluster::start();
     let cluster = &team.cluster;
     let admin = cluster.token_of("ada", "admin");
-    for line in [format!("exec --via=agent {} true", team.field("id")), "image prune".to_owned()] {
+    for line in [format!("exec --via=agent {} true", team.field("id")), "host image prune".to_owned()] {
         let (status, _, stderr) = cluster.start_as(&admin, &line).wait();
         assert!(status.success(), "{line}: {stderr:?}");
     }
@@ -152,7 +152,7 @@ fn ticket_serves_one_purpose_at_one_agent_until_its_token_is_revoked() {
             client().post(&cluster.api).header("authorization", other).content_type("application/json");
         assert_eq!(request.send(&attach).unwrap().status(), 403, "{scope}");
     }
-    cluster.administer(&format!("token revoke {}", team.alice));
+    cluster.administer(&format!("auth token revoke {}", team.alice));
     eventually(401, || cluster.at_agent(&ticket, &stdout).0);
 }
 
@@ -160,7 +160,7 @@ fn ticket_serves_one_purpose_at_one_agent_until_its_token_is_revoked() {
 #[ignore = "system test: needs a file system with extended attributes"]
 fn sandbox_has_its_owner_after_the_agent_has_forgotten_the_task() {
     let mut team = TeamCluster::start();
-    team.cluster.administer(&format!("kill {}", team.field("id")));
+    team.cluster.administer(&format!("task kill {}", team.field("id")));
     eventually(Vec::new(), || team.cluster.processes());
     let agent = team.cluster.agent.take().unwrap();
     agent.signal(Signal::SIGTERM);
@@ -182,11 +182,11 @@ fn sandbox_has_its_owner_after_the_agent_has_forgotten_the_task() {
 fn attributes_come_from_the_join_token_and_from_administrators() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = PodCluster::start(&[]);
-    let token = cluster.administer("token create --role=agent --attributes=zone:finance");
+    let token = cluster.administer("auth token create --role=agent --attributes=zone:finance");
     let flags = [&format!("--join_token={token}"), "--attributes=rack:r1", "--hostname=vault"];
     let _agent = start_agent_with(directory.path(), &cluster.address, &flags, &[]);
     let attributes = || cluster.page("/slaves")["slaves"][1]["attributes"].take();
     eventually(json!({ "rack": "r1", "zone": "finance" }), attributes);
-    cluster.administer("agents assign vault --attributes=tier:gold");
+    cluster.administer("host assign vault --attributes=tier:gold");
     eventually(json!({ "rack": "r1", "tier": "gold" }), attributes);
 }

@@ -134,7 +134,7 @@ fn postgresql_keeps_its_rows_through_a_crash_and_the_loss_of_the_primary() {
     site.until(&sum(&standby), "5051");
 
     site.crash(&primary);
-    site.run(&format!("meseta agent gone {}", site.task_of(0)["agent_id"]));
+    site.run(&format!("meseta host gone {}", site.task_of(0)["agent_id"]));
     site.until("meseta restart postgresql --replace_lost_volumes", "empty volumes");
     site.wait_until("instance 0 must move", || site.host_of(0) != primary);
     site.until(&sql(&site.host_of(0), "INSERT INTO numbers VALUES (1)"), "INSERT");

@@ -35,9 +35,9 @@ fn application_survives_a_failed_migration_and_finds_its_data_again() {
 
     user.expect(&["submit", file, "--cpus=1"], 64, "is an application");
     user.expect(&["up", "-d", "-f", file], 0, "application shop is ready");
-    user.expect(&["plan", file], 0, "secret shop/password exists");
+    user.expect(&["job", "plan", file], 0, "secret shop/password exists");
     user.expect(&["submit", file], 0, "job shop/api is unchanged");
-    user.expect(&["plan", file, "--var=status=3"], 0, "job shop/api would change");
+    user.expect(&["job", "plan", file, "--var=status=3"], 0, "job shop/api would change");
     user.expect(&["up", file, "--var=status=3"], 1, "migrating with sesame");
     user.expect(&["status", file], 0, "its task before the update failed");
     user.expect(&["up", file], 0, "job shop/api is unchanged");
@@ -63,7 +63,11 @@ fn service_follows_a_new_agent_and_outlasts_its_drain() {
     user.expect(&["submit", "--name=batch", "--command=exec sleep 600"], 0, "batch");
     user.until("batch", |job| job["running"] == 1);
 
-    user.expect(&["drain", before["tasks"][0]["agent_id"].as_str().unwrap(), "--wait"], 0, "1 task to end");
+    user.expect(
+        &["host", "drain", before["tasks"][0]["agent_id"].as_str().unwrap(), "--wait"],
+        0,
+        "1 task to end",
+    );
     user.until("batch", |job| job["running"] == 0);
     assert_eq!(user.json(&["status", "logs", "--json"])["tasks"], before["tasks"]);
 }

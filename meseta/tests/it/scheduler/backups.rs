@@ -26,24 +26,33 @@ fn schedule_reports_failures_retains_the_newest_backups_and_needs_the_key() {
     assert!(!Path::new(&backups).join(&written[0]).exists());
     metric("backup_healthy 1");
 
-    user.expect(&["backup", "status"], 0, "only the masters have the key");
+    user.expect(&["cluster", "backup", "status"], 0, "only the masters have the key");
     fs::write(path("other"), "another key").unwrap();
-    user.expect(&["backup", "key", &path("other")], 1, "choose another file");
-    user.expect(&["backup", "key", &path("old")], 0, "wrote");
+    user.expect(&["cluster", "backup", "key", &path("other")], 1, "choose another file");
+    user.expect(&["cluster", "backup", "key", &path("old")], 0, "wrote");
     metric("backup_key_saved 1");
-    user.expect(&["backup", "key", "--rotate", &path("new")], 0, "wrote");
+    user.expect(&["cluster", "backup", "key", "--rotate", &path("new")], 0, "wrote");
     drop(master);
     let (master, address) =
         start_master_with(directory.path(), &["--backup_interval=0secs", "--backup_dir", &backups]);
-    JobsUser::of(&address).expect(&["backup", "--file", &path("copy")], 0, "wrote");
+    JobsUser::of(&address).expect(&["cluster", "backup", "--file", &path("copy")], 0, "wrote");
     drop(master);
-    offline(&["backup", "inspect", &backups, "--key", &path("old")], 1, "the key does not fit");
-    offline(&["backup", "inspect", &backups, "--key", &path("new")], 0, "authority.key");
+    offline(&["cluster", "backup", "inspect", &backups, "--key", &path("old")], 1, "the key does not fit");
+    offline(&["cluster", "backup", "inspect", &backups, "--key", &path("new")], 0, "authority.key");
 
     let authority = fs::read(path("master/security/authority.key")).unwrap();
     fs::remove_dir_all(path("master/security")).unwrap();
-    let recover =
-        ["masters", "recover", "--keys_only", "--work_dir", &path("master"), "--key", &path("new"), "--from"];
+    let recover = [
+        "cluster",
+        "master",
+        "recover",
+        "--keys_only",
+        "--work_dir",
+        &path("master"),
+        "--key",
+        &path("new"),
+        "--from",
+    ];
     let bytes = fs::read(path("copy")).unwrap();
     fs::write(path("short"), &bytes[..bytes.len() - 1]).unwrap();
     offline(&[&recover[..], &[&path("short")]].concat(), 1, "damaged or incomplete");
@@ -104,8 +113,8 @@ fn cluster_is_recovered_from_the_backups_in_a_bucket() {
     let mut master = Meseta::start_with(&arguments, &[LOGIN[0], (LOGIN[1].0, "wrong"), environment[2]]);
     let user = JobsUser::of(&master.wait_for("listening on master@"));
     master.wait_for("backup failed");
-    user.expect(&["backup", "status"], 0, "cannot use s3://site/prod");
-    user.expect(&["backup", "key", &path("key")], 0, "wrote");
+    user.expect(&["cluster", "backup", "status"], 0, "cannot use s3://site/prod");
+    user.expect(&["cluster", "backup", "key", &path("key")], 0, "wrote");
     user.expect(&["team", "create", "precious"], 0, "");
     drop(master);
     let mut master = Meseta::start_with(&arguments, &environment).slow();
@@ -123,9 +132,9 @@ fn cluster_is_recovered_from_the_backups_in_a_bucket() {
     let run = |words: &[&str]| {
         Meseta::start_with(&[words, &["--key", &path("key")]].concat(), &environment).slow().wait()
     };
-    let (_, _, errors) = run(&["backup", "inspect", &format!("s3://site/prod/{}", uploaded[0])]);
+    let (_, _, errors) = run(&["cluster", "backup", "inspect", &format!("s3://site/prod/{}", uploaded[0])]);
     assert!(errors.concat().contains("not found"), "the oldest backup must have expired: {errors:?}");
-    let (status, _, errors) = run(&["masters", "recover", &work_dir, "--from=s3://site/prod"]);
+    let (status, _, errors) = run(&["cluster", "master", "recover", &work_dir, "--from=s3://site/prod"]);
     assert!(status.success(), "{errors:?}");
     assert!(fs::read(path("master/security/ballast")).unwrap() == ballast);
     let (_master, address) = start_master_with(directory.path(), &[]);

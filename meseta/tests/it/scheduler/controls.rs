@@ -42,12 +42,12 @@ fn queue_shows_waiting_and_held_jobs() {
     }
     user.expect(&["job", "hold", "a"], 0, "job a is held");
     user.until("b", |job| job["queue"]["position"] == 1 && job["queue"]["estimated_start"].is_number());
-    user.expect(&["queue", "--filter=job=b", "--filter=place=1"], 0, "90m");
-    user.expect(&["queue", "--filter=job=a"], 0, "held");
-    user.expect(&["plan", "--", "true"], 1, "no task would start now");
+    user.expect(&["job", "queue", "--filter=job=b", "--filter=place=1"], 0, "90m");
+    user.expect(&["job", "queue", "--filter=job=a"], 0, "held");
+    user.expect(&["job", "plan", "--", "true"], 1, "no task would start now");
     user.expect(&["stop", "hog"], 0, "");
     user.expect(&["wait", "b"], 0, "succeeded");
-    user.expect(&["why", "a"], 0, "is held");
+    user.expect(&["job", "why", "a"], 0, "is held");
     user.expect(&["job", "release", "a", "--wait"], 0, "succeeded");
 }
 

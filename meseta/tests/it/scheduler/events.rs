@@ -56,7 +56,7 @@ fn webhook_and_followed_events_survive_the_death_of_the_leader() {
     let _agent = TidyAgent::start(directory.path(), &all, UNUSED_PORTS);
     let user = JobsUser::of(&all);
     let webhook = Webhook::start();
-    let mut follower = user.start(&["events", "-f", "--json"]);
+    let mut follower = user.start(&["job", "events", "-f", "--json"]);
     user.expect(&["submit", "--name=sim", "--notify", &webhook.url, "--", "false"], 0, "");
     follower.wait_for("started");
     let leader = masters.leader();
@@ -72,8 +72,8 @@ fn webhook_and_followed_events_survive_the_death_of_the_leader() {
     user.expect(&["submit", "--name=later", "--", "true"], 0, "");
     follower.wait_for(r#""kind":"succeeded""#);
     follower.signal(Signal::SIGKILL);
-    assert_eq!(follower.wait().1, user.start(&["events", "--json"]).wait().1);
-    assert_eq!(user.expect(&["events", "sim", "--kind=started"], 0, "sim started").lines().count(), 1);
+    assert_eq!(follower.wait().1, user.start(&["job", "events", "--json"]).wait().1);
+    assert_eq!(user.expect(&["job", "events", "sim", "--kind=started"], 0, "sim started").lines().count(), 1);
 }
 
 #[test]
@@ -82,18 +82,19 @@ fn member_cannot_make_the_master_call_its_own_host() {
     let (_master, address) = start_master(directory.path());
     let admin = JobsUser::of(&address);
     let webhook = Webhook::start();
-    let token = admin.start(&["token", "create", "--principal=alice", "--role=framework"]).wait().1.remove(0);
+    let token =
+        admin.start(&["auth", "token", "create", "--principal=alice", "--role=framework"]).wait().1.remove(0);
     let alice = |words: &[&str], part: &str| {
         let (_, stdout, stderr) =
             Meseta::start_with(words, &[("MESOS_MASTER", &address), ("MESETA_TOKEN", &token)]).wait();
         let output = [stdout, stderr].concat().join("\n");
         assert!(output.contains(part) && !output.contains("hidden"), "{words:?}: {output}");
     };
-    alice(&["notify", "add", "chat", &webhook.url], "chat@alice");
-    alice(&["notify", "test", "chat"], "--webhook_allow");
-    alice(&["notify"], "the address is private");
+    alice(&["team", "notify", "add", "chat", &webhook.url], "chat@alice");
+    alice(&["team", "notify", "test", "chat"], "--webhook_allow");
+    alice(&["team", "notify"], "the address is private");
     assert!(webhook.connections.try_recv().is_err());
-    alice(&["notify", "add", "mail", "alice@example.com"], "--smtp_url");
+    alice(&["team", "notify", "add", "mail", "alice@example.com"], "--smtp_url");
 
     let secret = serde_json::json!({ "name": "url", "value": webhook.url }).to_string();
     crate::support::post(
@@ -102,10 +103,10 @@ fn member_cannot_make_the_master_call_its_own_host() {
         "Host: x\r\nContent-Type: application/json\r\n",
         &secret,
     );
-    alice(&["notify", "add", "stolen", "slack:secret:url"], "");
-    alice(&["notify", "test", "stolen"], "no secret 'url'");
-    admin.expect(&["notify", "add", "chat", "slack:secret:url"], 0, "");
-    let test = admin.start(&["notify", "test", "chat"]);
+    alice(&["team", "notify", "add", "stolen", "slack:secret:url"], "");
+    alice(&["team", "notify", "test", "stolen"], "no secret 'url'");
+    admin.expect(&["team", "notify", "add", "chat", "slack:secret:url"], 0, "");
+    let test = admin.start(&["team", "notify", "test", "chat"]);
     assert!(webhook.next().respond(200)["text"].as_str().unwrap().contains("chat@default"));
     assert!(test.wait().0.success());
 }

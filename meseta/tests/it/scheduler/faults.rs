@@ -9,7 +9,7 @@ use crate::support::{TIMEOUT, start_agent_with, start_master};
 fn wait_for_agents(user: &JobsUser, part: &str) {
     let start = Instant::now();
     loop {
-        let table = user.expect(&["agents"], 0, "");
+        let table = user.expect(&["host"], 0, "");
         if table.contains(part) {
             return;
         }
@@ -49,10 +49,10 @@ fn stuck_drain_names_its_service_until_the_operator_gives_up() {
     let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
     let user = JobsUser::of(&address);
     user.expect(&["submit", "--name=web", "--instances=1", "--command=sleep 600", "--wait"], 0, "1/1 ready");
-    user.expect(&["agents", "drain", "S0"], 0, "is draining");
+    user.expect(&["host", "drain", "S0"], 0, "is draining");
     wait_for_agents(&user, "moving web: waits for agents");
     user.expect(&["status", "web"], 0, "1/1 ready");
-    user.expect(&["agents", "drain", "S0", "--max_grace_period=2secs", "--wait"], 0, "is drained");
+    user.expect(&["host", "drain", "S0", "--max_grace_period=2secs", "--wait"], 0, "is drained");
 }
 
 #[test]

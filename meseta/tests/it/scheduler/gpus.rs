@@ -97,8 +97,12 @@ fn jobs_get_their_models_and_parts_also_after_a_crash_of_the_agent() {
     let show = "echo got $ROCR_VISIBLE_DEVICES/$CUDA_VISIBLE_DEVICES/$MESETA_GPU_MEM_MB.";
     let expect = |gpus: &str, output: &str| user.expect(&["run", gpus, "--", "sh", "-c", show], 0, output);
     expect("--gpus=mi210:2", "got 1,3/0,1/.");
-    user.expect(&["plan", "--gpus=5", "--", "true"], 1, "gpus: 5 needed, 4 available");
-    user.expect(&["plan", "--gpus=1", "--gpu_mem=80GB", "--", "true"], 1, "AMD Instinct MI210 with 64GB");
+    user.expect(&["job", "plan", "--gpus=5", "--", "true"], 1, "gpus: 5 needed, 4 available");
+    user.expect(
+        &["job", "plan", "--gpus=1", "--gpu_mem=80GB", "--", "true"],
+        1,
+        "AMD Instinct MI210 with 64GB",
+    );
 
     user.expect(&["submit", "--name=part", "--gpus=mi210:0.25", "--array=1-2", "--", "sleep", "600"], 0, "");
     let job = user.until("part", |job| (0..2).all(|index| job["tasks"][index]["state"] == "TASK_RUNNING"));
@@ -113,7 +117,7 @@ fn jobs_get_their_models_and_parts_also_after_a_crash_of_the_agent() {
     );
 
     host.set(2, "gpu_busy_percent", 73);
-    let top = user.expect(&["top", "tasks"], 0, "73%");
+    let top = user.expect(&["cluster", "top", "tasks"], 0, "73%");
     assert_eq!(top.lines().filter(|line| line.trim_end().ends_with("512MB")).count(), 2, "{top}");
 }
 

@@ -23,7 +23,7 @@ fn template_runs_under_one_name_and_is_never_overwritten() {
     let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
     let user = JobsUser::of(&address);
     user.expect(&["submit", "--wait", directory.path().join("shop-api.toml").to_str().unwrap()], 0, "");
-    let tasks = user.json(&["ps", "--all", "-o", "json"]).to_string();
+    let tasks = user.json(&["task", "list", "--all", "-o", "json"]).to_string();
     assert!(tasks.contains(r#""id":"shop-api.0."#) && tasks.contains(r#""name":"shop/api""#), "{tasks}");
     user.expect(&["logs", "shop-api.0"], 0, "hello from task 0");
     user.expect(&["submit", "--host_port=80", "--", "true"], 0, "choose a host_port from 31000 to 31100");
@@ -35,7 +35,7 @@ fn missing_secret_is_reported_and_printed_file_changes_nothing() {
     let (_master, address) = start_master(directory.path());
     let user = JobsUser::of(&address);
     let flags = ["--name=web", "--image=nginx", "--publish=8080:80", "--secret_env=A=db"];
-    user.expect(&[&["plan"], &flags[..]].concat(), 1, "secret 'db'");
+    user.expect(&[&["job", "plan"], &flags[..]].concat(), 1, "secret 'db'");
     user.expect(&[&["submit"], &flags[..]].concat(), 0, "secret 'db'");
     let file = directory.path().join("web.toml");
     std::fs::write(&file, user.expect(&["job", "file", "web"], 0, "name = \"web\"")).unwrap();

@@ -60,8 +60,8 @@ impl ServingCluster {
     }
 
     fn back_up(&self) {
-        self.user.expect(&["backup", "key", &self.path("key")], 0, "store it outside");
-        self.user.expect(&["backup", "--file", &self.path("backup")], 0, "wrote");
+        self.user.expect(&["cluster", "backup", "key", &self.path("key")], 0, "store it outside");
+        self.user.expect(&["cluster", "backup", "--file", &self.path("backup")], 0, "wrote");
     }
 
     /// Kills all masters, and erases the disks of some.
@@ -77,7 +77,7 @@ impl ServingCluster {
     }
 
     fn recover_from_survivor(&mut self, id: usize) {
-        offline(&["masters", "recover", &self.masters.work_dir(id)], 0, "May be lost");
+        offline(&["cluster", "master", "recover", &self.masters.work_dir(id)], 0, "May be lost");
         self.start_and_confirm(id);
     }
 
@@ -91,7 +91,11 @@ impl ServingCluster {
             "--key",
             &self.path("key"),
         ];
-        offline(&[&["masters", "recover"], &flags[..]].concat(), 0, "Lost: all changes of the last");
+        offline(
+            &[&["cluster", "master", "recover"], &flags[..]].concat(),
+            0,
+            "Lost: all changes of the last",
+        );
         self.start_and_confirm(id);
     }
 
@@ -99,8 +103,8 @@ impl ServingCluster {
         self.masters.restart(id);
         let address = self.masters.address(id);
         let user = JobsUser::of(&address);
-        user.expect(&["recovery", "status"], 0, "is on hold");
-        user.expect(&["recovery", "confirm"], 0, "1 of 1 known agents");
+        user.expect(&["cluster", "recovery", "status"], 0, "is on hold");
+        user.expect(&["cluster", "recovery", "confirm"], 0, "1 of 1 known agents");
     }
 
     /// Starts two masters at the same time, so that they could found a cluster of their own.
@@ -118,17 +122,17 @@ impl ServingCluster {
 fn survivor_of_two_lost_masters_becomes_a_whole_cluster_again() {
     let mut cluster = ServingCluster::start("sleep 600", "");
     let work_dir = cluster.masters.work_dir(2);
-    offline(&["masters", "recover", &work_dir], 1, "is in use by another master");
+    offline(&["cluster", "master", "recover", &work_dir], 1, "is in use by another master");
     cluster.masters.kill(2);
     cluster.masters.leader();
-    offline(&["masters", "recover", &work_dir], 1, "still leads");
+    offline(&["cluster", "master", "recover", &work_dir], 1, "still leads");
     cluster.masters.restart(2);
 
     cluster.lose(&[1, 3]);
-    offline(&["masters", "recover", &work_dir, "--dry_run"], 0, "Jobs:      1 (");
+    offline(&["cluster", "master", "recover", &work_dir, "--dry_run"], 0, "Jobs:      1 (");
     cluster.masters.launch(2, &[]);
-    cluster.masters.process(2).wait_for("meseta masters recover");
-    cluster.user.expect(&["status", "--master_timeout=1ms"], 69, "meseta masters recover");
+    cluster.masters.process(2).wait_for("meseta cluster master recover");
+    cluster.user.expect(&["status", "--master_timeout=1ms"], 69, "meseta cluster master recover");
     cluster.masters.kill(2);
     cluster.recover_from_survivor(2);
     cluster.grow([1, 3]);
@@ -145,7 +149,7 @@ fn older_backup_restores_jobs_teams_secrets_tokens_and_history() {
     shell.args(["-c", r#"echo sesame | "$0" "$@""#, env!("CARGO_BIN_EXE_meseta")]);
     assert!(Meseta::start_as(shell, &["secret", "set", "password", &user.0[0]], &[]).wait().0.success());
     user.expect(&["team", "create", "early"], 0, "");
-    let token = user.expect(&["token", "create", "--principal=ada", "--role=admin"], 0, "");
+    let token = user.expect(&["auth", "token", "create", "--principal=ada", "--role=admin"], 0, "");
     user.expect(&["submit", "--name=archived", "--wait", "--", "true"], 0, "");
     wait_until("the record must leave the store", || {
         get(&cluster.masters.address(cluster.masters.leader()), "/store/keys?prefix=accounting/outbox")
@@ -153,7 +157,7 @@ fn older_backup_restores_jobs_teams_secrets_tokens_and_history() {
     });
     cluster.back_up();
     user.expect(&["team", "create", "late"], 0, "");
-    user.expect(&["masters", "transfer"], 0, "");
+    user.expect(&["cluster", "master", "transfer"], 0, "");
 
     cluster.lose(&[1, 2, 3]);
     cluster.recover_from_backup(3);
@@ -162,7 +166,7 @@ fn older_backup_restores_jobs_teams_secrets_tokens_and_history() {
     let login = [("MESETA_TOKEN", token.lines().next().unwrap())];
     let (_, teams, errors) = Meseta::start_with(&["team", "list", "-o", "name", &user.0[0]], &login).wait();
     assert!(teams.contains(&"early".into()) && !teams.contains(&"late".into()), "{teams:?} {errors:?}");
-    assert!(!user.expect(&["usage", "--tasks"], 0, "archived").contains("lost"));
+    assert!(!user.expect(&["team", "usage", "--tasks"], 0, "archived").contains("lost"));
     user.expect(&["run", "--secret_env=P=password", "--", "printenv", "P"], 0, "sesame");
 }
 
@@ -201,9 +205,9 @@ fn old_majority_gets_no_agents_and_stops_for_good() {
         let (status, _, log) = cluster.masters.take(id).wait();
         assert!(!status.success() && log.concat().contains("recovered without this master"), "{log:?}");
         let work_dir = cluster.masters.work_dir(id);
-        offline(&["master", &work_dir, "--port=0"], 1, &format!("meseta masters repair {work_dir}"));
-        offline(&["masters", "recover", &work_dir], 1, "already recovered");
-        offline(&["masters", "repair", &work_dir, &peer], 0, "Start the master now");
+        offline(&["master", &work_dir, "--port=0"], 1, &format!("meseta cluster master repair {work_dir}"));
+        offline(&["cluster", "master", "recover", &work_dir], 1, "already recovered");
+        offline(&["cluster", "master", "repair", &work_dir, &peer], 0, "Start the master now");
     }
     cluster.agent().wait_for("reregistered agent_id=");
     cluster.grow([2, 3]);

@@ -122,7 +122,11 @@ fn array_ends_in_a_summary_and_its_history_survives_the_master() {
     );
     user.expect(&["submit", "--wait", "--time_limit=0.2s", "--", "sleep", "60"], 124, "timed out");
     user.expect(&["submit", "--resources=cpu:1", "--", "true"], 64, "unknown resource 'cpu'");
-    user.expect(&["plan", "--cpus=9", "--", "true"], 1, "can never fit here: cpus: 9 needed, 8 available");
+    user.expect(
+        &["job", "plan", "--cpus=9", "--", "true"],
+        1,
+        "can never fit here: cpus: 9 needed, 8 available",
+    );
     user.expect(&["run", "--detach", "--name=hog", "--cpus=8", "sleep", "600"], 0, "hog");
     user.expect(&["submit", "--name=next", "--", "true"], 0, "next");
     user.until("next", |job| job["message"].as_str().unwrap().contains("which is busy"));
@@ -132,7 +136,7 @@ fn array_ends_in_a_summary_and_its_history_survives_the_master() {
     let work_dir = format!("--work_dir={}/master", directory.path().display());
     let mut master = Meseta::start(&["master", &port, &work_dir, "--ip=127.0.0.1"]);
     master.wait_for("listening on ");
-    user.expect(&["kill", "hog"], 0, "job hog has ended");
+    user.expect(&["task", "kill", "hog"], 0, "job hog has ended");
     user.expect(&["wait", "next"], 0, "succeeded");
     user.expect(&["status", "sim"], 0, "failed indices: 8-9");
     user.expect(&["logs", "sim"], 0, "it's 5");
@@ -180,7 +184,7 @@ fn scheduler_runs_apart_and_its_tasks_survive_it() {
     JobsUser::of(&address).expect(&["status"], 66, "--no-jobs");
     for instances in 1..=2 {
         let mut user = JobsUser::of(&address);
-        let mut scheduler = user.start(&["jobs", "--port=0"]);
+        let mut scheduler = user.start(&["cluster", "scheduler", "--port=0"]);
         user.0.push(format!("--scheduler={}", scheduler.wait_for("scheduler listening on ")));
         user.expect(
             &["submit", "--name=nap", &format!("--instances={instances}"), "--wait", "--", "sleep", "600"],

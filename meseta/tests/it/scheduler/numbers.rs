@@ -17,12 +17,12 @@ fn array_tasks_are_stopped_requeued_and_signalled_by_number() {
     user.expect(&["job", "release", "1"], 0, "is released");
     user.until("1", |job| job["running"] == 3);
     user.expect(&["job", "requeue", "1_0"], 0, "is requeued");
-    user.expect(&["kill", "3"], 0, "has ended");
+    user.expect(&["task", "kill", "3"], 0, "has ended");
     user.expect(&["job", "signal", "KILL", "1_2"], 0, "gets SIGKILL");
     user.expect(&["wait", "1"], 137, "8 of 10 tasks were cancelled");
     user.expect(&["logs", "1_0"], 0, "run 1");
     user.expect(&["wait", "1_0"], 64, "wait for the whole job 1");
-    user.expect(&["events", "1"], 0, "requeued 1 of its array tasks");
+    user.expect(&["job", "events", "1"], 0, "requeued 1 of its array tasks");
     let response = get(&address, "/meseta/v1/usage/jobs?jobs=1");
     let (_, body) = response.split_once("\r\n\r\n").unwrap();
     let page: Value = serde_json::from_str(body).unwrap();

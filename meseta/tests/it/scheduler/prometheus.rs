@@ -82,10 +82,13 @@ fn prometheus_finds_its_targets_and_alerts_within_two_minutes_of_a_crash() {
         .unwrap();
     user.expect(&["submit", "--wait", file.to_str().unwrap()], 0, "1/1 ready");
 
-    user.expect(&["user", "add", "prometheus"], 0, "");
+    user.expect(&["auth", "user", "add", "prometheus"], 0, "");
     user.expect(&["team", "add", "prometheus", "--privileges=view_all"], 0, "");
-    let token =
-        user.start(&["token", "create", "--principal=prometheus", "--role=viewer"]).wait().1.remove(0);
+    let token = user
+        .start(&["auth", "token", "create", "--principal=prometheus", "--role=viewer"])
+        .wait()
+        .1
+        .remove(0);
     let mut alertmanager = MonitoringServer::alertmanager(directory);
     let configuration =
         CONFIGURATION.replace("10.0.0.1:5050", &address).replace("localhost:9093", &alertmanager.address);
@@ -123,7 +126,11 @@ fn shortage_reaches_a_mail_server_and_alertmanager_and_is_resolved() {
     let (_master, address) = start_master_with(directory, &[&url, "--smtp_from=meseta@example.com"]);
     let _agent = TidyAgent::start(directory, &address, UNUSED_PORTS);
     let user = JobsUser::of(&address);
-    user.expect(&["notify", "add", "pager", &format!("alertmanager:http://{}", alertmanager.address)], 0, "");
+    user.expect(
+        &["team", "notify", "add", "pager", &format!("alertmanager:http://{}", alertmanager.address)],
+        0,
+        "",
+    );
     user.expect(&["submit", "--name=web", "--instances=1", "--notify=ops@example.com", "--", "false"], 0, "");
     alertmanager.until("/api/v2/alerts", |page| page.contains("meseta_degraded"));
     mail.process.wait_for("To: ops@example.com");

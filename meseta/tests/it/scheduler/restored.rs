@@ -32,7 +32,7 @@ fn older_copy_waits_for_the_operator_and_a_resubmitted_service_keeps_its_task() 
     assert!(Command::new("cp").arg("-a").args([path("master"), path("copy")]).status().unwrap().success());
 
     let master = start_again(&path("master"), &address);
-    user.expect(&["kill", "hog"], 0, "");
+    user.expect(&["task", "kill", "hog"], 0, "");
     user.expect(&["wait", "bill"], 0, "succeeded");
     let file = path("db.toml");
     std::fs::write(&file, "name='db'\ntype='service'\ncommand='sleep 600'\nvolumes=[{path='data',size=10}]")
@@ -49,20 +49,20 @@ fn older_copy_waits_for_the_operator_and_a_resubmitted_service_keeps_its_task() 
     };
     let original = tasks("db");
     let finished = tasks("bill");
-    user.expect(&["recovery", "status"], 0, "not on hold");
+    user.expect(&["cluster", "recovery", "status"], 0, "not on hold");
     drop(master);
 
     let _master = start_again(&path("copy"), &address);
     wait_until("the agent must report", || {
-        user.run(&["recovery", "status"]).1.contains("1 of 1 known agents")
+        user.run(&["cluster", "recovery", "status"]).1.contains("1 of 1 known agents")
     });
     for part in
         ["job bill has finished tasks", "job hog was stopped", "job db runs 1 unknown task", "has data of db"]
     {
-        user.expect(&["recovery", "status"], 0, part);
+        user.expect(&["cluster", "recovery", "status"], 0, part);
     }
-    user.expect(&["why", "bill"], 0, "meseta recovery status");
-    user.expect(&["recovery", "confirm"], 0, "job db runs 1 unknown task");
+    user.expect(&["job", "why", "bill"], 0, "meseta cluster recovery status");
+    user.expect(&["cluster", "recovery", "confirm"], 0, "job db runs 1 unknown task");
     user.expect(&["wait", "bill"], 0, "succeeded");
     user.expect(&submit, 0, "adopted 1 running task");
     assert_eq!(tasks("db"), original);
@@ -124,7 +124,11 @@ impl TwoAgents {
 
     fn trust(&self, name: &str) {
         let work_dir = format!("--work_dir={}/agent", self.path(name));
-        offline(&["keys", "trust", &work_dir, &self.path("master/security/agent_token")], 0, "has joined");
+        offline(
+            &["cluster", "keys", "trust", &work_dir, &self.path("master/security/agent_token")],
+            0,
+            "has joined",
+        );
     }
 
     fn submit(&self, expected: &str) {
@@ -140,10 +144,10 @@ impl TwoAgents {
         self.lose_master();
         self.start_master();
         self.trust("idle");
-        self.user.expect(&["recovery", "confirm"], 0, "Agents that have reported: 1.");
+        self.user.expect(&["cluster", "recovery", "confirm"], 0, "Agents that have reported: 1.");
         self.user.expect(&["submit", "--name=web", "--instances=1", "--wait", "--", "sleep", "600"], 0, "");
         self.trust("busy");
-        self.user.expect(&["recovery", "status"], 0, "stop all jobs");
+        self.user.expect(&["cluster", "recovery", "status"], 0, "stop all jobs");
     }
 }
 
@@ -156,7 +160,7 @@ fn runbook_without_a_backup_works_back_to_back_with_staggered_agents() {
     cluster.trust("idle");
     cluster.submit("db");
     cluster.trust("busy");
-    cluster.user.expect(&["recovery", "confirm"], 0, "Agents that have reported: 2.");
+    cluster.user.expect(&["cluster", "recovery", "confirm"], 0, "Agents that have reported: 2.");
     assert_eq!(cluster.task(), task);
 }
 
@@ -165,7 +169,7 @@ fn task_of_an_agent_that_joins_after_the_confirmation_is_adopted() {
     let mut cluster = TwoAgents::start();
     let task = cluster.task();
     cluster.confirm_too_early();
-    cluster.user.expect(&["kill", "web"], 0, "");
+    cluster.user.expect(&["task", "kill", "web"], 0, "");
     cluster.submit("adopted 1 running task");
     assert_eq!(cluster.task(), task);
 }
@@ -174,9 +178,9 @@ fn task_of_an_agent_that_joins_after_the_confirmation_is_adopted() {
 fn kill_unknown_reaches_the_framework_of_the_lost_masters() {
     let mut cluster = TwoAgents::start();
     cluster.confirm_too_early();
-    cluster.user.expect(&["recovery", "confirm", "--kill_unknown"], 0, "being killed");
+    cluster.user.expect(&["cluster", "recovery", "confirm", "--kill_unknown"], 0, "being killed");
     wait_until("the task must end", || {
-        !cluster.user.expect(&["recovery", "status"], 0, "").contains("unknown task")
+        !cluster.user.expect(&["cluster", "recovery", "status"], 0, "").contains("unknown task")
     });
     cluster.submit("adopted the volume");
     cluster.task();
@@ -187,19 +191,29 @@ fn backup_from_before_a_rotation_leads_to_keys_trust() {
     let mut cluster = TwoAgents::start();
     let key = cluster.path("key");
     let backup = cluster.path("backup");
-    cluster.user.expect(&["backup", "key", &key], 0, "");
-    cluster.user.expect(&["backup", "--file", &backup], 0, "");
-    cluster.user.expect(&["keys", "rotate"], 0, "");
+    cluster.user.expect(&["cluster", "backup", "key", &key], 0, "");
+    cluster.user.expect(&["cluster", "backup", "--file", &backup], 0, "");
+    cluster.user.expect(&["cluster", "keys", "rotate"], 0, "");
     cluster.lose_master();
     offline(
-        &["masters", "recover", "--work_dir", &cluster.path("master"), "--from", &backup, "--key", &key],
+        &[
+            "cluster",
+            "master",
+            "recover",
+            "--work_dir",
+            &cluster.path("master"),
+            "--from",
+            &backup,
+            "--key",
+            &key,
+        ],
         0,
         "",
     );
     cluster.start_master();
-    cluster.user.expect(&["recovery", "status"], 0, "meseta keys trust");
-    cluster.user.expect(&["recovery", "confirm", "--timeout=1ms"], 1, "meseta keys trust");
+    cluster.user.expect(&["cluster", "recovery", "status"], 0, "meseta cluster keys trust");
+    cluster.user.expect(&["cluster", "recovery", "confirm", "--timeout=1ms"], 1, "meseta cluster keys trust");
     cluster.trust("idle");
     cluster.trust("busy");
-    cluster.user.expect(&["recovery", "confirm"], 0, "2 of 2 known agents");
+    cluster.user.expect(&["cluster", "recovery", "confirm"], 0, "2 of 2 known agents");
 }

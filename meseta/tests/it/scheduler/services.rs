@@ -72,7 +72,7 @@ fn file(version: u64, port: u16) -> String {
 }
 
 fn check_dns(user: &JobsUser) {
-    let mut server = user.start(&["dns", "--port=0", "--http_port=0"]);
+    let mut server = user.start(&["cluster", "dns", "--port=0", "--http_port=0"]);
     let port = server.wait_for("dns=127.0.0.1:");
     let dig = |name, kind| {
         String::from_utf8(
@@ -120,7 +120,7 @@ fn failing_update_under_load_loses_no_request_although_agent_and_leader_are_kill
     };
     submit(1);
     user.until("web", |job| job["state"] == "running");
-    let balancer = user.start(&["lb", "--bind=127.0.0.1"]);
+    let balancer = user.start(&["cluster", "lb", "--bind=127.0.0.1"]);
     wait_until("the load balancer must serve", || request(port).is_ok());
     let (running, stop) = sync_channel::<()>(0);
     let paced = std::iter::from_fn(move || {
@@ -142,7 +142,7 @@ fn failing_update_under_load_loses_no_request_although_agent_and_leader_are_kill
 
     assert!(job["tasks"].as_array().unwrap().iter().all(|task| task["failed"] == false), "{job:#}");
     user.expect(&["wait", "web"], 1, "has not passed its health check");
-    user.expect(&["history", "web"], 0, "rolled back to version 1");
+    user.expect(&["job", "history", "web"], 0, "rolled back to version 1");
     let responses = load.join().unwrap();
     balancer.signal(Signal::SIGKILL);
     // The output ends only if HAProxy ends with its parent.

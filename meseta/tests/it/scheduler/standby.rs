@@ -19,7 +19,8 @@ struct TokenClient {
 
 impl TokenClient {
     fn new(address: &str, principal: &str, role: &str) -> Self {
-        let create = ["token", "create", &format!("--principal={principal}"), &format!("--role={role}")];
+        let create =
+            ["auth", "token", "create", &format!("--principal={principal}"), &format!("--role={role}")];
         let output = JobsUser::of(address).expect(&create, 0, "");
         let client = Self { address: address.to_owned(), token: output.lines().next().unwrap().to_owned() };
         wait_until("the standby must accept the token", || {
@@ -131,7 +132,7 @@ fn forwarded_event_streams_end_with_their_token_and_with_their_leader() {
     alice.expect(201, "POST /teams/shop/v2/apps", "", APP);
     assert!(of_alice.reaches("api_post_event") && of_viewer.reaches("api_post_event"));
 
-    JobsUser::of(&standby).expect(&["token", "revoke", &viewer.token], 0, "is revoked");
+    JobsUser::of(&standby).expect(&["auth", "token", "revoke", &viewer.token], 0, "is revoked");
     assert!(!of_viewer.reaches("no such event"));
 
     // A frozen leader closes no connection.

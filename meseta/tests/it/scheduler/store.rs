@@ -13,7 +13,7 @@ async fn principals_have_their_own_keys_with_versions_watches_and_quotas() {
     let [alice, bob, viewer] =
         [("alice", "framework"), ("bob", "framework"), ("alice", "viewer")].map(|(principal, role)| {
             let output = JobsUser::of(&address).expect(
-                &["token", "create", "--principal", principal, "--role", role],
+                &["auth", "token", "create", "--principal", principal, "--role", role],
                 0,
                 "",
             );

@@ -1,4 +1,4 @@
-//! `meseta usage`, from the agent's measurements to the databases of several masters.
+//! `meseta team usage`, from the agent's measurements to the databases of several masters.
 
 use serde_json::{Value, json};
 
@@ -14,7 +14,7 @@ const WORK: &str = "(ulimit -t 1; while :; do :; done); dd if=/dev/zero bs=40M c
 const ONE_CPU_SECOND: std::ops::Range<u64> = 500..1900;
 
 fn records(user: &JobsUser) -> Vec<Value> {
-    serde_json::from_value(user.json(&["usage", "--tasks", "-o", "json"])).unwrap()
+    serde_json::from_value(user.json(&["team", "usage", "--tasks", "-o", "json"])).unwrap()
 }
 
 #[test]
@@ -39,12 +39,16 @@ fn usage_has_the_measurements_of_tasks_and_pods_after_their_jobs_are_removed() {
         assert!(ONE_CPU_SECOND.contains(&task["used"]["cpu_ms"].as_u64().unwrap()), "{task}");
         assert!((40 << 20..400 << 20).contains(&task["used"]["peak_mem_bytes"].as_u64().unwrap()), "{task}");
     }
-    let table = user.expect(&["usage"], 0, "of 2GB memory");
+    let table = user.expect(&["team", "usage"], 0, "of 2GB memory");
     assert!(table.contains("of 4 CPUs") && !table.contains("pod used"), "{table}");
-    user.expect(&["usage", "--by=team,job", "--job=pod", "-o", "csv"], 0, "gpu_used\ndefault,pod,1,0,0.0");
-    user.expect(&["simulate", "--add_nodes=2"], 0, "2 on 3 agents");
-    user.expect(&["simulate", "--weight=ml=2"], 64, "no job belongs to 'ml'");
-    user.expect(&["usage", "--by=day,month"], 64, "only one of");
+    user.expect(
+        &["team", "usage", "--by=team,job", "--job=pod", "-o", "csv"],
+        0,
+        "gpu_used\ndefault,pod,1,0,0.0",
+    );
+    user.expect(&["cluster", "simulate", "--add_nodes=2"], 0, "2 on 3 agents");
+    user.expect(&["cluster", "simulate", "--weight=ml=2"], 64, "no job belongs to 'ml'");
+    user.expect(&["team", "usage", "--by=day,month"], 64, "only one of");
     assert!(get(&address, "/meseta/v1/usage?taem=ml").contains("unknown parameter"));
 }
 

@@ -52,7 +52,7 @@ impl StoringCluster {
 
     fn lose_host_and_restore(&self, job: &Value) {
         self.user.expect(
-            &["agents", "gone", job["tasks"][0]["agent_id"].as_str().unwrap()],
+            &["host", "gone", job["tasks"][0]["agent_id"].as_str().unwrap()],
             0,
             "of 'db' is lost",
         );

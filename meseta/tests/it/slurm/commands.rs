@@ -24,7 +24,7 @@ fn script_runs_in_place_and_is_accounted() {
 fn waiting_jobs_are_changed_and_filters_spare_teammates() {
     let site = Site::start();
     site.administer("team add lab --members=bob");
-    let bob = site.administer("user add bob");
+    let bob = site.administer("auth user add bob");
     let output = site.run(&format!(
         "sbatch -QH -A lab -a 1-5%2 -t 30 --wrap=true
          id=$(squeue --me -ho %F)

@@ -66,7 +66,7 @@ fn token_reaches_only_its_job_and_ends_with_it() {
         );
         assert!(response.contains("without your login"), "{field}: {response}");
     }
-    site.administer("keys rotate");
+    site.administer("cluster keys rotate");
     let inside = format!("MESETA_JOB_MASTERS={} MESETA_JOB_TOKEN={token}", site.address);
     // Alice's own login has expired.
     let expired = format!("MESETA_TOKEN=aaaaaaaa{}", &token[8..]);

@@ -40,9 +40,9 @@ fn ssh_starts_with_the_directory_and_the_variables_of_its_rank() {
     let site = Site::start();
     site.run(START_BOX);
     let output = site.run(
-        "meseta ssh 1 'echo ${PWD##*/} ${HOME##*/} $COLOR $RANK $(umask)'
-         echo 'echo $RANK; exit 3' | meseta ssh box.rank1.meseta || echo $?
-         meseta ssh --rank=2 box true || echo $?",
+        "meseta job ssh 1 'echo ${PWD##*/} ${HOME##*/} $COLOR $RANK $(umask)'
+         echo 'echo $RANK; exit 3' | meseta job ssh box.rank1.meseta || echo $?
+         meseta job ssh --rank=2 box true || echo $?",
     );
     assert_eq!(output, "work home red 0 0027\n1\n3\n66");
 }
@@ -77,7 +77,7 @@ fn forwarded_connection_belongs_to_the_user_and_closes_each_direction_alone() {
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = server.local_addr().unwrap().port();
     for via in ["agent", "master"] {
-        let mut forwarder = site.spawn(&format!("exec meseta port-forward --via={via} box :{port}"));
+        let mut forwarder = site.spawn(&format!("exec meseta job port-forward --via={via} box :{port}"));
         let address = forwarder.wait_for("Forwarding ");
         for server_starts in [false, true] {
             let near = TcpStream::connect(&address).unwrap();
@@ -88,8 +88,8 @@ fn forwarded_connection_belongs_to_the_user_and_closes_each_direction_alone() {
             transfer(&second, &first);
         }
     }
-    let token = site.administer("user add bob");
-    let attempt = format!("MESETA_TOKEN={token} meseta port-forward box :{port} || echo $?");
+    let token = site.administer("auth user add bob");
+    let attempt = format!("MESETA_TOKEN={token} meseta job port-forward box :{port} || echo $?");
     assert_eq!(site.run(&attempt), "66");
 }
 
@@ -115,7 +115,7 @@ fn shell_has_job_control_and_ends_with_its_terminal() {
             while squeue -h | grep -q .; do sleep 0.1; done"#
         ));
     }
-    assert!(!site.run("meseta events").contains("lease"));
+    assert!(!site.run("meseta job events").contains("lease"));
 }
 
 #[test]
@@ -125,10 +125,10 @@ fn openssh_and_rsync_reach_a_job_without_a_daemon() {
     site.run(START_BOX);
     let output = site.run(
         "export SHELL=/bin/sh
-         meseta ssh --print_config >config
+         meseta job ssh --print_config >config
          echo in | ssh -F config box.rank1.meseta 'cat; echo $RANK; exit 5' || echo $?
          for check in accept-new yes; do
-             ssh -tt -o 'ProxyCommand meseta ssh box' -o UserKnownHostsFile=known -o StrictHostKeyChecking=$check any test -t 0
+             ssh -tt -o 'ProxyCommand meseta job ssh box' -o UserKnownHostsFile=known -o StrictHostKeyChecking=$check any test -t 0
          done
          mkdir -p data/below; head -c 5000000 /dev/urandom >data/below/big; touch data/{1..3}; chmod 444 data/1
          rsync -a -e 'ssh -F config' data/ box.meseta:synced; diff -r data work/synced
@@ -154,7 +154,7 @@ fn jupyter_runs_a_terminal_through_a_forwarded_websocket() {
     );
     let mut server = site.spawn(&server).slow();
     server.wait_for("is running at");
-    let mut forwarder = site.spawn(&format!("exec meseta port-forward lab :{port}"));
+    let mut forwarder = site.spawn(&format!("exec meseta job port-forward lab :{port}"));
     let address = forwarder.wait_for("Forwarding ");
     site.write(
         "client.py",

@@ -72,19 +72,19 @@ impl LoopbackJob {
 #[ignore = "system test: takes too long for every run"]
 fn step_with_a_fence_runs_on_600_nodes() {
     let job = LoopbackJob::new(600);
-    let output = job.run(r#"$MESETA_PROGRAM step bash -c "$TASK" >lines && sort -n lines"#);
+    let output = job.run(r#"$MESETA_PROGRAM job step bash -c "$TASK" >lines && sort -n lines"#);
     let line = |rank| format!("{rank} n{} n[0-{}]", (rank + 1) % job.nodes, job.nodes - 1);
     assert_eq!(output, Vec::from_iter((0..job.nodes).map(line)));
 }
 
 #[test]
 fn task_gets_the_nodes_of_its_job_even_if_its_caller_lacks_them() {
-    let script = "unset SLURM_JOB_NODELIST; $MESETA_PROGRAM step --hosts=n2 printenv SLURM_JOB_NODELIST";
+    let script = "unset SLURM_JOB_NODELIST; $MESETA_PROGRAM job step --hosts=n2 printenv SLURM_JOB_NODELIST";
     assert_eq!(LoopbackJob::new(3).run(script), ["n[0-2]"]);
 }
 
 #[test]
 fn step_is_refused_if_its_client_cannot_open_enough_connections() {
-    let output = LoopbackJob::new(3).run("ulimit -n 33; ! $MESETA_PROGRAM step true 2>&1");
+    let output = LoopbackJob::new(3).run("ulimit -n 33; ! $MESETA_PROGRAM job step true 2>&1");
     assert!(output[0].contains("3 nodes needs more than the 33 open files"), "{output:?}");
 }

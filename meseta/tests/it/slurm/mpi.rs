@@ -10,7 +10,7 @@ fn check_library(library: &str) {
     site.run(&format!("mpicc.{library} world.c -o world"));
     let expected: Vec<String> =
         (0..4).map(|rank| format!("rank {rank} of 4, sum 6, 2 on this node")).collect();
-    for launcher in [&format!("mpirun.{library}"), "srun", "meseta step --cyclic"] {
+    for launcher in [&format!("mpirun.{library}"), "srun", "meseta job step --cyclic"] {
         let output = site.run(&format!("set -o pipefail; {JOB} {launcher} ./world 4 | sort"));
         assert_eq!(output, expected.join("\n"), "{launcher}");
     }

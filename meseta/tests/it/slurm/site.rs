@@ -84,7 +84,7 @@ impl Site {
             _ports: ports,
         };
         site.administer("team create lab --members=alice");
-        site.token = site.administer(&format!("user add alice --account={}", site.account.name));
+        site.token = site.administer(&format!("auth user add alice --account={}", site.account.name));
         // The scheduler learns of the agents after the master, and sbatch refuses a job that it cannot place.
         wait_until("the scheduler lacks a node", || {
             site.administer("sinfo -ho %D") == hosts.len().to_string()

@@ -28,7 +28,7 @@ fn tasks_get_their_ranks_streams_and_the_environment_of_the_script() {
     let output = run_script(
         r#"echo $SLURM_JOB_NUM_NODES $SLURM_TASKS_PER_NODE ${RANK-none}
         mkdir inner; cd inner
-        echo in | X=x meseta step -l sh -c 'echo $RANK $SLURM_NODEID $SLURM_LOCALID $X ${PWD##*/} $(cat)' | sort
+        echo in | X=x meseta job step -l sh -c 'echo $RANK $SLURM_NODEID $SLURM_LOCALID $X ${PWD##*/} $(cat)' | sort
         srun -n2 -o 'out.%t' sh -c 'echo $SLURM_PROCID ${RANK-none} >&2'; cat out.1
         srun seq 50000 | sort -n | uniq -c | grep -c '^ *4 '
         srun -n1 -r1 srun -n4 true && srun -n1 --pty test -t 0 && echo nested
@@ -42,8 +42,8 @@ fn tasks_get_their_ranks_streams_and_the_environment_of_the_script() {
 fn failed_and_abandoned_steps_leave_no_tasks() {
     let output = run_script(
         r#"srun sh -c 'exit $SLURM_PROCID'; echo $?
-        meseta step sh -c '[ $RANK = 3 ] && exit 9; exec sleep 600'; echo $?
-        meseta step --time-limit=100ms sleep 600; echo $?
+        meseta job step sh -c '[ $RANK = 3 ] && exit 9; exec sleep 600'; echo $?
+        meseta job step --time-limit=100ms sleep 600; echo $?
         srun ./missing; echo $?
         srun -n1 -r1 setsid -w sh -c 'echo $$ >pid; touch ready; exec sleep 600' &
         ./await ready; kill -9 $!
@@ -114,7 +114,7 @@ fn step_is_killed_at_its_own_memory_limit_and_gets_its_own_row() {
     let site = site_with(
         r#"hog='{ head -c 60M /dev/zero; sleep 600; } | tail'
         srun -n1 -r1 --mem=30 sh -c "$hog"; echo $? >status
-        meseta step -n1 --mem=30MB bash -c "$hog"
+        meseta job step -n1 --mem=30MB bash -c "$hog"
         srun -J brief sh -c 'head -c 40M /dev/zero | tail >/dev/null; exit 3'
         sacct -nP -j $SLURM_JOB_ID.2 -o state >>status"#,
     );

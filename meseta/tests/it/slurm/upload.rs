@@ -52,10 +52,10 @@ fn sweep_returns_all_results_and_reports_missing_ones() {
         up --array=1-3 --results=out --command='i=$SLURM_ARRAY_TASK_ID; echo $i >out/$i; echo $i >out/same; exit $((i/3))' >../log ||
         echo $? $(cat out/* meseta-results/*/*/out/*)"#;
     assert_eq!(in_project(&site, script), "1 1 2 3 stale 1 2 3");
-    assert_eq!(in_project(&site, "meseta results 1_2 --into=../one; cat ../one/out/*"), "2\n2");
+    assert_eq!(in_project(&site, "meseta job results 1_2 --into=../one; cat ../one/out/*"), "2\n2");
     let output = in_project(&site, "up --name=lazy --results=out touch other || echo status $?");
     assert!(output.contains("no file that matches 'out'") && output.ends_with("status 74"), "{output}");
-    assert_eq!(in_project(&site, "meseta results lazy . --into=later; ls -A later"), "other");
+    assert_eq!(in_project(&site, "meseta job results lazy . --into=later; ls -A later"), "other");
     assert_eq!(in_project(&site, "up --stdout=logs/%x%3j.txt echo text >../log; cat logs/*.txt"), "text");
     let gang = "up --nodes=2 --wait_all_ranks --results=rank --command='echo $RANK >rank' >../log; cat rank meseta-results/*/1/rank";
     assert_eq!(in_project(&site, gang), "0\n1");
@@ -105,7 +105,7 @@ fn queued_job_survives_the_loss_of_the_leader_and_of_both_original_copies() {
     masters.launch(late, &[&masters.peers(), "--upload_grace=1secs"]);
     wait_until("the returning master copies the upload", || stored_chunks(&masters.directory(late)) == 2);
     fs::remove_dir_all(masters.directory(late % 3 + 1).join("uploads")).unwrap();
-    let output = ["job release copy", "wait copy", "results copy", "job rm copy"].map(run);
+    let output = ["job release copy", "wait copy", "job results copy", "job rm copy"].map(run);
     assert_eq!(fs::read_to_string(project.path().join("output")).ok().as_deref(), Some("data"), "{output:?}");
     wait_until("the unused upload is removed", || stored_chunks(&masters.directory(late)) == 0);
 }

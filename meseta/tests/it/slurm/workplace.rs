@@ -56,7 +56,7 @@ fn environment_reaches_sessions_but_no_page_and_no_file_of_an_agent() {
 fn environment_does_not_go_to_the_account_of_a_team_by_default() {
     let site = Site::start();
     // This name is no ordinary Unix account.
-    let token = site.administer("token create --role=framework --principal=root");
+    let token = site.administer("auth token create --role=framework --principal=root");
     let refusal = site.run(&format!("! MESETA_TOKEN={token} meseta run true 2>&1"));
     assert!(refusal.contains("--export=NONE"), "{refusal}");
     // The limits that sbatch passes on are no environment, so only the next check refuses this job.

@@ -88,8 +88,8 @@ fn move_disk(sidecars: &str) {
     let (_master, address) = start_master_with(root, &flags);
     let admin = |line: &str| command(&address, "", line).unwrap();
     admin("team create ml --members=alice");
-    let owner = admin("user add alice --account=nobody");
-    let stranger = admin("user add dave");
+    let owner = admin("auth user add alice --account=nobody");
+    let stranger = admin("auth user add dave");
     let run = |line: &str| command(&address, &owner, line).unwrap();
     let calls = || fs::read_to_string(root.join("calls")).unwrap().trim().replace('\n', ", ");
     let await_history = |history: &str| {
@@ -112,11 +112,11 @@ fn move_disk(sidecars: &str) {
 
     let two = start_node(root, &address, "two");
     fs::write(root.join("busy"), "").unwrap();
-    admin("agents drain one");
+    admin("host drain one");
     await_history("history start,stop,start");
     assert_eq!(calls(), "create, attach one, detach one, attach two");
 
-    admin("agents reactivate one");
+    admin("host reactivate one");
     two.signal(Signal::SIGKILL);
     wait_until("the disk must leave the dead agent", || calls().contains("fence two"));
     await_history("history start,stop,start,start");

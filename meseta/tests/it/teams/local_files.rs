@@ -39,7 +39,7 @@ fn job_file_reads_nothing_outside_its_project_unless_the_user_allows_it() {
         fs::write(&file, &text).unwrap();
         let plan = |flag: &str| {
             let master = format!("--master={}", cluster.address);
-            let arguments = ["plan", &master, flag, file.to_str().unwrap()];
+            let arguments = ["job", "plan", &master, flag, file.to_str().unwrap()];
             let variables = [("MESETA_TOKEN", cluster.owner.as_str()), ("CLOUD_KEY", KEY)];
             let (_, _, stderr) = Meseta::start_with(&arguments, &variables).wait();
             stderr.join("\n")
@@ -74,7 +74,7 @@ print('received', data.split()[1].decode(), file=sys.stderr, flush=True)";
     let mut impostor = Meseta::start_as(python, &["-c", LISTEN], &[]);
     let port = impostor.wait_for("port");
     for host in ["127.0.0.1", "localhost"] {
-        let (status, _, stderr) = Meseta::start(&["ps", &format!("--master={host}:{port}")]).wait();
+        let (status, _, stderr) = Meseta::start(&["task", "list", &format!("--master={host}:{port}")]).wait();
         assert!(!status.success() && stderr.join("\n").contains(&IMPOSTOR.to_string()), "{stderr:?}");
     }
     let mut first = std::net::TcpStream::connect(format!("127.0.0.1:{port}")).unwrap();

@@ -30,18 +30,18 @@ fn only_administrators_set_the_classes_and_the_limits_in_the_queue() {
     let cluster = University::start();
     let grant = "team set ml --classes=urgent,normal --max_gpus=4 --default_time=90m --max_time=2d";
     assert_refused(cluster.command(&cluster.owner, grant), "only administrators");
-    assert!(cluster.command(&cluster.owner, "user set alice --max_time=9d").is_err());
+    assert!(cluster.command(&cluster.owner, "auth user set alice --max_time=9d").is_err());
     cluster.command("", grant).unwrap();
     assert_refused(cluster.command("", "team set ml --max_time=1h"), "--default_time must not exceed");
     let shown = cluster.command(&cluster.viewer, "team show ml").unwrap();
     assert!(shown.contains("urgent,normal") && shown.contains("90m"), "{shown}");
 
     let submit = "submit --team=ml --class=urgent --time_limit=1d -- true";
-    cluster.command("", "user set alice --max_time=5h").unwrap();
-    cluster.command("", "user set alice --max_gpus=1").unwrap();
-    assert!(cluster.command(&cluster.owner, "user list").unwrap().contains("5h"));
+    cluster.command("", "auth user set alice --max_time=5h").unwrap();
+    cluster.command("", "auth user set alice --max_gpus=1").unwrap();
+    assert!(cluster.command(&cluster.owner, "auth user list").unwrap().contains("5h"));
     assert_refused(cluster.command(&cluster.owner, submit), "at most 5hrs");
-    cluster.command("", "user set alice --max_time=none").unwrap();
+    cluster.command("", "auth user set alice --max_time=none").unwrap();
     cluster.command(&cluster.owner, submit).unwrap();
 }
 
@@ -74,7 +74,7 @@ fn task_gets_the_secret_of_its_own_team() {
     assert_refused(cluster.command("", "team delete web"), "the secret 'db@web'");
     cluster.command(&cluster.stranger, "secret rm db@web").unwrap();
     cluster.command("", "team delete web").unwrap();
-    assert_refused(cluster.command("", "user add web"), "not that of a team");
+    assert_refused(cluster.command("", "auth user add web"), "not that of a team");
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn user_who_leaves_loses_logins_and_personal_work_but_the_team_keeps_its_service
     let cluster = University::start();
     let shared = cluster.start_service("api", "ml", "true");
     cluster.start_service("notebook", "alice", "true");
-    let report = cluster.command("", "user rm alice").unwrap();
+    let report = cluster.command("", "auth user rm alice").unwrap();
     assert!(report.contains("api@ml still runs as alice") && !report.contains("notebook"), "{report}");
     wait_until("the token is still valid", || cluster.command(&cluster.owner, "status").is_err());
     wait_until("the personal job still runs", || cluster.active_task("notebook").is_null());
@@ -160,7 +160,7 @@ fn refusal_of_a_compose_file_names_the_key_that_needs_a_right() {
     cluster.command("", "team add ml --images=nginx --ports=9000-9100").unwrap();
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("compose.yaml");
-    let plan = format!("plan --team=ml --name=shop --file={}", file.display());
+    let plan = format!("job plan --team=ml --name=shop --file={}", file.display());
     for (keys, expected) in [
         ("image: redis", "image' is not allowed"),
         ("image: nginx, cap_add: [NET_ADMIN]", "cap_add' needs the grant --capabilities=NET_ADMIN"),

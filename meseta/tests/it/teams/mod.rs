@@ -47,10 +47,10 @@ impl University {
         admin("team create ml --members=alice:manage,bob,carol:view");
         admin("team create web --members=dave:manage");
         Self {
-            owner: admin(&format!("user add alice --account={}", account())),
-            teammate: admin("user add bob"),
-            viewer: admin("user add carol"),
-            stranger: admin("user add dave"),
+            owner: admin(&format!("auth user add alice --account={}", account())),
+            teammate: admin("auth user add bob"),
+            viewer: admin("auth user add carol"),
+            stranger: admin("auth user add dave"),
             agent: Some(start_agent(directory.path(), &address)),
             _master: master,
             address,

@@ -201,7 +201,7 @@ fn every_endpoint_serves_each_person_according_to_the_table() {
     let rows = rows();
     let mut problems: Vec<String> =
         trial.untried(&rows).iter().map(|one| format!("no row for {one}")).collect();
-    let admin = trial.cluster.command("", "token create --principal=erin --role=admin").unwrap();
+    let admin = trial.cluster.command("", "auth token create --principal=erin --role=admin").unwrap();
     let University { owner, teammate, viewer, stranger, .. } = &trial.cluster;
     let tokens = [owner, teammate, viewer, stranger, &admin].map(String::clone);
     for Row { expected, request, given } in rows {

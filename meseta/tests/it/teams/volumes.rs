@@ -20,7 +20,7 @@ fn volume_is_backed_up_grown_exported_restored_and_removed_only_by_its_team() {
     submit("db", "service", "exec sleep 600", json!({ "path": "data", "size": 1 }));
     beside_db("fill", "seq 500000 > db/rows");
     let id = run("volume list -o name");
-    assert!(run("volume describe db").contains("in 2 files"));
+    assert!(run("volume show db").contains("in 2 files"));
     assert_eq!(cluster.command(&cluster.stranger, "volume list -o name").unwrap(), "");
     fails(&cluster.stranger, &format!("volume rm {id}"), "there is no volume");
 

@@ -175,7 +175,7 @@ job_fields! {
         /// has its own network.
         #[serde(skip_serializing_if = "is_default")]
         hostname: Option<String>,
-        /// Run the command in a terminal that you can connect to with 'meseta attach'.
+        /// Run the command in a terminal that you can connect to with 'meseta task attach'.
         #[serde(skip_serializing_if = "is_default")]
         tty: bool,
         /// Marks an interactive job, which needs a lease. 'meseta run -it', 'srun' and 'salloc' set this table.
@@ -299,7 +299,7 @@ job_fields! {
         #[serde(skip_serializing_if = "is_default")]
         #[cfg_attr(test, schemars(with = "DiscoverySpec"))]
         discovery: Sparse<DiscoverySpec>,
-        /// Marks the job that runs the ingress. 'meseta ingress start' sets this table.
+        /// Marks the job that runs the ingress. 'meseta cluster ingress start' sets this table.
         #[serde(skip_serializing_if = "is_default")]
         ingress: Option<Box<IngressSpec>>,
     } with {
@@ -317,7 +317,7 @@ job_fields! {
         #[serde(skip_serializing_if = "is_default")]
         end_with_rank_0: bool,
         /// Jobs with `nodes`: run the command only on the first node, and let it start tasks on all nodes with
-        /// 'meseta step', 'srun' or 'mpirun'. The job ends with the command.
+        /// 'meseta job step', 'srun' or 'mpirun'. The job ends with the command.
         #[serde(skip_serializing_if = "is_default")]
         steps: Option<Box<StepsSpec>>,
     }
@@ -344,7 +344,7 @@ job_fields! {
         #[cfg_attr(test, schemars(with = "Option<String>"))]
         signal: Option<Written<WarningSignal>>,
         /// Batch jobs: the files and directories to bring back from the sandboxes, such as "out" or "**/*.csv".
-        /// 'meseta run', 'meseta submit --wait' and 'meseta results' copy them into the current directory.
+        /// 'meseta run', 'meseta submit --wait' and 'meseta job results' copy them into the current directory.
         #[serde(skip_serializing_if = "is_default")]
         results: Vec<String>,
         /// Batch jobs: files for the command's input and output. 'meseta logs' still shows the output.

@@ -393,7 +393,7 @@ pub struct Sidecar {
     /// User to run this container as. The default is the same as for the main container.
     #[serde(skip_serializing_if = "is_default")]
     pub user: Option<String>,
-    /// Run the command in a terminal that you can connect to with 'meseta attach'.
+    /// Run the command in a terminal that you can connect to with 'meseta task attach'.
     #[serde(skip_serializing_if = "is_default")]
     pub tty: bool,
     /// Resources to allocate to this container.

@@ -23,7 +23,7 @@ pub const VARIABLE: &str = "MESETA_CONTEXT";
 #[derive(Debug, thiserror::Error)]
 pub enum ContextError {
     /// No context has this name.
-    #[error("unknown context '{0}'; 'meseta context list' shows all contexts")]
+    #[error("unknown context '{0}'; 'meseta auth context list' shows all contexts")]
     Unknown(String),
     /// This user runs masters at these addresses, which may belong to different clusters.
     #[error("several masters run on this host ({}); select one with --master", .0.join(", "))]

@@ -1,4 +1,4 @@
-//! A connection that starts inside a container, for `meseta port-forward`, `ssh -L` and pools of actors.
+//! A connection that starts inside a container, for `meseta job port-forward`, `ssh -L` and pools of actors.
 
 use std::collections::VecDeque;
 

@@ -48,7 +48,7 @@ fn images_are_copied_where_overlayfs_does_not_work() {
     assert_eq!(shell("cd /run/host; ls; cat hosts"), "hosts\nintact");
     test.kill("lasting");
     test.wait_until_clean();
-    test.meseta("images prune", "");
+    test.meseta("host image prune", "");
     assert!(!shell("ls /run/store/layers").contains("merged"));
 }
 

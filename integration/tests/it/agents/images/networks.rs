@@ -158,7 +158,7 @@ fn crashes_during_launches_leak_no_address_rule_mount_or_layer() {
         test.framework.wait_terminated(&name);
     }
     test.wait_until_clean();
-    test.meseta("images prune", "");
+    test.meseta("host image prune", "");
     assert_eq!(
         ["layers", "staging", "downloads"].map(|name| test.entries(&format!("images/{name}"))).concat(),
         [""; 0]

@@ -90,7 +90,7 @@ fn tasks_with_images_share_the_network_ipc_and_volumes_of_their_pod() {
     let seen = test
         .exec("client", "hostname; cat /dev/shm/a common/b; test ! -e /tmp/index.html; id -u >/scratch/c");
     assert_eq!([seen, test.exec("web", "cat /scratch/c")], ["shop a b", "1000"]);
-    assert_eq!(test.meseta("cp", "web:common/b -"), "b");
+    assert_eq!(test.meseta("task cp", "web:common/b -"), "b");
     let ipc = |task| test.exec(task, "readlink /proc/self/ns/ipc");
     assert_eq!(ipc("web"), ipc("client"));
     assert_eq!(test.kill("web").exit_status, Some(143));

@@ -236,7 +236,7 @@ fn images_of_other_tools_run_from_registries_and_archives() {
             "{image}"
         );
         test.wait_until_clean();
-        test.meseta("images prune", "");
+        test.meseta("host image prune", "");
         assert_eq!(test.entries("images/layers"), [""; 0]);
     }
     assert!(!test.cluster.agent().log().concat().contains("YTpi"));
@@ -266,7 +266,7 @@ fn garbage_collection_spares_running_and_excluded_images() {
     let config = json!({"image_disk_headroom": 1, "image_disk_watch_interval": {"nanoseconds": 100_000_000}, "excluded_images": excluded});
     test.start_agent(&[&format!("--image_gc_config={config}")]);
     poll("the unused image is removed", || (test.entries("images/layers").len() == 3).then_some(()));
-    let listed = test.meseta("images prune", "");
+    let listed = test.meseta("host image prune", "");
     assert!(
         listed.contains("running:latest") && listed.contains("excluded:latest") && !listed.contains("unused"),
         "{listed}"

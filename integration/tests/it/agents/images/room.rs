@@ -28,7 +28,7 @@ fn pulls_take_the_space_of_unused_images_and_failed_ones_leave_nothing() {
     }
     push_large(&test, "huge", 21);
     test.fails("huge", in_image("huge", "true"), "the disk of the agent is too small");
-    assert!(test.meseta("images", "").contains("e:latest"), "a hopeless pull removes nothing");
+    assert!(test.meseta("host image", "").contains("e:latest"), "a hopeless pull removes nothing");
     push_large(&test, "large", 17);
     test.fails("large", in_image("large", "true"), "it lacks free space");
     assert_eq!(shell("find /run/disk/images/downloads /run/disk/images/staging -mindepth 1"), "");

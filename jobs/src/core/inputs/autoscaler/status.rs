@@ -50,7 +50,8 @@ impl ScalingView<'_> {
                 "the load needs {needed} instances, but a quota or a limit of the team allows no further one"
             )
         } else if estimate.gap == Some(LoadGap::Ingress) {
-            "does not scale down, because reports of the ingress are missing; see 'meseta ingress'".to_owned()
+            "does not scale down, because reports of the ingress are missing; see 'meseta cluster ingress'"
+                .to_owned()
         } else if estimate.gap == Some(LoadGap::Instance) {
             "does not scale down, because not all instances have been measured".to_owned()
         } else if needed < size {

@@ -67,7 +67,7 @@ impl IngressView<'_> {
         all
     }
 
-    /// Reports whether a port is left to marathon-lb, or to a `meseta lb` that may not report.
+    /// Reports whether a port is left to marathon-lb, or to a `meseta cluster lb` that may not report.
     fn may_be_served_unseen(&self, job: &JobId, port: &PortBalancing) -> bool {
         let has_labels = self.tables.current(job).spec.task.ports[port.index].route.is_none();
         let has_silent_copy = self.ingress.refused_at.is_some_and(|at| self.reading < at + REPORT_LIFETIME);
@@ -100,7 +100,7 @@ impl IngressView<'_> {
                 Some(_) => Pending(
                     "no copy of the ingress has reported; 'meseta status ingress' shows its tasks".to_owned(),
                 ),
-                None => Broken("no ingress runs; start it with 'meseta ingress start'".to_owned()),
+                None => Broken("no ingress runs; start it with 'meseta cluster ingress start'".to_owned()),
             });
         }
         // Of several copies on one host, only one can have the ports.
@@ -112,7 +112,7 @@ impl IngressView<'_> {
         }
         if hosts.is_empty() {
             return Err(Broken(
-                "no load balancer serves its group; set HAPROXY_GROUP to 'external', or run 'meseta lb --group'".to_owned(),
+                "no load balancer serves its group; set HAPROXY_GROUP to 'external', or run 'meseta cluster lb --group'".to_owned(),
             ));
         }
         let worst = hosts.into_values().filter_map(|copies| copies.into_iter().min().flatten()).max();

@@ -105,7 +105,7 @@ impl IngressMemory {
         let name = report.copy.name.clone();
         if self.reports.len() >= MAX_COPIES && !self.reports.contains_key(&name) {
             return Err(Refusal::Conflict(format!(
-                "the ingress can have at most {MAX_COPIES} copies; select agents with 'meseta ingress start --constraint'"
+                "the ingress can have at most {MAX_COPIES} copies; select agents with 'meseta cluster ingress start --constraint'"
             )));
         }
         let requests = std::mem::take(&mut report.requests);

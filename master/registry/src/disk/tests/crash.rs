@@ -21,7 +21,7 @@ impl JournalUser for Replica {
     const WRITER_TEST: &str = "disk::tests::crash::writer";
     const DIRECTORY: &str = "replica";
     const FULL_DISK_SIZE: &str = "12m";
-    const REMEDY: &str = "meseta masters repair --work_dir=";
+    const REMEDY: &str = "meseta cluster master repair --work_dir=";
 
     type Open = (Open, Recovered);
     type Contents = Recovered;

@@ -91,7 +91,7 @@ fn error_names_the_missing_part() {
         let message = rejection(&directory);
         assert!(message.contains(words), "{name}: {message}");
         let way_out = format!(
-            "meseta masters repair --work_dir={} --from-peer=HOST:PORT",
+            "meseta cluster master repair --work_dir={} --from-peer=HOST:PORT",
             directory.parent().unwrap().display()
         );
         assert!(message.ends_with(&way_out), "{name}: {message}");

@@ -371,7 +371,7 @@ impl Replica {
                 "master {id} has not caught up and does not vote yet. Start it and repeat the request, or remove it"
             )),
             Some(Step::Propose { .. } | Step::Announce { .. }) if self.passed(since, CHANGE_ELECTIONS) => ReplicaResponse::Rejected(
-                "the masters have not agreed in time. The change may still take effect: check `meseta masters` before you repeat it"
+                "the masters have not agreed in time. The change may still take effect: check `meseta cluster master list` before you repeat it"
                     .to_owned(),
             ),
             _ => return,

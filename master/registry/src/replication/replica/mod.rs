@@ -451,7 +451,7 @@ impl Machine for Replica {
         }
         if let Some(reason) = self.startup_error.take() {
             let advice = "This master has lost entries that it had acknowledged. Restore them from another master: \
-                          meseta masters repair --from-peer";
+                          meseta cluster master repair --from-peer";
             self.end(format!("{reason}. {advice}"), true, out);
             return;
         }

@@ -214,7 +214,7 @@ impl Replica {
         match state.masters.get(&id) {
             Some(member) if member.disk.is_some_and(|disk| disk != parcel.disk) => Some(format!(
                 "master {id} has another work directory than the cluster knows. If the old one was lost, run this on another \
-                 master: `meseta masters --master=HOST:PORT replace {id} {id}={}`, then start it again",
+                 master: `meseta cluster master --master=HOST:PORT replace {id} {id}={}`, then start it again",
                 member.address
             )),
             Some(member) if member.disk.is_none() && former == Some(&Some(parcel.disk)) => Some(removed),

@@ -16,7 +16,7 @@ impl Replica {
             out.push(Output::Superseded { successor: theirs });
             let message = format!(
                 "The cluster was recovered without this master, so its registry is outdated. To let it join again, run: \
-                 meseta masters repair --work_dir=DIR --from-peer={}",
+                 meseta cluster master repair --work_dir=DIR --from-peer={}",
                 from.address()
             );
             self.end(message, true, out);

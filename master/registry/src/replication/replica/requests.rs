@@ -118,7 +118,7 @@ impl Replica {
             for (request_id, _) in old {
                 let why =
                     "no leader has responded: too few masters can reach one another; if most of them are \
-                           lost for good, use 'meseta masters recover'"
+                           lost for good, use 'meseta cluster master recover'"
                         .to_owned();
                 out.push(Output::Respond { request_id, response: ReplicaResponse::Rejected(why) });
             }

@@ -15,11 +15,11 @@ pub enum ReplicaProblem {
     DiskStalled,
     #[error("this master leads, but too few of the others store its changes: check their disks")]
     CommitsStalled,
-    #[error("this master is not a member of a cluster yet: add it with 'meseta masters add'")]
+    #[error("this master is not a member of a cluster yet: add it with 'meseta cluster master add'")]
     NotMember,
     #[error(
         "no master leads: a majority of the masters must run, reach one another, and write to their disks; if most \
-         of them are lost for good, use 'meseta masters recover'"
+         of them are lost for good, use 'meseta cluster master recover'"
     )]
     NoLeader,
 }

@@ -83,7 +83,7 @@ impl Replica {
             let last = self.node.raft.raft_log.last_index();
             let message = format!(
                 "The log ends at entry {last}, but this master has acknowledged entry {commit}: its disk has lost data that it \
-                 had reported as durable. Restore it from another master: meseta masters repair --from-peer"
+                 had reported as durable. Restore it from another master: meseta cluster master repair --from-peer"
             );
             self.end(message, true, out);
         }

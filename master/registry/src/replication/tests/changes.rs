@@ -24,7 +24,7 @@ fn replace(old: u64, new: u64) -> MembersRequest {
     MembersRequest::Replace { old: MemberId(old), new: MemberId(new), address: address(new), disk: None }
 }
 
-/// Repeats a request to the current leader until it succeeds, as `meseta masters` does.
+/// Repeats a request to the current leader until it succeeds, as `meseta cluster master` does.
 fn request_until_done(group: &mut Group, request: &MembersRequest) {
     for _ in 0..40 {
         let leader = group.await_leader(&[]);

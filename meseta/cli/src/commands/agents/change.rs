@@ -151,7 +151,7 @@ fn explain_invalid(
             // This is also the result of a repeated call whose first response was lost.
             None if !now.deactivated => return Ok(format!("agent {agent} is already active")),
             Some(DrainPhase::Draining) => bail!(
-                "agent {agent} is still draining and can be reactivated only afterwards; 'meseta agents drain {} \
+                "agent {agent} is still draining and can be reactivated only afterwards; 'meseta host drain {} \
                  --wait' waits for it. Frameworks that do not acknowledge the final status of their tasks delay it",
                 agent.id
             ),
@@ -162,7 +162,7 @@ fn explain_invalid(
 }
 
 fn removed_meanwhile(agent: &KnownAgent) -> String {
-    format!("agent {agent} was removed in the meantime; 'meseta agents' lists all agents")
+    format!("agent {agent} was removed in the meantime; 'meseta host list' lists all agents")
 }
 
 fn describe_rejection(agent: &KnownAgent, error: ClientError) -> anyhow::Error {
@@ -186,7 +186,7 @@ fn describe_rejection(agent: &KnownAgent, error: ClientError) -> anyhow::Error {
 /// The agent was reactivated or removed, no master leads, or `timeout` has passed.
 pub fn wait_until_drained(client: &Client, agent: &KnownAgent, timeout: Duration) -> anyhow::Result<String> {
     let start = client.clock().now();
-    let mut progress = Progress::logged("agents");
+    let mut progress = Progress::logged("host");
     let mut total = 0;
     let short_name = KnownAgent { id: agent.id.abbreviated().into(), ..agent.clone() }.to_string();
     loop {
@@ -260,7 +260,7 @@ mod tests {
             explain_invalid(agent, exists.then_some(agent), AgentChange::Reactivate, error)
         };
         assert_eq!(explain("S0", true).unwrap(), "agent 3f-S0 on h1 is already active");
-        assert!(explain("S2", true).unwrap_err().to_string().contains("'meseta agents drain 3f-S2 --wait'"));
+        assert!(explain("S2", true).unwrap_err().to_string().contains("'meseta host drain 3f-S2 --wait'"));
         assert!(explain("S0", false).unwrap_err().to_string().contains("was removed in the meantime"));
     }
 }

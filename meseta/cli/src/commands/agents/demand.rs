@@ -1,4 +1,4 @@
-//! `meseta agents demand`: the tasks that need further agents, and the idle agents.
+//! `meseta host demand`: the tasks that need further agents, and the idle agents.
 
 use api::scaling::{AgentNeed, AgentTie, IdleAgent};
 use client::Client;

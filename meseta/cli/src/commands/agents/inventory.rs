@@ -134,7 +134,7 @@ impl Inventory {
         let found: Vec<&KnownAgent> = self.agents.values().filter(|agent| agent.matches(name)).collect();
         match found[..] {
             [agent] => Ok(agent),
-            [] => Err(not_found(format!("unknown agent '{name}'; 'meseta agents' lists all agents"))),
+            [] => Err(not_found(format!("unknown agent '{name}'; 'meseta host list' lists all agents"))),
             _ => {
                 let examples: Vec<String> =
                     found.iter().take(MAX_EXAMPLES).map(ToString::to_string).collect();

@@ -1,4 +1,4 @@
-//! `meseta agents`: lists the agents of a cluster; drains, deactivates, reactivates or removes them, and
+//! `meseta host`: lists the agents of a cluster; drains, deactivates, reactivates or removes them, and
 //! assigns their attributes.
 
 mod change;
@@ -24,7 +24,7 @@ use crate::doctor::logs::DaemonLogArgs;
 use crate::exit;
 use crate::output::{Listing, print};
 
-/// The verbs of `meseta agents`.
+/// The verbs of `meseta host`.
 #[derive(Debug, Subcommand)]
 pub enum AgentsVerb {
     /// List the agents; this is the default
@@ -75,7 +75,7 @@ pub struct AgentTargets {
     connection: ConnectionArgs,
 }
 
-/// Arguments of `meseta agents drain`.
+/// Arguments of `meseta host drain`.
 #[derive(Debug, Args)]
 pub struct DrainArgs {
     /// How long to wait for services to move, and then for each task to exit [default: each task's own grace
@@ -163,7 +163,7 @@ impl AgentTargets {
                     print(&format!("{effect}\n"));
                     changed.push(agent);
                 }
-                Err(error) => code = exit::report("agents", &error),
+                Err(error) => code = exit::report("host", &error),
             }
         }
         if let Some(timeout) = drain_timeout {

@@ -1,4 +1,4 @@
-//! `meseta masters`: lists the masters of a cluster and changes its members.
+//! `meseta cluster master`: lists the masters of a cluster and changes its members.
 //!
 //! The verb `repair` needs the disk of a master, so the daemons add it to the tree of commands.
 
@@ -19,7 +19,7 @@ use crate::doctor::logs::DaemonLogArgs;
 use crate::exit::{ExitError, UNREACHABLE};
 use crate::output::{print, print_progress};
 
-/// The verbs of `meseta masters`.
+/// The verbs of `meseta cluster master`.
 #[derive(Debug, Subcommand)]
 pub enum MastersVerb {
     /// List the masters; this is the default
@@ -33,6 +33,7 @@ pub enum MastersVerb {
         request: MemberChangeArgs,
     },
     /// Remove a master
+    #[command(name = "rm")]
     Remove {
         /// The master's ID
         id: MemberId,
@@ -130,7 +131,7 @@ fn list(view: &ViewArgs) -> anyhow::Result<ExitCode> {
 
 impl MemberChangeArgs {
     fn send(&self, change: &Change) -> anyhow::Result<ExitCode> {
-        let report = |progress: &str| print_progress("masters", progress);
+        let report = |progress: &str| print_progress("cluster master", progress);
         let client = connect(&self.connection)?;
         if let Change::Replace { old, new, .. } = change
             && old == new
@@ -154,9 +155,12 @@ mod tests {
     use super::*;
     use crate::UserCommand;
     use crate::arguments::tests::{parse, rejection};
+    use crate::commands::nouns::ClusterCommand;
 
     fn verb(words: &str) -> MastersVerb {
-        let UserCommand::Masters(verb) = parse(&format!("masters {words}")).unwrap() else {
+        let UserCommand::Cluster(ClusterCommand::Master(verb)) =
+            parse(&format!("cluster master {words}")).unwrap()
+        else {
             panic!("{words}")
         };
         verb
@@ -178,7 +182,7 @@ mod tests {
     #[test]
     fn invalid_arguments_are_rejected_with_the_expected_ones() {
         for (words, expected) in [
-            ("count", "unknown action 'meseta masters count': expected list, add, remove"),
+            ("count", "unknown action 'meseta cluster master count': expected list, add, rm"),
             ("add", "<ID=HOST:PORT> is missing"),
             ("add 4", "'4' is not ID=HOST:PORT"),
             ("add 4=host", "'4=host' is not ID=HOST:PORT"),
@@ -191,7 +195,7 @@ mod tests {
             ("transfer 0", "expected the number of a master"),
             ("--timeout=0s transfer", "expected a duration above zero"),
         ] {
-            let message = rejection(&format!("masters {words}"));
+            let message = rejection(&format!("cluster master {words}"));
             assert!(message.contains(expected), "{words}: {message}");
         }
     }

@@ -1,4 +1,4 @@
-//! `meseta top`: shows what agents and tasks use at the moment.
+//! `meseta cluster top`: shows what agents and tasks use at the moment.
 
 mod meter;
 
@@ -14,7 +14,7 @@ use super::common::ViewArgs;
 use crate::output::{self, Format, Listing, REFRESH_INTERVAL, pause};
 use crate::tui::{Key, Poller, Screen, render_status, table};
 
-/// Arguments of `meseta top`.
+/// Arguments of `meseta cluster top`.
 #[derive(Debug, Args)]
 pub struct TopArgs {
     /// Show only one list [default: both in table output, and only tasks in other formats]

@@ -1,4 +1,4 @@
-//! The view of `meseta tui`. It shows the lists of the other commands, and runs these commands for its actions.
+//! The view of `meseta cluster tui`. It shows the lists of the other commands, and runs these commands for its actions.
 
 use std::io;
 use std::process::{Command, Stdio};
@@ -262,10 +262,10 @@ impl Browser {
                 )?;
             }
             Topic::Agents if key == KeyCode::Char('d') => {
-                self.confirm(format!("Drain {name} and kill its tasks?"), &["drain", "--", id]);
+                self.confirm(format!("Drain {name} and kill its tasks?"), &["host", "drain", "--", id]);
             }
             Topic::Agents if key == KeyCode::Char('r') => {
-                self.confirm(format!("Reactivate {name}?"), &["agents", "reactivate", "--", id]);
+                self.confirm(format!("Reactivate {name}?"), &["host", "reactivate", "--", id]);
             }
             Topic::Jobs if key == KeyCode::Enter => {
                 self.open(
@@ -296,7 +296,9 @@ impl Browser {
             KeyCode::Enter | KeyCode::Char('l') => {
                 self.open(Topic::Log(TaskSandbox::of(task), Stream::Stdout), id)?;
             }
-            KeyCode::Char('x') => self.confirm(format!("Kill task {id}?"), &["kill", &framework, "--", &id]),
+            KeyCode::Char('x') => {
+                self.confirm(format!("Kill task {id}?"), &["task", "kill", &framework, "--", &id])
+            }
             KeyCode::Char('s') => {
                 let mut shell =
                     self.command(&["exec", "-it", &framework, "--", &id, "sh"].map(Into::into))?;

@@ -1,4 +1,4 @@
-//! `meseta tui`: a full-screen view of a cluster.
+//! `meseta cluster tui`: a full-screen view of a cluster.
 
 mod browser;
 mod pane;
@@ -15,7 +15,7 @@ use crate::connection::ConnectionArgs;
 use crate::exit::usage;
 use crate::output::is_terminal;
 
-/// Arguments of `meseta tui`.
+/// Arguments of `meseta cluster tui`.
 #[derive(Debug, Args)]
 pub struct TuiArgs {
     #[command(flatten)]
@@ -25,7 +25,7 @@ pub struct TuiArgs {
 impl TuiArgs {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         if !is_terminal() {
-            return Err(usage("it needs a terminal; scripts can use 'meseta ps --watch'"));
+            return Err(usage("it needs a terminal; scripts can use 'meseta task list --watch'"));
         }
         let client = self.connection.connect()?;
         let masters = client.masters().join(",");

@@ -195,7 +195,8 @@ pub(super) fn check(client: &Client, host: Option<&str>, diagnosis: &mut Diagnos
     let mut nodes = client.job_nodes()?.nodes;
     nodes.retain(|node| node.total.gpus > 0.0 && host.is_none_or(|host| node.host == host));
     if nodes.is_empty() {
-        let advice = "'meseta agents' lists the hosts. At its start, an agent logs why it has found no GPUs.";
+        let advice =
+            "'meseta host list' lists the hosts. At its start, an agent logs why it has found no GPUs.";
         diagnosis.about(Topic::Gpus, host.unwrap_or_default()).fail("no agent offers GPUs", advice);
         return Ok(());
     }

@@ -13,7 +13,7 @@ use clap_complete::{ArgValueCompleter, CompletionCandidate};
 
 use self::objects::ObjectCompleter;
 use crate::arguments::PROGRAM;
-use crate::arguments::grammar::{SHORT_FORMS, descend, locate, manager_of};
+use crate::arguments::grammar::{descend, locate};
 use crate::arguments::scan::{ItemKind, canonical, needs_value, scan};
 use crate::arguments::spelling::for_display;
 use crate::output::{print, single_line};
@@ -95,8 +95,6 @@ fn candidates(root: &Command, before: &[String], word: &str) -> Vec<CompletionCa
         command = command.find_subcommand("list").unwrap_or(command);
     } else if matches!(command.get_name(), "help" | "man") && selection.arguments.is_empty() {
         return command_names(root, word);
-    } else if selection.path.len() == 1 {
-        command = manager_of(root, command).unwrap_or(command);
     }
 
     let mut shown = for_display(command.clone()).mut_args(|flag| with_completer(flag, &objects));
@@ -115,12 +113,7 @@ fn command_names(root: &Command, start: &str) -> Vec<CompletionCandidate> {
     let visible = root.get_subcommands().filter(|command| !command.is_hide_set());
     let commands = visible
         .map(|command| CompletionCandidate::new(command.get_name()).help(command.get_about().cloned()));
-    let verbs = SHORT_FORMS.iter().filter(|(_, long)| long.contains(' '));
-    let verbs = verbs.map(|(short, long)| CompletionCandidate::new(short).help(Some((*long).into())));
-    commands
-        .chain(verbs)
-        .filter(|candidate| candidate.get_value().to_string_lossy().starts_with(start))
-        .collect()
+    commands.filter(|candidate| candidate.get_value().to_string_lossy().starts_with(start)).collect()
 }
 
 /// Prepares an argument for clap's search: its values are the objects that its placeholder names.
@@ -169,14 +162,14 @@ mod tests {
     fn commands_verbs_flags_and_choices_are_completed() {
         for (line, expected) in [
             ("tas", "task"),
-            ("dra", "drain"),
-            ("help quo", "quota"),
-            ("agent dr", "drain"),
-            ("--context=a role w", "weight"),
-            ("roles --sort-", "--sort-by="),
-            ("roles --no", "--no-headers"),
-            ("roles --output=ya", "--output=yaml"),
-            ("role list -o w", "wide"),
+            ("rol", "rollback"),
+            ("help clu", "cluster"),
+            ("host dr", "drain"),
+            ("--context=a cluster role w", "weight"),
+            ("cluster roles --sort-", "--sort-by="),
+            ("cluster roles --no", "--no-headers"),
+            ("cluster roles --output=ya", "--output=yaml"),
+            ("cluster role list -o w", "wide"),
             ("completion ", "bash zsh fish"),
             ("run -- ls --", ""),
             ("nonsense ", ""),

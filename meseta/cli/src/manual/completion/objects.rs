@@ -6,15 +6,15 @@ use clap_complete::CompletionCandidate;
 
 /// Placeholders of the help, with the commands that list their values.
 const LISTS: &[(&str, &str)] = &[
-    ("FRAMEWORK", "framework"),
-    ("ROLE", "role"),
+    ("FRAMEWORK", "cluster framework"),
+    ("ROLE", "cluster role"),
     ("JOB", "job"),
-    ("IMAGE", "image"),
-    ("HOST", "maintenance"),
+    ("IMAGE", "host image"),
+    ("HOST", "host maintenance"),
     ("SECRET", "secret"),
     ("TEAM", "team"),
-    ("TOKEN", "token"),
-    ("CONTEXT", "context"),
+    ("TOKEN", "auth token"),
+    ("CONTEXT", "auth context"),
 ];
 
 /// Lists objects of the cluster that a command line selects.
@@ -59,10 +59,10 @@ impl ObjectCompleter {
             "TASK:PATH" => self.paths(start),
             "TASK" => {
                 let scope = if self.needs_active_task { "--no-all" } else { "--all" };
-                self.names(&["ps", "--last=1000", scope, &format!("{start}*")])
+                self.names(&["task", "list", "--last=1000", scope, &format!("{start}*")])
             }
             "AGENT" => {
-                let table = self.run(&["agents", "list", "--output=wide", "--no-headers"]);
+                let table = self.run(&["host", "list", "--output=wide", "--no-headers"]);
                 let ids_and_hosts = table.lines().flat_map(|row| row.split_whitespace().take(2));
                 let without_port =
                     |word: &str| word.rsplit_once(':').map_or(word, |(host, _)| host).to_owned();
@@ -70,7 +70,8 @@ impl ObjectCompleter {
             }
             _ => {
                 let list = LISTS.iter().find(|(name, _)| *name == placeholder);
-                list.map(|(_, command)| self.names(&[command, "list"])).unwrap_or_default()
+                list.map(|(_, command)| self.names(&Vec::from_iter(command.split(' ').chain(["list"]))))
+                    .unwrap_or_default()
             }
         }
     }

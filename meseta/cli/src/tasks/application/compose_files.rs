@@ -1,4 +1,4 @@
-//! Reads Compose files, and `meseta convert`, which prints their translation.
+//! Reads Compose files, and `meseta job convert`, which prints their translation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use super::source::{ApplicationFlags, LoadedApplication, ReadExtent, explain};
 use crate::exit::usage;
 use crate::output::{print, print_error, print_note};
 
-/// The arguments of `meseta convert`.
+/// The arguments of `meseta job convert`.
 #[derive(Debug, Args)]
 pub struct ConvertArgs {
     /// Application file or Compose file, as with --file

@@ -32,7 +32,7 @@ pub struct UpArgs {
     /// Application file or Compose file, as with --file
     #[arg(value_name = "FILE")]
     path: Option<PathBuf>,
-    /// Only show what would change, as 'meseta plan' does
+    /// Only show what would change, as 'meseta job plan' does
     #[arg(long)]
     dry_run: bool,
     /// Wait until the services are ready and the batch jobs have succeeded

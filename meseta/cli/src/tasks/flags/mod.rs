@@ -200,7 +200,7 @@ pub(super) struct LifetimeFlags {
     /// Keep this many tasks running
     #[arg(long, value_name = "N", help_heading = SERVICE)]
     instances: Option<u32>,
-    /// Ports to publish on the load balancer, 'meseta lb'. Each task listens on $PORT, or on the container port if
+    /// Ports to publish on the load balancer, 'meseta cluster lb'. Each task listens on $PORT, or on the container port if
     /// you give one
     #[arg(short, long, value_name = "PORT[:CONTAINER_PORT],...", value_delimiter = ',', help_heading = SERVICE)]
     publish: Vec<PortRoute>,

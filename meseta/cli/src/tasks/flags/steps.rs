@@ -11,7 +11,7 @@ const STEPS: &str = "Steps and MPI";
 /// The flags that fill the table `steps`.
 #[derive(Clone, Debug, Default, Args)]
 pub(super) struct StepsFlags {
-    /// Run the command only on the first node; it starts tasks on all nodes with 'meseta step', srun or mpirun
+    /// Run the command only on the first node; it starts tasks on all nodes with 'meseta job step', srun or mpirun
     #[arg(long, help_heading = STEPS)]
     steps: bool,
     /// Default number of tasks of a step, on all --nodes together
@@ -39,7 +39,7 @@ impl TaskFlags {
         }
         if !flags.steps && spec.steps.is_none() {
             return Err(usage(
-                "these flags describe the tasks of steps: add --steps, and put 'meseta step' or mpirun before your \
+                "these flags describe the tasks of steps: add --steps, and put 'meseta job step' or mpirun before your \
                  program; for a single process, use --cpus and --gpus",
             ));
         }

@@ -23,15 +23,10 @@ use super::scheduler::SchedulerArgs;
 use crate::exit::{self, not_found, usage};
 use crate::output::{Format, ListArgs, Listing, print, print_note};
 
-/// The verbs of `meseta job` that are no commands of their own.
+/// The most frequent actions on a job, which need no noun.
 #[derive(Debug, Subcommand)]
-pub enum JobCommand {
-    /// List the jobs; this is the default
-    List {
-        #[command(flatten)]
-        view: JobViewArgs,
-    },
-    /// Show a job, its tasks, and why it is waiting
+pub enum DailyCommand {
+    /// List the jobs, or show one job with its tasks and problems
     Status {
         /// The job to describe, or the name or the file of an application (default: list all jobs)
         #[arg(value_name = "JOB")]
@@ -39,15 +34,7 @@ pub enum JobCommand {
         #[command(flatten)]
         view: JobViewArgs,
     },
-    /// List a job's versions and their changes; without a job name, list the finished jobs
-    History {
-        /// The job to list versions for
-        #[arg(value_name = "JOB")]
-        name: Option<JobId>,
-        #[command(flatten)]
-        view: JobViewArgs,
-    },
-    /// Wait until a batch job has ended, or a service is ready; exit with its result
+    /// Wait until a batch job has ended, or a service is ready
     Wait {
         /// The jobs to wait for
         #[arg(value_name = "JOB", required = true)]
@@ -64,6 +51,80 @@ pub enum JobCommand {
         count: u32,
         #[command(flatten)]
         change: JobChangeArgs,
+    },
+    /// Replace a service's instances, or rerun a finished job
+    Restart {
+        /// The jobs to restart
+        #[arg(value_name = "JOB", required = true)]
+        names: Vec<JobId>,
+        /// Restart only the instances whose volumes are on removed or unreachable agents, and give them empty
+        /// volumes
+        #[arg(long)]
+        replace_lost_volumes: bool,
+        #[command(flatten)]
+        change: JobChangeArgs,
+    },
+    /// Return a job to an earlier version
+    Rollback {
+        /// The job to roll back
+        #[arg(value_name = "JOB")]
+        name: JobId,
+        /// A version that 'meseta job history JOB' lists
+        #[arg(value_name = "VERSION")]
+        target: Option<u64>,
+        #[command(flatten)]
+        change: JobChangeArgs,
+    },
+    /// Kill all of a job's tasks, but keep its history and volumes
+    Stop {
+        /// The jobs to stop, or array tasks such as 42_3
+        #[arg(value_name = "JOB", required = true)]
+        names: Vec<JobId>,
+        #[command(flatten)]
+        change: JobChangeArgs,
+    },
+}
+
+impl DailyCommand {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::Status { name: None, view } => view.show(job_listing),
+            Self::Status { name: Some(name), view } => view.show_status(&name),
+            Self::Wait { names, report } => wait_for_all(&report.connect()?, &names, report.format()),
+            Self::Scale { name, count, change } => {
+                change.apply(&[name], JobAction::Scale { instances: count }, "is being scaled")
+            }
+            Self::Restart { names, replace_lost_volumes: true, change } => change.apply(
+                &names,
+                JobAction::ReplaceLostVolumes,
+                "gets empty volumes in place of the lost ones",
+            ),
+            Self::Restart { names, change, .. } => {
+                change.apply(&names, JobAction::Restart, "is being restarted")
+            }
+            Self::Rollback { name, target, change } => {
+                change.apply(&[name], JobAction::Rollback { version: target }, "is being rolled back")
+            }
+            Self::Stop { names, change } => change.stop(&names),
+        }
+    }
+}
+
+/// The verbs of `meseta job` that this module implements.
+#[derive(Debug, Subcommand)]
+pub enum JobCommand {
+    /// List the jobs; this is the default
+    List {
+        #[command(flatten)]
+        view: JobViewArgs,
+    },
+    /// List a job's versions and their changes; without a job name, list the finished jobs
+    History {
+        /// The job to list versions for
+        #[arg(value_name = "JOB")]
+        name: Option<JobId>,
+        #[command(flatten)]
+        view: JobViewArgs,
     },
     /// Change the priority, time limit or class without a restart
     Set {
@@ -122,18 +183,6 @@ pub enum JobCommand {
         #[command(flatten)]
         change: JobChangeArgs,
     },
-    /// Replace a service's instances, or rerun a finished job
-    Restart {
-        /// The jobs to restart
-        #[arg(value_name = "JOB", required = true)]
-        names: Vec<JobId>,
-        /// Restart only the instances whose volumes are on removed or unreachable agents, and give them empty
-        /// volumes
-        #[arg(long)]
-        replace_lost_volumes: bool,
-        #[command(flatten)]
-        change: JobChangeArgs,
-    },
     /// Resume an update that is paused at the canary stage or has failed
     Promote {
         /// The service whose update to resume
@@ -142,30 +191,11 @@ pub enum JobCommand {
         #[command(flatten)]
         change: JobChangeArgs,
     },
-    /// Return a job to its previous version, or to a version that you specify
-    Rollback {
-        /// The job to roll back
-        #[arg(value_name = "JOB")]
-        name: JobId,
-        /// A version that 'meseta history JOB' lists
-        #[arg(value_name = "VERSION")]
-        target: Option<u64>,
-        #[command(flatten)]
-        change: JobChangeArgs,
-    },
     /// Start a run of a scheduled job now
     Trigger {
         /// The scheduled job to run
         #[arg(value_name = "JOB")]
         name: JobId,
-        #[command(flatten)]
-        change: JobChangeArgs,
-    },
-    /// Kill all of a job's tasks, but keep its history and volumes
-    Stop {
-        /// The jobs to stop, or array tasks such as 42_3
-        #[arg(value_name = "JOB", required = true)]
-        names: Vec<JobId>,
         #[command(flatten)]
         change: JobChangeArgs,
     },
@@ -262,14 +292,9 @@ pub struct JobChangeArgs {
 impl JobCommand {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         match self {
-            Self::List { view } | Self::Status { name: None, view } => view.show(job_listing),
-            Self::Status { name: Some(name), view } => view.show_status(&name),
+            Self::List { view } => view.show(job_listing),
             Self::History { name: None, view } => view.show(show::ended_jobs),
             Self::History { name: Some(name), view } => view.show(|client| show::versions(client, &name)),
-            Self::Wait { names, report } => wait_for_all(&report.connect()?, &names, report.format()),
-            Self::Scale { name, count, change } => {
-                change.apply(&[name], JobAction::Scale { instances: count }, "is being scaled")
-            }
             Self::Set { names, priority, time_limit, class, qos, change } => {
                 let time_limit_ms = time_limit.map(|limit| limit.0.as_millis() as u64);
                 let adjustment = JobAdjustment { priority, time_limit_ms, class, qos };
@@ -284,22 +309,10 @@ impl JobCommand {
                 change.apply(&names, signal_action(signal, only), &format!("gets {signal}"))
             }
             Self::Release { names, change } => change.apply(&names, JobAction::Release, "is released"),
-            Self::Restart { names, replace_lost_volumes: true, change } => change.apply(
-                &names,
-                JobAction::ReplaceLostVolumes,
-                "gets empty volumes in place of the lost ones",
-            ),
-            Self::Restart { names, change, .. } => {
-                change.apply(&names, JobAction::Restart, "is being restarted")
-            }
             Self::Promote { name, change } => {
                 change.apply(&[name], JobAction::Promote, "continues its update")
             }
-            Self::Rollback { name, target, change } => {
-                change.apply(&[name], JobAction::Rollback { version: target }, "is being rolled back")
-            }
             Self::Trigger { name, change } => change.apply(&[name], JobAction::Trigger, "is started"),
-            Self::Stop { names, change } => change.stop(&names),
             Self::Rm { names, volumes, change } => {
                 change.apply(&names, JobAction::Remove { volumes }, "is being removed")
             }

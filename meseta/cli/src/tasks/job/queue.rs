@@ -1,4 +1,4 @@
-//! `meseta queue`: the waiting jobs of all teams.
+//! `meseta job queue`: the waiting jobs of all teams.
 
 use api::jobs::{QueueEntry, WaitReason};
 use client::Client;

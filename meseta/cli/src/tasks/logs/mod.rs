@@ -30,7 +30,7 @@ const MAX_MISSES: u32 = 60;
 /// The arguments of `meseta logs`.
 #[derive(Debug, Default, Args)]
 pub struct LogsArgs {
-    /// Tasks, jobs, or the names or files of applications; 'meseta ps --all' lists the tasks (default: the application
+    /// Tasks, jobs, or the names or files of applications; 'meseta task list --all' lists the tasks (default: the application
     /// in the current directory)
     #[arg(value_name = "TASK|JOB")]
     names: Vec<String>,

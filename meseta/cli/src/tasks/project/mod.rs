@@ -7,7 +7,7 @@
 //! | `permission` | the local files and variables that a job file may read |
 //! | `selection` | the files of a sandbox that are results |
 //! | `destination` | writes results without destroying a local file |
-//! | `results` | `meseta results`, and the same step at the end of `run` and `submit --wait` |
+//! | `results` | `meseta job results`, and the same step at the end of `run` and `submit --wait` |
 
 mod destination;
 mod mounts;

@@ -1,4 +1,4 @@
-//! `meseta results`: copies the results of a job from the sandboxes of its tasks.
+//! `meseta job results`: copies the results of a job from the sandboxes of its tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
@@ -30,7 +30,7 @@ pub(in crate::tasks) const RESULTS_INCOMPLETE: u8 = 74;
 /// Maximum size of the list of a project's files, in bytes.
 const MAX_STAMPS_BYTES: u64 = 64 << 20;
 
-/// The arguments of `meseta results`.
+/// The arguments of `meseta job results`.
 #[derive(Debug, Args)]
 pub struct ResultsArgs {
     /// The name or the number of a job, or a task of an array such as 42_3
@@ -64,7 +64,7 @@ impl ResultsArgs {
         }
         if job.spec.results().is_empty() {
             return Err(usage(format!(
-                "the job '{name}' names no results; add their paths, or use 'meseta results {name} .' for all new files"
+                "the job '{name}' names no results; add their paths, or use 'meseta job results {name} .' for all new files"
             )));
         }
         let mut expected_tasks = job.spec.size() as usize;
@@ -84,7 +84,7 @@ impl ResultsArgs {
 pub(in crate::tasks) fn fetch_results(client: &Client, name: &JobId) -> bool {
     let fetch = || anyhow::Ok(ResultTransfer::new(client, &client.job(name)?, Path::new("."))?.run());
     fetch().unwrap_or_else(|error| {
-        print_note(&format!("cannot copy the results: {error:#}; try 'meseta results {name}' later"));
+        print_note(&format!("cannot copy the results: {error:#}; try 'meseta job results {name}' later"));
         false
     })
 }
@@ -200,7 +200,9 @@ impl<'a> ResultTransfer<'a> {
         let is_complete = self.problems.shown.is_empty();
         if !is_complete {
             let name = &self.job.summary.name;
-            print_note(&format!("the results are incomplete; 'meseta results {name} [PATH]...' tries again"));
+            print_note(&format!(
+                "the results are incomplete; 'meseta job results {name} [PATH]...' tries again"
+            ));
         }
         is_complete
     }
@@ -219,14 +221,16 @@ impl<'a> ResultTransfer<'a> {
             let reason = if summary.state.has_ended() {
                 "that never started, that waited to run again, or that the job no longer lists"
             } else {
-                "still waiting or running; 'meseta cp' copies from a running task"
+                "still waiting or running; 'meseta task cp' copies from a running task"
             };
             self.problems.add(format!("no results from {} {reason}", counted(absent, "task")));
             if newest.is_empty()
                 && let Some(last) = tasks.iter().find(|task| !task.earlier && task.superseded)
             {
-                self.problems
-                    .add(format!("the attempt {} did not complete; 'meseta cp' copies its files", last.id));
+                self.problems.add(format!(
+                    "the attempt {} did not complete; 'meseta task cp' copies its files",
+                    last.id
+                ));
             }
         }
         newest

@@ -103,7 +103,7 @@ async fn finish_results(
 ) -> anyhow::Result<i32> {
     tokio::select! {
         number = signals.next_interrupt() => {
-            print_note(&format!("not waiting for the results; 'meseta results {name}' copies them"));
+            print_note(&format!("not waiting for the results; 'meseta job results {name}' copies them"));
             Ok(SIGNALED + number)
         }
         is_complete = fetch_in_background(client.clone(), name.clone()) => {

@@ -56,7 +56,7 @@ impl InteractiveFlags {
                 .get_or_insert_with(|| TERMINAL_KILL_GRACE.parse().expect("the constant must be valid"));
         } else if is_detached {
             return Err(usage(
-                "a detached job cannot read this input; use --input=FILE, or add -t for 'meseta attach'",
+                "a detached job cannot read this input; use --input=FILE, or add -t for 'meseta task attach'",
             ));
         }
         if !is_detached {

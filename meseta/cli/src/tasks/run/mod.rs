@@ -118,7 +118,7 @@ impl RejectedFlags {
         }
         if let Some(ports) = &self.publish {
             return Err(usage(format!(
-                "'--publish' puts a service behind 'meseta lb', which needs 'meseta submit'; \
+                "'--publish' puts a service behind 'meseta cluster lb', which needs 'meseta submit'; \
                  use --host_port={ports} for a port of the agent"
             )));
         }

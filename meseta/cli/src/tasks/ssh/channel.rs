@@ -55,7 +55,7 @@ pub(super) async fn serve_session(
         Ok(Some(status)) => status.unsigned_abs(),
         Ok(None) => return Ok(()),
         Err(error) => {
-            replies.extended_data_bytes(STDERR, format!("meseta ssh: {error:#}\r\n")).await?;
+            replies.extended_data_bytes(STDERR, format!("meseta job ssh: {error:#}\r\n")).await?;
             CONNECTION_FAILED
         }
     };

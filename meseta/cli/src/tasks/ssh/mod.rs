@@ -1,4 +1,4 @@
-//! `meseta ssh`: a shell in a task, or an SSH server for it on the standard streams.
+//! `meseta job ssh`: a shell in a task, or an SSH server for it on the standard streams.
 //!
 //! The server runs on the user's host, as the `ProxyCommand` of `ssh`. It turns each channel into a session of the agent,
 //! so a job needs neither an SSH daemon nor keys, and the user has exactly the rights of `meseta exec`.
@@ -19,7 +19,7 @@ use crate::exit::usage;
 /// The end of the host names that the printed configuration matches.
 const HOST_SUFFIX: &str = ".meseta";
 
-/// The arguments of `meseta ssh`.
+/// The arguments of `meseta job ssh`.
 #[derive(Debug, Args)]
 pub struct SshArgs {
     /// A job's name or number, or a task ID
@@ -42,7 +42,7 @@ impl SshArgs {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
         let host = match &self.name {
             None if self.print_config => return print_config(),
-            None => return Err(usage("expected a job, such as 'meseta ssh train', or --print_config")),
+            None => return Err(usage("expected a job, such as 'meseta job ssh train', or --print_config")),
             Some(_) if self.print_config => {
                 return Err(usage("--print_config covers all jobs; remove the name"));
             }

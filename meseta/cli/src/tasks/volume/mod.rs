@@ -38,7 +38,7 @@ pub enum VolumeVerb {
         scope: VolumeScope,
     },
     /// Describe a volume, including its disk usage
-    Describe {
+    Show {
         /// The ID or the name of a volume, or a job with one volume
         volume: String,
         #[command(flatten)]
@@ -120,7 +120,7 @@ impl VolumeVerb {
                 let client = scope.scheduler.connect()?;
                 return list.show(|| Ok(listing(&scope.list(&client, job.as_deref())?)));
             }
-            Self::Describe { volume, list, scope } => {
+            Self::Show { volume, list, scope } => {
                 let client = scope.scheduler.connect()?;
                 return list.show(|| Ok(description(&client, &scope.find(&client, &volume)?)));
             }
@@ -224,7 +224,7 @@ fn grow(scope: &VolumeScope, name: &str, size_bytes: u64) -> anyhow::Result<()> 
     let has_grown = |volume: &VolumeSummary| volume.size_bytes >= size_bytes;
     ensure!(
         await_change(&client, &volume, has_grown)?.as_ref().is_some_and(has_grown),
-        "the master has not reserved the space; check the limits with 'meseta quota list' and 'meseta team show {}', and try again",
+        "the master has not reserved the space; check the limits with 'meseta cluster quota list' and 'meseta team show {}', and try again",
         volume.team
     );
     report(&volume, &format!("has {}", units::size(size_bytes)));
