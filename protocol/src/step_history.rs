@@ -45,7 +45,7 @@ pub struct StepResult {
     pub status: u8,
     /// Whether the step was killed at its own memory limit.
     pub out_of_memory: bool,
-    /// Absent if no node has reported a measurement.
+    /// Absent unless all nodes have reported a measurement.
     pub used: Option<StepUsage>,
 }
 

@@ -339,6 +339,8 @@ mod tests {
         large.data = vec![0_u8; MAX_TEAM_UPDATE_BYTES - 2 * UpdateStream::size_of(&large)].into();
         let mut end = TaskStatus::new("quiet".into(), TaskState::Finished, Source::Executor);
         end.message = Some("x".repeat(1000));
+        let steps = end.usage.get_or_insert_default().steps.get_or_insert_default();
+        std::sync::Arc::make_mut(steps).records.resize_with(100, Default::default);
         let mut out = Vec::new();
         harness.agent.workloads.executor_mut(&container_id).unwrap().queued.clear();
         harness.agent.handle_status_update(Time::default(), &container_id, large, &mut out);

@@ -48,7 +48,9 @@ pub(crate) struct Course {
     fences: BTreeMap<FenceKind, BTreeMap<usize, VecDeque<Fence>>>,
     actions: Vec<Action>,
     is_out_of_memory: bool,
-    used: Option<StepUsage>,
+    used: StepUsage,
+    /// The parts whose consumption is in `used`.
+    measured: BTreeSet<usize>,
 }
 
 impl Course {
@@ -72,7 +74,8 @@ impl Course {
     }
 
     pub(crate) fn result(&self) -> StepResult {
-        StepResult { status: self.status(), out_of_memory: self.is_out_of_memory, used: self.used }
+        let used = (self.measured.len() == self.hosts.len()).then_some(self.used);
+        StepResult { status: self.status(), out_of_memory: self.is_out_of_memory, used }
     }
 
     pub(crate) fn is_terminating(&self) -> bool {
@@ -145,7 +148,10 @@ impl Course {
                 );
                 self.fail(now, OUT_OF_MEMORY, message);
             }
-            StepProgress::Measured(used) => self.used.get_or_insert_default().include(used),
+            StepProgress::Measured(used) => {
+                self.measured.insert(part);
+                self.used.include(used);
+            }
             StepProgress::Warning(text) => {
                 self.actions.push(Action::Report(format!("{}: {text}", self.hosts[part])))
             }

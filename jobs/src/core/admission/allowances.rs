@@ -82,8 +82,9 @@ impl Admission<'_> {
         let default = of_user
             .default_time_secs
             .or(of_team.default_time_secs)
-            .or(of_qos.and_then(|limits| limits.default_time_secs.or(limits.max_time_secs)))
+            .or(of_qos.and_then(|limits| limits.default_time_secs))
             .or(of_partitions.default_secs)
+            .or(of_qos.and_then(|limits| limits.max_time_secs))
             .or(rules.default_time_secs);
         SubmitterRules {
             classes: settings.map_or_else(|| JobClass::ALL.into(), |team| team.allowed_classes()),
@@ -226,7 +227,8 @@ impl Admission<'_> {
                     "a pool cannot change its partitions; start another pool".to_owned(),
                 ));
             }
-            let has_other_qos = old.spec.qos() != spec.qos() && !self.policy.rules.qos.is_empty();
+            let has_other_qos =
+                old.spec.qos() != spec.qos() && !self.policy.rules.qos.is_empty() && !self.grants_exception;
             if old.is_pool() && (has_other_qos || old.spec.charged_team() != spec.charged_team()) {
                 return Err(Refusal::Conflict(
                     "a pool cannot change its class or its account; start another pool".to_owned(),

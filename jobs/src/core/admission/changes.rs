@@ -57,6 +57,12 @@ impl Admission<'_> {
         } else if version.spec.placement.queue.no_requeue {
             "it has 'no_requeue'; stop it, and submit it again"
         } else {
+            if let Some(account) = &version.spec.placement.queue.account
+                && self.requester.is_some()
+                && self.requester != version.principal.as_deref()
+            {
+                self.require_account(self.requester, account)?;
+            }
             return self.recovery.require_recovered(name);
         };
         Err(Refusal::Conflict(format!("cannot requeue the job '{name}': {problem}")))

@@ -18,7 +18,8 @@ pub(in crate::core) struct StepBudget {
 impl StepBudget {
     /// Counts the records of a history, or removes them if they exceed the team's budget.
     pub(in crate::core) fn charge(&mut self, now: Time, team: TeamName, history: &mut StepHistory) {
-        if now >= self.renews_at {
+        let is_clock_set_back = now + STEP_BUDGET_PERIOD < self.renews_at;
+        if now >= self.renews_at || is_clock_set_back {
             self.renews_at = now + STEP_BUDGET_PERIOD;
             self.spent.clear();
         }

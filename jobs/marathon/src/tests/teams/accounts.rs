@@ -84,4 +84,7 @@ fn teammate_cannot_spend_an_account_that_only_the_submitter_may_charge() {
     client.act(200, "web@ml", scale(1));
     client.submit(200, "web@ml", json!({}));
     client.act(403, "web@ml", json!({ "rollback": {} }));
+    client.by("alice").submit(200, "fit@ml", json!({ "type": "batch", "queue": { "account": "grant" } }));
+    client.by("bob").act(403, "fit@ml", "requeue");
+    client.by("alice").act(200, "fit@ml", "requeue");
 }
