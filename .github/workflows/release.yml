@@ -48,7 +48,7 @@ jobs:
         if: github.event_name == 'push'
         run: |
           grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-          ls "formats/releases/${GITHUB_REF_NAME#v}.json"
+          ls "integration/formats/releases/${GITHUB_REF_NAME#v}.json"
       - run: SOURCE_DATE_EPOCH=$(git log -1 --format=%ct) cargo xtask dist
       - run: sh target/dist/install.sh --prefix /tmp/installed
       - name: Run a task with the installed program
@@ -93,7 +93,7 @@ jobs:
 
               curl -fsSL $home/releases/download/$GITHUB_REF_NAME/install.sh | sh
 
-          See [what has changed]($home/blob/$GITHUB_REF_NAME/CHANGELOG.md) and [other ways to install]($home/blob/$GITHUB_REF_NAME/docs/install.md).
+          See [what has changed]($home/blob/$GITHUB_REF_NAME/CHANGELOG.md) and [other ways to install]($home/blob/$GITHUB_REF_NAME/docs/start/install.md).
           END
           flags=(--verify-tag --title "Meseta ${GITHUB_REF_NAME#v}" --notes-file notes.md)
           if [[ $GITHUB_REF_NAME = *-* ]]; then flags+=(--prerelease); fi

@@ -56,13 +56,13 @@ struct BenchArgs {
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
     /// Store the results in this file of JSON lines, in place of earlier ones, and update the tables of the
-    /// BENCHMARKS.md beside it
+    /// BENCHMARKS.md in the folder above it
     #[arg(long, value_name = "FILE")]
     keep: Option<PathBuf>,
     /// Fail if a result is more than 1.5 times worse than in this file of JSON lines
     #[arg(long, value_name = "FILE")]
     compare: Option<PathBuf>,
-    /// Run no benchmark; update the tables of the BENCHMARKS.md beside this file of JSON lines
+    /// Run no benchmark; update the tables of the BENCHMARKS.md in the folder above this file of JSON lines
     #[arg(long, value_name = "FILE", exclusive = true)]
     tables: Option<PathBuf>,
 }
@@ -97,7 +97,7 @@ fn run(arguments: &BenchArgs) -> anyhow::Result<()> {
     if let Some(path) = &arguments.tables {
         let updated = update_tables(path)
             .with_context(|| format!("cannot update the tables from {}", path.display()))?;
-        ensure!(updated, "there is no BENCHMARKS.md beside {}", path.display());
+        ensure!(updated, "there is no BENCHMARKS.md in the folder above {}", path.display());
         return Ok(());
     }
     let mut earlier = None;

@@ -32,12 +32,12 @@ pub(crate) fn store_results(path: &Path, new: &[Record]) -> io::Result<()> {
     std::fs::write(path, lines.collect::<io::Result<String>>()?)
 }
 
-/// Updates the tables of the BENCHMARKS.md that is beside a file of results. Returns `false` if there is no such document.
+/// Updates the tables of the BENCHMARKS.md in the folder above a file of results. Returns `false` if there is no such document.
 ///
 /// # Errors
 /// A file can't be read or written, or the document has no place for a benchmark.
 pub(crate) fn update_tables(results: &Path) -> io::Result<bool> {
-    let path = results.with_file_name(DOCUMENT);
+    let path = results.with_file_name("..").join(DOCUMENT);
     let mut document = match std::fs::read_to_string(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
         text => text?,
@@ -175,7 +175,8 @@ mod tests {
     #[test]
     fn results_replace_earlier_ones_and_appear_in_the_document() {
         let directory = tempfile::tempdir().unwrap();
-        let results = directory.path().join("benchmarks.jsonl");
+        std::fs::create_dir(directory.path().join("bench")).unwrap();
+        let results = directory.path().join("bench/benchmarks.jsonl");
         store_results(&results, &[record("B10", "", "commits", 7.0), record("B4", "10 agents", "all", 1.0)])
             .unwrap();
         assert!(!update_tables(&results).unwrap(), "there is no document");
@@ -214,14 +215,15 @@ More
     fn the_tables_agree_with_the_results() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
         let directory = tempfile::tempdir().unwrap();
-        for name in [DOCUMENT, "benchmarks.jsonl"] {
+        std::fs::create_dir(directory.path().join("bench")).unwrap();
+        for name in [DOCUMENT, "bench/benchmarks.jsonl"] {
             std::fs::copy(root.join(name), directory.path().join(name)).unwrap();
         }
-        assert!(update_tables(&directory.path().join("benchmarks.jsonl")).unwrap());
+        assert!(update_tables(&directory.path().join("bench/benchmarks.jsonl")).unwrap());
         let read = |directory: &Path| std::fs::read_to_string(directory.join(DOCUMENT)).unwrap();
         assert!(
             read(directory.path()) == read(root),
-            "run 'cargo run -p meseta-bench -- --tables=benchmarks.jsonl' to update BENCHMARKS.md"
+            "run 'cargo run -p meseta-bench -- --tables=bench/benchmarks.jsonl' to update BENCHMARKS.md"
         );
     }
 

@@ -1,5 +1,5 @@
 //! Grows and shrinks a pool of equal agents by the demand of the queue. Two commands of the operator create and delete
-//! the hosts, so the program works with any cloud. `docs/autoscaling.md` shows how to run it.
+//! the hosts, so the program works with any cloud. `docs/services/autoscaling.md` shows how to run it.
 #![allow(clippy::print_stdout, reason = "example programs print their results")]
 
 use std::process::Command;

@@ -6,11 +6,12 @@ import tomllib
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
+PAGES = {"compose": "docs/services/compose.md", "slurm": "docs/batch/slurm.md"}
 END = "<!-- End of the generated list. -->\n"
 
 
 def page(suite):
-    return HERE.parents[1] / f"docs/{suite}.md"
+    return HERE.parents[1] / PAGES[suite]
 
 
 def read(suite):
@@ -34,5 +35,5 @@ def require_current_page(suite):
 
 
 if __name__ == "__main__":
-    for name in "compose", "slurm":
+    for name in PAGES:
         page(name).write_text(updated_page(name))

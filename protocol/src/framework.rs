@@ -31,7 +31,7 @@ pub struct FrameworkInfo {
     pub webui_url: Option<String>,
     /// The optional features that the framework supports.
     pub capabilities: BTreeSet<Capability>,
-    /// Labels for other tools. Those that start with `meseta.` ask for priorities and gangs: see `docs/gangs.md`.
+    /// Labels for other tools. Those that start with `meseta.` ask for priorities and gangs: see `docs/operations/resources.md`.
     pub labels: Vec<Label>,
     /// Minimum amounts of an offer for a role: each offer has those of at least one alternative. Without alternatives,
     /// any offer is large enough. For other roles, the setting of the master applies.

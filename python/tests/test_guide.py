@@ -1,4 +1,4 @@
-"""Installs the package, and runs the examples of docs/python.md with it."""
+"""Installs the package, and runs the examples of docs/programming/python.md with it."""
 
 import re
 import socket
@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from support import PACKAGE, eventually
 
-GUIDE = (PACKAGE.parent / "docs/python.md").read_text()
+GUIDE = (PACKAGE.parent / "docs/programming/python.md").read_text()
 EXAMPLES = re.findall(r"```python\n(.*?)```\n(?:\n```text\n(.*?)```)?", GUIDE, re.DOTALL)
 assert EXAMPLES
 

@@ -35,7 +35,7 @@ impl fmt::Display for TaskError {
             Self::NoTests => write!(f, "no test is selected"),
             Self::NoBaseline => write!(
                 f,
-                "cannot find the commit that has recorded the newest file in formats/releases; commit that file, \
+                "cannot find the commit that has recorded the newest file in integration/formats/releases; commit that file, \
                  run 'git fetch --unshallow', or name a commit"
             ),
             Self::AlreadyRecorded(path) => write!(

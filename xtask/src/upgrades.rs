@@ -7,7 +7,7 @@ use crate::TaskError;
 use crate::process::{self, cargo, workspace};
 
 /// The folder with one file for each recorded release.
-const RELEASES: &str = "formats/releases";
+const RELEASES: &str = "integration/formats/releases";
 
 /// Upgrades a cluster from an earlier program to the present one, and back.
 pub(crate) fn test(earlier: &[&str]) -> Result<(), TaskError> {

@@ -12,7 +12,7 @@
 //! | `extremes` | jobs with extreme values, for a hostile team |
 //! | `trial` | users and an operator, who carry out a scenario |
 //! | `observation` | everything that they have seen |
-//! | `rules` | one check for each promise in `docs/faults.md` |
+//! | `rules` | one check for each promise in `docs/explanations/failures.md` |
 
 #![warn(missing_docs)]
 

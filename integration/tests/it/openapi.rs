@@ -18,7 +18,7 @@ const DOCUMENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/openapi.jso
     info(
         title = "Meseta",
         version = "1",
-        description = "Meseta's own HTTP API. Masters also serve the APIs of Mesos: see docs/http-api.md.",
+        description = "Meseta's own HTTP API. Masters also serve the APIs of Mesos: see docs/programming/http-api.md.",
         license(name = "Apache-2.0"),
     ),
     paths(list_images),

@@ -1,4 +1,4 @@
-//! The variables that the scheduler sets for a task. `docs/services.md` and `docs/batch.md` list them.
+//! The variables that the scheduler sets for a task. `docs/services/services.md` and `docs/batch/batch.md` list them.
 
 use std::collections::BTreeMap;
 

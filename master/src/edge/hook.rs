@@ -7,7 +7,7 @@ use serde_json::Value;
 /// Reason why a [`Hook`] has failed. The master logs it, and does not show it to users.
 pub type HookError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Code that a master calls for launched tasks, removed agents or secrets. `docs/plugins.md` lists the events.
+/// Code that a master calls for launched tasks, removed agents or secrets. `docs/operations/plugins.md` lists the events.
 pub trait Hook: Debug + Send + Sync {
     /// Handles an event, and returns its output, or `Null` without one. May block.
     ///

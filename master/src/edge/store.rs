@@ -1,5 +1,5 @@
 //! The actor `store`, which serves the key-value store to drivers and over HTTP. Requests go to the replica: the master machine is
-//! not involved. `docs/store.md` describes the endpoints.
+//! not involved. `docs/programming/frameworks.md` describes the endpoints.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

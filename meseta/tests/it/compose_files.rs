@@ -28,7 +28,7 @@ fn a_converted_file_means_the_same_and_contains_no_secret() {
 #[test]
 #[ignore = "nightly test: needs root, buildah, nft and curl"]
 fn a_project_is_built_and_updated_and_retains_its_data() {
-    let mut sandbox = Command::new(manual::root().join("manual/sandbox/run.sh"));
+    let mut sandbox = Command::new(manual::root().join("xtask/manual/sandbox/run.sh"));
     let output = sandbox.args([PROGRAM, include_str!("compose_files/project.sh"), "0"]).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
 }

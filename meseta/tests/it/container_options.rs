@@ -4,7 +4,7 @@ use std::process::Command;
 
 /// Runs a script with a cluster of its own, in a private network.
 fn run(script: &str, user: &str) {
-    let output = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../manual/sandbox/run.sh"))
+    let output = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../xtask/manual/sandbox/run.sh"))
         .args([
             env!("CARGO_BIN_EXE_meseta"),
             &[include_str!("container_options/start.sh"), script].concat(),

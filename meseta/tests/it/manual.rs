@@ -46,7 +46,7 @@ fn killed_agents_leave_nothing_in_the_network_and_delay_no_withdrawal() {
 }
 
 fn run_drill(script: &str) {
-    let mut sandbox = Command::new(manual::root().join("manual/sandbox/run.sh"));
+    let mut sandbox = Command::new(manual::root().join("xtask/manual/sandbox/run.sh"));
     sandbox.args([PROGRAM, script, "root"]);
     assert!(sandbox.status().unwrap().success());
 }

@@ -1,4 +1,4 @@
-//! The dashboard and the alert rules in `docs/monitoring/`.
+//! The dashboard and the alert rules in `docs/operations/monitoring/`.
 
 use std::process::Command;
 
@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use crate::support::{LocalCluster, Meseta, get, wait_until};
 
-const ALERTS: &str = include_str!("../../../docs/monitoring/alerts.yml");
-const DASHBOARD: &str = include_str!("../../../docs/monitoring/dashboard.json");
+const ALERTS: &str = include_str!("../../../docs/operations/monitoring/alerts.yml");
+const DASHBOARD: &str = include_str!("../../../docs/operations/monitoring/dashboard.json");
 /// Words of the queries that are no metrics, and the metrics that need a GPU or the network of a container.
 const NOT_SERVED: [&str; 7] = [
     "job_name",

@@ -1,4 +1,4 @@
-//! Upgrades a cluster host by host under load, and downgrades it again, as `docs/upgrades.md` describes.
+//! Upgrades a cluster host by host under load, and downgrades it again, as `docs/operations/upgrades.md` describes.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -54,14 +54,14 @@ class Operator:
     def back_up(self, server):
         """Writes prod.key and prod.backup."""
         for heading in "1. Save the key", "Write a backup now", "Check a backup":
-            self.follow("backups.md", heading, server)
+            self.follow("operations/backups.md", heading, server)
 
     def set_up(self, first, *others):
         """Sets up a cluster with one master."""
-        self.follow("install.md", "Start the first host", first)
+        self.follow("start/install.md", "Start the first host", first)
         if others:
-            self.follow("install.md", "Add more hosts", list(others))
+            self.follow("start/install.md", "Add more hosts", list(others))
 
     def set_up_three_masters(self, first, second, third):
         self.set_up(first)
-        self.follow("install.md", "Add masters to survive a failure", first, second, third)
+        self.follow("start/install.md", "Add masters to survive a failure", first, second, third)

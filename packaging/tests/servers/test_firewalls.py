@@ -39,7 +39,7 @@ class Firewalls(ServerTest):
         for server in servers:
             server.run(enable)
         operator = Operator()
-        operator.paste("firewalls.md", heading, servers)
+        operator.paste("operations/networks.md", heading, servers)
         operator.set_up(first, second)
         start_database(first, second)
         start_web(first, second)
@@ -97,7 +97,7 @@ class Firewalls(ServerTest):
                 iptables -P INPUT DROP
                 iptables -P FORWARD DROP
             """)
-        operator.paste("firewalls.md", "iptables and Docker", servers)
+        operator.paste("operations/networks.md", "iptables and Docker", servers)
         for server in servers:
             server.run("systemctl restart docker meseta-agent")
         first.write("bridged.toml", BRIDGED.encode())

@@ -31,10 +31,10 @@ class Routine(ServerTest):
         first.run("meseta stop db; meseta job rm db --volumes")
         eventually(lambda: not second.run("find /var/lib/meseta/agent/volumes/roles -mindepth 2"))
 
-        operator.follow("install.md", "Remove a host", second)
+        operator.follow("start/install.md", "Remove a host", second)
         self.assertEqual(second.run(FOOTPRINT), before)
         self.assertNotIn(second.name, first.run("meseta host list"))
-        operator.follow("install.md", "Add more hosts", second)
+        operator.follow("start/install.md", "Add more hosts", second)
         await_web(first, second)
 
     def test_host_without_a_certificate_does_not_leave_under_running_tasks(self):
@@ -53,7 +53,7 @@ class Routine(ServerTest):
         operator = Operator()
         operator.set_up(first, second)
         start_database(first, second)
-        drain, reactivate = operator.commands("agents.md", "Drain a host", block_count=2)
+        drain, reactivate = operator.commands("operations/agents.md", "Drain a host", block_count=2)
         first.run(drain.replace("node7", second.name))
         await_database(second, "start end")
         first.run(reactivate.replace("node7", second.name))
@@ -63,7 +63,7 @@ class Routine(ServerTest):
         first, second, third = self.start(1, 2, 3)
         operator = Operator()
         operator.set_up_three_masters(first, second, third)
-        operator.follow("install.md", "Remove a host", [first, third])
+        operator.follow("start/install.md", "Remove a host", [first, third])
         await_masters(second, 1)
         await_task(second, second)
         self.assertIn("last master", second.fail("meseta host leave"))
@@ -76,7 +76,7 @@ class Routine(ServerTest):
         operator.set_up_three_masters(*servers)
         start_database(first, second)
         start_web(first, third)
-        [reboot] = operator.commands("install.md", "Reboot a server")
+        [reboot] = operator.commands("start/install.md", "Reboot a server")
         second.await_boot(second.begin_reboot(reboot))
         await_database(second, "start end start")
 
@@ -107,7 +107,7 @@ class Routine(ServerTest):
             server.download_next_release()
             settings = server.run("cat /etc/meseta/*")
             agent = server.run("systemctl show --value --property=MainPID meseta-agent")
-            operator.follow("upgrades.md", "Upgrade host by host", server)
+            operator.follow("operations/upgrades.md", "Upgrade host by host", server)
             self.assertEqual(server.run("cat /etc/meseta/*"), settings)
             self.assertNotEqual(server.run("systemctl show --value --property=MainPID meseta-agent"), agent)
             await_task(first, server)
@@ -150,7 +150,7 @@ class Disasters(ServerTest):
         self.first, self.second, self.third, self.worker = self.start(1, 2, 3, 4)
         self.operator = Operator()
         self.operator.set_up(self.first, self.worker)
-        self.operator.follow("install.md", "Add masters to survive a failure", self.first, self.second, self.third)
+        self.operator.follow("start/install.md", "Add masters to survive a failure", self.first, self.second, self.third)
         start_database(self.first, self.worker)
 
     def recover(self, page, heading, *places):
@@ -178,7 +178,7 @@ class Disasters(ServerTest):
         self.first.run("systemctl stop meseta-master; rm -r /var/lib/meseta/master; systemctl start meseta-master")
         eventually(lambda: self.first.run("journalctl --unit=meseta-master | grep 'founds no cluster by itself'"))
         self.assertIn("has belonged to a cluster", self.first.fail("meseta cluster init"))
-        self.recover("masters.md", "Replace a failed disk", self.second, self.second, self.first)
+        self.recover("operations/masters.md", "Replace a failed disk", self.second, self.second, self.first)
         self.assertEqual(cluster_id(self.first), cluster)
         self.assert_healthy()
 
@@ -193,7 +193,7 @@ class Disasters(ServerTest):
 
     def test_newly_installed_host_replaces_the_first_master(self):
         self.first = self.replace(self.first)
-        self.recover("masters.md", "Replace a failed disk", self.second, self.second, self.first)
+        self.recover("operations/masters.md", "Replace a failed disk", self.second, self.second, self.first)
         await_task(self.second, self.first)
         self.assert_healthy()
 
@@ -202,24 +202,24 @@ class Disasters(ServerTest):
             systemctl stop meseta-master
             find /var/lib/meseta/master/replica -type f ! -name identity -exec shred --iterations=1 {} +
         """)
-        self.recover("masters.md", "Repair a damaged work directory", self.first, *[self.second] * 3)
+        self.recover("operations/masters.md", "Repair a damaged work directory", self.first, *[self.second] * 3)
         self.assert_healthy()
 
     def test_cluster_is_recovered_from_a_surviving_master(self):
         others = [self.replace(server) for server in (self.second, self.third)]
-        self.recover("recovery.md", "Recover from a surviving master", *[self.first] * 4, self.after_report())
-        self.recover("recovery.md", "Bring back the other masters", self.first, *others)
+        self.recover("operations/recovery.md", "Recover from a surviving master", *[self.first] * 4, self.after_report())
+        self.recover("operations/recovery.md", "Bring back the other masters", self.first, *others)
         self.assert_healthy()
 
     def test_old_master_that_returns_after_a_recovery_exits_until_it_is_repaired(self):
         for server in self.second, self.third:
             server.cut_power()
-        self.recover("recovery.md", "Recover from a surviving master", *[self.first] * 4, self.after_report())
+        self.recover("operations/recovery.md", "Recover from a surviving master", *[self.first] * 4, self.after_report())
         for server in self.second, self.third:
             server.power_on()
             eventually(lambda: server.run("journalctl --unit=meseta-master | grep 'recovered without this master'"))
         for server in self.second, self.third:
-            self.recover("masters.md", "Repair a damaged work directory", self.first, *[server] * 3)
+            self.recover("operations/masters.md", "Repair a damaged work directory", self.first, *[server] * 3)
         self.assert_healthy()
 
     def save_backup(self):
@@ -234,21 +234,21 @@ class Disasters(ServerTest):
 
     def test_cluster_is_recovered_from_a_backup(self):
         self.lose_all_masters(self.save_backup())
-        self.recover("recovery.md", "Recover from a backup", *[self.first] * 3, self.after_report())
-        self.recover("recovery.md", "Bring back the other masters", self.first, self.second, self.third)
+        self.recover("operations/recovery.md", "Recover from a backup", *[self.first] * 3, self.after_report())
+        self.recover("operations/recovery.md", "Bring back the other masters", self.first, self.second, self.third)
         self.assert_healthy()
 
     def test_cluster_is_recovered_from_a_backup_with_retired_keys(self):
         backup = self.save_backup()
         self.first.run("meseta cluster keys rotate")
         self.lose_all_masters(backup)
-        self.recover("recovery.md", "Recover a backup from before a rotation", *[self.first] * 3, self.worker, self.first)
-        self.recover("recovery.md", "Bring back the other masters", self.first, self.second, self.third)
+        self.recover("operations/recovery.md", "Recover a backup from before a rotation", *[self.first] * 3, self.worker, self.first)
+        self.recover("operations/recovery.md", "Bring back the other masters", self.first, self.second, self.third)
         self.assert_healthy()
 
     def test_new_master_adopts_the_database_without_a_backup(self):
         self.lose_all_masters({"db.toml": self.first.read("db.toml")})
-        self.recover("recovery.md", "Start new masters without a backup", self.first, self.first, self.worker, self.first, self.first)
+        self.recover("operations/recovery.md", "Start new masters without a backup", self.first, self.first, self.worker, self.first, self.first)
         self.assert_healthy(masters=1)
 
     def test_cluster_is_recovered_at_another_address(self):
@@ -258,7 +258,7 @@ class Disasters(ServerTest):
         [self.first] = self.start(11)
         for name, content in backup.items():
             self.first.write(name, content)
-        self.recover("recovery.md", "Move the masters to other addresses", *[self.first] * 3, self.worker, self.after_report())
+        self.recover("operations/recovery.md", "Move the masters to other addresses", *[self.first] * 3, self.worker, self.after_report())
         self.assert_healthy(masters=1)
 
     def lose_keys(self, *servers):
@@ -270,7 +270,7 @@ class Disasters(ServerTest):
 
     def test_lost_keys_are_copied_from_another_master(self):
         self.lose_keys(self.second)
-        self.recover("recovery.md", "Copy the keys from another master", self.first, self.second)
+        self.recover("operations/recovery.md", "Copy the keys from another master", self.first, self.second)
         self.assert_healthy()
 
     def test_lost_keys_are_restored_from_a_backup(self):
@@ -279,12 +279,12 @@ class Disasters(ServerTest):
             for server in masters:
                 server.write(name, content)
         self.lose_keys(*masters)
-        self.recover("recovery.md", "Restore only the keys", masters, masters, masters)
+        self.recover("operations/recovery.md", "Restore only the keys", masters, masters, masters)
         self.assert_healthy()
 
     def test_lost_keys_are_replaced_by_a_new_authority(self):
         self.lose_keys(self.first, self.second, self.third)
-        commands = self.operator.commands("recovery.md", "Create a new certificate authority")
+        commands = self.operator.commands("operations/recovery.md", "Create a new certificate authority")
         allow, show_tokens, join, trust, forbid = commands
         self.first.run(allow)
         master_token, agent_token = TOKEN.findall(eventually(lambda: self.first.run(show_tokens)))
@@ -303,15 +303,15 @@ class Administration(ServerTest):
         operator = Operator()
         operator.set_up_three_masters(first, second, third)
         start_database(first, first)
-        operator.follow("masters.md", "Move the leadership before maintenance", first)
+        operator.follow("operations/masters.md", "Move the leadership before maintenance", first)
         eventually(lambda: third.address in first.run("meseta cluster master list | grep -w leader"))
 
-        operator.follow("masters.md", "Move a master to another host", first, fourth, third)
+        operator.follow("operations/masters.md", "Move a master to another host", first, fourth, third)
         await_masters(fourth, 3)
         self.assertNotIn(third.address, fourth.run("meseta cluster master list"))
         second.cut_power()
         await_task(fourth, fourth)
-        operator.follow("masters.md", "Remove or replace a master", fourth)
+        operator.follow("operations/masters.md", "Remove or replace a master", fourth)
         await_masters(fourth, 2)
         await_database(first, "start")
 
@@ -321,6 +321,6 @@ class Administration(ServerTest):
         operator.set_up(server)
         start_database(server, server)
         server.run("""echo 'resources = "cpus:777"' >>/etc/meseta/agent.toml""")
-        operator.follow("install.md", "Change the settings", server, server)
+        operator.follow("start/install.md", "Change the settings", server, server)
         server.run("timeout 300 meseta run --cpus=700 true")
         await_database(server, "start")

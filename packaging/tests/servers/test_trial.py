@@ -21,14 +21,14 @@ class Trial(ServerTest):
         operator = Operator()
         for server in servers:
             server.run(FIREWALL)
-        operator.paste("firewalls.md", "ufw", servers)
+        operator.paste("operations/networks.md", "ufw", servers)
         operator.set_up_three_masters(*servers)
         cluster = cluster_id(first)
         start_database(first, second)
         start_web(first, third)
         self.assert_healthy(servers, "start")
 
-        [reboot] = operator.commands("install.md", "Reboot a server")
+        [reboot] = operator.commands("start/install.md", "Reboot a server")
         for server in servers:
             server.await_boot(server.begin_reboot(reboot))
             self.assert_healthy(servers, "start" if server is first else "start end start")
@@ -36,15 +36,15 @@ class Trial(ServerTest):
         leader = first.run("meseta cluster master list | grep -w leader")
         for server in sorted(servers, key=lambda server: server.address in leader):
             server.download_next_release()
-            operator.follow("upgrades.md", "Upgrade host by host", server)
+            operator.follow("operations/upgrades.md", "Upgrade host by host", server)
             self.assert_healthy(servers, "start end start")
 
         first = self.replace(first)
         first.run(FIREWALL)
-        operator.paste("firewalls.md", "ufw", [first])
+        operator.paste("operations/networks.md", "ufw", [first])
         first.download_next_release()
-        operator.follow("upgrades.md", "Upgrade host by host", first)
-        operator.follow("masters.md", "Replace a failed disk", second, second, first)
+        operator.follow("operations/upgrades.md", "Upgrade host by host", first)
+        operator.follow("operations/masters.md", "Replace a failed disk", second, second, first)
         self.assertEqual(cluster_id(first), cluster)
         await_task(second, first)
         self.assert_healthy([first, second, third], "start end start")

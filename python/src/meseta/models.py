@@ -3204,7 +3204,7 @@ class OfferObstacle(Model):
     """Number of agents affected. Zero if the cause is unrelated to agents."""
 
     cause: str
-    """A machine-readable code, such as `FILTERED`. See `docs/resources.md` for the full list."""
+    """A machine-readable code, such as `FILTERED`. See `docs/operations/resources.md` for the full list."""
 
     examples: Sequence[str]
     """A sample of the affected agents."""

@@ -41,7 +41,9 @@ pub struct RunningPlugin {
 /// Reason why a plug-in cannot be used, or has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum PluginError {
-    #[error("the module '{path}' is not supported. Name a program by its absolute path: see docs/plugins.md")]
+    #[error(
+        "the module '{path}' is not supported. Name a program by its absolute path: see docs/operations/plugins.md"
+    )]
     NotAPath { path: String },
     #[error("{path} is not an executable file")]
     NotExecutable { path: String },

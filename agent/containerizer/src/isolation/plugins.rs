@@ -1,4 +1,4 @@
-//! Isolators, hooks and loggers that are programs. docs/plugins.md describes their events.
+//! Isolators, hooks and loggers that are programs. docs/operations/plugins.md describes their events.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
 //! Brings the edits of an uploaded directory into the volume that it has filled, either all of them or none.
-//! `docs/container-options.md` has the rules. After a crash, the next launch applies the remaining edits.
+//! `docs/jobs/files-and-secrets.md` has the rules. After a crash, the next launch applies the remaining edits.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::Permissions;

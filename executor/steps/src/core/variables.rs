@@ -1,4 +1,4 @@
-//! The environment of a task. `docs/steps.md` lists the variables.
+//! The environment of a task. `docs/batch/steps.md` lists the variables.
 
 use std::ffi::{OsStr, OsString};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! One rule for each promise in `docs/faults.md`. The rules apply to the trial without faults too, where nothing is excused.
+//! One rule for each promise in `docs/explanations/failures.md`. The rules apply to the trial without faults too, where nothing is excused.
 
 mod batch;
 mod hosts;
@@ -49,7 +49,7 @@ pub(crate) const RULES: &[PromiseRule] = &[
 /// The first violation of a promise in a trial.
 #[derive(Clone, Debug)]
 pub struct Anomaly {
-    /// The name of the rule in `docs/faults.md`.
+    /// The name of the rule in `docs/explanations/failures.md`.
     pub rule: &'static str,
     /// The name of the job; empty if the anomaly concerns the cluster.
     pub job: String,

@@ -56,7 +56,7 @@ impl MadeUp {
 
 #[test]
 fn table_of_promises_lists_exactly_the_rules() {
-    let page = include_str!("../../../../docs/faults.md");
+    let page = include_str!("../../../../docs/explanations/failures.md");
     let rows = page.lines().skip_while(|line| !line.starts_with("| rule |")).skip(2);
     let listed: Vec<_> = rows.map_while(|row| row.strip_prefix("| `")?.split('`').next()).collect();
     assert_eq!(listed, RULES.iter().map(|rule| rule.name).collect::<Vec<_>>());

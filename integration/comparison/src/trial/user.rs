@@ -252,7 +252,7 @@ impl TrialUser {
         Ok(())
     }
 
-    /// Sets the secrets and submits the files again, as `docs/recovery.md` demands.
+    /// Sets the secrets and submits the files again, as `docs/operations/recovery.md` demands.
     pub(super) fn resubmit(
         &mut self,
         trial: &mut Trial<'_>,

@@ -1,6 +1,6 @@
 """Steps of the resource model that must have the same results in Apache Mesos 1.11 and in Meseta.
 
-Offers, states, reasons and status codes are compared; the wording of errors is not. docs/mesos-differences.md lists each intended difference too.
+Offers, states, reasons and status codes are compared; the wording of errors is not. docs/mesos/differences.md lists each intended difference too.
 """
 import collections, json, urllib
 from harness import wait_for

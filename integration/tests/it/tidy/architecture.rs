@@ -3,12 +3,11 @@
 use super::{Source, assert_no_problems, root, sources};
 
 /// Documents with tables whose last column names tests, and the start of the header rows.
-const TABLES: [(&str, &str); 5] = [
+const TABLES: [(&str, &str); 4] = [
     ("jobs/actors/SEMANTICS.md", "| rule |"),
     ("docs/internals/invariants.md", "| invariant |"),
-    ("docs/known-vulnerabilities.md", "| class |"),
-    ("docs/mesos-tests.md", "| Mesos |"),
-    ("docs/mesos-tests-images.md", "| Mesos |"),
+    ("docs/internals/known-vulnerabilities.md", "| class |"),
+    ("docs/internals/mesos-tests.md", "| Mesos |"),
 ];
 
 /// Returns the quoted words in the last column of all tables with a header.

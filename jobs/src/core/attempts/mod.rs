@@ -1,4 +1,4 @@
-//! The life of an attempt, which is one run of a task on one agent. `docs/faults.md` has the rules for users.
+//! The life of an attempt, which is one run of a task on one agent. `docs/explanations/failures.md` has the rules for users.
 //!
 //! ```text
 //!   launched ──► status updates ──► all containers have ended ──► AttemptEnd ──► retry, or result

@@ -1,4 +1,4 @@
-//! Names and sentences of the obstacles. `docs/resources.md` lists the names with their remedies.
+//! Names and sentences of the obstacles. `docs/operations/resources.md` lists the names with their remedies.
 
 use access::{Action, ActionKind, Visibility, decide};
 use protocol::{FrameworkId, Role};

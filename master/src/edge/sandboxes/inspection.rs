@@ -76,7 +76,7 @@ pub(crate) async fn create_ticket(
 
 /// Reads the next chunk of a task's stdout and stderr.
 ///
-/// The response is one line of JSON (described in `docs/http-api.md`), followed by the raw output.
+/// The response is one line of JSON (described in `docs/programming/http-api.md`), followed by the raw output.
 #[utoipa::path(get, path = OUTPUT, tag = "sandboxes",
     params(
         SandboxQuery,

@@ -1,4 +1,4 @@
-//! Judges the facts that daemons have reported. `docs/troubleshooting.md` lists the limits.
+//! Judges the facts that daemons have reported. `docs/operations/troubleshooting.md` lists the limits.
 
 use std::collections::BTreeMap;
 
@@ -46,12 +46,12 @@ pub fn check_daemons(daemons: &[ExaminedDaemon], diagnosis: &mut Diagnosis) {
         check_isolators(report, diagnosis.about(Topic::Cgroups, name));
         check_crashes(report, diagnosis.about(Topic::Crashes, name));
         for problem in &report.network_problems {
-            diagnosis.about(Topic::Network, name).warn(problem, "See docs/cluster-network.md.");
+            diagnosis.about(Topic::Network, name).warn(problem, "See docs/operations/networks.md.");
         }
         for traffic in &report.blocked_traffic {
             diagnosis.about(Topic::Network, name).warn(
                 traffic,
-                "Unless a host is down, a firewall blocks this traffic: on one of the hosts, or between them. See docs/firewalls.md.",
+                "Unless a host is down, a firewall blocks this traffic: on one of the hosts, or between them. See docs/operations/networks.md.",
             );
         }
         if report.ephemeral_task_ports > 0 {
@@ -94,7 +94,7 @@ pub fn list_firewalls(daemons: &[ExaminedDaemon], diagnosis: &mut Diagnosis) {
         {
             if report.firewall_commands.iter().any(|command| command.starts_with(program)) {
                 advice += &format!(
-                    ". To keep the rules of {program} after a reboot, {remedy} (see docs/firewalls.md)"
+                    ". To keep the rules of {program} after a reboot, {remedy} (see docs/operations/networks.md)"
                 );
             }
         }
@@ -130,7 +130,7 @@ fn check_certificates(report: &DaemonReport, mut findings: FindingWriter<'_>) {
     if report.insecure {
         findings.warn(
             "runs with --insecure",
-            "Everyone who reaches the daemon can run commands. Remove the flag: see docs/security.md.",
+            "Everyone who reaches the daemon can run commands. Remove the flag: see docs/operations/security.md.",
         );
     }
     if let Some(period) = report.certificate {
@@ -228,7 +228,7 @@ fn check_versions(daemons: &[ExaminedDaemon], diagnosis: &mut Diagnosis) {
         for name in others {
             diagnosis.about(Topic::Versions, name).warn(
                 format!("has version {version}, and {} of the daemons {usual}", users.len()),
-                "Finish the upgrade or roll it back: see docs/upgrades.md.",
+                "Finish the upgrade or roll it back: see docs/operations/upgrades.md.",
             );
         }
     }

@@ -1,4 +1,4 @@
-//! Mounts of paths. Compose assumes one machine, so they need rules for a cluster: see `docs/compose.md`.
+//! Mounts of paths. Compose assumes one machine, so they need rules for a cluster: see `docs/services/compose.md`.
 
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};

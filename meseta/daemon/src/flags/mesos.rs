@@ -2,7 +2,7 @@
 
 /// Advice for flags that load or select modules.
 pub const NO_MODULES: &str =
-    "Meseta loads no modules; remove the flag, and see docs/plugins.md for what replaces them";
+    "Meseta loads no modules; remove the flag, and see docs/operations/plugins.md for what replaces them";
 
 /// A flag of Mesos that Meseta does not need or does not support.
 #[derive(Clone, Copy, Debug)]

@@ -112,7 +112,9 @@ fn gain_privileges(flags: &LocalFlags) -> Result<Option<String>> {
         Some(Err(error)) if requested == Some(true) => bail!("--user_namespaces=on: {error}"),
         Some(Err(error)) => format!(", and images cannot run ({error})"),
     };
-    Ok(Some(format!("Without root, CPU and memory limits are not enforced{images}; see docs/laptop.md.")))
+    Ok(Some(format!(
+        "Without root, CPU and memory limits are not enforced{images}; see docs/start/laptop.md."
+    )))
 }
 
 /// Waits until the cluster can run tasks, and then reports that to the user and to other commands.

@@ -163,7 +163,10 @@ fn choose<T: Copy>(flag: &'static str, wanted: &str, choices: &[(&str, T)]) -> R
     let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
     Err(invalid(
         flag,
-        format!("expected {}; docs/resources.md explains how to add another one", names.join(" or ")),
+        format!(
+            "expected {}; docs/operations/resources.md explains how to add another one",
+            names.join(" or ")
+        ),
     ))
 }
 

@@ -36,7 +36,7 @@ fn every_recipe_is_accepted_and_says_if_it_was_never_run() {
         assert!(status.success(), "{words:?}: {stderr:?}");
         stdout.join("\n")
     };
-    let manual = fs::read_to_string(recipes().join("../../docs/recipes.md")).unwrap();
+    let manual = fs::read_to_string(recipes().join("../../docs/services/recipes.md")).unwrap();
     let paths: Vec<_> = fs::read_dir(recipes()).unwrap().map(|entry| entry.unwrap().path()).collect();
     assert!(paths.len() >= TESTED.len());
     for path in paths {

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 fn drill(name: &str, user: &str) {
-    let sandbox = concat!(env!("CARGO_MANIFEST_DIR"), "/../manual/sandbox/run.sh");
+    let sandbox = concat!(env!("CARGO_MANIFEST_DIR"), "/../xtask/manual/sandbox/run.sh");
     let script = format!("python3 /tmp/sandbox/ingress_drill.py {name} 2>&1");
     let output = Command::new(sandbox).args([env!("CARGO_BIN_EXE_meseta"), &script, user]).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));

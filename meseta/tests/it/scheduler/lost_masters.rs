@@ -1,4 +1,4 @@
-//! The runbooks of docs/recovery.md, with real processes.
+//! The runbooks of docs/operations/recovery.md, with real processes.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -1,4 +1,4 @@
-//! The files in `docs/monitoring/` with a real Prometheus, and notifications for Alertmanager and a mail server.
+//! The files in `docs/operations/monitoring/` with a real Prometheus, and notifications for Alertmanager and a mail server.
 
 use std::fs;
 use std::net::{TcpListener, TcpStream};
@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use super::{JobsUser, TidyAgent, UNUSED_PORTS};
 use crate::support::{Meseta, get, installed_client, start_master, start_master_with, wait_until};
 
-const CONFIGURATION: &str = include_str!("../../../../docs/monitoring/prometheus.yml");
-const ALERTS: &str = include_str!("../../../../docs/monitoring/alerts.yml");
+const CONFIGURATION: &str = include_str!("../../../../docs/operations/monitoring/prometheus.yml");
+const ALERTS: &str = include_str!("../../../../docs/operations/monitoring/alerts.yml");
 /// The time within which the manual promises an alert.
 const PROMISED_DELAY: Duration = Duration::from_secs(120);
 

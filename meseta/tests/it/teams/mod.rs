@@ -16,7 +16,7 @@ use tempfile::TempDir;
 
 use crate::support::{Meseta, TIMEOUT, start_agent, start_master, wait_until};
 
-/// A cluster with the teams `ml` and `web`, set up as docs/teams.md shows it.
+/// A cluster with the teams `ml` and `web`, set up as docs/operations/teams.md shows it.
 struct University {
     agent: Option<Meseta>,
     _master: Meseta,

@@ -44,7 +44,10 @@ fn published_schema_is_current() {
 
 #[test]
 fn documented_files_are_valid_and_survive_json() {
-    let pages = [include_str!("../../../../docs/services.md"), include_str!("../../../../docs/batch.md")];
+    let pages = [
+        include_str!("../../../../docs/services/services.md"),
+        include_str!("../../../../docs/batch/batch.md"),
+    ];
     let files: Vec<_> = pages
         .iter()
         .flat_map(|page| page.split("```toml").skip(1))

@@ -1,5 +1,5 @@
 //! Finds the firewalls of this host, and writes the commands that open them.
-//! Those for nftables and iptables last until the next boot; `docs/firewalls.md` shows how to keep their rules.
+//! Those for nftables and iptables last until the next boot; `docs/operations/networks.md` shows how to keep their rules.
 //!
 //! Only real packets show whether a firewall blocks anything, so no rule is interpreted here.
 

@@ -90,7 +90,7 @@ fn only_flags_of_services_make_a_service() {
 
 #[test]
 fn documented_pod_is_valid() {
-    let page = include_str!("../../../../../docs/pods.md");
+    let page = include_str!("../../../../../docs/jobs/pods.md");
     let (_, rest) = page.split_once("```toml\n").unwrap();
     JobFile::parse(rest.split_once("```").unwrap().0).unwrap();
 }

@@ -1,0 +1,101 @@
+//! The description of all formats of one release, as it is stored in `integration/formats/releases/`.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The structure of a value, as serde presents it to an encoding.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) enum ValueShape {
+    #[default]
+    Unit,
+    /// A number, a text or bytes, such as `u32`.
+    Plain(String),
+    /// A value from `examples.json`. Only its bytes are compared.
+    Example,
+    /// A key of [`Release::types`].
+    Named(String),
+    Optional(Box<Self>),
+    List(Vec<Self>),
+    Map(Vec<Self>),
+    Tuple(Vec<Self>),
+    /// A field of the type `Since` or `HintSince`.
+    Added {
+        version: u32,
+        is_required: bool,
+        value: Box<Self>,
+    },
+}
+
+/// A field or a variant.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct TypeMember {
+    pub(crate) name: String,
+    pub(crate) shape: ValueShape,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum TypeDefinition {
+    Struct(Vec<TypeMember>),
+    Enum(Vec<TypeMember>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum FormatKind {
+    Message,
+    Json,
+    Custom,
+}
+
+/// A message or a record.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct RecordedFormat {
+    pub(crate) kind: FormatKind,
+    pub(crate) shape: ValueShape,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Release {
+    pub(crate) protocol: u32,
+    pub(crate) formats: BTreeMap<String, RecordedFormat>,
+    /// The types by their paths in Rust, which are not compared.
+    pub(crate) types: BTreeMap<String, TypeDefinition>,
+    pub(crate) constants: BTreeMap<String, String>,
+    /// Encoded values by the name of their format: JSON as it is, and others in base64.
+    pub(crate) samples: BTreeMap<String, Vec<String>>,
+}
+
+fn lines<T: Serialize>(map: &BTreeMap<String, T>) -> String {
+    let line = |(name, value)| format!("  {name:?}: {}", serde_json::to_string(value).unwrap());
+    format!("{{\n{}\n}}", map.iter().map(line).collect::<Vec<_>>().join(",\n"))
+}
+
+impl Release {
+    /// Returns JSON with one line for each type and each sample.
+    pub(crate) fn to_text(&self) -> String {
+        format!(
+            "{{\n\"protocol\": {},\n\"formats\": {},\n\"types\": {},\n\"constants\": {},\n\"samples\": {}\n}}\n",
+            self.protocol,
+            lines(&self.formats),
+            lines(&self.types),
+            lines(&self.constants),
+            serde_json::to_string_pretty(&self.samples).unwrap(),
+        )
+    }
+}
+
+/// Removes the modules from the paths in the name of a type. The names of variants keep their enum.
+pub(crate) fn short_name(name: &str) -> String {
+    let parts = name.split_inclusive([':', '<', ' ', '(', '[']);
+    let mut short = String::new();
+    let mut is_module = false;
+    for part in parts {
+        if part != ":" {
+            is_module = part.ends_with(':') && !part.starts_with(char::is_uppercase);
+        }
+        if !is_module {
+            short.push_str(part);
+        }
+    }
+    short
+}

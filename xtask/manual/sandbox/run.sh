@@ -1,0 +1,41 @@
+#!/bin/sh
+# run.sh PROGRAM SCRIPT nobody|root: runs the commands of a page as that user, with PROGRAM as meseta. Needs root.
+# The commands get their own network and /tmp, so they can use the default ports. All their processes end with them.
+set -eu
+
+if [ "$1" != --inside ]; then
+    scratch=$(mktemp -d)
+    trap 'rm -rf "$scratch"' EXIT
+    timeout --signal=KILL 560 unshare --net --pid --fork --kill-child --mount-proc "$0" --inside "$scratch" "$@"
+    exit
+fi
+scratch=$2
+program=$(realpath "$3")
+script=$4
+user=$5
+here=$(realpath "$(dirname "$0")")
+
+ip link set lo up
+cd "$scratch"
+chmod 1777 .
+mkdir -p bin built home images
+chown "$user" home
+cp "$here/cargo" bin/
+cp -r "$here/../../../examples" "$here" .
+# The user may not be allowed to enter the directory of the build.
+mount --bind "$(dirname "$program")" built
+ln -s "/tmp/built/$(basename "$program")" bin/meseta
+
+# A directory with the image busybox stands in for Docker Hub.
+cd images
+"$here/images.sh" busybox
+
+mount --rbind "$scratch" /tmp
+mount -t tmpfs -o mode=1777 shm /dev/shm
+cd /tmp/home
+set -- env -i HOME=/tmp/home "USER=$user" LANG=C.UTF-8 PATH=/tmp/bin:/usr/bin:/bin MESOS_DOCKER_REGISTRY=/tmp/images
+if [ "$user" = root ]; then
+    "$@" /tmp/sandbox/root.sh "$script"
+else
+    setpriv --reuid="$user" --regid="$(id -g "$user")" --clear-groups "$@" bash -o pipefail -c "$script"
+fi
