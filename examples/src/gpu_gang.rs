@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Two frameworks that collect ordinary offers can each hold half of the GPUs forever. This one describes the whole gang
-//! instead, and the master offers it when all members fit. `docs/operations/resources.md` has the rules.
+//! instead, and the master offers it when all members fit. `docs/programming/frameworks.md` has the rules.
 #![allow(clippy::print_stdout, reason = "example programs print their results")]
 
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! Prints the most frequent words in some files, with the counts sharded over a pool.
 //!
 //! ```sh
-//! cargo run -p meseta-examples --bin word_count -- docs/*.md
+//! cargo run -p meseta-examples --bin word_count -- docs/*/*.md
 //! ```
 //!
 //! Splitters send the words of each piece of text straight to the shards. A shard that restarts has lost its counts, so each
