@@ -141,6 +141,10 @@ class RequestedResources(Model):
 class AgentNeed(Model):
     """Tasks with the same requirements that wait only for room on an agent."""
 
+    closed_partitions: Sequence[str]
+    """The partitions whose limits exclude the tasks. An agent that has only such partitions cannot run
+    them."""
+
     constraints: Sequence[str]
     """The placement constraints, as in the job file."""
 
@@ -403,7 +407,7 @@ JobState: TypeAlias = Annotated[Literal["pending", "running", "updating", "faili
 """The current state of a job."""
 
 
-WaitReason: TypeAlias = Annotated[Literal["unreachable_agent", "schedule", "dependency", "promotion", "recovery", "framework_rejected", "submitter_left", "unreadable", "resources", "no_agents", "volume_agent", "busy_agents", "reservation", "preempting", "limit", "maintenance", "held", "other_tasks", "never_fits", "offer", "image_digest", "backoff", "array_limit", "starting", "begin_time"], OPEN_ENUM]
+WaitReason: TypeAlias = Annotated[Literal["unreachable_agent", "schedule", "dependency", "promotion", "recovery", "framework_rejected", "submitter_left", "unreadable", "resources", "no_agents", "volume_agent", "busy_agents", "reservation", "preempting", "limit", "qos_job_limit", "qos_cpu_limit", "qos_gpu_limit", "unknown_qos", "maintenance", "held", "other_tasks", "never_fits", "offer", "image_digest", "backoff", "array_limit", "starting", "begin_time"], OPEN_ENUM]
 """The reason why some of a job's tasks are not running yet."""
 
 
@@ -782,6 +786,9 @@ class JobAdjustment(ClosedModel):
     priority: int | None = None
     """The priority among the jobs of the same user."""
 
+    qos: str | None = None
+    """The job's quality of service, which also sets its class."""
+
     time_limit_ms: int | None = None
     """The time limit of each task, in milliseconds. Only an operator can raise it while tasks run."""
 
@@ -853,7 +860,7 @@ class TeamSettings(ClosedModel):
     """Images that the team may use. A trailing `*` is a wildcard. An empty list allows all images."""
 
     members: Mapping[str, str] | None = None
-    """Each user's access level: `view`, `deploy` or `manage`."""
+    """Each user's access level: `charge`, `view`, `deploy` or `manage`."""
 
     networks: Sequence[str] | None = None
     """CNI networks and Docker networks that containers may join."""
@@ -1326,6 +1333,9 @@ class EndedTask(Model):
     agent_id: str
     """The agent that ran the task."""
 
+    charged_to: str | None = None
+    """The team that the job is charged to, if that is not its owner."""
+
     class_: str
     """The job's queue class."""
 
@@ -1361,6 +1371,9 @@ class EndedTask(Model):
 
     priority: int
     """The job's priority among its owner's jobs."""
+
+    qos: str | None = None
+    """The site's name for the class, if the job has one."""
 
     reason: str | None = None
     """The reason code for the state, such as `REASON_CONTAINER_LIMITATION_MEMORY`."""
@@ -2151,6 +2164,9 @@ class JobRow(Model):
     begin_at: float | None = None
     """The earliest start that the job has requested."""
 
+    charged_to: str | None = None
+    """The team that the job is charged to, if that is not its owner."""
+
     class_: str | None = None
     """The job's queue class."""
 
@@ -2171,6 +2187,9 @@ class JobRow(Model):
 
     exit_status: int | None = None
     """The exit status as a shell reports it: 128 plus the number of a signal. It is 0 before the end."""
+
+    has_script: bool | None = None
+    """Whether the job can start steps, and runs its command without an attached client."""
 
     hosts: Sequence[str] | None = None
     """The host names of the last run, in the order of the ranks."""
@@ -2195,6 +2214,9 @@ class JobRow(Model):
     priority: int | None = None
     """The job's priority among its owner's jobs."""
 
+    qos: str | None = None
+    """The site's name for the class, if the job has one."""
+
     queue: QueuePlace | None = None
 
     resources: RequestedResources | None = None
@@ -2208,6 +2230,9 @@ class JobRow(Model):
 
     state: RowState | None = None
     """The state of all tasks in the row."""
+
+    steps: Mapping[str, Any] | None = None
+    """The steps of the last run, once it has ended: their `count`, and at most 100 `records`."""
 
     submitted_at: float | None = None
     """The time of the submission."""
@@ -2347,6 +2372,10 @@ class PortSpec(ClosedModel):
 class QueueOptions(ClosedModel):
     """Controls where and when the queue starts a job."""
 
+    account: str | None = None
+    """The shared team to charge the job to. That team gets no access to the job. Default: the job's own
+    team."""
+
     begin: TextOrNumber | None = None
     """Batch jobs: the earliest start, such as "2026-12-18T22:00:00Z"."""
 
@@ -2363,6 +2392,9 @@ class QueueOptions(ClosedModel):
     partitions: Sequence[str] | None = None
     """Run only on agents in one of these partitions. Default: the cluster's default partition for batch jobs,
     and "all" for services."""
+
+    qos: str | None = None
+    """Batch jobs: a quality of service that your site has defined. It sets the job's class and limits."""
 
     singleton: bool | None = None
     """Batch jobs: wait until your earlier jobs with the same title have ended."""
@@ -3146,6 +3178,46 @@ class PartitionReport(Model):
     """The teams that may use the partition; empty for all."""
 
 
+class QosReport(Model):
+    """A quality of service: a class with a priority and limits."""
+
+    class_: str
+    """The class of the jobs."""
+
+    max_cpus: int | None = None
+    """The most CPUs of a job, on all its nodes together."""
+
+    max_gpus: int | None = None
+    """The most GPUs of a job, on all its nodes together."""
+
+    max_nodes: int | None = None
+    """The highest number of nodes of a job."""
+
+    max_time_secs: int | None = None
+    """The highest time limit, in seconds."""
+
+    name: str
+    """The name by which jobs select the QOS."""
+
+    priority: int
+    """The rank within the class. The highest is served first."""
+
+    teams: Sequence[str]
+    """The teams that may use the QOS; empty for all that may use the class."""
+
+    user_cpus: int | None = None
+    """The CPUs that one user's jobs use at once."""
+
+    user_gpus: int | None = None
+    """The GPUs that one user's jobs use at once."""
+
+    user_running_jobs: int | None = None
+    """The jobs and array tasks of one user that run at once. Further ones wait."""
+
+    user_submitted_jobs: int | None = None
+    """The jobs and array tasks of one user that wait or run. Further ones are refused."""
+
+
 class NodeList(Model):
     """A page of the agents, with the partitions and the limits that apply to the client."""
 
@@ -3160,6 +3232,9 @@ class NodeList(Model):
 
     partitions: Sequence[PartitionReport]
     """All partitions, including `all`."""
+
+    qos: Sequence[QosReport]
+    """The qualities of service, including those of the built-in classes."""
 
 
 class ReceiverReport(Model):
@@ -3893,6 +3968,9 @@ class UpRequest(ClosedModel):
 
 class UsageGroup(Model):
     """Identifies a row in a usage report. Only the fields that the report is grouped by are present."""
+
+    account: str | None = None
+    """The team that the jobs are charged to."""
 
     job: str | None = None
     """The name of the job."""
