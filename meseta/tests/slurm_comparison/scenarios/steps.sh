@@ -55,7 +55,11 @@ srun --mem-per-cpu=60 sh -c 'kill -SEGV $$'
 srun sh -c 'touch ready; exec sleep 600' &
 until [ -e ready ]; do sleep 0.1; done; exit 4
 END
-accounted_steps JobID,JobIDRaw,NTasks,NNodes,NodeList,ReqMem,ReqCPUS,User,QOS,Cluster,Comment,Timelimit,WorkDir
+accounted_steps JobID,JobIDRaw,NTasks,NNodes,ReqMem,ReqCPUS,User,QOS,Cluster,Comment,Timelimit,WorkDir
+# Either node can be the first one, but the script must run there.
+hosts_of() { scontrol show hostnames "$(sacct -nP -j $1 -o NodeList | head -1)"; }
+for id in $job $job.{0..3}; do hosts_of $id | sort | xargs; done
+[ "$(hosts_of $job.batch)" = "$(hosts_of $job | head -1)" ] && echo the script is on the first node
 sacct -j $job
 sacct -nP -j $job.batch,$job.1,$job.2 -o AllocTRES
 for id in $job.1 $job.77 $job.extern "$job.1 -X"; do show sacct -nP -o JobID -j $id; done
