@@ -33,12 +33,38 @@ impl Admission<'_> {
         Ok(self.next_versions(vec![submission])?.remove(0))
     }
 
-    /// Returns the newest version that differs from the current one in more than its number of instances.
-    fn last_other_version(&self, name: &JobId) -> Option<&Arc<JobVersion>> {
+    /// Returns the target of a rollback that names none: the stable version during an update, or else the newest
+    /// version that differs from the current one in more than its number of instances.
+    ///
+    /// # Errors
+    /// That version has failed. To skip it could undo one more release than the user expects.
+    fn previous_version(&self, name: &JobId) -> Result<Option<&Arc<JobVersion>>, Refusal> {
+        if let Some(stable) = self.tables.fallback(name) {
+            return Ok(Some(stable));
+        }
         let current = self.tables.current(name);
-        self.tables.versions.of(name).rev().map(|(_, version)| version).find(|version| {
+        let mut others = self.tables.versions.of(name).rev().map(|(_, version)| version).filter(|version| {
             !is_scaling(&current.spec, &version.spec) || version.digests.contradict(&current.digests)
-        })
+        });
+        let has_failed =
+            |number: u64| self.tables.find_version(name, number + 1).is_some_and(|next| next.follows_failure);
+        let Some(previous) = others.next() else { return Ok(None) };
+        if !has_failed(previous.number) {
+            return Ok(Some(previous));
+        }
+        let advice = match others.find(|version| !has_failed(version.number)) {
+            Some(older) if older.spec.size() != current.spec.size() => format!(
+                "to go back further, use 'meseta rollback {name} {}', which also scales the job to {}",
+                older.number,
+                older.spec.size()
+            ),
+            Some(older) => format!("to go back further, use 'meseta rollback {name} {}'", older.number),
+            None => format!("see 'meseta job history {name}'"),
+        };
+        Err(Refusal::Conflict(format!(
+            "the previous version {} of '{name}' never became ready, and version {} ({}) has already replaced it; {advice}",
+            previous.number, current.number, current.note
+        )))
     }
 
     pub(in crate::core) fn check_requeue(&self, part: &JobPart) -> Result<(), Refusal> {
@@ -160,7 +186,7 @@ impl Admission<'_> {
     ) -> Result<JobVersion, Refusal> {
         let target = match number {
             Some(number) => self.tables.find_version(name, number),
-            None => self.tables.fallback(name).or_else(|| self.last_other_version(name)),
+            None => self.previous_version(name)?,
         };
         let Some(target) = target else {
             let problem = format!("'{name}' has no such earlier version; see 'meseta job history {name}'");

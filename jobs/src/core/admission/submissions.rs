@@ -316,6 +316,7 @@ impl Admission<'_> {
             service_ports: Vec::new(),
             lease: running.map_or(submission.lease, |running| running.lease),
             job_number: running.map(|running| running.job_number).unwrap_or_default(),
+            follows_failure: previous.is_some() && self.was_never_ready(name),
             spec: submission.spec,
             origin: submission.origin,
             principal: submission.principal,
@@ -325,6 +326,12 @@ impl Admission<'_> {
             digests,
             parsed_needs: Default::default(),
         }
+    }
+
+    /// Reports whether a job is a service whose present tasks have never all been ready.
+    fn was_never_ready(&self, name: &JobId) -> bool {
+        self.tables.current(name).spec.service().is_some()
+            && (self.tables.jobs[name].stable.is_none() || self.tables.fallback(name).is_some())
     }
 
     /// Returns the newest version of an active job whose tasks can continue under a submission.

@@ -34,7 +34,7 @@ impl Jobs {
     /// number of instances.
     ///
     /// # Errors
-    /// There is no such version, or it would be refused as a submission.
+    /// There is no such version, it would be refused as a submission, or it has failed and is not named.
     pub fn roll_back(&mut self, name: &JobId, number: Option<u64>) -> Result<(), Refusal> {
         let version = self.admission().rolled_back(name, number)?;
         let keeps_files = self.tasks(name).any(|task| task.keeps_files && task.template == version.template);

@@ -81,6 +81,9 @@ pub struct JobVersion {
     /// Whether the scheduler has yet to choose the CPUs and the memory that the job file leaves out.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_size_open: bool,
+    /// Services: whether the preceding version never became ready.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub follows_failure: bool,
     /// The builds of the images, as far as tasks have reported them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub digests: ImageDigests,

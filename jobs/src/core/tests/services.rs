@@ -89,6 +89,35 @@ fn failed_update_rolls_back_without_touching_healthy_tasks() {
 }
 
 #[test]
+fn rollback_deploys_a_failed_version_only_by_its_number() {
+    for is_automatic in [true, false] {
+        let cluster = &mut ModelCluster::new(2);
+        web(cluster, "v1", "instances=1", 20);
+        web(cluster, "v2", "instances=1", 20);
+        web(cluster, "sick", "update.deadline='20s'", if is_automatic { 30 } else { 5 });
+        if !is_automatic {
+            cluster.jobs.at(cluster.now).roll_back(&id("web"), None).unwrap();
+        }
+        cluster.run(20);
+        let refusal = cluster.jobs.at(cluster.now).roll_back(&id("web"), None).unwrap_err().to_string();
+        assert!(refusal.contains("version 3 of") && refusal.contains("'meseta rollback web 1'"), "{refusal}");
+        assert_eq!(cluster.census(command), "v2");
+        cluster.jobs.at(cluster.now).roll_back(&id("web"), Some(3)).unwrap();
+    }
+}
+
+#[test]
+fn rollback_does_not_undo_the_repair_of_a_first_version() {
+    let cluster = &mut ModelCluster::new(2);
+    web(cluster, "exit 1", "instances=1", 5);
+    cluster.jobs.at(cluster.now).stop(&id("web"));
+    cluster.run(20);
+    web(cluster, "v2", "instances=1", 20);
+    let refusal = cluster.jobs.at(cluster.now).roll_back(&id("web"), None).unwrap_err().to_string();
+    assert!(refusal.contains("never became ready"), "{refusal}");
+}
+
+#[test]
 fn paused_update_restores_the_capacity_with_the_stable_version() {
     let cluster = &mut ModelCluster::new(2);
     web(cluster, "v1", "instances=4", 5);

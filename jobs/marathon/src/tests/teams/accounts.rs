@@ -83,7 +83,7 @@ fn teammate_cannot_spend_an_account_that_only_the_submitter_may_charge() {
     client.by("bob").act(403, "web@ml", scale(3));
     client.act(200, "web@ml", scale(1));
     client.submit(200, "web@ml", json!({}));
-    client.act(403, "web@ml", json!({ "rollback": {} }));
+    client.act(403, "web@ml", json!({ "rollback": { "version": 3 } }));
     client.by("alice").submit(200, "fit@ml", json!({ "type": "batch", "queue": { "account": "grant" } }));
     client.by("bob").act(403, "fit@ml", "requeue");
     client.by("alice").act(200, "fit@ml", "requeue");

@@ -211,7 +211,7 @@ fn no_path_takes_the_host_name_of_another_team() {
     client.by("eve").submit(403, "late", routed("VHOST", "Shop.Example."));
     client.act(403, "stopped", "restart");
     client.act(403, "stopped", json!({ "scale": { "instances": 1 } }));
-    client.act(403, "updated", json!({ "rollback": {} }));
+    client.act(403, "updated", json!({ "rollback": { "version": 1 } }));
     client.cluster.run(30);
     assert!(client.job("updated")["events"].to_string().contains("cannot roll back: the host name"));
 }
