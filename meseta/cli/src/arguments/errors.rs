@@ -7,7 +7,7 @@ use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::grammar::verbs;
-use super::habits::flag_for;
+use super::habits::{advice_for, flag_for};
 use super::scan::find_flag;
 use super::spelling::for_display;
 
@@ -26,13 +26,18 @@ pub fn describe(
         // The flags belong to the verbs, so every flag is unknown without one.
         ErrorKind::UnknownArgument if command.has_subcommands() => missing_action(command, &topic),
         ErrorKind::UnknownArgument if argument.starts_with('-') => {
+            if let Some(advice) = advice_for(&topic, &argument) {
+                return format!("unknown flag '{argument}'; {advice}");
+            }
             let similar =
                 flag_for(command, &argument).or_else(|| context(error, ContextKind::SuggestedArg).pop());
             let hint = similar.map(|name| format!(", did you mean '{name}'?")).unwrap_or_default();
             format!("unknown flag '{argument}' (command line){hint}; see 'meseta help {topic}'")
         }
         ErrorKind::UnknownArgument | ErrorKind::TooManyValues => {
-            format!("too many arguments; expected '{}'", synopsis(command, &topic))
+            let takes_program = command.get_positionals().any(clap::Arg::is_last_set);
+            let hint = if takes_program { "; put -- before a program" } else { "" };
+            format!("too many arguments; expected '{}'{hint}", synopsis(command, &topic))
         }
         ErrorKind::InvalidValue | ErrorKind::ValueValidation => {
             let value = context(error, ContextKind::InvalidValue).concat();

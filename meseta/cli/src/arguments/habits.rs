@@ -1,4 +1,4 @@
-//! The counterparts of the commands and flags of kubectl, Compose, Nomad and Slurm.
+//! The counterparts of the commands and flags of Docker, kubectl, Compose, Nomad and Slurm.
 //!
 //! They are only suggested. An alias would promise the flags and the behavior of the other tool.
 
@@ -71,7 +71,7 @@ const FLAGS: Translations = &[
     ("memory mem-per-cpu m", "mem"),
     ("cpu cores c", "cpus"),
     ("gres gpus-per-node G", "gpus"),
-    ("time walltime t", "time_limit"),
+    ("time walltime", "time_limit"),
     ("job-name J", "name"),
     ("namespace account", "team"),
     ("partition nodelist node-selector C", "constraint"),
@@ -79,18 +79,66 @@ const FLAGS: Translations = &[
     ("workdir chdir w D", "cwd"),
     ("wrap entrypoint", "command"),
     ("mail-user", "notify"),
-    ("env-file", "env"),
+    ("u", "user"),
+    ("net", "network"),
+    ("stop-timeout", "kill_grace_period"),
     ("output o", "stdout"),
     ("error", "stderr"),
     ("open-mode", "append"),
     ("port ports expose", "publish"),
     ("port publish p", "host_port"),
-    ("mount v", "volume"),
+    ("mount tmpfs", "volume"),
     ("filename f", "job_file"),
     ("schedule", "cron"),
-    ("restart requeue", "retries"),
+    ("requeue", "retries"),
     ("server address", "master"),
 ];
+
+/// Advice about flags of Docker that have no counterpart among the flags of a command.
+const ADVICE: &[(&[&str], Translations)] = &[
+    (
+        &["run", "submit", "job plan"],
+        &[
+            ("rm", "leave it out, because a container is always removed when it ends"),
+            ("d detach", "leave it out, because a submitted job always runs in the background"),
+            ("i t interactive tty", "use 'meseta run -it' for a terminal, or --time_limit to limit the time"),
+            (
+                "restart",
+                "'meseta submit --instances=1' keeps a program running, and --retries repeats a failed task",
+            ),
+            ("env-file", "pass each variable with -e, and each password with --secret_env"),
+            (
+                "privileged cap-add cap-drop device shm-size ulimit sysctl add-host dns hostname label l health-cmd",
+                "set this in a job file, which 'meseta job init' writes, or in a Compose file for 'meseta up'",
+            ),
+        ],
+    ),
+    (
+        &["exec"],
+        &[
+            ("w workdir", "run sh -c 'cd DIRECTORY && PROGRAM'"),
+            (
+                "d detach",
+                "the program ends with this command; use 'meseta submit' for work in the background",
+            ),
+        ],
+    ),
+    (&["stop", "restart", "down"], &[("t time", "set the time to stop with 'kill_grace' in the job's file")]),
+    (&["stop", "task kill"], &[("s signal", "use 'meseta job signal SIGNAL JOB'")]),
+    (
+        &["job rm"],
+        &[("f force", "leave it out, because a running job is always stopped first"), ("v", "use --volumes")],
+    ),
+];
+
+/// Returns advice about an unknown flag of the command with this path, such as `job rm`.
+pub(super) fn advice_for(topic: &str, typed: &str) -> Option<&'static str> {
+    let name = typed.trim_start_matches('-').replace('_', "-");
+    ADVICE
+        .iter()
+        .filter(|(topics, _)| topics.contains(&topic))
+        .find_map(|&(_, table)| translate(table, &name).next())
+}
 
 fn translate(table: Translations, word: &str) -> impl Iterator<Item = &'static str> {
     table.iter().filter(move |(foreign, _)| foreign.split(' ').any(|one| one == word)).map(|(_, own)| *own)
@@ -188,6 +236,15 @@ mod tests {
             ("submit --replicas=3", "'--instances'"),
             ("submit -o a.out", "use --stdout"),
             ("submit -f a.toml", "'--job_file'"),
+            ("run --rm a", "always removed"),
+            ("run --pull never a", "always, missing"),
+            ("run -v ./src:/src a", "--file"),
+            ("run -v /data a", "NAME:PATH"),
+            ("submit -d", "in the background"),
+            ("submit --restart=always", "--instances=1"),
+            ("submit -p 127.0.0.1:80:80", "--bind"),
+            ("submit sleep 10", "put -- before"),
+            ("job rm -f a", "stopped first"),
             ("run --gres=gpu:1 a", "'--gpus'"),
         ] {
             let message = rejection(typed);

@@ -7,12 +7,8 @@ use clap::Command;
 use crate::exit::usage;
 
 /// Flags of `mesos-execute` that have another name in `meseta run`.
-const RENAMED: [(&str, &str); 4] = [
-    ("--docker_image", "--image"),
-    ("--force_pull_image", "--pull"),
-    ("--kill_after", "--time_limit"),
-    ("--networks", "--network"),
-];
+const RENAMED: [(&str, &str); 3] =
+    [("--docker_image", "--image"), ("--kill_after", "--time_limit"), ("--networks", "--network")];
 /// Flags of `mesos-execute` that `meseta run` lacks, with advice.
 const MISSING: [(&[&str], &str); 7] = [
     (&["task"], "Describe the task in a TaskGroupInfo, and pass that as --task_group"),
@@ -30,7 +26,9 @@ const MISSING: [(&[&str], &str); 7] = [
     ),
 ];
 /// Arguments of `mesos-execute` that request what `meseta run` does anyway.
-const IMPLIED: [&str; 7] = [
+const IMPLIED: [&str; 9] = [
+    "--force_pull_image=false",
+    "--no-force_pull_image",
     "--checkpoint",
     "--partition_aware",
     "--shell",
@@ -83,7 +81,9 @@ fn translate_execute(words: Vec<String>) -> anyhow::Result<Vec<String>> {
         }
         let flag = word.split('=').next().unwrap_or_default();
         reject_missing(flag)?;
-        if let Some((old, new)) = RENAMED.iter().find(|(old, _)| *old == flag) {
+        if word.trim_end_matches("=true") == "--force_pull_image" {
+            translated.push("--pull=always".to_owned());
+        } else if let Some((old, new)) = RENAMED.iter().find(|(old, _)| *old == flag) {
             translated.push(word.replacen(old, new, 1));
         } else {
             translated.push(word);

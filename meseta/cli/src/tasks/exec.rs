@@ -14,7 +14,7 @@ use protocol::{CommandInfo, TaskState};
 
 use super::console::{self, ConsoleEnd, terminal_type, window_size};
 use super::container::{ContainerFlags, ReachedContainer};
-use super::flags::Assignments;
+use super::flags::{Assignments, parse_variables};
 use super::lookup::{NamedTasks, is_active};
 use crate::exit::{self, usage};
 use crate::output::print_progress;
@@ -34,7 +34,7 @@ pub struct ExecArgs {
     #[arg(short, long)]
     tty: bool,
     /// Set an extra environment variable; may be repeated
-    #[arg(short, long, value_name = "NAME=VALUE")]
+    #[arg(short, long, value_name = "NAME[=VALUE]", value_parser = parse_variables)]
     env: Vec<Assignments>,
     /// User to run the command as (default: the task's user)
     #[arg(short, long)]

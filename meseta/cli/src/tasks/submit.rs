@@ -92,6 +92,7 @@ pub(super) fn submit(
 ) -> anyhow::Result<ExitCode> {
     let has_results = !request.job.results.is_empty();
     let pulls = request.job.force_pull && request.job.kind() == api::job_file::JobKind::Service;
+    let task = request.job.draft().task;
     let receipt = client.submit_job(request)?;
     match format.structured(&receipt) {
         // Scripts expect one document, which is then the result.
@@ -110,6 +111,11 @@ pub(super) fn submit(
     }
     if let Some(warning) = &receipt.warning {
         print_progress("submit", warning);
+    }
+    if receipt.changed && format.is_table() && !task.joins_cluster_network() {
+        for number in task.ports.iter().filter_map(|port| port.service_port).filter(|number| *number > 0) {
+            print_progress("submit", &format!("port {number} {}", job::NEEDS_BALANCER));
+        }
     }
     if !wait {
         if has_results {

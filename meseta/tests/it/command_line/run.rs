@@ -80,3 +80,17 @@ fn commas_belong_to_the_values_of_flags() {
     let _job = place.task("host", "sleep 1000");
     assert_eq!(place.succeed("exec -e V=a=1,b=2 host printenv V"), "a=1,b=2");
 }
+
+#[test]
+fn named_volume_keeps_its_data() {
+    let place = Workplace::start();
+    place.succeed("run -v pgdata:data touch data/table");
+    assert_eq!(place.succeed("run -v pgdata:data ls data/table"), "data/table");
+}
+
+#[test]
+fn image_in_place_of_the_program_leads_to_its_flag() {
+    let place = Workplace::start();
+    place.fail("run python:3.12", 73, "--image=python:3.12");
+    place.fail("run grafana/grafana", 64, "--image=grafana/grafana");
+}

@@ -63,3 +63,12 @@ fn feature_that_no_agent_has_is_reported_at_the_submission() {
     std::fs::write(&file, "name = 'a'\ntype = 'batch'\nimage = 'i'\ndocker.privileged = true").unwrap();
     user.expect(&["submit", file.to_str().unwrap()], 0, "would fail on every agent");
 }
+
+#[test]
+fn published_port_names_the_command_that_serves_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let user = JobsUser::of(&address);
+    user.expect(&["submit", "--name=web", "--publish=8080", "--command=true"], 0, "'meseta cluster lb'");
+    user.expect(&["status", "web"], 0, "'meseta cluster lb'");
+}

@@ -53,7 +53,7 @@ impl<'a> JobSource<'a> {
     pub(super) fn read(path: &'a Path) -> anyhow::Result<Self> {
         let shown = path.display();
         let text = read_description(path).map_err(|error| {
-            usage(format!("cannot read the job file {shown}: {error}; put -- before a command"))
+            usage(format!("cannot read the job file {shown}: {error}; put -- before a command, or --image= before an image"))
         })?;
         if crate::tasks::application::is_application_file(path) {
             return Err(usage(format!(
@@ -143,6 +143,22 @@ pub(super) fn missing_local_file(spec: &JobFile) -> Option<&str> {
     words.into_iter().find(|word| !word.starts_with('/') && Path::new(word).is_file() && !is_script(word))
 }
 
+/// Returns advice for a job that has not started, if its program may be meant as an image or as a shell command.
+pub(in crate::tasks) fn program_advice(spec: &JobFile) -> Option<String> {
+    let Some(CommandLine::Words(words)) = &spec.command else { return None };
+    let program = words.first()?;
+    if program.contains(' ') {
+        return Some(format!("to run a line in a shell, write --command='{program}'"));
+    }
+    let search = std::env::var_os("PATH")?;
+    let is_installed = std::env::split_paths(&search).any(|path| path.join(program).is_file());
+    (spec.image.is_none() && !is_installed && !program.starts_with(['.', '/'])).then(|| image_advice(program))
+}
+
+fn image_advice(program: &str) -> String {
+    format!("if '{program}' is a container image, write --image={program}")
+}
+
 /// Returns the job for a place that has the files of the current directory. An executable program then runs from
 /// its own path instead of a copy, so that it finds the files beside it.
 pub(super) fn with_program_in_place(spec: &JobFile, program: &[String]) -> JobFile {
@@ -169,7 +185,11 @@ pub(super) fn locate_program(spec: &mut JobFile, program: &str) -> anyhow::Resul
     let file = match File::open(path) {
         Ok(file) => file,
         Err(_) if spec.image.is_some() || !spec.fetch.is_empty() => return Ok(program.to_owned()),
-        Err(error) => return Err(usage(format!("{program}: {error}"))),
+        Err(error) if program.starts_with('.') => return Err(usage(format!("{program}: {error}"))),
+        Err(error) if program.contains(' ') => {
+            return Err(usage(format!("{program}: {error}; use --command to run a line in a shell")));
+        }
+        Err(error) => return Err(usage(format!("{program}: {error}; {}", image_advice(program)))),
     };
     match read_text(file, MAX_SCRIPT_BYTES) {
         Ok(text) if !text.contains('\0') => {

@@ -32,11 +32,11 @@ use protocol::time_limit::WarningSignal;
 use protocol::{JobClass, Resources, Scalar};
 
 use self::files::JobSource;
-pub(super) use self::files::read_description;
+pub(super) use self::files::{program_advice, read_description};
 use self::upload::UploadFlags;
 pub(super) use self::upload::{UploadMode, Uploader};
-use self::values::PortRoute;
-pub(super) use self::values::{Assignments, parse_time_limit};
+pub(super) use self::values::{Assignments, parse_time_limit, parse_variables};
+use self::values::{PortRoute, PullOccasion};
 pub(super) use self::workplace::Attendance;
 use self::workplace::WorkplaceFlags;
 use crate::exit::{invalid_flag, usage};
@@ -63,8 +63,8 @@ pub(super) struct TaskFlags {
     /// File with Mesos's TaskGroupInfo in JSON, instead of a job file
     #[arg(long, value_name = "FILE", help_heading = TASK)]
     task_group: Option<String>,
-    /// Set one environment variable; may be repeated
-    #[arg(short, long, value_name = "NAME=VALUE", help_heading = TASK)]
+    /// Set one environment variable, or pass on your own; may be repeated
+    #[arg(short, long, value_name = "NAME[=VALUE]", value_parser = parse_variables, help_heading = TASK)]
     env: Vec<Assignments>,
     /// Set one environment variable to the value of a secret; may be repeated
     #[arg(long, value_name = "NAME=SECRET", help_heading = TASK)]
@@ -90,7 +90,7 @@ pub(super) struct TaskFlags {
     #[command(flatten)]
     transfer: UploadFlags,
 
-    /// CPUs per task (default: a part of the agent for each GPU; otherwise 1 for a batch job without a file; 0.1 for other jobs and on 'meseta local')
+    /// CPUs to reserve per task (default: a part of the agent for each GPU; otherwise 1 for a batch job without a file; 0.1 for other jobs and on 'meseta local')
     #[arg(long, value_name = "N", help_heading = RESOURCES)]
     cpus: Option<Written<Scalar>>,
     /// Memory per task, such as 0.5GB (default: a part of the agent for each GPU, or for each CPU with --workplace=shared
@@ -132,17 +132,17 @@ pub(super) struct TaskFlags {
     /// Container image, such as python:3.12; if you give no command, the image's default command runs
     #[arg(long, alias = "docker_image", help_heading = CONTAINER)]
     image: Option<String>,
-    /// Check the tag for a newer build, even if the agent has the image
-    #[arg(long, help_heading = CONTAINER)]
-    pull: bool,
+    /// When to ask the registry for the image (default: missing, which uses the copy that the host has)
+    #[arg(long, value_enum, value_name = "WHEN", help_heading = CONTAINER)]
+    pull: Option<PullOccasion>,
     /// Secret that holds registry credentials, in the format of Docker's config.json
     #[arg(long, value_name = "SECRET", help_heading = CONTAINER)]
     pull_secret: Option<String>,
     /// Make the image read-only, except /tmp and its volumes
     #[arg(long, help_heading = CONTAINER)]
     read_only: bool,
-    /// Mount a host path, a sandbox path or 'tmpfs'; may be repeated
-    #[arg(long, value_name = "SOURCE:PATH[:ro]", value_parser = values::parse_volume, help_heading = CONTAINER)]
+    /// Mount a named volume that keeps its data, an absolute path of the host, or 'tmpfs'; may be repeated
+    #[arg(short, long, value_name = "SOURCE:PATH[:ro]", value_parser = values::parse_volume, help_heading = CONTAINER)]
     volume: Vec<VolumeSpec>,
     /// Networks to join: host, bridge, none, or CNI networks (default: host, or bridge if you map a container port)
     #[arg(long, alias = "networks", value_name = "NAME,...", value_delimiter = ',', help_heading = CONTAINER)]
@@ -419,7 +419,7 @@ impl TaskFlags {
         set_optional(&mut spec.image, &self.image);
         set_optional(&mut spec.pull_secret, &self.pull_secret);
         set_optional(&mut spec.cwd, &self.cwd);
-        spec.force_pull |= self.pull;
+        set(&mut spec.force_pull, &self.pull.map(|when| when == PullOccasion::Always));
         spec.read_only |= self.read_only;
         spec.volumes.extend_from_slice(&self.volume);
         for (path, secret) in Assignments::merge(&self.secret_volume) {
@@ -449,6 +449,12 @@ impl TaskFlags {
         let mut fetch = Vec::new();
         for file in &self.file {
             fetch.push(files::fetch_of(file).map_err(|error| invalid_flag("file", file, error))?);
+        }
+        for name in self.volume.iter().filter_map(|volume| volume.name.as_ref()) {
+            if fetch.iter().any(|file| file.output_file.as_ref() == Some(name)) {
+                let problem = "this names a volume, not the --file; mount a copy with 'local' in a job file";
+                return Err(invalid_flag("volume", name, problem));
+            }
         }
         // No task of an imported group is more important than the others, so all get the same.
         if self.task_group.is_some() {

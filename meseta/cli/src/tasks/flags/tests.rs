@@ -46,6 +46,8 @@ fn flags_set_the_fields_of_the_file() {
             "constraints = ['hostname LIKE n[0-9]{1,2}']",
         ),
         (&["--cpus=0.1", "--volume=/a,b:c"], "volumes = [{ path = 'c', host_path = '/a,b' }]"),
+        (&["--cpus=0.1", "-v", "pgdata:c"], "volumes = [{ path = 'c', name = 'pgdata' }]"),
+        (&["--cpus=0.1", "--image=i", "--pull", "always"], "image = 'i'\nforce_pull = true"),
         (&["--cpus=0.1", "--file=http://h/?a=1,2"], "fetch = [{ uri = 'http://h/?a=1,2' }]"),
         (&["--cpus=0.1", "--secret_volume=a,b=s"], "volumes = [{ path = 'a,b', secret = 's' }]"),
         (&["--cpus=0.1", "--network=a,b"], "network = 'a'\nextra_networks = ['b']"),
@@ -73,6 +75,11 @@ fn mistakes_are_rejected_with_advice() {
         let error = job(&[flag]).unwrap_err();
         assert!(error.contains(advice), "{flag}: {error}");
     }
+}
+
+#[test]
+fn sent_file_is_not_mistaken_for_a_new_volume() {
+    assert!(job(&["--file=Cargo.toml", "-v", "Cargo.toml:/etc/a"]).unwrap_err().contains("not the --file"));
 }
 
 #[test]

@@ -12,8 +12,18 @@ use protocol::notation::Span;
 pub(crate) enum FlagValueError {
     #[error("expected NAME=VALUE, or a JSON object of strings")]
     Assignment,
-    #[error("expected SOURCE:PATH, or SOURCE:PATH:ro")]
+    #[error("this variable is not in your environment; export it, or write NAME=VALUE")]
+    UnsetVariable,
+    #[error(
+        "expected NAME:PATH for a volume that keeps its data, /HOST_PATH:PATH or tmpfs:PATH; only :ro may follow"
+    )]
     Volume,
+    #[error(
+        "the job may run on another host; give an absolute path of that host, copy the files to the sandbox with --file, or mount a copy with 'local' in a job file"
+    )]
+    RelativeSource,
+    #[error("a port takes no address here; choose the address with 'meseta cluster lb --bind'")]
+    PortAddress,
     #[error("expected PORT or PORT:CONTAINER_PORT, which may be followed by /udp")]
     Port,
 }
@@ -48,20 +58,43 @@ impl FromStr for Assignments {
     }
 }
 
-/// Parses `SOURCE:PATH[:ro]`, where the source is a path of the agent or `tmpfs`.
+/// Parses the value of `--env`. As in Docker, a name alone passes on a variable of this process.
+pub(crate) fn parse_variables(text: &str) -> Result<Assignments, FlagValueError> {
+    if text.is_empty() || text.contains(['=', '{']) {
+        return text.parse();
+    }
+    let value = std::env::var(text).map_err(|_| FlagValueError::UnsetVariable)?;
+    format!("{text}={value}").parse()
+}
+
+/// Parses `SOURCE:PATH[:ro]`, where the source is the name of a volume, an absolute path of the host, or `tmpfs`.
 pub(super) fn parse_volume(text: &str) -> Result<VolumeSpec, FlagValueError> {
     let parts: Vec<&str> = text.split(':').collect();
     let ([source, path] | [source, path, "rw" | "ro"]) = parts[..] else {
         return Err(FlagValueError::Volume);
     };
-    let tmpfs = source == "tmpfs";
-    Ok(VolumeSpec {
-        path: path.to_owned(),
-        host_path: (!tmpfs).then(|| source.to_owned()),
-        tmpfs,
-        read_only: parts.get(2) == Some(&"ro"),
-        ..VolumeSpec::default()
-    })
+    if source.is_empty() || ["", "ro", "rw"].contains(&path) {
+        return Err(FlagValueError::Volume);
+    }
+    let read_only = parts.get(2) == Some(&"ro");
+    let mut volume = VolumeSpec { path: path.to_owned(), read_only, ..VolumeSpec::default() };
+    if source == "tmpfs" {
+        volume.tmpfs = true;
+    } else if source.starts_with('/') {
+        volume.host_path = Some(source.to_owned());
+    } else if source.starts_with(['.', '~']) || source.contains('/') {
+        return Err(FlagValueError::RelativeSource);
+    } else {
+        volume.name = Some(source.to_owned());
+    }
+    Ok(volume)
+}
+
+/// The values of `--pull`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum PullOccasion {
+    Always,
+    Missing,
 }
 
 /// Reads a duration with a unit, or a time limit in Slurm's notation such as `30:00`.
@@ -101,6 +134,9 @@ impl FromStr for PortRoute {
     fn from_str(text: &str) -> Result<Self, FlagValueError> {
         let mut parts = text.splitn(2, '/');
         let numbers = parts.next().unwrap_or_default();
+        if numbers.contains(['.', '[']) {
+            return Err(FlagValueError::PortAddress);
+        }
         let mut ports = numbers.splitn(2, ':').map(|number| number.parse().map_err(|_| FlagValueError::Port));
         Ok(Self {
             outer: ports.next().ok_or(FlagValueError::Port)??,
@@ -132,10 +168,17 @@ mod tests {
     }
 
     #[test]
+    fn name_alone_passes_a_variable_on() {
+        let path = std::env::var("PATH").unwrap();
+        assert_eq!(parse_variables("PATH"), format!("PATH={path}").parse());
+        assert_eq!(parse_variables("NO_SUCH_VARIABLE"), Err(FlagValueError::UnsetVariable));
+    }
+
+    #[test]
     fn volumes_and_ports_have_optional_parts() {
         let volume = parse_volume("/a,b:c:ro").unwrap();
         assert!(volume.read_only && volume.host_path.as_deref() == Some("/a,b") && volume.path == "c");
-        assert!(!parse_volume("tmpfs:ro").unwrap().read_only);
+        assert_eq!(parse_volume("/data:ro"), Err(FlagValueError::Volume));
         assert_eq!(parse_volume("a:b:c"), Err(FlagValueError::Volume));
 
         let port = "31000:53/udp".parse::<PortRoute>().unwrap().at_agent();

@@ -84,6 +84,8 @@ impl TaskFlags {
         program: &[String],
         attendance: Attendance,
     ) -> anyhow::Result<()> {
+        check_local_account(&request.job, client)?;
+        warn_of_relative_host_paths(&request.job);
         self.set_default_cpus(&mut request.job, client);
         let in_place = files::with_program_in_place(&request.job, program);
         let workplace = match in_place.workplace {
@@ -158,6 +160,35 @@ fn has_other_account(spec: &JobFile) -> bool {
     !spec.user.is_empty() && Some(&spec.user) != own_user().as_ref()
 }
 
+/// Refuses an account that the local cluster of an ordinary user would replace with its own.
+fn check_local_account(spec: &JobFile, client: &Client) -> anyhow::Result<()> {
+    if spec.image.is_none()
+        && has_other_account(spec)
+        && !nix::unistd::geteuid().is_root()
+        && client.masters().iter().any(|address| client::contexts::is_local_cluster(address))
+    {
+        return Err(usage(format!(
+            "this cluster has no root, so only a job with an image can run as '{}'; remove the user, or add --image",
+            spec.user
+        )));
+    }
+    Ok(())
+}
+
+/// Points out a `host_path` that looks like the name of a volume, but lies in the sandbox.
+fn warn_of_relative_host_paths(spec: &JobFile) {
+    let writable = spec.volumes.iter().filter(|volume| !volume.read_only && spec.fetch.is_empty());
+    for source in writable.filter_map(|volume| volume.host_path.as_deref()) {
+        let is_in_volume =
+            spec.volumes.iter().any(|other| other.host_path.is_none() && source.starts_with(&other.path));
+        if !source.starts_with('/') && !is_in_volume && spec.kind() == JobKind::Service {
+            print_note(&format!(
+                "the host_path '{source}' is relative, so each restart loses its data; a volume with a 'name' keeps it"
+            ));
+        }
+    }
+}
+
 /// Returns the default of the cluster, if the job can work there.
 fn default_workplace(spec: &JobFile, client: &Client, attendance: Attendance) -> anyhow::Result<Workplace> {
     let defaults = if attendance == Attendance::Attached {
@@ -182,8 +213,7 @@ fn warn_of_local_file(spec: &JobFile) {
         && spec.kind() == JobKind::Batch
         && let Some(file) = files::missing_local_file(spec)
     {
-        let remedy =
-            "add --workplace=shared if the agents share your file system, or else --workplace=upload";
+        let remedy = "add --workplace=shared if the hosts share your file system, or else --workplace=upload";
         print_note(&format!(
             "the job gets neither your files nor your PATH, and may not find '{file}'; {remedy}"
         ));

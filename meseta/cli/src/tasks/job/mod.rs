@@ -15,7 +15,7 @@ use protocol::JobClass;
 use protocol::notation::Span;
 
 pub use self::show::job_listing;
-pub(super) use self::show::{headline, jobs_table, plan_text};
+pub(super) use self::show::{NEEDS_BALANCER, headline, jobs_table, plan_text};
 pub(super) use self::wait::wait_until_stopped;
 pub(super) use self::wait::{exit_status, wait_for_all, wait_for_status};
 use super::application::{application_in_file, application_listing};

@@ -14,6 +14,9 @@ use crate::tasks::lookup::short_state;
 const ACTIVE_TASKS: usize = 20;
 /// Number of ended tasks, runs and events in such a status.
 const RECENT: usize = 5;
+/// The rest of a sentence about a service port outside of the network `cluster`.
+pub(in crate::tasks) const NEEDS_BALANCER: &str =
+    "answers only where you run the load balancer, 'meseta cluster lb'";
 
 fn counts(job: &JobSummary) -> String {
     if job.kind == JobKind::Service && job.state == JobState::Succeeded {
@@ -188,9 +191,9 @@ fn network_lines(job: &api::jobs::JobDetails) -> Vec<String> {
     for (port, number) in job.spec.task.ports.iter().zip(&job.service_ports) {
         let is_member = job.spec.task.joins_cluster_network();
         if !is_member && (port.route.is_none() || port.service_port.is_some()) {
-            lines.push(format!("service port: {number}"));
+            lines.push(format!("service port: {number}, which {NEEDS_BALANCER}"));
         } else if port.service_port.is_some() {
-            let place = if port.loopback { "127.0.0.1 of every agent" } else { "every agent" };
+            let place = if port.loopback { "127.0.0.1 of every host" } else { "every host" };
             lines.push(format!("service port: {number} on {place}"));
         }
     }

@@ -23,6 +23,7 @@ mod states;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use api::jobs::exit_status::NOT_STARTED;
 use api::jobs::{Export, MAX_LEASE, MIN_LEASE, SubmitRequest};
 use clap::Args;
 use client::{Client, ClientError, Cluster};
@@ -34,13 +35,13 @@ pub(super) use self::foreground::{run_beside, run_in_foreground};
 use self::interactive::{InteractiveFlags, SESSION_LEASE};
 use self::queue_wait::QueueWait;
 pub use self::signals::JobSignals;
-use super::flags::{Attendance, TaskFlags, UploadMode, with_random_suffix};
+use super::flags::{Attendance, TaskFlags, UploadMode, program_advice, with_random_suffix};
 use super::scheduler::{SchedulerArgs, own_user};
 use super::submit::submit;
 use super::workplace::{can_share_directory, share_workplace};
 use crate::connection::DEFAULT_MASTER_TIMEOUT;
 use crate::exit::{self, ExitError, invalid_flag, usage};
-use crate::output::Format;
+use crate::output::{Format, print_note};
 
 /// Exit status if the command itself has failed. Source: `sysexits.h`.
 const INTERNAL: u8 = 70;
@@ -119,7 +120,7 @@ impl RejectedFlags {
         if let Some(ports) = &self.publish {
             return Err(usage(format!(
                 "'--publish' puts a service behind 'meseta cluster lb', which needs 'meseta submit'; \
-                 use --host_port={ports} for a port of the agent"
+                 use --host_port={ports} for a port of the host"
             )));
         }
         if self.principal.is_some() || self.secret.is_some() {
@@ -152,8 +153,14 @@ impl RunArgs {
             return submitted
                 .map_err(|error| error.downcast::<ClientError>().map_or_else(|other| other, rejection));
         }
+        let advice = program_advice(&request.job);
         let attachment = Attachment { request, lease, all_states: !self.quiet, queue: QueueWait::default() };
-        crate::block_on(async { run_attached(&client, attachment, JobSignals::listen()?).await })
+        let status =
+            crate::block_on(async { run_attached(&client, attachment, JobSignals::listen()?).await })?;
+        if let Some(advice) = advice.filter(|_| status == ExitCode::from(NOT_STARTED as u8)) {
+            print_note(&advice);
+        }
+        Ok(status)
     }
 
     fn lease(&self, default: Duration) -> anyhow::Result<Duration> {
