@@ -30,7 +30,7 @@
 //! let mut jobs = Jobs::recover(Tables::default(), Duration::from_secs(3600), 1, Time::default());
 //! jobs.submit(vec![Submission { spec, ..Submission::default() }])?;
 //! jobs.tick(Time::default(), &mut Vec::new());
-//! assert_eq!(jobs.explainer().explain(&"sim".into()), "waits for agents: none is connected and active");
+//! assert_eq!(jobs.explainer().explain(&"sim".into()), "waits for hosts: none is connected and active");
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 

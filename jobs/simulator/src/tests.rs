@@ -54,7 +54,7 @@ fn trace_is_replayed_with_a_reservation_and_backfill() {
     );
     assert_eq!([report.skipped, report.not_run], [1, 1]);
     assert_eq!(report.total.cpu_utilisation, 6200.0 / 4.0 / 3500.0);
-    assert!(report.first_refusal.unwrap().contains("the gang needs 9 agents"));
+    assert!(report.first_refusal.unwrap().contains("the gang needs 9 hosts"));
 }
 
 #[test]

@@ -112,7 +112,7 @@ impl Explainer<'_> {
         }
         match start.or_else(|| self.queue.explain_demand(name)).or_else(|| job.explain_posts()) {
             Some(wait) => wait.message,
-            None => "agents are not responding".to_owned(),
+            None => "hosts are not responding".to_owned(),
         }
     }
 

@@ -146,9 +146,9 @@ fn a_drained_agent_ends_its_tasks_and_receives_no_others() {
     let mut job = cluster.job(&mark);
     let output = cluster.succeed(&["drain", "one", "--max_grace_period=200ms", "--wait"]);
     assert!(output.contains("1 task to end") && output.ends_with("on one is drained"), "{output}");
-    job.wait_for("TASK_KILLED");
+    job.wait_for(" killed on ");
     let (status, stdout, stderr) = job.wait();
-    assert!(stderr.iter().any(|line| line.contains("AGENT_DRAINING")), "{stdout:?} {stderr:?}");
+    assert!(stderr.iter().any(|line| line.contains("(drain)")), "{stdout:?} {stderr:?}");
     assert_eq!(status.code(), Some(75), "the task can run again elsewhere");
     wait_until_gone(&mark);
     // No agent is offered now, so the next task waits.
@@ -156,7 +156,7 @@ fn a_drained_agent_ends_its_tasks_and_receives_no_others() {
     let mut next = Meseta::start(&["run", &master, "--resources=cpus:0.1;mem:32", "--", "true"]);
     assert_eq!(cluster.agent("one", |_| true)["tasks"], 0);
     cluster.succeed(&["reactivate", "one"]);
-    next.wait_for("TASK_FINISHED");
+    next.wait_for(" finished on ");
     drop(cluster.agents.remove(1));
 }
 
@@ -182,7 +182,7 @@ fn a_disconnected_agent_drains_when_it_reregisters() {
     cluster.agents.push(back);
     let output = cluster.succeed(&["drain", "one", "--max_grace_period=200ms", "--wait"]);
     assert!(output.ends_with("on one is drained"), "{output}");
-    job.wait_for("TASK_KILLED");
+    job.wait_for(" killed on ");
     wait_until_gone(&mark);
 }
 

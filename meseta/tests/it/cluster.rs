@@ -47,7 +47,7 @@ fn an_interrupted_run_kills_tasks_that_ignore_sigterm_and_leave_their_session() 
         run(&cluster.address, &[variable, "--kill_grace_period=100ms", &format!("--command={script}")]);
     job.wait_for_start();
     job.signal(Signal::SIGINT);
-    job.wait_for("TASK_KILLED");
+    job.wait_for(" killed on ");
     let (status, ..) = job.wait();
     assert_eq!(status.code(), Some(130));
     wait_until_gone(&mark);
@@ -66,7 +66,7 @@ fn a_job_survives_the_kill_and_restart_of_its_agent() {
     let (status, stdout, _) = run(&cluster.address, &["--", "true"]).wait();
     assert_eq!(status.code(), Some(0), "{stdout:?}");
     job.signal(Signal::SIGINT);
-    job.wait_for("TASK_KILLED");
+    job.wait_for(" killed on ");
     let (status, stdout, _) = job.wait();
     assert_eq!(status.code(), Some(130), "{stdout:?}");
     wait_until_gone(&mark);
@@ -149,7 +149,7 @@ fn agents_and_jobs_reconnect_to_a_restarted_master() {
     agent.wait_for("reregistered agent_id=");
     // The command has reconnected if it can stop its job.
     job.signal(Signal::SIGINT);
-    job.wait_for("TASK_KILLED");
+    job.wait_for(" killed on ");
     let (status, ..) = job.wait();
     assert_eq!(status.code(), Some(130));
 }

@@ -23,7 +23,7 @@ fn the_output_and_the_status_of_a_task_are_those_of_the_command() {
     assert!(stderr.iter().any(|line| line == "problem"), "{stderr:?}");
     assert!(
         stderr.iter().any(|line| line.starts_with("one.0.")
-            && line.contains("TASK_FAILED")
+            && line.contains(" failed on ")
             && line.contains("status 7")),
         "{stderr:?}"
     );
@@ -46,7 +46,7 @@ fn a_job_runs_all_tasks_of_an_array_and_prints_whole_lines() {
     for index in 0..5 {
         let id = format!("many.{index}.");
         assert!(
-            stderr.iter().any(|line| line.starts_with(&id) && line.contains("TASK_FINISHED")),
+            stderr.iter().any(|line| line.starts_with(&id) && line.contains(" finished on ")),
             "{stderr:?}"
         );
     }
@@ -80,11 +80,11 @@ fn a_job_continues_when_its_unreachable_agent_returns() {
     let release = directory.path().join("release");
     let script = format!("--command=until [ -e {} ]; do sleep 0.1; done; echo finished", release.display());
     let mut job = run(&address, &["--name=nightly", &script]);
-    job.wait_for(" TASK_RUNNING");
+    job.wait_for(" running on ");
     agent.signal(Signal::SIGSTOP);
-    job.wait_for(" TASK_UNREACHABLE");
+    job.wait_for(" unreachable on ");
     agent.signal(Signal::SIGCONT);
-    job.wait_for(" TASK_RUNNING");
+    job.wait_for(" running on ");
     std::fs::write(release, "").unwrap();
     let (status, stdout, stderr) = job.wait();
     assert_eq!((status.code(), stdout), (Some(0), vec!["finished".to_owned()]), "{stderr:?}");

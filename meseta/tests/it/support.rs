@@ -124,7 +124,7 @@ impl Meseta {
     /// Waits until `meseta run` reports that its task runs. The first output of the task may arrive before that report.
     pub(crate) fn wait_for_start(&mut self) {
         let known = self.output.len();
-        self.wait_for("TASK_RUNNING");
+        self.wait_for(" running on ");
         self.early = self.output[known..]
             .iter()
             .filter(|line| !line.from_stderr)

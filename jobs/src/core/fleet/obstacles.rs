@@ -68,10 +68,10 @@ impl GpuShortage {
             size.gpu_type.as_deref().map(|name| format!(" of the type '{name}'")).unwrap_or_default();
         let memory = size.gpu_mem.as_deref().map(|size| format!(" with {size}")).unwrap_or_default();
         let found = match self {
-            Self::OtherModels(models) if models.is_empty() => "but the agent reports no models".to_owned(),
+            Self::OtherModels(models) if models.is_empty() => "but the host reports no models".to_owned(),
             Self::OtherModels(models) => {
                 let names: Vec<String> = models.iter().map(ToString::to_string).collect();
-                format!("but the agent has {}", names.join(" and "))
+                format!("but the host has {}", names.join(" and "))
             }
             Self::TooFew { available, is_fragmented: false } => format!("{available} available"),
             Self::TooFew { available, is_fragmented: true } => {

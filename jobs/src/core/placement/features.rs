@@ -76,6 +76,6 @@ impl Sites<'_> {
                 remedies.push(remedy(*lacking));
             }
         }
-        (!remedies.is_empty()).then(|| format!("would fail on every agent: {}", remedies.join("; also, ")))
+        (!remedies.is_empty()).then(|| format!("would fail on every host: {}", remedies.join("; also, ")))
     }
 }

@@ -231,7 +231,7 @@ impl Placer {
             return Err(Obstacle::Member);
         }
         if spec.is_on_every_agent() && has_task {
-            return Err(Obstacle::Constraint("one task on each agent".to_owned()));
+            return Err(Obstacle::Constraint("one task on each host".to_owned()));
         }
         for (index, constraint) in spec.placement.constraints.iter().enumerate() {
             let tasks_with = |value: &String| counts_of(index).get(value).copied().unwrap_or(0);

@@ -28,8 +28,8 @@ pub struct UnfitAgent<'a> {
     pub obstacle: Obstacle,
 }
 
-fn agents(count: usize) -> String {
-    if count == 1 { "1 agent".to_owned() } else { format!("{count} agents") }
+fn host_count(count: usize) -> String {
+    if count == 1 { "1 host".to_owned() } else { format!("{count} hosts") }
 }
 
 /// Returns advice for a job with a fixed port that an agent does not offer.
@@ -51,7 +51,7 @@ impl<'a> HostSearch<'a> {
         let spec = &self.demand.version().spec;
         match obstacle {
             Obstacle::Constraint(text) => format!("the constraint '{text}' is not met"),
-            Obstacle::Member => "each member of a gang needs an agent of its own".to_owned(),
+            Obstacle::Member => "each member of a gang needs a host of its own".to_owned(),
             Obstacle::MesosAgent => "the job needs an agent of Meseta, not of Apache Mesos".to_owned(),
             Obstacle::OlderRelease => "the job needs a newer release of the agent".to_owned(),
             Obstacle::NoClusterNetwork => {
@@ -59,7 +59,7 @@ impl<'a> HostSearch<'a> {
                  'meseta local' on a host that allows user namespaces; otherwise, choose another network"
                     .to_owned()
             }
-            Obstacle::InClusterRange => "the agent's address is in the range of --cluster_network".to_owned(),
+            Obstacle::InClusterRange => "the host's address is in the range of --cluster_network".to_owned(),
             Obstacle::NoSubnet => {
                 "all subnets of --cluster_network are used; choose another network, or ask an administrator \
                  for a larger range"
@@ -153,7 +153,7 @@ impl<'a> HostSearch<'a> {
             && self.placer.choose_members(self.suitable_hosts()).is_none()
         {
             let message = format!(
-                "waits for the agent {}, which is in quarantine; see 'meseta host list'",
+                "waits for the host {}, which is in quarantine; see 'meseta host list'",
                 host.info().hostname
             );
             return Some(Wait::new(WaitReason::NoAgents, message));
@@ -162,7 +162,7 @@ impl<'a> HostSearch<'a> {
             && !self.fleet().accepts_tasks(&claim.agent_id)
         {
             let message = format!(
-                "waits for the agent {}, which has the volume of instance {} and is away or drained; use 'meseta volume \
+                "waits for the host {}, which has the volume of instance {} and is away or drained; use 'meseta volume \
                  move' or 'meseta volume restore', or give up the data with 'meseta restart {} --replace_lost_volumes'",
                 claim.host,
                 self.position,
@@ -171,7 +171,7 @@ impl<'a> HostSearch<'a> {
             return Some(Wait::new(WaitReason::VolumeAgent, message));
         }
         if self.fleet().usable_agents() == 0 {
-            return Some(Wait::new(WaitReason::NoAgents, "waits for agents: none is connected and active"));
+            return Some(Wait::new(WaitReason::NoAgents, "waits for hosts: none is connected and active"));
         }
         if let Some(limit) = self.view.allowances(&self.demand.group).iter().find(|one| one.exceeds_max()) {
             let message = format!(
@@ -191,9 +191,9 @@ impl<'a> HostSearch<'a> {
             return Some(self.explain_idle_agents());
         }
         let message = format!(
-            "can never fit here: the gang needs {} agents that meet its constraints together, and {} could run a member",
+            "can never fit here: the gang needs {} hosts that meet its constraints together, and {} could run a member",
             self.demand.shape().members,
-            agents(suitable)
+            host_count(suitable)
         );
         Some(Wait::new(WaitReason::NeverFits, message))
     }
@@ -205,7 +205,7 @@ impl<'a> HostSearch<'a> {
             && let Err(obstacle) = self.placer.fit(&self.view.sites, host, &host.total, self.position)
         {
             let message = format!(
-                "can never fit on the agent {}: {}; exclude that agent with a constraint",
+                "can never fit on the host {}: {}; exclude that host with a constraint",
                 host.info().hostname,
                 self.describe(&obstacle, &[&host.total])
             );
@@ -220,19 +220,19 @@ impl<'a> HostSearch<'a> {
         }
         let mut causes = Vec::new();
         for (obstacle, totals) in &obstacles {
-            causes.push(format!("{} ({})", self.describe(obstacle, totals), agents(totals.len())));
+            causes.push(format!("{} ({})", self.describe(obstacle, totals), host_count(totals.len())));
         }
         if fleet.usable_agents() > MAX_EXPLAINED_AGENTS {
             causes.push(format!(
                 "these or other causes ({})",
-                agents(fleet.usable_agents() - MAX_EXPLAINED_AGENTS)
+                host_count(fleet.usable_agents() - MAX_EXPLAINED_AGENTS)
             ));
         }
         let unusable = fleet.all().len() - fleet.usable_agents();
         if unusable > 0 {
             causes.push(format!(
-                "disconnected, deactivated or at the limit of executors ({})",
-                agents(unusable)
+                "disconnected, deactivated or at the limit of containers ({})",
+                host_count(unusable)
             ));
         }
         let causes = causes.join("; ");
@@ -299,7 +299,7 @@ impl<'a> HostSearch<'a> {
             wait.message.push_str("; services use the resources that it needs");
         }
         if !self.demand.shape().shunned.is_empty() {
-            wait.message.push_str("; its retry avoids the agents on which it has failed");
+            wait.message.push_str("; its retry avoids the hosts on which it has failed");
         }
         Some(wait)
     }
@@ -308,10 +308,10 @@ impl<'a> HostSearch<'a> {
         let cause = match self.placer.carve(&self.view.sites, host, free, self.position) {
             Err(obstacle) => self.describe(&obstacle, &[free]),
             Ok(_) if self.can_use(host, || free.clone()) => return None,
-            Ok(_) if host.has_exclusive_task => "another task has the whole agent".to_owned(),
-            Ok(_) => "the job needs a whole agent".to_owned(),
+            Ok(_) if host.has_exclusive_task => "another task has the whole host".to_owned(),
+            Ok(_) => "the job needs a whole host".to_owned(),
         };
-        let message = format!("waits for the agent {}, which is busy ({cause})", host.info().hostname);
+        let message = format!("waits for the host {}, which is busy ({cause})", host.info().hostname);
         Some(Wait::new(WaitReason::BusyAgents, message))
     }
 

@@ -20,7 +20,7 @@ use crate::core::store::{JobVersion, Wanted};
 use crate::limits::{MAX_CHECKED_POOL_TASKS, MAX_SPREAD_EXAMINATIONS};
 
 const TOO_FEW_AGENTS: &str =
-    "too few agents are connected to choose the number of nodes; name that number, or try again later";
+    "too few hosts are connected to choose the number of nodes; name that number, or try again later";
 const LONG_SEARCH: &str = "the search for a suitable number of nodes takes too long; name that number";
 
 /// Converts the resources of one process into those of one of several nodes.
@@ -127,7 +127,7 @@ impl QueueView<'_> {
             }
         }
         Err(Refusal::Conflict(format!(
-            "the job can never fit: even idle agents have room for only {placed} of its {size} tasks; request fewer or smaller ones"
+            "the job can never fit: even idle hosts have room for only {placed} of its {size} tasks; request fewer or smaller ones"
         )))
     }
 

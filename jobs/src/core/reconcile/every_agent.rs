@@ -248,6 +248,6 @@ impl JobView<'_> {
         let mut posts = self.roster?.posts().values();
         let has_agent = posts.any(|post| self.sites.meets_constraints(self.spec, &post.agent_id));
         (!has_agent)
-            .then(|| Wait::new(WaitReason::NoAgents, "waits for an active agent that meets its constraints"))
+            .then(|| Wait::new(WaitReason::NoAgents, "waits for an active host that meets its constraints"))
     }
 }

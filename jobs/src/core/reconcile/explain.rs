@@ -82,7 +82,7 @@ impl JobView<'_> {
         let task =
             self.exceptional_attempts().find(|task| task.unreachable_since.is_some() && is_awaited(task))?;
         let message = format!(
-            "waits for the unreachable agent {}, where {} may still run; mark the agent gone if it will not return",
+            "waits for the unreachable host {}, where {} may still run; mark the host gone if it will not return",
             task.host, task.id
         );
         Some(Wait::new(WaitReason::UnreachableAgent, message))

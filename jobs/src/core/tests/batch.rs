@@ -101,7 +101,7 @@ fn small_tasks_do_not_starve_a_large_one_with_priority() {
 fn gang_starts_and_fails_as_a_whole() {
     let cluster = &mut ModelCluster::new(4);
     cluster.submit("huge", "batch", "command='x';nodes=5", 1);
-    cluster.assert_explains("huge", "can never fit here: the gang needs 5 agents");
+    cluster.assert_explains("huge", "can never fit here: the gang needs 5 hosts");
     cluster.submit("train", "batch", "command='x';nodes=2;retries=1;constraints=['rack CLUSTER']", 1);
     assert_eq!(
         [launched(cluster, "MESETA_HOSTS"), launched(cluster, "MASTER_ADDR")],

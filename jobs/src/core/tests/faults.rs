@@ -331,7 +331,7 @@ fn retry_waits_for_a_busy_agent_instead_of_returning_to_the_broken_one() {
     let cluster = &mut with_retries_beside("batch");
     cluster.fail_over();
     cluster.run(120);
-    cluster.assert_explains("sim", "avoids the agents on which it has failed");
+    cluster.assert_explains("sim", "avoids the hosts on which it has failed");
     cluster.jobs.stop(&id("hog"));
     cluster.run(10);
     assert_eq!(cluster.result("sim"), Some(Succeeded));

@@ -77,7 +77,7 @@ fn job_that_waits_for_one_model_does_not_block_another() {
     request(cluster, "other", "1,gpu_type='h100'", "");
     cluster.assert_explains(
         "other",
-        "can never fit here: gpus: 1 of the type 'h100' needed, but the agent has NVIDIA A10 with 22GB",
+        "can never fit here: gpus: 1 of the type 'h100' needed, but the host has NVIDIA A10 with 22GB",
     );
 }
 

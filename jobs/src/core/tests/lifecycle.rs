@@ -79,7 +79,7 @@ fn full_agent_blocks_no_update_and_gives_its_first_room_to_the_service() {
     cluster.submit("first", "service", large, 2);
     cluster.submit("second", "service", large, 2);
     cluster.submit("logs", "service", &format!("command='v1';{SHIPPER}"), 10);
-    cluster.assert_explains("logs", "the agent a0, which is busy");
+    cluster.assert_explains("logs", "the host a0, which is busy");
     cluster.submit("logs", "service", &format!("command='v2';{SHIPPER}"), 30);
     assert_eq!(cluster.census(command), "large v2");
     cluster.jobs.at(cluster.now).stop(&id("first"));

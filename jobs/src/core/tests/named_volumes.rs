@@ -42,7 +42,7 @@ fn job_with_volumes_on_two_agents_is_refused() {
         cluster.submit(name, "service", &file, 3);
     }
     let refusal = cluster.try_submit("both", "batch", &mounting(&["x", "y"])).unwrap_err().to_string();
-    assert!(refusal.contains("a task runs on one agent"), "{refusal}");
+    assert!(refusal.contains("a task runs on one host"), "{refusal}");
 }
 
 #[test]

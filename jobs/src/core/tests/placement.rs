@@ -132,7 +132,7 @@ fn small_tasks_do_not_starve_an_exclusive_one() {
     let cluster = &mut ModelCluster::new(1);
     cluster.submit("small", "batch", "command='small';array='1-100%2';time_limit='1m'", 1);
     cluster.submit("whole", "batch", "command='whole';priority=1;queue.exclusive=true", 2);
-    cluster.assert_explains("whole", "the job needs a whole agent");
+    cluster.assert_explains("whole", "the job needs a whole host");
     for _ in 0..2 {
         cluster.report(&cluster.first_task(), TaskState::Finished, |_| {});
         cluster.run(1);
@@ -205,7 +205,7 @@ fn exclusive_task_shares_its_agent_only_with_services_on_every_agent() {
     cluster.run(5);
     cluster.fail_over();
     cluster.run(1);
-    cluster.assert_explains("small", "another task has the whole agent");
+    cluster.assert_explains("small", "another task has the whole host");
     cluster.submit("monitor", "service", MONITOR, 5);
     assert_eq!(cluster.census(command), "monitor whole");
 }

@@ -181,7 +181,7 @@ fn unreachable_task_is_replaced_unless_it_is_single() {
         web(cluster, "v1", more, 5);
         cluster.partition("a0", |cluster| {
             cluster.run(10);
-            cluster.assert_explains("web", "waits for the unreachable agent a0");
+            cluster.assert_explains("web", "waits for the unreachable host a0");
             cluster.run(1);
             assert_eq!(cluster.hosts(), meanwhile);
             cluster.fail_over();
@@ -243,7 +243,7 @@ fn service_ports_are_unique_and_stable() {
 fn plans_agree_with_the_scheduler_and_name_the_obstacle() {
     for (lines, placed, reason) in [
         ("instances=2;resources.cpus=3", 1, "which is busy (cpus: 3 needed, "),
-        ("resources.cpus=8", 0, "can never fit here: cpus: 8 needed, 4 available (2 agents)"),
+        ("resources.cpus=8", 0, "can never fit here: cpus: 8 needed, 4 available (2 hosts)"),
         ("constraints=['rack LIKE r[5-9]']", 0, "can never fit here: the constraint 'rack LIKE r[5-9]'"),
         ("ports=[{host_port=80}]", 0, "can never fit here: the port 80"),
         ("instances=3;constraints=['hostname UNIQUE']", 2, "does not fit beside its other tasks"),

@@ -102,7 +102,7 @@ impl<'v> VolumeView<'v> {
         let lender = spec.lender()?;
         match self.lent_claim(spec) {
             Some(claim) if !self.fleet.accepts_tasks(&claim.agent_id) => Some(format!(
-                "waits for the agent {}, which has the volume of '{lender}' and accepts no tasks",
+                "waits for the host {}, which has the volume of '{lender}' and accepts no tasks",
                 claim.host
             )),
             Some(claim) if self.borrow_on(spec, &claim.agent_id).is_ok() => None,

@@ -61,7 +61,7 @@ impl VolumeView<'_> {
         lost.extend(self.tables.volumes.keys_of_where(name, |claim| is_absent(&claim.agent_id)));
         if lost.is_empty() {
             return Err(Refusal::Conflict(format!(
-                "'{name}' has no volume on a removed or unreachable agent"
+                "'{name}' has no volume on a removed or unreachable host"
             )));
         }
         Ok(lost)
@@ -86,7 +86,7 @@ impl VolumeEditor<'_> {
     pub(crate) fn report_lost_volume(&mut self, key: &VolumeKey) {
         if let VolumeKey::Named(name) = key {
             for job in self.view().volume_users(name) {
-                let event = format!("has lost the volume '{name}' with its agent");
+                let event = format!("has lost the volume '{name}' with its host");
                 self.effects.push(VolumeEffect::Report(job.clone(), event));
                 self.effects.push(VolumeEffect::Review(job));
             }
@@ -96,7 +96,7 @@ impl VolumeEditor<'_> {
             && let Some(claim) = self.tables.volumes.get(key)
             && self.tables.jobs.contains_key(job)
         {
-            let event = format!("has lost the volumes of instance {position} with the agent {}", claim.host);
+            let event = format!("has lost the volumes of instance {position} with the host {}", claim.host);
             self.effects.push(VolumeEffect::Report(job.clone(), event));
             self.effects.push(VolumeEffect::Review(job.clone()));
         }

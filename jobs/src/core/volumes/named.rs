@@ -222,7 +222,7 @@ impl<'v> VolumeView<'v> {
             let other = *first.get_or_insert(claim);
             if other.agent_id != claim.agent_id {
                 return Some(format!(
-                    "mounts the volume '{name}' on {} and another volume on {}, but a task runs on one agent; use one \
+                    "mounts the volume '{name}' on {} and another volume on {}, but a task runs on one host; use one \
                      job for each volume, or copy the data into a new volume with 'meseta volume export' and 'import'",
                     claim.host, other.host
                 ));

@@ -81,7 +81,11 @@ impl ReachedContainer {
             Ok(tasks.only()?.task.clone())
         })?;
         let not_running = || {
-            not_found(format!("task {} is not running: its state is {}", task.id, short_state(task.state)))
+            not_found(format!(
+                "task {0} is not running: its state is {1}; see 'meseta logs {0}'",
+                task.id,
+                short_state(task.state)
+            ))
         };
         let running = task.container_id.as_ref().filter(|_| is_active(task.state));
         let id: v1::ContainerId = running.ok_or_else(not_running)?.into();

@@ -320,7 +320,9 @@ impl NamedTasks {
     pub(super) fn missing(&self) -> anyhow::Error {
         let name = &self.name;
         if self.all.is_empty() {
-            return not_found(format!("unknown task '{name}'; 'meseta task list --all' lists all tasks"));
+            return not_found(format!(
+                "unknown task '{name}'; 'meseta status' lists the jobs, and 'meseta task list --all' their tasks"
+            ));
         }
         not_found(format!("'{name}' has only tasks of an earlier job; 'meseta logs --all' shows them"))
     }

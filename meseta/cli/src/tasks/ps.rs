@@ -67,9 +67,13 @@ impl PsArgs {
 
 /// Returns the table of `meseta task list`.
 pub(crate) fn task_listing(tasks: &[FoundTask]) -> Listing {
-    let wide = ["JOB", "ROLE", "USER", "RESOURCES", "STARTED", "ENDED", "MESSAGE"];
-    let mut listing =
-        Listing::new(&["ID", "STATE", "AGE", "HOST", "AGENT", "CPUS", "MEM", "FRAMEWORK"], &wide);
+    let mut narrow = vec!["ID", "STATE", "AGE", "HOST", "HOST_ID", "CPUS", "MEM"];
+    let mut wide = vec!["FRAMEWORK", "JOB", "ROLE", "USER", "RESOURCES", "STARTED", "ENDED", "MESSAGE"];
+    // A cluster that runs only jobs shows nothing of frameworks.
+    if tasks.iter().any(|task| task.job.is_none()) {
+        narrow.push(wide.remove(0));
+    }
+    let mut listing = Listing::new(&narrow, &wide);
     for task in tasks {
         let used = task.resources.0.iter().filter(|(name, _)| task.resources.number(name) != Some(0.0));
         let cells = [

@@ -9,11 +9,14 @@ use api::tasks::FoundTask;
 use clap::Args;
 use client::Client;
 
-use super::job::headline;
-use super::lookup::NamedTasks;
+use super::job::{culprit, headline, last_output};
+use super::lookup::{NamedTasks, short_state};
 use super::scheduler::SchedulerArgs;
 use crate::exit::{not_found, usage};
 use crate::output::{JsonArgs, single_line};
+
+/// The cause in the explanation of a task that was launched.
+const TASK_STATE: &str = "TASK_STATE";
 
 /// The arguments of `meseta job why`.
 #[derive(Debug, Args)]
@@ -37,19 +40,35 @@ impl WhyArgs {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let client = self.scheduler.connect()?;
         if let Some(job) = client.find_job(&self.about.as_str().into())? {
-            self.explain_job(&job)?;
+            self.explain_job(&client, &job)?;
         } else {
             let offers = self.explain_other(&client)?;
-            self.output.print(&offers, &text(&offers));
+            self.output.print(&offers, &self.describe(&client, &offers)?);
         }
         Ok(ExitCode::SUCCESS)
     }
 
-    fn explain_job(&self, job: &JobSummary) -> anyhow::Result<()> {
+    fn describe(&self, client: &Client, offers: &OfferExplanations) -> anyhow::Result<String> {
+        if offers.explanations.iter().flat_map(|one| &one.causes).any(|one| one.cause == TASK_STATE) {
+            let named = NamedTasks::find(client, &self.about, None)?;
+            if let Some(entry) = named.current().first().filter(|entry| entry.task.job.is_some()) {
+                return Ok(task_line(&entry.task));
+            }
+        }
+        Ok(text(offers))
+    }
+
+    fn explain_job(&self, client: &Client, job: &JobSummary) -> anyhow::Result<()> {
         if self.role.is_some() || self.resources.is_some() {
             return Err(usage("a job has its own role and resources; try others with 'meseta job plan'"));
         }
-        self.output.print(job, &(headline(job) + "\n"));
+        let mut lines = vec![headline(job)];
+        if let Ok(details) = client.job(&job.name.exact())
+            && let Some(task) = culprit(client, &details)
+        {
+            lines.extend(last_output(client, &task));
+        }
+        self.output.print(job, &(lines.join("\n") + "\n"));
         Ok(())
     }
 
@@ -65,12 +84,17 @@ impl WhyArgs {
         let named = NamedTasks::find(client, about, None)?;
         let current = named.current();
         let Some(newest) = current.first() else {
-            return Err(not_found(format!(
-                "no task, job, framework or subscribed role has the name '{about}'"
-            )));
+            return Err(not_found(format!("nothing has the name '{about}'; 'meseta status' lists the jobs")));
         };
         Ok(OfferExplanations { explanations: vec![state_of(&newest.task)] })
     }
+}
+
+/// Describes the task of a job, whose user knows nothing of frameworks.
+fn task_line(task: &FoundTask) -> String {
+    let host = task.host.clone().unwrap_or_else(|| task.agent_id.abbreviated());
+    let message = task.message.as_ref().map(|message| format!("; {message}")).unwrap_or_default();
+    single_line(&format!("{}: {} on {host}{message}", task.id, short_state(task.state))) + "\n"
 }
 
 fn state_of(task: &FoundTask) -> OfferExplanation {
@@ -81,7 +105,7 @@ fn state_of(task: &FoundTask) -> OfferExplanation {
         framework_name: task.framework.clone(),
         role: task.role.as_str().into(),
         causes: vec![OfferObstacle {
-            cause: "TASK_STATE".to_owned(),
+            cause: TASK_STATE.to_owned(),
             text: text.trim_end().to_owned(),
             seconds: None,
             agents: 0,

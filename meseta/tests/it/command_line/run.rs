@@ -47,7 +47,7 @@ fn quota_is_named_as_the_reason_of_a_wait() {
     place.succeed("cluster quota rm batch");
     assert!(limited.wait().0.success());
     assert!(place.succeed("job why big").contains("succeeded"));
-    assert!(place.succeed("job why big.0").contains("TASK_FINISHED"));
+    assert!(place.succeed("job why big.0").contains("finished on node1"));
 }
 
 #[test]
@@ -93,4 +93,36 @@ fn image_in_place_of_the_program_leads_to_its_flag() {
     let place = Workplace::start();
     place.fail("run python:3.12", 73, "--image=python:3.12");
     place.fail("run grafana/grafana", 64, "--image=grafana/grafana");
+}
+
+#[test]
+fn failure_shows_the_last_output_of_the_failed_task_and_the_next_command() {
+    let place = Workplace::start();
+    let script = "seq 100 199; echo index $MESETA_INDEX >&2; test $MESETA_INDEX != 1";
+    let submission = place.spawn("submit --name=sim --array=0-2 --wait --command", &[script]).wait().2;
+    for text in [submission.join("\n"), place.succeed("status sim"), place.succeed("job why sim")] {
+        assert!(text.contains("  | 199\n  | index 1\n'meseta logs sim.1."), "{text}");
+        assert!(!text.contains("| 189"), "{text}");
+    }
+}
+
+#[test]
+fn users_of_jobs_see_no_words_of_mesos() {
+    let place = Workplace::start();
+    let mut text = place.spawn("run --name=a /missing", &[]).wait().2.join("\n");
+    assert!(text.contains(" failed on node1: "), "{text}");
+    let of_task = format!("job why {}", place.task_id("a"));
+    for line in [
+        "status a",
+        "task list -a",
+        "job why a.0",
+        &of_task,
+        "submit --name=b --cpus=99 -- true",
+        "job why b",
+    ] {
+        text += &place.succeed(line);
+    }
+    for word in ["task_", "reason_", "framework", "offer", "agent"] {
+        assert!(!text.to_lowercase().contains(word), "{word}: {text}");
+    }
 }

@@ -187,5 +187,6 @@ fn links_behave_like_the_programs_of_mesos() {
     )
     .wait();
     assert_eq!(output, ["Linux"], "{errors:?}");
+    assert!(errors.concat().contains("TASK_FINISHED"), "{errors:?}");
     assert!(start("mesos-local", "--num_slaves=1 --run=true".to_owned()).wait().0.success());
 }

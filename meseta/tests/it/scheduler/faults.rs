@@ -50,7 +50,7 @@ fn stuck_drain_names_its_service_until_the_operator_gives_up() {
     let user = JobsUser::of(&address);
     user.expect(&["submit", "--name=web", "--instances=1", "--command=sleep 600", "--wait"], 0, "1/1 ready");
     user.expect(&["host", "drain", "S0"], 0, "is draining");
-    wait_for_agents(&user, "moving web: waits for agents");
+    wait_for_agents(&user, "moving web: waits for hosts");
     user.expect(&["status", "web"], 0, "1/1 ready");
     user.expect(&["host", "drain", "S0", "--max_grace_period=2secs", "--wait"], 0, "is drained");
 }
@@ -61,7 +61,9 @@ fn crashes_are_printed_while_the_user_waits() {
     let (_master, address) = start_master(directory.path());
     let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
     let user = JobsUser::of(&address);
-    let mut waiting = user.start(&["submit", "--name=web", "--instances=1", "--command=exit 3", "--wait"]);
-    waiting.wait_for("'meseta logs web' shows its output");
+    let mut waiting =
+        user.start(&["submit", "--name=web", "--instances=1", "--command=echo oops; exit 3", "--wait"]);
+    waiting.wait_for("| oops");
+    waiting.wait_for("'meseta logs web.0.");
     user.until("web", |job| job["state"] == "failing");
 }

@@ -61,7 +61,7 @@ fn feature_that_no_agent_has_is_reported_at_the_submission() {
     user.expect(&["submit", "--wait", "--", "true"], 0, "");
     let file = directory.path().join("a.toml");
     std::fs::write(&file, "name = 'a'\ntype = 'batch'\nimage = 'i'\ndocker.privileged = true").unwrap();
-    user.expect(&["submit", file.to_str().unwrap()], 0, "would fail on every agent");
+    user.expect(&["submit", file.to_str().unwrap()], 0, "would fail on every host");
 }
 
 #[test]

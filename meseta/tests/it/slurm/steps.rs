@@ -19,7 +19,7 @@ fn run_script(script: &str) -> String {
     let (status, output, errors) = job.slow().wait();
     let errors = errors.join("\n");
     assert!(status.success(), "{output:?}\n{errors}");
-    assert!(!errors.contains("TASK_KILLED"), "the end of the second node looks like a fault: {errors}");
+    assert!(!errors.contains(" killed on "), "the end of the second node looks like a fault: {errors}");
     output.join("\n")
 }
 

@@ -44,7 +44,7 @@ fn addresses_of(job: &JobDetails) -> Vec<String> {
                 if port.protocols().any(|name| name == "tcp") && is_closed_low_port(&task.host, number) {
                     "refuses connections; a cluster without root needs a port from 1024 on"
                 } else {
-                    "every agent serves this port"
+                    "every host serves this port"
                 };
             addresses.push(format!("{host}:{number} ({remark})"));
         } else if !job.spec.task.is_routed(index) {

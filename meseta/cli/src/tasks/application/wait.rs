@@ -15,16 +15,13 @@ use super::notices::print_notices;
 use super::status::{address_lines, services};
 use crate::output::{Progress, print, print_progress};
 use crate::tasks::ingress::await_addresses;
-use crate::tasks::job::{JobReportArgs, exit_status, headline};
-use crate::tasks::logs::LogsArgs;
+use crate::tasks::job::{JobReportArgs, culprit_of_version, exit_status, headline, print_last_output};
 
 /// Time for which jobs may keep failing or lack agents while no other job makes progress. Many programs crash until
 /// their database is up.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Time after which the command prints why a job is still starting.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
-/// Number of lines from each stream of a failed job.
-const SHOWN_LINES: u64 = 10;
 
 /// The meaning of a job's state for the wait. The highest value of all jobs decides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -199,16 +196,13 @@ impl ApplicationWait<'_> {
         was_shown || !is_done || self.change_of(&job.name).is_some_and(is_new)
     }
 
-    /// Prints the last lines of the task that best explains a failure: that before the update, or one of the new version.
+    /// Prints the last lines of the task that best explains a failure.
     fn show_output(&self, job: &JobSummary) -> anyhow::Result<()> {
         let Some(change) = self.change_of(&job.name) else { return Ok(()) };
         let details = self.client.job(&job.name.exact())?;
-        let run = job.name.run(change.version);
-        let has_failed_run = details.runs.iter().any(|one| one.name == run && one.state == JobState::Failed);
-        let mut tasks = if has_failed_run { self.client.job(&run.exact())?.tasks } else { details.tasks };
-        tasks.retain(|task| task.started_at.is_some() && (has_failed_run || task.version == change.version));
-        let Some(task) = tasks.iter().min_by_key(|task| !task.failed) else { return Ok(()) };
-        print_progress("up", &format!("the last output of {}:", task.id));
-        LogsArgs::tail_of(task.id.to_string(), SHOWN_LINES, self.report.scheduler.clone()).run().map(drop)
+        if let Some(task) = culprit_of_version(self.client, &details, change.version) {
+            print_last_output("up", self.client, &task);
+        }
+        Ok(())
     }
 }

@@ -265,7 +265,7 @@ fn warn_of_omissions(spec: &JobFile, tree: &FileTree) {
     if is_of_environment && spec.image.is_none() && !spec.env.contains_key("PATH") {
         let remedy = "use --image, or install your packages in the job, for example with 'uv run'";
         print_note(&format!(
-            "your virtual environment is not uploaded, so the job uses the agent's '{program}'; {remedy}"
+            "your virtual environment is not uploaded, so the job uses the host's '{program}'; {remedy}"
         ));
     }
 }

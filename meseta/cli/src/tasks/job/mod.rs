@@ -1,5 +1,6 @@
 //! `meseta job`: shows and changes services, batch jobs and scheduled jobs. `meseta submit` creates them.
 
+mod failure;
 mod init;
 mod queue;
 mod show;
@@ -14,6 +15,7 @@ use client::Client;
 use protocol::JobClass;
 use protocol::notation::Span;
 
+pub(super) use self::failure::{culprit, culprit_of_version, last_output, print_last_output};
 pub use self::show::job_listing;
 pub(super) use self::show::{NEEDS_BALANCER, headline, jobs_table, plan_text};
 pub(super) use self::wait::wait_until_stopped;
@@ -408,7 +410,7 @@ impl JobChangeArgs {
 }
 
 /// Stops a job and reports it. With `wait`, it returns when the tasks have ended.
-pub(super) fn stop(client: &Client, name: &JobId, wait: bool, format: Format) -> anyhow::Result<()> {
+fn stop(client: &Client, name: &JobId, wait: bool, format: Format) -> anyhow::Result<()> {
     let receipt = client.change_job(name, JobAction::Stop)?;
     if let Some(warning) = &receipt.warning {
         print_note(warning);

@@ -18,6 +18,14 @@ fn start(entry: &QueueEntry) -> String {
     }
 }
 
+/// Returns a reason in the words of a user of jobs. JSON has the names of the API.
+fn reason(waiting: WaitReason) -> String {
+    if waiting == WaitReason::Offer {
+        return "about to start".to_owned();
+    }
+    waiting.to_string().replace('_', " ").replace("agent", "host")
+}
+
 pub(super) fn listing(client: &Client) -> anyhow::Result<Listing> {
     let mut listing = Listing::new(&COLUMNS, &["RESERVED", "NUMBER"]);
     let mut entries = client.job_queue()?;
@@ -34,7 +42,7 @@ pub(super) fn listing(client: &Client) -> anyhow::Result<Listing> {
             optional(entry.time_limit_secs.map(exact_duration)),
             age(Some(entry.submitted_at)),
             start(entry),
-            entry.waiting.to_string().replace('_', " "),
+            reason(entry.waiting),
             yes_no(entry.place.reserved),
             entry.number.to_string(),
         ];

@@ -181,6 +181,11 @@ pub(super) fn status(client: &Client, name: &JobId, list: &ListArgs) -> anyhow::
     notes.extend(job.spec.placement.queue.account.iter().map(|team| format!("charged to: {team}")));
     let time_limit = job.spec.batch().and_then(|batch| batch.time_limit.as_ref());
     notes.extend(time_limit.map(|limit| format!("time limit: {limit}")));
+    if list.format().is_table()
+        && let Some(task) = super::culprit(client, &job)
+    {
+        notes.extend(super::last_output(client, &task));
+    }
     notes.push(headline(&job.summary));
     Ok(table.within(&job, "tasks"))
 }

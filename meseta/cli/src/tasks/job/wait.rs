@@ -8,6 +8,7 @@ use api::job_file::JobKind;
 use api::jobs::{JobId, JobState, JobSummary, TaskReport};
 use client::Client;
 
+use super::failure::{culprit, has_recovered, print_last_output};
 use super::show::headline;
 use crate::exit::{self, usage};
 use crate::output::{Format, Progress, REFRESH_INTERVAL, print, print_note, print_progress, single_line};
@@ -31,17 +32,26 @@ struct FailureLog {
 }
 
 impl FailureLog {
-    /// Describes the newest failure of the current version, unless it was reported before.
-    fn next_line(&mut self, job: &JobSummary, tasks: &[TaskReport]) -> Option<String> {
-        let task = tasks.iter().rfind(|task| {
+    /// Prints the newest failure of the current version, unless it was reported before. Only the first one comes with
+    /// its output.
+    fn report(&mut self, client: &Client, job: &JobSummary, tasks: &[TaskReport], progress: &mut Progress) {
+        let is_new = |task: &&TaskReport| {
             task.failed && task.version == job.version && task.ended_at > self.reported_until
-        })?;
-        self.reported_until = task.ended_at;
+        };
+        let Some(task) = tasks.iter().rfind(is_new).filter(|task| !has_recovered(task, tasks)) else {
+            return;
+        };
         let TaskReport { id, host, message, .. } = task;
-        Some(single_line(&format!(
-            "{id} failed on {host}: {message}; 'meseta logs {}' shows its output",
-            job.name
-        )))
+        progress.erase();
+        print_progress("wait", &single_line(&format!("{id} failed on {host}: {}", message.trim_end())));
+        if self.reported_until.is_none() && exit_status(job).is_none() {
+            print_last_output("wait", client, task);
+            print_progress(
+                "wait",
+                "waiting for a restart; to correct the job, press Ctrl-C and submit it again",
+            );
+        }
+        self.reported_until = task.ended_at;
     }
 }
 
@@ -75,6 +85,14 @@ pub(in crate::tasks) fn wait_for_all(
     for name in names {
         let JobOutcome { job, exit_status } = wait_for(client, name)?;
         print(&format.structured(&job).unwrap_or_else(|| headline(&job) + "\n"));
+        // The result stands even if the job has been removed since.
+        if exit_status != 0
+            && format.is_table()
+            && let Ok(details) = client.without_retries().job(&job.name.exact())
+            && let Some(task) = culprit(client, &details)
+        {
+            print_last_output("wait", client, &task);
+        }
         if job.kind == JobKind::Service && exit_status == 0 {
             let addresses = await_addresses(client, &[job.name])?;
             if addresses.iter().any(|address| address.state != AddressState::Works) {
@@ -132,10 +150,7 @@ fn wait_for(client: &Client, name: &JobId) -> anyhow::Result<JobOutcome> {
             watch = JobWatch::new(client.clone(), job.name.exact(), REFRESH_INTERVAL).with_tasks();
         }
         has_answered = true;
-        if let Some(line) = failures.next_line(&job, &update.tasks) {
-            progress.erase();
-            print_progress("wait", &line);
-        }
+        failures.report(client, &job, &update.tasks, &mut progress);
         if job.kind == JobKind::Scheduled {
             return Err(usage(format!(
                 "a scheduled job does not end; wait for one of its runs, such as {}",

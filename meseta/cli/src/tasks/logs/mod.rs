@@ -28,7 +28,7 @@ use crate::output::{Progress, REFRESH_INTERVAL, print_progress};
 const MAX_MISSES: u32 = 60;
 
 /// The arguments of `meseta logs`.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Args)]
 pub struct LogsArgs {
     /// Tasks, jobs, or the names or files of applications; 'meseta task list --all' lists the tasks (default: the application
     /// in the current directory)
@@ -86,11 +86,6 @@ fn parse_since(text: &str) -> anyhow::Result<UnixTime> {
 }
 
 impl LogsArgs {
-    /// Returns the arguments that print the last lines of a task.
-    pub(super) fn tail_of(task: String, lines: u64, scheduler: SchedulerArgs) -> Self {
-        Self { names: vec![task], tail: Some(lines), scheduler, ..Self::default() }
-    }
-
     /// Moves the arguments that stand for applications out of the names. A job has precedence.
     fn find_applications(&mut self, client: &Client) -> anyhow::Result<()> {
         if self.names.is_empty() {

@@ -179,7 +179,7 @@ impl AttachedJob<'_> {
                     }
                 }
                 () = self.clock.sleep(REFRESH_INTERVAL), if shows_downloads => {
-                    progress.update("the agent is fetching the files of the task", 0, 0);
+                    progress.update("the host is fetching the files of the task", 0, 0);
                 }
                 () = self.clock.sleep_until_some(self.note_grace_at) => {
                     self.note_grace_at = None;
@@ -257,7 +257,7 @@ impl AttachedJob<'_> {
             }
             JobStage::Stopping if self.states.is_empty() => {}
             JobStage::Stopping => {
-                print_note("not waiting for the end of the tasks; their agents kill them when they can");
+                print_note("not waiting for the end of the tasks; their hosts kill them when they can");
             }
         }
         abort.exit_status

@@ -8,8 +8,9 @@ use client::TaskSandbox;
 use protocol::status::exit_message;
 use protocol::{Reason, TaskId, TaskState};
 
+use crate::arguments::old_names;
 use crate::tasks::follower::TaskEnd;
-use crate::tasks::lookup::{is_active, sandbox_path};
+use crate::tasks::lookup::{is_active, sandbox_path, short_state};
 
 /// Number of ended containers that are remembered. A new leader reports all tasks that it retains again: at
 /// most 1,000, with 65 containers each.
@@ -19,6 +20,9 @@ const MAX_ENDED: usize = 100_000;
 #[derive(Clone, Debug)]
 pub(super) struct ContainerChange {
     pub(super) sandbox: TaskSandbox,
+    host: String,
+    /// The cause of the end of the task, as `meseta status` shows it.
+    cause: Option<String>,
     state: TaskState,
     reason: Option<Reason>,
     exit_status: Option<i32>,
@@ -39,6 +43,8 @@ impl ContainerChange {
                 agent: Some(report.agent_address.clone()),
                 path: sandbox_path(&report.framework_id, &report.id, is_pod.then_some(id)),
             },
+            host: report.host.clone(),
+            cause: report.cause.clone(),
             state,
             reason,
             exit_status,
@@ -106,13 +112,24 @@ fn end_of(state: TaskState, has_task_ended: bool) -> Option<TaskEnd> {
 
 impl fmt::Display for ContainerChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} on {}", self.sandbox.task_id, self.state, self.sandbox.agent_id)?;
-        if let Some(reason) = self.reason {
-            write!(f, " ({})", reason.name())?;
+        let id = &self.sandbox.task_id;
+        // Scripts around `mesos-execute` search for the names that Mesos prints.
+        if old_names::own_command().is_some() {
+            write!(f, "{id} {} on {}", self.state, self.sandbox.agent_id)?;
+            if let Some(reason) = self.reason {
+                write!(f, " ({})", reason.name())?;
+            }
+        } else {
+            let state = if self.state == TaskState::Staging { TaskState::Starting } else { self.state };
+            write!(f, "{id} {} on {}", short_state(state), self.host)?;
+            // The message of a killed task names only the signal.
+            if let Some(cause) = self.cause.as_ref().filter(|_| state == TaskState::Killed) {
+                write!(f, " ({cause})")?;
+            }
         }
         if self.state == TaskState::Unreachable {
-            f.write_str(": the agent does not answer, but the task may still be running")?;
-            f.write_str("; waiting for the agent, interrupt to give up")?;
+            f.write_str(": the host does not answer, but the task may still be running")?;
+            f.write_str("; waiting for the host, interrupt to give up")?;
         } else if !self.message.is_empty() {
             write!(f, ": {}", self.message)?;
         }
@@ -165,6 +182,8 @@ impl ContainerStates {
         let is_missed = own.end.is_some() && report.started_at.is_some() && was_not_seen_running;
         is_missed.then(|| ContainerChange {
             sandbox: own.sandbox.clone(),
+            host: own.host.clone(),
+            cause: None,
             state: TaskState::Running,
             reason: None,
             exit_status: None,
