@@ -1,21 +1,19 @@
-//! `meseta task kill`: kills tasks of any framework, and stops jobs.
+//! `meseta task kill`: kills tasks of any framework.
 
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use api::jobs::JobId;
 use api::tasks::{FoundTask, KillTaskRequest, TaskQuery};
 use clap::Args;
 use client::Client;
 use protocol::TaskState;
 use protocol::notation::Span;
 
-use super::job;
 use super::lookup::{FrameworkArg, NamedTasks, is_active, search, short_state};
 use super::scheduler::SchedulerArgs;
-use crate::exit::{self, invalid_flag, usage};
-use crate::output::{Format, Progress, print, print_error, printable};
+use crate::exit::{self, usage};
+use crate::output::{Progress, print, print_error, print_progress, printable};
 
 /// Interval at which a kill is repeated while its task is active, because a leader may fail before it
 /// forwards it.
@@ -24,8 +22,8 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// The arguments of `meseta task kill`.
 #[derive(Debug, Args)]
 pub struct KillArgs {
-    /// Tasks to kill, or jobs to stop; 'meseta task list' lists them
-    #[arg(value_name = "TASK|JOB", required = true)]
+    /// Tasks to kill; 'meseta task list' lists them
+    #[arg(value_name = "TASK", required = true)]
     names: Vec<String>,
     /// Time between SIGTERM and SIGKILL (default: the task's own grace period)
     #[arg(long, value_name = "DURATION")]
@@ -42,24 +40,14 @@ pub struct KillArgs {
     scheduler: SchedulerArgs,
 }
 
-/// Everything that the arguments name.
-#[derive(Default)]
-struct Victims {
-    jobs: Vec<JobId>,
-    tasks: Vec<FoundTask>,
-}
-
 impl KillArgs {
     /// All names are resolved before the first kill, and a rejected kill does not stop the others.
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let client = self.scheduler.connect()?;
         let victims = self.resolve(&client)?;
-        for name in &victims.jobs {
-            job::stop(&client, name, self.wait, Format::Table)?;
-        }
         let mut status = ExitCode::SUCCESS;
         let mut killed = Vec::new();
-        for task in victims.tasks {
+        for task in victims {
             match self.kill(&client, &task) {
                 Ok(()) => killed.push(task),
                 Err(error) => {
@@ -76,17 +64,17 @@ impl KillArgs {
         Ok(status)
     }
 
-    fn resolve(&self, client: &Client) -> anyhow::Result<Victims> {
+    fn resolve(&self, client: &Client) -> anyhow::Result<Vec<FoundTask>> {
         let framework = self.framework.framework.as_deref();
-        let mut victims = Victims::default();
+        let mut victims = Vec::new();
         for name in &self.names {
-            if framework.is_none() && means_job(client, name)? {
-                if let Some(period) = self.grace_period {
-                    let problem = "it applies to tasks; a job has 'kill_grace' in its file";
-                    return Err(invalid_flag("grace_period", period.to_string(), problem));
-                }
-                victims.jobs.push(name.as_str().into());
-                continue;
+            if framework.is_none()
+                && client.find_job(&name.as_str().into())?.is_some_and(|job| job.ended_at.is_none())
+            {
+                print_progress(
+                    "task kill",
+                    &format!("to end the job, and not only its tasks, use 'meseta stop {name}'"),
+                );
             }
             let named = NamedTasks::find(client, name, framework)?;
             let tasks = named.active_or_last()?;
@@ -96,7 +84,7 @@ impl KillArgs {
             } else if tasks.len() > 1 && !self.all {
                 return Err(usage(format!("{}, or kill them all with --all", named.ambiguity(&tasks))));
             } else {
-                victims.tasks.extend(tasks.into_iter().map(|entry| entry.task.clone()));
+                victims.extend(tasks.into_iter().map(|entry| entry.task.clone()));
             }
         }
         Ok(victims)
@@ -131,16 +119,6 @@ impl KillArgs {
             client.pause();
         }
     }
-}
-
-/// Returns whether a name is that of a job. A job that has ended does not hide an active task with this ID.
-fn means_job(client: &Client, name: &str) -> anyhow::Result<bool> {
-    let Some(job) = client.find_job(&name.into())? else { return Ok(false) };
-    if job.ended_at.is_none() {
-        return Ok(true);
-    }
-    let query = TaskQuery { id: Some(name.to_owned()), ..TaskQuery::default() };
-    Ok(search(client, &query)?.is_empty())
 }
 
 /// Describes the end of a task, or returns `None` while it is active.

@@ -169,10 +169,12 @@ fn detached_task_is_a_job_for_all_commands() {
     place.succeed("run --detach --name=away sleep 1000");
     wait_until("the task runs", || place.succeed("task list away").contains("running"));
     assert_eq!(place.succeed("exec away echo -h --version"), "-h --version");
+    place.succeed("submit --name=held --hold -- true");
+    place.fail("task kill held", 66, "'meseta stop held'");
     place.fail("task kill away typo", 66, "unknown task 'typo'");
     assert!(place.succeed("jobs").contains("running"));
     assert!(place.succeed("__complete -- job stop a").starts_with("away"));
-    assert_eq!(place.succeed("task kill away"), "job away has ended");
+    assert_eq!(place.succeed("stop away --wait"), "job away has ended");
     let _namesake = start_foreign_task(&place.address, "away");
     assert_eq!(place.succeed("task kill away"), "task away is killed");
 }

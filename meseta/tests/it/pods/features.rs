@@ -68,6 +68,6 @@ fn task_that_has_stopped_its_supervisor_is_killed() {
     let fields = "command = 'kill -STOP $PPID; echo up; exec sleep 600'";
     let mut run = cluster.run("p", fields, &["--kill_grace_period=100ms"]);
     run.wait_for("| up");
-    output_of(cluster.meseta(&["task", "kill", "--no-wait", "p"]));
+    output_of(cluster.meseta(&["stop", "p"]));
     eventually(json!("TASK_KILLED"), || cluster.task("p")["state"].take());
 }

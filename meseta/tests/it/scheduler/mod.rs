@@ -136,7 +136,7 @@ fn array_ends_in_a_summary_and_its_history_survives_the_master() {
     let work_dir = format!("--work_dir={}/master", directory.path().display());
     let mut master = Meseta::start(&["master", &port, &work_dir, "--ip=127.0.0.1"]);
     master.wait_for("listening on ");
-    user.expect(&["task", "kill", "hog"], 0, "job hog has ended");
+    user.expect(&["stop", "--wait", "hog"], 0, "job hog has ended");
     user.expect(&["wait", "next"], 0, "succeeded");
     user.expect(&["status", "sim"], 0, "failed indices: 8-9");
     user.expect(&["logs", "sim"], 0, "it's 5");

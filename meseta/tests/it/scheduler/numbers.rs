@@ -17,7 +17,7 @@ fn array_tasks_are_stopped_requeued_and_signalled_by_number() {
     user.expect(&["job", "release", "1"], 0, "is released");
     user.until("1", |job| job["running"] == 3);
     user.expect(&["job", "requeue", "1_0"], 0, "is requeued");
-    user.expect(&["task", "kill", "3"], 0, "has ended");
+    user.expect(&["stop", "--wait", "3"], 0, "has ended");
     user.expect(&["job", "signal", "KILL", "1_2"], 0, "gets SIGKILL");
     user.expect(&["wait", "1"], 137, "8 of 10 tasks were cancelled");
     user.expect(&["logs", "1_0"], 0, "run 1");

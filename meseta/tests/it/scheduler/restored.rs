@@ -32,7 +32,7 @@ fn older_copy_waits_for_the_operator_and_a_resubmitted_service_keeps_its_task() 
     assert!(Command::new("cp").arg("-a").args([path("master"), path("copy")]).status().unwrap().success());
 
     let master = start_again(&path("master"), &address);
-    user.expect(&["task", "kill", "hog"], 0, "");
+    user.expect(&["stop", "--wait", "hog"], 0, "");
     user.expect(&["wait", "bill"], 0, "succeeded");
     let file = path("db.toml");
     std::fs::write(&file, "name='db'\ntype='service'\ncommand='sleep 600'\nvolumes=[{path='data',size=10}]")
@@ -169,7 +169,7 @@ fn task_of_an_agent_that_joins_after_the_confirmation_is_adopted() {
     let mut cluster = TwoAgents::start();
     let task = cluster.task();
     cluster.confirm_too_early();
-    cluster.user.expect(&["task", "kill", "web"], 0, "");
+    cluster.user.expect(&["stop", "--wait", "web"], 0, "");
     cluster.submit("adopted 1 running task");
     assert_eq!(cluster.task(), task);
 }
