@@ -195,6 +195,9 @@ fn with_verb(root: &Command, object: &[String], verbs: &str) -> Option<String> {
         if object == ["job"] && verb == "status" {
             return Some("status JOB".to_owned());
         }
+        if object == ["host"] && verb == "rm" {
+            return Some("host drain HOST --mark_gone".to_owned());
+        }
         descend(root, object).find_subcommand(verb)?;
         Some(format!("{} {verb}", object.join(" ")))
     })
@@ -226,7 +229,7 @@ mod tests {
             ("token create", "'meseta auth token create'"),
             ("masters", "'meseta cluster master list'"),
             ("agent list", "'meseta host'"),
-            ("host rm node7", "expected list, show"),
+            ("host rm node7", "'meseta host drain HOST --mark_gone'"),
             ("config use-context a", "'meseta auth context use NAME'"),
             ("rollout undo web", "'meseta rollback JOB'"),
             ("compose up -d", "'meseta up'"),

@@ -6,7 +6,7 @@ use clap::{Arg, Args, Command, Id};
 
 use super::pages::{self, GRAMMAR, SECTIONS};
 use crate::arguments::grammar::{descend, locate, manager_of, verbs};
-use crate::arguments::scan::{ItemKind, scan};
+use crate::arguments::scan::{ItemKind, find_flag, scan};
 use crate::arguments::spelling::for_display;
 use crate::output::print;
 
@@ -119,7 +119,10 @@ fn short_page(root: &Command, path: &[String]) -> String {
     }
     let end = format!("\n'{name} --help' has the details.\n");
     let in_examples = flags_in_examples(definition, path);
-    let is_own = |flag: &&Arg| !flag.is_hide_set() && flag.get_help_heading() != Some("Cluster");
+    let is_client = find_flag(definition, "context").is_some();
+    let selects_cluster = |flag: &Arg| is_client && flag.get_help_heading() == Some("Cluster");
+    let is_own =
+        |flag: &&Arg| !flag.is_hide_set() && (in_examples.contains(&flag.get_id()) || !selects_cluster(flag));
     let mut flags = Vec::from_iter(command.get_arguments().filter(is_own));
     flags.sort_by_key(|flag| !in_examples.contains(&flag.get_id()));
     let mut list = String::new();
@@ -224,6 +227,7 @@ mod tests {
             assert!(page.lines().count() <= HEIGHT && page.lines().all(|line| line.len() <= WIDTH), "{page}");
         }
         assert!(short_page(&root, &["submit".to_owned()]).contains("--instances <N>"));
+        assert!(short_page(&root, &["job".to_owned(), "queue".to_owned()]).contains("--team <TEAM>"));
     }
 
     #[test]

@@ -133,7 +133,10 @@ fn describe_effect(agent: &KnownAgent, change: AgentChange) -> String {
         AgentChange::Reactivate if agent.is_registered() => format!("agent {agent} is reactivated"),
         AgentChange::Reactivate => format!("agent {agent} is reactivated; it is offered when it reregisters"),
         AgentChange::Gone => {
-            format!("agent {agent} is marked gone; its tasks are lost, and its ID can't be reused")
+            format!(
+                "agent {agent} is marked gone; its tasks are lost. If it starts again, it joins with a new ID; \
+                 'meseta host leave' on its host prevents that"
+            )
         }
     }
 }

@@ -26,8 +26,23 @@ use crate::tasks::job::{JobReportArgs, plan_text};
 use crate::tasks::project::ReadFlags;
 use crate::tasks::scheduler::default_user;
 
+const FILE_HELP: &str = r#"An application file has a table for each job, with the fields that
+'meseta job init' shows. In containers, jobs reach each other by these names:
+
+  name = "shop"
+
+  [jobs.db]
+  image = "redis:7"
+  volumes = [{ path = "/data", name = "data" }]
+
+  [jobs.web]
+  image = "nginx"
+  ports = [{ container_port = 80, service_port = 8080 }]
+  after = ["db"]"#;
+
 /// The arguments of `meseta up`.
 #[derive(Debug, Args)]
+#[command(after_help = FILE_HELP)]
 pub struct UpArgs {
     /// Application file or Compose file, as with --file
     #[arg(value_name = "FILE")]

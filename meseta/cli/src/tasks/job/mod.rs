@@ -54,7 +54,7 @@ pub enum DailyCommand {
         #[command(flatten)]
         change: JobChangeArgs,
     },
-    /// Replace a service's instances, or rerun a finished job
+    /// Replace a service's instances, or rerun a whole finished job
     Restart {
         /// The jobs to restart
         #[arg(value_name = "JOB", required = true)]

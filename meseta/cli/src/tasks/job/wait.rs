@@ -50,6 +50,15 @@ impl FailureLog {
                 "wait",
                 "waiting for a restart; to correct the job, press Ctrl-C and submit it again",
             );
+            let is_previous = |other: &TaskReport| {
+                other.version < job.version && other.healthy == Some(true) && other.ended_at.is_none()
+            };
+            if tasks.iter().any(is_previous) {
+                print_progress(
+                    "wait",
+                    &format!("an earlier version still runs; 'meseta rollback {}' returns to it", job.name),
+                );
+            }
         }
         self.reported_until = task.ended_at;
     }
@@ -92,6 +101,12 @@ pub(in crate::tasks) fn wait_for_all(
             && let Some(task) = culprit(client, &details)
         {
             print_last_output("wait", client, &task);
+            if job.kind == JobKind::Batch && job.succeeded > 0 && details.spec.array().is_some() {
+                print_progress(
+                    "wait",
+                    "to repeat only the failed tasks, submit the job again with their indices in --array",
+                );
+            }
         }
         if job.kind == JobKind::Service && exit_status == 0 {
             let addresses = await_addresses(client, &[job.name])?;
