@@ -153,7 +153,9 @@ fn ticket_serves_one_purpose_at_one_agent_until_its_token_is_revoked() {
         assert_eq!(request.send(&attach).unwrap().status(), 403, "{scope}");
     }
     cluster.administer(&format!("auth token revoke {}", team.alice));
-    eventually(401, || cluster.at_agent(&ticket, &stdout).0);
+    // Not a download, which the revocation would interrupt.
+    eventually(401, || cluster.at_agent(&ticket, "/state").0);
+    assert_eq!(cluster.at_agent(&ticket, &stdout).0, 401);
 }
 
 #[test]
