@@ -42,6 +42,8 @@ fn unknown_commands(sources: &[Source], known: &BTreeSet<&str>) -> Vec<String> {
     for Source { path, text } in
         sources.iter().filter(|source| !EXEMPT.iter().any(|start| source.path.starts_with(start)))
     {
+        // Tests expect this answer to a wrong command.
+        let text = text.replace("unknown action 'meseta", "");
         for start in ["'meseta ", "`meseta ", "$ meseta ", "\nmeseta ", "sudo meseta "] {
             for rest in text.split(start).skip(1) {
                 let line = rest.split(['\'', '`', '\n']).next().unwrap_or_default();

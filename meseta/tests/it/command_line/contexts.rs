@@ -15,7 +15,7 @@ fn contexts_keep_addresses_and_logins() {
     assert!(!place.succeed("auth context -o json").contains(token.split_once('.').unwrap().1));
     assert_eq!(place.succeed("auth context use alice"), "commands use the context alice");
     place.fail("host drain node1", 77, "'alice'");
-    place.succeed(&format!("--context=test token revoke {token}"));
+    place.succeed(&format!("--context=test auth token revoke {token}"));
     place.fail("task list", 77, "the token is not valid");
     place.succeed(&format!("task list --master={}", place.address));
     // A token does not turn a closed port into a rejected login, and nobody waits for a leader there.

@@ -82,6 +82,7 @@ fn commas_belong_to_the_values_of_flags() {
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn named_volume_keeps_its_data() {
     let place = Workplace::start();
     place.succeed("run -v pgdata:data touch data/table");

@@ -90,7 +90,7 @@ fn files_and_kills_need_the_permission_of_master_and_agent() {
     for other in ["mia", "al"] {
         place.fail(&format!("task kill private.0 --context={other}"), 77, "teardown_frameworks");
     }
-    place.succeed("--context owner kill private.0");
+    place.succeed("--context owner task kill private.0");
     job.wait();
     for other in ["mia", "al"] {
         place.fail(&format!("logs private --context={other}"), 77, "access_sandboxes");
@@ -173,7 +173,7 @@ fn detached_task_is_a_job_for_all_commands() {
     place.fail("task kill held", 66, "'meseta stop held'");
     place.fail("task kill away typo", 66, "unknown task 'typo'");
     assert!(place.succeed("jobs").contains("running"));
-    assert!(place.succeed("__complete -- job stop a").starts_with("away"));
+    assert!(place.succeed("__complete -- stop a").starts_with("away"));
     assert_eq!(place.succeed("stop away --wait"), "job away has ended");
     let _namesake = start_foreign_task(&place.address, "away");
     assert_eq!(place.succeed("task kill away"), "task away is killed");

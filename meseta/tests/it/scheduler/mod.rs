@@ -116,10 +116,9 @@ fn array_ends_in_a_summary_and_its_history_survives_the_master() {
     );
     std::fs::remove_file(script).unwrap();
     assert_eq!(user.expect(&["logs", "-f", "--all", "--stdout", "sim"], 0, "it's 9").lines().count(), 10);
-    assert_eq!(
-        user.expect(&["wait", "sim"], 3, "8 succeeded, 2 failed; failed indices: 8-9").lines().count(),
-        1
-    );
+    let report = user.expect(&["wait", "sim"], 3, "8 succeeded, 2 failed; failed indices: 8-9");
+    assert_eq!(report.lines().count(), 5, "only one task shows its output: {report}");
+    assert!(report.contains("| it's ") && report.contains("--array"), "{report}");
     user.expect(&["submit", "--wait", "--time_limit=0.2s", "--", "sleep", "60"], 124, "timed out");
     user.expect(&["submit", "--resources=cpu:1", "--", "true"], 64, "unknown resource 'cpu'");
     user.expect(
