@@ -2,6 +2,8 @@ use super::*;
 use crate::command::Environment;
 use crate::limits::MAX_TASKS_IN_GROUP;
 use crate::resources::{Reservation, ReservationKind, Scalar, Value};
+use crate::step_history::{StepHistory, StepRecord};
+use crate::task::{Task, TaskUsage};
 use crate::wire::v1;
 use crate::{Carried, KillPolicy, notation::Span};
 
@@ -490,4 +492,16 @@ fn descriptions_are_limited_in_size() {
         group(&given(MAX_GROUP_BYTES / 1000), &tasks[1..]),
         "at most 15728640; shorten it, or launch fewer",
     );
+}
+
+#[test]
+fn size_of_a_task_record_counts_its_history_of_steps() {
+    let mut record = Task::new("f1".into(), &valid_task(), TaskState::Finished);
+    record.statuses.push(TaskStatus::new("t1".into(), TaskState::Finished, Source::Executor));
+    let without_steps = task_record_size(&record);
+    let step = StepRecord { name: "x".repeat(30), hosts: "n".repeat(20), ..StepRecord::default() };
+    let history = StepHistory { records: vec![step; 2], ..StepHistory::default() };
+    record.statuses[0].usage =
+        Some(Box::new(TaskUsage { steps: Some(history.into()), ..TaskUsage::default() }));
+    assert_eq!(task_record_size(&record) - without_steps, 2 * (size_of::<StepRecord>() + 30 + 20));
 }

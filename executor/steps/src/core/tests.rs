@@ -6,6 +6,7 @@ use std::time::Duration;
 use api::allocation::{AllocatedNode, Allocation};
 use api::job_file::StepsSpec;
 use api::job_file::limits::MAX_NODES;
+use protocol::step_history::StepUsage;
 
 use super::binding::BindingError;
 use super::course::{Action, Course};
@@ -352,4 +353,14 @@ fn step_on_the_largest_job_describes_its_ranks_with_one_byte_for_each_node() {
     assert_eq!(grant.nodes[9_999].host, "n9999");
     assert_eq!(ranks.ranks_by_part()[9_999], Vec::from_iter(999_900..1_000_000));
     assert!(rmp_serde::to_vec_named(ranks).unwrap().len() < MAX_NODES as usize + 100);
+}
+
+#[test]
+fn step_has_no_measurement_unless_all_nodes_have_reported_one() {
+    let mut course = course(&StepRequest::default());
+    let used = StepUsage { cpu_ms: 1, max_rss_bytes: 3, total_rss_bytes: 5 };
+    course.handle(START, 0, StepProgress::Measured(used));
+    assert_eq!(course.result().used, None);
+    course.handle(START, 1, StepProgress::Measured(used));
+    assert_eq!(course.result().used, Some(StepUsage { cpu_ms: 2, max_rss_bytes: 3, total_rss_bytes: 10 }));
 }

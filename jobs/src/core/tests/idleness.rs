@@ -102,3 +102,18 @@ fn pool_is_stopped_only_if_all_its_gpus_are_idle() {
     report(cluster, 2, IDLE_GPUS, 15);
     assert_eq!(cluster.result("a"), Some(JobResult::Stopped));
 }
+
+#[test]
+fn idle_limit_of_the_owning_team_applies_to_a_job_with_another_account() {
+    let cluster = &mut ModelCluster::new(2);
+    let mut policy = cluster.jobs.policy().clone();
+    for (name, idle_gpu_secs) in [("ml", Some(40)), ("grant", None)] {
+        let queue = access::QueueLimits { idle_gpu_secs, ..Default::default() };
+        let team = access::Team { queue, ..access::Team::default() };
+        Arc::make_mut(&mut policy.directory).teams.insert(name.parse().unwrap(), team);
+    }
+    cluster.jobs.set_policy(&policy);
+    cluster.submit("a@ml", "batch", "command='x';queue.account='grant'", 2);
+    report(cluster, 1, IDLE_GPUS, 30);
+    assert_eq!(cluster.result("a@ml"), Some(JobResult::Stopped));
+}

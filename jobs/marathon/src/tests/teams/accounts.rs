@@ -88,3 +88,20 @@ fn teammate_cannot_spend_an_account_that_only_the_submitter_may_charge() {
     client.by("bob").act(403, "fit@ml", "requeue");
     client.by("alice").act(200, "fit@ml", "requeue");
 }
+
+#[test]
+fn waiting_job_does_not_start_after_its_submitter_has_left_the_account() {
+    let mut client = cluster_with_account();
+    client.update_ml(|team| team.queue.running_jobs = Some(0));
+    client.by("dan").submit(200, "a", charged_to("ml"));
+    client.by("eve").submit(200, "a", charged_to("ml"));
+    client.update_ml(|team| {
+        team.members.remove("eve");
+        team.queue.running_jobs = None;
+    });
+    client.cluster.jobs.set_policy(&client.policy);
+    client.cluster.run(6);
+    assert_eq!(client.job("a")["waiting"], "submitter_left");
+    assert_eq!(client.by("dan").job("a")["running"], 1);
+    assert_eq!(client.cluster.launched.len(), 1);
+}

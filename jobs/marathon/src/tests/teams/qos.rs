@@ -1,5 +1,7 @@
 //! A site's names for classes, and their limits.
 
+use jobs::model::ModelCluster;
+
 use super::*;
 
 fn define(client: &mut ApiClient, table: Value) {
@@ -130,4 +132,42 @@ fn running_job_retains_its_class_when_its_qos_gets_another_one() {
     define(&mut client, json!({ "x": { "class": "scavenger" } }));
     client.act(200, "a", json!({ "set": { "priority": 1 } }));
     assert_eq!(client.job("a")["spec"]["class"], "normal");
+}
+
+#[test]
+fn default_time_of_a_partition_wins_over_the_maximum_time_of_a_qos() {
+    let mut client = cluster();
+    let limits = access::JobLimits { default_time_secs: Some(600), ..Default::default() };
+    Arc::make_mut(&mut client.policy.rules).partitions.insert("short".to_owned(), limits);
+    define(&mut client, json!({ "long": { "limits": { "max_time_secs": 3600 } } }));
+    client.submit(200, "a", json!({ "type": "batch", "queue": { "qos": "long", "partitions": ["short"] } }));
+    assert_eq!(client.job("a")["spec"]["time_limit"], "10mins");
+}
+
+#[test]
+fn qos_limits_the_gpus_of_a_job_and_of_a_user() {
+    let mut client = cluster();
+    client.cluster = ModelCluster::with_agent("cpus:8;mem:8192;gpus:8");
+    define(&mut client, json!({ "few": { "max_gpus": 2, "user_gpus": 3 } }));
+    let with_gpus = |gpus: u32| in_qos("few", json!({ "resources": { "cpus": 0.5, "gpus": gpus } }));
+    let error = client.submit(409, "a", with_gpus(3));
+    assert!(text(&error["message"]).contains("QOSMaxGRESPerJob"), "{error}");
+    client.submit(200, "a", with_gpus(2));
+    client.submit(200, "b", with_gpus(2));
+    assert_eq!(client.job("b")["waiting"], "qos_gpu_limit");
+    client.act(200, "a", "stop");
+    assert_eq!(running(&client, "b@bob"), 1);
+}
+
+#[test]
+fn pool_cannot_change_its_account() {
+    let mut client = cluster();
+    let job = json!({ "name": "pool", "type": "service", "command": "x" });
+    client.by("bob").expect(
+        200,
+        "POST /meseta/v1/jobs/submit",
+        json!({ "job": job, "lease_ms": 86_400_000 }),
+    );
+    let error = client.submit(409, "pool", json!({ "queue": { "account": "ml" } }));
+    assert!(text(&error["message"]).contains("cannot change its class or its account"), "{error}");
 }
