@@ -311,6 +311,7 @@ pub enum JobAction {
     /// Returns to an earlier version.
     Rollback {
         /// The version to roll back to. Default: the most recent version with a different job definition.
+        /// If that version never became ready, the request is refused.
         #[serde(default)]
         version: Option<u64>,
     },

@@ -39,7 +39,7 @@ pub(in crate::tasks) fn culprit(client: &Client, job: &JobDetails) -> Option<Tas
     }
     // An automatic rollback directly follows the version that has failed.
     let replaced = summary.version.checked_sub(1).filter(|_| summary.update_failure.is_some())?;
-    culprit_of_version(client, job, replaced).filter(|task| task.failed || task.healthy == Some(false))
+    culprit_of_version(client, job, replaced).filter(|task| task.failed || task.healthy != Some(true))
 }
 
 /// Returns the task that best explains why a version is not ready: that before the update, or one of its own.

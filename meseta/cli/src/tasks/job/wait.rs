@@ -50,10 +50,10 @@ impl FailureLog {
                 "wait",
                 "waiting for a restart; to correct the job, press Ctrl-C and submit it again",
             );
-            let is_previous = |other: &TaskReport| {
-                other.version < job.version && other.healthy == Some(true) && other.ended_at.is_none()
-            };
-            if tasks.iter().any(is_previous) {
+            let is_previous = |other: &TaskReport| other.outdated && other.healthy == Some(true);
+            // `tasks` has only those that have changed.
+            let details = client.without_retries().job(&job.name.exact());
+            if details.is_ok_and(|details| details.tasks.iter().any(is_previous)) {
                 print_progress(
                     "wait",
                     &format!("an earlier version still runs; 'meseta rollback {}' returns to it", job.name),
