@@ -233,7 +233,7 @@ class Transport:
         with self._lock:
             if self._connections is not failed:
                 return
-            # Naming the masters and the context keeps this client on its cluster after `meseta auth context use`.
+            # Naming the masters and the context retains the cluster after `meseta auth context use`.
             login = export_login(",".join(self._masters), failed.login.context, self._environment)
             self._connections = _Connections(login)
             self._masters = login.masters

@@ -742,7 +742,8 @@ class JobActionRollbackRollback(Model):
     """Returns to an earlier version."""
 
     version: int | None = None
-    """The version to roll back to. Default: the most recent version with a different job definition."""
+    """The version to roll back to. Default: the most recent version with a different job definition. If that
+    version never became ready, the request is refused."""
 
 
 class JobActionRollback(Model):

@@ -223,7 +223,13 @@ fn agent_without_root_explains_why_it_cannot_switch_users() {
     };
     let mut local = start(&["local", "--port=0", "--logging_level=INFO"]);
     let master = format!("--master={}", local.wait_for("master@"));
-    let (status, _, stderr) = start(&["run", &master, "--user=daemon", "--command=true"]).wait();
+    let run = ["run", &master, "--user=daemon", "--command=true"];
+    let (status, _, stderr) = start(&run).wait();
+    assert!(!status.success() && stderr.concat().contains("this cluster has no root"), "{stderr:#?}");
+    // The command of another user does not know the cluster, so the task reaches the agent.
+    let (_, token, _) =
+        start(&["auth", "token", "create", &master, "--principal=ada", "--role=admin"]).wait();
+    let (status, _, stderr) = Meseta::start_with(&run, &[("MESETA_TOKEN", &token[0])]).wait();
     let expected = "cannot run as the user 'daemon', because the agent is not root";
     assert!(!status.success() && stderr.concat().contains(expected), "{stderr:#?}");
 }
