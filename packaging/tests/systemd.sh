@@ -168,8 +168,8 @@ test_join() {
     eventually on_second systemctl is-active basic.target
 
     # Failed attempts leave no configuration and no service behind.
-    fails 'cannot find the cluster' on_second /run/download join "${invitation%:*}:5049"
-    fails "has the role 'agent'" on_second /run/download join --timeout=5m --as_master=2 "$invitation"
+    fails 'cannot find the cluster' on_second /run/download host join "${invitation%:*}:5049"
+    fails "has the role 'agent'" on_second /run/download host join --timeout=5m --as_master=2 "$invitation"
     [ -z "$(on_second ls -A /etc/meseta)" ]
     fails disabled on_second systemctl is-enabled meseta-master
 
