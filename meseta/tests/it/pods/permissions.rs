@@ -210,11 +210,17 @@ fn nested_containers_cannot_speak_for_their_executor() {
 #[test]
 #[ignore = "system test: needs root"]
 fn agent_without_root_explains_why_it_cannot_switch_users() {
+    refuse_other_user("meseta", "this cluster has no root");
+    // The command recognizes a local cluster by the name of its program, so this task reaches the agent.
+    refuse_other_user("renamed", "cannot run as the user 'daemon', because the agent is not root");
+}
+
+fn refuse_other_user(program_name: &str, expected: &str) {
     assert_root();
     // Other users may have no access to the directory of the build.
     let directory = tempfile::tempdir().unwrap();
     fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o777)).unwrap();
-    let program = directory.path().join("meseta");
+    let program = directory.path().join(program_name);
     assert!(Command::new("cp").arg(PROGRAM).arg(&program).status().unwrap().success());
     let start = |arguments: &[&str]| {
         let mut command = Command::new(&program);
@@ -223,13 +229,6 @@ fn agent_without_root_explains_why_it_cannot_switch_users() {
     };
     let mut local = start(&["local", "--port=0", "--logging_level=INFO"]);
     let master = format!("--master={}", local.wait_for("master@"));
-    let run = ["run", &master, "--user=daemon", "--command=true"];
-    let (status, _, stderr) = start(&run).wait();
-    assert!(!status.success() && stderr.concat().contains("this cluster has no root"), "{stderr:#?}");
-    // The command of another user does not know the cluster, so the task reaches the agent.
-    let (_, token, _) =
-        start(&["auth", "token", "create", &master, "--principal=ada", "--role=admin"]).wait();
-    let (status, _, stderr) = Meseta::start_with(&run, &[("MESETA_TOKEN", &token[0])]).wait();
-    let expected = "cannot run as the user 'daemon', because the agent is not root";
+    let (status, _, stderr) = start(&["run", &master, "--user=daemon", "--command=true"]).wait();
     assert!(!status.success() && stderr.concat().contains(expected), "{stderr:#?}");
 }
