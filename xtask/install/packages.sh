@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# packages.sh system|nightly|chaos|servers: installs the packages of Debian that a level of tests needs, unless their programs exist.
+# packages.sh system|nightly|chaos|servers|release: installs the packages of Debian that a level of tests needs, unless their programs exist.
 set -euo pipefail
 
 missing=()
@@ -46,6 +46,10 @@ system)
     ;;
 servers)
     programs debootstrap strip:binutils dpkg-shlibdeps:dpkg-dev mkfs.ext4:e2fsprogs qemu-system-x86_64:qemu-system-x86 qemu-img:qemu-utils
+    ;;
+release)
+    programs debootstrap strip:binutils dpkg-shlibdeps:dpkg-dev rpmbuild:rpm
+    need busybox-static is_static /bin/busybox
     ;;
 chaos)
     programs nft:nftables chattr:e2fsprogs

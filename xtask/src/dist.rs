@@ -5,8 +5,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::TaskError;
-use crate::install::{file_error, target};
+use crate::install::{self, file_error, target};
 use crate::process::{self, cargo, workspace};
+
+/// The script in `xtask/install/` for the C compiler and the linker of a release.
+const COMPILER: &str = "release-compiler";
 
 /// A kind of file in a release, which `packaging/build-NAME.sh` builds.
 struct ReleasePart {
@@ -23,6 +26,8 @@ const PARTS: &[ReleasePart] = &[
     ReleasePart { name: "image", tool: "busybox", needs_linux: true },
     ReleasePart { name: "symbols", tool: "objcopy", needs_linux: true },
     ReleasePart { name: "dependencies", tool: "rustc", needs_linux: false },
+    ReleasePart { name: "wheel", tool: "python3", needs_linux: false },
+    ReleasePart { name: "crates", tool: "cargo", needs_linux: false },
 ];
 
 #[derive(Default)]
@@ -80,7 +85,7 @@ fn is_installed(tool: &str) -> bool {
 
 /// Returns an empty directory, because every file in it becomes a part of the release. Only the default one is cleared.
 fn empty_output(chosen: Option<PathBuf>) -> Result<PathBuf, TaskError> {
-    let default = target()?.join("dist");
+    let default = default_output()?;
     if chosen.is_none() && default.exists() {
         fs::remove_dir_all(&default).map_err(file_error(&default))?;
     }
@@ -92,17 +97,37 @@ fn empty_output(chosen: Option<PathBuf>) -> Result<PathBuf, TaskError> {
     Ok(output)
 }
 
+/// Builds the program, and returns its path. On Linux, it runs with glibc 2.28, whichever version this host has.
 fn build() -> Result<PathBuf, TaskError> {
+    let program = target()?.join("packaged/meseta");
     let mut command = cargo(&["build", "--locked", "--profile", "packaged", "--package", "meseta"]);
-    if cfg!(target_os = "linux") {
-        command.args(["--package", "meseta-libmesos"]);
+    if !cfg!(target_os = "linux") {
+        process::run(&mut command)?;
+        return Ok(program);
     }
+    install::clients(&[COMPILER])?;
+    let compiler = install::client_directory(COMPILER)?.join("cc");
+    let linker = format!("CARGO_TARGET_{}_UNKNOWN_LINUX_GNU_LINKER", std::env::consts::ARCH.to_uppercase());
+    command.args(["--package", "meseta-libmesos"]).env("CC", &compiler).env(linker, &compiler);
     process::run(&mut command)?;
-    Ok(target()?.join("packaged/meseta"))
+    process::run(script("check-portable.sh", &program).arg(program.with_file_name("libmesos.so")))?;
+    Ok(program)
 }
 
-fn script(name: &str, output: &Path) -> Command {
+/// Builds a release, installs its files on clean systems, and runs the examples of the README there.
+pub(crate) fn test() -> Result<(), TaskError> {
+    process::require_root()?;
+    install::packages("release")?;
+    run(&[])?;
+    process::run(&mut script("tests/release.sh", &default_output()?))
+}
+
+fn default_output() -> Result<PathBuf, TaskError> {
+    Ok(target()?.join("dist"))
+}
+
+fn script(name: &str, first_argument: &Path) -> Command {
     let mut command = Command::new(workspace().join("packaging").join(name));
-    command.arg(output);
+    command.arg(first_argument);
     command
 }

@@ -14,9 +14,13 @@ pub(crate) fn packages(level: &str) -> Result<(), TaskError> {
 
 /// Installs clients into the directory where tests expect them.
 pub(crate) fn clients(names: &[&str]) -> Result<(), TaskError> {
+    names.iter().try_for_each(|name| client(&script(name), &client_directory(name)?))
+}
+
+/// Returns the directory of an installed client.
+pub(crate) fn client_directory(name: &str) -> Result<PathBuf, TaskError> {
     // Tests receive TARGET/tmp as `CARGO_TARGET_TMPDIR`.
-    let directory = target()?.join("tmp/clients");
-    names.iter().try_for_each(|name| client(&script(name), &directory.join(name)))
+    Ok(target()?.join("tmp/clients").join(name))
 }
 
 /// Returns the directory into which cargo builds.

@@ -32,7 +32,8 @@ usage: cargo xtask COMMAND
   manual                    Build the manual as a site in target/manual. Needs mdbook, or micromamba to install it.
   record-formats            Record the messages and stored records of this release. --replace overwrites an earlier recording.
   dist [PART...]            Build the files of a release into target/dist, or into --output DIRECTORY. Parts: archive, deb, rpm, image,
-                            symbols, dependencies. The default is all of them. With --program PATH, package that program instead of building one.
+                            symbols, dependencies, wheel, crates. The default is all of them.
+                            With --program PATH, package that program instead of building one.
   install CLIENT...         Install third-party clients for tests: xtask/install/ has a script for each.
 
 MESETA_SIM_SEEDS sets the number of simulated seeds, and MESETA_FUZZ_SECONDS the time for each fuzz target.";

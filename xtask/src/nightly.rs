@@ -23,6 +23,7 @@ const PARTS: &[NightlyPart] = &[
     NightlyPart { name: "fuzz", run: fuzz },
     NightlyPart { name: "programs", run: programs },
     NightlyPart { name: "servers", run: || crate::server_tests::run(&[]) },
+    NightlyPart { name: "release", run: crate::dist::test },
     NightlyPart { name: "benchmarks", run: benchmarks },
 ];
 

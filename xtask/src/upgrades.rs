@@ -19,7 +19,7 @@ pub(crate) fn test(earlier: &[&str]) -> Result<(), TaskError> {
         [reference] if !reference.starts_with('-') => build(reference)?,
         _ => return Err(TaskError::Usage),
     };
-    let mut test = helper_test("meseta", "upgrades::cluster_is_upgraded_and_downgraded_under_load")?;
+    let mut test = helper_test("upgrades::cluster_is_upgraded_and_downgraded_under_load")?;
     process::run(test.env("MESETA_EARLIER_PROGRAM", program))
 }
 
@@ -31,19 +31,16 @@ pub(crate) fn record_formats(options: &[&str]) -> Result<(), TaskError> {
         [] | ["--replace"] => {}
         _ => return Err(TaskError::Usage),
     }
-    process::run(
-        helper_test("meseta-formats", "record_the_formats_of_this_release")?
-            .env("MESETA_RECORD_FORMATS", "1"),
-    )?;
+    process::run(helper_test("record_the_formats_of_this_release")?.env("MESETA_RECORD_FORMATS", "1"))?;
     println!("recorded {}; its commit becomes the baseline of 'cargo xtask upgrade-test'", path.display());
     Ok(())
 }
 
 /// Returns the command that runs one ignored test. The test must exist, because cargo reports success without it.
-fn helper_test(package: &str, name: &str) -> Result<Command, TaskError> {
-    let command = |last| {
-        cargo(&["test", "--package", package, "--test", "it", "--", "--ignored", "--exact", name, last])
-    };
+fn helper_test(name: &str) -> Result<Command, TaskError> {
+    // With `--package`, cargo would select other features of the libraries, and compile everything again.
+    let command =
+        |last| cargo(&["test", "--workspace", "--test", "it", "--", "--ignored", "--exact", name, last]);
     if process::read(&mut command("--list"))?.contains(name) {
         Ok(command("--nocapture"))
     } else {
@@ -56,14 +53,7 @@ fn git(arguments: &[&str]) -> Result<String, TaskError> {
 }
 
 /// Returns the last commit that has written a release's file. Unlike a tag or a hash, this survives a rebase.
-/// Before the first release, returns `HEAD`.
 pub(crate) fn baseline() -> Result<String, TaskError> {
-    if !workspace().join(RELEASES).exists() {
-        println!(
-            "no release is recorded yet: this run tests the steps of an upgrade from HEAD, but no compatibility"
-        );
-        return Ok("HEAD".to_owned());
-    }
     let found = git(&["log", "-1", "--no-renames", "--diff-filter=AM", "--format=%H %P", "--", RELEASES])?;
     // The oldest commit of a shallow clone has no parent, and seems to add every file.
     let (commit, _parents) = found.split_once(' ').ok_or(TaskError::NoBaseline)?;
