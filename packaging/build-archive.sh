@@ -6,6 +6,8 @@ set -euo pipefail
 stage_binary 755 "$program" "$root/$name/bin/meseta"
 stage_manuals "$root/$name/share" site-functions
 mkdir -p "$root/$name/share/doc/meseta"
-cp "$packaging"/../{LICENSE,CHANGELOG.md} "$root/$name/share/doc/meseta"
+cp "$packaging/../LICENSE" "$root/$name/share/doc/meseta"
+# The archive does not contain the pages to which the changelog links.
+sed 's/\[\([^]]*\)\]([^)]*)/\1/g' "$packaging/../CHANGELOG.md" >"$root/$name/share/doc/meseta/CHANGELOG.md"
 archive -f - -C "$root" "$name" | gzip -n "-$compression" >"$output/$name.tar.gz"
 echo "$output/$name.tar.gz"

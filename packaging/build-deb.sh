@@ -1,14 +1,13 @@
 #!/usr/bin/env bash
-# build-deb.sh OUTPUT_DIRECTORY PROGRAM: builds a Debian package and prints its path. Needs dpkg-dev.
+# build-deb.sh OUTPUT_DIRECTORY PROGRAM: builds a Debian package and prints its path. Needs dpkg.
 set -euo pipefail
 . "$(dirname "$0")/common.sh"
 
 stage_package lib/systemd/system vendor-completions
 install -D -t "$root/DEBIAN" "$packaging"/debian/*
 
-# dpkg-shlibdeps only runs in a source package.
-install -D /dev/null "$work/debian/control"
-depends=$(cd "$work" && dpkg-shlibdeps -O "$root/usr/bin/meseta" "$root/usr/lib/meseta/libmesos.so")
+# dpkg-shlibdeps would name the packages of this host. Debian 10 has older versions, and another name for libgcc.
+glibc=$("$packaging/needed-glibc.sh" "$program" "$libmesos")
 architecture=$(dpkg --print-architecture)
 cat >"$root/DEBIAN/control" <<END
 Package: meseta
@@ -16,7 +15,7 @@ Version: $(tr - '~' <<<"$version")
 Architecture: $architecture
 Maintainer: ${DEBFULLNAME:-Meseta maintainers} <${DEBEMAIL:-root@localhost}>
 Installed-Size: $(du -sk "$root" | cut -f 1)
-Depends: ${depends#shlibs:Depends=}
+Depends: libc6 (>= $glibc), libgcc-s1 | libgcc1
 Section: admin
 Priority: optional
 Description: cluster manager for services, batch jobs and distributed programs

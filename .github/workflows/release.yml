@@ -25,13 +25,12 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          # A program needs the C library of its build system or a newer one, so Linux builds use Debian 12.
-          - { platform: linux-x86_64, runner: ubuntu-24.04, container: "rust:1.95.0-bookworm" }
-          - { platform: linux-aarch64, runner: ubuntu-24.04-arm, container: "rust:1.95.0-bookworm" }
-          - { platform: macos-aarch64, runner: macos-15 }
-          - { platform: macos-x86_64, runner: macos-15-intel }
+          # The wheel and the crates are the same on all platforms, so only the first one builds them.
+          - { platform: linux-x86_64, runner: ubuntu-24.04 }
+          - { platform: linux-aarch64, runner: ubuntu-24.04-arm, parts: archive deb rpm image symbols dependencies }
+          - { platform: macos-aarch64, runner: macos-15, parts: archive dependencies }
+          - { platform: macos-x86_64, runner: macos-15-intel, parts: archive dependencies }
     runs-on: ${{ matrix.runner }}
-    container: ${{ matrix.container }}
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v5
@@ -40,16 +39,17 @@ jobs:
       - name: Install the tools for packages
         if: runner.os == 'Linux'
         run: |
-          apt-get update
-          apt-get install -y --no-install-recommends busybox-static dpkg-dev rpm
-          git config --global --add safe.directory "$PWD"
+          sudo apt-get update
+          sudo apt-get install -y --no-install-recommends busybox-static python3-venv rpm
+      - uses: mamba-org/setup-micromamba@v2
+        if: runner.os == 'Linux'
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update
       - name: Compare the tag with the version
         if: github.event_name == 'push'
         run: |
           grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
           ls "integration/formats/releases/${GITHUB_REF_NAME#v}.json"
-      - run: SOURCE_DATE_EPOCH=$(git log -1 --format=%ct) cargo xtask dist
+      - run: SOURCE_DATE_EPOCH=$(git log -1 --format=%ct) cargo xtask dist ${{ matrix.parts }}
       - run: sh target/dist/install.sh --prefix /tmp/installed
       - name: Run a task with the installed program
         if: runner.os == 'Linux'
@@ -57,7 +57,9 @@ jobs:
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.platform }}
-          path: target/dist/meseta*
+          path: |
+            target/dist/meseta*
+            target/dist/*.crate
           if-no-files-found: error
 
   publish:

@@ -29,7 +29,7 @@ system)
     # Third-party clients, browsers, service discovery and monitoring.
     programs node:nodejs npm chromium curl perl haproxy dig:bind9-dnsutils promtool:prometheus
     # The command line and the packages.
-    programs tmux zsh fish groff:groff-base dpkg-shlibdeps:dpkg-dev systemctl:systemd shellcheck
+    programs tmux zsh fish groff:groff-base dpkg-deb:dpkg systemctl:systemd shellcheck
     # Images and networks. The tests start the daemons themselves.
     programs skopeo umoci buildah podman runc docker-registry dockerd:docker.io getfattr:attr iptables nft:nftables openssl
     programs newuidmap:uidmap slirp4netns runsc
@@ -45,10 +45,10 @@ system)
     programs qemu-x86_64:qemu-user
     ;;
 servers)
-    programs debootstrap strip:binutils dpkg-shlibdeps:dpkg-dev mkfs.ext4:e2fsprogs qemu-system-x86_64:qemu-system-x86 qemu-img:qemu-utils
+    programs debootstrap strip:binutils dpkg-deb:dpkg mkfs.ext4:e2fsprogs qemu-system-x86_64:qemu-system-x86 qemu-img:qemu-utils
     ;;
 release)
-    programs debootstrap strip:binutils dpkg-shlibdeps:dpkg-dev rpmbuild:rpm
+    programs debootstrap strip:binutils dpkg-deb:dpkg rpmbuild:rpm skopeo umoci openssl
     need busybox-static is_static /bin/busybox
     ;;
 chaos)
@@ -61,7 +61,7 @@ nightly)
     # Interactive jobs.
     programs tmux ssh:openssh-client rsync
     programs javac:default-jdk-headless c++:g++ curl
-    programs rpmbuild:rpm dpkg-shlibdeps:dpkg-dev shellcheck systemctl:systemd linux.uml:user-mode-linux insmod:kmod
+    programs rpmbuild:rpm dpkg-deb:dpkg shellcheck systemctl:systemd linux.uml:user-mode-linux insmod:kmod
     programs mkfs.xfs:xfsprogs mkfs.ext4:e2fsprogs nft:nftables
     need busybox-static is_static /bin/busybox
     shop

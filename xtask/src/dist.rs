@@ -21,7 +21,7 @@ struct ReleasePart {
 
 const PARTS: &[ReleasePart] = &[
     ReleasePart { name: "archive", tool: "strip", needs_linux: false },
-    ReleasePart { name: "deb", tool: "dpkg-shlibdeps", needs_linux: true },
+    ReleasePart { name: "deb", tool: "dpkg-deb", needs_linux: true },
     ReleasePart { name: "rpm", tool: "rpmbuild", needs_linux: true },
     ReleasePart { name: "image", tool: "busybox", needs_linux: true },
     ReleasePart { name: "symbols", tool: "objcopy", needs_linux: true },

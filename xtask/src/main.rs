@@ -24,9 +24,9 @@ usage: cargo xtask COMMAND
   system-tests [FILTER...]  Install packages and clients, then run the system tests, and the ordinary tests that root affects.
                             With filters, run only the tests whose names contain one of them.
   server-tests [FILTER...]  Install the Debian package on servers with systemd, and run the runbooks of the manual there.
-  nightly [PART...]         Run the long tests. Parts: seeds, comparison, drills, upgrade, chaos, fuzz, programs, servers, benchmarks. The default is all of them.
+  nightly [PART...]         Run the long tests. Parts: seeds, comparison, drills, upgrade, chaos, fuzz, programs, servers, release, benchmarks. The default is all of them.
   upgrade-test [REF]        Build an earlier commit, then upgrade and downgrade a cluster under load. The default is the commit
-                            that has recorded the newest release, or else HEAD. With --program PATH, use that program as the earlier one.
+                            that has recorded the newest release. With --program PATH, use that program as the earlier one.
   chaos [FLAG...]           Run the comparison with real processes, as root. Flags: --faults N, --seed N, --clusters N, --program FILE
                             Hosts change to the newest recorded release and back, or to --other_program PATH.
   manual                    Build the manual as a site in target/manual. Needs mdbook, or micromamba to install it.

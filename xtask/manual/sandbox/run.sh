@@ -1,6 +1,7 @@
 #!/bin/sh
 # run.sh PROGRAM SCRIPT nobody|root: runs the commands of a page as that user, with PROGRAM as meseta. Needs root.
 # The commands get their own network and /tmp, so they can use the default ports. All their processes end with them.
+# If MESETA_SANDBOX_SYSTEM names the root directory of another system, the commands run there, with the meseta of that system.
 set -eu
 
 if [ "$1" != --inside ]; then
@@ -34,7 +35,16 @@ mount --rbind "$scratch" /tmp
 mount -t tmpfs -o mode=1777 shm /dev/shm
 cd /tmp/home
 set -- env -i HOME=/tmp/home "USER=$user" LANG=C.UTF-8 PATH=/tmp/bin:/usr/bin:/bin MESOS_DOCKER_REGISTRY=/tmp/images
-if [ "$user" = root ]; then
+if [ -n "${MESETA_SANDBOX_SYSTEM:-}" ]; then
+    rm /tmp/bin/meseta
+    mount --bind "$MESETA_SANDBOX_SYSTEM" "$MESETA_SANDBOX_SYSTEM"
+    cd "$MESETA_SANDBOX_SYSTEM"
+    for directory in dev proc sys tmp; do mount --rbind "/$directory" "$directory"; done
+    # After a plain chroot, the kernel would refuse user namespaces.
+    mount --move . /
+    unshare --root=. --wd=/tmp/home --setuid="$(id -u "$user")" --setgid="$(id -g "$user")" \
+        "$@" PATH=/tmp/bin:/usr/local/bin:/usr/bin:/bin bash -o pipefail -c "$script"
+elif [ "$user" = root ]; then
     "$@" /tmp/sandbox/root.sh "$script"
 else
     setpriv --reuid="$user" --regid="$(id -g "$user")" --clear-groups "$@" bash -o pipefail -c "$script"

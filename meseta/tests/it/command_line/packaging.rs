@@ -30,15 +30,15 @@ fn build_and_test(kind: &str, test: &str, tools: &[&str]) {
 }
 
 #[test]
-#[ignore = "system test: needs root, user-mode Linux, systemd and dpkg-dev"]
+#[ignore = "system test: needs root, user-mode Linux, systemd and dpkg"]
 fn cluster_is_set_up_and_upgraded_with_the_debian_package_under_systemd() {
-    build_and_test("deb", "systemd.sh upgrade", &["dpkg-shlibdeps", "linux.uml", "systemctl"]);
+    build_and_test("deb", "systemd.sh upgrade", &["dpkg-deb", "linux.uml", "systemctl"]);
 }
 
 #[test]
-#[ignore = "nightly test: needs root, user-mode Linux, systemd and dpkg-dev"]
+#[ignore = "nightly test: needs root, user-mode Linux, systemd and dpkg"]
 fn second_host_joins_as_an_agent_and_as_a_master_under_systemd() {
-    build_and_test("deb", "systemd.sh join", &["dpkg-shlibdeps", "linux.uml", "systemctl"]);
+    build_and_test("deb", "systemd.sh join", &["dpkg-deb", "linux.uml", "systemctl"]);
 }
 
 #[test]
@@ -75,6 +75,26 @@ fn list_of_dependencies_has_the_linked_libraries_and_their_licenses() {
     assert!(list.lines().any(|line| line.starts_with("tokio\t1.") && line.contains("\tMIT\t")), "{list}");
     assert!(!list.contains("proptest") && !list.contains("meseta-cli"), "{list}");
     assert!(std::fs::read_to_string(licenses).unwrap().contains("Tokio Contributors"));
+}
+
+#[test]
+#[ignore = "system test: needs binutils, and glibc 2.30 or newer"]
+fn release_is_refused_if_it_needs_a_new_glibc_or_a_directory_of_its_build() {
+    let directory = tempfile::tempdir().unwrap();
+    let library = directory.path().join("sample.so");
+    let library = library.to_str().unwrap();
+    let build = |function: &str, flags: &str| {
+        let source = format!("int {function}(void); int call(void) {{ return {function}(); }}");
+        shell(&format!("echo '{source}' | cc -shared -fPIC {flags} -x c - -o"), &[library]);
+    };
+    let refusal = || shell("! packaging/check-portable.sh 2>&1", &[library]);
+
+    build("getpid", "");
+    shell("packaging/check-portable.sh", &[library]);
+    build("gettid", "");
+    assert!(refusal().contains("needs glibc 2.30"));
+    build("getpid", "-Wl,-rpath=/tmp/build");
+    assert!(refusal().contains("/tmp/build"));
 }
 
 #[test]
