@@ -1,7 +1,7 @@
 //! Processes that the agent watches and signals.
 
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::AsFd;
 
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
@@ -9,6 +9,7 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 use crate::host::os::{self, ChildStatus};
+use crate::host::process_descriptor::ProcessDescriptor;
 use crate::host::process_tree::identity;
 use crate::host::syscalls;
 
@@ -23,13 +24,13 @@ pub(super) struct ProcessId {
 #[derive(Debug)]
 pub(super) struct ProcessHandle {
     pub(super) id: ProcessId,
-    descriptor: AsyncFd<OwnedFd>,
+    descriptor: AsyncFd<ProcessDescriptor>,
 }
 
 impl ProcessHandle {
     /// Opens the process that has this ID now. Must be called on a tokio runtime.
     pub(super) fn open(id: ProcessId) -> io::Result<Self> {
-        let descriptor = syscalls::open_process(id.pid)?;
+        let descriptor = ProcessDescriptor::open(id.pid)?;
         #[allow(
             deprecated,
             reason = "its successor is unsafe because of types that return a different descriptor each time"
@@ -40,7 +41,7 @@ impl ProcessHandle {
 
     /// Sends a signal, if the process has not exited yet.
     pub(super) fn signal(&self, signal: Signal) {
-        syscalls::signal_process(self.descriptor.get_ref().as_fd(), signal);
+        self.descriptor.get_ref().signal(signal);
     }
 
     /// Waits until the process exits. Returns its exit status, or 128 + signal, or `None` if the status has

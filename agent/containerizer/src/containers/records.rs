@@ -26,6 +26,7 @@ use serde::{Deserialize, Serialize};
 use super::family::heritage::Heritage;
 use super::process_handle::ProcessId;
 use crate::host::os::boot_id;
+use crate::host::process_descriptor::ProcessDescriptor;
 use crate::host::process_tree::identity;
 use crate::host::syscalls;
 use crate::isolation::isolators::States;
@@ -209,7 +210,7 @@ pub fn await_containers(runtime_dir: &Path, patience: Duration) -> io::Result<()
     let mut is_overdue = false;
     for record in read(runtime_dir).values().filter(|record| record.boot_id == boot_id) {
         // Opened first, so that the descriptor cannot belong to a later process with the same ID.
-        let process = syscalls::open_process(record.pid);
+        let process = ProcessDescriptor::open(record.pid);
         if !identity::is_running(record.pid, record.start_time) {
             continue;
         }
@@ -217,7 +218,7 @@ pub fn await_containers(runtime_dir: &Path, patience: Duration) -> io::Result<()
         let await_exit = || syscalls::wait_readable(&[process.as_fd()], Some(patience));
         is_overdue = is_overdue || await_exit()?.is_none();
         if is_overdue {
-            syscalls::signal_process(process.as_fd(), Signal::SIGKILL);
+            process.signal(Signal::SIGKILL);
             await_exit()?;
         }
     }

@@ -5,8 +5,9 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitStatus};
 
+use super::os;
+use super::process_descriptor::ProcessDescriptor;
 use super::process_tree::session;
-use super::{os, syscalls};
 
 /// The fate of the processes that a program leaves in its group when it exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +27,8 @@ pub(crate) fn run<E: From<io::Error>>(
 ) -> Result<ExitStatus, E> {
     let mut child = session::spawn_awaited(command.process_group(0))?;
     let pid = child.id().cast_signed();
-    let exited = syscalls::open_process(pid).map_err(E::from).and_then(|process| await_exit(process.as_fd()));
+    let exited =
+        ProcessDescriptor::open(pid).map_err(E::from).and_then(|process| await_exit(process.as_fd()));
     if exited.is_err() || stragglers == Stragglers::Kill {
         os::kill(-pid);
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use libactor::Clock;
 use protocol::notation::Span;
 
+use super::process_descriptor::ProcessDescriptor;
 use super::process_tree::session;
 use super::{os, syscalls};
 
@@ -81,7 +82,7 @@ impl ProgramOutput {
             if count > 0 || buffer.is_empty() {
                 return Ok(count);
             }
-            let process = syscalls::open_process(self.pid())?;
+            let process = ProcessDescriptor::open(self.pid())?;
             self.errors.read_until(process.as_fd())?;
         }
         let status = self.stop()?;

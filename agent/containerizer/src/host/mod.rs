@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`account`], [`os`], `syscalls` | users of the host, and wrappers of system calls; only `syscalls` needs `unsafe` |
 //! | `process_tree`, `owner` | finds and kills the processes of a container, and tells them from those of other agents |
+//! | `process_descriptor`, `detached_mount` | watch a process and restrict a mount, also on old kernels |
 //! | `usage` | reads the resource usage of processes and cgroups |
 //! | `namespace`, `overlay`, `terminal` | namespaces without a process, mounts of image layers, and pseudo-terminals |
 //! | [`rootless`] | the user namespace in which an ordinary user can run images |
@@ -26,6 +27,7 @@ pub(crate) mod child;
 pub(crate) mod context;
 pub mod crash_points;
 pub(crate) mod descriptors;
+pub(crate) mod detached_mount;
 pub(crate) mod devices;
 pub(crate) mod disk_label;
 pub mod disk_space;
@@ -39,6 +41,7 @@ pub(crate) mod namespace;
 pub mod os;
 mod overlay;
 pub(crate) mod owner;
+pub(crate) mod process_descriptor;
 pub(crate) mod process_tree;
 pub(crate) mod quota;
 pub(crate) mod retry;

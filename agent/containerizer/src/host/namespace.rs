@@ -1,9 +1,10 @@
 //! Namespaces without a process: those of threads, and those that only a descriptor holds.
 
 use std::fs::{self, File};
-use std::io::{self, Read};
-use std::os::fd::{AsFd, AsRawFd};
+use std::io::{self, Read, Write};
+use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -16,6 +17,8 @@ use crate::plan::UserNamespace;
 pub(crate) const ID_COUNT: u32 = 65_536;
 /// ID of the user and group without rights.
 pub(crate) const NOBODY: u32 = 65_534;
+/// Maximum length of a process ID, in decimal digits.
+const PID_DIGITS: usize = 10;
 
 /// Runs work that changes the namespaces or the root of its thread, on a thread that ends with it.
 pub(crate) fn on_own_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
@@ -83,13 +86,15 @@ pub(super) fn create_user_namespace_with(map_ids: impl FnOnce(&str) -> io::Resul
 
 #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 fn create_namespaces(flags: u64, map_ids: impl FnOnce(&str) -> io::Result<()>) -> io::Result<File> {
-    let (mut reader, writer) = io::pipe()?;
+    let (mut to_child, mut to_parent) = UnixStream::pair()?;
     let Some(pid) = syscalls::clone_process(flags, None)? else {
         // Only system calls are allowed here, because another thread may have held a lock during the fork.
-        drop(writer);
-        syscalls::exit(reader.read(&mut [0]).is_err().into());
+        drop(to_child);
+        let served = send_id_in_proc(&mut to_parent).and_then(|()| to_parent.read(&mut [0]));
+        syscalls::exit(served.is_err().into());
     };
-    let namespace = directory_in_proc(pid).and_then(|process| {
+    drop(to_parent);
+    let namespace = directory_in_proc(&mut to_child).and_then(|process| {
         map_ids(&process)?;
         File::open(format!("{process}/ns/user"))
     });
@@ -98,13 +103,17 @@ fn create_namespaces(flags: u64, map_ids: impl FnOnce(&str) -> io::Result<()>) -
     namespace
 }
 
-/// Returns the directory of a child in `/proc`, which may show the IDs of an outer PID namespace.
-#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
-fn directory_in_proc(child: i32) -> io::Result<String> {
-    let process = syscalls::open_process(child)?;
-    let details = fs::read_to_string(format!("/proc/self/fdinfo/{}", process.as_raw_fd()))?;
-    let pid = details.lines().find_map(|line| line.strip_prefix("Pid:")).ok_or(io::ErrorKind::NotFound)?;
-    Ok(format!("/proc/{}", pid.trim()))
+/// Sends the ID of this process as `/proc` shows it, which may be that of an outer PID namespace.
+fn send_id_in_proc(parent: &mut UnixStream) -> io::Result<()> {
+    let mut digits = [b' '; PID_DIGITS];
+    rustix::fs::readlinkat_raw(rustix::fs::CWD, c"/proc/self", &mut digits)?;
+    parent.write_all(&digits)
+}
+
+fn directory_in_proc(child: &mut UnixStream) -> io::Result<String> {
+    let mut digits = [0; PID_DIGITS];
+    child.read_exact(&mut digits)?;
+    Ok(format!("/proc/{}", String::from_utf8_lossy(&digits).trim()))
 }
 
 impl UserNamespace {

@@ -10,6 +10,7 @@ use nix::sys::statvfs::{Statvfs, fstatvfs, statvfs};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::{self, Pid, SysconfVar};
 
+use super::process_descriptor::ProcessDescriptor;
 use super::syscalls;
 
 /// Returns whether this process runs as root, of the host or of a [user namespace](super::rootless).
@@ -61,11 +62,11 @@ pub(crate) fn kill(pid: i32) {
 
 /// Kills a process if it exists, and waits at most for this time until it has ended.
 pub fn kill_and_wait(pid: i32, patience: Duration) -> io::Result<()> {
-    let process = match syscalls::open_process(pid) {
+    let process = match ProcessDescriptor::open(pid) {
         Err(error) if error.raw_os_error() == Some(nix::libc::ESRCH) => return Ok(()),
         opened => opened?,
     };
-    syscalls::signal_process(process.as_fd(), Signal::SIGKILL);
+    process.signal(Signal::SIGKILL);
     syscalls::wait_readable(&[process.as_fd()], Some(patience))?.ok_or(io::ErrorKind::TimedOut)?;
     Ok(())
 }

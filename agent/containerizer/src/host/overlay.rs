@@ -15,7 +15,7 @@ use nix::unistd::fchdir;
 use super::namespace::{ID_COUNT, create_user_namespace};
 use super::os::kernel_version;
 use super::syscalls::{self, MOUNT_NODEV, NewFileSystem};
-use super::{files, rootless};
+use super::{detached_mount, files, rootless};
 use crate::plan::Overlay;
 
 /// Options of all overlays. Without `volatile`, the end of each container would sync the whole disk.
@@ -65,7 +65,7 @@ impl Overlay {
     pub(crate) fn mount(&self) -> io::Result<()> {
         if self.layers.is_empty() {
             let copy = syscalls::clone_single_mount(files::locate(&self.create_upper()?)?.as_fd())?;
-            syscalls::set_propagation(copy.as_fd(), MsFlags::MS_PRIVATE, MOUNT_NODEV)?;
+            let copy = detached_mount::restrict(copy, MsFlags::MS_PRIVATE | MsFlags::MS_NODEV)?;
             return syscalls::attach_mount(copy.as_fd(), files::locate(&self.directory)?.as_fd());
         }
         let [upper, work] = self.create_directories()?.map(|path| TaskDir::open(&path));

@@ -196,7 +196,7 @@ pub(crate) fn clone_process(flags: u64, cgroup: Option<BorrowedFd<'_>>) -> io::R
         libc::syscall(libc::SYS_clone3, &raw const arguments, size_of::<libc::clone_args>())
     });
     match forked {
-        Err(error) if error.raw_os_error() == Some(libc::ENOSYS) => clone_with_older_call(flags, cgroup),
+        Err(error) if is_missing(&error) => clone_with_older_call(flags, cgroup),
         forked => forked.map(|pid| (pid != 0).then_some(pid as i32)),
     }
 }
@@ -216,6 +216,11 @@ fn clone_with_older_call(flags: u64, cgroup: Option<BorrowedFd<'_>>) -> io::Resu
     Ok((pid != 0).then_some(pid))
 }
 
+/// Returns whether a call has failed because the kernel is too old for it.
+pub(crate) fn is_missing(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(libc::ENOSYS)
+}
+
 /// Exits at once, without running destructors or exit handlers.
 pub(crate) fn exit(status: u8) -> ! {
     // SAFETY: takes a number and does not return.
@@ -230,9 +235,9 @@ pub(crate) fn own_received(fd: RawFd) -> OwnedFd {
 }
 
 /// Opens a process descriptor (pidfd), which becomes readable when the process exits.
-pub(crate) fn open_process(pid: i32) -> io::Result<OwnedFd> {
+pub(super) fn open_process(pid: i32) -> io::Result<OwnedFd> {
     // SAFETY: takes no pointers.
-    descriptor(unsafe { libc::syscall(libc::SYS_pidfd_open, pid, libc::PIDFD_NONBLOCK) })
+    descriptor(unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) })
 }
 
 /// Opens the user namespace to which another namespace belongs.
@@ -242,7 +247,7 @@ pub(crate) fn owner_of_namespace(namespace: BorrowedFd<'_>) -> io::Result<OwnedF
 }
 
 /// Sends a signal to a process, if it has not exited.
-pub(crate) fn signal_process(process: BorrowedFd<'_>, signal: nix::sys::signal::Signal) {
+pub(super) fn signal_process(process: BorrowedFd<'_>, signal: nix::sys::signal::Signal) {
     let null = std::ptr::null::<libc::siginfo_t>();
     // SAFETY: a null `siginfo` is allowed.
     unsafe { libc::syscall(libc::SYS_pidfd_send_signal, process.as_raw_fd(), signal as c_int, null, 0) };
@@ -311,13 +316,8 @@ fn open_tree(path: BorrowedFd<'_>, flags: c_uint) -> io::Result<OwnedFd> {
     descriptor(unsafe { libc::syscall(libc::SYS_open_tree, path.as_raw_fd(), c"".as_ptr(), flags) })
 }
 
-/// Sets attributes of a mount and of all mounts below it.
-pub(crate) fn set_mount_attributes(mount: BorrowedFd<'_>, set: u64) -> io::Result<()> {
-    change_mount(mount, MountAttributes { set, ..MountAttributes::default() })
-}
-
-/// Works like [`set_mount_attributes`], and also sets the propagation to `MS_SLAVE` or `MS_PRIVATE`.
-pub(crate) fn set_propagation(mount: BorrowedFd<'_>, propagation: MsFlags, set: u64) -> io::Result<()> {
+/// Sets attributes of a mount and of all mounts below it. An empty propagation changes nothing.
+pub(super) fn set_mount_attributes(mount: BorrowedFd<'_>, propagation: MsFlags, set: u64) -> io::Result<()> {
     change_mount(
         mount,
         MountAttributes { set, propagation: propagation.bits(), ..MountAttributes::default() },
@@ -412,11 +412,26 @@ pub(crate) fn start_in_new_session(command: &mut std::process::Command) {
 /// Returns the ID of the mount that contains a file, as `/proc/PID/mountinfo` shows it.
 pub(crate) fn mount_id(file: BorrowedFd<'_>) -> io::Result<u64> {
     use rustix::fs::{AtFlags, StatxFlags, statx};
-    let status = statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::MNT_ID)?;
-    if status.stx_mask & StatxFlags::MNT_ID.bits() == 0 {
-        return Err(io::ErrorKind::Unsupported.into());
+    match statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::MNT_ID) {
+        Ok(status) if status.stx_mask & StatxFlags::MNT_ID.bits() != 0 => Ok(status.stx_mnt_id),
+        Ok(_) | Err(rustix::io::Errno::NOSYS) => mount_id_in_proc(file),
+        Err(error) => Err(error.into()),
     }
-    Ok(status.stx_mnt_id)
+}
+
+/// Works like [`mount_id`] before Linux 5.8. Needs root, because an image has no `/proc` while it is prepared.
+fn mount_id_in_proc(file: BorrowedFd<'_>) -> io::Result<u64> {
+    use rustix::fs::{Mode, OFlags, openat};
+    let proc = NewFileSystem::open(c"proc")?.mount(0)?;
+    let path = format!("thread-self/fdinfo/{}", file.as_raw_fd());
+    let details = io::read_to_string(std::fs::File::from(openat(
+        &proc,
+        path.as_str(),
+        OFlags::CLOEXEC,
+        Mode::empty(),
+    )?))?;
+    let id = details.lines().find_map(|line| line.strip_prefix("mnt_id:")?.trim().parse().ok());
+    id.ok_or(io::ErrorKind::Unsupported.into())
 }
 
 /// Waits until a descriptor is readable, and returns the index of the first such one. Returns `None` at the timeout.
@@ -554,10 +569,21 @@ pub(crate) fn reset_signals() -> io::Result<()> {
 }
 
 /// Marks all open descriptors from this number on to be closed on `exec`.
-pub(crate) fn close_on_exec_from(first: c_uint) -> io::Result<()> {
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
+pub(crate) fn close_on_exec_from(first: c_int) -> io::Result<()> {
     // SAFETY: takes numbers only.
-    checked(unsafe { libc::syscall(libc::SYS_close_range, first, c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC) })
-        .map(drop)
+    if unsafe { libc::syscall(libc::SYS_close_range, first, c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC) } == 0 {
+        return Ok(());
+    }
+    // Linux has that flag since 5.11.
+    for entry in std::fs::read_dir("/proc/self/fd")? {
+        let number: c_int = entry?.file_name().to_string_lossy().parse().map_err(io::Error::other)?;
+        if number >= first {
+            // SAFETY: takes numbers only.
+            checked(unsafe { libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) }.into())?;
+        }
+    }
+    Ok(())
 }
 
 /// Closes all descriptors but the standard streams, runs `main`, and exits with its status. Returns only if nothing was

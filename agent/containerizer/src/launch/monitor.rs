@@ -32,6 +32,7 @@ use serde::{Deserialize, Serialize};
 use super::init;
 use super::output::PipeEnds;
 use super::switchboard::Switchboard;
+use crate::host::process_descriptor::ProcessDescriptor;
 use crate::host::process_tree::identity;
 use crate::host::terminal::{self, TerminalSize};
 use crate::host::{files, namespace, os, rootless, syscalls};
@@ -63,11 +64,61 @@ pub(crate) struct MonitorSpec {
     pub(crate) awaits_client: bool,
 }
 
+/// The namespaces that a nested container may share with its parent, and their names in `/proc`.
+const SHARED_NAMESPACES: [(CloneFlags, &str); 6] = [
+    (CloneFlags::CLONE_NEWNS, "mnt"),
+    (CloneFlags::CLONE_NEWUTS, "uts"),
+    (CloneFlags::CLONE_NEWIPC, "ipc"),
+    (CloneFlags::CLONE_NEWPID, "pid"),
+    (CloneFlags::CLONE_NEWCGROUP, "cgroup"),
+    (CloneFlags::CLONE_NEWNET, "net"),
+];
+
+#[derive(Debug)]
+struct ParentProcess {
+    descriptor: ProcessDescriptor,
+    /// Its [`SHARED_NAMESPACES`], if the kernel cannot join them through the descriptor.
+    namespaces: Option<Vec<File>>,
+}
+
+impl ParentProcess {
+    #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
+    fn open(pid: i32) -> io::Result<Self> {
+        let descriptor = ProcessDescriptor::open(pid)?;
+        if descriptor.is_native() && os::kernel_version() >= vec![5, 8] {
+            return Ok(Self { descriptor, namespaces: None });
+        }
+        let mut namespaces = Vec::new();
+        // An agent without this capability has created no namespaces, and may be unable to open them.
+        if syscalls::permitted_capabilities()? & 1 << SYS_ADMIN != 0 {
+            for (_, name) in SHARED_NAMESPACES {
+                match File::open(format!("/proc/{pid}/ns/{name}")) {
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                        return Err(nix::Error::ESRCH.into());
+                    }
+                    opened => namespaces.push(opened?),
+                }
+            }
+        }
+        Ok(Self { descriptor, namespaces: Some(namespaces) })
+    }
+
+    fn join(&self, kinds: CloneFlags) -> nix::Result<()> {
+        let Some(namespaces) = &self.namespaces else { return setns(&self.descriptor, kinds) };
+        for ((kind, _), namespace) in SHARED_NAMESPACES.into_iter().zip(namespaces) {
+            if kinds.contains(kind) {
+                setns(namespace, kind)?;
+            }
+        }
+        Ok(())
+    }
+}
+
 /// The state that a monitor leaves to the first process of its container.
 #[derive(Debug, Default)]
 pub(super) struct Surroundings {
-    /// Process descriptor of a process of the parent container.
-    parent: Option<OwnedFd>,
+    /// A process of the parent container.
+    parent: Option<ParentProcess>,
     /// ID of that process.
     parent_pid: i32,
     /// Whether the standard streams are set already.
@@ -120,13 +171,13 @@ impl Surroundings {
         if rootless::is_active()
             && let Some(parent) = &self.parent
         {
-            return namespaces.iter().try_for_each(|namespace| match setns(parent, namespace) {
+            return namespaces.iter().try_for_each(|namespace| match parent.join(namespace) {
                 // The parent is in the namespace of the host, and so is this process.
                 Err(nix::Error::EPERM) if namespace != CloneFlags::CLONE_NEWNS => Ok(()),
                 joined => joined.map_err(io::Error::from),
             });
         }
-        match self.parent.as_ref().map(|parent| setns(parent, namespaces)) {
+        match self.parent.as_ref().map(|parent| parent.join(namespaces)) {
             // Such an agent cannot have created any.
             Some(Err(nix::Error::EPERM)) if syscalls::permitted_capabilities()? & 1 << SYS_ADMIN == 0 => {
                 Ok(())
@@ -140,9 +191,9 @@ struct Monitor {
     spec: MonitorSpec,
     surroundings: Surroundings,
     /// Process descriptor of the agent, if the container is a session.
-    agent: Option<OwnedFd>,
+    agent: Option<ProcessDescriptor>,
     /// The same for other containers that stop with the agent, until it has exited.
-    awaited_agent: Option<OwnedFd>,
+    awaited_agent: Option<ProcessDescriptor>,
     signals: SignalFd,
     outcome: OutcomeReport,
     switchboard: Option<Switchboard>,
@@ -246,10 +297,10 @@ impl Monitor {
         SigSet::all().thread_block()?;
         let signals = SignalFd::with_flags(&(Signal::SIGCHLD | Signal::SIGTERM), SfdFlags::SFD_NONBLOCK)?;
         let is_session = !streams.is_empty();
-        let open_agent = || syscalls::open_process(nix::unistd::getppid().as_raw());
+        let open_agent = || ProcessDescriptor::open(nix::unistd::getppid().as_raw());
         let agent = is_session.then(open_agent).transpose()?;
         let awaited_agent = (!is_session && spec.stops_with_agent).then(open_agent).transpose()?;
-        let parent = spec.parent.map(|(pid, _)| syscalls::open_process(pid)).transpose()?;
+        let parent = spec.parent.map(|(pid, _)| ParentProcess::open(pid)).transpose()?;
         if spec.parent.is_some_and(|(pid, start_time)| !identity::is_running(pid, start_time)) {
             return Err(nix::Error::ESRCH.into());
         }
@@ -315,7 +366,8 @@ impl Monitor {
     /// Returns the wait status of the first process, or that of SIGKILL if the container must end.
     fn wait(&mut self, first: i32, is_interactive: bool) -> i32 {
         loop {
-            let lifelines = || self.agent.iter().chain(&self.surroundings.parent).map(AsFd::as_fd);
+            let parent = self.surroundings.parent.as_ref().map(|parent| &parent.descriptor);
+            let lifelines = || self.agent.iter().chain(parent).map(AsFd::as_fd);
             let served = self.switchboard.iter().flat_map(Switchboard::descriptors);
             let all = lifelines().chain(served).chain([self.signals.as_fd()]);
             let all = all.chain(self.awaited_agent.as_ref().map(AsFd::as_fd));

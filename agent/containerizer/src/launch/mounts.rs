@@ -12,16 +12,15 @@ use std::path::{Path, PathBuf};
 
 use linux::procfs::{MountEntry, mountinfo};
 use linux::task_dir::{Create, FileKind, TaskDir, TaskFile};
-use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, setns};
-use nix::unistd::{AccessFlags, faccessat};
+use rustix::fs::{Access, AtFlags, CWD, accessat};
 
 use super::monitor::Surroundings;
 use super::secret_file;
 use crate::host::account::Account;
 use crate::host::namespace::ID_COUNT;
-use crate::host::{files, syscalls};
+use crate::host::{detached_mount, files, syscalls};
 use crate::plan::{LaunchPlan, Mount};
 
 /// Reason why a mount fails.
@@ -200,14 +199,10 @@ fn clone_from_parent(
         let copy = syscalls::clone_mount(path_fd.as_fd())?;
         setns(own, CloneFlags::CLONE_NEWNS)?;
         // Only the parent has the right to propagate mounts to the host.
-        syscalls::set_propagation(copy.as_fd(), MsFlags::MS_SLAVE, 0)?;
-        if user.is_some() {
-            syscalls::set_mount_attributes(copy.as_fd(), syscalls::MOUNT_NOSUID)?;
-        }
-        if request.read_only {
-            syscalls::set_mount_attributes(copy.as_fd(), syscalls::MOUNT_READ_ONLY)?;
-        }
-        Ok(copy)
+        let mut flags = MsFlags::MS_SLAVE;
+        flags.set(MsFlags::MS_NOSUID, user.is_some());
+        flags.set(MsFlags::MS_RDONLY, request.read_only);
+        detached_mount::restrict(copy, flags)
     };
     copy().map(Some).map_err(|source| MountError::Source { path: path.clone(), source })
 }
@@ -232,14 +227,10 @@ fn clone_source(
             user.with_access(|| check_access(&path_fd, request.read_only))?;
         }
         let copy = syscalls::clone_mount(path_fd.as_fd())?;
-        let (flags, _) = options(request);
-        if request.is_shared() {
-            syscalls::set_mount_attributes(copy.as_fd(), attributes(flags))?;
-            return Ok(copy);
-        }
+        let (mut flags, _) = options(request);
         // The source may be a shared mount of the host, which must not receive the mounts below this one.
-        syscalls::set_propagation(copy.as_fd(), MsFlags::MS_SLAVE, attributes(flags))?;
-        Ok(copy)
+        flags.set(MsFlags::MS_SLAVE, !request.is_shared());
+        detached_mount::restrict(copy, flags)
     };
     copy().map(Some).map_err(|source| MountError::Source { path: path.clone(), source })
 }
@@ -253,9 +244,10 @@ fn open_subpath(request: &Mount, source: TaskFile, user: Option<&Account>) -> io
 
 /// Checks whether the effective user can read an open path, and write to it unless the mount is read-only.
 fn check_access(path_fd: &TaskFile, read_only: bool) -> io::Result<()> {
-    let wanted = if read_only { AccessFlags::R_OK } else { AccessFlags::R_OK | AccessFlags::W_OK };
+    let wanted = if read_only { Access::READ_OK } else { Access::READ_OK | Access::WRITE_OK };
     let path = format!("/proc/self/fd/{}", path_fd.as_fd().as_raw_fd());
-    faccessat(AT_FDCWD, path.as_str(), wanted, AtFlags::AT_EACCESS).map_err(|error| {
+    // Before version 2.33, the function of glibc ignores the flag here, and checks the access of root.
+    accessat(CWD, path.as_str(), wanted, AtFlags::EACCESS).map_err(|error| {
         let kind = if read_only { "read it" } else { "write to it; mount it read-only" };
         io::Error::new(io::Error::from(error).kind(), format!("the user of the container cannot {kind}"))
     })
@@ -284,16 +276,6 @@ pub(super) fn options(request: &Mount) -> (MsFlags, String) {
         }
     }
     (flags, rest.join(","))
-}
-
-fn attributes(flags: MsFlags) -> u64 {
-    let pairs = [
-        (MsFlags::MS_RDONLY, syscalls::MOUNT_READ_ONLY),
-        (MsFlags::MS_NOSUID, syscalls::MOUNT_NOSUID),
-        (MsFlags::MS_NODEV, syscalls::MOUNT_NODEV),
-        (MsFlags::MS_NOEXEC, syscalls::MOUNT_NOEXEC),
-    ];
-    pairs.iter().filter(|(flag, _)| flags.contains(*flag)).fold(0, |all, (_, attribute)| all | attribute)
 }
 
 impl NoFollowBases {

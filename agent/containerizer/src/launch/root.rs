@@ -24,8 +24,9 @@ use super::mounts::SharedSources;
 use super::{inherited, mounts};
 use crate::host::account::Account;
 use crate::host::context::{During, StepError};
+use crate::host::detached_mount::{self, ONLY_READABLE};
 use crate::host::namespace::{ID_COUNT, create_user_namespace, pivot};
-use crate::host::syscalls::{self, MOUNT_NODEV, MOUNT_NOEXEC, MOUNT_NOSUID, MOUNT_READ_ONLY, NewFileSystem};
+use crate::host::syscalls::{self, MOUNT_NODEV, MOUNT_NOEXEC, MOUNT_NOSUID, NewFileSystem};
 use crate::host::{files, rootless};
 use crate::plan::{CGROUPS, DeviceFile, LaunchPlan, Mount, Overlay, hierarchy};
 
@@ -72,7 +73,7 @@ impl BorrowedMounts {
         let only_data = MOUNT_NOSUID | MOUNT_NODEV | MOUNT_NOEXEC;
         let of_host = |path: &Path| syscalls::clone_mount(files::locate(path)?.as_fd());
         let sys = of_host(Path::new("/sys"))?;
-        syscalls::set_propagation(sys.as_fd(), MsFlags::MS_PRIVATE, only_data | MOUNT_READ_ONLY)?;
+        let sys = detached_mount::restrict(sys, MsFlags::MS_PRIVATE | ONLY_READABLE)?;
         let devices = DEVICES.iter().map(|(name, ..)| of_host(&Path::new("/dev").join(name)));
         let devices = devices.collect::<io::Result<_>>()?;
         Ok(Self { proc: NewFileSystem::open(c"proc")?.mount(only_data)?, sys, devices })
@@ -191,6 +192,10 @@ impl OwnMounts {
         Ok(Self { image: vec![mount_at(Path::new("/"))?], dev: mount_at(Path::new("/dev"))?, confines_root })
     }
 
+    fn contains(&self, mount: u64) -> bool {
+        mount == self.dev || self.image.contains(&mount)
+    }
+
     /// Gives a directory its own mount, which stays writable in a read-only image.
     fn bind_on_itself(&mut self, path: &Path) -> io::Result<()> {
         let is_in_image = self.image.contains(&mount_at(path)?);
@@ -233,6 +238,10 @@ fn map_owners(
     match syscalls::map_mount(source.as_fd(), namespace.as_fd()) {
         // The file system cannot map IDs, as NFS. The container has the access of any other user then.
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
+        Err(error) if syscalls::is_missing(&error) && request.read_only => Ok(()),
+        Err(error) if syscalls::is_missing(&error) => Err(io::Error::other(
+            "a writable volume in an image needs Linux 5.12, or an agent with --user_namespaces=off",
+        )),
         mapped => mapped,
     }
 }
@@ -348,9 +357,8 @@ fn prepare_cgroups(plan: &LaunchPlan) -> io::Result<Option<OwnedFd>> {
         return Ok(None);
     }
     let copy = syscalls::clone_single_mount(of_host.as_fd())?;
-    let attributes = MOUNT_READ_ONLY | MOUNT_NOSUID | MOUNT_NODEV | MOUNT_NOEXEC;
     // A hierarchy that the host mounts later must not appear in the container.
-    syscalls::set_propagation(copy.as_fd(), MsFlags::MS_PRIVATE, attributes).map(|()| Some(copy))
+    detached_mount::restrict(copy, MsFlags::MS_PRIVATE | ONLY_READABLE).map(Some)
 }
 
 /// Mounts `/sys` with the container's own cgroups, in which runtimes such as the JVM find their limits.
@@ -487,8 +495,7 @@ fn create(path: &Path, directory: bool, owners: &[(u32, u32)], own: &OwnMounts) 
         // In a volume, a process of the host may change the path. So the mount is that of the open parent.
         let make = |is_root: bool| {
             let parent = TaskDir::open_in_image(parent, Mounts::Enter)?;
-            let mount = syscalls::mount_id(parent.as_fd())?;
-            if is_root && own.confines_root && mount != own.dev && !own.image.contains(&mount) {
+            if is_root && own.confines_root && !own.contains(syscalls::mount_id(parent.as_fd())?) {
                 return Err(io::Error::from(io::ErrorKind::PermissionDenied));
             }
             if directory || part != path {

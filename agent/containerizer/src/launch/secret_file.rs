@@ -13,7 +13,7 @@ use linux::task_dir::TaskDir;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
 use crate::host::account::Account;
-use crate::host::syscalls;
+use crate::host::{detached_mount, syscalls};
 
 /// Creates a file of this user with this mode, which nobody can write to. Returns its mount, which is attached nowhere.
 ///
@@ -29,11 +29,7 @@ pub(super) fn create(
     mount(Some("secret"), sandbox, Some("ramfs"), flags, None::<&str>)?;
     let file = write(content, mode, user, sandbox);
     umount2(sandbox, MntFlags::MNT_DETACH)?;
-    let copy = file?;
-    let attributes =
-        syscalls::MOUNT_READ_ONLY | syscalls::MOUNT_NOSUID | syscalls::MOUNT_NODEV | syscalls::MOUNT_NOEXEC;
-    syscalls::set_mount_attributes(copy.as_fd(), attributes)?;
-    Ok(copy)
+    detached_mount::restrict(file?, detached_mount::ONLY_READABLE)
 }
 
 fn write(content: &[u8], mode: u32, user: Option<&Account>, directory: &Path) -> io::Result<OwnedFd> {

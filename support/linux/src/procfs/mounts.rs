@@ -1,5 +1,6 @@
 //! The mounts that this process sees.
 
+use std::path::PathBuf;
 use std::{fs, io};
 
 /// Returns the text of `/proc/self/mountinfo`, with replacements for bytes that are not UTF-8.
@@ -20,6 +21,9 @@ pub struct MountEntry<'a> {
     pub is_shared: bool,
     /// The type, such as `cgroup2`.
     pub file_system: &'a str,
+    /// The options of the mount itself, such as `nosuid`.
+    flags: &'a str,
+    /// The options of the file system.
     options: &'a str,
 }
 
@@ -32,10 +36,27 @@ impl<'a> MountEntry<'a> {
         Some(Self {
             id: mount.next()?.parse().ok()?,
             point: mount.nth(3)?,
+            flags: mount.next()?,
             is_shared: mount.any(|field| field.starts_with("shared:")),
             file_system: source.next()?,
             options: source.nth(1).unwrap_or_default(),
         })
+    }
+
+    /// Returns the mount point without its escapes.
+    pub fn path(&self) -> PathBuf {
+        // The backslash comes last, because it could start another escape.
+        self.point
+            .replace("\\040", " ")
+            .replace("\\011", "\t")
+            .replace("\\012", "\n")
+            .replace("\\134", "\\")
+            .into()
+    }
+
+    /// Reports whether the mount has a flag such as `ro`.
+    pub fn has_flag(&self, name: &str) -> bool {
+        self.flags.split(',').any(|flag| flag == name)
     }
 
     /// Reports whether this is the hierarchy of cgroup v1 with a controller.

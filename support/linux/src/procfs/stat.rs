@@ -1,7 +1,8 @@
 //! Parser for `/proc/<pid>/stat`.
 
 use std::fs::File;
-use std::io::Read;
+use std::io;
+use std::os::unix::fs::FileExt;
 
 /// Larger than the longest line, in bytes.
 const MAX_LINE_BYTES: usize = 2048;
@@ -43,10 +44,18 @@ pub struct Stat {
 impl Stat {
     /// Reads the status of a process. Returns `None` if it does not exist.
     pub fn read(pid: i32) -> Option<Self> {
+        Self::read_from(&File::open(format!("/proc/{pid}/stat")).ok()?).ok()
+    }
+
+    /// Reads the present status from an open file, without allocating memory.
+    ///
+    /// # Errors
+    /// `ESRCH` if the process has been reaped.
+    pub fn read_from(file: &File) -> io::Result<Self> {
         // The kernel returns the whole line in one read.
         let mut line = [0; MAX_LINE_BYTES];
-        let length = File::open(format!("/proc/{pid}/stat")).ok()?.read(&mut line).ok()?;
-        Self::parse(line.get(..length)?)
+        let length = file.read_at(&mut line, 0)?;
+        line.get(..length).and_then(Self::parse).ok_or(io::ErrorKind::InvalidData.into())
     }
 
     /// Parses `pid (name) state parent ...`. The name may contain anything, including parentheses and spaces.

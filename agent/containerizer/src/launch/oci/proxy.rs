@@ -18,6 +18,7 @@ use protocol::container::{ImageCommand, ProxyReport, ProxyRequest};
 
 use super::config::{BUNDLE, BundleConfig, CONFIG, OciProcess, OciTarget};
 use crate::host::context::{During, StepError};
+use crate::host::process_descriptor::ProcessDescriptor;
 use crate::host::process_tree::identity;
 use crate::host::syscalls;
 use crate::launch::proxies::{FORWARDED, report, run_proxy};
@@ -98,7 +99,7 @@ fn run(runtime: &Path, config: &BundleConfig, image: Option<&ImageCommand>) -> i
         .stdin(input)
         .process_group(0)
         .spawn()?;
-    let exit = syscalls::open_process(child.id() as i32)?;
+    let exit = ProcessDescriptor::open(child.id() as i32)?;
     let forwarded = SigSet::from_iter(FORWARDED);
     forwarded.thread_block()?;
     let signals = SignalFd::new(&forwarded)?;

@@ -26,6 +26,7 @@ use super::description::DockerContainer;
 use crate::host::context::{During, StepError};
 use crate::host::http::{Reply, SocketClient};
 use crate::host::os::boot_id;
+use crate::host::process_descriptor::ProcessDescriptor;
 use crate::host::process_tree::identity;
 use crate::host::syscalls;
 use crate::launch::proxies::{FORWARDED, RUNTIME_FAILED, report, run_proxy};
@@ -243,7 +244,7 @@ fn forward_signals(
 ) -> io::Result<()> {
     let defaults = serde_json::from_value::<RuntimeDefaults>(details.config.clone());
     let stop = defaults.ok().and_then(|defaults| defaults.stop_signal());
-    let process = syscalls::open_process(pid);
+    let process = ProcessDescriptor::open(pid);
     if !identity::is_running(pid, start_time) {
         return Ok(());
     }
