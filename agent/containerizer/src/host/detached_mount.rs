@@ -3,41 +3,34 @@
 //! Before Linux 5.12, only an attached mount can change. There the mount is attached in a temporary namespace, changed, and
 //! cloned again. Either way, a container never sees it without its restrictions.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use linux::procfs::MountEntry;
-use linux::task_dir::{FileKind, TaskFile};
+use linux::task_dir::{Create, FileKind, TaskFile};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, setns};
 use nix::unistd::{chroot, fchdir};
 
-use super::syscalls::{self, MOUNT_NODEV, MOUNT_NOEXEC, MOUNT_NOSUID, MOUNT_READ_ONLY};
-use super::{files, namespace};
+use super::{files, namespace, syscalls};
 
 /// Any directory of the host, which a file system in memory covers in the temporary namespace.
 const STAGE: &str = "/dev";
 /// The mount point in that file system.
 const STAGED: &str = "/dev/meseta-staged";
+/// The mount point of the restricted copy.
+const RESTRICTED: &str = "/dev/meseta-restricted";
 const NOTHING: Option<&str> = None;
 
-/// One restriction, as `mount`, `mount_setattr` and `mountinfo` name it.
-struct MountRestriction {
-    flag: MsFlags,
-    attribute: u64,
-    option: &'static str,
-}
+/// The flag `nosymfollow` of Linux 5.10, as `statvfs` reports it.
+const ST_NOSYMFOLLOW: u64 = 0x2000;
+/// The same flag, as `mount` sets it.
+const MS_NOSYMFOLLOW: MsFlags = MsFlags::from_bits_retain(0x100);
 
-const RESTRICTIONS: [MountRestriction; 4] = [
-    MountRestriction { flag: MsFlags::MS_RDONLY, attribute: MOUNT_READ_ONLY, option: "ro" },
-    MountRestriction { flag: MsFlags::MS_NOSUID, attribute: MOUNT_NOSUID, option: "nosuid" },
-    MountRestriction { flag: MsFlags::MS_NODEV, attribute: MOUNT_NODEV, option: "nodev" },
-    MountRestriction { flag: MsFlags::MS_NOEXEC, attribute: MOUNT_NOEXEC, option: "noexec" },
-];
-
-/// The flags for files that can only be read.
+/// The flags for files that can only be read. `mount`, `mount_setattr` and `statvfs` use the same bits for them.
 pub(crate) const ONLY_READABLE: MsFlags =
     MsFlags::MS_RDONLY.union(MsFlags::MS_NOSUID).union(MsFlags::MS_NODEV).union(MsFlags::MS_NOEXEC);
 
@@ -45,13 +38,10 @@ pub(crate) const ONLY_READABLE: MsFlags =
 /// either `MS_SLAVE` or `MS_PRIVATE`. The caller must still see the host's files.
 pub(crate) fn restrict(detached: OwnedFd, flags: MsFlags) -> io::Result<OwnedFd> {
     let propagation = flags & (MsFlags::MS_SLAVE | MsFlags::MS_PRIVATE);
-    let attributes =
-        RESTRICTIONS.iter().filter(|one| flags.contains(one.flag)).map(|one| one.attribute).sum();
-    match syscalls::set_mount_attributes(detached.as_fd(), propagation, attributes) {
+    let flags = flags & ONLY_READABLE;
+    match syscalls::set_mount_attributes(detached.as_fd(), propagation, flags.bits()) {
         Ok(()) => Ok(detached),
-        Err(error) if syscalls::is_missing(&error) => {
-            restrict_attached(detached, propagation, flags & ONLY_READABLE)
-        }
+        Err(error) if syscalls::is_missing(&error) => restrict_attached(detached, propagation, flags),
         Err(error) => Err(error),
     }
 }
@@ -59,13 +49,18 @@ pub(crate) fn restrict(detached: OwnedFd, flags: MsFlags) -> io::Result<OwnedFd>
 fn restrict_attached(detached: OwnedFd, propagation: MsFlags, flags: MsFlags) -> io::Result<OwnedFd> {
     in_temporary_namespace(|| {
         stage(&TaskFile::from(detached))?;
+        let points = staged_points()?;
         if !propagation.is_empty() {
             mount(NOTHING, STAGED, NOTHING, MsFlags::MS_REC | propagation, NOTHING)?;
+        } else if points.len() > 1 {
+            // The copies of the inner mounts would appear on the host.
+            return Err(io::Error::other("a shared volume with mounts inside it needs Linux 5.12"));
         }
-        if !flags.is_empty() {
-            remount_staged(flags)?;
+        // A task may rename directories meanwhile, and so hide a mount. Therefore the result is built one mount at a time.
+        for point in &points {
+            copy_restricted(point, flags)?;
         }
-        syscalls::clone_mount(files::locate(Path::new(STAGED))?.as_fd())
+        syscalls::clone_mount(files::locate(Path::new(RESTRICTED))?.as_fd())
     })
 }
 
@@ -87,42 +82,38 @@ fn in_temporary_namespace<T>(work: impl FnOnce() -> io::Result<T>) -> io::Result
 #[expect(clippy::disallowed_methods, reason = "no other process sees this file system")]
 fn stage(detached: &TaskFile) -> io::Result<()> {
     mount(Some("stage"), STAGE, Some("tmpfs"), MsFlags::empty(), NOTHING)?;
-    if detached.status()?.kind == FileKind::Directory {
-        fs::create_dir(STAGED)?;
-    } else {
-        File::create_new(STAGED)?;
+    for point in [STAGED, RESTRICTED] {
+        if detached.status()?.kind == FileKind::Directory {
+            fs::create_dir(point)?;
+        } else {
+            File::create_new(point)?;
+        }
     }
     syscalls::attach_mount(detached.as_fd(), files::locate(Path::new(STAGED))?.as_fd())
 }
 
+/// Returns the mount points relative to [`STAGED`], the outer ones first.
 #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
-fn remount_staged(added: MsFlags) -> io::Result<()> {
+fn staged_points() -> io::Result<BTreeSet<PathBuf>> {
     let table = fs::read("/proc/thread-self/mountinfo")?;
-    let table = String::from_utf8_lossy(&table);
-    let entries = table.lines().filter_map(MountEntry::parse);
-    let staged: Vec<_> = entries.filter(|entry| entry.path().starts_with(STAGED)).collect();
-    for entry in &staged {
-        let point = TaskFile::locate(&entry.path())?;
-        // A task may rename the directories on the way. Of several mounts at one point, only the top one is visible.
-        let id = syscalls::mount_id(point.as_fd())?;
-        let Some(top) = staged.iter().find(|other| other.id == id && other.point == entry.point) else {
-            return Err(io::Error::other(
-                "a mount below it is hidden or has moved; restricting that needs Linux 5.12",
-            ));
-        };
-        // A remount clears the flags that it does not name.
-        let present: MsFlags =
-            RESTRICTIONS.iter().filter(|one| top.has_flag(one.option)).map(|one| one.flag).collect();
-        let path = format!("/proc/thread-self/fd/{}", point.as_fd().as_raw_fd());
-        mount(
-            NOTHING,
-            path.as_str(),
-            NOTHING,
-            MsFlags::MS_REMOUNT | MsFlags::MS_BIND | present | added,
-            NOTHING,
-        )?;
+    let mut points = BTreeSet::from([PathBuf::new()]);
+    for entry in String::from_utf8_lossy(&table).lines().filter_map(MountEntry::parse) {
+        points.extend(entry.path().strip_prefix(STAGED).map(Path::to_owned));
     }
-    Ok(())
+    Ok(points)
+}
+
+/// Copies one mount from [`STAGED`] to [`RESTRICTED`], and adds flags to the copy.
+fn copy_restricted(point: &Path, added: MsFlags) -> io::Result<()> {
+    let below = |base: &str| files::locate(Path::new(base))?.resolve(point, Create::Nothing);
+    let copy = syscalls::clone_single_mount(below(STAGED)?.as_fd())?;
+    syscalls::attach_mount(copy.as_fd(), below(RESTRICTED)?.as_fd())?;
+    // A remount clears the flags that it does not name.
+    let present = rustix::fs::fstatvfs(&copy)?.f_flag.bits();
+    let mut flags = (MsFlags::from_bits_truncate(present) & ONLY_READABLE) | added;
+    flags.set(MS_NOSYMFOLLOW, present & ST_NOSYMFOLLOW != 0);
+    let path = format!("/proc/thread-self/fd/{}", copy.as_raw_fd());
+    Ok(mount(NOTHING, path.as_str(), NOTHING, MsFlags::MS_REMOUNT | MsFlags::MS_BIND | flags, NOTHING)?)
 }
 
 #[cfg(test)]

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use nix::sys::signal::{self, Signal};
 use nix::sys::statvfs::{Statvfs, fstatvfs, statvfs};
-use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
+use nix::sys::wait::{Id, WaitPidFlag, waitid, waitpid};
 use nix::unistd::{self, Pid, SysconfVar};
 
 use super::process_descriptor::ProcessDescriptor;
+use super::process_tree::identity;
 use super::syscalls;
 
 /// Returns whether this process runs as root, of the host or of a [user namespace](super::rootless).
@@ -73,11 +74,7 @@ pub fn kill_and_wait(pid: i32, patience: Duration) -> io::Result<()> {
 
 /// Returns the pid of a zombie child, if there is one, without reaping it.
 pub(crate) fn zombie_child() -> Option<i32> {
-    let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
-    match waitid(Id::All, flags) {
-        Ok(WaitStatus::Exited(pid, _) | WaitStatus::Signaled(pid, _, _)) => Some(pid.as_raw()),
-        _ => None,
-    }
+    syscalls::peek_at_any()
 }
 
 /// Whether this process has any child, including those that have exited but have not been reaped.
@@ -98,12 +95,11 @@ pub(crate) fn reap_exiting(pid: i32) {
 
 /// Reaps a child if it has exited, and returns its status.
 pub(crate) fn reap_status(pid: i32) -> io::Result<ChildStatus> {
-    match waitpid(Pid::from_raw(pid), Some(WaitPidFlag::WNOHANG)) {
-        Ok(WaitStatus::Exited(_, code)) => Ok(ChildStatus::Exited(code)),
-        Ok(WaitStatus::Signaled(_, signal, _)) => Ok(ChildStatus::Exited(128 + signal as i32)),
-        Ok(_) => Ok(ChildStatus::Running),
-        Err(nix::Error::ECHILD) => Ok(ChildStatus::NotAChild),
-        Err(error) => Err(error.into()),
+    match syscalls::reap(pid) {
+        Ok(Some(status)) => Ok(ChildStatus::Exited(identity::exit_status(status))),
+        Ok(None) => Ok(ChildStatus::Running),
+        Err(error) if error.raw_os_error() == Some(nix::libc::ECHILD) => Ok(ChildStatus::NotAChild),
+        Err(error) => Err(error),
     }
 }
 
@@ -234,5 +230,20 @@ pub(crate) fn architecture() -> &'static str {
         "aarch64" => "arm64",
         "powerpc64" => "ppc64le",
         other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[expect(clippy::zombie_processes, reason = "the tested function reaps it")]
+    fn child_that_a_real_time_signal_has_killed_is_found_and_reaped() {
+        let child = std::process::Command::new("sh").args(["-c", "kill -40 $$"]).spawn().unwrap();
+        let pid = child.id().cast_signed();
+        syscalls::wait_readable(&[ProcessDescriptor::open(pid).unwrap().as_fd()], None).unwrap();
+        assert!(zombie_child().is_some());
+        assert_eq!(reap_status(pid).unwrap(), ChildStatus::Exited(128 + 40));
     }
 }

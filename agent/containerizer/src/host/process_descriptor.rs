@@ -1,7 +1,7 @@
 //! Descriptors of processes. On kernels without `pidfd_open`, such as that of Red Hat 8, a thread stands in for the kernel.
 
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io;
 use std::net::Shutdown;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::os::unix::net::UnixStream;
@@ -10,46 +10,78 @@ use std::sync::Arc;
 use linux::procfs::Stat;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, poll};
-use nix::sys::signal::{SigSet, Signal, kill};
+use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::Pid;
 
 use super::syscalls;
 
-/// Time between two checks of a process that is not a child, in milliseconds.
-const POLL_MILLISECONDS: u16 = 100;
+/// Time between two checks of a process whose exit the kernel does not report, in milliseconds.
+pub(crate) const POLL_MILLISECONDS: u16 = 100;
 /// Size of the stack of a watching thread, in bytes.
 const STACK_BYTES: usize = 128 << 10;
 
-/// Refers to one process, and becomes readable when that process exits.
+/// Refers to one process, even after the kernel has reused its ID.
 #[derive(Debug)]
-pub(crate) struct ProcessDescriptor {
-    descriptor: OwnedFd,
-    /// Set if the descriptor is a socket, which a thread shuts down at the exit.
-    watched: Option<Arc<WatchedProcess>>,
+pub(crate) enum ProcessReference {
+    /// A pidfd, which becomes readable at the exit.
+    Descriptor(OwnedFd),
+    /// The owner must call [`Self::has_exited`] from time to time.
+    Polled(Arc<PolledProcess>),
 }
 
-impl ProcessDescriptor {
+impl ProcessReference {
     /// Opens the process that has this ID now.
     ///
     /// # Errors
     /// `ESRCH` if there is no such process.
     pub(crate) fn open(pid: i32) -> io::Result<Self> {
         match syscalls::open_process(pid) {
-            Ok(descriptor) => Ok(Self { descriptor, watched: None }),
-            Err(error) if syscalls::is_missing(&error) => Self::watch(pid),
-            Err(error) => Err(error),
+            Err(error) if syscalls::is_missing(&error) => {
+                Ok(Self::Polled(PolledProcess::open(Pid::from_raw(pid))?.into()))
+            }
+            opened => opened.map(Self::Descriptor),
         }
     }
 
-    /// The caller may fork afterwards: once this has returned, the thread takes no lock until the descriptor is closed.
-    fn watch(pid: i32) -> io::Result<Self> {
-        let process = Arc::new(WatchedProcess::open(Pid::from_raw(pid))?);
+    pub(crate) fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+        match self {
+            Self::Descriptor(descriptor) => Some(descriptor.as_fd()),
+            Self::Polled(_) => None,
+        }
+    }
+
+    pub(crate) fn has_exited(&self) -> bool {
+        match self {
+            Self::Descriptor(descriptor) => is_readable(descriptor.as_fd(), 0),
+            Self::Polled(process) => process.has_exited(),
+        }
+    }
+}
+
+/// Becomes readable when a process exits, on every kernel. A caller that must have only one thread uses a
+/// [`ProcessReference`] instead.
+#[derive(Debug)]
+pub(crate) struct ProcessDescriptor {
+    descriptor: OwnedFd,
+    /// Set if the descriptor is a socket, which a thread shuts down at the exit.
+    watched: Option<Arc<PolledProcess>>,
+}
+
+impl ProcessDescriptor {
+    /// Works like [`ProcessReference::open`]. The thread inherits the blocked signals of the caller.
+    pub(crate) fn open(pid: i32) -> io::Result<Self> {
+        match ProcessReference::open(pid)? {
+            ProcessReference::Descriptor(descriptor) => Ok(Self { descriptor, watched: None }),
+            ProcessReference::Polled(process) => Self::watch(process),
+        }
+    }
+
+    fn watch(process: Arc<PolledProcess>) -> io::Result<Self> {
         let watched = Some(Arc::clone(&process));
-        let (mut own_end, thread_end) = UnixStream::pair()?;
+        let (own_end, thread_end) = UnixStream::pair()?;
         let thread = std::thread::Builder::new().name("process-watch".into()).stack_size(STACK_BYTES);
-        thread.spawn(move || process.report_exit(thread_end))?;
-        own_end.read_exact(&mut [0])?;
+        thread.spawn(move || process.report_exit(&thread_end))?;
         Ok(Self { descriptor: own_end.into(), watched })
     }
 
@@ -62,11 +94,6 @@ impl ProcessDescriptor {
             // Fails if the process has exited since.
             let _ = kill(process.pid, signal);
         }
-    }
-
-    /// Returns whether this is a descriptor of the kernel, which `setns` accepts.
-    pub(crate) fn is_native(&self) -> bool {
-        self.watched.is_none()
     }
 }
 
@@ -83,13 +110,13 @@ impl AsRawFd for ProcessDescriptor {
 }
 
 #[derive(Debug)]
-struct WatchedProcess {
+pub(crate) struct PolledProcess {
     pid: Pid,
     /// `/proc/PID/stat`, unless the process is a child. An open file never shows a later process with the same ID.
     stat: Option<File>,
 }
 
-impl WatchedProcess {
+impl PolledProcess {
     #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
     fn open(pid: Pid) -> io::Result<Self> {
         if peek_at_child(pid, WaitPidFlag::WNOHANG) != Err(Errno::ECHILD) {
@@ -110,20 +137,15 @@ impl WatchedProcess {
         }
     }
 
-    /// Writes one byte at once, and shuts the socket down at the exit. Allocates no memory.
-    fn report_exit(&self, mut socket: UnixStream) -> io::Result<()> {
-        // The owner may receive its signals through a descriptor.
-        SigSet::all().thread_block()?;
-        socket.write_all(&[0])?;
+    /// Shuts the socket down at the exit. Polling also ends when the other end is closed.
+    fn report_exit(&self, socket: &UnixStream) -> io::Result<()> {
         if self.stat.is_none() {
             while peek_at_child(self.pid, WaitPidFlag::empty()) == Err(Errno::EINTR) {}
         } else {
             while !self.has_exited() && !is_readable(socket.as_fd(), POLL_MILLISECONDS) {}
         }
         // Closing would not be enough, because a forked process may have a copy.
-        socket.shutdown(Shutdown::Write)?;
-        // The end of a thread frees memory, so it waits for its owner.
-        socket.read(&mut [0]).map(drop)
+        socket.shutdown(Shutdown::Write)
     }
 }
 
@@ -146,7 +168,8 @@ mod tests {
     use super::*;
 
     fn kill_watched(pid: i32) {
-        let process = ProcessDescriptor::watch(pid).unwrap();
+        let process =
+            ProcessDescriptor::watch(PolledProcess::open(Pid::from_raw(pid)).unwrap().into()).unwrap();
         assert!(!is_readable(process.as_fd(), 2 * POLL_MILLISECONDS));
         process.signal(Signal::SIGKILL);
         assert_eq!(syscalls::wait_readable(&[process.as_fd()], None).unwrap(), Some(0));
@@ -162,6 +185,9 @@ mod tests {
         kill_watched(child.id().cast_signed());
 
         assert_eq!(child.wait().unwrap().signal(), Some(Signal::SIGKILL as i32));
-        assert_eq!(ProcessDescriptor::watch(i32::MAX).unwrap_err().raw_os_error(), Some(Errno::ESRCH as i32));
+        assert_eq!(
+            PolledProcess::open(Pid::from_raw(i32::MAX)).unwrap_err().raw_os_error(),
+            Some(Errno::ESRCH as i32)
+        );
     }
 }

@@ -28,7 +28,6 @@ const CLONE_INTO_CGROUP: u64 = 0x2_0000_0000;
 pub(crate) const NOROOT: u64 = 1;
 
 /// `MOUNT_ATTR_*` of `linux/mount.h`.
-pub(crate) const MOUNT_READ_ONLY: u64 = 0x1;
 pub(crate) const MOUNT_NOSUID: u64 = 0x2;
 pub(crate) const MOUNT_NODEV: u64 = 0x4;
 pub(crate) const MOUNT_NOEXEC: u64 = 0x8;
@@ -221,6 +220,17 @@ pub(crate) fn is_missing(error: &io::Error) -> bool {
     error.raw_os_error() == Some(libc::ENOSYS)
 }
 
+/// Adds advice to the error of a call that the kernel does not have.
+pub(crate) fn explain_old_kernel(error: io::Error) -> io::Error {
+    if !is_missing(&error) {
+        return error;
+    }
+    io::Error::new(
+        error.kind(),
+        "this host's kernel is too old; install Linux 5.10, Red Hat 8.9, or a later version",
+    )
+}
+
 /// Exits at once, without running destructors or exit handlers.
 pub(crate) fn exit(status: u8) -> ! {
     // SAFETY: takes a number and does not return.
@@ -270,6 +280,25 @@ pub(crate) fn reap_any() -> Option<(i32, i32)> {
     (pid > 0).then_some((pid, status))
 }
 
+/// Works like [`reap_any`] for one child, and returns only the wait status.
+pub(super) fn reap(pid: i32) -> io::Result<Option<i32>> {
+    let mut status = 0;
+    // SAFETY: `status` outlives the call.
+    let reaped = checked(unsafe { libc::waitpid(pid, &raw mut status, libc::WNOHANG) }.into())?;
+    Ok((reaped > 0).then_some(status))
+}
+
+/// Returns the ID of the child that [`reap_any`] would reap.
+pub(super) fn peek_at_any() -> Option<i32> {
+    // SAFETY: all zeros is a valid `siginfo_t`.
+    let mut info: libc::siginfo_t = unsafe { std::mem::zeroed() };
+    // SAFETY: `info` outlives the call.
+    unsafe { libc::waitid(libc::P_ALL, 0, &raw mut info, libc::WEXITED | libc::WNOHANG | libc::WNOWAIT) };
+    // SAFETY: the call has set this field, or it is still zero.
+    let pid = unsafe { info.si_pid() };
+    (pid > 0).then_some(pid)
+}
+
 /// Works like [`reap_any`], but waits until a child exits.
 pub(crate) fn reap_next() -> io::Result<(i32, i32)> {
     let mut status = 0;
@@ -314,6 +343,7 @@ fn open_tree(path: BorrowedFd<'_>, flags: c_uint) -> io::Result<OwnedFd> {
     let flags = flags | libc::AT_EMPTY_PATH as c_uint | libc::OPEN_TREE_CLONE | libc::OPEN_TREE_CLOEXEC;
     // SAFETY: the path is a literal.
     descriptor(unsafe { libc::syscall(libc::SYS_open_tree, path.as_raw_fd(), c"".as_ptr(), flags) })
+        .map_err(explain_old_kernel)
 }
 
 /// Sets attributes of a mount and of all mounts below it. An empty propagation changes nothing.
@@ -571,11 +601,7 @@ pub(crate) fn reset_signals() -> io::Result<()> {
 /// Marks all open descriptors from this number on to be closed on `exec`.
 #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 pub(crate) fn close_on_exec_from(first: c_int) -> io::Result<()> {
-    // SAFETY: takes numbers only.
-    if unsafe { libc::syscall(libc::SYS_close_range, first, c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC) } == 0 {
-        return Ok(());
-    }
-    // Linux has that flag since 5.11.
+    // `close_range` can do this only since Linux 5.11.
     for entry in std::fs::read_dir("/proc/self/fd")? {
         let number: c_int = entry?.file_name().to_string_lossy().parse().map_err(io::Error::other)?;
         if number >= first {
@@ -593,7 +619,7 @@ pub(crate) fn exit_after_closing_files(main: impl FnOnce() -> u8) -> io::Error {
     // SAFETY: the owners of the descriptors never run again, because this function does not return after a success.
     match checked(unsafe { libc::syscall(libc::SYS_close_range, first, c_uint::MAX, 0) }) {
         Ok(_) => exit(main()),
-        Err(error) => error,
+        Err(error) => explain_old_kernel(error),
     }
 }
 

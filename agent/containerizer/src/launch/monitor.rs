@@ -32,7 +32,7 @@ use serde::{Deserialize, Serialize};
 use super::init;
 use super::output::PipeEnds;
 use super::switchboard::Switchboard;
-use crate::host::process_descriptor::ProcessDescriptor;
+use crate::host::process_descriptor::{POLL_MILLISECONDS, ProcessReference};
 use crate::host::process_tree::identity;
 use crate::host::terminal::{self, TerminalSize};
 use crate::host::{files, namespace, os, rootless, syscalls};
@@ -76,21 +76,18 @@ const SHARED_NAMESPACES: [(CloneFlags, &str); 6] = [
 
 #[derive(Debug)]
 struct ParentProcess {
-    descriptor: ProcessDescriptor,
-    /// Its [`SHARED_NAMESPACES`], if the kernel cannot join them through the descriptor.
-    namespaces: Option<Vec<File>>,
+    process: ProcessReference,
+    /// Its [`SHARED_NAMESPACES`], if the kernel has no process descriptors.
+    namespaces: Vec<File>,
 }
 
 impl ParentProcess {
     #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
     fn open(pid: i32) -> io::Result<Self> {
-        let descriptor = ProcessDescriptor::open(pid)?;
-        if descriptor.is_native() && os::kernel_version() >= vec![5, 8] {
-            return Ok(Self { descriptor, namespaces: None });
-        }
+        let process = ProcessReference::open(pid)?;
         let mut namespaces = Vec::new();
         // An agent without this capability has created no namespaces, and may be unable to open them.
-        if syscalls::permitted_capabilities()? & 1 << SYS_ADMIN != 0 {
+        if process.descriptor().is_none() && syscalls::permitted_capabilities()? & 1 << SYS_ADMIN != 0 {
             for (_, name) in SHARED_NAMESPACES {
                 match File::open(format!("/proc/{pid}/ns/{name}")) {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -100,12 +97,14 @@ impl ParentProcess {
                 }
             }
         }
-        Ok(Self { descriptor, namespaces: Some(namespaces) })
+        Ok(Self { process, namespaces })
     }
 
     fn join(&self, kinds: CloneFlags) -> nix::Result<()> {
-        let Some(namespaces) = &self.namespaces else { return setns(&self.descriptor, kinds) };
-        for ((kind, _), namespace) in SHARED_NAMESPACES.into_iter().zip(namespaces) {
+        if let Some(descriptor) = self.process.descriptor() {
+            return setns(descriptor, kinds);
+        }
+        for ((kind, _), namespace) in SHARED_NAMESPACES.into_iter().zip(&self.namespaces) {
             if kinds.contains(kind) {
                 setns(namespace, kind)?;
             }
@@ -191,9 +190,9 @@ struct Monitor {
     spec: MonitorSpec,
     surroundings: Surroundings,
     /// Process descriptor of the agent, if the container is a session.
-    agent: Option<ProcessDescriptor>,
+    agent: Option<ProcessReference>,
     /// The same for other containers that stop with the agent, until it has exited.
-    awaited_agent: Option<ProcessDescriptor>,
+    awaited_agent: Option<ProcessReference>,
     signals: SignalFd,
     outcome: OutcomeReport,
     switchboard: Option<Switchboard>,
@@ -297,7 +296,7 @@ impl Monitor {
         SigSet::all().thread_block()?;
         let signals = SignalFd::with_flags(&(Signal::SIGCHLD | Signal::SIGTERM), SfdFlags::SFD_NONBLOCK)?;
         let is_session = !streams.is_empty();
-        let open_agent = || ProcessDescriptor::open(nix::unistd::getppid().as_raw());
+        let open_agent = || ProcessReference::open(nix::unistd::getppid().as_raw());
         let agent = is_session.then(open_agent).transpose()?;
         let awaited_agent = (!is_session && spec.stops_with_agent).then(open_agent).transpose()?;
         let parent = spec.parent.map(|(pid, _)| ParentProcess::open(pid)).transpose()?;
@@ -366,16 +365,17 @@ impl Monitor {
     /// Returns the wait status of the first process, or that of SIGKILL if the container must end.
     fn wait(&mut self, first: i32, is_interactive: bool) -> i32 {
         loop {
-            let parent = self.surroundings.parent.as_ref().map(|parent| &parent.descriptor);
-            let lifelines = || self.agent.iter().chain(parent).map(AsFd::as_fd);
+            let parent = self.surroundings.parent.as_ref().map(|parent| &parent.process);
+            let lifelines = || self.agent.iter().chain(parent);
+            let processes = || lifelines().chain(&self.awaited_agent).map(ProcessReference::descriptor);
+            let timeout = processes().any(|descriptor| descriptor.is_none()).then_some(POLL_MILLISECONDS);
             let served = self.switchboard.iter().flat_map(Switchboard::descriptors);
-            let all = lifelines().chain(served).chain([self.signals.as_fd()]);
-            let all = all.chain(self.awaited_agent.as_ref().map(AsFd::as_fd));
+            let all = processes().flatten().chain(served).chain([self.signals.as_fd()]);
             let mut polled: Vec<_> = all.map(|one| PollFd::new(one, PollFlags::POLLIN)).collect();
             let mut must_end =
-                poll(&mut polled, PollTimeout::NONE).is_err_and(|error| error != nix::Error::EINTR);
-            must_end |= polled[..lifelines().count()].iter().any(|one| one.any() == Some(true));
-            let must_stop = self.awaited_agent.is_some() && polled.last().and_then(PollFd::any) == Some(true);
+                poll(&mut polled, PollTimeout::from(timeout)).is_err_and(|error| error != nix::Error::EINTR);
+            must_end |= lifelines().any(ProcessReference::has_exited);
+            let must_stop = self.awaited_agent.as_ref().is_some_and(ProcessReference::has_exited);
             while let Ok(Some(signal)) = self.signals.read_signal() {
                 must_end |= signal.ssi_signo == Signal::SIGTERM as u32;
             }

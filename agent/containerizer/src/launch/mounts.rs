@@ -248,6 +248,9 @@ fn check_access(path_fd: &TaskFile, read_only: bool) -> io::Result<()> {
     let path = format!("/proc/self/fd/{}", path_fd.as_fd().as_raw_fd());
     // Before version 2.33, the function of glibc ignores the flag here, and checks the access of root.
     accessat(CWD, path.as_str(), wanted, AtFlags::EACCESS).map_err(|error| {
+        if error == rustix::io::Errno::NOSYS {
+            return syscalls::explain_old_kernel(error.into());
+        }
         let kind = if read_only { "read it" } else { "write to it; mount it read-only" };
         io::Error::new(io::Error::from(error).kind(), format!("the user of the container cannot {kind}"))
     })

@@ -72,7 +72,9 @@ fn can_map_owners(source: &TaskFile, first_id: u32) -> io::Result<bool> {
     let namespace = UserNamespace::New { first_id }.open()?;
     let copy = syscalls::clone_mount(source.as_fd())?;
     match syscalls::map_mount(copy.as_fd(), namespace.as_fd()) {
-        Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(false),
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput || syscalls::is_missing(&error) => {
+            Ok(false)
+        }
         mapped => mapped.map(|()| true),
     }
 }

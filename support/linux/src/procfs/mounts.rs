@@ -21,9 +21,6 @@ pub struct MountEntry<'a> {
     pub is_shared: bool,
     /// The type, such as `cgroup2`.
     pub file_system: &'a str,
-    /// The options of the mount itself, such as `nosuid`.
-    flags: &'a str,
-    /// The options of the file system.
     options: &'a str,
 }
 
@@ -36,7 +33,6 @@ impl<'a> MountEntry<'a> {
         Some(Self {
             id: mount.next()?.parse().ok()?,
             point: mount.nth(3)?,
-            flags: mount.next()?,
             is_shared: mount.any(|field| field.starts_with("shared:")),
             file_system: source.next()?,
             options: source.nth(1).unwrap_or_default(),
@@ -52,11 +48,6 @@ impl<'a> MountEntry<'a> {
             .replace("\\012", "\n")
             .replace("\\134", "\\")
             .into()
-    }
-
-    /// Reports whether the mount has a flag such as `ro`.
-    pub fn has_flag(&self, name: &str) -> bool {
-        self.flags.split(',').any(|flag| flag == name)
     }
 
     /// Reports whether this is the hierarchy of cgroup v1 with a controller.

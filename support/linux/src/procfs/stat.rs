@@ -47,7 +47,7 @@ impl Stat {
         Self::read_from(&File::open(format!("/proc/{pid}/stat")).ok()?).ok()
     }
 
-    /// Reads the present status from an open file, without allocating memory.
+    /// Reads the present status from an open file.
     ///
     /// # Errors
     /// `ESRCH` if the process has been reaped.

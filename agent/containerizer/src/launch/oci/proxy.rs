@@ -99,10 +99,10 @@ fn run(runtime: &Path, config: &BundleConfig, image: Option<&ImageCommand>) -> i
         .stdin(input)
         .process_group(0)
         .spawn()?;
-    let exit = ProcessDescriptor::open(child.id() as i32)?;
     let forwarded = SigSet::from_iter(FORWARDED);
     forwarded.thread_block()?;
     let signals = SignalFd::new(&forwarded)?;
+    let exit = ProcessDescriptor::open(child.id() as i32)?;
     if image.is_some() {
         report(&ProxyReport::Started { process: None, networks: None });
     }
