@@ -16,7 +16,7 @@ pub(crate) fn seconds(time: Time) -> f64 {
 
 /// Returns the scalar resources of a task with its sidecars. A task with a whole agent has more than its job requests.
 pub(crate) fn size_of_instance(spec: &JobSpec, task: &Attempt) -> Resources {
-    let size: Resources = launch::sizes(spec).iter().sum();
+    let size = launch::size_of_task(spec);
     match task.special_resources.as_ref().filter(|_| spec.placement.queue.exclusive) {
         Some(exact) => raised_to(&size, exact),
         None => size,

@@ -8,7 +8,7 @@ use api::jobs::{
     JobList, JobListQuery, MAX_PAGE, PeriodKind, QueueEntry, QueuePage, QueuePlace, QueueQuery, TimelinePage,
     TimelineQuery, WaitReason,
 };
-use protocol::{Resources, TeamName};
+use protocol::TeamName;
 
 use super::Caller;
 use super::views::{self, Depth};
@@ -132,7 +132,7 @@ impl Caller<'_> {
             team: name.team(),
             name: Some(name.clone()),
             tasks: (self.jobs.job(name).size() as usize).saturating_sub(started),
-            resources: launch::sizes(spec).into_iter().sum::<Resources>().to_string(),
+            resources: launch::size_of_task(spec).to_string(),
             submitted_at: seconds(job.submitted_at),
         }
     }

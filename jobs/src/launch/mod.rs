@@ -112,6 +112,11 @@ pub(crate) fn sizes(spec: &JobSpec) -> Vec<Resources> {
     sizes
 }
 
+/// Returns the scalar resources of one instance, with all of its containers.
+pub(crate) fn size_of_task(spec: &JobSpec) -> Resources {
+    sizes(spec).iter().sum()
+}
+
 /// Returns a hash of the fields that describe a job's tasks. A run has that of its scheduled job. Tasks carry the hash
 /// through upgrades, so it is FNV-1a of the fields that differ from their defaults.
 pub(crate) fn fingerprint(spec: &JobSpec) -> u64 {

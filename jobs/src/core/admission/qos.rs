@@ -5,13 +5,14 @@ use std::fmt::Display;
 
 use access::{LimitBarrier, Qos};
 use api::job_file::{JobKind, JobSpec};
-use protocol::{JobClass, QosName, Resources};
+use protocol::{JobClass, QosName};
 
 use super::Admission;
 use super::allowances::is_extended;
 use super::submissions::Submission;
 use crate::core::answers::Refusal;
 use crate::core::store::JobVersion;
+use crate::launch::size_of_task;
 
 /// The start of the refusal of a name. Source: Slurm.
 const INVALID_QOS: &str = "Invalid qos specification";
@@ -22,7 +23,7 @@ fn violation(name: QosName, reason: &str, limit: impl Display) -> Refusal {
 }
 
 fn check_size(spec: &JobSpec, qos: &Qos) -> Result<(), Refusal> {
-    let size: Resources = crate::launch::sizes(spec).iter().sum();
+    let size = size_of_task(spec);
     for (resource, max, reason) in
         [("cpus", qos.max_cpus, "QOSMaxCpuPerJobLimit"), ("gpus", qos.max_gpus, "QOSMaxGRESPerJob")]
     {

@@ -14,7 +14,7 @@ use crate::core::fleet::Host;
 use crate::core::placement::Placer;
 use crate::core::store::{JobUse, StopCause};
 use crate::core::volumes::{DueBackup, Replacement, VolumeBundle};
-use crate::launch::sizes;
+use crate::launch::size_of_task;
 
 impl Jobs {
     /// Returns the backups that should start, the most neglected first. If jobs share a volume, one with a command precedes.
@@ -170,7 +170,7 @@ impl Jobs {
                     placer.count(host, true);
                 }
             }
-            let size: Resources = sizes(&version.spec).into_iter().sum();
+            let size = size_of_task(&version.spec);
             hosts.retain(|host| {
                 placer.check_abilities(&sites, host).is_ok()
                     && placer.check_constraints(host).is_ok()

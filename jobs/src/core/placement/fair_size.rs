@@ -13,7 +13,7 @@ use super::Sites;
 use super::placer::Placer;
 use crate::core::fleet::{Host, Load};
 use crate::core::store::JobVersion;
-use crate::launch::sizes;
+use crate::launch::size_of_task;
 
 /// The part of an agent that is divided, in percent. The rest lets a small service run beside a job with all GPUs.
 const DIVIDED_PERCENT: u128 = 90;
@@ -65,7 +65,7 @@ impl Sites<'_> {
     /// Returns the size for the tasks of a version, unless no agent could run them.
     fn fair_size(&self, version: &Arc<JobVersion>) -> Option<TaskSize> {
         let spec = &version.spec;
-        let need = Load::of(&sizes(spec).iter().sum());
+        let need = Load::of(&size_of_task(spec));
         let placer = Placer::new(self, version, []);
         let mut smallest: Option<Load> = None;
         let is_suitable = |host: &Host| {

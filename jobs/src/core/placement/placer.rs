@@ -15,7 +15,7 @@ use crate::core::fleet::{Booking, BookingKey, Fleet, Host, Load, NEVER, Obstacle
 use crate::core::routing::CONTAINER_ADDRESSES;
 use crate::core::store::{Attempt, JobVersion, VolumeClaim, VolumeKey};
 use crate::core::volumes::{VolumeGroup, VolumePlan, is_ordinary, plan_volumes};
-use crate::launch::{port_resources, sizes};
+use crate::launch::{port_resources, size_of_task, sizes};
 
 /// The resources for one instance.
 #[derive(Clone, Debug)]
@@ -106,7 +106,7 @@ impl Placer {
     /// Lists the groups of the GROUP_BY at an index.
     fn find_groups(&mut self, sites: &Sites<'_>, index: usize) {
         let constraints = &self.version.spec.placement.constraints;
-        let need = Load::of(&sizes(&self.version.spec).iter().sum());
+        let need = Load::of(&size_of_task(&self.version.spec));
         for (value, agents) in sites.fleet.by_value(&constraints[index].field) {
             let hosts = agents.iter().map(|id| sites.fleet.visit(id));
             let mut admitted =

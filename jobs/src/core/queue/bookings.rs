@@ -15,7 +15,7 @@ use crate::core::fleet::{
 };
 use crate::core::placement::{Placer, counts_recorded_tasks};
 use crate::core::store::{JobVersion, TaskKey};
-use crate::launch::{port_resources, sizes};
+use crate::launch::{port_resources, size_of_task};
 use crate::limits::MAX_PREEMPTION_GRACE;
 
 /// The facts about a task that its record lacks.
@@ -54,11 +54,6 @@ impl Tenure {
             Self::Endless => NEVER,
         }
     }
-}
-
-/// Returns the scalar resources of one instance.
-pub(super) fn size_of_task(spec: &JobSpec) -> Resources {
-    sizes(spec).iter().sum()
 }
 
 fn with_gpu_entries(resources: Resources, plan: Option<&GpuPlan>, job: &JobId) -> Resources {

@@ -11,13 +11,14 @@ use libactor::Time;
 use protocol::{AgentId, JobClass, Owner, QosName, Resources, Role, TeamName};
 
 use super::JobQueue;
-use super::bookings::{Tenure, size_of_task};
+use super::bookings::Tenure;
 use super::families::FamilyKey;
 use super::handles::{QueueEditor, QueueView};
 use super::search::HostSearch;
 use crate::core::fleet::{LimitScope, Load, ShareAccount, Standing, Tier};
 use crate::core::placement::{Placer, Sites, counts_recorded_tasks, counts_tasks};
 use crate::core::store::{JobVersion, Wanted};
+use crate::launch::size_of_task;
 use crate::limits::RETRY_PATIENCE;
 
 /// The properties of a job that decide where it fits.

@@ -5,12 +5,12 @@ use std::borrow::Cow;
 
 use protocol::{Resources, Role, Scalar};
 
-use super::bookings::size_of_task;
 use super::search::HostSearch;
 use super::waiting::GroupKey;
 use crate::core::fleet::{Host, Load};
 use crate::core::placement::Fit;
 use crate::core::volumes::is_ordinary;
+use crate::launch::size_of_task;
 use crate::usage::raised_to;
 
 /// Services that cannot start cost their teams nothing, so together they get at most a quarter of an agent.

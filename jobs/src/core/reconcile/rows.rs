@@ -76,7 +76,7 @@ impl JobView<'_> {
             begin_at: begin_of(spec).map(seconds),
             time_limit_secs: spec.time_limit().map(|limit| limit.as_secs()),
             nodes: spec.members(),
-            resources: (&of_all_members(spec, &crate::launch::sizes(spec).iter().sum())).into(),
+            resources: (&of_all_members(spec, &crate::launch::size_of_task(spec))).into(),
             exclusive: spec.placement.queue.exclusive,
             directory: directory.map(|path| path.chars().take(MAX_NOTE_BYTES).collect()),
             comment: spec.placement.queue.comment.clone(),
