@@ -99,7 +99,6 @@ impl Admission<'_> {
     pub(super) fn apply_defaults(&self, submission: &mut Submission) {
         let spec = &mut submission.spec;
         self.apply_qos(spec);
-        let allowance = self.allowance(spec, submission.principal.as_deref());
         if let Some(old) = self.tables.active_spec(&spec.name) {
             if let Workload::Batch(batch) = &mut spec.workload {
                 batch.time_limit = batch.time_limit.take().or_else(|| old.batch()?.time_limit.clone());
@@ -112,7 +111,9 @@ impl Admission<'_> {
         }
         let was_pool = self.tables.active_version(&spec.name).is_some_and(|old| old.is_pool());
         let is_pool = was_pool || (submission.lease.is_some() && spec.kind() == JobKind::Service);
-        let classes = allowance.classes_for(spec, is_pool);
+        // The allowance depends on the class and the partitions, so each step below can change it.
+        let allowance = |spec: &JobSpec| self.allowance(spec, submission.principal.as_deref());
+        let classes = allowance(spec).classes_for(spec, is_pool);
         if is_pool {
             // A pool competes with batch jobs.
             let class = classes.range(..=JobClass::Normal).next_back().copied();
@@ -124,14 +125,12 @@ impl Admission<'_> {
         if spec.placement.class.is_none() && !classes.contains(&spec.class()) {
             spec.placement.class = classes.range(..spec.class()).next_back().copied();
             // The QOS of that class may have a maximum time, which excludes services.
-            let remaining = self.allowance(spec, submission.principal.as_deref()).classes_for(spec, is_pool);
+            let remaining = allowance(spec).classes_for(spec, is_pool);
             spec.placement.class = remaining.range(..=spec.class()).next_back().copied();
         }
-        // Another class may have another default time.
-        let allowance = self.allowance(spec, submission.principal.as_deref());
+        let default_time = allowance(spec).default_time;
         if let Workload::Batch(BatchSpec { time_limit: limit @ None, .. }) = &mut spec.workload {
-            *limit = allowance
-                .default_time
+            *limit = default_time
                 .map(|time| written_limit(time).expect("the default must be within the bounds of job files"));
         }
     }
@@ -147,6 +146,7 @@ impl Admission<'_> {
                 self.require_account(self.requester, account)?;
             }
             check_signal(spec, &allowance)?;
+            self.check_pool_change(spec)?;
             self.check_partition_limits(spec)?;
             // Each run is checked again, so an exception for a scheduled job would only make it skip its runs.
             if self.grants_exception && spec.kind() != JobKind::Scheduled {
@@ -216,24 +216,32 @@ impl Admission<'_> {
         )))
     }
 
+    /// Refuses to move a pool to other partitions, another QOS or another account.
+    fn check_pool_change(&self, spec: &JobSpec) -> Result<(), Refusal> {
+        let Some(old) = self.tables.active_version(&spec.name).filter(|old| old.is_pool()) else {
+            return Ok(());
+        };
+        let has_moved = old.spec.placement.queue.partitions != spec.placement.queue.partitions;
+        // The running tasks would get the maximum time of the new partitions.
+        if has_moved && !self.policy.rules.partitions.is_empty() {
+            return Err(Refusal::Conflict(
+                "a pool cannot change its partitions; start another pool".to_owned(),
+            ));
+        }
+        let has_other_qos =
+            old.spec.qos() != spec.qos() && !self.policy.rules.qos.is_empty() && !self.grants_exception;
+        if has_other_qos || old.spec.charged_team() != spec.charged_team() {
+            return Err(Refusal::Conflict(
+                "a pool cannot change its class or its account; start another pool".to_owned(),
+            ));
+        }
+        Ok(())
+    }
+
     /// Refuses a job that none of its partitions admits.
     fn check_partition_limits(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let sites = &self.queue.sites;
         if let Some(old) = self.tables.active_version(&spec.name) {
-            let has_moved = old.spec.placement.queue.partitions != spec.placement.queue.partitions;
-            // The running tasks would get the maximum time of the new partitions.
-            if old.is_pool() && has_moved && !self.policy.rules.partitions.is_empty() {
-                return Err(Refusal::Conflict(
-                    "a pool cannot change its partitions; start another pool".to_owned(),
-                ));
-            }
-            let has_other_qos =
-                old.spec.qos() != spec.qos() && !self.policy.rules.qos.is_empty() && !self.grants_exception;
-            if old.is_pool() && (has_other_qos || old.spec.charged_team() != spec.charged_team()) {
-                return Err(Refusal::Conflict(
-                    "a pool cannot change its class or its account; start another pool".to_owned(),
-                ));
-            }
             let is_granted = self.grants_exception && self.tables.tasks.has_any(&spec.name);
             if old.spec.kind() == JobKind::Batch && (is_granted || !is_extended(&old.spec, spec)) {
                 return Ok(());
