@@ -1,6 +1,6 @@
 //! The lists of batch jobs, nodes and fair shares.
 
-use api::jobs::{self, JobRow, JobRowPage, NodeList, NodeQuery, RowFilter, RowState, ShareList};
+use api::jobs::{self, JobRow, JobRowPage, NodeList, NodeQuery, QosReport, RowFilter, RowState, ShareList};
 use protocol::Ranges;
 
 use crate::{Client, ClientError, Request};
@@ -77,6 +77,15 @@ impl Client {
         }
         all.nodes.sort_by(|one, other| one.host.cmp(&other.host));
         Ok(all)
+    }
+
+    /// Returns the qualities of service, which come with the first page of the agents.
+    ///
+    /// # Errors
+    /// See [`Client::send`].
+    pub fn job_qos(&self) -> Result<Vec<QosReport>, ClientError> {
+        let page: NodeList = self.ask_scheduler(&Request::get(jobs::NODES))?;
+        Ok(page.qos)
     }
 
     /// Returns the fair shares of the teams and users that this client may see.

@@ -118,7 +118,7 @@ pub(crate) fn run(call: &Invocation<'_>) -> Result<ExitCode> {
         bail!(SUPPORTED);
     }
     let client = call.frontend.connect()?;
-    let all_qos = &client.job_nodes()?.qos;
+    let all_qos = &client.job_qos()?;
     let (mut format, mut rows) = match kind.to_ascii_lowercase().get(..3) {
         Some("use" | "ass") => ("Cluster,Account,User,MaxJobs,MaxWall,QOS", memberships(&client, all_qos)?),
         Some("acc") => (
