@@ -94,15 +94,11 @@ impl Default for Files {
 impl Files {
     /// Creates an empty set.
     pub fn new() -> Self {
-        Self::create(&[])
+        Self::hiding(&[])
     }
 
     /// Creates an empty set whose lists omit files with these names. They can still be requested.
-    pub fn hiding(names: &'static [&'static str]) -> Self {
-        Self::create(names)
-    }
-
-    fn create(hidden_names: &'static [&'static str]) -> Self {
+    pub fn hiding(hidden_names: &'static [&'static str]) -> Self {
         let shared =
             Shared { hidden_names, roots: RwLock::default(), downloads: Arc::new(Semaphore::new(DOWNLOADS)) };
         Self {
@@ -117,7 +113,7 @@ impl Files {
     /// Creates an empty set with the settings and the threads of this one.
     #[must_use]
     pub fn without_attachments(&self) -> Self {
-        Self { shared: Self::create(self.shared.hidden_names).shared, ..self.clone() }
+        Self { shared: Self::hiding(self.shared.hidden_names).shared, ..self.clone() }
     }
 
     /// Returns the same set for a party, such as a team. Slow files of one party do not delay the other parties.

@@ -137,6 +137,7 @@ impl ContainerParts {
     }
 
     /// Records the steps in the sandbox of a container. Unlike a report of its executor, they survive its kill.
+    /// A container's record does not show whether it runs steps, so the absence of the file decides.
     fn read_step_history(&self, id: &ContainerId) {
         let found = self.family.find(id).filter(|container| container.origin.kind != ContainerKind::Session);
         let Some(container) = found else { return };

@@ -16,6 +16,7 @@ use linux::task_dir::{Create, TaskDir, TaskFile};
 use nix::unistd::{getegid, geteuid, setfsgid, setfsuid};
 use protocol::container::is_time_zone_volume;
 use protocol::resources::PersistentVolume;
+use protocol::setup::PRIVATE_TMP_DIRECTORY;
 use protocol::wire::v1;
 use protocol::wire::v1::volume::{self, source};
 use serde_json::Value;
@@ -31,9 +32,8 @@ use crate::plan::{LaunchPlan, Mount, SecretContent};
 
 pub use super::settings::FilesystemSettings;
 
-/// Directories that all users can write to, and their private replacements in the sandbox.
-pub(crate) const SHARED_DIRECTORIES: [(&str, &str); 2] =
-    [("/tmp", ".meseta-tmp/tmp"), ("/var/tmp", ".meseta-tmp/var_tmp")];
+/// Directories that all users can write to, and their replacements in the sandbox's [`PRIVATE_TMP_DIRECTORY`].
+pub(crate) const SHARED_DIRECTORIES: [(&str, &str); 2] = [("/tmp", "tmp"), ("/var/tmp", "var_tmp")];
 /// Directories in which root creates the host paths of a team with Docker's defaults. Elsewhere, as in /etc, a
 /// directory of a user could control programs of root.
 const DATA_DIRECTORIES: [&str; 4] = ["/data", "/media", "/mnt", "/srv"];
@@ -153,8 +153,9 @@ fn add(mut mount: Mount, container: &NewContainer<'_>, plan: &mut LaunchPlan) {
 /// Adds mounts that replace `/tmp` and `/var/tmp` by directories in the sandbox.
 fn private_tmp(sandbox: &Path, plan: &mut LaunchPlan) -> io::Result<()> {
     let base = TaskDir::open(sandbox)?;
-    for (shared, private) in SHARED_DIRECTORIES.iter().filter(|(shared, _)| Path::new(shared).is_dir()) {
-        let Ok(directory) = base.resolve(private, Create::Directories)?.into_directory() else {
+    for (shared, name) in SHARED_DIRECTORIES.iter().filter(|(shared, _)| Path::new(shared).is_dir()) {
+        let private = format!("{PRIVATE_TMP_DIRECTORY}/{name}");
+        let Ok(directory) = base.resolve(&private, Create::Directories)?.into_directory() else {
             // A fetched file has this name.
             let error = format!("'{private}' in the sandbox is not a directory");
             return Err(io::Error::new(io::ErrorKind::NotADirectory, error));
@@ -411,7 +412,7 @@ mod tests {
     fn fetched_file_in_the_place_of_a_private_tmp_is_not_changed() {
         let sandbox = tempfile::tempdir().unwrap();
         let file = sandbox.path().join(".meseta-tmp/tmp");
-        std::fs::create_dir(sandbox.path().join(protocol::setup::PRIVATE_TMP_DIRECTORY)).unwrap();
+        std::fs::create_dir(sandbox.path().join(PRIVATE_TMP_DIRECTORY)).unwrap();
         std::fs::write(&file, "").unwrap();
         std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600)).unwrap();
         let error = private_tmp(sandbox.path(), &mut LaunchPlan::default()).unwrap_err();
