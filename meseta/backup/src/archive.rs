@@ -24,10 +24,8 @@ use crate::limits::MAX_SMALL_FILES_BYTES;
 use crate::volumes::{ShelfRequest, ShelfResponse};
 use crate::{BackupError, BackupKeys};
 
-/// Version of the layout. A release that adds a file, or changes the encoding of one, raises it.
+/// Version of the layout. Versions 1 to 4 belong to development builds, and are refused.
 pub(crate) const FORMAT: u32 = 5;
-/// Oldest version that can be read. Versions 1 to 3 belong to builds before the first release.
-const OLDEST_FORMAT: u32 = 4;
 const MANIFEST: &str = "manifest.json";
 const REGISTRY: &str = "registry";
 const SECURITY: &str = "security/";
@@ -193,7 +191,7 @@ fn read_state(
 
 fn parse_manifest(json: &[u8]) -> Result<BackupManifest, BackupError> {
     let manifest: BackupManifest = serde_json::from_slice(json).map_err(damaged)?;
-    if manifest.format < OLDEST_FORMAT {
+    if manifest.format < FORMAT {
         return Err(BackupError::Earlier);
     }
     if manifest.format > FORMAT {

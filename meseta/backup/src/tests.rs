@@ -77,7 +77,7 @@ fn newer_formats_and_files_in_other_directories_are_rejected() {
 fn backup_of_an_earlier_build_is_rejected() {
     let keys = BackupKeys::generate();
     let mut archive = archive();
-    archive.manifest.format = 2;
+    archive.manifest.format = 4;
     assert!(matches!(error_of(&encrypt(&archive, &keys), &keys), Some(BackupError::Earlier)));
 }
 

@@ -180,6 +180,19 @@ fn view_for_operators_has_the_values_of_a_record() {
     assert_eq!(found, (task.account, task.resources.gpus, task.host, task.exit_status));
 }
 
+/// Other releases read this array by position, and the recorded formats do not include it.
+#[test]
+fn stored_settings_of_a_task_stay_the_same() {
+    let (_directory, database) = database([task("a@ml", 1)]);
+    let query = "SELECT document FROM shared WHERE id = (SELECT settings FROM attempts)";
+    let stored: String = database.0.query_row(query, [], |row| row.get(0)).unwrap();
+    let expected = concat!(
+        r#"["ml","nobody","batch","urgent",-3,"batch",5,7200.5,4.0,2048.0,1.0,"cpus:4; gpus:1; mem:2048","#,
+        r#""TASK_KILLED","REASON_CONTAINER_PREEMPTED",143,false,null,"debug"]"#
+    );
+    assert_eq!(stored, expected);
+}
+
 #[test]
 fn shared_values_are_removed_with_their_last_record() {
     let (_directory, mut database) = database([]);

@@ -23,7 +23,6 @@ use journal::Fault;
 use journal::sync_directory;
 
 const MAGIC: &[u8; 8] = b"mesetasn";
-/// Since version 2, the keys of one owner may be spread over several parts of the state.
 const VERSION: u32 = 2;
 /// Size of the part of the header that the checksum does not cover, in bytes.
 pub(super) const CHECKSUM_END: usize = 16;
