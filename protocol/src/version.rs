@@ -11,12 +11,12 @@ use crate::gpus::GpuStock;
 /// The release of this program.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
-/// The newest protocol version that this program understands. From the first release on, each addition to a message
-/// or a record raises it by one.
+/// The newest protocol version that this program understands. Each addition to a message or a record
+/// raises it by one.
 ///
 /// | version | addition |
 /// |---|---|
-/// | 1 | the formats of the first release |
+/// | 1 | the formats of release 0.2.0 |
 pub const PROTOCOL: u32 = 1;
 
 /// The protocol version of the oldest release that can be in one cluster with this program.

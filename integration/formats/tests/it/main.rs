@@ -14,7 +14,7 @@ mod tracer;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use protocol::version::{BASELINE_PROTOCOL, OLDEST_PROTOCOL, PROTOCOL, RELEASE};
+use protocol::version::{OLDEST_PROTOCOL, PROTOCOL, RELEASE};
 use schema::Release;
 
 fn directory() -> &'static Path {
@@ -48,12 +48,10 @@ fn explains(line: &str, addition: &str, release: &Release) -> bool {
     is_new && name == addition && !protection.is_empty()
 }
 
-/// Returns the files of the recorded releases. Their folder does not exist before the first release.
+/// Returns the files of the recorded releases.
 fn release_files() -> Vec<PathBuf> {
-    match fs::read_dir(directory().join("releases")) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
-        entries => entries.unwrap().map(|entry| entry.unwrap().path()).collect(),
-    }
+    let entries = fs::read_dir(directory().join("releases")).expect("a release must be recorded");
+    entries.map(|entry| entry.unwrap().path()).collect()
 }
 
 #[test]
@@ -86,17 +84,7 @@ fn formats_are_compatible_with_the_recorded_releases() {
         protocols.push(release.protocol);
     }
     assert_no_problems(&problems);
-    if protocols.is_empty() {
-        assert_eq!(
-            PROTOCOL, BASELINE_PROTOCOL,
-            "the protocol version rises only after a release is recorded"
-        );
-    } else {
-        assert!(
-            protocols.contains(&OLDEST_PROTOCOL),
-            "the oldest release that nodes accept must be recorded"
-        );
-    }
+    assert!(protocols.contains(&OLDEST_PROTOCOL), "the oldest release that nodes accept must be recorded");
 }
 
 #[test]

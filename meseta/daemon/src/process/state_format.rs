@@ -1,7 +1,7 @@
 //! The file that names the format of a directory's state, such as `master.format`.
 //!
 //! Opening a database changes its files, and an agent removes containers whose records it cannot read. So a process
-//! reads this file first, and leaves state in any other format untouched. Builds before the first release wrote no such
+//! reads this file first, and leaves state in any other format untouched. Early development builds wrote no such
 //! file, and the version numbers within their records have other meanings.
 
 use std::fs;
