@@ -129,7 +129,8 @@ pub(super) fn submit(
         }
         return Ok(ExitCode::SUCCESS);
     }
-    let status = job::wait_for_all(client, &[receipt.name.exact()], format)?;
+    let awaited = job::AwaitedJob { name: receipt.name.exact(), version: Some(receipt.version) };
+    let status = job::wait_for_all(client, &[awaited], format)?;
     let lacks_results = has_results && !fetch_results(client, &receipt.name.exact());
     Ok(if lacks_results && status == ExitCode::SUCCESS { RESULTS_INCOMPLETE.into() } else { status })
 }

@@ -1,6 +1,7 @@
 //! Health programs, drains and crashes, as operators and users see them.
 
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::time::Instant;
 
 use super::{JobsUser, TidyAgent, UNUSED_PORTS};
@@ -66,4 +67,55 @@ fn crashes_are_printed_while_the_user_waits() {
     waiting.wait_for("| oops");
     waiting.wait_for("'meseta logs web.0.");
     user.until("web", |job| job["state"] == "failing");
+}
+
+/// Writes the file of a service whose instances are ready once they have created the file `ready`.
+fn service_file(directory: &Path, deadline: &str, script: &str) -> String {
+    let path = directory.join("web.json");
+    let job = serde_json::json!({
+        "name": "web", "type": "service", "instances": 3, "command": format!("{script}; exec sleep 600"),
+        "readiness": { "command": "test -e ready", "interval": "1s" },
+        "update": { "deadline": deadline, "max_surge": 3, "min_healthy_time": "100ms" },
+    });
+    std::fs::write(&path, job.to_string()).unwrap();
+    path.display().to_string()
+}
+
+#[test]
+fn wait_for_an_update_fails_after_a_rollback_but_not_after_scaling() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
+    let user = JobsUser::of(&address);
+    let gate = directory.path().join("gate");
+    let file = service_file(directory.path(), "5m", &format!("ln -s {} ready", gate.display()));
+    let mut waiting = user.start(&["submit", "--wait", &file]);
+    waiting.wait_for("web");
+    user.expect(&["scale", "web", "1"], 0, "scaled");
+    std::fs::write(gate, "").unwrap();
+    let (status, _, errors) = waiting.wait();
+    assert!(status.success(), "{errors:?}");
+
+    let waiting = user.start(&["submit", "--wait", &service_file(directory.path(), "5m", "true")]);
+    user.until("web", |job| job["version"] == 3);
+    user.expect(&["rollback", "web"], 0, "rolled back");
+    let (status, _, errors) = waiting.wait();
+    assert_eq!(status.code(), Some(1), "{errors:?}");
+    assert!(errors.concat().contains("replaced by version 4 (rolled back"), "{errors:?}");
+}
+
+#[test]
+fn failed_update_shows_the_output_of_the_faulty_instance_once() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
+    let user = JobsUser::of(&address);
+    user.expect(&["submit", "--wait", &service_file(directory.path(), "5m", "touch ready")], 0, "3/3 ready");
+    for fault in ["sleep 600", "sleep 1; exit 3"] {
+        let script =
+            format!("echo index $MESETA_INDEX; if [ $MESETA_INDEX = 1 ]; then {fault}; fi; touch ready");
+        let file = service_file(directory.path(), "5s", &script);
+        let report = user.expect(&["submit", "--wait", &file], 1, "| index 1");
+        assert_eq!(report.matches("| index").count(), 1, "{report}");
+    }
 }

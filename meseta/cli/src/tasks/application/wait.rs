@@ -15,7 +15,9 @@ use super::notices::print_notices;
 use super::status::{address_lines, services};
 use crate::output::{Progress, print, print_progress};
 use crate::tasks::ingress::await_addresses;
-use crate::tasks::job::{JobReportArgs, culprit_of_version, exit_status, headline, print_last_output};
+use crate::tasks::job::{
+    JobReportArgs, culprit_of_version, exit_status, headline, print_last_output, replacement_of,
+};
 
 /// Time for which jobs may keep failing or lack agents while no other job makes progress. Many programs crash until
 /// their database is up.
@@ -96,6 +98,14 @@ impl ApplicationWait<'_> {
             bail!(
                 "the application {name} has not come up as described; correct it, and run 'meseta up' again"
             );
+        }
+        for job in &status.jobs {
+            if let Some(change) = self.change_of(&job.name)
+                && matches!(change.effect, MemberEffect::Started | MemberEffect::Updated)
+                && let Some(problem) = replacement_of(self.client, job, change.version)?
+            {
+                bail!(problem);
+            }
         }
         self.show_notices();
         let routes = await_addresses(self.client, &services(&status))?;

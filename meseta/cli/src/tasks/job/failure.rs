@@ -39,7 +39,7 @@ pub(in crate::tasks) fn culprit(client: &Client, job: &JobDetails) -> Option<Tas
     }
     // An automatic rollback directly follows the version that has failed.
     let replaced = summary.version.checked_sub(1).filter(|_| summary.update_failure.is_some())?;
-    culprit_of_version(client, job, replaced).filter(|task| task.failed || task.healthy != Some(true))
+    culprit_of_version(client, job, replaced)
 }
 
 /// Returns the task that best explains why a version is not ready: that before the update, or one of its own.
@@ -54,7 +54,28 @@ pub(in crate::tasks) fn culprit_of_version(
         return last_failure(details.tasks.iter()).cloned();
     }
     let started = || job.tasks.iter().filter(|task| task.version == version && task.started_at.is_some());
-    last_failure(started()).or_else(|| started().min_by_key(|task| task.healthy == Some(true))).cloned()
+    // A rollback stops ready and unready instances alike, so only the failure of the update still tells them apart.
+    let failure = job.summary.update_failure.as_deref().unwrap_or_default();
+    let is_blamed =
+        |task: &&TaskReport| failure.split([' ', '(', ')', ':', ',']).any(|word| word == task.id.as_str());
+    let is_awaited = |task: &&TaskReport| {
+        let is_ready = job.summary.kind == JobKind::Service && task.healthy == Some(true);
+        task.ended_at.is_none() && !task.outdated && !is_ready
+    };
+    last_failure(started())
+        .or_else(|| started().find(is_blamed))
+        .or_else(|| started().find(is_awaited))
+        .cloned()
+}
+
+/// Explains how to repeat the failed tasks of an ended array whose other tasks have succeeded.
+pub(in crate::tasks) fn rerun_advice(job: &JobDetails) -> Option<String> {
+    let summary = &job.summary;
+    let is_partial = summary.state == JobState::Failed && summary.succeeded > 0 && job.spec.array().is_some();
+    let indices =
+        if summary.failed_indices.len() > SHOWN_CHARS { "INDICES" } else { &summary.failed_indices };
+    is_partial
+        .then(|| format!("to repeat only the failed tasks, submit the job again with --array={indices}"))
 }
 
 fn last_failure<'a>(tasks: impl Iterator<Item = &'a TaskReport>) -> Option<&'a TaskReport> {

@@ -19,7 +19,7 @@ pub(super) use self::failure::{culprit, culprit_of_version, last_output, print_l
 pub use self::show::job_listing;
 pub(super) use self::show::{NEEDS_BALANCER, headline, jobs_table, plan_text};
 pub(super) use self::wait::wait_until_stopped;
-pub(super) use self::wait::{exit_status, wait_for_all, wait_for_status};
+pub(super) use self::wait::{AwaitedJob, exit_status, replacement_of, wait_for_all, wait_for_status};
 use super::application::{application_in_file, application_listing};
 use super::scheduler::SchedulerArgs;
 use crate::exit::{self, not_found, usage};
@@ -92,7 +92,10 @@ impl DailyCommand {
         match self {
             Self::Status { name: None, view } => view.show(job_listing),
             Self::Status { name: Some(name), view } => view.show_status(&name),
-            Self::Wait { names, report } => wait_for_all(&report.connect()?, &names, report.format()),
+            Self::Wait { names, report } => {
+                let jobs = Vec::from_iter(names.into_iter().map(|name| AwaitedJob { name, version: None }));
+                wait_for_all(&report.connect()?, &jobs, report.format())
+            }
             Self::Scale { name, count, change } => {
                 change.apply(&[name], JobAction::Scale { instances: count }, "is being scaled")
             }
@@ -394,7 +397,11 @@ impl JobChangeArgs {
             } else if matches!(action, JobAction::Remove { .. }) {
                 wait_until_stopped(&client, &receipt.name.exact())?;
             } else {
-                awaited.push(receipt.name.exact());
+                let deploys = matches!(action, JobAction::Rollback { .. } | JobAction::Promote);
+                awaited.push(AwaitedJob {
+                    name: receipt.name.exact(),
+                    version: deploys.then_some(receipt.version),
+                });
             }
         }
         wait_for_all(&client, &awaited, format)

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use api::ingress::AddressState;
 use api::job_file::JobKind;
-use api::jobs::{JobId, JobState, JobSummary, TaskReport};
+use api::jobs::{JobId, JobState, JobSummary, TaskReport, VersionReport};
 use client::Client;
 
-use super::failure::{culprit, has_recovered, print_last_output};
+use super::failure::{culprit, has_recovered, print_last_output, rerun_advice};
 use super::show::headline;
 use crate::exit::{self, usage};
 use crate::output::{Format, Progress, REFRESH_INTERVAL, print, print_note, print_progress, single_line};
@@ -17,11 +17,21 @@ use crate::tasks::scheduler::JobWatch;
 
 /// Time without progress after which the reason is printed.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
+/// The fields that `meseta scale` and `meseta job set` change without ending an update.
+const ADJUSTABLE_FIELDS: [&str; 3] = ["instances:", "priority:", "class:"];
+
+/// A job to wait for.
+pub(in crate::tasks) struct AwaitedJob {
+    pub(in crate::tasks) name: JobId,
+    /// The version that this command has deployed; absent if any version may become ready.
+    pub(in crate::tasks) version: Option<u64>,
+}
 
 /// A job that needs no further waiting.
 struct JobOutcome {
     job: JobSummary,
     exit_status: u8,
+    failures: FailureLog,
 }
 
 /// Reports the failures of a service's instances as they happen.
@@ -29,9 +39,18 @@ struct JobOutcome {
 struct FailureLog {
     /// The end of the last reported task, in seconds since 1970.
     reported_until: Option<f64>,
+    /// The task whose output was printed.
+    shown: Option<TaskReport>,
 }
 
 impl FailureLog {
+    /// Reports whether the output of this task was printed, or that of another one with the same failure.
+    fn has_shown(&self, task: &TaskReport) -> bool {
+        self.shown
+            .as_ref()
+            .is_some_and(|shown| shown.version == task.version && shown.message == task.message)
+    }
+
     /// Prints the newest failure of the current version, unless it was reported before. Only the first one comes with
     /// its output.
     fn report(&mut self, client: &Client, job: &JobSummary, tasks: &[TaskReport], progress: &mut Progress) {
@@ -46,6 +65,7 @@ impl FailureLog {
         print_progress("wait", &single_line(&format!("{id} failed on {host}: {}", message.trim_end())));
         if self.reported_until.is_none() && exit_status(job).is_none() {
             print_last_output("wait", client, task);
+            self.shown = Some(task.clone());
             print_progress(
                 "wait",
                 "waiting for a restart; to correct the job, press Ctrl-C and submit it again",
@@ -84,15 +104,37 @@ pub(in crate::tasks) fn exit_status(job: &JobSummary) -> Option<u8> {
     }
 }
 
+/// Describes the rollback or the submission that has replaced a version of a service, if there is one.
+pub(in crate::tasks) fn replacement_of(
+    client: &Client,
+    job: &JobSummary,
+    version: u64,
+) -> anyhow::Result<Option<String>> {
+    if job.kind != JobKind::Service || job.version <= version {
+        return Ok(None);
+    }
+    let is_adjustment = |change: &String| ADJUSTABLE_FIELDS.iter().any(|field| change.starts_with(field));
+    let replaces = |later: &VersionReport| {
+        (version + 1..=job.version).contains(&later.version) && !later.changes.iter().all(is_adjustment)
+    };
+    let name = &job.name;
+    Ok(client.job(&name.exact())?.versions.into_iter().find(replaces).map(|later| {
+        format!(
+            "version {version} of {name} was replaced by version {} ({}); see 'meseta job history {name}'",
+            later.version, later.note
+        )
+    }))
+}
+
 /// Waits for jobs, prints a line for each, and returns the highest exit status.
 pub(in crate::tasks) fn wait_for_all(
     client: &Client,
-    names: &[JobId],
+    jobs: &[AwaitedJob],
     format: Format,
 ) -> anyhow::Result<ExitCode> {
     let mut highest = 0;
-    for name in names {
-        let JobOutcome { job, exit_status } = wait_for(client, name)?;
+    for AwaitedJob { name, version } in jobs {
+        let JobOutcome { job, exit_status, failures } = wait_for(client, name)?;
         print(&format.structured(&job).unwrap_or_else(|| headline(&job) + "\n"));
         // The result stands even if the job has been removed since.
         if exit_status != 0
@@ -100,15 +142,20 @@ pub(in crate::tasks) fn wait_for_all(
             && let Ok(details) = client.without_retries().job(&job.name.exact())
             && let Some(task) = culprit(client, &details)
         {
-            print_last_output("wait", client, &task);
-            if job.kind == JobKind::Batch && job.succeeded > 0 && details.spec.array().is_some() {
-                print_progress(
-                    "wait",
-                    "to repeat only the failed tasks, submit the job again with their indices in --array",
-                );
+            if !failures.has_shown(&task) {
+                print_last_output("wait", client, &task);
+            }
+            if let Some(advice) = rerun_advice(&details) {
+                print_progress("wait", &advice);
             }
         }
-        if job.kind == JobKind::Service && exit_status == 0 {
+        if exit_status == 0
+            && let Some(version) = version
+            && let Some(problem) = replacement_of(client, &job, *version)?
+        {
+            print_progress("wait", &problem);
+            highest = highest.max(exit::FAILED);
+        } else if job.kind == JobKind::Service && exit_status == 0 {
             let addresses = await_addresses(client, &[job.name])?;
             if addresses.iter().any(|address| address.state != AddressState::Works) {
                 highest = highest.max(exit::FAILED);
@@ -128,7 +175,7 @@ pub(in crate::tasks) fn wait_for_all(
 
 /// Waits for a job, and returns its exit status without printing a result.
 pub(in crate::tasks) fn wait_for_status(client: &Client, name: &JobId) -> anyhow::Result<ExitCode> {
-    let JobOutcome { job, exit_status } = wait_for(client, name)?;
+    let JobOutcome { job, exit_status, .. } = wait_for(client, name)?;
     // Such a job has no output file that could explain its failure.
     if job.exit_status == api::jobs::exit_status::NOT_STARTED {
         print_note(&headline(&job));
@@ -173,7 +220,7 @@ fn wait_for(client: &Client, name: &JobId) -> anyhow::Result<JobOutcome> {
             )));
         }
         if let Some(exit_status) = exit_status(&job) {
-            return Ok(JobOutcome { job, exit_status });
+            return Ok(JobOutcome { job, exit_status, failures });
         }
         let done = if job.kind == JobKind::Service { job.healthy } else { job.succeeded + job.failed };
         let is_stuck = job.state == JobState::Pending && done == 0;
