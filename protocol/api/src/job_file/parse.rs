@@ -117,13 +117,32 @@ fn compare(path: &str, old: &Value, new: &Value, lines: &mut Vec<String>) {
             compare(&format!("{path}[{index}]"), old, new, lines);
         }
     } else if old != new {
-        lines.push(format!("{}: {} -> {}", path.trim_start_matches('.'), show(old), show(new)));
+        let before = show(old);
+        let after = show(new);
+        let change =
+            if before == after { format!("new content in {after}") } else { format!("{before} -> {after}") };
+        lines.push(format!("{}: {change}", path.trim_start_matches('.')));
+    }
+}
+
+/// Replaces the files that a job carries in `data:` URIs by their sizes.
+fn abbreviate_files(value: &mut Value) {
+    match value {
+        Value::Object(fields) => fields.values_mut().for_each(abbreviate_files),
+        Value::Array(items) => items.iter_mut().for_each(abbreviate_files),
+        Value::String(text) => {
+            if let Some(encoded) = text.strip_prefix("data:;base64,") {
+                *text = format!("({} bytes)", encoded.trim_end_matches('=').len() * 3 / 4);
+            }
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 
 fn show(value: &Value) -> String {
     let mut value = value.clone();
     remove_defaults(&mut value, &Value::Null);
+    abbreviate_files(&mut value);
     if value.is_null() { "none".to_owned() } else { value.to_string() }
 }
 
@@ -145,5 +164,15 @@ mod tests {
             let has_values = default.as_object().is_some_and(|fields| !fields.is_empty());
             assert_eq!(compared.contains_key(name), has_values, "{name}");
         }
+    }
+
+    #[test]
+    fn changes_show_the_size_of_a_sent_file_instead_of_its_content() {
+        let files = |encoded: &str| serde_json::json!([{ "uri": format!("data:;base64,{encoded}") }]);
+        let mut lines = Vec::new();
+        compare("fetch", &files("YWI="), &files("YWJj"), &mut lines);
+        compare("fetch", &files("YWI="), &files("YWM="), &mut lines);
+        assert_eq!(lines[0], r#"fetch: [{"uri":"(2 bytes)"}] -> [{"uri":"(3 bytes)"}]"#);
+        assert_eq!(lines[1], r#"fetch: new content in [{"uri":"(2 bytes)"}]"#);
     }
 }
