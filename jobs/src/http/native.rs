@@ -324,8 +324,14 @@ impl Caller<'_> {
         );
         if part.elements.is_some() && !suits_tasks {
             let number = self.jobs.current(name).job_number;
+            let advice = if action == JobAction::Restart {
+                ". To rerun an ended task, submit the job again with its index in --array; 'meseta job requeue' \
+                 restarts a running one"
+            } else {
+                ""
+            };
             return Err(Refusal::Invalid(format!(
-                "'{}' applies only to a whole array; name the job {number}",
+                "'{}' applies only to a whole array; name the job {number}{advice}",
                 action.name()
             )));
         }

@@ -74,6 +74,8 @@ impl Admission<'_> {
             |elements: &Ranges| elements.intersection(&self.tables.open_elements(name)).is_empty();
         let problem = if version.spec.kind() != JobKind::Batch {
             "it is no batch job; use 'meseta restart'"
+        } else if !self.tables.is_active(name) && part.elements.is_some() {
+            "it has ended; to rerun some tasks, submit it again with their indices in --array"
         } else if !self.tables.is_active(name) {
             "it has ended; 'meseta restart' runs it again with a new number"
         } else if part.elements.as_ref().is_some_and(has_ended) {
@@ -145,6 +147,12 @@ impl Admission<'_> {
                 "'{name}' scales by its load, from {} to {} instances; change autoscale.min and autoscale.max in its \
                  file and submit it again, or replace the table 'autoscale' by 'instances'",
                 rules.min, rules.max
+            )));
+        }
+        if submission.spec.kind() != JobKind::Service && submission.spec.array().is_none() {
+            return Err(Refusal::Invalid(format!(
+                "'{name}' is neither a service nor an array, so it cannot be scaled; to run several copies, submit it \
+                 with --array, or as a service with --instances"
             )));
         }
         match submission.spec.batch_mut().and_then(|batch| batch.array.as_mut()) {

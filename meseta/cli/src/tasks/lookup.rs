@@ -43,6 +43,12 @@ pub(super) fn short_state(state: TaskState) -> String {
     state.name().trim_start_matches("TASK_").to_lowercase()
 }
 
+/// Splits a name such as `sweep.3`, with which the IDs of tasks start, into the job and the index.
+pub(super) fn split_index(name: &str) -> Option<(&str, u32)> {
+    let (job, index) = name.rsplit_once('.')?;
+    Some((job, index.parse().ok()?))
+}
+
 /// Returns the virtual path of the sandbox of a job's task. In a pod, `member` selects one of the containers.
 pub(super) fn sandbox_path(framework_id: &FrameworkId, task_id: &TaskId, member: Option<&TaskId>) -> String {
     let below = member.map(|id| format!("/tasks/{id}")).unwrap_or_default();
@@ -64,6 +70,7 @@ pub(super) struct TaskHistory {
     pub(super) index: u32,
     /// Number of the node in a job that has several.
     rank: u32,
+    pub(super) has_started: bool,
     pub(super) failed: bool,
     /// Whether the task belongs to the job or run that the name stands for now, and not to an earlier one.
     pub(super) is_current: bool,
@@ -227,10 +234,19 @@ impl NamedTasks {
             }
             Err(error) => tracing::debug!(%error, "the tasks of jobs are not available"),
         }
-        if named.is_id() {
-            named.all.retain(|entry| entry.task.id.as_str() == name);
-        }
+        named.retain_exact_matches();
         Ok(named)
+    }
+
+    /// Narrows a whole ID to its task, and a name such as `sweep.1` to its index, although `sweep.10` starts alike.
+    fn retain_exact_matches(&mut self) {
+        let prefix = format!("{}.", self.name);
+        let has_index = |entry: &TaskEntry| entry.task.id.as_str().starts_with(&prefix);
+        if self.is_id() {
+            self.all.retain(|entry| entry.task.id.as_str() == self.name);
+        } else if split_index(&self.name).is_some() && self.all.iter().any(has_index) {
+            self.all.retain(has_index);
+        }
     }
 
     /// Adds the master's facts about active tasks that it has not found, because it does not know the numbers of jobs.
@@ -273,6 +289,7 @@ impl NamedTasks {
                 let history = TaskHistory {
                     index: report.index,
                     rank: report.rank,
+                    has_started: report.started_at.is_some(),
                     failed: report.failed,
                     is_current,
                     is_superseded: report.superseded,
@@ -433,6 +450,7 @@ pub(super) mod tests {
             let history = |index| TaskHistory {
                 index,
                 rank: 0,
+                has_started: true,
                 failed: state == "failed",
                 is_current: state != "earlier",
                 is_superseded: false,
@@ -471,5 +489,12 @@ pub(super) mod tests {
         assert!(error.contains("2 agents, such as 3f9d808c-S0, 6a9d0d6e-S0"), "{error}");
         check_agent_name("6a9d0d6e-S0", ids.into_iter()).unwrap();
         check_agent_name("S0", [ids[0], ids[0]].into_iter()).unwrap();
+    }
+
+    #[test]
+    fn index_does_not_match_longer_indices() {
+        let mut tasks = named("sweep.1", "sweep.10.a-2:10:ended sweep.1.a-1:1:failed");
+        tasks.retain_exact_matches();
+        assert_eq!(ids(&tasks.current()), "sweep.1.a-1");
     }
 }

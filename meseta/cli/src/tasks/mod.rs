@@ -139,7 +139,7 @@ pub enum JobVerb {
     Plan(Box<submit::PlanArgs>),
     /// List waiting jobs with their positions and estimated start times
     Queue(job::JobViewArgs),
-    /// Explain why a task, a job or a framework is waiting
+    /// Explain why a job or a task is waiting, or has failed
     Why(why::WhyArgs),
     /// Print or follow what happens to jobs and agents
     Events(events::EventsArgs),

@@ -9,8 +9,8 @@ use api::tasks::FoundTask;
 use clap::Args;
 use client::Client;
 
-use super::job::{culprit, headline, last_output};
-use super::lookup::{NamedTasks, short_state};
+use super::job::{culprit, headline, last_output, output_in, rerun_advice};
+use super::lookup::{NamedTasks, TaskEntry, short_state};
 use super::scheduler::SchedulerArgs;
 use crate::exit::{not_found, usage};
 use crate::output::{JsonArgs, single_line};
@@ -42,20 +42,9 @@ impl WhyArgs {
         if let Some(job) = client.find_job(&self.about.as_str().into())? {
             self.explain_job(&client, &job)?;
         } else {
-            let offers = self.explain_other(&client)?;
-            self.output.print(&offers, &self.describe(&client, &offers)?);
+            self.explain_other(&client)?;
         }
         Ok(ExitCode::SUCCESS)
-    }
-
-    fn describe(&self, client: &Client, offers: &OfferExplanations) -> anyhow::Result<String> {
-        if offers.explanations.iter().flat_map(|one| &one.causes).any(|one| one.cause == TASK_STATE) {
-            let named = NamedTasks::find(client, &self.about, None)?;
-            if let Some(entry) = named.current().first().filter(|entry| entry.task.job.is_some()) {
-                return Ok(task_line(&entry.task));
-            }
-        }
-        Ok(text(offers))
     }
 
     fn explain_job(&self, client: &Client, job: &JobSummary) -> anyhow::Result<()> {
@@ -63,38 +52,61 @@ impl WhyArgs {
             return Err(usage("a job has its own role and resources; try others with 'meseta job plan'"));
         }
         let mut lines = vec![headline(job)];
-        if let Ok(details) = client.job(&job.name.exact())
+        if !self.output.json
+            && let Ok(details) = client.job(&job.name.exact())
             && let Some(task) = culprit(client, &details)
         {
             lines.extend(last_output(client, &task));
+            lines.extend(rerun_advice(&details));
         }
         self.output.print(job, &(lines.join("\n") + "\n"));
         Ok(())
     }
 
-    fn explain_other(&self, client: &Client) -> anyhow::Result<OfferExplanations> {
+    fn explain_other(&self, client: &Client) -> anyhow::Result<()> {
         let about = &self.about;
         let question =
             ExplainQuery { about: about.clone(), role: self.role.clone(), resources: self.resources.clone() };
-        match client.explain(&question) {
-            Err(error) if error.is_not_found() => {}
-            answer => return answer.context("no explanation"),
+        let answer = match client.explain(&question) {
+            // The master explains only whole IDs, and no tasks of frameworks that were removed.
+            Err(error) if error.is_not_found() => None,
+            answer => Some(answer.context("no explanation")?),
+        };
+        let mut task = None;
+        if answer.as_ref().is_none_or(|offers| !self.output.json && is_about_task(offers)) {
+            task = NamedTasks::find(client, about, None)?.current().first().copied().cloned();
         }
-        // The master explains only whole IDs, and no tasks of frameworks that were removed.
-        let named = NamedTasks::find(client, about, None)?;
-        let current = named.current();
-        let Some(newest) = current.first() else {
+        let of_task =
+            || task.as_ref().map(|entry| OfferExplanations { explanations: vec![state_of(&entry.task)] });
+        let Some(offers) = answer.or_else(of_task) else {
             return Err(not_found(format!("nothing has the name '{about}'; 'meseta status' lists the jobs")));
         };
-        Ok(OfferExplanations { explanations: vec![state_of(&newest.task)] })
+        let description = match task {
+            Some(entry) if entry.task.job.is_some() && !self.output.json => task_text(client, &entry),
+            _ => text(&offers),
+        };
+        self.output.print(&offers, &description);
+        Ok(())
     }
 }
 
+fn is_about_task(offers: &OfferExplanations) -> bool {
+    offers.explanations.iter().flat_map(|one| &one.causes).any(|one| one.cause == TASK_STATE)
+}
+
 /// Describes the task of a job, whose user knows nothing of frameworks.
-fn task_line(task: &FoundTask) -> String {
+fn task_text(client: &Client, entry: &TaskEntry) -> String {
+    let task = &entry.task;
     let host = task.host.clone().unwrap_or_else(|| task.agent_id.abbreviated());
     let message = task.message.as_ref().map(|message| format!("; {message}")).unwrap_or_default();
-    single_line(&format!("{}: {} on {host}{message}", task.id, short_state(task.state))) + "\n"
+    let mut lines =
+        vec![single_line(&format!("{}: {} on {host}{message}", task.id, short_state(task.state)))];
+    if task.healthy == Some(false)
+        || entry.history.is_some_and(|history| history.has_started && history.failed)
+    {
+        lines.extend(output_in(client, entry.sandbox(), &host, task.state));
+    }
+    lines.join("\n") + "\n"
 }
 
 fn state_of(task: &FoundTask) -> OfferExplanation {

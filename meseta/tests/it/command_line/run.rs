@@ -101,7 +101,8 @@ fn failure_shows_the_last_output_of_the_failed_task_and_the_next_command() {
     let place = Workplace::start();
     let script = "seq 100 199; echo index $MESETA_INDEX >&2; test $MESETA_INDEX != 1";
     let submission = place.spawn("submit --name=sim --array=0-2 --wait --command", &[script]).wait().2;
-    for text in [submission.join("\n"), place.succeed("status sim"), place.succeed("job why sim")] {
+    let answers = ["status sim", "job why sim", "job why sim.1"].map(|line| place.succeed(line));
+    for text in answers.into_iter().chain([submission.join("\n")]) {
         assert!(text.contains("  | 199\n  | index 1\n'meseta logs sim.1."), "{text}");
         assert!(!text.contains("| 189"), "{text}");
     }

@@ -29,3 +29,28 @@ fn array_tasks_are_stopped_requeued_and_signalled_by_number() {
     let states: Value = page["rows"].as_array().unwrap().iter().map(|row| row["state"].clone()).collect();
     assert_eq!(states, json!(["completed", "cancelled", "failed", "cancelled"]));
 }
+
+#[test]
+fn name_with_an_index_selects_an_array_task_or_gets_advice() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
+    let user = JobsUser::of(&address);
+    let command = "--command=[ $MESETA_RESTART_COUNT = 1 ] || exec sleep 600";
+    user.expect(&["submit", "--name=sweep", "--array=3-4", command], 0, "sweep");
+    user.until("sweep", |job| job["running"] == 2);
+    user.expect(&["stop", "sweep.9"], 66, "has no index 9");
+    user.expect(&["job", "requeue", "sweep.3"], 0, "task 1_3 of job sweep is requeued");
+    user.expect(&["stop", "--wait", "sweep.4"], 0, "task 1_4 of job sweep has ended");
+    user.until("sweep", |job| job["succeeded"] == 1 && job["state"] == "stopped");
+    user.expect(&["submit", "--name=one", "--hold", "--", "true"], 0, "one");
+    for (line, advice) in [
+        ("restart sweep.4", "in --array"),
+        ("job requeue sweep.4", "in --array"),
+        ("restart one.0", "'meseta task kill one.0'"),
+        ("scale one 2", "neither a service nor an array"),
+    ] {
+        let (status, output) = user.run(&Vec::from_iter(line.split(' ')));
+        assert!(status != 0 && output.contains(advice), "{line}: {output}");
+    }
+}

@@ -99,11 +99,7 @@ pub(super) fn has_recovered(task: &TaskReport, all: &[TaskReport]) -> bool {
 pub(in crate::tasks) fn last_output(client: &Client, task: &TaskReport) -> Vec<String> {
     let sidecar =
         task.sidecars.iter().find(|one| one.state == TaskState::Failed && task.state != TaskState::Failed);
-    let has_host = matches!(
-        task.state,
-        TaskState::Running | TaskState::Killing | TaskState::Finished | TaskState::Failed | TaskState::Killed
-    );
-    if !has_host || (task.started_at.is_none() && sidecar.is_none()) {
+    if task.started_at.is_none() && sidecar.is_none() {
         return Vec::new();
     }
     let id = sidecar.map_or(&task.id, |sidecar| &sidecar.id);
@@ -114,10 +110,25 @@ pub(in crate::tasks) fn last_output(client: &Client, task: &TaskReport) -> Vec<S
         agent: None,
         path: sandbox_path(&task.framework_id, &task.id, (!task.sidecars.is_empty()).then_some(id)),
     };
-    let lines = match read_in_time(client.without_retries(), sandbox, task.ended_at.is_some()) {
-        Ok(tail) if tail.is_empty() => vec![format!("{id} on {} has printed nothing", task.host)],
+    output_in(client, sandbox, &task.host, task.state)
+}
+
+/// Returns [`last_output`] for the sandbox of a task that has started.
+pub(in crate::tasks) fn output_in(
+    client: &Client,
+    sandbox: TaskSandbox,
+    host: &str,
+    state: TaskState,
+) -> Vec<String> {
+    let has_ended = matches!(state, TaskState::Finished | TaskState::Failed | TaskState::Killed);
+    if !has_ended && !matches!(state, TaskState::Running | TaskState::Killing) {
+        return Vec::new();
+    }
+    let id = sandbox.task_id.clone();
+    let lines = match read_in_time(client.without_retries(), sandbox, has_ended) {
+        Ok(tail) if tail.is_empty() => vec![format!("{id} on {host} has printed nothing")],
         Ok(tail) => {
-            let heading = format!("the last output of {id} on {}:", task.host);
+            let heading = format!("the last output of {id} on {host}:");
             [vec![heading], tail, vec![format!("'meseta logs {id}' shows all of it")]].concat()
         }
         Err(error) => vec![format!("cannot read the output of {id}: {error}")],

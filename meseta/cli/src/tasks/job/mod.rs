@@ -8,22 +8,29 @@ mod wait;
 
 use std::process::ExitCode;
 
-use api::job_file::{SCHEMA, Written};
-use api::jobs::{JobAction, JobAdjustment, JobId, JobSelector, SignalScope, TaskSignal};
+use api::job_file::{JobKind, SCHEMA, Written};
+use api::jobs::{JobAction, JobAdjustment, JobId, JobReceipt, JobSelector, SignalScope, TaskSignal};
 use clap::{Args, Subcommand, ValueEnum};
 use client::Client;
 use protocol::JobClass;
 use protocol::notation::Span;
 
-pub(super) use self::failure::{culprit, culprit_of_version, last_output, print_last_output};
+pub(super) use self::failure::{
+    culprit, culprit_of_version, last_output, output_in, print_last_output, rerun_advice,
+};
 pub use self::show::job_listing;
 pub(super) use self::show::{NEEDS_BALANCER, headline, jobs_table, plan_text};
 pub(super) use self::wait::wait_until_stopped;
 pub(super) use self::wait::{AwaitedJob, exit_status, replacement_of, wait_for_all, wait_for_status};
 use super::application::{application_in_file, application_listing};
+use super::lookup::split_index;
 use super::scheduler::SchedulerArgs;
 use crate::exit::{self, not_found, usage};
 use crate::output::{Format, ListArgs, Listing, print, print_note};
+
+const RESTART_HELP: &str = "To rerun only some tasks of a finished array, submit the job again with their \
+                            indices, as in --array=3,7. To restart a running task, use 'meseta job requeue sweep.3' \
+                            in an array, and 'meseta task kill web.0' in a service.";
 
 /// The most frequent actions on a job, which need no noun.
 #[derive(Debug, Subcommand)]
@@ -55,6 +62,7 @@ pub enum DailyCommand {
         change: JobChangeArgs,
     },
     /// Replace a service's instances, or rerun a whole finished job
+    #[command(after_help = RESTART_HELP)]
     Restart {
         /// The jobs to restart
         #[arg(value_name = "JOB", required = true)]
@@ -79,7 +87,7 @@ pub enum DailyCommand {
     },
     /// Kill all of a job's tasks, but keep its history and volumes
     Stop {
-        /// The jobs to stop, or array tasks such as 42_3
+        /// The jobs to stop, or array tasks such as sweep.3 or 42_3
         #[arg(value_name = "JOB", required = true)]
         names: Vec<JobId>,
         #[command(flatten)]
@@ -169,7 +177,7 @@ pub enum JobCommand {
     },
     /// Stop a batch job's running tasks, and return them to the queue
     Requeue {
-        /// The jobs to requeue, or array tasks such as 42_3
+        /// The jobs to requeue, or array tasks such as sweep.3 or 42_3
         #[arg(value_name = "JOB", required = true)]
         names: Vec<JobId>,
         #[command(flatten)]
@@ -179,7 +187,7 @@ pub enum JobCommand {
     Signal {
         /// The signal to send, such as USR1
         signal: TaskSignal,
-        /// The jobs to signal, or array tasks such as 42_3
+        /// The jobs to signal, or array tasks such as sweep.3 or 42_3
         #[arg(value_name = "JOB", required = true)]
         names: Vec<JobId>,
         /// In a job with steps, signal only these processes
@@ -386,12 +394,12 @@ impl JobChangeArgs {
         let mut awaited = Vec::new();
         for name in names {
             super::volume::announce_loss_by(&client, name, action)?;
-            let receipt = client.change_job(name, action)?;
+            let (target, receipt) = request_change(&client, name, action)?;
             if let Some(warning) = &receipt.warning {
                 print_note(warning);
             }
             if !self.wait {
-                let subject = selected_tasks(name, &receipt.name, receipt.number)
+                let subject = selected_tasks(&target, &receipt.name, receipt.number)
                     .unwrap_or_else(|| format!("job {}", receipt.name));
                 print(&format.structured(&receipt).unwrap_or_else(|| format!("{subject} {effect}\n")));
             } else if matches!(action, JobAction::Remove { .. }) {
@@ -416,15 +424,40 @@ impl JobChangeArgs {
     }
 }
 
+/// Changes a job, or else the array task that a name such as `sweep.3` stands for. Returns the name that the scheduler
+/// has accepted, and its receipt.
+fn request_change(client: &Client, name: &JobId, action: JobAction) -> anyhow::Result<(JobId, JobReceipt)> {
+    let unknown = match client.change_job(name, action) {
+        Err(error) if error.is_not_found() => error,
+        result => return Ok((name.clone(), result?)),
+    };
+    let Some((job, index)) = split_index(name.as_str()) else { return Err(unknown.into()) };
+    let Ok(details) = client.job(&JobId::from(job)) else { return Err(unknown.into()) };
+    if details.summary.kind != JobKind::Batch || details.spec.array().is_none() {
+        let task = format!("{}.{index}", details.summary.name.without_slashes());
+        return Err(usage(format!(
+            "'{name}' is no job, and '{job}' is no array; name the whole job, or use 'meseta task kill {task}', \
+             after which a service replaces that instance"
+        )));
+    }
+    let target = format!("{}_{index}", details.summary.number).parse::<JobSelector>()?.to_id();
+    match client.change_job(&target, action) {
+        Err(error) if error.is_not_found() => {
+            Err(not_found(format!("the array '{job}' has no index {index}")))
+        }
+        result => Ok((target, result?)),
+    }
+}
+
 /// Stops a job and reports it. With `wait`, it returns when the tasks have ended.
 fn stop(client: &Client, name: &JobId, wait: bool, format: Format) -> anyhow::Result<()> {
-    let receipt = client.change_job(name, JobAction::Stop)?;
+    let (target, receipt) = request_change(client, name, JobAction::Stop)?;
     if let Some(warning) = &receipt.warning {
         print_note(warning);
     }
-    let tasks = selected_tasks(name, &receipt.name, receipt.number);
+    let tasks = selected_tasks(&target, &receipt.name, receipt.number);
     if wait && tasks.is_some() {
-        wait::wait_until_tasks_end(client, name)?;
+        wait::wait_until_tasks_end(client, &target)?;
     } else if wait {
         wait_until_stopped(client, &receipt.name.exact())?;
     }
