@@ -124,6 +124,7 @@ const ADVICE: &[(&[&str], Translations)] = &[
         ],
     ),
     (&["stop", "restart", "down"], &[("t time", "set the time to stop with 'kill_grace' in the job's file")]),
+    (&["logs"], &[("until", "use --since with --timestamps, and read up to the time that you need")]),
     (&["stop", "task kill"], &[("s signal", "use 'meseta job signal SIGNAL JOB'")]),
     (
         &["job rm"],
@@ -247,6 +248,8 @@ mod tests {
             ("submit --restart=always", "--instances=1"),
             ("submit -p 127.0.0.1:80:80", "--bind"),
             ("submit sleep 10", "put -- before"),
+            ("logs --until=1h a", "--timestamps"),
+            ("run --memory=1g a", "'--mem'"),
             ("job rm -f a", "stopped first"),
             ("run --gres=gpu:1 a", "'--gpus'"),
         ] {

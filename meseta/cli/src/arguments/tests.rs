@@ -185,3 +185,9 @@ fn mistakes_are_explained_in_one_line() {
         assert!(message.contains(expected) && !message.contains('\n'), "{line}: {message}");
     }
 }
+
+#[test]
+fn tail_accepts_all_as_in_docker() {
+    parse("logs --tail all web").unwrap();
+    assert!(rejection("logs --tail some web").contains("whole number"));
+}

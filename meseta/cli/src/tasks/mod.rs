@@ -62,7 +62,7 @@ pub enum TaskCommand {
     Run(Box<run::RunArgs>),
     /// Create or update a service, batch job or scheduled job
     Submit(Box<submit::SubmitArgs>),
-    /// Start or update an application or a Compose file
+    /// Start or update an application (several jobs) or a Compose file
     Up(Box<application::UpArgs>),
     /// Stop and remove an application, and keep its data
     Down(Box<application::DownArgs>),

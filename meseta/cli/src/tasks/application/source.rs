@@ -153,7 +153,8 @@ impl ApplicationFlags {
         let paths = self.paths()?;
         let Some(first) = paths.first() else {
             return Err(usage(
-                "this directory has no meseta.toml, compose.yaml or docker-compose.yml; name a file",
+                "this directory has no meseta.toml, compose.yaml or docker-compose.yml; name a file, or see \
+                 'meseta help up' for an example",
             ));
         };
         if paths.iter().any(|path| is_compose_file(path) != is_compose_file(first)) {

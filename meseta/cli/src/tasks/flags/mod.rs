@@ -90,10 +90,13 @@ pub(super) struct TaskFlags {
     #[command(flatten)]
     transfer: UploadFlags,
 
-    /// CPUs to reserve per task (default: a part of the agent for each GPU; otherwise 1 for a batch job without a file; 0.1 for other jobs and on 'meseta local')
+    /// CPUs to reserve per task. Unlike Docker's flag, this is a guaranteed share; for an upper limit, set limits.cpus in
+    /// a job file (default: a part of the agent for each GPU; otherwise 1 for a batch job without a file;
+    /// 0.1 for other jobs and on 'meseta local')
     #[arg(long, value_name = "N", help_heading = RESOURCES)]
     cpus: Option<Written<Scalar>>,
-    /// Memory per task, such as 0.5GB (default: a part of the agent for each GPU, or for each CPU with --workplace=shared
+    /// Memory per task, such as 0.5GB. It is reserved, and is also the limit unless you set --mem_limit
+    /// (default: a part of the agent for each GPU, or for each CPU with --workplace=shared
     /// or upload; otherwise 128MB)
     #[arg(long, value_name = "SIZE", help_heading = RESOURCES)]
     mem: Option<Written<ByteSize>>,

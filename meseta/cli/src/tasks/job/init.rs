@@ -11,6 +11,9 @@ use clap::{Args, ValueEnum};
 use crate::exit::usage;
 use crate::output::print;
 
+const APPLICATION_HINT: &str =
+    "For several jobs in one file, such as a service with its database, see 'meseta help up'.";
+
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum TemplateKind {
     Service,
@@ -20,6 +23,7 @@ enum TemplateKind {
 
 /// The arguments of `meseta job init`.
 #[derive(Debug, Args)]
+#[command(after_help = APPLICATION_HINT)]
 pub struct JobInitArgs {
     /// Name of the job; the file is NAME.toml
     #[arg(default_value = TEMPLATE_NAME)]

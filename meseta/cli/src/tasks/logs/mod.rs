@@ -26,6 +26,8 @@ use crate::output::{Progress, REFRESH_INTERVAL, print_progress};
 
 /// Number of requests for which a followed task may be unknown, as it is after a failover.
 const MAX_MISSES: u32 = 60;
+/// The value of `--tail=all`.
+const ALL_LINES: u64 = u64::MAX;
 
 /// The arguments of `meseta logs`.
 #[derive(Debug, Args)]
@@ -40,8 +42,8 @@ pub struct LogsArgs {
     /// Keep printing until all tasks have ended, including matching tasks that start later
     #[arg(short, long)]
     follow: bool,
-    /// Number of recent lines to show from each stream
-    #[arg(short = 'n', long, value_name = "N")]
+    /// Number of recent lines to show from each stream, or 'all'
+    #[arg(short = 'n', long, value_name = "N", value_parser = parse_tail)]
     tail: Option<u64>,
     /// Show output since a duration ago, such as 10m, or since a time such as 2030-01-31T08:00:00Z
     #[arg(long, value_name = "TIME", value_parser = parse_since)]
@@ -71,6 +73,10 @@ pub struct LogsArgs {
     framework: FrameworkArg,
     #[command(flatten)]
     scheduler: SchedulerArgs,
+}
+
+fn parse_tail(text: &str) -> Result<u64, std::num::ParseIntError> {
+    if text == "all" { Ok(ALL_LINES) } else { text.parse() }
 }
 
 fn parse_since(text: &str) -> anyhow::Result<UnixTime> {
@@ -106,6 +112,7 @@ impl LogsArgs {
 
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
         let wanted = self.wanted()?;
+        self.tail = self.tail.filter(|lines| *lines != ALL_LINES);
         if self.names.is_empty() && default_files().is_empty() {
             return Err(usage("<TASK|JOB>... is missing, and this directory has no application"));
         }
