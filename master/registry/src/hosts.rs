@@ -142,7 +142,7 @@ pub enum DescriptionRejection {
     Changed { host: HostKey, before: String },
     #[error(
         "only administrators assign the attribute '{0}'; remove it from --attributes, and let an administrator run \
-         'meseta host assign AGENT --attributes={0}:VALUE'"
+         'meseta host assign HOST --attributes={0}:VALUE'"
     )]
     Protected(String),
     #[error(

@@ -29,8 +29,8 @@ pub(crate) const MEANINGS: &[(&str, &str)] = &[
     ("0", "Success"),
     ("1", "The request failed or was rejected"),
     ("64", "Invalid command, flags or arguments"),
-    ("66", "The task, agent, file or other object does not exist"),
-    ("69", "The cluster or the agent cannot be reached, or no master leads"),
+    ("66", "The task, host, file or other object does not exist"),
+    ("69", "The cluster or the host cannot be reached, or no master leads"),
     ("77", "The login is missing or invalid, or lacks the permission"),
 ];
 

@@ -91,14 +91,14 @@ fn agents_are_listed_deactivated_drained_and_removed() {
     // Agents are found by the end of the ID, and by the host name.
     let output = cluster.succeed(&["deactivate", "S0"]);
     assert!(
-        output.ends_with("-S0 on one is deactivated; its tasks continue, and it is no longer offered"),
+        output.ends_with("-S0 on one is deactivated; its tasks continue, and it gets no new ones"),
         "{output}"
     );
     assert_eq!(cluster.agent("one", |_| true)["state"], "deactivated");
     assert!(cluster.succeed(&["reactivate", "one"]).ends_with("on one is reactivated"));
     assert!(cluster.succeed(&["reactivate", "one"]).ends_with("on one is already active"));
-    cluster.fail(66, &["drain", "three"], "unknown agent 'three'; 'meseta host list' lists all agents");
-    cluster.fail(64, &["drain"], "<AGENT>... is missing; expected 'meseta host drain");
+    cluster.fail(66, &["drain", "three"], "unknown host 'three'; 'meseta host list' lists all hosts");
+    cluster.fail(64, &["drain"], "<HOST>... is missing; expected 'meseta host drain");
     cluster.fail(64, &["empty"], "unknown action 'meseta host empty'");
     cluster.fail(64, &["gone", "one", "--wait"], "unknown flag '--wait'");
     cluster.fail(64, &["drain", "one", "--max_grace_period=soon"], "max_grace_period");

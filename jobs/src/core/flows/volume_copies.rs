@@ -133,7 +133,8 @@ impl Jobs {
             VolumeDestination::Nearest if self.fleet.accepts_tasks(present) => host.id == *present,
             VolumeDestination::Nearest | VolumeDestination::Elsewhere => host.id != *present,
             VolumeDestination::Agent(name) => {
-                [host.id.as_str(), &host.info().hostname].contains(&name.as_str())
+                host.info().hostname == *name
+                    || host.id.is_named(name)
                     || host.id.as_str().ends_with(&format!("-{name}"))
             }
         };

@@ -295,7 +295,7 @@ fn assigned_attribute_is_taken_from_hosts_that_have_only_declared_it() {
     assert_eq!(host_registers(master, 2, with_attributes("zone:finance")), "");
     assert_eq!(host_registers(master, 3, with_attributes("zone:finance")), "zone:students");
     let message = host_registers(master, 4, with_attributes("zone:other"));
-    assert!(message.contains("'meseta host assign AGENT --attributes=zone:VALUE'"), "{message}");
+    assert!(message.contains("'meseta host assign HOST --attributes=zone:VALUE'"), "{message}");
 }
 
 #[test]

@@ -22,7 +22,7 @@ const PARALLEL_REQUESTS: usize = 32;
 /// The verbs of `meseta host image`.
 #[derive(Debug, Subcommand)]
 pub enum ImageVerb {
-    /// List the images stored on agents; this is the default
+    /// List the images stored on hosts; this is the default
     List(ImageArgs),
     /// Remove unused images, and list the images that remain
     Prune(ImageArgs),
@@ -31,8 +31,8 @@ pub enum ImageVerb {
 /// Arguments of the verbs of `meseta host image`.
 #[derive(Debug, Args)]
 pub struct ImageArgs {
-    /// IDs or host names [default: all agents]
-    #[arg(value_name = "AGENT")]
+    /// IDs or host names [default: all hosts]
+    #[arg(value_name = "HOST")]
     agents: Vec<String>,
     #[command(flatten)]
     view: ViewArgs,
@@ -70,7 +70,7 @@ impl ImageArgs {
         let mut is_complete = true;
         let code = self.view.show(|client| {
             let agents = select_agents(client, &self.agents)?;
-            let mut listing = Listing::new(&["IMAGE", "ID", "SIZE", "USED", "HOST"], &["LAYERS", "AGENT"]);
+            let mut listing = Listing::new(&["IMAGE", "ID", "SIZE", "USED", "HOST"], &["LAYERS", "HOST_ID"]);
             for (agent, answer) in agents.iter().zip(ask_all(client, &agents, request)) {
                 match answer {
                     Ok(images) => push_images(&mut listing, agent, &images),
@@ -93,7 +93,7 @@ fn select_agents(client: &Client, names: &[String]) -> anyhow::Result<Vec<AgentS
     for name in names {
         check_agent_name(name, agents.iter().map(|agent| agent.id.as_str()))?;
         if !agents.iter().any(|agent| is_named(agent, name)) {
-            return Err(not_found(format!("unknown agent '{name}'; 'meseta host list' shows all agents")));
+            return Err(not_found(format!("unknown host '{name}'; 'meseta host list' lists all hosts")));
         }
     }
     agents.retain(|agent| names.is_empty() || names.iter().any(|name| is_named(agent, name)));

@@ -53,7 +53,7 @@ pub enum UserCommand {
     /// Print a one-time login link for the web interface
     Ui(ui::UiArgs),
     /// Add, list, drain or remove the hosts that run tasks
-    #[command(subcommand)]
+    #[command(subcommand, after_help = nouns::HOST_HELP)]
     Host(nouns::HostCommand),
     /// Create, watch, configure or back up a cluster
     #[command(subcommand)]

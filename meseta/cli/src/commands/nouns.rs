@@ -65,6 +65,9 @@ impl TeamCommand {
     }
 }
 
+pub(super) const HOST_HELP: &str = "To remove a host for good, run 'meseta host drain HOST --mark_gone --wait', and then \
+                                    'meseta host leave' on that host. If the host is lost, run 'meseta host gone HOST'.";
+
 /// The verbs of `meseta host`.
 #[derive(Debug, Subcommand)]
 pub enum HostCommand {
@@ -75,7 +78,7 @@ pub enum HostCommand {
     /// Schedule, start or stop the maintenance of hosts
     #[command(subcommand)]
     Maintenance(maintenance::MaintenanceVerb),
-    /// List or remove the images that agents have stored
+    /// List or remove the images that hosts have stored
     #[command(subcommand)]
     Image(images::ImageVerb),
 }
@@ -94,7 +97,7 @@ impl HostCommand {
 /// The verbs of `meseta cluster`.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Show live CPU and memory usage for agents and tasks
+    /// Show live CPU and memory usage for hosts and tasks
     Top(top::TopArgs),
     /// Browse and manage the cluster in an interactive terminal view
     Tui(tui::TuiArgs),

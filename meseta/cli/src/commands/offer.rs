@@ -40,7 +40,7 @@ struct ListedOffer<'a> {
 }
 
 fn listing(client: &Client) -> anyhow::Result<Listing> {
-    let mut listing = Listing::new(&["ID", "FRAMEWORK", "ROLE", "AGENT", "RESOURCES"], &[]);
+    let mut listing = Listing::new(&["ID", "FRAMEWORK", "ROLE", "HOST_ID", "RESOURCES"], &[]);
     for framework in client.frameworks().context("cannot list the offers")?.frameworks {
         for offer in &framework.offers {
             let offer = ListedOffer {

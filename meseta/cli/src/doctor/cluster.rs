@@ -166,7 +166,7 @@ impl ExaminedCluster {
             if agent.connection != AgentConnection::Active && !is_paused {
                 findings.warn(
                     format!("is {}", agent.state()),
-                    "Run 'meseta doctor --host' on its host. If the host is lost for good, run 'meseta host gone AGENT'.",
+                    "Run 'meseta doctor --host' on its host. If the host is lost for good, run 'meseta host gone HOST'.",
                 );
             } else if let Some(problem) = &agent.health_problem {
                 findings.warn(
@@ -176,7 +176,7 @@ impl ExaminedCluster {
             } else if let Some(notice) = &agent.quarantine {
                 findings.warn(
                     format!("is in quarantine: {}", notice.reason),
-                    "Find the cause with 'meseta host logs AGENT', and then run 'meseta host reactivate AGENT'.",
+                    "Find the cause with 'meseta host logs HOST', and then run 'meseta host reactivate HOST'.",
                 );
             }
         }

@@ -42,7 +42,7 @@ pub struct DoctorArgs {
     /// Check this host's daemons instead, even if they are not running; give a work directory to check just one
     #[arg(long, value_name = "WORK_DIR", num_args = 0..=1, require_equals = true)]
     host: Option<Option<PathBuf>>,
-    /// Test the GPUs instead, by running short jobs on each agent that has some; give a host to test just one
+    /// Test the GPUs instead, by running short jobs on each host that has some; give a host to test just one
     #[arg(long, value_name = "HOST", num_args = 0..=1, require_equals = true, conflicts_with_all = ["host", "bundle"])]
     gpus: Option<Option<String>>,
     /// Also save logs and state, without secrets, to an archive for a bug report [default:
@@ -50,7 +50,7 @@ pub struct DoctorArgs {
     #[arg(long, value_name = "FILE", num_args = 0..=1, require_equals = true)]
     bundle: Option<Option<PathBuf>>,
     /// Agents whose logs to include in the archive [default: 20 agents, starting with those that have problems]
-    #[arg(long, value_name = "AGENT", value_delimiter = ',', requires = "bundle", conflicts_with = "host")]
+    #[arg(long, value_name = "HOST", value_delimiter = ',', requires = "bundle", conflicts_with = "host")]
     agent: Vec<String>,
     #[command(flatten)]
     output: JsonArgs,

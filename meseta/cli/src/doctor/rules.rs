@@ -114,7 +114,7 @@ fn check_process(report: &DaemonReport, mut findings: FindingWriter<'_>) {
     if !report.problems.is_empty() {
         findings.fail(
             format!("not ready ({})", report.problems.join("; ")),
-            "Fix the other failures first. Then read the log with 'meseta cluster master logs ID' or 'meseta host logs AGENT', \
+            "Fix the other failures first. Then read the log with 'meseta cluster master logs ID' or 'meseta host logs HOST', \
              or in the folder log of the work directory.",
         );
     }
@@ -164,7 +164,7 @@ pub fn check_expiry(name: &str, remaining_secs: f64, advice: &str, mut findings:
 
 fn check_disk(report: &DaemonReport, mut findings: FindingWriter<'_>) {
     let path = &report.work_dir;
-    let advice = "Remove files or enlarge the disk. On an agent, 'meseta host image prune AGENT' removes unused images.";
+    let advice = "Remove files or enlarge the disk. On an agent, 'meseta host image prune HOST' removes unused images.";
     if let Some(error) = &report.disk_error {
         findings.fail(format!("{path}: {error}"), "Check the disk and its mount with 'dmesg' and 'findmnt'.");
     }
@@ -201,7 +201,7 @@ fn check_crashes(report: &DaemonReport, mut findings: FindingWriter<'_>) {
     if let Some(time) = report.crashed_at.filter(|time| report.now - time < CRASH_MEMORY_SECS) {
         findings.warn(
             format!("crashed at {}", date(Some(time))),
-            "'meseta cluster master logs ID --crash' or 'meseta host logs AGENT --crash' shows the backtrace. Please report \
+            "'meseta cluster master logs ID --crash' or 'meseta host logs HOST --crash' shows the backtrace. Please report \
              it with 'meseta doctor --bundle', and then remove log/*.crash in the work directory.",
         );
     }

@@ -38,7 +38,7 @@ restart = { max_delay = "10s" }
 pub enum IngressVerb {
     /// Show the hosts of the ingress, and whether each address works
     Status(ViewArgs),
-    /// Run the ingress on the agents, or change its settings; omitted settings stay as they are
+    /// Run the ingress on the hosts, or change its settings; omitted settings stay as they are
     Start(IngressStartArgs),
     /// Stop the ingress; its certificates remain stored
     Stop(ConnectionArgs),
@@ -68,12 +68,12 @@ pub struct IngressStartArgs {
     /// Port for HTTPS [default: 443, or 8443 without root]
     #[arg(long, value_name = "PORT")]
     https_port: Option<u16>,
-    /// Run only on matching agents, such as 'edge == true'; may be repeated
+    /// Run only on matching hosts, such as 'edge == true'; may be repeated
     #[arg(long, value_name = "TEXT")]
     constraint: Vec<Written<Constraint>>,
     /// Remove the constraints of an earlier start
     #[arg(long, conflicts_with = "constraint")]
-    all_agents: bool,
+    all_hosts: bool,
     #[command(flatten)]
     connection: ConnectionArgs,
 }
@@ -165,7 +165,7 @@ impl IngressStartArgs {
             acme: self.acme(previous.acme)?,
         };
         spec.ingress = Some(Box::new(settings));
-        if self.all_agents || !self.constraint.is_empty() {
+        if self.all_hosts || !self.constraint.is_empty() {
             spec.constraints = self.constraint;
         }
         spec.name = job_name();

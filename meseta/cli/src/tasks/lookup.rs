@@ -424,7 +424,7 @@ pub(crate) fn check_agent_name<'a>(name: &str, ids: impl Iterator<Item = &'a str
     }
     let examples: Vec<String> = named.iter().take(EXAMPLES).map(AgentId::abbreviated).collect();
     Err(usage(format!(
-        "'{name}' matches {} agents, such as {}; give more of the ID",
+        "'{name}' matches {} hosts, such as {}; give more of the ID",
         named.len(),
         examples.join(", ")
     )))
@@ -486,7 +486,7 @@ pub(super) mod tests {
     fn number_of_two_agents_is_rejected() {
         let ids = ["6a9d0d6e-2f0a-4d2c-8f3c-1d6f1e1c2b3a-S0", "3f9d808c-2f0a-4d2c-8f3c-1d6f1e1c2b3a-S0"];
         let error = check_agent_name("S0", ids.into_iter()).unwrap_err().to_string();
-        assert!(error.contains("2 agents, such as 3f9d808c-S0, 6a9d0d6e-S0"), "{error}");
+        assert!(error.contains("2 hosts, such as 3f9d808c-S0, 6a9d0d6e-S0"), "{error}");
         check_agent_name("6a9d0d6e-S0", ids.into_iter()).unwrap();
         check_agent_name("S0", [ids[0], ids[0]].into_iter()).unwrap();
     }

@@ -141,7 +141,7 @@ pub enum JobVerb {
     Queue(job::JobViewArgs),
     /// Explain why a job or a task is waiting, or has failed
     Why(why::WhyArgs),
-    /// Print or follow what happens to jobs and agents
+    /// Print or follow what happens to jobs and hosts
     Events(events::EventsArgs),
     /// Copy the results of a job into the current directory
     Results(project::ResultsArgs),

@@ -23,9 +23,9 @@ pub struct PsArgs {
     all: bool,
     #[command(flatten)]
     framework: FrameworkArg,
-    /// Only tasks on this agent or host
-    #[arg(long, value_name = "AGENT")]
-    agent: Option<String>,
+    /// Only tasks on the host with this name or ID
+    #[arg(long, value_name = "HOST")]
+    host: Option<String>,
     /// Show only this many of the newest tasks; applied before --filter
     #[arg(short = 'n', long, value_name = "N")]
     last: Option<usize>,
@@ -45,7 +45,7 @@ impl PsArgs {
             id: None,
             name: self.name,
             framework: self.framework.framework,
-            agent: self.agent,
+            agent: self.host,
             all: self.all || asks_for_state,
             limit: self.last,
         };

@@ -40,7 +40,7 @@ pub struct SubmitArgs {
     /// Start no tasks until 'meseta job release'
     #[arg(long)]
     hold: bool,
-    /// Refuse the job if it could not start even on idle agents
+    /// Refuse the job if it could not start even on idle hosts
     #[arg(long)]
     require_fit: bool,
     #[command(flatten)]

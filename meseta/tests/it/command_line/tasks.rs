@@ -53,7 +53,7 @@ fn several_tasks_are_followed_until_they_are_killed() {
     place.fail("task kill web", 64, "'web' matches 3 tasks");
     assert_eq!(place.succeed(&format!("task kill {one} --grace-period=1m")), format!("task {one} is killed"));
     assert_eq!(place.succeed(&format!("task kill {one}")), format!("task {one} has already ended: killed"));
-    assert_eq!(place.succeed("task list -o name --sort-by=id --agent=node1"), format!("{two}\n{ten}"));
+    assert_eq!(place.succeed("task list -o name --sort-by=id --host=node1"), format!("{two}\n{ten}"));
     place.succeed("task kill --all web --grace-period=1m");
     let (status, mut lines, _) = logs.wait();
     lines.sort();

@@ -93,7 +93,7 @@ fn full_screen_view_browses_reads_kills_and_drains() {
     window.press("exit\r", "Tasks: 1");
     window.press("x", "Kill task web.0.");
     window.press("y", " is killed");
-    window.press("2", "Agents: 1");
+    window.press("2", "Hosts: 1");
     window.press("dy", "drained");
     place.succeed("submit --name=later -- true");
     window.press("3", "Jobs: 3");

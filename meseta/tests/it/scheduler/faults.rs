@@ -119,3 +119,18 @@ fn failed_update_shows_the_output_of_the_faulty_instance_once() {
         assert_eq!(report.matches("| index").count(), 1, "{report}");
     }
 }
+
+#[test]
+fn status_tells_apart_hosts_with_the_same_name() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let _agents =
+        ["a", "b"].map(|name| TidyAgent::start(&directory.path().join(name), &address, UNUSED_PORTS));
+    let user = JobsUser::of(&address);
+    user.expect(
+        &["submit", "--name=pair", "--nodes=2", "--wait_all_ranks", "--wait", "--", "true"],
+        0,
+        "pair",
+    );
+    assert!(user.expect(&["status", "pair"], 0, "-S0 ").contains("-S1 "));
+}

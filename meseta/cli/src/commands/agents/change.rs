@@ -121,17 +121,17 @@ fn describe_volumes(client: &Client, agent: &KnownAgent, change: AgentChange) ->
 fn describe_effect(agent: &KnownAgent, change: AgentChange) -> String {
     match change {
         AgentChange::Drain { .. } if !agent.is_registered() => {
-            format!("agent {agent} is not connected; it is no longer offered, and drains when it reregisters")
+            format!("agent {agent} is not connected; it gets no new tasks, and drains when it reregisters")
         }
         AgentChange::Drain { .. } => match agent.tasks.unwrap_or_default() {
             0 => format!("agent {agent} is draining; it has no tasks to end"),
             tasks => format!("agent {agent} is draining; {} to end", counted(tasks as usize, "task")),
         },
         AgentChange::Deactivate => {
-            format!("agent {agent} is deactivated; its tasks continue, and it is no longer offered")
+            format!("agent {agent} is deactivated; its tasks continue, and it gets no new ones")
         }
         AgentChange::Reactivate if agent.is_registered() => format!("agent {agent} is reactivated"),
-        AgentChange::Reactivate => format!("agent {agent} is reactivated; it is offered when it reregisters"),
+        AgentChange::Reactivate => format!("agent {agent} is reactivated; it gets tasks when it reregisters"),
         AgentChange::Gone => {
             format!(
                 "agent {agent} is marked gone; its tasks are lost. If it starts again, it joins with a new ID; \
@@ -165,7 +165,7 @@ fn explain_invalid(
 }
 
 fn removed_meanwhile(agent: &KnownAgent) -> String {
-    format!("agent {agent} was removed in the meantime; 'meseta host list' lists all agents")
+    format!("agent {agent} was removed in the meantime; 'meseta host list' lists all hosts")
 }
 
 fn describe_rejection(agent: &KnownAgent, error: ClientError) -> anyhow::Error {

@@ -134,15 +134,16 @@ impl Inventory {
         let found: Vec<&KnownAgent> = self.agents.values().filter(|agent| agent.matches(name)).collect();
         match found[..] {
             [agent] => Ok(agent),
-            [] => Err(not_found(format!("unknown agent '{name}'; 'meseta host list' lists all agents"))),
+            [] => Err(not_found(format!("unknown host '{name}'; 'meseta host list' lists all hosts"))),
             _ => {
                 let examples: Vec<String> =
                     found.iter().take(MAX_EXAMPLES).map(ToString::to_string).collect();
                 let more = if found.len() > examples.len() { ", ..." } else { "" };
                 Err(usage(format!(
-                    "'{name}' matches {} agents ({}{more}); give more of the ID, or the host name",
+                    "'{name}' matches {} hosts ({}{more}); give one of these IDs, or its end such as {}",
                     found.len(),
-                    examples.join(", ")
+                    examples.join(", "),
+                    found[0].id.as_str().rsplit('-').next().unwrap_or_default()
                 )))
             }
         }
@@ -333,13 +334,18 @@ pub mod tests {
             ("3f-S10", Ok("3f-S10")),
             ("h1", Ok("3f-S0")),
             ("h2:5052", Ok("3f-S10")),
-            ("h2", Err("'h2' matches 2 agents (3f-S1 on h2, 3f-S10 on h2)")),
-            ("3f", Err("'3f' matches 4 agents")),
-            ("S3", Err("unknown agent 'S3'")),
+            (
+                "h2",
+                Err(
+                    "'h2' matches 2 hosts (3f-S1 on h2, 3f-S10 on h2); give one of these IDs, or its end such as S1",
+                ),
+            ),
+            ("3f", Err("'3f' matches 4 hosts")),
+            ("S3", Err("unknown host 'S3'")),
             ("10", Ok("3f-S10")),
-            ("1", Err("'1' matches 2 agents (3f-S0 on h1, 3f-S1 on h2)")),
+            ("1", Err("'1' matches 2 hosts (3f-S0 on h1, 3f-S1 on h2)")),
             ("3", Ok("3f-S2")),
-            ("4", Err("unknown agent '4'")),
+            ("4", Err("unknown host '4'")),
         ] {
             match (inventory.find(name), id) {
                 (Ok(found), Ok(id)) => assert_eq!(found.id.as_str(), id, "{name}"),

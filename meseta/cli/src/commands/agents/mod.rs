@@ -27,26 +27,27 @@ use crate::output::{Listing, print};
 /// The verbs of `meseta host`.
 #[derive(Debug, Subcommand)]
 pub enum AgentsVerb {
-    /// List the agents; this is the default
+    /// List the hosts; this is the default
     List(ViewArgs),
-    /// Describe an agent
+    /// Describe a host
     Show {
-        /// An agent ID, a partial ID such as S3, or a host name
+        /// A host name, or an ID from 'meseta host list' or its end, such as S3
+        #[arg(value_name = "HOST")]
         agent: String,
         #[command(flatten)]
         view: ViewArgs,
     },
-    /// Show the tasks that need more agents, and the agents that are idle
+    /// Show the tasks that need more hosts, and the hosts that are idle
     Demand(ViewArgs),
-    /// Stop all tasks on agents and place no new ones
+    /// Stop all tasks on hosts and place no new ones
     Drain(DrainArgs),
-    /// Stop placing new tasks on agents
+    /// Stop placing new tasks on hosts
     Deactivate(AgentTargets),
-    /// Let drained, deactivated or quarantined agents run tasks again
+    /// Let drained, deactivated or quarantined hosts run tasks again
     Reactivate(AgentTargets),
-    /// Mark agents and their tasks as permanently lost
+    /// Remove hosts that are lost for good, and give up their tasks
     Gone(AgentTargets),
-    /// Assign attributes to an agent; agents can then no longer set these attributes themselves
+    /// Assign attributes to a host; agents can then no longer set these attributes themselves
     Assign {
         /// Complete list of assigned attributes, such as 'zone:finance;rack:r1'; an empty value removes them all
         #[arg(long, value_name = "NAME:VALUE;...")]
@@ -54,11 +55,12 @@ pub enum AgentsVerb {
         #[command(flatten)]
         targets: AgentTargets,
     },
-    /// Let an agent change its host name, domain or attributes the next time it starts
+    /// Let a host change its name, domain or attributes the next time its agent starts
     Unpin(AgentTargets),
-    /// Print or follow the log of an agent
+    /// Print or follow the log of a host's agent
     Logs {
-        /// An agent ID, a partial ID such as S3, or a host name
+        /// A host name, or an ID from 'meseta host list' or its end, such as S3
+        #[arg(value_name = "HOST")]
         agent: String,
         #[command(flatten)]
         log: DaemonLogArgs,
@@ -68,8 +70,8 @@ pub enum AgentsVerb {
 /// The agents that a verb changes.
 #[derive(Debug, Args)]
 pub struct AgentTargets {
-    /// Agent IDs, partial IDs such as S3, or host names
-    #[arg(required = true, value_name = "AGENT")]
+    /// Host names, or IDs from 'meseta host list' or their ends, such as S3
+    #[arg(required = true, value_name = "HOST")]
     agents: Vec<String>,
     #[command(flatten)]
     connection: ConnectionArgs,
@@ -82,13 +84,13 @@ pub struct DrainArgs {
     /// period]
     #[arg(long, value_name = "DURATION")]
     max_grace_period: Option<Span>,
-    /// Mark the agents gone once they are drained
+    /// Remove the hosts from the cluster once they are drained
     #[arg(long)]
     mark_gone: bool,
-    /// Wait until the agents are drained
+    /// Wait until the hosts are drained
     #[arg(long)]
     wait: bool,
-    /// How long to wait for a leader and, with --wait, for each agent to drain [default: unlimited]
+    /// How long to wait for a leader and, with --wait, for each host to drain [default: unlimited]
     #[arg(long, value_name = "DURATION", value_parser = time_limit)]
     timeout: Option<Duration>,
     #[command(flatten)]

@@ -85,12 +85,12 @@ impl UsageMeter {
         let mut agents = self.select_agents()?;
         let has_gpus = agents.iter().any(|agent| agent.total.number("gpus").is_some_and(|count| count > 0.0));
         let mut lists = UsageLists {
-            agents: usage_list(["AGENT", "HOST", "STATE", "TASKS"], &[], has_gpus),
-            tasks: usage_list(["TASK", "HOST", "STATE", "AGENT"], &["FRAMEWORK"], has_gpus),
+            agents: usage_list(["HOST_ID", "HOST", "STATE", "TASKS"], &[], has_gpus),
+            tasks: usage_list(["TASK", "HOST", "STATE", "HOST_ID"], &["FRAMEWORK"], has_gpus),
         };
         if agents.len() > MAX_AGENTS {
             let note =
-                format!("{MAX_AGENTS} of {} agents are measured; --agent selects another one", agents.len());
+                format!("{MAX_AGENTS} of {} hosts are measured; --host selects another one", agents.len());
             lists.agents.notes.push(note);
             agents.truncate(MAX_AGENTS);
         }

@@ -20,24 +20,22 @@ pub struct TopArgs {
     /// Show only one list [default: both in table output, and only tasks in other formats]
     #[arg(value_name = "LIST")]
     only: Option<UsageList>,
-    /// Show only this agent or host [default: the 32 agents with the most tasks]
+    /// Show only the host with this name or ID [default: the 32 hosts with the most tasks]
     #[arg(long)]
-    agent: Option<String>,
+    host: Option<String>,
     #[command(flatten)]
     view: ViewArgs,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum UsageList {
-    #[value(alias = "agent")]
-    Agents,
-    #[value(alias = "task")]
+    Hosts,
     Tasks,
 }
 
 impl TopArgs {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
-        let mut meter = UsageMeter::new(self.view.connection.connect()?, self.agent.clone());
+        let mut meter = UsageMeter::new(self.view.connection.connect()?, self.host.clone());
         // The use of CPUs is the difference of two measurements, so scripts do not get the first one.
         let first = meter.measure()?;
         if output::is_terminal() && self.view.list.format().is_table() {
@@ -57,7 +55,7 @@ impl TopArgs {
     fn select(&self, UsageLists { agents, tasks }: UsageLists) -> anyhow::Result<Vec<Listing>> {
         let mut lists = match self.only {
             None if self.view.list.format().is_table() => vec![agents, tasks],
-            Some(UsageList::Agents) => vec![agents],
+            Some(UsageList::Hosts) => vec![agents],
             None | Some(UsageList::Tasks) => vec![tasks],
         };
         for list in &mut lists {

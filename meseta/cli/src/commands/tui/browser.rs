@@ -30,7 +30,7 @@ q                go back, or quit
 Tasks:   s opens a shell, x kills, a hides or shows those that have ended
 Logs:    e switches between stdout and stderr, End follows new lines
 Jobs:    r restarts, x stops
-Agents:  d drains, r reactivates";
+Hosts:   d drains, r reactivates";
 
 /// A list at the top level of the browser.
 struct Tab {
@@ -40,7 +40,7 @@ struct Tab {
 
 const TABS: &[Tab] = &[
     Tab { title: "Tasks", topic: || Topic::Tasks(all_tasks()) },
-    Tab { title: "Agents", topic: || Topic::Agents },
+    Tab { title: "Hosts", topic: || Topic::Agents },
     Tab { title: "Jobs", topic: || Topic::Jobs },
     Tab { title: "Frameworks", topic: || Topic::Frameworks },
     Tab { title: "Roles", topic: || Topic::Roles },

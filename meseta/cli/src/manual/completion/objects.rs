@@ -10,7 +10,6 @@ const LISTS: &[(&str, &str)] = &[
     ("ROLE", "cluster role"),
     ("JOB", "job"),
     ("IMAGE", "host image"),
-    ("HOST", "host maintenance"),
     ("SECRET", "secret"),
     ("TEAM", "team"),
     ("TOKEN", "auth token"),
@@ -61,12 +60,14 @@ impl ObjectCompleter {
                 let scope = if self.needs_active_task { "--no-all" } else { "--all" };
                 self.names(&["task", "list", "--last=1000", scope, &format!("{start}*")])
             }
-            "AGENT" => {
+            "HOST" => {
                 let table = self.run(&["host", "list", "--output=wide", "--no-headers"]);
                 let ids_and_hosts = table.lines().flat_map(|row| row.split_whitespace().take(2));
                 let without_port =
                     |word: &str| word.rsplit_once(':').map_or(word, |(host, _)| host).to_owned();
-                ids_and_hosts.filter(|word| *word != "-").map(without_port).collect()
+                // A host in maintenance has no agent.
+                let in_maintenance = self.names(&["host", "maintenance", "list"]);
+                ids_and_hosts.filter(|word| *word != "-").map(without_port).chain(in_maintenance).collect()
             }
             _ => {
                 let list = LISTS.iter().find(|(name, _)| *name == placeholder);

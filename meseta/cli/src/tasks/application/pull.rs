@@ -33,7 +33,7 @@ pub(super) enum PullChoice {
     Policy,
     /// Every job whose image has a tag
     Always,
-    /// No job; agents pull only for new tasks
+    /// No job; hosts pull only for new tasks
     Missing,
 }
 

@@ -75,7 +75,7 @@ pub(super) struct TaskFlags {
     /// Copy a local file or directory, or download a URL, into the sandbox, extracting archives; may be repeated
     #[arg(long, value_name = "FILE|URL", value_hint = ValueHint::FilePath, help_heading = TASK)]
     file: Vec<String>,
-    /// Working directory on the agent (default: the current directory with --workplace=shared; otherwise the
+    /// Working directory on the host (default: the current directory with --workplace=shared; otherwise the
     /// image's working directory, or the sandbox, where a local ./script is copied)
     #[arg(long, value_name = "PATH", help_heading = TASK)]
     cwd: Option<String>,
@@ -91,16 +91,16 @@ pub(super) struct TaskFlags {
     transfer: UploadFlags,
 
     /// CPUs to reserve per task. Unlike Docker's flag, this is a guaranteed share; for an upper limit, set limits.cpus in
-    /// a job file (default: a part of the agent for each GPU; otherwise 1 for a batch job without a file;
+    /// a job file (default: a part of the host for each GPU; otherwise 1 for a batch job without a file;
     /// 0.1 for other jobs and on 'meseta local')
     #[arg(long, value_name = "N", help_heading = RESOURCES)]
     cpus: Option<Written<Scalar>>,
     /// Memory per task, such as 0.5GB. It is reserved, and is also the limit unless you set --mem_limit
-    /// (default: a part of the agent for each GPU, or for each CPU with --workplace=shared
+    /// (default: a part of the host for each GPU, or for each CPU with --workplace=shared
     /// or upload; otherwise 128MB)
     #[arg(long, value_name = "SIZE", help_heading = RESOURCES)]
     mem: Option<Written<ByteSize>>,
-    /// Hard memory limit; a task may exceed --mem up to this limit while its agent has memory to spare
+    /// Hard memory limit; a task may exceed --mem up to this limit while its host has memory to spare
     #[arg(long, value_name = "SIZE", help_heading = RESOURCES)]
     mem_limit: Option<Written<ByteSize>>,
     /// GPUs per task: a number, a part of one GPU such as 0.25, or with a model such as a100:2
@@ -115,10 +115,10 @@ pub(super) struct TaskFlags {
     /// Role whose resources the job uses
     #[arg(long, value_name = "ROLE", help_heading = RESOURCES)]
     role: Option<String>,
-    /// Constraint on agents, such as 'rack == r1' or 'hostname UNIQUE'; may be repeated
+    /// Constraint on hosts, such as 'rack == r1' or 'hostname UNIQUE'; may be repeated
     #[arg(long, value_name = "TEXT", help_heading = RESOURCES)]
     constraint: Vec<Written<Constraint>>,
-    /// Prefer matching agents if they have room, such as 'gpu_model == h100'; may be repeated
+    /// Prefer matching hosts if they have room, such as 'gpu_model == h100'; may be repeated
     #[arg(long, value_name = "TEXT", help_heading = RESOURCES)]
     prefer: Vec<Written<Constraint>>,
     /// Queue class: service, urgent, normal or scavenger (default: 'service' for services, otherwise 'normal')
@@ -150,14 +150,14 @@ pub(super) struct TaskFlags {
     /// Networks to join: host, bridge, none, or CNI networks (default: host, or bridge if you map a container port)
     #[arg(long, alias = "networks", value_name = "NAME,...", value_delimiter = ',', help_heading = CONTAINER)]
     network: Vec<String>,
-    /// Fixed ports to use on the agent, each optionally mapped to a container port
+    /// Fixed ports to use on the host, each optionally mapped to a container port
     #[arg(long, value_name = "PORT[:CONTAINER_PORT][/udp],...", value_delimiter = ',', help_heading = CONTAINER)]
     host_port: Vec<PortRoute>,
 
     /// Run one task per index, passed in MESETA_INDEX; 0-499%20 runs at most 20 at once
     #[arg(long, value_name = "INDICES", help_heading = BATCH)]
     array: Option<Written<Array>>,
-    /// Start one task on each of N agents together; the job ends with the first task, rank 0
+    /// Start one task on each of N hosts together; the job ends with the first task, rank 0
     #[arg(short = 'N', long, value_name = "N", help_heading = BATCH)]
     nodes: Option<u32>,
     /// Email address or webhook to notify of problems, and when a batch job ends; may be repeated

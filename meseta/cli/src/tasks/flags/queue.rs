@@ -18,7 +18,7 @@ pub(super) struct QueueFlags {
     /// Note to show with the job
     #[arg(long, value_name = "TEXT", help_heading = TASK)]
     comment: Option<String>,
-    /// Run only on agents in one of these partitions
+    /// Run only on hosts in one of these partitions
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', help_heading = RESOURCES)]
     partition: Vec<String>,
     /// Quality of service that your site has defined; it sets the class and the limits
@@ -27,7 +27,7 @@ pub(super) struct QueueFlags {
     /// Charge the job to this shared team, which gets no access to it
     #[arg(long, value_name = "TEAM", help_heading = RESOURCES)]
     account: Option<TeamName>,
-    /// Give each task a whole agent
+    /// Give each task a whole host
     #[arg(long, help_heading = BATCH)]
     exclusive: bool,
     /// Earliest start: a delay such as 2h, or a time such as 2026-12-18T22:00:00Z
@@ -36,7 +36,7 @@ pub(super) struct QueueFlags {
     /// Wait until your earlier jobs with the same title have ended
     #[arg(long, help_heading = BATCH)]
     singleton: bool,
-    /// Do not run a task again after it was preempted or lost with its agent
+    /// Do not run a task again after it was preempted or lost with its host
     #[arg(long, help_heading = BATCH)]
     no_requeue: bool,
     /// With --nodes, wait for every rank; by default, the job ends with rank 0

@@ -46,7 +46,7 @@ pub(super) struct WorkplaceFlags {
     /// Also write the standard error to this file (default: the file of --stdout)
     #[arg(long, value_name = "FILE", help_heading = WORKPLACE)]
     stderr: Option<Written<FilePattern>>,
-    /// Read the standard input from this file on the agent
+    /// Read the standard input from this file on the host
     #[arg(long, value_name = "FILE", help_heading = WORKPLACE)]
     input: Option<Written<FilePattern>>,
     /// Append to the output files instead of replacing them

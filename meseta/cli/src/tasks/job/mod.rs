@@ -67,7 +67,7 @@ pub enum DailyCommand {
         /// The jobs to restart
         #[arg(value_name = "JOB", required = true)]
         names: Vec<JobId>,
-        /// Restart only the instances whose volumes are on removed or unreachable agents, and give them empty
+        /// Restart only the instances whose volumes are on removed or unreachable hosts, and give them empty
         /// volumes
         #[arg(long)]
         replace_lost_volumes: bool,

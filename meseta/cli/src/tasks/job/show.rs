@@ -105,7 +105,7 @@ pub(super) fn ended_jobs(client: &Client) -> anyhow::Result<Listing> {
 
 fn tasks_table<'a>(tasks: impl Iterator<Item = &'a TaskReport>) -> Listing {
     let mut listing = Listing::new(
-        &["TASK", "VERSION", "STATE", "HOST", "PORTS", "AGE", "CAUSE", "MESSAGE"],
+        &["TASK", "VERSION", "STATE", "HOST", "HOST_ID", "PORTS", "AGE", "CAUSE", "MESSAGE"],
         &["EXIT", "ENDED"],
     );
     for task in tasks {
@@ -116,6 +116,7 @@ fn tasks_table<'a>(tasks: impl Iterator<Item = &'a TaskReport>) -> Listing {
             task.version.to_string(),
             if is_unready { "not ready".to_owned() } else { short_state(task.state) },
             task.host.clone(),
+            task.agent_id.abbreviated(),
             ports.join(","),
             age(task.started_at),
             optional(task.cause.as_ref()),

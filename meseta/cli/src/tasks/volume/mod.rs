@@ -23,7 +23,7 @@ use crate::output::{ListArgs, Listing, print, print_progress, single_line, units
 /// Time for the result of a change to appear in the list.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 const COLUMNS: [&str; 8] = ["ID", "TEAM", "JOB", "INSTANCE", "PATH", "SIZE", "STATE", "HOST"];
-const WIDE_COLUMNS: [&str; 6] = ["AGENT", "ROLE", "CREATOR", "USED_BY", "PROFILE", "BACKUP"];
+const WIDE_COLUMNS: [&str; 6] = ["HOST_ID", "ROLE", "CREATOR", "USED_BY", "PROFILE", "BACKUP"];
 
 /// The verbs of `meseta volume`.
 #[derive(Debug, Subcommand)]
@@ -59,9 +59,9 @@ pub enum VolumeVerb {
     Export(transfer::VolumeExportArgs),
     /// Replace an unused volume's contents with a tar archive
     Import(transfer::VolumeImportArgs),
-    /// Move a volume to another agent; its tasks pause meanwhile
+    /// Move a volume to another host; its tasks pause meanwhile
     Move(replace::VolumeMoveArgs),
-    /// Replace a volume by its backup, on another agent if its own is lost
+    /// Replace a volume by its backup, on another host if its own is lost
     Restore(replace::VolumeRestoreArgs),
     /// Destroy unused volumes and their files
     Rm {
@@ -76,9 +76,9 @@ pub enum VolumeVerb {
 /// The flags that say where to look for volumes. Other frameworks may use one ID on many agents and in many roles.
 #[derive(Debug, Args)]
 pub struct VolumeScope {
-    /// Only the volumes on the agent with this ID or host name
+    /// Only the volumes on the host with this name or ID
     #[arg(long)]
-    agent: Option<String>,
+    host: Option<String>,
     /// Only the volumes of this role
     #[arg(long)]
     role: Option<String>,
@@ -90,8 +90,7 @@ impl VolumeScope {
     fn list(&self, client: &Client, name: Option<&str>) -> anyhow::Result<Vec<VolumeSummary>> {
         let mut volumes = client.volumes(name)?;
         volumes.retain(|VolumeSummary { address, host, .. }| {
-            let id = address.agent_id.as_str();
-            self.agent.as_deref().is_none_or(|agent| [id, host, &units::short_agent_id(id)].contains(&agent))
+            self.host.as_deref().is_none_or(|name| name == host || address.agent_id.is_named(name))
                 && self.role.as_deref().is_none_or(|role| role == address.role.as_str())
         });
         volumes.sort_by(|one, other| {
@@ -104,7 +103,7 @@ impl VolumeScope {
         let mut volumes = self.list(client, Some(name))?;
         if volumes.len() > 1 {
             let advice =
-                format!("give an ID from 'meseta volume list {name}', or add --team, --agent or --role");
+                format!("give an ID from 'meseta volume list {name}', or add --team, --host or --role");
             return Err(usage(format!("'{name}' stands for {} volumes; {advice}", volumes.len())));
         }
         volumes

@@ -61,8 +61,8 @@ pub struct VolumeRestoreArgs {
 /// The flags that describe the new volumes.
 #[derive(Debug, Args)]
 struct NewVolumeFlags {
-    /// The ID or the host name of the agent for the volume; by default, Meseta chooses a suitable one
-    #[arg(long, value_name = "AGENT")]
+    /// The name or the ID of the host for the volume; by default, Meseta chooses a suitable one
+    #[arg(long, value_name = "HOST")]
     to: Option<String>,
     /// Add this much space to each volume, if the files have outgrown its size
     #[arg(long, value_name = "SIZE")]
