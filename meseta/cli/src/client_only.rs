@@ -7,7 +7,6 @@ use anyhow::Result;
 use clap::{Args as _, Command, Subcommand as _};
 
 use crate::arguments::PROGRAM;
-use crate::arguments::grammar::descend;
 use crate::doctor::DoctorArgs;
 use crate::exit::{report, usage};
 use crate::manual::pages::{SECTIONS, Section};
@@ -50,7 +49,7 @@ fn run(line: &CommandLine) -> Result<ExitCode> {
     if line.name() == "doctor" {
         return line.parse_arguments::<DoctorArgs>()?.run(|_| Vec::new());
     }
-    if descend(&commands(), line.path()).get_about().is_some_and(|text| text.to_string() == NEEDS_LINUX) {
+    if line.command().get_about().is_some_and(|text| text.to_string() == NEEDS_LINUX) {
         return Err(usage(
             "this command needs Linux. Run it on a Linux host or in a virtual machine; to use an existing \
              cluster from here, see 'meseta help auth context'",

@@ -66,6 +66,10 @@ const VERBS: Translations = &[
     ("add", "add create join set"),
 ];
 
+/// Verbs that users expect of a noun, and the commands that Meseta has instead.
+const ELSEWHERE: &[(&str, &str)] =
+    &[("job status", "status JOB"), ("host rm", "host drain HOST --mark_gone")];
+
 const FLAGS: Translations = &[
     ("replicas count scale", "instances"),
     ("memory mem-per-cpu m", "mem"),
@@ -193,14 +197,11 @@ pub(super) fn command_for(root: &Command, words: &[&str]) -> Option<String> {
 /// Returns the command for the first of some verbs that a noun has.
 fn with_verb(root: &Command, object: &[String], verbs: &str) -> Option<String> {
     verbs.split(' ').find_map(|verb| {
-        if object == ["job"] && verb == "status" {
-            return Some("status JOB".to_owned());
+        let phrase = format!("{} {verb}", object.join(" "));
+        match ELSEWHERE.iter().find(|(expected, _)| *expected == phrase) {
+            Some((_, own)) => Some((*own).to_owned()),
+            None => descend(root, object).find_subcommand(verb).map(|_| phrase),
         }
-        if object == ["host"] && verb == "rm" {
-            return Some("host drain HOST --mark_gone".to_owned());
-        }
-        descend(root, object).find_subcommand(verb)?;
-        Some(format!("{} {verb}", object.join(" ")))
     })
 }
 
@@ -261,7 +262,7 @@ mod tests {
     #[test]
     fn suggested_commands_and_flags_exist() {
         let root = root();
-        for (_, own) in ACTIONS.iter().chain(NOUNS).filter(|(_, own)| *own != "doctor") {
+        for (_, own) in ACTIONS.iter().chain(NOUNS).chain(ELSEWHERE).filter(|(_, own)| *own != "doctor") {
             locate(&root, own.split(' ').map(str::to_owned).collect()).unwrap();
         }
         for (_, own) in FLAGS {

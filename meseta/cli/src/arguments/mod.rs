@@ -89,6 +89,11 @@ impl CommandLine {
         &self.selection.path
     }
 
+    /// Returns the definition of the last command of the path.
+    pub(crate) fn command(&self) -> &Command {
+        grammar::descend(&self.definition, &self.path()[1..])
+    }
+
     /// Returns all other words, as the user has typed them.
     pub fn arguments(&self) -> &[String] {
         &self.selection.arguments
@@ -116,7 +121,7 @@ impl CommandLine {
 
     fn matches(&self, environment: &BTreeMap<String, String>) -> anyhow::Result<ArgMatches> {
         let root = Command::new(PROGRAM).subcommand(self.definition.clone());
-        let command = grammar::descend(&self.definition, &self.path()[1..]);
+        let command = self.command();
         let respelled = spelling::respell(command, self.arguments(), environment)?;
         let parser = spelling::for_parsing(root).no_binary_name(true);
         let parsed = parser.try_get_matches_from(self.path().iter().chain(&respelled.words));

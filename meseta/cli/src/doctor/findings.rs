@@ -7,14 +7,14 @@ use protocol::notation::counted;
 use ratatui::crossterm::style::Stylize as _;
 use serde::Serialize;
 
-use crate::output::single_line;
+use crate::output::{single_line, wrap};
 
 /// Number of findings with the same advice that the text lists. Thousands of agents may share a problem.
 const MAX_LISTED: usize = 5;
 /// Width of the columns with the severity and the topic.
 const INDENT: usize = 23;
 /// Width at which advice is wrapped.
-const ADVICE_WIDTH: usize = 85;
+const ADVICE_WIDTH: usize = 82;
 
 /// The subject of a check, in the order of the output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -165,7 +165,7 @@ impl Diagnosis {
             if group.len() > MAX_LISTED {
                 lines.push(format!("and {} more; --json lists all", group.len() - MAX_LISTED));
             }
-            lines.extend(wrap(&single_line(advice)));
+            lines.extend(advice_lines(&single_line(advice)));
             let lines = lines.join(&format!("\n{:INDENT$}", ""));
             text.push_str(&format!("{}{:14}{lines}\n", status.label(has_colors), check.to_string()));
         }
@@ -186,21 +186,15 @@ impl Finding {
 }
 
 /// Breaks advice into lines, but not within a quoted command, which the reader may copy.
-fn wrap(advice: &str) -> Vec<String> {
-    let mut lines: Vec<String> = Vec::new();
+fn advice_lines(advice: &str) -> Vec<String> {
     let mut is_quoted = false;
     let words = advice.split(|letter| {
         is_quoted ^= letter == '\'';
         letter == ' ' && !is_quoted
     });
-    for word in words.filter(|word| !word.is_empty()) {
-        match lines.last_mut() {
-            Some(line) if line.len() + word.len() < ADVICE_WIDTH => line.extend([" ", word]),
-            Some(_) => lines.push(format!("   {word}")),
-            None => lines.push(format!("-> {word}")),
-        }
-    }
-    lines
+    let lines = wrap(words.filter(|word| !word.is_empty()), ADVICE_WIDTH);
+    let margins = std::iter::once("->").chain(std::iter::repeat("  "));
+    margins.zip(lines).map(|(margin, line)| format!("{margin} {line}")).collect()
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use super::pages::{self, GRAMMAR, SECTIONS};
 use crate::arguments::grammar::{descend, locate, manager_of, verbs};
 use crate::arguments::scan::{ItemKind, find_flag, scan};
 use crate::arguments::spelling::for_display;
-use crate::output::print;
+use crate::output::{print, wrap};
 
 /// Number of columns that the help fills.
 const WIDTH: usize = 80;
@@ -65,7 +65,7 @@ fn overview(root: &Command) -> String {
         for command in section.commands(root) {
             let name = format!("  {}", command.get_name());
             text.push_str(&format!("{name:INDENT$}{}\n", summary(command)));
-            text.push_str(&wrap(&verbs(command), INDENT + 2));
+            text.push_str(&paragraph(&verbs(command), INDENT + 2));
         }
     }
     text.push_str(&format!("\n{GRAMMAR}\n"));
@@ -78,15 +78,11 @@ fn overview(root: &Command) -> String {
 }
 
 /// Breaks a text into indented lines that fit the terminal.
-fn wrap(text: &str, indent: usize) -> String {
-    let mut lines: Vec<String> = Vec::new();
-    for word in text.split_whitespace() {
-        match lines.last_mut() {
-            Some(line) if line.len() + word.len() < WIDTH => line.push_str(&format!(" {word}")),
-            _ => lines.push(" ".repeat(indent) + word),
-        }
-    }
-    lines.into_iter().map(|line| line + "\n").collect()
+fn paragraph(text: &str, indent: usize) -> String {
+    wrap(text.split_whitespace(), WIDTH - indent)
+        .iter()
+        .map(|line| " ".repeat(indent) + line + "\n")
+        .collect()
 }
 
 /// Returns the description of a command in one line.
@@ -112,10 +108,10 @@ fn short_page(root: &Command, path: &[String]) -> String {
     let name = format!("meseta {}", path.join(" "));
     let mut command = for_display(definition.clone()).bin_name(&name).subcommand_value_name("VERB");
     let mut text = format!("Examples:\n  {}\n\n", pages::examples(path).join("\n  "));
-    text.push_str(&wrap(&summary(definition), 0));
+    text.push_str(&paragraph(&summary(definition), 0));
     text.push_str(&format!("{}\n", command.render_usage()));
     if command.has_subcommands() {
-        text.push_str(&format!("\nVerbs:\n{}", wrap(&verbs(definition), 2)));
+        text.push_str(&format!("\nVerbs:\n{}", paragraph(&verbs(definition), 2)));
     }
     let end = format!("\n'{name} --help' has the details.\n");
     let in_examples = flags_in_examples(definition, path);
@@ -155,7 +151,7 @@ fn short_entry(flag: &Arg) -> String {
     let name = format!("  {}{flag}", letter.unwrap_or_default());
     let help = flag.get_help().map(ToString::to_string).unwrap_or_default();
     let end = ["; ", ". ", " (default", " [default"].iter().filter_map(|mark| help.find(mark)).min();
-    let clause = wrap(&help[..end.unwrap_or(help.len())], NAME_WIDTH);
+    let clause = paragraph(&help[..end.unwrap_or(help.len())], NAME_WIDTH);
     match clause.get(name.len()..) {
         Some(rest) if name.len() + 2 <= NAME_WIDTH => name + rest,
         _ => format!("{name}\n{clause}"),

@@ -7,6 +7,7 @@ mod progress;
 pub(crate) mod snippets;
 pub(crate) mod streams;
 pub mod units;
+mod wrap;
 mod yaml;
 
 pub use self::escape::{printable, single_line};
@@ -16,3 +17,4 @@ pub use self::progress::Progress;
 pub use self::streams::{
     has_colors, is_terminal, print, print_error, print_note, print_progress, terminal_size, write,
 };
+pub(crate) use self::wrap::wrap;
