@@ -16,8 +16,8 @@ use crate::output::{Format, print, print_progress};
 /// The arguments of `meseta job plan`, which `meseta submit` has too.
 #[derive(Debug, Args)]
 pub struct PlanArgs {
-    /// Job file in TOML or JSON, or a script, which may have #SBATCH lines. An application file or a Compose file takes
-    /// the flags of 'meseta up' instead of those below
+    /// Job file in TOML or JSON, or a script, which may have #SBATCH lines; '-' reads a job file from standard input. An
+    /// application file or a Compose file takes the flags of 'meseta up' instead of those below
     #[arg(value_name = "FILE")]
     path: Option<PathBuf>,
     /// Program to run, and its arguments
@@ -51,9 +51,7 @@ impl PlanArgs {
     /// Reads the job, and then connects, so that mistakes are reported without a cluster.
     fn prepare(&self, attendance: Attendance) -> anyhow::Result<(Client, SubmitRequest)> {
         let mut task = self.task.clone();
-        if let Some(path) = &self.path {
-            task.set_job_file(path.clone())?;
-        }
+        task.job_file.clone_from(&self.path);
         let program = task.read_script(&self.program)?;
         let mut request = self.report.scheduler.submission(task.job(&self.lifetime, &program)?);
         let client = self.report.connect()?;

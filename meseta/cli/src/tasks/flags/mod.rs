@@ -41,7 +41,7 @@ pub(super) use self::workplace::Attendance;
 use self::workplace::WorkplaceFlags;
 use crate::exit::{invalid_flag, usage};
 
-const TASK: &str = "Task";
+pub(super) const TASK: &str = "Task";
 const RESOURCES: &str = "Resources and placement";
 const CONTAINER: &str = "Container";
 const BATCH: &str = "Batch jobs";
@@ -57,9 +57,9 @@ pub(super) struct TaskFlags {
     /// Shell command, instead of a program and its arguments
     #[arg(long, value_name = "TEXT", help_heading = TASK)]
     command: Option<String>,
-    /// Job file in TOML or JSON, or '-' for standard input; other flags override its fields
-    #[arg(long, value_name = "FILE", help_heading = TASK)]
-    job_file: Option<PathBuf>,
+    /// The operand of `submit`, or the flag of `run`, whose operands are a program.
+    #[arg(skip)]
+    pub(super) job_file: Option<PathBuf>,
     /// File with Mesos's TaskGroupInfo in JSON, instead of a job file
     #[arg(long, value_name = "FILE", help_heading = TASK)]
     task_group: Option<String>,
@@ -133,7 +133,7 @@ pub(super) struct TaskFlags {
     priority: Option<i32>,
 
     /// Container image, such as python:3.12; if you give no command, the image's default command runs
-    #[arg(long, alias = "docker_image", help_heading = CONTAINER)]
+    #[arg(long, help_heading = CONTAINER)]
     image: Option<String>,
     /// When to ask the registry for the image (default: missing, which uses the copy that the host has)
     #[arg(long, value_enum, value_name = "WHEN", help_heading = CONTAINER)]
@@ -148,7 +148,7 @@ pub(super) struct TaskFlags {
     #[arg(short, long, value_name = "SOURCE:PATH[:ro]", value_parser = values::parse_volume, help_heading = CONTAINER)]
     volume: Vec<VolumeSpec>,
     /// Networks to join: host, bridge, none, or CNI networks (default: host, or bridge if you map a container port)
-    #[arg(long, alias = "networks", value_name = "NAME,...", value_delimiter = ',', help_heading = CONTAINER)]
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',', help_heading = CONTAINER)]
     network: Vec<String>,
     /// Fixed ports to use on the host, each optionally mapped to a container port
     #[arg(long, value_name = "PORT[:CONTAINER_PORT][/udp],...", value_delimiter = ',', help_heading = CONTAINER)]
@@ -271,14 +271,6 @@ impl TaskFlags {
             command: Some(command),
             resources: Some(resources),
             ..Self::default()
-        }
-    }
-
-    /// Sets the job file, which `submit` also takes as an argument.
-    pub(super) fn set_job_file(&mut self, path: PathBuf) -> anyhow::Result<()> {
-        match self.job_file.replace(path) {
-            Some(_) => Err(usage("expected one job file, or -- and a command")),
-            None => Ok(()),
         }
     }
 

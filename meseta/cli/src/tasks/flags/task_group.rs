@@ -33,7 +33,7 @@ struct Member {
 pub(super) fn import(text: &str) -> anyhow::Result<JobFile> {
     ensure!(
         text.trim_start().starts_with('{'),
-        "expected a TaskGroupInfo in JSON; pass a job file as --job_file"
+        "expected a TaskGroupInfo in JSON; for a job file, use 'submit FILE' or 'run --job_file=FILE'"
     );
     let group = wire::decode::<v1::TaskGroupInfo>(Format::Json, text.as_bytes())?;
     let mut members = Vec::new();

@@ -20,6 +20,7 @@ mod session;
 mod signals;
 mod states;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -87,6 +88,9 @@ pub struct RunArgs {
     lease: Option<Span>,
     #[command(flatten)]
     interactive: InteractiveFlags,
+    /// Job file in TOML or JSON, or '-' for standard input; other flags override its fields
+    #[arg(long, value_name = "FILE", help_heading = super::flags::TASK)]
+    job_file: Option<PathBuf>,
     #[command(flatten)]
     task: TaskFlags,
     #[command(flatten)]
@@ -134,6 +138,7 @@ impl RejectedFlags {
 
 impl RunArgs {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
+        self.task.job_file = self.job_file.take();
         self.program = self.task.read_script(&self.program)?;
         self.try_run().map_err(distinct_from_tasks)
     }
