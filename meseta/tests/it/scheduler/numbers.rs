@@ -47,7 +47,7 @@ fn name_with_an_index_selects_an_array_task_or_gets_advice() {
     for (line, advice) in [
         ("restart sweep.4", "in --array"),
         ("job requeue sweep.4", "in --array"),
-        ("restart one.0", "'meseta task kill one.0'"),
+        ("restart one.0", "name the whole job"),
         ("scale one 2", "neither a service nor an array"),
     ] {
         let (status, output) = user.run(&Vec::from_iter(line.split(' ')));

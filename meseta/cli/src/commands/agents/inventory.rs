@@ -140,10 +140,9 @@ impl Inventory {
                     found.iter().take(MAX_EXAMPLES).map(ToString::to_string).collect();
                 let more = if found.len() > examples.len() { ", ..." } else { "" };
                 Err(usage(format!(
-                    "'{name}' matches {} hosts ({}{more}); give one of these IDs, or its end such as {}",
+                    "'{name}' matches {} hosts ({}{more}); give one of these IDs",
                     found.len(),
                     examples.join(", "),
-                    found[0].id.as_str().rsplit('-').next().unwrap_or_default()
                 )))
             }
         }
@@ -334,12 +333,7 @@ pub mod tests {
             ("3f-S10", Ok("3f-S10")),
             ("h1", Ok("3f-S0")),
             ("h2:5052", Ok("3f-S10")),
-            (
-                "h2",
-                Err(
-                    "'h2' matches 2 hosts (3f-S1 on h2, 3f-S10 on h2); give one of these IDs, or its end such as S1",
-                ),
-            ),
+            ("h2", Err("'h2' matches 2 hosts (3f-S1 on h2, 3f-S10 on h2); give one of these IDs")),
             ("3f", Err("'3f' matches 4 hosts")),
             ("S3", Err("unknown host 'S3'")),
             ("10", Ok("3f-S10")),

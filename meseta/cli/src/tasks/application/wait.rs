@@ -101,7 +101,7 @@ impl ApplicationWait<'_> {
         }
         for job in &status.jobs {
             if let Some(change) = self.change_of(&job.name)
-                && matches!(change.effect, MemberEffect::Started | MemberEffect::Updated)
+                && !matches!(change.effect, MemberEffect::Stopped | MemberEffect::Removed)
                 && let Some(problem) = replacement_of(self.client, job, change.version)?
             {
                 bail!(problem);

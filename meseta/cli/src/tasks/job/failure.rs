@@ -71,7 +71,10 @@ pub(in crate::tasks) fn culprit_of_version(
 /// Explains how to repeat the failed tasks of an ended array whose other tasks have succeeded.
 pub(in crate::tasks) fn rerun_advice(job: &JobDetails) -> Option<String> {
     let summary = &job.summary;
-    let is_partial = summary.state == JobState::Failed && summary.succeeded > 0 && job.spec.array().is_some();
+    let is_partial = summary.state == JobState::Failed
+        && summary.succeeded > 0
+        && !summary.failed_indices.is_empty()
+        && job.spec.array().is_some();
     let indices =
         if summary.failed_indices.len() > SHOWN_CHARS { "INDICES" } else { &summary.failed_indices };
     is_partial

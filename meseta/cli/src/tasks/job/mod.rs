@@ -405,7 +405,10 @@ impl JobChangeArgs {
             } else if matches!(action, JobAction::Remove { .. }) {
                 wait_until_stopped(&client, &receipt.name.exact())?;
             } else {
-                let deploys = matches!(action, JobAction::Rollback { .. } | JobAction::Promote);
+                let deploys = matches!(
+                    action,
+                    JobAction::Rollback { .. } | JobAction::Restart { .. } | JobAction::Promote
+                );
                 awaited.push(AwaitedJob {
                     name: receipt.name.exact(),
                     version: deploys.then_some(receipt.version),
@@ -432,13 +435,18 @@ fn request_change(client: &Client, name: &JobId, action: JobAction) -> anyhow::R
         result => return Ok((name.clone(), result?)),
     };
     let Some((job, index)) = split_index(name.as_str()) else { return Err(unknown.into()) };
-    let Ok(details) = client.job(&JobId::from(job)) else { return Err(unknown.into()) };
-    if details.summary.kind != JobKind::Batch || details.spec.array().is_none() {
+    let details = match client.job(&JobId::from(job)) {
+        Err(error) if error.is_not_found() => return Err(unknown.into()),
+        details => details?,
+    };
+    if details.summary.kind == JobKind::Service {
         let task = format!("{}.{index}", details.summary.name.without_slashes());
         return Err(usage(format!(
-            "'{name}' is no job, and '{job}' is no array; name the whole job, or use 'meseta task kill {task}', \
-             after which a service replaces that instance"
+            "'{name}' is an instance; name the whole service, or replace the instance with 'meseta task kill {task}'"
         )));
+    }
+    if details.summary.kind != JobKind::Batch || details.spec.array().is_none() {
+        return Err(usage(format!("'{name}' cannot be changed alone; name the whole job, '{job}'")));
     }
     let target = format!("{}_{index}", details.summary.number).parse::<JobSelector>()?.to_id();
     match client.change_job(&target, action) {
