@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use libactor::sync::lock;
 use linux::procfs::{Environment, Matches, ProcessTable, Search, Stat, children, descendants};
+use linux::reaping;
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::signal::{Signal, kill, killpg};
@@ -101,24 +102,12 @@ impl AwaitedChildren {
     }
 
     fn reap_exited(&self) {
-        while let Some(pid) = peek_exited()
+        while let Some(pid) = reaping::first_exited()
             && !lock(&self.0.pids).contains(&pid)
         {
-            if waitpid(Pid::from_raw(pid), Some(WaitPidFlag::WNOHANG)).is_err() {
+            if reaping::reap(pid).is_err() {
                 return;
             }
-        }
-    }
-}
-
-/// Returns the first child that has exited, without reaping it.
-fn peek_exited() -> Option<i32> {
-    let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
-    loop {
-        match waitid(Id::All, flags) {
-            Err(Errno::EINTR) => {}
-            Ok(status) => return status.pid().map(Pid::as_raw),
-            Err(_) => return None,
         }
     }
 }
@@ -329,9 +318,9 @@ fn is_init() -> bool {
 /// namespace. Returns whether any process remains.
 fn kill_namespace(first: Option<i32>) -> bool {
     let _ = kill(Pid::from_raw(-1), Signal::SIGKILL);
-    while let Some(pid) = peek_exited() {
+    while let Some(pid) = reaping::first_exited() {
         // The caller reaps the first process, and calls again.
-        if Some(pid) == first || waitpid(Pid::from_raw(pid), Some(WaitPidFlag::WNOHANG)).is_err() {
+        if Some(pid) == first || reaping::reap(pid).is_err() {
             return false;
         }
     }
@@ -401,7 +390,8 @@ fn reap_children() -> bool {
     loop {
         match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
             Ok(WaitStatus::StillAlive) => return true,
-            Ok(_) | Err(Errno::EINTR) => {}
+            // EINVAL means that a real-time signal has killed the reaped child.
+            Ok(_) | Err(Errno::EINTR | Errno::EINVAL) => {}
             Err(_) => return false,
         }
     }

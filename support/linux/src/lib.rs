@@ -7,6 +7,7 @@
 //! | [`netlink`] | requests that read or change the network |
 //! | [`own_files`] | keeps a helper's program and memory from the task that it serves |
 //! | [`procfs`] | the processes of this host, read from `/proc` |
+//! | [`reaping`] | the children of this process that have exited |
 //! | [`task_dir`] | safe access to directories whose contents a task controls |
 
 pub mod cpus;
@@ -14,6 +15,7 @@ pub mod durable;
 pub mod netlink;
 pub mod own_files;
 pub mod procfs;
+pub mod reaping;
 pub mod task_dir;
 
 use std::io;

@@ -3,7 +3,7 @@
 //! Before Linux 5.12, only an attached mount can change. There the mount is attached in a temporary namespace, changed, and
 //! cloned again. Either way, a container never sees it without its restrictions.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
@@ -47,6 +47,9 @@ pub(crate) fn restrict(detached: OwnedFd, flags: MsFlags) -> io::Result<OwnedFd>
 }
 
 fn restrict_attached(detached: OwnedFd, propagation: MsFlags, flags: MsFlags) -> io::Result<OwnedFd> {
+    if propagation.is_empty() && flags.is_empty() {
+        return Ok(detached);
+    }
     in_temporary_namespace(|| {
         stage(&TaskFile::from(detached))?;
         let points = staged_points()?;
@@ -57,8 +60,8 @@ fn restrict_attached(detached: OwnedFd, propagation: MsFlags, flags: MsFlags) ->
             return Err(io::Error::other("a shared volume with mounts inside it needs Linux 5.12"));
         }
         // A task may rename directories meanwhile, and so hide a mount. Therefore the result is built one mount at a time.
-        for point in &points {
-            copy_restricted(point, flags)?;
+        for (point, ids) in &points {
+            copy_restricted(point, ids, flags)?;
         }
         syscalls::clone_mount(files::locate(Path::new(RESTRICTED))?.as_fd())
     })
@@ -92,21 +95,30 @@ fn stage(detached: &TaskFile) -> io::Result<()> {
     syscalls::attach_mount(detached.as_fd(), files::locate(Path::new(STAGED))?.as_fd())
 }
 
-/// Returns the mount points relative to [`STAGED`], the outer ones first.
+/// Returns the mount points relative to [`STAGED`], the outer ones first, with the IDs of the mounts there.
 #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
-fn staged_points() -> io::Result<BTreeSet<PathBuf>> {
+fn staged_points() -> io::Result<BTreeMap<PathBuf, Vec<u64>>> {
     let table = fs::read("/proc/thread-self/mountinfo")?;
-    let mut points = BTreeSet::from([PathBuf::new()]);
+    let mut points = BTreeMap::from([(PathBuf::new(), Vec::new())]);
     for entry in String::from_utf8_lossy(&table).lines().filter_map(MountEntry::parse) {
-        points.extend(entry.path().strip_prefix(STAGED).map(Path::to_owned));
+        if let Ok(point) = entry.path().strip_prefix(STAGED) {
+            points.entry(point.to_owned()).or_default().push(entry.id);
+        }
     }
     Ok(points)
 }
 
 /// Copies one mount from [`STAGED`] to [`RESTRICTED`], and adds flags to the copy.
-fn copy_restricted(point: &Path, added: MsFlags) -> io::Result<()> {
+fn copy_restricted(point: &Path, ids: &[u64], added: MsFlags) -> io::Result<()> {
     let below = |base: &str| files::locate(Path::new(base))?.resolve(point, Create::Nothing);
-    let copy = syscalls::clone_single_mount(below(STAGED)?.as_fd())?;
+    let source = below(STAGED)?;
+    let is_inner = !point.as_os_str().is_empty();
+    if is_inner && !ids.contains(&syscalls::mount_id(source.as_fd())?) {
+        return Err(io::Error::other(
+            "a mount inside it is hidden or has moved; mounting that needs Linux 5.12",
+        ));
+    }
+    let copy = syscalls::clone_single_mount(source.as_fd())?;
     syscalls::attach_mount(copy.as_fd(), below(RESTRICTED)?.as_fd())?;
     // A remount clears the flags that it does not name.
     let present = rustix::fs::fstatvfs(&copy)?.f_flag.bits();

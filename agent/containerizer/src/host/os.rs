@@ -72,11 +72,6 @@ pub fn kill_and_wait(pid: i32, patience: Duration) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the pid of a zombie child, if there is one, without reaping it.
-pub(crate) fn zombie_child() -> Option<i32> {
-    syscalls::peek_at_any()
-}
-
 /// Whether this process has any child, including those that have exited but have not been reaped.
 pub(crate) fn has_children() -> bool {
     let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
@@ -95,7 +90,7 @@ pub(crate) fn reap_exiting(pid: i32) {
 
 /// Reaps a child if it has exited, and returns its status.
 pub(crate) fn reap_status(pid: i32) -> io::Result<ChildStatus> {
-    match syscalls::reap(pid) {
+    match linux::reaping::reap(pid) {
         Ok(Some(status)) => Ok(ChildStatus::Exited(identity::exit_status(status))),
         Ok(None) => Ok(ChildStatus::Running),
         Err(error) if error.raw_os_error() == Some(nix::libc::ECHILD) => Ok(ChildStatus::NotAChild),
@@ -243,7 +238,7 @@ mod tests {
         let child = std::process::Command::new("sh").args(["-c", "kill -40 $$"]).spawn().unwrap();
         let pid = child.id().cast_signed();
         syscalls::wait_readable(&[ProcessDescriptor::open(pid).unwrap().as_fd()], None).unwrap();
-        assert!(zombie_child().is_some());
+        assert!(linux::reaping::first_exited().is_some());
         assert_eq!(reap_status(pid).unwrap(), ChildStatus::Exited(128 + 40));
     }
 }

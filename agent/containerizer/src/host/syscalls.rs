@@ -280,25 +280,6 @@ pub(crate) fn reap_any() -> Option<(i32, i32)> {
     (pid > 0).then_some((pid, status))
 }
 
-/// Works like [`reap_any`] for one child, and returns only the wait status.
-pub(super) fn reap(pid: i32) -> io::Result<Option<i32>> {
-    let mut status = 0;
-    // SAFETY: `status` outlives the call.
-    let reaped = checked(unsafe { libc::waitpid(pid, &raw mut status, libc::WNOHANG) }.into())?;
-    Ok((reaped > 0).then_some(status))
-}
-
-/// Returns the ID of the child that [`reap_any`] would reap.
-pub(super) fn peek_at_any() -> Option<i32> {
-    // SAFETY: all zeros is a valid `siginfo_t`.
-    let mut info: libc::siginfo_t = unsafe { std::mem::zeroed() };
-    // SAFETY: `info` outlives the call.
-    unsafe { libc::waitid(libc::P_ALL, 0, &raw mut info, libc::WEXITED | libc::WNOHANG | libc::WNOWAIT) };
-    // SAFETY: the call has set this field, or it is still zero.
-    let pid = unsafe { info.si_pid() };
-    (pid > 0).then_some(pid)
-}
-
 /// Works like [`reap_any`], but waits until a child exits.
 pub(crate) fn reap_next() -> io::Result<(i32, i32)> {
     let mut status = 0;

@@ -99,7 +99,7 @@ pub(super) fn kill_remaining() {
         }
         wait_for_exit(exits.as_ref(), interval);
         interval = MAX_INTERVAL_MS.min(interval * 2);
-        while let Some(pid) = os::zombie_child() {
+        while let Some(pid) = linux::reaping::first_exited() {
             os::reap(pid);
         }
     }
@@ -114,7 +114,7 @@ fn watch_exits() -> nix::Result<SignalFd> {
 /// Waits until a child exits or stops, but not if one has exited already.
 fn wait_for_exit(exits: Option<&SignalFd>, milliseconds: u16) {
     while exits.is_some_and(|exits| matches!(exits.read_signal(), Ok(Some(_)))) {}
-    if os::zombie_child().is_none() {
+    if linux::reaping::first_exited().is_none() {
         let mut polled = Vec::from_iter(exits.map(|exits| PollFd::new(exits.as_fd(), PollFlags::POLLIN)));
         // The caller searches again in any case.
         let _ = poll(&mut polled, milliseconds);

@@ -77,7 +77,7 @@ const SHARED_NAMESPACES: [(CloneFlags, &str); 6] = [
 #[derive(Debug)]
 struct ParentProcess {
     process: ProcessReference,
-    /// Its [`SHARED_NAMESPACES`], if the kernel has no process descriptors.
+    /// Its [`SHARED_NAMESPACES`], if the kernel cannot join them through a process descriptor.
     namespaces: Vec<File>,
 }
 
@@ -86,8 +86,9 @@ impl ParentProcess {
     fn open(pid: i32) -> io::Result<Self> {
         let process = ProcessReference::open(pid)?;
         let mut namespaces = Vec::new();
+        let needs_files = process.descriptor().is_none() || os::kernel_version() < vec![5, 8];
         // An agent without this capability has created no namespaces, and may be unable to open them.
-        if process.descriptor().is_none() && syscalls::permitted_capabilities()? & 1 << SYS_ADMIN != 0 {
+        if needs_files && syscalls::permitted_capabilities()? & 1 << SYS_ADMIN != 0 {
             for (_, name) in SHARED_NAMESPACES {
                 match File::open(format!("/proc/{pid}/ns/{name}")) {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -101,7 +102,9 @@ impl ParentProcess {
     }
 
     fn join(&self, kinds: CloneFlags) -> nix::Result<()> {
-        if let Some(descriptor) = self.process.descriptor() {
+        if let Some(descriptor) = self.process.descriptor()
+            && self.namespaces.is_empty()
+        {
             return setns(descriptor, kinds);
         }
         for ((kind, _), namespace) in SHARED_NAMESPACES.into_iter().zip(&self.namespaces) {

@@ -23,6 +23,7 @@ use journal::Fault;
 use journal::sync_directory;
 
 const MAGIC: &[u8; 8] = b"mesetasn";
+/// Version of the layout of the file.
 const VERSION: u32 = 2;
 /// Size of the part of the header that the checksum does not cover, in bytes.
 pub(super) const CHECKSUM_END: usize = 16;

@@ -279,7 +279,7 @@ pub(crate) async fn reap_forever() {
 /// shows: all descendants of the launcher are in sessions of their own.
 fn reap_orphans() {
     let own = own_session();
-    while let Some(pid) = os::zombie_child() {
+    while let Some(pid) = linux::reaping::first_exited() {
         if awaited().contains(&pid) || Stat::read(pid).map(|stat| stat.session) == own {
             return; // Its waiter reaps it. This function runs again when the next child exits.
         }
