@@ -132,11 +132,7 @@ impl Jobs {
         let is_wanted = |host: &&Host| match &request.destination {
             VolumeDestination::Nearest if self.fleet.accepts_tasks(present) => host.id == *present,
             VolumeDestination::Nearest | VolumeDestination::Elsewhere => host.id != *present,
-            VolumeDestination::Agent(name) => {
-                host.info().hostname == *name
-                    || host.id.is_named(name)
-                    || host.id.as_str().ends_with(&format!("-{name}"))
-            }
+            VolumeDestination::Agent(name) => host.info().hostname == *name || host.id.is_named(name),
         };
         let mut hosts: Vec<&Host> = self.fleet.all_usable().filter(is_wanted).collect();
         let leaves = hosts.iter().any(|host| host.id != *present);

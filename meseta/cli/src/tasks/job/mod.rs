@@ -405,10 +405,8 @@ impl JobChangeArgs {
             } else if matches!(action, JobAction::Remove { .. }) {
                 wait_until_stopped(&client, &receipt.name.exact())?;
             } else {
-                let deploys = matches!(
-                    action,
-                    JobAction::Rollback { .. } | JobAction::Restart { .. } | JobAction::Promote
-                );
+                let deploys =
+                    matches!(action, JobAction::Rollback { .. } | JobAction::Restart | JobAction::Promote);
                 awaited.push(AwaitedJob {
                     name: receipt.name.exact(),
                     version: deploys.then_some(receipt.version),
