@@ -83,9 +83,10 @@ fn tokens_reach_masters_and_agents_and_secrets_stay_hidden() {
 
         assert_eq!(call(at, "/meseta/v1/tokens/revoke", &json!({ "id": token.id() })).await.0, 200);
         assert_eq!(call(at, "/meseta/v1/tokens/revoke", &json!({ "id": token.id() })).await.0, 409);
-        assert_eq!(call(at, "/meseta/v1/nodes/revoke", &json!({ "name": "node7" })).await.0, 200);
-        let is_revoked =
-            |state: &Arc<AccessState>| state.tokens.is_empty() && state.revoked_nodes.contains_key("node7");
+        assert_eq!(call(at, "/meseta/v1/nodes/revoke", &json!({ "name": "3f9c2a71d04be658" })).await.0, 200);
+        let is_revoked = |state: &Arc<AccessState>| {
+            state.tokens.is_empty() && state.revoked_nodes.contains_key("3f9c2a71d04be658")
+        };
         followed.wait_for(is_revoked).await.expect("the agent runs");
         agent.shutdown().await;
     });

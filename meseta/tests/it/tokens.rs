@@ -42,12 +42,13 @@ fn tokens_are_created_listed_and_revoked() {
     fail(&["auth", "token", "revoke", id], "there is no such token, or it was revoked");
     fail(&["auth", "token", "create", "--role=operator"], "'principal' is missing");
 
-    assert!(succeed(&["host", "revoke", "node7"]).starts_with("node node7 is revoked"));
+    fail(&["host", "revoke", "node7"], "'node7' is no node name");
+    assert!(succeed(&["host", "revoke", "3f9c2a71d04be658"]).starts_with("node 3f9c2a71d04be658 is revoked"));
     fail(&["auth"], "'meseta auth' needs an action: login");
     let state: Value = serde_json::from_str(&succeed(&["auth", "token", "list", "--json"])).unwrap();
     assert_eq!(
         (&state["tokens"], &state["revoked_nodes"][0]["name"]),
-        (&Value::Array(Vec::new()), &"node7".into())
+        (&Value::Array(Vec::new()), &"3f9c2a71d04be658".into())
     );
 }
 

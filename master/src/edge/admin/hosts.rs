@@ -41,7 +41,7 @@ async fn find_host(admin: &Administrator, name: &str) -> Result<HostKey, Failure
     let mut hosts = admin.registry().await?.hosts_named(name);
     let Some(host) = hosts.pop_first() else {
         let reason =
-            format!("no agent with a certificate is named '{name}'; 'meseta host list' lists all agents");
+            format!("no agent with a certificate is named '{name}'; 'meseta host list' lists all hosts");
         return Err(ApiError::new(ErrorCode::NotFound, reason).into());
     };
     if !hosts.is_empty() {

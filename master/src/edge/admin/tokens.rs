@@ -19,6 +19,8 @@ use super::administrator::{Administrator, check_name};
 
 /// Maximum size of a request body, in bytes: enough for a name with escaped characters.
 pub(crate) const MAX_BODY_BYTES: usize = 4096;
+/// Length of the random part of a node name, in hexadecimal digits. Source: libactor's `new_node_name`.
+const NODE_NAME_DIGITS: usize = 16;
 /// Lifetime of a token whose request names none.
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3600);
 /// Period for which a revoked node is remembered: longer than the validity of any node certificate.
@@ -110,10 +112,22 @@ pub(crate) async fn revoke_node(
     Json(RevokeNode { name }): Json<RevokeNode>,
 ) -> Result<Json<RevokedNode>, Failure> {
     check_name("name", &name)?;
+    check_node_name(&name)?;
     let at = admin.now();
     let until = after(at, REVOCATION_PERIOD);
     admin.commit(AccessChange::RevokeNode { name: name.clone(), at, until }).await?;
     Ok(Json(RevokedNode { name, until: until.as_secs_f64() }))
+}
+
+/// Rejects a name that no certificate can have, such as a host name. Revoking it would lock nobody out.
+fn check_node_name(name: &str) -> Result<(), ApiError> {
+    if name.bytes().rev().take_while(u8::is_ascii_hexdigit).count() == NODE_NAME_DIGITS {
+        return Ok(());
+    }
+    Err(ApiError::invalid(format!(
+        "'{name}' is no node name, which ends with {NODE_NAME_DIGITS} hexadecimal digits; the master has logged \
+         that name when it issued the host's certificate"
+    )))
 }
 
 /// Checks the request for a token, and returns the principal of the token.
