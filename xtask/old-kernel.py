@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""old-kernel.py COMMAND...: runs a command with only the system calls of Red Hat 8's kernel, and without cgroup v2.
+"""old-kernel.py COMMAND...: runs a command with only the system calls of Red Hat 8's kernel.
 
 Needs root and x86-64. The calls that remain still behave as in this host's kernel. Source: the kernel headers 4.18.0-513.
 """
@@ -34,7 +34,6 @@ if ctypes.CDLL(None).prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, program) != 0:
     sys.exit("cannot install the filter of system calls; run this as root")
 
 script = """
-    umount --all --lazy --types=cgroup2
     release=$(mktemp)
     echo 4.18.0 >"$release"
     chmod 444 "$release"

@@ -323,7 +323,6 @@ impl Caller<'_> {
             JobAction::Stop | JobAction::Requeue | JobAction::Signal(_) | JobAction::SignalTo { .. }
         );
         if part.elements.is_some() && !suits_tasks {
-            let number = self.jobs.current(name).job_number;
             let advice = if action == JobAction::Restart {
                 ". To rerun an ended task, submit the job again with its index in --array; 'meseta job requeue' \
                  restarts a running one"
@@ -331,7 +330,7 @@ impl Caller<'_> {
                 ""
             };
             return Err(Refusal::Invalid(format!(
-                "'{}' applies only to a whole array; name the job {number}{advice}",
+                "'{}' applies only to a whole array; name the job '{name}'{advice}",
                 action.name()
             )));
         }

@@ -240,7 +240,7 @@ fn map_owners(
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
         Err(error) if syscalls::is_missing(&error) && request.read_only => Ok(()),
         Err(error) if syscalls::is_missing(&error) => Err(io::Error::other(
-            "a writable volume in an image needs Linux 5.12, or an agent with --user_namespaces=off",
+            "writing to this volume from an image needs Linux 5.12, or an agent with --user_namespaces=off",
         )),
         mapped => mapped,
     }

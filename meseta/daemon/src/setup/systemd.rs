@@ -27,8 +27,8 @@ const TASKS_UNIT: &str = "meseta-tasks.service";
 /// The user is not root, or systemd does not manage this host.
 pub fn prepare() -> Result<()> {
     if !geteuid().is_root() {
-        let message = "this command sets up system services, so run it with sudo. To try Meseta without root, use \
-                       'meseta local'; to write a job file, use 'meseta job init'";
+        let message = "this command changes system services, so run it with sudo. To try Meseta without root, use \
+                       'meseta local' and 'meseta agent'; to write a job file, use 'meseta job init'";
         return Err(ExitError::new(DENIED, message).into());
     }
     ensure!(

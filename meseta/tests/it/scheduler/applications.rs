@@ -23,6 +23,19 @@ update.min_healthy_time = 0
 "#;
 
 #[test]
+fn up_says_that_a_service_port_needs_the_load_balancer() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
+    let path = directory.path().join("site.toml");
+    let site = "name = 'site'\n[jobs.web]\ncommand = 'exec sleep 600'\nreadiness = { command = 'true' }\n\
+                ports = [{ service_port = 8080 }]\nupdate.min_healthy_time = 0";
+    std::fs::write(&path, site).unwrap();
+
+    JobsUser::of(&address).expect(&["up", path.to_str().unwrap()], 0, "port 8080 answers only where");
+}
+
+#[test]
 fn application_survives_a_failed_migration_and_finds_its_data_again() {
     let directory = tempfile::tempdir().unwrap();
     let (_master, address) = start_master(directory.path());

@@ -134,8 +134,8 @@ fn describe_effect(agent: &KnownAgent, change: AgentChange) -> String {
         AgentChange::Reactivate => format!("agent {agent} is reactivated; it gets tasks when it reregisters"),
         AgentChange::Gone => {
             format!(
-                "agent {agent} is marked gone; its tasks are lost. If it starts again, it joins with a new ID; \
-                 'meseta host leave' on its host prevents that"
+                "agent {agent} is marked gone; any tasks on it are lost. If it starts again, it joins with a new ID; \
+                 to prevent that, stop it for good, on a server with 'meseta host leave'"
             )
         }
     }

@@ -11,7 +11,7 @@ use client::{Client, if_found};
 use protocol::features::FIRST_UNPRIVILEGED_PORT;
 
 use crate::output::{Listing, single_line};
-use crate::tasks::job::jobs_table;
+use crate::tasks::job::{NEEDS_BALANCER, jobs_table};
 
 /// Number of instances whose addresses are listed for a port.
 const SHOWN_INSTANCES: usize = 3;
@@ -52,6 +52,9 @@ fn addresses_of(job: &JobDetails) -> Vec<String> {
                 Some(format!("{}:{}", task.host, task.ports.get(index).filter(|number| **number > 0)?))
             });
             addresses.extend(of_tasks.take(SHOWN_INSTANCES));
+            if let Some(number) = port.service_port.filter(|number| *number > 0) {
+                addresses.push(format!("port {number} {NEEDS_BALANCER}"));
+            }
         }
     }
     addresses
