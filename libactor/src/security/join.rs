@@ -253,7 +253,10 @@ impl Office {
         };
         match self.authority.issue(&subject, &public_key, now, self.lifetime) {
             Ok(certificate) => {
-                tracing::info!(%source, role, principal, "certificate issued");
+                // An operator needs this name to revoke a host that is no longer at hand.
+                let node = CertifiedIdentity::of_certificate(&certificate.as_slice().into())
+                    .map(|identity| identity.node);
+                tracing::info!(%source, role, principal, node, "certificate issued");
                 let authority_key = is_authority.then(|| self.authority.key());
                 let authority = self.authority.certificate().to_vec();
                 let ancestry = self.authority.ancestry.clone();

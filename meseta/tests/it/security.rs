@@ -8,6 +8,22 @@ use libactor::security::{read_authority, read_certificate, write_certificate};
 use crate::support::{Meseta, get_with, start_agent, start_agent_with, start_master, wait_until};
 
 #[test]
+fn host_is_revoked_by_the_name_in_the_log_of_the_master() {
+    let directory = tempfile::tempdir().unwrap();
+    let (mut master, address) = start_master(directory.path());
+    let token = std::fs::read_to_string(directory.path().join("master/security/agent_token")).unwrap();
+    let _agent =
+        start_agent_with(directory.path(), &address, &[&format!("--join_token={}", token.trim())], &[]);
+    let line = master.wait_for("certificate issued");
+    let name = line.split_once(" node=").unwrap().1.trim_matches('"');
+
+    let (status, ..) = Meseta::start(&["host", "revoke", name, &format!("--master={address}")]).wait();
+
+    assert_eq!(status.code(), Some(0));
+    master.wait_for("agent disconnected");
+}
+
+#[test]
 fn join_token_is_not_in_the_process_list() {
     let directory = tempfile::tempdir().unwrap();
     let (_master, address) = start_master(directory.path());
