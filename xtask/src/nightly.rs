@@ -23,6 +23,7 @@ const PARTS: &[NightlyPart] = &[
     NightlyPart { name: "fuzz", run: fuzz },
     NightlyPart { name: "programs", run: programs },
     NightlyPart { name: "servers", run: || crate::server_tests::run(&[]) },
+    NightlyPart { name: "old-kernel", run: old_kernel },
     NightlyPart { name: "release", run: crate::dist::test },
     NightlyPart { name: "benchmarks", run: benchmarks },
 ];
@@ -44,6 +45,20 @@ const PROPERTIES: &[&str] = &[
     "random_gangs::",
     "random_offers::",
     "random_plans::",
+];
+
+/// Filters for the tests that also run with only the system calls of an old kernel.
+const ON_OLD_KERNEL: &[&str] = &[
+    "container_recovery::",
+    "daemons::",
+    "escapes::",
+    "host_paths::",
+    "isolation::",
+    "agents::restarts::",
+    "images::boundary::",
+    "pods::recovery::",
+    "pods::sessions::",
+    "pods::volumes::",
 ];
 
 /// Time for each fuzz target, in seconds.
@@ -128,6 +143,14 @@ fn drills() -> Result<(), TaskError> {
         set_default(&mut command, drill.variable, drill.rounds);
     }
     process::run(&mut command)
+}
+
+fn old_kernel() -> Result<(), TaskError> {
+    process::require_root()?;
+    install::packages("system")?;
+    let catalog = Catalog::load()?;
+    let tests = test_command(RunMode::System, &matching(&catalog, ON_OLD_KERNEL)?)?;
+    process::run(&mut process::wrapped("xtask/old-kernel.py", &tests))
 }
 
 fn fuzz() -> Result<(), TaskError> {

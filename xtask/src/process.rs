@@ -28,6 +28,19 @@ pub(crate) fn cargo(arguments: &[&str]) -> Command {
     command
 }
 
+/// Returns a command in which a script of this repository starts another command, in the root of the workspace.
+pub(crate) fn wrapped(script: &str, inner: &Command) -> Command {
+    let mut command = Command::new(workspace().join(script));
+    command.arg(inner.get_program()).args(inner.get_args()).current_dir(workspace());
+    for (name, value) in inner.get_envs() {
+        match value {
+            Some(value) => command.env(name, value),
+            None => command.env_remove(name),
+        };
+    }
+    command
+}
+
 /// Whether a subcommand of cargo, such as `nextest`, is installed.
 pub(crate) fn cargo_has(subcommand: &str) -> bool {
     cargo(&[subcommand, "--version"]).output().is_ok_and(|output| output.status.success())
