@@ -4,7 +4,7 @@ use std::process::Command;
 
 use crate::catalog::{Catalog, Level};
 use crate::process::{self, cargo, cargo_has, workspace};
-use crate::runner::{RunMode, set_default, test_command};
+use crate::runner::{RunMode, filtered_test_command, set_default, test_command};
 use crate::{TaskError, install};
 
 /// A part of the nightly run that can be selected by name.
@@ -149,7 +149,9 @@ fn old_kernel() -> Result<(), TaskError> {
     process::require_root()?;
     install::packages("system")?;
     let catalog = Catalog::load()?;
-    let tests = test_command(RunMode::System, &matching(&catalog, ON_OLD_KERNEL)?)?;
+    // An old kernel cannot map the owners of this test's volume, and the agent refuses the task.
+    let supported = "not test(mounts_in_an_image_do_not_propagate_to_a_host_with_shared_mounts)";
+    let tests = filtered_test_command(RunMode::System, &matching(&catalog, ON_OLD_KERNEL)?, supported)?;
     process::run(&mut process::wrapped("xtask/old-kernel.py", &tests))
 }
 

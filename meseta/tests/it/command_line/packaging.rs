@@ -100,7 +100,8 @@ fn release_is_refused_if_it_needs_a_new_glibc_or_a_directory_of_its_build() {
 #[test]
 #[ignore = "system test: needs root and Python"]
 fn task_runs_with_the_system_calls_of_red_hat_8() {
-    let output = shell("xtask/old-kernel.py", &[PROGRAM, "local", "--run", "echo $((6 * 7))"]);
+    let old_system = r#"xtask/old-kernel.py sh -ec 'umount --all --lazy --types=cgroup2; exec "$@"' sh"#;
+    let output = shell(old_system, &[PROGRAM, "local", "--run", "echo $((6 * 7))"]);
     assert!(output.lines().any(|line| line == "42"), "{output}");
 }
 
