@@ -365,7 +365,7 @@ fn task_processes(
     let TaskScope::Marked(mark) = scope else {
         let exited = all.values().filter(|stat| stat.is_zombie() && stat.parent == own_pid());
         for stat in exited.filter(|stat| Some(stat.pid) != first) {
-            let _ = waitpid(Pid::from_raw(stat.pid), Some(WaitPidFlag::WNOHANG));
+            let _ = reaping::reap(stat.pid);
         }
         return own_descendants(all);
     };

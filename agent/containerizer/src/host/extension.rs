@@ -113,7 +113,11 @@ impl RunningPlugin {
             let status = child.wait();
             // An agent adopts what the program leaves behind.
             if killpg(group, Signal::SIGKILL).is_ok() {
-                while matches!(waitpid(Pid::from_raw(-group.as_raw()), None), Ok(_) | Err(Errno::EINTR)) {}
+                // EINVAL means that a real-time signal has killed the reaped child.
+                while matches!(
+                    waitpid(Pid::from_raw(-group.as_raw()), None),
+                    Ok(_) | Err(Errno::EINTR | Errno::EINVAL)
+                ) {}
             }
             report.send(status)
         })?;

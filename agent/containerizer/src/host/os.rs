@@ -80,7 +80,7 @@ pub(crate) fn has_children() -> bool {
 
 /// Reaps a child if it has exited.
 pub(crate) fn reap(pid: i32) {
-    let _ = waitpid(Pid::from_raw(pid), Some(WaitPidFlag::WNOHANG));
+    let _ = linux::reaping::reap(pid);
 }
 
 /// Waits until a child that was killed has exited, and reaps it.

@@ -121,11 +121,14 @@ pub(crate) async fn revoke_node(
 
 /// Rejects a name that no certificate can have, such as a host name. Revoking it would lock nobody out.
 fn check_node_name(name: &str) -> Result<(), ApiError> {
-    if name.bytes().rev().take_while(u8::is_ascii_hexdigit).count() == NODE_NAME_DIGITS {
+    let digits = name.rsplit_once('.').map_or(name, |(_login, digits)| digits);
+    if digits.len() == NODE_NAME_DIGITS
+        && digits.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
+    {
         return Ok(());
     }
     Err(ApiError::invalid(format!(
-        "'{name}' is no node name, which ends with {NODE_NAME_DIGITS} hexadecimal digits; the master has logged \
+        "'{name}' is no node name, which has {NODE_NAME_DIGITS} hexadecimal digits; the master has logged \
          that name when it issued the host's certificate"
     )))
 }

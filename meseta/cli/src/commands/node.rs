@@ -13,7 +13,7 @@ use crate::output::print;
 pub enum NodeVerb {
     /// Revoke the certificates of masters or agents, for example after a host is stolen
     Revoke {
-        /// Node names, as they appear in the certificates
+        /// Node names, from the lines 'certificate issued' in the logs of the masters
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
         #[command(flatten)]

@@ -52,9 +52,11 @@ fn addresses_of(job: &JobDetails) -> Vec<String> {
                 Some(format!("{}:{}", task.host, task.ports.get(index).filter(|number| **number > 0)?))
             });
             addresses.extend(of_tasks.take(SHOWN_INSTANCES));
-            if let Some(number) = port.service_port.filter(|number| *number > 0) {
-                addresses.push(format!("port {number} {NEEDS_BALANCER}"));
-            }
+        }
+        if let Some(number @ 1..) = port.service_port
+            && !job.spec.task.joins_cluster_network()
+        {
+            addresses.push(format!("port {number} {NEEDS_BALANCER}"));
         }
     }
     addresses
