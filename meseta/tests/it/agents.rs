@@ -118,7 +118,7 @@ fn agents_are_listed_deactivated_drained_and_removed() {
     assert!(stderr.iter().any(|line| line.contains("Agent has been marked gone")), "{status} {stderr:?}");
     let id = cluster.agent("two", |_| true)["id"].as_str().expect("an id").to_owned();
     let output = cluster.succeed(&["gone", "two"]);
-    assert!(output.contains("on two is marked gone; its tasks are lost"), "{output}");
+    assert!(output.contains("on two is marked gone; any tasks on it are lost"), "{output}");
     assert_eq!(cluster.succeed(&["gone", &id]), format!("agent {id} is already marked gone"));
     cluster.fail(1, &["reactivate", &id], "is marked gone; its host can only join as a new agent");
     assert_eq!(cluster.succeed(&["list"]).lines().count(), 1);

@@ -14,13 +14,13 @@ fn host_is_revoked_by_the_name_in_the_log_of_the_master() {
     let token = std::fs::read_to_string(directory.path().join("master/security/agent_token")).unwrap();
     let _agent =
         start_agent_with(directory.path(), &address, &[&format!("--join_token={}", token.trim())], &[]);
-    let line = master.wait_for("certificate issued");
-    let name = line.split_once(" node=").unwrap().1.trim_matches('"');
+    let name = master.wait_for(r#"role="agent" node="#);
+    let name = name.trim_matches('"');
 
     let (status, ..) = Meseta::start(&["host", "revoke", name, &format!("--master={address}")]).wait();
 
     assert_eq!(status.code(), Some(0));
-    master.wait_for("agent disconnected");
+    master.wait_for("the certificate of the peer is revoked");
 }
 
 #[test]

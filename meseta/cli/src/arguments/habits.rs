@@ -92,7 +92,6 @@ const FLAGS: Translations = &[
     ("port ports expose", "publish"),
     ("port publish p", "host_port"),
     ("mount tmpfs", "volume"),
-    ("agent", "host"),
     ("docker-image", "image"),
     ("schedule", "cron"),
     ("requeue", "retries"),
