@@ -30,9 +30,9 @@ first_block() {
     awk -v start="\`\`\`$1" 'found && /^```/ { exit } found { print } $0 == start { found = 1 }' "$2"
 }
 
-# build_oldest_system DIRECTORY: the system has glibc 2.28, BusyBox, bash and Python, and no library of this host.
+# build_oldest_system DIRECTORY: the system has glibc 2.28, BusyBox, coreutils, bash and Python, and no library of this host.
 build_oldest_system() {
-    micromamba create -q -y -p "$1/usr" --relocate-prefix /usr --always-copy -c conda-forge python=3.11 bash sysroot_linux-64=2.28
+    micromamba create -q -y -p "$1/usr" --relocate-prefix /usr --always-copy -c conda-forge python=3.11 bash coreutils sysroot_linux-64=2.28
     mkdir "$1"/{dev,etc,proc,run,sys}
     mkdir -m 1777 "$1/tmp"
     cp -a "$1"/usr/x86_64-conda-linux-gnu/sysroot/lib64 "$1"
