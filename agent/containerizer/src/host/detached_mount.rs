@@ -110,16 +110,10 @@ fn staged_points() -> io::Result<BTreeMap<PathBuf, Vec<u64>>> {
 
 /// Copies one mount from [`STAGED`] to [`RESTRICTED`], and adds flags to the copy.
 fn copy_restricted(point: &Path, ids: &[u64], added: MsFlags) -> io::Result<()> {
-    let below = |base: &str| files::locate(Path::new(base))?.resolve(point, Create::Nothing);
-    let source = below(STAGED)?;
-    let is_inner = !point.as_os_str().is_empty();
-    if is_inner && !ids.contains(&syscalls::mount_id(source.as_fd())?) {
-        return Err(io::Error::other(
-            "a mount inside it is hidden or has moved; mounting that needs Linux 5.12",
-        ));
-    }
-    let copy = syscalls::clone_single_mount(source.as_fd())?;
-    syscalls::attach_mount(copy.as_fd(), below(RESTRICTED)?.as_fd())?;
+    let parent = point.parent().unwrap_or(point);
+    let below = |base: &str| files::locate(Path::new(base))?.resolve(parent, Create::Nothing);
+    let name = Path::new(point.file_name().unwrap_or_default());
+    let copy = copy_between(&below(STAGED)?, &below(RESTRICTED)?, name, ids)?;
     // A remount clears the flags that it does not name.
     let present = rustix::fs::fstatvfs(&copy)?.f_flag.bits();
     let mut flags = (MsFlags::from_bits_truncate(present) & ONLY_READABLE) | added;
@@ -128,12 +122,45 @@ fn copy_restricted(point: &Path, ids: &[u64], added: MsFlags) -> io::Result<()> 
     Ok(mount(NOTHING, path.as_str(), NOTHING, MsFlags::MS_REMOUNT | MsFlags::MS_BIND | flags, NOTHING)?)
 }
 
+/// Copies the mount with this name from one view of a directory to another. An empty name stands for the outermost mount.
+fn copy_between(from: &TaskFile, to: &TaskFile, name: &Path, ids: &[u64]) -> io::Result<OwnedFd> {
+    let source = from.resolve(name, Create::Nothing)?;
+    if !name.as_os_str().is_empty() {
+        // After a rename, the copy would land in another directory, and expose the files that the mount covers.
+        let is_same_place = from.status()?.is_same_file(&to.status()?);
+        if !is_same_place || !ids.contains(&syscalls::mount_id(source.as_fd())?) {
+            return Err(io::Error::other(
+                "a mount inside it is hidden or has moved; mounting that needs Linux 5.12",
+            ));
+        }
+    }
+    let copy = syscalls::clone_single_mount(source.as_fd())?;
+    syscalls::attach_mount(copy.as_fd(), to.resolve(name, Create::Nothing)?.as_fd())?;
+    Ok(copy)
+}
+
 #[cfg(test)]
 #[expect(clippy::disallowed_methods, reason = "no task controls these paths")]
 mod tests {
     use nix::sys::statvfs::{FsFlags, statvfs};
 
     use super::*;
+
+    #[test]
+    fn inner_mount_is_not_copied_into_a_directory_that_has_replaced_its_parent() {
+        let volume = tempfile::tempdir().unwrap();
+        let parent = volume.path().join("parent");
+        fs::create_dir_all(parent.join("inner")).unwrap();
+        let from = files::locate(&parent).unwrap();
+        fs::rename(&parent, volume.path().join("renamed")).unwrap();
+        fs::create_dir(&parent).unwrap();
+        let to = files::locate(&parent).unwrap();
+        let ids = [syscalls::mount_id(from.as_fd()).unwrap()];
+
+        let error = copy_between(&from, &to, Path::new("inner"), &ids).unwrap_err();
+
+        assert!(error.to_string().contains("has moved"), "{error}");
+    }
 
     #[test]
     #[ignore = "system test: needs root"]
