@@ -18,7 +18,7 @@ use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::sys::stat::{Mode, SFlag, fstat, umask};
-use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
+use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::{
     AccessFlags, Gid, Pid, Uid, User, access, geteuid, getgrouplist, getpgid, getpgrp, setgid, setgroups,
     setuid,
@@ -221,7 +221,7 @@ pub(crate) async fn kill_tree(first: i32, scope: &TaskScope) {
 
 /// Kills the remaining processes of a task whose first process has exited and was reaped.
 pub(crate) async fn kill_remaining(first: i32, scope: &TaskScope) {
-    if *scope == TaskScope::AllDescendants && !reap_children() {
+    if *scope == TaskScope::AllDescendants && !reaping::reap_all() {
         return;
     }
     kill_all(Some(first), scope).await;
@@ -383,18 +383,6 @@ fn task_processes(
     found.pids.remove(&own_pid());
     found.pids = running(all, found.pids);
     found
-}
-
-/// Reaps all children that have exited, and returns whether others are running. No other code may await a child.
-fn reap_children() -> bool {
-    loop {
-        match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
-            Ok(WaitStatus::StillAlive) => return true,
-            // EINVAL means that a real-time signal has killed the reaped child.
-            Ok(_) | Err(Errno::EINTR | Errno::EINVAL) => {}
-            Err(_) => return false,
-        }
-    }
 }
 
 /// Sets the permission bits that the new files of this process and of its children do not get.

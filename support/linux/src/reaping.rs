@@ -3,7 +3,8 @@
 use std::io;
 
 use nix::libc;
-use rustix::process::{Pid, WaitOptions, waitpid};
+use rustix::io::{Errno, retry_on_intr};
+use rustix::process::{Pid, WaitOptions, wait, waitpgid, waitpid};
 
 /// Returns the first child that has exited, without reaping it.
 #[expect(unsafe_code, reason = "no safe wrapper returns the ID of such a child")]
@@ -22,6 +23,38 @@ pub fn first_exited() -> Option<i32> {
 /// # Errors
 /// `ECHILD` if the process is not a child of this one.
 pub fn reap(pid: i32) -> io::Result<Option<i32>> {
-    let pid = Pid::from_raw(pid.max(0)).ok_or(rustix::io::Errno::CHILD)?;
+    let pid = Pid::from_raw(pid.max(0)).ok_or(Errno::CHILD)?;
     Ok(waitpid(Some(pid), WaitOptions::NOHANG)?.map(|(_, status)| status.as_raw()))
+}
+
+/// Reaps any child that has exited, and returns its ID and wait status.
+pub fn reap_any() -> Option<(i32, i32)> {
+    reap_with(WaitOptions::NOHANG)
+}
+
+/// Works like [`reap_any`], but waits until a child exits. Returns `None` if there are no children.
+pub fn reap_next() -> Option<(i32, i32)> {
+    reap_with(WaitOptions::empty())
+}
+
+fn reap_with(options: WaitOptions) -> Option<(i32, i32)> {
+    let (pid, status) = retry_on_intr(|| wait(options)).ok()??;
+    Some((pid.as_raw_nonzero().get(), status.as_raw()))
+}
+
+/// Reaps all children that have exited, and returns whether others are running. No other code may await a child.
+pub fn reap_all() -> bool {
+    loop {
+        match wait(WaitOptions::NOHANG) {
+            Ok(Some(_)) => {}
+            Ok(None) => return true,
+            Err(_) => return false,
+        }
+    }
+}
+
+/// Waits until all children in a process group have exited, and reaps them.
+pub fn reap_group(group: i32) {
+    let Some(group) = Pid::from_raw(group.max(0)) else { return };
+    while retry_on_intr(|| waitpgid(group, WaitOptions::empty())).is_ok() {}
 }

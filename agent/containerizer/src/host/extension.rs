@@ -12,9 +12,7 @@ use std::process::{Command, ExitStatus};
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 use std::time::Duration;
 
-use nix::errno::Errno;
 use nix::sys::signal::{Signal, killpg};
-use nix::sys::wait::waitpid;
 use nix::unistd::{AccessFlags, Pid, access};
 use serde_json::Value;
 
@@ -113,11 +111,7 @@ impl RunningPlugin {
             let status = child.wait();
             // An agent adopts what the program leaves behind.
             if killpg(group, Signal::SIGKILL).is_ok() {
-                // EINVAL means that a real-time signal has killed the reaped child.
-                while matches!(
-                    waitpid(Pid::from_raw(-group.as_raw()), None),
-                    Ok(_) | Err(Errno::EINTR | Errno::EINVAL)
-                ) {}
+                linux::reaping::reap_group(group.as_raw());
             }
             report.send(status)
         })?;

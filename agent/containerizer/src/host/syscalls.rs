@@ -272,22 +272,6 @@ pub(crate) fn wait_status(process: BorrowedFd<'_>) -> Option<i32> {
     (returned == 0 && info.mask & PIDFD_INFO_EXIT != 0).then_some(info.exit_code)
 }
 
-/// Reaps any child that has exited. Returns its ID and wait status, also for signals that `nix` has no name for.
-pub(crate) fn reap_any() -> Option<(i32, i32)> {
-    let mut status = 0;
-    // SAFETY: `status` outlives the call.
-    let pid = unsafe { libc::waitpid(-1, &raw mut status, libc::WNOHANG) };
-    (pid > 0).then_some((pid, status))
-}
-
-/// Works like [`reap_any`], but waits until a child exits.
-pub(crate) fn reap_next() -> io::Result<(i32, i32)> {
-    let mut status = 0;
-    // SAFETY: `status` outlives the call.
-    let pid = checked(unsafe { libc::waitpid(-1, &raw mut status, 0) }.into())?;
-    Ok((pid as i32, status))
-}
-
 /// Unlocks and opens the device that belongs to the master of a pseudo-terminal.
 pub(crate) fn open_terminal_device(master: BorrowedFd<'_>) -> io::Result<OwnedFd> {
     let flags = libc::O_RDWR | libc::O_NOCTTY | libc::O_CLOEXEC;

@@ -70,12 +70,11 @@ impl Init {
 
 fn reap_until_exit(executor: i32) -> i32 {
     loop {
-        match syscalls::reap_next() {
-            Ok((pid, status)) if pid == executor => return status,
-            Ok(_) => {}
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+        match linux::reaping::reap_next() {
+            Some((pid, status)) if pid == executor => return status,
+            Some(_) => {}
             // Unreachable: no other process reaps the executor, so there is a child to wait for.
-            Err(_) => return 1 << 8,
+            None => return 1 << 8,
         }
     }
 }

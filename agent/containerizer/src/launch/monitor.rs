@@ -18,6 +18,7 @@ use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
+use linux::reaping;
 use nix::fcntl::{OFlag, openat};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sched::{CloneFlags, setns};
@@ -382,7 +383,7 @@ impl Monitor {
             while let Ok(Some(signal)) = self.signals.read_signal() {
                 must_end |= signal.ssi_signo == Signal::SIGTERM as u32;
             }
-            if let Some((_, status)) = std::iter::from_fn(syscalls::reap_any).find(|(pid, _)| *pid == first) {
+            if let Some((_, status)) = std::iter::from_fn(reaping::reap_any).find(|(pid, _)| *pid == first) {
                 return status;
             }
             if must_end {
