@@ -6,10 +6,10 @@ use std::net::Shutdown;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
+use std::time::Duration;
 
 use linux::procfs::Stat;
 use nix::errno::Errno;
-use nix::poll::{PollFd, PollFlags, poll};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::Pid;
@@ -156,7 +156,8 @@ fn peek_at_child(pid: Pid, flags: WaitPidFlag) -> nix::Result<bool> {
 }
 
 fn is_readable(descriptor: BorrowedFd<'_>, timeout_milliseconds: u16) -> bool {
-    poll(&mut [PollFd::new(descriptor, PollFlags::POLLIN)], timeout_milliseconds) == Ok(1)
+    let timeout = Duration::from_millis(timeout_milliseconds.into());
+    matches!(syscalls::wait_readable(&[descriptor], Some(timeout)), Ok(Some(_)))
 }
 
 #[cfg(test)]

@@ -378,8 +378,12 @@ impl Monitor {
             let mut polled: Vec<_> = all.map(|one| PollFd::new(one, PollFlags::POLLIN)).collect();
             let mut must_end =
                 poll(&mut polled, PollTimeout::from(timeout)).is_err_and(|error| error != nix::Error::EINTR);
-            must_end |= lifelines().any(ProcessReference::has_exited);
-            let must_stop = self.awaited_agent.as_ref().is_some_and(ProcessReference::has_exited);
+            // Without a timeout, each process has a descriptor, and these come first.
+            let may_have_exited = timeout.is_some()
+                || polled.iter().take(processes().count()).any(|one| one.any() != Some(false));
+            must_end |= may_have_exited && lifelines().any(ProcessReference::has_exited);
+            let must_stop =
+                may_have_exited && self.awaited_agent.as_ref().is_some_and(ProcessReference::has_exited);
             while let Ok(Some(signal)) = self.signals.read_signal() {
                 must_end |= signal.ssi_signo == Signal::SIGTERM as u32;
             }
