@@ -9,7 +9,7 @@ use api::jobs::{
 };
 use api::scaling::IngressScaling;
 
-use crate::core::{Attempt, Jobs, PanicSite, Wait};
+use crate::core::{Attempt, JobVersion, Jobs, PanicSite, Wait, is_scaling};
 use crate::launch::sidecar_id;
 use crate::time::seconds;
 
@@ -130,6 +130,8 @@ pub(super) fn task(jobs: &Jobs, name: &JobId, task: &Attempt) -> TaskReport {
         state: task.state,
         reason: task.reason,
         healthy: task.ended_at().is_none().then(|| jobs.is_ready(task)),
+        fails_checks: (version.spec.readiness().is_some() && !task.passes_check)
+            || (version.spec.task.health.is_some() && task.healthy != Some(true)),
         framework_id: task.framework_id.clone(),
         agent_id: task.agent_id.clone(),
         agent_address: task.agent_address.clone(),
@@ -157,18 +159,30 @@ pub(super) fn tasks(jobs: &Jobs, name: &JobId) -> Vec<TaskReport> {
     jobs.tasks(&owner).chain(ended).map(|one| task(jobs, &owner, one)).collect()
 }
 
+/// Returns [`VersionReport::replaces_previous`].
+fn replaces(new: &JobVersion, old: &JobVersion) -> bool {
+    // The rollback of a restart, or to another build of the same image, changes no field.
+    let returns_to_earlier_tasks = new.template != old.template && new.template != new.number;
+    let mut adjusted = old.spec.clone();
+    adjusted.placement.priority = new.spec.placement.priority;
+    adjusted.placement.class = new.spec.placement.class;
+    adjusted.placement.queue.qos = new.spec.placement.queue.qos;
+    new.spec.kind() == JobKind::Service && (returns_to_earlier_tasks || !is_scaling(&adjusted, &new.spec))
+}
+
 fn versions(jobs: &Jobs, name: &JobId) -> Vec<VersionReport> {
     let mut reports = Vec::new();
-    let mut previous = None;
+    let mut previous: Option<&JobVersion> = None;
     for (_, version) in jobs.tables().versions.of(name) {
         reports.push(VersionReport {
             version: version.number,
             submitted_at: seconds(version.at),
             note: version.note.clone(),
             images: version.digests.pinned_names(),
-            changes: previous.map(|old| version.spec.changes_since(old)).unwrap_or_default(),
+            changes: previous.map(|old| version.spec.changes_since(&old.spec)).unwrap_or_default(),
+            replaces_previous: previous.is_some_and(|old| replaces(version, old)),
         });
-        previous = Some(&version.spec);
+        previous = Some(version.as_ref());
     }
     reports
 }

@@ -216,7 +216,6 @@ impl Admission<'_> {
         let version = self.checked(submission)?;
         let is_running_service = self.tables.is_active(name) && version.spec.kind() == JobKind::Service;
         let template = if is_running_service { target.template } else { version.template };
-        // Released clients recognize a rollback by the first two words.
         let note = format!("rolled back to version {}", target.number);
         let digests = target.digests.clone();
         Ok(JobVersion { template, note, digests, ..version })

@@ -715,6 +715,10 @@ pub struct TaskReport {
     pub reason: Option<Reason>,
     /// Whether an active task gets traffic.
     pub healthy: Option<bool>,
+    /// Whether the last result of the health check or the readiness check is missing or negative. An ended task retains
+    /// its last results.
+    #[serde(default)]
+    pub fails_checks: bool,
     /// The framework that launched the task.
     #[schema(value_type = String)]
     pub framework_id: FrameworkId,
@@ -792,6 +796,10 @@ pub struct VersionReport {
     pub images: Vec<String>,
     /// The differences from the previous version.
     pub changes: Vec<String>,
+    /// Whether this version of a service deploys something else than the previous one. Scaling, a restart, and a change
+    /// of the priority, class or quality of service do not count.
+    #[serde(default)]
+    pub replaces_previous: bool,
 }
 
 /// An event in a job's history.

@@ -54,17 +54,15 @@ pub(in crate::tasks) fn culprit_of_version(
         return last_failure(details.tasks.iter()).cloned();
     }
     let started = || job.tasks.iter().filter(|task| task.version == version && task.started_at.is_some());
-    // A rollback stops ready and unready instances alike, so only the failure of the update still tells them apart.
-    let failure = job.summary.update_failure.as_deref().unwrap_or_default();
-    let is_blamed =
-        |task: &&TaskReport| failure.split([' ', '(', ')', ':', ',']).any(|word| word == task.id.as_str());
+    // A rollback stops ready and unready instances alike, so only their last checks still tell them apart.
+    let was_awaited = |task: &&TaskReport| job.summary.update_failure.is_some() && task.fails_checks;
     let is_awaited = |task: &&TaskReport| {
         let is_ready = job.summary.kind == JobKind::Service && task.healthy == Some(true);
         task.ended_at.is_none() && !task.outdated && !is_ready
     };
     last_failure(started())
-        .or_else(|| started().find(is_blamed))
         .or_else(|| started().find(is_awaited))
+        .or_else(|| started().filter(was_awaited).min_by_key(|task| task.index))
         .cloned()
 }
 

@@ -17,8 +17,6 @@ use crate::tasks::scheduler::JobWatch;
 
 /// Time without progress after which the reason is printed.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
-/// The fields that `meseta scale` and `meseta job set` change without ending an update.
-const ADJUSTABLE_FIELDS: [&str; 4] = ["instances:", "priority:", "class:", "qos:"];
 
 /// A job to wait for.
 pub(in crate::tasks) struct AwaitedJob {
@@ -113,12 +111,8 @@ pub(in crate::tasks) fn replacement_of(
     if job.kind != JobKind::Service || job.version <= version {
         return Ok(None);
     }
-    let is_adjustment = |change: &String| ADJUSTABLE_FIELDS.iter().any(|field| change.starts_with(field));
     let replaces = |later: &VersionReport| {
-        // A rollback to another build of the same image changes no field.
-        let is_rollback = later.note.starts_with("rolled back");
-        (version + 1..=job.version).contains(&later.version)
-            && (is_rollback || !later.changes.iter().all(is_adjustment))
+        later.replaces_previous && (version + 1..=job.version).contains(&later.version)
     };
     let name = &job.name;
     Ok(client.job(&name.exact())?.versions.into_iter().find(replaces).map(|later| {
