@@ -43,13 +43,22 @@ fn tokens_are_created_listed_and_revoked() {
     fail(&["auth", "token", "create", "--role=operator"], "'principal' is missing");
 
     fail(&["host", "revoke", "node7"], "'node7' is no node name");
-    assert!(succeed(&["host", "revoke", "3f9c2a71d04be658"]).starts_with("node 3f9c2a71d04be658 is revoked"));
     fail(&["auth"], "'meseta auth' needs an action: login");
     let state: Value = serde_json::from_str(&succeed(&["auth", "token", "list", "--json"])).unwrap();
-    assert_eq!(
-        (&state["tokens"], &state["revoked_nodes"][0]["name"]),
-        (&Value::Array(Vec::new()), &"3f9c2a71d04be658".into())
-    );
+    assert_eq!(state["tokens"], Value::Array(Vec::new()));
+}
+
+#[test]
+fn unknown_node_is_revoked_without_reporting_success() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+
+    let (code, stdout, stderr) = run(&address, &["host", "revoke", "3f9c2a71d04be658"]);
+
+    assert_eq!((code, stdout.as_str()), (Some(66), ""), "{stderr}");
+    assert!(stderr.contains("no agent has the node name 3f9c2a71d04be658"), "{stderr}");
+    let state: Value = serde_json::from_str(&run(&address, &["auth", "token", "list", "--json"]).1).unwrap();
+    assert_eq!(state["revoked_nodes"][0]["name"], "3f9c2a71d04be658");
 }
 
 #[test]

@@ -102,4 +102,7 @@ pub struct RevokedNode {
     pub name: String,
     /// The time by which all the node's certificates will have expired, in seconds since 1970.
     pub until: f64,
+    /// Whether no agent in the registry has this name. The name is then mistyped, or belongs to a master or a removed host.
+    #[serde(default)]
+    pub unknown: bool,
 }

@@ -2,6 +2,7 @@
 //!
 //! The secret of a token appears only in the response to its creation, and its hash nowhere.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ::access::{AccessToken, Level, NODE_ROLES, TokenHash};
@@ -12,15 +13,13 @@ use api::tokens::{
 use api::{ApiError, Empty, ErrorCode};
 use libactor::login::Token;
 use protocol::{Attributes, UnixTime};
-use registry::{AccessChange, HostChange};
+use registry::{AccessChange, AgentNode, HostChange, State};
 use router::{Failure, Json};
 
 use super::administrator::{Administrator, check_name};
 
 /// Maximum size of a request body, in bytes: enough for a name with escaped characters.
 pub(crate) const MAX_BODY_BYTES: usize = 4096;
-/// Length of the random part of a node name, in hexadecimal digits. Source: libactor's `new_node_name`.
-const NODE_NAME_DIGITS: usize = 16;
 /// Lifetime of a token whose request names none.
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3600);
 /// Period for which a revoked node is remembered: longer than the validity of any node certificate.
@@ -32,6 +31,7 @@ const REVOCATION_PERIOD: Duration = Duration::from_secs(2 * 366 * 24 * 3600);
 ))]
 pub(crate) async fn list_tokens(admin: Administrator) -> Result<Json<TokenList>, Failure> {
     let registry = admin.registry().await?;
+    let agents = agent_names(&registry);
     let revoked = registry.access.revoked_nodes.iter();
     Ok(Json(TokenList {
         tokens: registry
@@ -40,9 +40,7 @@ pub(crate) async fn list_tokens(admin: Administrator) -> Result<Json<TokenList>,
             .iter()
             .map(|(id, token)| describe(id, token, registry.hosts.assigned.tokens.get(id)))
             .collect(),
-        revoked_nodes: revoked
-            .map(|(name, until)| RevokedNode { name: name.clone(), until: until.as_secs_f64() })
-            .collect(),
+        revoked_nodes: revoked.map(|(name, until)| describe_revoked(name, *until, &agents)).collect(),
     }))
 }
 
@@ -113,22 +111,32 @@ pub(crate) async fn revoke_node(
 ) -> Result<Json<RevokedNode>, Failure> {
     check_name("name", &name)?;
     check_node_name(&name)?;
+    let registry = admin.registry().await?;
     let at = admin.now();
     let until = after(at, REVOCATION_PERIOD);
     admin.commit(AccessChange::RevokeNode { name: name.clone(), at, until }).await?;
-    Ok(Json(RevokedNode { name, until: until.as_secs_f64() }))
+    Ok(Json(describe_revoked(&name, until, &agent_names(&registry))))
+}
+
+/// Returns the node names of the admitted and the unreachable agents.
+fn agent_names(registry: &State) -> BTreeSet<u64> {
+    let admitted = registry.admitted.values().filter_map(|agent| agent.node?.name);
+    admitted.chain(registry.unreachable.values().filter_map(|agent| agent.node?.name)).collect()
+}
+
+fn describe_revoked(name: &str, until: UnixTime, agents: &BTreeSet<u64>) -> RevokedNode {
+    let unknown = AgentNode::number_of(name).is_none_or(|number| !agents.contains(&number));
+    RevokedNode { name: name.to_owned(), until: until.as_secs_f64(), unknown }
 }
 
 /// Rejects a name that no certificate can have, such as a host name. Revoking it would lock nobody out.
 fn check_node_name(name: &str) -> Result<(), ApiError> {
     let digits = name.rsplit_once('.').map_or(name, |(_login, digits)| digits);
-    if digits.len() == NODE_NAME_DIGITS
-        && digits.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
-    {
+    if AgentNode::number_of(digits).is_some() {
         return Ok(());
     }
     Err(ApiError::invalid(format!(
-        "'{name}' is no node name, which has {NODE_NAME_DIGITS} hexadecimal digits; the master has logged \
+        "'{name}' is no node name, such as 3f9c2a71d04be658; the master has logged \
          that name when it issued the host's certificate"
     )))
 }

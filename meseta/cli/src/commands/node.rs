@@ -6,7 +6,8 @@ use anyhow::Context as _;
 use clap::Subcommand;
 
 use crate::connection::ConnectionArgs;
-use crate::output::print;
+use crate::exit;
+use crate::output::{print, print_note};
 
 /// The verb of `meseta host` for certificates.
 #[derive(Debug, Subcommand)]
@@ -25,12 +26,21 @@ impl NodeVerb {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let Self::Revoke { names, connection } = self;
         let client = connection.connect()?;
+        let mut status = ExitCode::SUCCESS;
         for name in names {
-            client.revoke_node(&name).with_context(|| format!("cannot revoke node {name}"))?;
+            let node = client.revoke_node(&name).with_context(|| format!("cannot revoke node {name}"))?;
+            if node.unknown {
+                print_note(&format!(
+                    "no agent has the node name {name}; check its spelling. If a master or a removed host has this \
+                     name, that host is now locked out"
+                ));
+                status = exit::NOT_FOUND.into();
+                continue;
+            }
             print(&format!(
                 "node {name} is revoked; if others know its join token, also run 'meseta auth token rotate'\n"
             ));
         }
-        Ok(ExitCode::SUCCESS)
+        Ok(status)
     }
 }
