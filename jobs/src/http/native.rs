@@ -324,10 +324,12 @@ impl Caller<'_> {
         );
         if part.elements.is_some() && !suits_tasks {
             let advice = if action == JobAction::Restart {
-                ". To rerun an ended task, submit the job again with its index in --array; 'meseta job requeue' \
-                 restarts a running one"
+                format!(
+                    ". 'meseta job requeue' restarts a running task; {}",
+                    api::jobs::array_rerun_advice(None)
+                )
             } else {
-                ""
+                String::new()
             };
             return Err(Refusal::Invalid(format!(
                 "'{}' applies only to a whole array; name the job '{name}'{advice}",

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::job_file::{JobId, JobKind, JobSpec, Scale, ServiceSpec, Workload};
-use api::jobs::JobAdjustment;
+use api::jobs::{JobAdjustment, array_rerun_advice};
 use protocol::Ranges;
 
 use super::allowances::written_limit;
@@ -72,14 +72,15 @@ impl Admission<'_> {
         let version = self.tables.current(name);
         let has_ended =
             |elements: &Ranges| elements.intersection(&self.tables.open_elements(name)).is_empty();
-        let problem = if version.spec.kind() != JobKind::Batch {
+        let ended_tasks = format!("these array tasks have ended; {}", array_rerun_advice(None));
+        let problem: &str = if version.spec.kind() != JobKind::Batch {
             "it is no batch job; use 'meseta restart'"
         } else if !self.tables.is_active(name) && part.elements.is_some() {
-            "it has ended; to rerun some tasks, submit it again with their indices in --array"
+            &ended_tasks
         } else if !self.tables.is_active(name) {
             "it has ended; 'meseta restart' runs it again with a new number"
         } else if part.elements.as_ref().is_some_and(has_ended) {
-            "these array tasks have ended; submit their indices again"
+            &ended_tasks
         } else if version.lease.is_some() {
             "it is attached to a command; stop it, and run that command again"
         } else if version.spec.placement.queue.no_requeue {

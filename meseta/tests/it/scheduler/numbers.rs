@@ -45,8 +45,8 @@ fn name_with_an_index_selects_an_array_task_or_gets_advice() {
     user.until("sweep", |job| job["succeeded"] == 1 && job["state"] == "stopped");
     user.expect(&["submit", "--name=one", "--hold", "--", "true"], 0, "one");
     for (line, advice) in [
-        ("restart sweep.4", "in --array"),
-        ("job requeue sweep.4", "in --array"),
+        ("restart sweep.4", "with --array=INDICES"),
+        ("job requeue sweep.4", "with --array=INDICES"),
         ("restart one.0", "name the whole job"),
         ("scale one 2", "neither a service nor an array"),
     ] {

@@ -652,6 +652,11 @@ pub struct JobSummary {
     pub message: String,
 }
 
+/// Explains how to rerun tasks of an array. Without `indices`, the advice has a placeholder.
+pub fn array_rerun_advice(indices: Option<&str>) -> String {
+    format!("to rerun only some tasks, submit the job again with --array={}", indices.unwrap_or("INDICES"))
+}
+
 /// A job with its tasks and its history.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobDetails {

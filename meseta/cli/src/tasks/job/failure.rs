@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use api::job_file::JobKind;
-use api::jobs::{JobDetails, JobState, TaskReport};
+use api::jobs::{JobDetails, JobState, TaskReport, array_rerun_advice};
 use client::{Client, ClientError, SandboxClient, TaskSandbox};
 use protocol::TaskState;
 use protocol::output::{Cursor, OutputRequest, OutputState, Stream};
@@ -73,10 +73,8 @@ pub(in crate::tasks) fn rerun_advice(job: &JobDetails) -> Option<String> {
         && summary.succeeded > 0
         && !summary.failed_indices.is_empty()
         && job.spec.array().is_some();
-    let indices =
-        if summary.failed_indices.len() > SHOWN_CHARS { "INDICES" } else { &summary.failed_indices };
-    is_partial
-        .then(|| format!("to repeat only the failed tasks, submit the job again with --array={indices}"))
+    let indices = Some(summary.failed_indices.as_str()).filter(|indices| indices.len() <= SHOWN_CHARS);
+    is_partial.then(|| array_rerun_advice(indices))
 }
 
 fn last_failure<'a>(tasks: impl Iterator<Item = &'a TaskReport>) -> Option<&'a TaskReport> {

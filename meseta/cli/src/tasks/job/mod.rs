@@ -28,9 +28,13 @@ use super::scheduler::SchedulerArgs;
 use crate::exit::{self, not_found, usage};
 use crate::output::{Format, ListArgs, Listing, print, print_note};
 
-const RESTART_HELP: &str = "To rerun only some tasks of a finished array, submit the job again with their \
-                            indices, as in --array=3,7. To restart a running task, use 'meseta job requeue sweep.3' \
-                            in an array, and 'meseta task kill web.0' in a service.";
+fn restart_help() -> String {
+    format!(
+        "A finished array restarts as a whole; {}. To restart a running task, use 'meseta job requeue sweep.3' in an \
+         array, and 'meseta task kill web.0' in a service.",
+        api::jobs::array_rerun_advice(None)
+    )
+}
 
 /// The most frequent actions on a job, which need no noun.
 #[derive(Debug, Subcommand)]
@@ -62,7 +66,7 @@ pub enum DailyCommand {
         change: JobChangeArgs,
     },
     /// Replace a service's instances, or rerun a whole finished job
-    #[command(after_help = RESTART_HELP)]
+    #[command(after_help = restart_help())]
     Restart {
         /// The jobs to restart
         #[arg(value_name = "JOB", required = true)]
