@@ -56,6 +56,11 @@ pub struct Uri {
     pub output_file: Option<String>,
 }
 
+impl Uri {
+    /// The start of a URI that contains its file, which follows in base64.
+    pub const INLINE_PREFIX: &str = "data:;base64,";
+}
+
 impl CommandInfo {
     /// Creates a shell command without environment, files and user.
     pub fn shell(text: impl Into<String>) -> Self {

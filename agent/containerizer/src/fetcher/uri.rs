@@ -17,7 +17,6 @@ use crate::launch::logger::layout;
 /// Maximum length of a URI in a message, in bytes.
 const MAX_MESSAGE_BYTES: usize = 512;
 const SHA256_FRAGMENT: &str = "#sha256=";
-const INLINE_PREFIX: &str = "data:;base64,";
 /// Maximum length of inline content in base64. It is passed in an environment variable, which Linux limits to 128 KiB.
 const MAX_INLINE_BYTES: usize = 96 << 10;
 /// Output files of the task in the sandbox.
@@ -172,7 +171,7 @@ fn parse_source(
     settings: &FetcherSettings,
     variables: &TaskVariables,
 ) -> Result<Source, UriError> {
-    if let Some(content) = value.strip_prefix(INLINE_PREFIX) {
+    if let Some(content) = value.strip_prefix(Uri::INLINE_PREFIX) {
         return if content.len() <= MAX_INLINE_BYTES {
             Ok(Source::Inline(content.to_owned()))
         } else {
@@ -239,7 +238,7 @@ pub(super) fn redact(value: &str) -> String {
             let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
             format!("{scheme}://{host}{path}")
         }
-        None if value.starts_with(INLINE_PREFIX) => format!("{INLINE_PREFIX}..."),
+        None if value.starts_with(Uri::INLINE_PREFIX) => format!("{}...", Uri::INLINE_PREFIX),
         None => value.to_owned(),
     };
     if text.len() > MAX_MESSAGE_BYTES {

@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use protocol::Uri;
 use protocol::resources::bounded;
 use serde::{Deserializer, Serialize, Serializer};
 use serde_json::Value;
@@ -131,7 +132,7 @@ fn abbreviate_files(value: &mut Value) {
         Value::Object(fields) => fields.values_mut().for_each(abbreviate_files),
         Value::Array(items) => items.iter_mut().for_each(abbreviate_files),
         Value::String(text) => {
-            if let Some(encoded) = text.strip_prefix("data:;base64,") {
+            if let Some(encoded) = text.strip_prefix(Uri::INLINE_PREFIX) {
                 *text = format!("({} bytes)", encoded.trim_end_matches('=').len() * 3 / 4);
             }
         }

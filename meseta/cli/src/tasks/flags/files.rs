@@ -10,6 +10,7 @@ use api::job_file::limits::MAX_SCRIPT_BYTES;
 use api::job_file::{CommandLine, FetchSpec, JobFile, SpecError};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use compose::LocalReads;
+use protocol::Uri;
 
 use crate::exit::usage;
 use crate::output::snippets::FaultyJobFile;
@@ -100,7 +101,7 @@ fn inline_uri(file: File) -> io::Result<String> {
             "a pipe or a device can supply at most 64KB; write its content to a file",
         ));
     }
-    Ok(format!("data:;base64,{}", BASE64_STANDARD.encode(content)))
+    Ok(format!("{}{}", Uri::INLINE_PREFIX, BASE64_STANDARD.encode(content)))
 }
 
 /// Returns the download for a URL, or for the content of a local file.
