@@ -227,6 +227,11 @@ mod tests {
     }
 
     #[test]
+    fn help_of_submit_shows_how_to_send_a_local_file() {
+        assert!(page(&root(), &["submit".to_owned()]).contains(r#"source = "nginx.conf""#));
+    }
+
+    #[test]
     fn overview_lists_every_command() {
         let root = root();
         let text = overview(&root);

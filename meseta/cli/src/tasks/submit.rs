@@ -31,8 +31,14 @@ pub struct PlanArgs {
     report: JobReportArgs,
 }
 
+const FILE_HELP: &str = r#"'meseta job init' writes a job file to start from. In a job file, 'files' gives
+each task a copy of a local text file, at a path in its sandbox or its image:
+
+  files = [{ path = "/etc/nginx/nginx.conf", source = "nginx.conf" }]"#;
+
 /// The arguments of `meseta submit`.
 #[derive(Debug, Args)]
+#[command(after_help = FILE_HELP)]
 pub struct SubmitArgs {
     /// Wait for the result, as 'meseta wait' does
     #[arg(long)]

@@ -104,6 +104,46 @@ fn wait_for_an_update_fails_after_a_rollback_but_not_after_scaling() {
     assert!(errors.concat().contains("replaced by version 4 (rolled back"), "{errors:?}");
 }
 
+/// Writes the file of an application whose service `shop/web` is ready once it has created the file `ready`.
+fn application_file(directory: &Path, script: &str, fields: &str) -> String {
+    let path = directory.join("shop.toml");
+    let text = format!(
+        "name='shop'\n[jobs.web]\ncommand='{script}; exec sleep 600'\nupdate.min_healthy_time=0\n\
+         readiness={{command='test -e ready',interval='100ms'}}\n{fields}"
+    );
+    std::fs::write(&path, text).unwrap();
+    path.display().to_string()
+}
+
+#[test]
+fn failed_up_suggests_a_rollback_unless_it_was_automatic() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
+    let user = JobsUser::of(&address);
+    user.expect(&["up", &application_file(directory.path(), "touch ready", "")], 0, "is ready");
+
+    let file = application_file(directory.path(), "true", "update.deadline='2s'");
+    let report = user.expect(&["up", &file], 1, "has not come up");
+    assert!(!report.contains("meseta rollback"), "{report}");
+
+    let file = application_file(directory.path(), "false", "");
+    user.expect(&["up", &file, "--wait_timeout=2s"], 1, "'meseta rollback shop/web' returns to it");
+}
+
+#[test]
+fn history_shows_the_end_of_a_changed_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
+    let user = JobsUser::of(&address);
+    for end in ["first", "second"] {
+        let files = format!("files=[{{path='settings',content='{end:>200}'}}]");
+        user.expect(&["up", &application_file(directory.path(), "touch ready", &files)], 0, "is ready");
+    }
+    user.expect(&["job", "history", "shop/web"], 0, "second");
+}
+
 #[test]
 fn failed_update_shows_the_output_of_the_faulty_instance_once() {
     let directory = tempfile::tempdir().unwrap();

@@ -17,6 +17,7 @@ use crate::output::{Progress, print, print_progress};
 use crate::tasks::ingress::await_addresses;
 use crate::tasks::job::{
     JobReportArgs, culprit_of_version, exit_status, headline, print_last_output, replacement_of,
+    rollback_advice,
 };
 
 /// Time for which jobs may keep failing or lack agents while no other job makes progress. Many programs crash until
@@ -206,12 +207,15 @@ impl ApplicationWait<'_> {
         was_shown || !is_done || self.change_of(&job.name).is_some_and(is_new)
     }
 
-    /// Prints the last lines of the task that best explains a failure.
+    /// Prints the last lines of the task that best explains a failure, and the way back to a working version.
     fn show_output(&self, job: &JobSummary) -> anyhow::Result<()> {
         let Some(change) = self.change_of(&job.name) else { return Ok(()) };
         let details = self.client.job(&job.name.exact())?;
         if let Some(task) = culprit_of_version(self.client, &details, change.version) {
             print_last_output("up", self.client, &task);
+        }
+        if let Some(advice) = rollback_advice(&details, change.version) {
+            print_progress("up", &advice);
         }
         Ok(())
     }

@@ -77,6 +77,14 @@ pub(in crate::tasks) fn rerun_advice(job: &JobDetails) -> Option<String> {
     is_partial.then(|| array_rerun_advice(indices))
 }
 
+/// Explains how to leave a failing version of a service, if an earlier version still has a ready instance.
+pub(in crate::tasks) fn rollback_advice(job: &JobDetails, version: u64) -> Option<String> {
+    let summary = &job.summary;
+    let is_previous = |task: &TaskReport| task.outdated && task.healthy == Some(true);
+    (summary.kind == JobKind::Service && summary.version == version && job.tasks.iter().any(is_previous))
+        .then(|| format!("an earlier version still runs; 'meseta rollback {}' returns to it", summary.name))
+}
+
 fn last_failure<'a>(tasks: impl Iterator<Item = &'a TaskReport>) -> Option<&'a TaskReport> {
     let end = |task: &TaskReport| task.ended_at.unwrap_or_default();
     tasks.filter(|task| task.failed).max_by(|one, other| end(one).total_cmp(&end(other)))

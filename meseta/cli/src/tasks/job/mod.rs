@@ -16,7 +16,7 @@ use protocol::JobClass;
 use protocol::notation::Span;
 
 pub(super) use self::failure::{
-    culprit, culprit_of_version, last_output, output_in, print_last_output, rerun_advice,
+    culprit, culprit_of_version, last_output, output_in, print_last_output, rerun_advice, rollback_advice,
 };
 pub use self::show::job_listing;
 pub(super) use self::show::{NEEDS_BALANCER, headline, jobs_table, plan_text};

@@ -220,7 +220,7 @@ pub(super) fn versions(client: &Client, name: &JobId) -> anyhow::Result<Listing>
             version.version.to_string(),
             date(Some(version.submitted_at)),
             version.note.clone(),
-            format!("{:.200}", version.changes.join("; ")),
+            version.changes.join("; "),
             version.images.join(" "),
         ];
         listing.push(cells, &version);

@@ -8,7 +8,7 @@ use api::job_file::JobKind;
 use api::jobs::{JobId, JobState, JobSummary, TaskReport, VersionReport};
 use client::Client;
 
-use super::failure::{culprit, has_recovered, print_last_output, rerun_advice};
+use super::failure::{culprit, has_recovered, print_last_output, rerun_advice, rollback_advice};
 use super::show::headline;
 use crate::exit::{self, usage};
 use crate::output::{Format, Progress, REFRESH_INTERVAL, print, print_note, print_progress, single_line};
@@ -68,14 +68,11 @@ impl FailureLog {
                 "wait",
                 "waiting for a restart; to correct the job, press Ctrl-C and submit it again",
             );
-            let is_previous = |other: &TaskReport| other.outdated && other.healthy == Some(true);
             // `tasks` has only those that have changed.
-            let details = client.without_retries().job(&job.name.exact());
-            if details.is_ok_and(|details| details.tasks.iter().any(is_previous)) {
-                print_progress(
-                    "wait",
-                    &format!("an earlier version still runs; 'meseta rollback {}' returns to it", job.name),
-                );
+            if let Ok(details) = client.without_retries().job(&job.name.exact())
+                && let Some(advice) = rollback_advice(&details, job.version)
+            {
+                print_progress("wait", &advice);
             }
         }
         self.reported_until = task.ended_at;
