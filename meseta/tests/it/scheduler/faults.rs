@@ -145,6 +145,28 @@ fn history_shows_the_end_of_a_changed_file() {
 }
 
 #[test]
+fn waiting_up_and_restart_fail_if_their_version_is_replaced() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
+    let user = JobsUser::of(&address);
+    // Only the first instance ever becomes ready.
+    let script = format!("mkdir {}/once && touch ready", directory.path().display());
+    user.expect(&["up", &application_file(directory.path(), &script, "")], 0, "is ready");
+    let file = application_file(directory.path(), "true", "");
+
+    for (version, words) in [(2, ["restart", "--wait", "shop/web"]), (4, ["up", "-f", file.as_str()])] {
+        let waiting = user.start(&words);
+        user.until("shop/web", |job| job["version"] == version);
+        user.expect(&["rollback", "shop/web"], 0, "rolled back");
+        let (status, _, errors) = waiting.wait();
+        assert_eq!(status.code(), Some(1), "{errors:?}");
+        let problem = format!("version {version} of shop/web was replaced");
+        assert!(errors.concat().contains(&problem), "{errors:?}");
+    }
+}
+
+#[test]
 fn failed_update_shows_the_output_of_the_faulty_instance_once() {
     let directory = tempfile::tempdir().unwrap();
     let (_master, address) = start_master(directory.path());
