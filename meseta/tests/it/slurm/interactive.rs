@@ -132,6 +132,8 @@ fn openssh_and_rsync_reach_a_job_without_a_daemon() {
          done
          mkdir -p data/below; head -c 5000000 /dev/urandom >data/below/big; touch data/{1..3}; chmod 444 data/1
          rsync -a -e 'ssh -F config' data/ box.meseta:synced; diff -r data work/synced
+         # Packets that wait for a slow reader are joined, and exceed the agent's limit for one record.
+         ssh -F config box.meseta 'sleep 1; cat >late' <data/below/big; cmp data/below/big work/late
          scp -F config -rp data box.meseta:copied; scp -F config -r box.meseta:copied back; diff -r data back
          printf 'mkdir a\\nrename a b\\nln -s b c\\nrmdir b\\n' | sftp -F config -b - box.meseta >&2; readlink work/c
          printf 'GET /health HTTP/1.0\\r\\n\\r\\n' >request

@@ -17,8 +17,9 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use super::{CHUNK_BYTES, RemoteConsole, call_of, spawn};
 use crate::ClientError;
 
-/// Interval of heartbeats in idle input, so that firewalls keep its connection open. Source: Mesos.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
+/// Interval of heartbeats in idle input. They keep the connection open, and only a failed write shows that the agent has
+/// rejected the input. With the 30 seconds of Mesos, such a session would hang for a minute and a half.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The size of the terminal, until it is sent.
 type PendingSize = Arc<Mutex<Option<WindowSize>>>;
@@ -62,7 +63,13 @@ impl InputSender {
 
     /// Sends data as [`Self::send`] does, but blocks the thread.
     pub fn send_blocking(&self, bytes: Vec<u8>) -> bool {
-        self.messages.send(process_io::data(data::Type::Stdin, bytes.into())).is_ok()
+        let send =
+            |bytes: Vec<u8>| self.messages.send(process_io::data(data::Type::Stdin, bytes.into())).is_ok();
+        if bytes.len() <= CHUNK_BYTES {
+            return send(bytes);
+        }
+        // Agents limit the size of a record.
+        bytes.chunks(CHUNK_BYTES).all(|chunk| send(chunk.to_vec()))
     }
 
     /// Sends data at the pace of the container; empty data ends the input. Returns `false` if the container takes no more.
@@ -155,5 +162,26 @@ impl Read for InputBody {
             }));
         }
         Read::read(&mut self.current, buffer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_input_is_sent_in_small_records() {
+        let (messages, received) = sync_channel(100);
+        let input = InputSender { messages, resized: PendingSize::default() };
+        let bytes: Vec<u8> = (0..251).cycle().take(2 * CHUNK_BYTES + 1).collect();
+
+        assert!(input.send_blocking(bytes.clone()));
+        assert!(input.send_blocking(Vec::new()));
+
+        let records: Vec<Vec<u8>> =
+            received.try_iter().map(|message| message.data.unwrap().data().to_vec()).collect();
+        let sizes: Vec<usize> = records.iter().map(Vec::len).collect();
+        assert_eq!(sizes, [CHUNK_BYTES, CHUNK_BYTES, 1, 0]);
+        assert_eq!(records.concat(), bytes);
     }
 }
