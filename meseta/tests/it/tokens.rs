@@ -49,13 +49,13 @@ fn tokens_are_created_listed_and_revoked() {
 }
 
 #[test]
-fn unknown_node_is_revoked_without_reporting_success() {
+fn unknown_node_is_revoked_with_a_warning() {
     let directory = tempfile::tempdir().unwrap();
     let (_master, address) = start_master(directory.path());
 
     let (code, stdout, stderr) = run(&address, &["host", "revoke", "3f9c2a71d04be658"]);
 
-    assert_eq!((code, stdout.as_str()), (Some(66), ""), "{stderr}");
+    assert_eq!((code, stdout.as_str()), (Some(0), ""), "{stderr}");
     assert!(stderr.contains("no agent has the node name 3f9c2a71d04be658"), "{stderr}");
     let state: Value = serde_json::from_str(&run(&address, &["auth", "token", "list", "--json"]).1).unwrap();
     assert_eq!(state["revoked_nodes"][0]["name"], "3f9c2a71d04be658");

@@ -6,7 +6,6 @@ use anyhow::Context as _;
 use clap::Subcommand;
 
 use crate::connection::ConnectionArgs;
-use crate::exit;
 use crate::output::{print, print_note};
 
 /// The verb of `meseta host` for certificates.
@@ -26,7 +25,6 @@ impl NodeVerb {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let Self::Revoke { names, connection } = self;
         let client = connection.connect()?;
-        let mut status = ExitCode::SUCCESS;
         for name in names {
             let node = client.revoke_node(&name).with_context(|| format!("cannot revoke node {name}"))?;
             if node.unknown {
@@ -34,13 +32,12 @@ impl NodeVerb {
                     "no agent has the node name {name}; check its spelling. If a master or a removed host has this \
                      name, that host is now locked out"
                 ));
-                status = exit::NOT_FOUND.into();
                 continue;
             }
             print(&format!(
                 "node {name} is revoked; if others know its join token, also run 'meseta auth token rotate'\n"
             ));
         }
-        Ok(status)
+        Ok(ExitCode::SUCCESS)
     }
 }
