@@ -130,8 +130,7 @@ pub(super) fn task(jobs: &Jobs, name: &JobId, task: &Attempt) -> TaskReport {
         state: task.state,
         reason: task.reason,
         healthy: task.ended_at().is_none().then(|| jobs.is_ready(task)),
-        fails_checks: (version.spec.readiness().is_some() && !task.passes_check)
-            || (version.spec.task.health.is_some() && task.healthy != Some(true)),
+        fails_checks: !task.passes_all_checks(&version.spec),
         framework_id: task.framework_id.clone(),
         agent_id: task.agent_id.clone(),
         agent_address: task.agent_address.clone(),
@@ -161,13 +160,14 @@ pub(super) fn tasks(jobs: &Jobs, name: &JobId) -> Vec<TaskReport> {
 
 /// Returns [`VersionReport::replaces_previous`].
 fn replaces(new: &JobVersion, old: &JobVersion) -> bool {
-    // The rollback of a restart, or to another build of the same image, changes no field.
+    // The rollback of a restart changes no field.
     let returns_to_earlier_tasks = new.template != old.template && new.template != new.number;
     let mut adjusted = old.spec.clone();
     adjusted.placement.priority = new.spec.placement.priority;
     adjusted.placement.class = new.spec.placement.class;
     adjusted.placement.queue.qos = new.spec.placement.queue.qos;
-    new.spec.kind() == JobKind::Service && (returns_to_earlier_tasks || !is_scaling(&adjusted, &new.spec))
+    let differs = !is_scaling(&adjusted, &new.spec) || new.digests.contradict(&old.digests);
+    new.spec.kind() == JobKind::Service && (returns_to_earlier_tasks || differs)
 }
 
 fn versions(jobs: &Jobs, name: &JobId) -> Vec<VersionReport> {

@@ -55,7 +55,8 @@ fn unknown_node_is_revoked_with_a_warning() {
 
     let (code, stdout, stderr) = run(&address, &["host", "revoke", "3f9c2a71d04be658"]);
 
-    assert_eq!((code, stdout.as_str()), (Some(0), ""), "{stderr}");
+    assert_eq!(code, Some(0), "{stderr}");
+    assert!(stdout.starts_with("node 3f9c2a71d04be658 is revoked"), "{stdout}");
     assert!(stderr.contains("no agent has the node name 3f9c2a71d04be658"), "{stderr}");
     let state: Value = serde_json::from_str(&run(&address, &["auth", "token", "list", "--json"]).1).unwrap();
     assert_eq!(state["revoked_nodes"][0]["name"], "3f9c2a71d04be658");

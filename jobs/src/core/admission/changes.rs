@@ -70,17 +70,16 @@ impl Admission<'_> {
     pub(in crate::core) fn check_requeue(&self, part: &JobPart) -> Result<(), Refusal> {
         let name = &part.name;
         let version = self.tables.current(name);
-        let has_ended =
-            |elements: &Ranges| elements.intersection(&self.tables.open_elements(name)).is_empty();
+        let has_ended = |elements: &Ranges| {
+            !self.tables.is_active(name) || elements.intersection(&self.tables.open_elements(name)).is_empty()
+        };
         let ended_tasks = format!("these array tasks have ended; {}", array_rerun_advice(None));
         let problem: &str = if version.spec.kind() != JobKind::Batch {
             "it is no batch job; use 'meseta restart'"
-        } else if !self.tables.is_active(name) && part.elements.is_some() {
+        } else if part.elements.as_ref().is_some_and(has_ended) {
             &ended_tasks
         } else if !self.tables.is_active(name) {
             "it has ended; 'meseta restart' runs it again with a new number"
-        } else if part.elements.as_ref().is_some_and(has_ended) {
-            &ended_tasks
         } else if version.lease.is_some() {
             "it is attached to a command; stop it, and run that command again"
         } else if version.spec.placement.queue.no_requeue {

@@ -38,6 +38,13 @@ fn address_in_cluster(status: &TaskStatus) -> Option<Ipv4Addr> {
 }
 
 impl Attempt {
+    /// Reports whether the last results of the readiness check and the health check are positive, if the job has them.
+    pub(crate) fn passes_all_checks(&self, spec: &JobSpec) -> bool {
+        let is_ready = spec.readiness().is_none() || self.passes_check;
+        let is_healthy = spec.task.health.is_none() || self.healthy == Some(true);
+        is_ready && is_healthy
+    }
+
     pub(in crate::core) fn update(&mut self, spec: &JobSpec, status: &TaskStatus, now: Time) {
         let is_reconciled = status.reason == Some(Reason::Reconciliation);
         let is_running = status.state == TaskState::Running;
@@ -53,8 +60,7 @@ impl Attempt {
         if self.container_ip.is_none() && spec.service().is_some() && spec.task.joins_cluster_network() {
             self.container_ip = address_in_cluster(status);
         }
-        let is_healthy = spec.task.health.is_none() || self.healthy == Some(true);
-        let is_ready = is_running && self.passes_check && is_healthy;
+        let is_ready = is_running && self.passes_all_checks(spec);
         self.ready_since = is_ready.then(|| self.ready_since.unwrap_or(now));
         let is_unreachable = status.state == TaskState::Unreachable;
         self.unreachable_since = is_unreachable.then(|| self.unreachable_since.unwrap_or(now));

@@ -29,7 +29,7 @@ impl ImageDigests {
     }
 
     /// Reports whether both have recorded an image, with different digests.
-    pub(in crate::core) fn contradict(&self, other: &Self) -> bool {
+    pub(crate) fn contradict(&self, other: &Self) -> bool {
         self.by_name.iter().any(|(name, digest)| other.by_name.get(name).is_some_and(|other| other != digest))
     }
 

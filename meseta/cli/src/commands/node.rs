@@ -29,10 +29,9 @@ impl NodeVerb {
             let node = client.revoke_node(&name).with_context(|| format!("cannot revoke node {name}"))?;
             if node.unknown {
                 print_note(&format!(
-                    "no agent has the node name {name}; check its spelling. If a master or a removed host has this \
-                     name, that host is now locked out"
+                    "no agent has the node name {name}; check its spelling, unless it belongs to a master, a scheduler \
+                     or a removed host"
                 ));
-                continue;
             }
             print(&format!(
                 "node {name} is revoked; if others know its join token, also run 'meseta auth token rotate'\n"

@@ -163,7 +163,8 @@ fn thousand_dropped_sessions_leave_nothing() {
     eventually(1, || cluster.processes().len());
     // `meseta run` may have connected since, to read the output.
     // With cgroup v1, the first reading of statistics also opens three counters of memory pressure.
-    let allowed = [before[0], before[1] + 2 + 3, 0, before[3]];
+    let counters = if std::path::Path::new("/sys/fs/cgroup/memory").exists() { 3 } else { 0 };
+    let allowed = [before[0], before[1] + 2 + counters, 0, before[3]];
     eventually(vec![0; 4], || {
         count(&cluster).iter().zip(allowed).map(|(now, most)| now.saturating_sub(most)).collect()
     });
