@@ -1969,6 +1969,10 @@ class TaskReport(Model):
     failed: bool
     """Whether the task or a sidecar it depends on failed, as opposed to being stopped or moved."""
 
+    fails_checks: bool | None = None
+    """Whether the last result of the health check or the readiness check is missing or negative. An ended
+    task retains its last results."""
+
     framework_id: str
     """The framework that launched the task."""
 
@@ -2028,6 +2032,10 @@ class VersionReport(Model):
 
     note: str
     """A summary of the change, such as "scaled to 3"."""
+
+    replaces_previous: bool | None = None
+    """Whether this version of a service deploys something else than the previous one. Scaling, a restart, and
+    a change of the priority, class or quality of service do not count."""
 
     submitted_at: float
     """The time of the change."""
@@ -3534,6 +3542,10 @@ class RevokedNode(Model):
 
     name: str
     """The name in the node's certificates."""
+
+    unknown: bool | None = None
+    """Whether no agent in the registry has this name. The name is then mistyped, or belongs to a master or a
+    removed host."""
 
     until: float
     """The time by which all the node's certificates will have expired, in seconds since 1970."""
