@@ -158,7 +158,7 @@ pub(super) fn tasks(jobs: &Jobs, name: &JobId) -> Vec<TaskReport> {
     jobs.tasks(&owner).chain(ended).map(|one| task(jobs, &owner, one)).collect()
 }
 
-/// Returns [`VersionReport::replaces_previous`].
+/// Reports whether the new version of a service deploys something else than the old one.
 fn replaces(new: &JobVersion, old: &JobVersion) -> bool {
     // The rollback of a restart changes no field.
     let returns_to_earlier_tasks = new.template != old.template && new.template != new.number;
