@@ -44,7 +44,7 @@ excuses! {
     TaskIgnored: "before the start: the agent did not follow the task's master",
     TaskNotStored: "before the start: the agent has exited before it had stored the task",
     TaskRevived: "an update is missing, because a new leader does not know that its task was declared lost",
-    NoAgentForJobs: "jobs do not run, because the operator has deactivated all agents",
+    NoAgentForJobs: "jobs do not run, because the operator has deactivated the agents that they need",
 }
 
 /// Number of uses of each excuse. Printed as a table that also has the unused ones.

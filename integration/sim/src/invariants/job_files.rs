@@ -152,7 +152,10 @@ impl Invariant for JobFiles {
             .and_then(JobsHost::machine)
             .ok_or("no scheduler runs")?;
         ensure!(self.world.borrow().files.is_empty(), "files are not acknowledged");
-        if !self.log.check_agents(cluster)? {
+        let unfinished = jobs.tables().jobs.iter().filter(|(_, job)| job.result().is_none());
+        let specs = unfinished.map(|(name, _)| &jobs.current(name).spec);
+        let gang_sizes = specs.filter(|spec| spec.kind() == JobKind::Batch).map(JobSpec::members);
+        if !self.log.check_agents(cluster, gang_sizes.max().unwrap_or(1) as usize)? {
             return Ok(());
         }
         for (pid, agent) in cluster.agents().filter(|_| jobs.is_active(&"single".into())) {

@@ -31,6 +31,8 @@ pub struct TaskLosses {
     http_executors: BTreeMap<Pid, ExecutorKey>,
     /// When a master last received a framework's call to shut an executor down.
     shutdown_calls: BTreeMap<ExecutorKey, Time>,
+    /// The executors whose exit their agent has reported, until it receives their next launch.
+    exited_executors: BTreeSet<ExecutorKey>,
     /// The master with which each agent has registered last. It ignores all others.
     followed: BTreeMap<Pid, Pid>,
     /// The agents that each master knows to be unreachable. `AgentLosses` checks the causes.
@@ -86,7 +88,9 @@ impl TaskLosses {
                 let mut tasks = self.tasks.values().filter(|task| task.executor == key);
                 let has_cause = self.shutdown_calls.get(&key) == Some(&now)
                     || tasks.any(|task| self.causes.final_cause(&history, task).is_some());
-                assert!(has_cause, "{key:?} is shut down without a cause");
+                // A repeated update can make a master shut down an executor that has exited. That excuses no loss.
+                let has_exited = self.exited_executors.contains(&key);
+                assert!(has_cause || has_exited, "{key:?} is shut down without a cause");
             }
             AgentEvent::Drain { .. } => {
                 let drained = self.drained.entry(master.clone()).or_default();
@@ -104,7 +108,9 @@ impl TaskLosses {
         match event {
             AgentEvent::ShutdownExecutor { framework_id, executor_id } => {
                 let key = (agent.clone(), framework_id.clone(), executor_id.clone());
-                self.causes.executor_shutdowns.insert(key, now);
+                if !self.exited_executors.contains(&key) {
+                    self.causes.executor_shutdowns.insert(key, now);
+                }
             }
             AgentEvent::KillTask { task_id, .. } => {
                 if let Some(task) = self.tasks.get_mut(task_id).filter(|task| task.requested_end.is_some()) {
@@ -130,6 +136,7 @@ impl TaskLosses {
             task.received = Some(now);
             task.ignored = ignored;
             if *launch_executor {
+                self.exited_executors.remove(&task.executor);
                 self.causes.executor_launches.insert(task.executor.clone(), now);
             }
         }
@@ -151,6 +158,9 @@ impl TaskLosses {
                 if result.message.starts_with("the resources are in use") =>
             {
                 self.causes.conflicts.insert(agent.clone(), now);
+            }
+            AgentCall::ExecutorExited { framework_id, executor_id, .. } => {
+                self.exited_executors.insert((agent.clone(), framework_id.clone(), executor_id.clone()));
             }
             AgentCall::Update(update) => self.reported(agent, &update.status),
             _ => {}
