@@ -184,10 +184,26 @@ impl<'a> HostSearch<'a> {
             load = load.plus(release.load);
             let free = || releases[..=position].iter().map(|one| one.resources).chain([&host.free]).sum();
             if load.contains(self.demand.shape().load) && self.can_use(host, free) {
-                return release.at;
+                return if self.fits_beside_services(host) { release.at } else { NEVER };
             }
         }
         NEVER
+    }
+
+    /// Reports whether the bookings that never end leave enough of an agent. The sum of its releases is too large while
+    /// the agent is overbooked, as it is when another framework has won the race for the resources of a launch.
+    fn fits_beside_services(self, host: &Host) -> bool {
+        let standing = self.demand.standing();
+        let mut lasting = host
+            .bookings
+            .iter()
+            .filter(|booking| booking.end_for(standing, self.view.now) == NEVER)
+            .peekable();
+        if lasting.peek().is_none() {
+            return true;
+        }
+        let rest = host.total.clone() - lasting.map(|booking| &booking.resources).sum();
+        Load::of(&rest).contains(self.demand.shape().load)
     }
 
     fn suits_eventually(self, host: &Host) -> bool {

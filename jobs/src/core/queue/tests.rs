@@ -69,7 +69,11 @@ fn with_editor(sizes: &[u32], test: impl FnOnce(&mut QueueEditor<'_>)) {
 
 /// Adds a batch job, and runs a pass.
 fn submit(editor: &mut QueueEditor<'_>, name: &str, lines: &str) -> Arc<JobVersion> {
-    let mut version = JobVersion::sample(&format!("type='batch';{lines}"));
+    submit_file(editor, name, &format!("type='batch';{lines}"))
+}
+
+fn submit_file(editor: &mut QueueEditor<'_>, name: &str, lines: &str) -> Arc<JobVersion> {
+    let mut version = JobVersion::sample(lines);
     Arc::make_mut(&mut version).spec.name = name.into();
     Arc::make_mut(&mut version).job_number = 100 * editor.tables.jobs.len() as u64;
     editor.tables.add_sample_job(&version);
@@ -218,6 +222,23 @@ fn job_that_is_larger_than_all_agents_retains_its_outlook_after_a_change() {
         editor.fleet.exclude(&"a0".into(), true);
         let view = QueueEditor::view(editor);
         assert_eq!(view.known_outlook(&view.queue.demands[&version.spec.name]), Some(false));
+    });
+}
+
+#[test]
+fn overbooked_agent_is_not_reserved_for_a_job_that_cannot_fit_beside_its_service() {
+    with_editor(&[4], |editor| {
+        submit_file(editor, "web", "type='service';resources.cpus=2");
+        submit(editor, "short", "resources.cpus=2;time_limit='1h'");
+        let mut capacity = editor.fleet.agent(&"a0".into()).unwrap().clone();
+        capacity.used_by_others = "cpus:2".parse().unwrap();
+        editor.fleet.set(&"a0".into(), Some(capacity));
+
+        let version = submit(editor, "large", "resources.cpus=3");
+
+        let view = QueueEditor::view(editor);
+        assert_eq!(view.known_outlook(&view.queue.demands[&version.spec.name]), Some(false));
+        assert!(view.queue.plan.of(&version.spec.name).is_none());
     });
 }
 
