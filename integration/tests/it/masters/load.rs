@@ -146,7 +146,9 @@ struct LoadScheduler {
 impl LoadScheduler {
     fn tasks_for(&self, offer: &Offer) -> Vec<TaskInfo> {
         let mut state = self.state.0.lock().unwrap();
-        let alive = |task: &&LoadTask| task.states.last().is_none_or(|state| !state.is_terminal());
+        // A launch that was lost with a master stays unknown for ever.
+        let is_over = |state: &TaskState| state.is_terminal() || *state == TaskState::Unknown;
+        let alive = |task: &&LoadTask| !task.states.last().is_some_and(is_over);
         let long = state.long().filter(alive).count();
         let all = state.tasks.values().filter(alive).count();
         let (name, script) = if long < LONG_TASKS {
