@@ -100,7 +100,16 @@ impl Session {
         }
         // `Registered` is the first callback, and none follows `Shutdown`.
         let takes_tasks = self.phase == Phase::Running && self.registered;
+        let is_late_registration = self.phase == Phase::Running
+            && !self.registered
+            && matches!(self.connection, Connection::BackingOff { .. });
         match event {
+            // An agent that was only suspended sends the tasks behind this late reply, and never repeats them.
+            ExecutorEvent::Subscribed { executor, framework, agent_id, agent } if is_late_registration => {
+                self.registered = true;
+                self.push(Callback::Registered { executor, framework, agent_id, agent }, out);
+                self.push(Callback::Disconnected, out);
+            }
             ExecutorEvent::Subscribed { executor, framework, agent_id, agent } => {
                 // The end of a link can overtake the reply of an agent that has exited. Without a link, the session
                 // would not notice that exit, so it ignores the reply and subscribes again.

@@ -281,3 +281,16 @@ fn executor_without_a_task_ends_on_sigterm() {
         assert!(outputs.iter().any(|output| output.starts_with(expected)), "{event}: {outputs:?}");
     }
 }
+
+#[test]
+fn task_behind_a_late_first_reply_is_launched() {
+    let mut script = ExecutorScript::default();
+    for line in ["session", "start", "silent"] {
+        script.step(line);
+    }
+    assert_eq!(script.step("subscribed"), ["callback registered at a"]);
+    script.step("launch t");
+    assert_eq!(script.step("returned"), ["callback Disconnected"]);
+    assert_eq!(script.step("returned"), ["callback launch t"]);
+    assert_eq!(script.step("wait"), ["link", r#"send subscribe tasks=["t"] updates=[]"#]);
+}
