@@ -38,6 +38,7 @@ excuses! {
     ExecutorIdle: "before the start: a kill has left the task's executor without work",
     ExecutorNotLaunched: "before the start: the containerizer has failed to launch the executor",
     ExecutorLaunchNotSent: "before the start: the executor's launch has not reached the agent",
+    ExecutorNotStored: "before the start: the agent has exited before it had stored the executor",
     LaunchInterruptedTwice: "before the start: the agent has exited twice during the launch",
     OperationDropped: "before the start: the operation that the task needs was dropped",
     TaskNotDelivered: "before the start: an outage has kept the task from its agent",

@@ -185,7 +185,15 @@ impl LossCauses {
         let recently = |event: Option<Time>| is_recent(history, task.agent(), event, task.launched);
         let outage =
             history.faults.longest_outage(agent, agent, task.launched - TERMINATION_TIME, history.now());
+        // The master keeps an executor whose launch an agent has lost, until that agent has answered its reconciliation.
+        let launch = self.executor_launches.get(&task.executor).copied();
+        let ends_since = |time| history.faults.ends_since(agent, time);
+        let is_launch_lost = recently(launch)
+            && launch.is_some_and(|at| {
+                at < task.launched && ends_since(at) > ends_since(task.launched.min(at + LAUNCH_TIME + STALL))
+            });
         first(&[
+            (is_launch_lost, Excuse::ExecutorNotStored),
             (task.lacks_executor, Excuse::ExecutorLaunchNotSent),
             (recently(history.executor_crash(&task.executor)), Excuse::ExecutorCrashed),
             (recently(history.failed_launch(&task.executor)), Excuse::ExecutorNotLaunched),
