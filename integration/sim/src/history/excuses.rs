@@ -38,14 +38,14 @@ excuses! {
     ExecutorIdle: "before the start: a kill has left the task's executor without work",
     ExecutorNotLaunched: "before the start: the containerizer has failed to launch the executor",
     ExecutorLaunchNotSent: "before the start: the executor's launch has not reached the agent",
-    ExecutorNotStored: "before the start: the agent has exited before it had stored the executor",
     LaunchInterruptedTwice: "before the start: the agent has exited twice during the launch",
     OperationDropped: "before the start: the operation that the task needs was dropped",
     TaskNotDelivered: "before the start: an outage has kept the task from its agent",
     TaskIgnored: "before the start: the agent did not follow the task's master",
     TaskNotStored: "before the start: the agent has exited before it had stored the task",
     TaskRevived: "an update is missing, because a new leader does not know that its task was declared lost",
-    NoAgentForJobs: "jobs do not run, because the operator has deactivated the agents that they need",
+    TooFewAgentsForGangs: "gangs do not run, because the operator has deactivated too many agents",
+    NoAgentForJobs: "jobs do not run, because the operator has deactivated all agents",
 }
 
 /// Number of uses of each excuse. Printed as a table that also has the unused ones.

@@ -13,8 +13,9 @@ use jobs::core::{JobResult, Submission};
 use libactor::sim::SimEvent;
 use libactor::{Random, Time};
 
-use super::launch_log::LaunchLog;
+use super::launch_log::{LaunchLog, active_agents};
 use super::{Invariant, ensure};
+use crate::history::Excuse;
 use crate::job_parts::PICKED;
 use crate::jobs_host::{self, JobsHost, JobsWorld};
 use crate::{Message, SimulatedCluster};
@@ -85,6 +86,48 @@ impl JobFiles {
         this
     }
 
+    fn check_batch_jobs(&self, jobs: &jobs::core::Jobs) -> Result<(), String> {
+        for (name, job) in jobs.tables().jobs.iter() {
+            let spec = &jobs.current(name).spec;
+            let is_done = if *name == ORPHANED || *name == PICKED {
+                job.result() == Some(JobResult::Stopped)
+            } else {
+                job.result() == Some(JobResult::Succeeded) && self.is_complete(name, spec.size())
+            };
+            ensure!(
+                job.rollout.is_none() && (spec.kind() != JobKind::Batch || is_done),
+                "{name} is not done: {}",
+                jobs.explainer().explain(name)
+            );
+        }
+        let time_of = |variables: &BTreeMap<String, String>| {
+            jobs::time::parse_time(variables.get("MESETA_SCHEDULED_AT")?)
+        };
+        let runs: BTreeSet<_> = self
+            .log
+            .launched
+            .values()
+            .filter_map(|variables| Some((time_of(variables)?, &variables["MESETA_JOB"])))
+            .collect();
+        let gaps: Vec<_> =
+            runs.iter().zip(runs.iter().skip(1)).map(|(one, next)| next.0.since(one.0)).collect();
+        // An outage of more than a minute has one run for all its times, and an event.
+        let outages = jobs.tables().jobs["tick"]
+            .events
+            .iter()
+            .filter(|event| event.message.starts_with("missed"))
+            .count();
+        let irregular: Vec<_> = gaps.iter().filter(|gap| **gap != PERIOD).collect();
+        ensure!(
+            runs.len() == RUNS
+                && irregular.len() <= outages
+                && irregular.iter().all(|gap| gap.as_secs() > 60),
+            "runs are lost or doubled: {gaps:?}"
+        );
+        self.world.borrow().parts.check_rows(jobs)?;
+        self.check_notifications(jobs)
+    }
+
     fn check_notifications(&self, jobs: &jobs::core::Jobs) -> Result<(), String> {
         for (name, job) in jobs.tables().jobs.iter() {
             let is_due =
@@ -152,10 +195,7 @@ impl Invariant for JobFiles {
             .and_then(JobsHost::machine)
             .ok_or("no scheduler runs")?;
         ensure!(self.world.borrow().files.is_empty(), "files are not acknowledged");
-        let unfinished = jobs.tables().jobs.iter().filter(|(_, job)| job.result().is_none());
-        let specs = unfinished.map(|(name, _)| &jobs.current(name).spec);
-        let gang_sizes = specs.filter(|spec| spec.kind() == JobKind::Batch).map(JobSpec::members);
-        if !self.log.check_agents(cluster, gang_sizes.max().unwrap_or(1) as usize)? {
+        if !self.log.check_agents(cluster)? {
             return Ok(());
         }
         for (pid, agent) in cluster.agents().filter(|_| jobs.is_active(&"single".into())) {
@@ -179,45 +219,20 @@ impl Invariant for JobFiles {
                 jobs.explainer().explain(name)
             );
         }
-        for (name, job) in jobs.tables().jobs.iter() {
-            let spec = &jobs.current(name).spec;
-            let is_done = if *name == ORPHANED || *name == PICKED {
-                job.result() == Some(JobResult::Stopped)
-            } else {
-                job.result() == Some(JobResult::Succeeded) && self.is_complete(name, spec.size())
-            };
-            ensure!(
-                job.rollout.is_none() && (spec.kind() != JobKind::Batch || is_done),
-                "{name} is not done: {}",
-                jobs.explainer().explain(name)
-            );
-        }
-        let time_of = |variables: &BTreeMap<String, String>| {
-            jobs::time::parse_time(variables.get("MESETA_SCHEDULED_AT")?)
-        };
-        let runs: BTreeSet<_> = self
-            .log
-            .launched
-            .values()
-            .filter_map(|variables| Some((time_of(variables)?, &variables["MESETA_JOB"])))
-            .collect();
-        let gaps: Vec<_> =
-            runs.iter().zip(runs.iter().skip(1)).map(|(one, next)| next.0.since(one.0)).collect();
-        // An outage of more than a minute has one run for all its times, and an event.
-        let outages = jobs.tables().jobs["tick"]
-            .events
-            .iter()
-            .filter(|event| event.message.starts_with("missed"))
-            .count();
-        let irregular: Vec<_> = gaps.iter().filter(|gap| **gap != PERIOD).collect();
-        ensure!(
-            runs.len() == RUNS
-                && irregular.len() <= outages
-                && irregular.iter().all(|gap| gap.as_secs() > 60),
-            "runs are lost or doubled: {gaps:?}"
-        );
         self.check_numbers()?;
-        self.world.borrow().parts.check_rows(jobs)?;
-        self.check_notifications(jobs)
+        // Either all batch jobs are gangs, or none.
+        if jobs.tables().jobs.iter().any(|(name, _)| is_blocked_gang(cluster, jobs, name)) {
+            cluster.excuse(Excuse::TooFewAgentsForGangs);
+            return Ok(());
+        }
+        self.check_batch_jobs(jobs)
     }
+}
+
+/// Reports whether an unfinished job has more members than the operator has left agents active.
+fn is_blocked_gang(cluster: &SimulatedCluster, jobs: &jobs::core::Jobs, name: &JobId) -> bool {
+    let spec = &jobs.current(name).spec;
+    spec.kind() == JobKind::Batch
+        && jobs.is_active(name)
+        && active_agents(cluster).is_some_and(|active| active < spec.members() as usize)
 }

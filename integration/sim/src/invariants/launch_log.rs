@@ -59,20 +59,24 @@ impl LaunchLog {
         tasks.filter(|id| !self.gone.contains(*id)).filter(is_own).cloned().collect()
     }
 
-    /// Checks that the tasks of removed agents have ended. Returns whether an operator has left the `needed`
-    /// number of agents for jobs.
-    pub(super) fn check_agents(&self, cluster: &SimulatedCluster, needed: usize) -> Result<bool, String> {
+    /// Checks that the tasks of removed agents have ended. Returns whether an operator has left any agent for jobs.
+    pub(super) fn check_agents(&self, cluster: &SimulatedCluster) -> Result<bool, String> {
         for id in cluster.executors().flat_map(|(_, executor)| executor.tasks()) {
             ensure!(!self.gone.contains(id), "{id} still runs, though its agent was marked gone");
         }
-        let agents = cluster.master().ok_or("no master leads")?.agents();
-        if agents.len() == cluster.agents().count()
-            && agents.iter().all(|agent| agent.pid.is_some())
-            && agents.iter().filter(|agent| agent.active).count() < needed
-        {
+        ensure!(cluster.master().is_some(), "no master leads");
+        if active_agents(cluster) == Some(0) {
             cluster.excuse(Excuse::NoAgentForJobs);
             return Ok(false);
         }
         Ok(true)
     }
+}
+
+/// Returns the number of agents that the operator has left active, once all agents are connected.
+pub(super) fn active_agents(cluster: &SimulatedCluster) -> Option<usize> {
+    let agents = cluster.master()?.agents();
+    let are_connected =
+        agents.len() == cluster.agents().count() && agents.iter().all(|agent| agent.pid.is_some());
+    are_connected.then(|| agents.iter().filter(|agent| agent.active).count())
 }

@@ -185,21 +185,18 @@ impl LossCauses {
         let recently = |event: Option<Time>| is_recent(history, task.agent(), event, task.launched);
         let outage =
             history.faults.longest_outage(agent, agent, task.launched - TERMINATION_TIME, history.now());
-        // The master keeps an executor whose launch an agent has lost, until that agent has answered its reconciliation.
+        // The master retains an executor whose launch a reboot has erased, until the agent answers its reconciliation.
         let launch = self.executor_launches.get(&task.executor).copied();
-        let ends_since = |time| history.faults.ends_since(agent, time);
-        let is_launch_lost = recently(launch)
-            && launch.is_some_and(|at| {
-                at < task.launched && ends_since(at) > ends_since(task.launched.min(at + LAUNCH_TIME + STALL))
-            });
+        let is_erased =
+            recently(launch) && launch.is_some_and(|at| history.faults.has_rebooted(agent.ip(), at));
         first(&[
-            (is_launch_lost, Excuse::ExecutorNotStored),
             (task.lacks_executor, Excuse::ExecutorLaunchNotSent),
             (recently(history.executor_crash(&task.executor)), Excuse::ExecutorCrashed),
             (recently(history.failed_launch(&task.executor)), Excuse::ExecutorNotLaunched),
             (recently(self.executor_shutdowns.get(&task.executor).copied()), Excuse::ExecutorShutDown),
             (recently(self.early_kills.get(&task.executor).copied()), Excuse::ExecutorIdle),
             (outage >= RECOVERY_TIME, Excuse::AgentStayedAway),
+            (is_erased, Excuse::HostRebooted),
         ])
     }
 }

@@ -138,7 +138,7 @@ impl Invariant for ServiceKinds {
             self.world.borrow().files.is_empty() && inputs.remaining.is_empty(),
             "inputs are outstanding"
         );
-        if !self.log.check_agents(cluster, 1)? {
+        if !self.log.check_agents(cluster)? {
             return Ok(());
         }
         for (name, job) in jobs.tables().jobs.iter() {

@@ -194,6 +194,7 @@ impl TaskLosses {
         let id = &status.task_id;
         let Some(task) = self.tasks.get_mut(id).filter(|task| task.phase != TaskPhase::Ended) else { return };
         task.phase = TaskPhase::Running(executor.address());
+        self.exited_executors.remove(&task.executor);
         match status.state {
             TaskState::Finished | TaskState::Failed => self.end(id, Excuse::TaskCompleted),
             state if state.is_terminal() => self.stopped(id),
