@@ -23,13 +23,13 @@ pub trait Executor: Send + 'static {
         let _ = (driver, executor, framework, agent_id, agent);
     }
 
-    /// The executor has subscribed again after the agent was restarted.
+    /// The executor has subscribed again after a disconnection.
     fn reregistered(&mut self, driver: &ExecutorDriver, agent_id: &AgentId, agent: &AgentInfo) {
         let _ = (driver, agent_id, agent);
     }
 
-    /// The agent's process has exited and may be restarted. Only called if the framework checkpoints; otherwise the
-    /// executor is shut down at once.
+    /// The agent does not respond, or its process has exited. Launches and kills that were on their way may still follow.
+    /// If the framework does not checkpoint, an exit shuts the executor down instead.
     fn disconnected(&mut self, driver: &ExecutorDriver) {
         let _ = driver;
     }

@@ -112,7 +112,7 @@ impl Session {
             }
             ExecutorEvent::Subscribed { executor, framework, agent_id, agent } => {
                 // The end of a link can overtake the reply of an agent that has exited. Without a link, the session
-                // would not notice that exit, so it ignores the reply and subscribes again.
+                // would not notice that exit, so it subscribes again.
                 if !matches!(self.connection, Connection::Subscribing { .. }) {
                     return;
                 }

@@ -96,14 +96,14 @@ pub enum Callback {
         /// The agent that runs the executor.
         agent: AgentInfo,
     },
-    /// The executor has subscribed again after the agent was restarted.
+    /// The executor has subscribed again after a disconnection.
     Reregistered {
         /// The ID of the agent.
         agent_id: AgentId,
         /// The agent that runs the executor.
         agent: AgentInfo,
     },
-    /// The agent's process has exited and may be restarted.
+    /// The agent's process has exited and may be restarted, or does not respond.
     Disconnected,
     /// The agent launches a task.
     Launch(TaskInfo),
