@@ -100,10 +100,10 @@ impl PeerChannel {
         }
         let run = self.run.get_or_insert_with(|| PeerRun::new(now, message.sent));
         let completed = run.receive(now, message);
-        if run.is_complete() {
+        // The reply to a possible replay is also sent right after a stall, when the peer's list may be outdated.
+        if run.is_complete() && echo.held_nanos.is_some() {
             self.confirmed_at = self.confirmed_at.max(Some(echo.sent_after(now)));
-            self.is_answered |=
-                echo.held_nanos.is_some() && Time::from_nanos(echo.reading.nanos) >= self.requested_at;
+            self.is_answered |= Time::from_nanos(echo.reading.nanos) >= self.requested_at;
         }
         completed
     }

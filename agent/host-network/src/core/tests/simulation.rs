@@ -134,27 +134,34 @@ fn relations_follow_the_directory_despite_faults_and_end_without_a_trace() {
 
 #[test]
 fn virtual_addresses_leave_unready_instances_within_two_seconds() {
-    for seed in seeds() {
-        let mut world = NetworkWorld::new(seed, &public_directory(HOSTS));
-        let mut checker = StalenessChecker::default();
-        world.loss = world.random.below(200);
-        world.replays = world.random.below(200);
-        for _ in 0..100 {
-            inject(&mut world);
-            let pause = 20 + world.random.below(1000);
-            world.run_checking(pause, |world| checker.check(world, seed));
-        }
+    seeds().for_each(check_virtual_addresses);
+}
 
-        world.loss = 0;
-        world.hosts.iter_mut().for_each(|host| host.condition = HostCondition::Running);
-        world.run(4000);
-        let states = world.hosts.iter().flat_map(|host| &host.states);
-        let ready: Vec<_> =
-            states.filter(|(_, state)| **state == Serving::Ready).map(|(address, _)| *address).collect();
-        let attached: usize = world.hosts.iter().map(|host| host.states.len()).sum();
-        for host in &world.hosts {
-            assert_eq!(host.backends, ready, "seed {seed}");
-            assert_eq!(host.view.containers.len(), attached, "seed {seed}");
-        }
+#[test]
+fn reply_to_a_replay_after_a_stall_does_not_revive_an_unready_instance() {
+    check_virtual_addresses(290);
+}
+
+fn check_virtual_addresses(seed: u64) {
+    let mut world = NetworkWorld::new(seed, &public_directory(HOSTS));
+    let mut checker = StalenessChecker::default();
+    world.loss = world.random.below(200);
+    world.replays = world.random.below(200);
+    for _ in 0..100 {
+        inject(&mut world);
+        let pause = 20 + world.random.below(1000);
+        world.run_checking(pause, |world| checker.check(world, seed));
+    }
+
+    world.loss = 0;
+    world.hosts.iter_mut().for_each(|host| host.condition = HostCondition::Running);
+    world.run(4000);
+    let states = world.hosts.iter().flat_map(|host| &host.states);
+    let ready: Vec<_> =
+        states.filter(|(_, state)| **state == Serving::Ready).map(|(address, _)| *address).collect();
+    let attached: usize = world.hosts.iter().map(|host| host.states.len()).sum();
+    for host in &world.hosts {
+        assert_eq!(host.backends, ready, "seed {seed}");
+        assert_eq!(host.view.containers.len(), attached, "seed {seed}");
     }
 }
