@@ -95,7 +95,7 @@ impl JobFiles {
                 job.result() == Some(JobResult::Succeeded) && self.is_complete(name, spec.size())
             };
             ensure!(
-                job.rollout.is_none() && (spec.kind() != JobKind::Batch || is_done),
+                spec.kind() != JobKind::Batch || is_done,
                 "{name} is not done: {}",
                 jobs.explainer().explain(name)
             );
@@ -220,6 +220,8 @@ impl Invariant for JobFiles {
             );
         }
         self.check_numbers()?;
+        ensure!(jobs.tables().jobs.values().all(|job| job.rollout.is_none()), "an update has not ended");
+        ensure!(!jobs.is_active(&ORPHANED.into()), "the lease of {ORPHANED} has not expired");
         // Either all batch jobs are gangs, or none.
         if jobs.tables().jobs.iter().any(|(name, _)| is_blocked_gang(cluster, jobs, name)) {
             cluster.excuse(Excuse::TooFewAgentsForGangs);
