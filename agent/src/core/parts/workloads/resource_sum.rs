@@ -138,12 +138,14 @@ mod tests {
         let start = clock.now();
         tasks.extend((1..TASKS).map(|_| harness.run("F", "e").0));
         let all_launched = clock.now();
+        assert_eq!(harness.agent.frameworks()[&"F".into()].tasks.len(), tasks.len());
         for (number, task_id) in (0..).zip(&tasks) {
             let mut status = TaskStatus::new(task_id.clone(), TaskState::Finished, Source::Executor);
             status.uuid = Some(Uuid::from_random(number));
             harness.feed(call(ExecutorCallKind::Update(status)));
         }
         let all_finished = clock.now();
+        assert!(harness.agent.frameworks()[&"F".into()].tasks.is_empty());
         let rate = |took: std::time::Duration| f64::from(TASKS) / took.as_secs_f64();
         println!(
             "{TASKS} tasks of one executor: {:.0} launches/s, {:.0} terminations/s",
