@@ -23,7 +23,7 @@ use tokio::time::timeout;
 use super::processes::Masters;
 use crate::measurement::{Measurement, Results};
 use crate::setup::{STALL_TIMEOUT, Scale, Setup};
-use crate::simulated::agents::{self, Registered};
+use crate::simulated::agents::{self, AgentProfile, Registered};
 
 const MASTERS: usize = 3;
 /// Agents that share a node, and therefore a connection to the master.
@@ -148,10 +148,12 @@ async fn measure(
     let mut nodes = Vec::new();
     let (sender, registrations) = mpsc::channel(2 * count);
     let mut agents = Vec::new();
+    // A new leader is announced just before it accepts registrations.
+    let profile = AgentProfile { retry_interval: Some(BACKOFF), ..agents::SMALL_HOST };
     for first in (0..count).step_by(AGENTS_PER_NODE) {
         let node = Node::bind(NodeConfig { security: security(), ..NodeConfig::default() }).await?;
         let indices = first..count.min(first + AGENTS_PER_NODE);
-        agents.extend(agents::spawn(&node, agents::SMALL_HOST, indices, |_| None, &sender)?);
+        agents.extend(agents::spawn(&node, profile, indices, |_| None, &sender)?);
         nodes.push(node);
     }
     let mut leaders = LeaderDetector::start(&nodes[0], &masters)?;

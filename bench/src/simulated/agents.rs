@@ -29,12 +29,14 @@ pub(crate) struct AgentProfile {
     pub(crate) timestamp: Option<UnixTime>,
     /// Whether the agent stores new tasks, to report them to the next leader.
     pub(crate) stores_launches: bool,
+    /// Time after which the agent repeats an unanswered registration.
+    pub(crate) retry_interval: Option<Duration>,
 }
 
 pub(crate) const SMALL_HOST: AgentProfile =
-    AgentProfile { info, version: "bench", timestamp: None, stores_launches: true };
+    AgentProfile { info, version: "bench", timestamp: None, stores_launches: true, retry_interval: None };
 
-/// Event that an agent sends whenever it has registered or reregistered, with the address of the master.
+/// Event that an agent sends once for each [`Register`], when it has registered, with the address of the master.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Registered(pub(crate) Option<Pid>);
 
@@ -51,6 +53,11 @@ pub(crate) struct FormerAgent {
 struct Register {
     leader: Pid,
 }
+
+/// Timer for the answer to a registration.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename = "meseta.bench.RetryRegistration")]
+struct RetryRegistration;
 
 /// Starts agents on a node. `former` returns the ID and the tasks of agents that have registered before.
 pub(crate) fn spawn(
@@ -73,6 +80,7 @@ pub(crate) fn spawn(
                     index,
                     agent_id: None,
                     leader: None,
+                    is_registered: false,
                     updates: 0,
                     tasks: BTreeMap::new(),
                     frameworks: BTreeMap::new(),
@@ -81,7 +89,11 @@ pub(crate) fn spawn(
                 .with_former(former)
             },
             |install| {
-                install.mailbox(MAILBOX).message::<AgentEvent>().message::<Register>();
+                install
+                    .mailbox(MAILBOX)
+                    .message::<AgentEvent>()
+                    .message::<Register>()
+                    .message::<RetryRegistration>();
             },
         )?;
         agents.push((node.clone(), pid));
@@ -95,6 +107,7 @@ struct Agent {
     index: usize,
     agent_id: Option<AgentId>,
     leader: Option<Pid>,
+    is_registered: bool,
     updates: u64,
     tasks: BTreeMap<TaskId, Task>,
     frameworks: BTreeMap<FrameworkId, FrameworkInfo>,
@@ -117,6 +130,13 @@ impl Agent {
         }
     }
 
+    fn register_until_answered(&self) {
+        if let Some(interval) = self.profile.retry_interval {
+            self.me.tell_after(interval, RetryRegistration);
+        }
+        self.register();
+    }
+
     fn register(&self) {
         let version = self.profile.version.into();
         let agent = AgentInfo { id: self.agent_id.clone(), ..(self.profile.info)(self.index) };
@@ -134,7 +154,12 @@ impl Agent {
         });
     }
 
-    fn report_registered(&self) {
+    fn report_registered(&mut self) {
+        // The master may answer each attempt.
+        if self.is_registered {
+            return;
+        }
+        self.is_registered = true;
         if self.events.try_send(Registered(self.leader.clone())).is_err() {
             tracing::error!("an event of the benchmark is lost");
         }
@@ -168,7 +193,16 @@ impl Actor for Agent {
 impl Receive<Register> for Agent {
     fn receive(&mut self, Register { leader }: Register, _from: Option<Pid>, _ctx: &mut Context<Self>) {
         self.leader = Some(leader);
-        self.register();
+        self.is_registered = false;
+        self.register_until_answered();
+    }
+}
+
+impl Receive<RetryRegistration> for Agent {
+    fn receive(&mut self, _: RetryRegistration, _from: Option<Pid>, _ctx: &mut Context<Self>) {
+        if !self.is_registered {
+            self.register_until_answered();
+        }
     }
 }
 
@@ -227,4 +261,46 @@ pub(crate) async fn wait_for_all(
         missing -= usize::from(leader.is_none() || event.0.as_ref() == leader);
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use libactor::NodeConfig;
+
+    use super::*;
+
+    /// A master that reports each call to the test, and never answers.
+    struct SilentMaster(mpsc::Sender<AgentCall>);
+
+    impl Actor for SilentMaster {
+        type Context = Context<Self>;
+    }
+
+    impl Receive<AgentCall> for SilentMaster {
+        fn receive(&mut self, call: AgentCall, _from: Option<Pid>, _ctx: &mut Context<Self>) {
+            // The test needs only the first calls.
+            let _ = self.0.try_send(call);
+        }
+    }
+
+    #[test]
+    fn unanswered_registration_is_repeated() {
+        libactor::run(async {
+            let node = Node::bind(NodeConfig::default()).await.unwrap();
+            let (sender, mut calls) = mpsc::channel(2);
+            let create = move |_| SilentMaster(sender);
+            let master = node.spawn_with("master", create, |install| {
+                install.message::<AgentCall>();
+            });
+            let (events, _registrations) = mpsc::channel(1);
+            let profile = AgentProfile { retry_interval: Some(Duration::from_millis(10)), ..SMALL_HOST };
+            let agents = spawn(&node, profile, 0..1, |_| None, &events).unwrap();
+            register(&agents, &master.unwrap(), Duration::ZERO, &mut Random::new(1)).await;
+            for _ in 0..2 {
+                let call = tokio::time::timeout(STALL_TIMEOUT, calls.recv()).await.unwrap();
+                assert!(matches!(call, Some(AgentCall::Register { .. })));
+            }
+            node.shutdown().await;
+        });
+    }
 }

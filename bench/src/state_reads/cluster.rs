@@ -1,5 +1,6 @@
 //! Master with simulated agents that already run tasks, and a scheduler that launches one task at a time.
 
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -38,7 +39,13 @@ impl SimulatedCluster {
             Node::bind(NodeConfig { delegate: Some(master::NAME.into()), ..NodeConfig::default() }).await?;
         let master = start_master(&node).await?;
         let (sender, mut events) = mpsc::channel(size.agents);
-        let profile = AgentProfile { info, version: "1", timestamp: Some(TIMESTAMP), stores_launches: false };
+        let profile = AgentProfile {
+            info,
+            version: "1",
+            timestamp: Some(TIMESTAMP),
+            stores_launches: false,
+            retry_interval: None,
+        };
         let former = |index| Some(former_agent(index, size.tasks_per_agent));
         let actors = agents::spawn(&node, profile, 0..size.agents, former, &sender)?;
         agents::register(&actors, &master, Duration::ZERO, &mut Random::new(1)).await;
@@ -59,7 +66,8 @@ impl SimulatedCluster {
         let scheduler_clock = clock.clone();
         let create = move |me| LaunchingScheduler {
             link: SchedulerLink::new(me, master),
-            offers: Vec::new(),
+            offers: VecDeque::new(),
+            awaits_offer: true,
             accepted: None,
             clock: scheduler_clock,
             progress: sender,
@@ -127,7 +135,10 @@ fn web_task(agent_id: &AgentId, index: usize, number: usize) -> Task {
 
 struct LaunchingScheduler {
     link: SchedulerLink,
-    offers: Vec<(OfferId, AgentId)>,
+    /// The oldest offer is used first, so that the tasks do not fill one agent.
+    offers: VecDeque<(OfferId, AgentId)>,
+    /// Whether the next launch is due and only lacks an offer.
+    awaits_offer: bool,
     accepted: Option<Time>,
     clock: Clock,
     progress: mpsc::Sender<Duration>,
@@ -135,7 +146,8 @@ struct LaunchingScheduler {
 
 impl LaunchingScheduler {
     fn launch(&mut self) {
-        let Some((offer_id, agent_id)) = self.offers.pop() else { return };
+        self.awaits_offer = self.offers.is_empty();
+        let Some((offer_id, agent_id)) = self.offers.pop_front() else { return };
         let resources: Resources = "cpus:0.1;mem:32".parse().expect("resources");
         let task = TaskInfo::command(
             format!("launched-{offer_id}"),
@@ -164,7 +176,7 @@ impl Receive<Event> for LaunchingScheduler {
             Event::Subscribed { framework_id, .. } => self.link.subscribed(framework_id),
             Event::Offers(offers) => {
                 self.offers.extend(offers.into_iter().map(|offer| (offer.id, offer.agent_id)));
-                if self.accepted.is_none() {
+                if self.awaits_offer {
                     self.launch();
                 }
             }
@@ -184,5 +196,24 @@ impl Receive<Event> for LaunchingScheduler {
             }
             _ => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn offers_during_a_pause_start_no_second_series_of_launches() {
+        libactor::run(async {
+            let size = Size { agents: 20, tasks_per_agent: 1, readers: 0 };
+            let cluster = SimulatedCluster::start(size).await.unwrap();
+            let clock = Clock::real();
+            let start = clock.now();
+            let launches = cluster.launch_for(Duration::from_secs(1)).await.unwrap();
+            let pauses = LAUNCH_PAUSE * u32::try_from(launches.len() - 1).unwrap();
+            assert!(launches.iter().sum::<Duration>() + pauses <= clock.now().since(start));
+            cluster.stop().await;
+        });
     }
 }
