@@ -11,9 +11,9 @@ use crate::core::checkpoint::RecordKey;
 /// The journal may exceed twice the size of its valid records by this much.
 const MAX_GARBAGE_BYTES: usize = 256 << 10;
 
-/// Maximum size of the records that one group copies from the start of the journal to its end: about the size of a
-/// usual group.
-const MAX_MOVED_BYTES: usize = 32 << 10;
+/// Size of the records that a small group may copy from the start of the journal to its end: about the size of a
+/// usual group. A larger group may copy as much as it adds, so that the compaction keeps up.
+const USUAL_MOVED_BYTES: usize = 32 << 10;
 
 /// The newest record of each key, encoded.
 #[derive(Debug, Default)]
@@ -80,7 +80,9 @@ impl RecordIndex {
         let mut obsolete = Vec::new();
         let mut moved = Vec::new();
         let mut moved_bytes = 0;
-        while self.bytes > 2 * self.live_bytes + MAX_GARBAGE_BYTES && moved_bytes < MAX_MOVED_BYTES {
+        let added_bytes = group.changes.iter().flat_map(|entry| &entry.record).map(Bytes::len).sum();
+        let max_moved_bytes = USUAL_MOVED_BYTES.max(added_bytes);
+        while self.bytes > 2 * self.live_bytes + MAX_GARBAGE_BYTES && moved_bytes < max_moved_bytes {
             let Some(oldest) = self.journal.pop_front() else { break };
             self.bytes -= oldest.bytes;
             obsolete.extend((0..oldest.values).map(|part| (oldest.sequence, part)));
@@ -103,6 +105,21 @@ impl RecordIndex {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn compaction_keeps_up_with_large_groups_behind_many_small_ones() {
+        let entry = |key, bytes: usize| Entry { key, record: Some(Bytes::from(vec![0_u8; bytes])) };
+        let task = |number: u32| RecordKey::Task("F".into(), number.to_string().into());
+        let stable = (0..100).map(|number| entry(task(number), USUAL_MOVED_BYTES));
+        let replaced = (0..100).map(|_| entry(task(100), 1 << 20));
+        let mut index = RecordIndex::default();
+        for (sequence, change) in (1..).zip(stable.chain(replaced)) {
+            let mut record = Group::new(vec![change]);
+            index.compact(&mut record);
+            index.add(StoredRecord { sequence, values: 1, record });
+            assert!(index.bytes < 4 * index.live_bytes, "{} bytes after group {sequence}", index.bytes);
+        }
+    }
 
     #[test]
     fn key_that_a_group_changes_repeatedly_is_moved_once() {

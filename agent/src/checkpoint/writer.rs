@@ -18,7 +18,7 @@ use super::index::RecordIndex;
 use crate::core::checkpoint::{Batch, Change, Record, RecordKey};
 use crate::core::limits::FULL_CHECKPOINT_WRITE_BYTES;
 
-/// Maximum number of obsolete journal values that are removed after each group.
+/// Maximum number of obsolete journal values that are removed after each group, so that their backlog shrinks.
 const MAX_REMOVED_VALUES: usize = 256;
 
 /// Size from which a group continues in another record of the journal, in bytes. Far below the limit of a record.
@@ -30,11 +30,13 @@ pub(super) struct Writer {
     directory: PathBuf,
     journal: Journal,
     index: RecordIndex,
+    /// Values that may be removed once the groups written so far are durable.
+    obsolete: Vec<journal::Key>,
 }
 
 impl Writer {
     pub(super) fn new(directory: &Path, journal: Journal, index: RecordIndex) -> Self {
-        Self { directory: directory.to_owned(), journal, index }
+        Self { directory: directory.to_owned(), journal, index, obsolete: Vec::new() }
     }
 
     pub(super) fn index(&self) -> &RecordIndex {
@@ -86,7 +88,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes a group of any size and removes what it makes obsolete. Durable after [`Writer::sync`].
+    /// Writes a group of any size. [`Writer::sync`] makes it durable, and discards what it has made obsolete.
     pub(super) fn write(&mut self, mut group: Group) -> io::Result<()> {
         let obsolete = self.index.compact(&mut group);
         let mut part = Vec::new();
@@ -102,7 +104,7 @@ impl Writer {
             part.push(entry);
         }
         self.append(Group { changes: part, ..group })?;
-        self.journal.discard(obsolete);
+        self.obsolete.extend(obsolete);
         Ok(())
     }
 
@@ -121,7 +123,7 @@ impl Writer {
 
     pub(super) fn sync(&mut self) -> io::Result<()> {
         self.journal.sync()?;
-        // Obsolete values may only be removed after the group that replaces them is durable.
+        self.journal.discard(self.obsolete.drain(..));
         self.journal.remove_discarded(MAX_REMOVED_VALUES).map(drop)
     }
 }

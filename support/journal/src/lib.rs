@@ -22,6 +22,8 @@ mod mark;
 mod open;
 mod records;
 mod space;
+#[cfg(test)]
+mod tests;
 mod verify;
 
 use std::collections::VecDeque;
@@ -61,10 +63,10 @@ pub struct Config {
 }
 
 impl Config {
-    /// Maximum number of values written between two syncs. They fill less than a segment: sled reuses a segment once its contents
-    /// were replaced, even if the replacement has not reached the disk.
+    /// Maximum number of values added between two syncs. With what sled rewrites for them (see `max_growth`), they must fill less
+    /// than a segment: sled reuses a segment once its contents were replaced, even if the replacement has not reached the disk.
     fn max_unsynced_values(&self) -> usize {
-        (self.segment_bytes / 4).div_ceil(self.value_bytes)
+        (self.segment_bytes / 8).div_ceil(self.value_bytes)
     }
 
     /// Maximum size of a record, in bytes.
@@ -100,7 +102,7 @@ pub struct Journal {
     blobs: Blobs,
     mark: Mark,
     next_sequence: u64,
-    /// Keys of values that are no longer needed, to be removed by [`Journal::remove_discarded`].
+    /// Keys of values that are no longer needed and wait for their removal.
     discarded: VecDeque<Key>,
 }
 
@@ -180,6 +182,7 @@ impl Journal {
     }
 
     /// Writes a record, which is durable after [`Journal::sync`]. Returns its number and its number of values.
+    /// It removes as many discarded values as it adds, so that they cannot pile up while the writer is busy.
     ///
     /// # Errors
     /// The write failed, or the record is too long. After an error of the kind `StorageFull` nothing was written, and the same
@@ -201,6 +204,7 @@ impl Journal {
                 self.flush()?;
             }
             self.insert(portion).map_err(to_io)?;
+            self.remove_discarded(portion.len())?;
         }
         self.next_sequence += 1;
         Ok((sequence, count))
@@ -279,7 +283,8 @@ impl Journal {
         self.db.flush().expect("the disk must be writable");
     }
 
-    /// Schedules values for removal by [`Journal::remove_discarded`].
+    /// Schedules values for removal by [`Journal::append`] and [`Journal::remove_discarded`]. The record that makes
+    /// them obsolete must be durable.
     pub fn discard(&mut self, keys: impl IntoIterator<Item = Key>) {
         self.discarded.extend(keys);
     }

@@ -22,6 +22,12 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Number of inodes that must be free for a write: sled creates files for large records.
 const MIN_FREE_INODES: u64 = 8;
 
+/// Returns by how many bytes a record of `bytes` may enlarge sled's main file. sled writes each value about three times
+/// as its leaves split, and the removal of discarded values rewrites leaves too.
+pub(super) fn max_growth(bytes: u64, segment: u64) -> u64 {
+    4 * bytes + 2 * segment
+}
+
 /// The space that is allocated for sled's main file.
 #[derive(Debug, Default)]
 pub(super) struct Space {
@@ -91,7 +97,7 @@ impl Space {
             return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk has no free inodes"));
         }
         let length = file.metadata()?.len();
-        let needed = length + 2 * (bytes + segment);
+        let needed = length + max_growth(bytes, segment);
         // sled truncates the file when its last segments are empty, which also releases what was allocated.
         if needed > self.allocated || length < self.length {
             let allocated = needed + segment;

@@ -65,6 +65,19 @@ fn obsolete_records_take_no_space() {
 }
 
 #[test]
+fn file_does_not_grow_while_a_large_record_is_replaced() {
+    let root = tempfile::tempdir().unwrap();
+    let mut store = open(root.path()).unwrap();
+    for _ in 0..30 {
+        store.write(vec![put(task("large", 2 << 20))]);
+    }
+    drop(store);
+    let bytes = fs::metadata(root.path().join("journal/db")).unwrap().len();
+    assert!(bytes < 35 << 20, "{bytes} bytes are used after 58 MiB became obsolete");
+    assert_eq!(open(root.path()).unwrap().records().0.len(), 1);
+}
+
+#[test]
 fn a_directory_can_be_opened_by_one_process_only() {
     let root = tempfile::tempdir().unwrap();
     let first = open(root.path()).unwrap();

@@ -107,7 +107,7 @@ impl Writer {
     fn run_batches(&mut self, queue: &Queue<Command>, events: &EventSender) -> Result<(), WriteError> {
         let mut left = true;
         loop {
-            // Obsolete values are removed between groups, and not while the thread is being stopped.
+            // The backlog of obsolete values shrinks between groups, and not while the thread is being stopped.
             let taken = if left { queue.try_take_all() } else { queue.take_all() };
             let Some(commands) = taken else { return Ok(()) };
             self.run_batch(commands, events)?;

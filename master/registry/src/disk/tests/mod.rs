@@ -6,9 +6,9 @@ mod pieces;
 mod rejections;
 mod reopen;
 mod replay;
+mod size;
 #[path = "../../../../../support/journal/tests/support/mod.rs"]
 mod support;
-mod write_speed;
 
 use std::path::Path;
 use std::sync::Arc;
