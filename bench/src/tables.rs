@@ -42,7 +42,8 @@ pub(crate) fn update_tables(results: &Path) -> io::Result<bool> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
         text => text?,
     };
-    let records = read_results(results)?;
+    let mut records = read_results(results)?;
+    records.sort_by_key(|record| benchmark_order(&record.name));
     for benchmark in records.chunk_by(|one, next| one.name == next.name) {
         let name = &benchmark[0].name;
         let start = format!("<!-- {name} -->\n");
@@ -209,6 +210,26 @@ More
         assert!(text.starts_with(expected), "{text}");
         update_tables(&results).unwrap();
         assert_eq!(std::fs::read_to_string(&document).unwrap(), text, "the document is stable");
+    }
+
+    #[test]
+    fn interleaved_results_keep_all_their_columns() {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::create_dir(directory.path().join("bench")).unwrap();
+        let results = directory.path().join("bench/benchmarks.jsonl");
+        let records = [
+            record("B4", "small", "all", 1.0),
+            record("B5", "small", "all", 1.0),
+            record("B4", "large", "all", 2.0),
+        ];
+        let lines = records.map(|record| serde_json::to_string(&record).unwrap());
+        std::fs::write(&results, lines.join("\n")).unwrap();
+        let document = directory.path().join(DOCUMENT);
+        std::fs::write(&document, "<!-- B4 -->\n<!-- end of B4 -->\n<!-- B5 -->\n<!-- end of B5 -->\n")
+            .unwrap();
+        update_tables(&results).unwrap();
+        let text = std::fs::read_to_string(&document).unwrap();
+        assert!(text.contains("| | small | large |"), "{text}");
     }
 
     #[test]

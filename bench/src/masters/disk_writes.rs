@@ -42,7 +42,7 @@ struct WriteTimes {
     elapsed: Duration,
     /// Time of each write until it is durable.
     latencies: Vec<Duration>,
-    /// Number of groups of writes. Each group needs one sync.
+    /// Number of groups of writes. Each group needs at least one sync.
     groups: u64,
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn run(scale: Scale, directory: &Path) -> Results {
         let rate = load.entries as f64 / times.elapsed.as_secs_f64();
         let writes = Measurement::new("B10b", &params, "durable writes", rate, "writes/s");
         results.push(writes.with_percentiles(times.latencies));
-        results.push(Measurement::new("B10b", &params, "syncs", times.groups as f64, "syncs"));
+        results.push(Measurement::new("B10b", &params, "groups", times.groups as f64, "groups"));
     }
     Ok(results)
 }
