@@ -24,7 +24,11 @@ impl Simulation {
         let receiver = self.containers.iter_mut().find(is_receiver);
         let Some((container_id, container)) = receiver else {
             // The executor has exited while the agent waited for its disk.
-            return assert!(!self.synchronous_disk, "a task is delivered to a running executor");
+            return assert!(
+                !self.synchronous_disk,
+                "seed {}: a task is delivered to a running executor",
+                self.seed
+            );
         };
         let container_id = container_id.clone();
         for task in tasks {

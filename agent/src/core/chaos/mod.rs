@@ -324,8 +324,9 @@ impl Simulation {
 
     /// Lets all containers exit, and responds to all messages, until no task is left.
     fn settle(&mut self) {
-        self.synchronous_disk = true;
+        // The batches that still wait are from the time of the slow disk.
         self.flush_disk();
+        self.synchronous_disk = true;
         self.recover_containers();
         self.feed(Input::MasterDetected { master: Some(Leader { pid: self.master.clone(), epoch: 1 }) });
         self.register();
@@ -353,33 +354,43 @@ impl Simulation {
     }
 }
 
+/// Runs one seed until the agent has terminated.
+fn simulate(seed: u64) -> Simulation {
+    let mut simulation = Simulation::new(seed);
+    simulation
+        .feed(Input::MasterDetected { master: Some(Leader { pid: simulation.master.clone(), epoch: 1 }) });
+    simulation.synchronous_disk = seed.is_multiple_of(3);
+    for _ in 0..STEPS {
+        simulation.step();
+        // Crashes are most interesting while a batch is not durable.
+        if !simulation.batches.is_empty() && simulation.random.chance(50) {
+            simulation.crash();
+        }
+    }
+    simulation.settle();
+    assert!(simulation.agent.frameworks().is_empty(), "seed {seed}: all frameworks are removed");
+    let live = simulation.reported.iter().find(|(_, state)| !state.is_terminal());
+    assert_eq!(live, None, "seed {seed}: every reported task has terminated");
+    assert!(!simulation.terminated, "seed {seed}");
+    simulation.check_records();
+    simulation.feed(Input::Shutdown);
+    assert!(simulation.terminated, "seed {seed}: an idle agent terminates at once");
+    assert!(simulation.records.0.is_empty(), "seed {seed}: a terminated agent leaves no records");
+    simulation
+}
+
+#[test]
+fn executor_may_be_gone_when_the_last_delayed_batch_becomes_durable() {
+    simulate(2561);
+}
+
 #[test]
 fn invariants_hold_and_all_tasks_terminate() {
     let mut reasons = BTreeSet::new();
     let mut crashes = 0;
     let seeds = std::env::var("MESETA_SIM_SEEDS").ok().and_then(|text| text.parse().ok());
     for seed in 0..seeds.unwrap_or(SEEDS).max(SEEDS) {
-        let mut simulation = Simulation::new(seed);
-        simulation.feed(Input::MasterDetected {
-            master: Some(Leader { pid: simulation.master.clone(), epoch: 1 }),
-        });
-        simulation.synchronous_disk = seed % 3 == 0;
-        for _ in 0..STEPS {
-            simulation.step();
-            // Crashes are most interesting while a batch is not durable.
-            if !simulation.batches.is_empty() && simulation.random.chance(50) {
-                simulation.crash();
-            }
-        }
-        simulation.settle();
-        assert!(simulation.agent.frameworks().is_empty(), "seed {seed}: all frameworks are removed");
-        let live = simulation.reported.iter().find(|(_, state)| !state.is_terminal());
-        assert_eq!(live, None, "seed {seed}: every reported task has terminated");
-        assert!(!simulation.terminated, "seed {seed}");
-        simulation.check_records();
-        simulation.feed(Input::Shutdown);
-        assert!(simulation.terminated, "seed {seed}: an idle agent terminates at once");
-        assert!(simulation.records.0.is_empty(), "seed {seed}: a terminated agent leaves no records");
+        let mut simulation = simulate(seed);
         reasons.append(&mut simulation.reasons);
         crashes += simulation.crashes;
     }
