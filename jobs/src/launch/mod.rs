@@ -183,6 +183,7 @@ pub(crate) fn example(spec: &JobSpec) -> Operation {
 /// at the submission, and not from a failed launch. Returns the [`example`] that it has checked.
 pub(crate) fn validate(spec: &JobSpec) -> Result<Operation, SpecError> {
     spec.validate()?;
+    validate_volume_paths(spec)?;
     let launch = example(spec);
     files::validate(spec, &launch.tasks()[0])?;
     validate_launch(&launch).map_err(|invalid| SpecError {
@@ -190,6 +191,26 @@ pub(crate) fn validate(spec: &JobSpec) -> Result<Operation, SpecError> {
         problem: format!("would launch invalid tasks: {invalid}"),
     })?;
     Ok(launch)
+}
+
+/// Checks the paths of persistent volumes, which an [`example`] lacks, by mounting a made-up volume at each of them.
+/// The record of a task contains its volumes, and could not be read again with an invalid path.
+fn validate_volume_paths(spec: &JobSpec) -> Result<(), SpecError> {
+    for volume in spec.task.all_volumes().filter(|volume| volume.is_per_instance() || volume.from.is_some()) {
+        let total: Resources = "disk(role)[id:path]:1".parse().expect("the constant must be valid");
+        let mount = BorrowedVolume {
+            role: "role".into(),
+            id: "id".to_owned(),
+            container_path: volume.path.clone(),
+            read_only: volume.read_only,
+            is_guest: false,
+        };
+        mount.mount_from(&total).map_err(|invalid| SpecError {
+            field: "volumes.path".to_owned(),
+            problem: format!("is invalid: {invalid}"),
+        })?;
+    }
+    Ok(())
 }
 
 fn validate_launch(launch: &Operation) -> Result<(), Invalid> {

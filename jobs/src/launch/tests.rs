@@ -14,6 +14,20 @@ fn job_files_launch_as_recorded() {
     crate::golden::scripts(&folder, 1, |_| describe);
 }
 
+#[test]
+fn persistent_volume_with_an_invalid_relative_path_is_refused() {
+    let validate = |path: &str| {
+        let volume = serde_json::json!({ "path": path, "size": "1G" });
+        let file =
+            serde_json::json!({ "name": "db", "type": "service", "command": "x", "volumes": [volume] });
+        super::validate(&JobSpec::parse(&file.to_string()).unwrap())
+    };
+    validate("data/db").unwrap();
+    for path in ["a".repeat(5000), ["a"; 40].join("/"), "data\n".to_owned()] {
+        assert_eq!(validate(&path).unwrap_err().field, "volumes.path");
+    }
+}
+
 /// Returns the error of a job file, or its launch: Mesos's messages, and the instructions that they have no fields for.
 fn describe(file: &str) -> Vec<String> {
     let spec = match JobSpec::parse(file) {
