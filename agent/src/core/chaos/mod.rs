@@ -16,7 +16,7 @@ use libactor::{Machine, Pid, Random, Time};
 use protocol::messages::{AgentCall, AgentEvent, ExecutorEvent};
 use protocol::{
     AgentInfo, CommandInfo, ContainerId, ExecutorId, ExecutorInfo, FrameworkId, FrameworkInfo, Reason,
-    TaskId, TaskInfo, TaskState, TaskStatus, Uuid,
+    StatusUpdate, TaskId, TaskInfo, TaskState, TaskStatus, Uuid,
 };
 
 use super::checkpoint::{Batch, Records};
@@ -63,6 +63,8 @@ struct Simulation {
     unacknowledged: BTreeSet<(FrameworkId, TaskId, Uuid)>,
     /// The last state that the master has received of each task, without removed frameworks.
     reported: BTreeMap<(FrameworkId, TaskId), TaskState>,
+    /// Tasks whose last update says that they are unknown, with the number of crashes before it.
+    reported_as_unknown: BTreeMap<(FrameworkId, TaskId), usize>,
     requested: BTreeSet<(FrameworkId, TaskId)>,
     /// Reasons of the terminal updates.
     reasons: BTreeSet<Reason>,
@@ -101,6 +103,7 @@ impl Simulation {
             containers: BTreeMap::new(),
             unacknowledged: BTreeSet::new(),
             reported: BTreeMap::new(),
+            reported_as_unknown: BTreeMap::new(),
             requested: BTreeSet::new(),
             reasons: BTreeSet::new(),
             next_task: 0,
@@ -134,29 +137,48 @@ impl Simulation {
         self.flush_disk();
     }
 
+    /// Checks that an update does not contradict the last one that the master has received of its task.
+    fn check_transition(&self, key: &(FrameworkId, TaskId), status: &TaskStatus) {
+        let Some(&previous) = self.reported.get(key) else { return };
+        let state = status.state;
+        // The agent forgets a task when its end is acknowledged or its framework is removed, although an update may
+        // still wait for the disk. It never stores a report about an unknown task.
+        let was_unknown_before_crash =
+            self.reported_as_unknown.get(key).is_some_and(|crashes| *crashes < self.crashes);
+        let may_be_forgotten = !self.requested.contains(key) || was_unknown_before_crash;
+        let is_excused = may_be_forgotten && reports_unknown_task(status);
+        assert!(
+            previous == state || previous.may_become(state) || is_excused,
+            "seed {}: {previous} -> {state}",
+            self.seed
+        );
+    }
+
+    /// The master receives a status update.
+    fn update_received(&mut self, update: &StatusUpdate) {
+        let key = (update.framework_id.clone(), update.status.task_id.clone());
+        let state = update.status.state;
+        self.check_transition(&key, &update.status);
+        if let Some(final_state) = self.final_states.get(&key).filter(|_| state.is_terminal()) {
+            assert_eq!(*final_state, state, "seed {}: the terminal state of {} is final", self.seed, key.1);
+        }
+        // An update that waited for the disk may arrive after its framework was removed.
+        if self.requested.contains(&key) || state.is_terminal() {
+            self.reported.insert(key.clone(), state);
+        }
+        if reports_unknown_task(&update.status) {
+            self.reported_as_unknown.insert(key.clone(), self.crashes);
+        } else {
+            self.reported_as_unknown.remove(&key);
+        }
+        self.reasons.extend(update.status.reason);
+        self.unacknowledged.insert((key.0, key.1, update.status.uuid.unwrap()));
+    }
+
     fn execute(&mut self, out: Vec<Output>) {
         for output in out {
             match output {
-                Output::ToMaster { call: AgentCall::Update(update), .. } => {
-                    let key = (update.framework_id.clone(), update.status.task_id.clone());
-                    let state = update.status.state;
-                    if let Some(previous) = self.reported.get(&key) {
-                        assert!(*previous == state || previous.may_become(state), "{previous} -> {state}");
-                    }
-                    if let Some(final_state) = self.final_states.get(&key).filter(|_| state.is_terminal()) {
-                        assert_eq!(
-                            *final_state, state,
-                            "seed {}: the terminal state of {} is final",
-                            self.seed, key.1
-                        );
-                    }
-                    // An update that waited for the disk may arrive after its framework was removed.
-                    if self.requested.contains(&key) || state.is_terminal() {
-                        self.reported.insert(key.clone(), state);
-                    }
-                    self.reasons.extend(update.status.reason);
-                    self.unacknowledged.insert((key.0, key.1, update.status.uuid.unwrap()));
-                }
+                Output::ToMaster { call: AgentCall::Update(update), .. } => self.update_received(&update),
                 Output::LaunchContainer(spec) => {
                     self.next_pid += 1;
                     let container = SimulatedContainer {
@@ -354,6 +376,10 @@ impl Simulation {
     }
 }
 
+fn reports_unknown_task(status: &TaskStatus) -> bool {
+    status.message.as_deref().is_some_and(|message| message.ends_with("unknown to the agent"))
+}
+
 /// Runs one seed until the agent has terminated.
 fn simulate(seed: u64) -> Simulation {
     let mut simulation = Simulation::new(seed);
@@ -382,6 +408,13 @@ fn simulate(seed: u64) -> Simulation {
 #[test]
 fn executor_may_be_gone_when_the_last_delayed_batch_becomes_durable() {
     simulate(2561);
+}
+
+#[test]
+fn kill_of_a_rightly_forgotten_task_reports_it_as_unknown() {
+    for seed in [3445, 3941, 4153, 4370] {
+        simulate(seed);
+    }
 }
 
 #[test]
