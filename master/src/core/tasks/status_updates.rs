@@ -133,6 +133,18 @@ impl Master {
         let Some(record) = framework.tasks.get_mut(&task_id) else { return };
         let latest = visible_state(&framework.info, latest_state);
         status.state = visible_state(&framework.info, status.state);
+        let is_from_executor = status.source == Source::Executor;
+        // A restarted agent may have forgotten a task whose end was forwarded but not acknowledged. That end is final,
+        // so it is repeated, with the UUID for whose acknowledgement the agent now waits.
+        if let Some(end) = record.task.statuses.last().filter(|last| last.state.is_terminal())
+            && end.state == record.task.state
+            && record.task.status_update_state == Some(end.state)
+            && status.state.is_terminal()
+            && status.state != visible_state(&framework.info, end.state)
+        {
+            let state = visible_state(&framework.info, end.state);
+            status = TaskStatus { state, uuid: status.uuid, agent_id: status.agent_id, ..end.clone() };
+        }
         if record.preemption.is_some() && status.state == TaskState::Killed {
             status = status
                 .because(Reason::ContainerPreempted, "Preempted for a framework with a higher priority");
@@ -157,7 +169,7 @@ impl Master {
         }
         let mut changed = (!repeated && !changes_state).then(|| record.task.clone());
         framework.send(turn, Event::Update(status));
-        if let Some((agent_id, executor_id)) = executor.as_ref().filter(|_| cause.0 == Source::Executor) {
+        if let Some((agent_id, executor_id)) = executor.as_ref().filter(|_| is_from_executor) {
             self.confirm_executor(agent_id, framework_id, executor_id, &task_id);
         }
         if changes_state {
