@@ -193,19 +193,11 @@ pub(crate) fn validate(spec: &JobSpec) -> Result<Operation, SpecError> {
     Ok(launch)
 }
 
-/// Checks the paths of persistent volumes, which an [`example`] lacks, by mounting a made-up volume at each of them.
+/// Checks the paths of persistent volumes, which an [`example`] lacks.
 /// The record of a task contains its volumes, and could not be read again with an invalid path.
 fn validate_volume_paths(spec: &JobSpec) -> Result<(), SpecError> {
     for volume in spec.task.all_volumes().filter(|volume| volume.is_per_instance() || volume.from.is_some()) {
-        let total: Resources = "disk(role)[id:path]:1".parse().expect("the constant must be valid");
-        let mount = BorrowedVolume {
-            role: "role".into(),
-            id: "id".to_owned(),
-            container_path: volume.path.clone(),
-            read_only: volume.read_only,
-            is_guest: false,
-        };
-        mount.mount_from(&total).map_err(|invalid| SpecError {
+        validate::disk_path("it", &volume.path).map_err(|invalid| SpecError {
             field: "volumes.path".to_owned(),
             problem: format!("is invalid: {invalid}"),
         })?;

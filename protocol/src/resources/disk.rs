@@ -106,7 +106,7 @@ impl Disk {
             )));
         }
         if let Some(DiskSource::Path { root } | DiskSource::Mount { root }) = &self.source {
-            check_path("the root of a disk", root)?;
+            validate::disk_path("the root of a disk", root)?;
         }
         let Some(volume) = &self.volume else {
             return match self.source {
@@ -122,15 +122,8 @@ impl Disk {
         }
         validate::id("volume", &volume.id)
             .map_err(|error| format!("Invalid persistence ID for persistent volume: {error}"))?;
-        check_path("'container_path' of a persistent volume", &volume.container_path)
+        validate::disk_path("'container_path' of a persistent volume", &volume.container_path)
     }
-}
-
-fn check_path(subject: &str, path: &str) -> Result<(), Invalid> {
-    if path.is_empty() || path.contains(char::is_control) {
-        return Err(Invalid(format!("{subject} must be a path without control characters")));
-    }
-    validate::volume_path(path)
 }
 
 /// Prints a disk as Mesos does, such as `MOUNT:/mnt/a,id:path`.

@@ -88,8 +88,19 @@ fn volume(volume: &v1::Volume) -> Result<(), Invalid> {
     }
 }
 
+/// Checks a path in a disk resource: the root of the disk, or the place of a persistent volume.
+///
+/// # Errors
+/// Fails if the path is empty, too long or too deep, or has control characters. `subject` names it in the message.
+pub fn disk_path(subject: &str, path: &str) -> Result<(), Invalid> {
+    if path.is_empty() || path.contains(char::is_control) {
+        return invalid(format!("{subject} must be a path without control characters"));
+    }
+    volume_path(path)
+}
+
 /// Checks the size of a path that the agent resolves or creates for a volume.
-pub(crate) fn volume_path(path: &str) -> Result<(), Invalid> {
+fn volume_path(path: &str) -> Result<(), Invalid> {
     if path.len() > MAX_VOLUME_PATH_BYTES || path.matches('/').count() > MAX_VOLUME_PATH_LEVELS {
         return invalid(format!(
             "The path '{}' has more than {MAX_VOLUME_PATH_BYTES} bytes or {MAX_VOLUME_PATH_LEVELS} levels",

@@ -14,7 +14,7 @@ mod unsupported;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-pub(crate) use container::volume_path;
+pub use container::disk_path;
 pub use image::{command_in_image, user_in_image};
 pub use pod::{api_container, api_container_id, group, group_member, group_size};
 pub use size::{executor_size, framework_size, resources_size, task_record_size};
