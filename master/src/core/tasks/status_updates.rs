@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use protocol::messages::{AgentEvent, Event};
 use protocol::{
-    AgentId, ExecutorId, FrameworkId, Reason, Source, StatusUpdate, TaskId, TaskState, TaskStatus, Uuid,
+    AgentId, ExecutorId, FrameworkId, FrameworkInfo, Reason, Source, StatusUpdate, Task, TaskId, TaskState,
+    TaskStatus, Uuid,
 };
 
 use super::{add_status, visible_state};
@@ -12,6 +13,17 @@ use crate::core::agents::validate;
 use crate::core::frameworks::Framework;
 use crate::core::turn::Turn;
 use crate::core::{Change, Master};
+
+/// Replaces an end that contradicts the one that the framework was sent. A restarted agent reports such an end if it has
+/// forgotten the task. The update keeps its UUID, for whose acknowledgement the agent now waits.
+fn repeat_forwarded_end(framework: &FrameworkInfo, task: &Task, status: &mut TaskStatus) {
+    let Some(end) = task.statuses.last().filter(|last| last.state.is_terminal()) else { return };
+    let was_forwarded = end.state == task.state && task.status_update_state == Some(end.state);
+    let state = visible_state(framework, end.state);
+    if was_forwarded && status.state.is_terminal() && status.state != state {
+        *status = TaskStatus { state, uuid: status.uuid, agent_id: status.agent_id.take(), ..end.clone() };
+    }
+}
 
 impl Master {
     /// Forwards a status update to its framework. If the framework is disconnected, the agent repeats the
@@ -81,6 +93,9 @@ impl Master {
             // The master has completed the task after it sent the terminal update. Only the framework knows
             // whether that arrived.
             status.state = visible_state(&framework.info, status.state);
+            if unacknowledged && let Some(task) = framework.completed.get(&task_id) {
+                repeat_forwarded_end(&framework.info, task, &mut status);
+            }
             framework.send(turn, Event::Update(status));
         }
     }
@@ -134,17 +149,7 @@ impl Master {
         let latest = visible_state(&framework.info, latest_state);
         status.state = visible_state(&framework.info, status.state);
         let is_from_executor = status.source == Source::Executor;
-        // A restarted agent may have forgotten a task whose end was forwarded but not acknowledged. That end is final,
-        // so it is repeated, with the UUID for whose acknowledgement the agent now waits.
-        if let Some(end) = record.task.statuses.last().filter(|last| last.state.is_terminal())
-            && end.state == record.task.state
-            && record.task.status_update_state == Some(end.state)
-            && status.state.is_terminal()
-            && status.state != visible_state(&framework.info, end.state)
-        {
-            let state = visible_state(&framework.info, end.state);
-            status = TaskStatus { state, uuid: status.uuid, agent_id: status.agent_id, ..end.clone() };
-        }
+        repeat_forwarded_end(&framework.info, &record.task, &mut status);
         if record.preemption.is_some() && status.state == TaskState::Killed {
             status = status
                 .because(Reason::ContainerPreempted, "Preempted for a framework with a higher priority");
