@@ -15,6 +15,8 @@ const TASKS_PER_CALL: usize = 500;
 /// Number of calls of each subscriber; `MESETA_SUBSCRIBER_CALLS` overrides it. The resulting events exceed
 /// every buffer for a subscriber that does not read.
 const CALLS: usize = 40;
+/// Number of calls after which a test stops waiting for the master to close a stream.
+const MAX_CALLS: usize = 10 * CALLS;
 
 #[test]
 fn subscribers_that_do_not_read_do_not_affect_others() {
@@ -23,8 +25,6 @@ fn subscribers_that_do_not_read_do_not_affect_others() {
     let calls = number("MESETA_SUBSCRIBER_CALLS", CALLS);
     let cluster = Cluster::start(ClusterConfig { agents: 0, ..ClusterConfig::default() }).unwrap();
     let master = cluster.master(0);
-    let framework =
-        |index: usize| json!({ "user": "root", "name": format!("f{index}"), "failover_timeout": 1000.0 });
     let stalled: Vec<StalledSubscriber> =
         (0..subscribers / 2).map(|index| StalledSubscriber::subscribe(master, &framework(index))).collect();
     let readers: Vec<HttpScheduler> =
@@ -49,12 +49,31 @@ fn subscribers_that_do_not_read_do_not_affect_others() {
             }
         });
     });
-    let closed = cluster.master_metrics(0).unwrap()["libactor/http_streams_cut"];
-    assert!(closed > 0.0, "no stream was closed, so the test sends too few events");
-    // A subscriber receives the reason before its stream ends.
-    let with_error =
-        stalled.into_iter().map(StalledSubscriber::last).filter(|last| last["type"] == "ERROR").count();
-    assert_eq!(with_error as f64, closed);
+    assert!(closed_streams(&cluster) > 0.0, "no stream was closed, so the test sends too few events");
+}
+
+/// The master drops a connection that takes no data for a minute, together with the reason. This test
+/// therefore has only one subscriber, which reads as soon as its stream is closed.
+#[test]
+fn subscriber_that_falls_behind_receives_the_reason() {
+    let cluster = Cluster::start(ClusterConfig { agents: 0, ..ClusterConfig::default() }).unwrap();
+    let master = cluster.master(0);
+    let stalled = StalledSubscriber::subscribe(master, &framework(0));
+    let is_closed = (0..MAX_CALLS).any(|call| {
+        stalled.reconcile(master, call);
+        closed_streams(&cluster) > 0.0
+    });
+    assert!(is_closed, "the stream was not cut after {MAX_CALLS} calls");
+    let reason = "Connection closed: this subscriber does not read its events";
+    assert_eq!(stalled.last()["error"]["message"], reason);
+}
+
+fn framework(index: usize) -> Value {
+    json!({ "user": "root", "name": format!("f{index}"), "failover_timeout": 1000.0 })
+}
+
+fn closed_streams(cluster: &Cluster) -> f64 {
+    cluster.master_metrics(0).unwrap()["libactor/http_streams_cut"]
 }
 
 fn task_id(call: usize, task: usize) -> String {
@@ -111,10 +130,9 @@ impl StalledSubscriber {
         assert!(matches!(response.status, 202 | 403), "{response:?}");
     }
 
-    /// Returns the last event before the stream ends or pauses.
+    /// Returns the last event before the stream ends.
     fn last(mut self) -> Value {
         let mut last = Value::Null;
-        self.connection.shorten_timeout();
         while let Some(chunk) = self.connection.try_chunk() {
             last = record(&chunk);
         }

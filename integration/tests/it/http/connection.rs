@@ -147,12 +147,6 @@ impl Connection {
         self.stream.get_ref().set_read_timeout(None).expect("disabling the timeout must succeed");
     }
 
-    /// Sets the timeout for reads to a second.
-    pub(crate) fn shorten_timeout(&mut self) {
-        let moment = Some(Duration::from_secs(1));
-        self.stream.get_ref().set_read_timeout(moment).expect("the timeout must be valid");
-    }
-
     /// Works like [`Connection::chunk`], but the connection may end at any time.
     pub(crate) fn try_chunk(&mut self) -> Option<Vec<u8>> {
         let mut line = String::new();
