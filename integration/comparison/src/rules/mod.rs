@@ -10,10 +10,12 @@ use std::time::Duration;
 use crate::generator::URGENT;
 use crate::observation::{AFTERMATH, InjectedFault};
 use crate::workload::{DrawnJob, DrawnWorkload};
-use crate::{JobFeature, Mishap, Observation, ProgramPart, ProgramRun, Scenario};
+use crate::{Ending, JobFeature, Mishap, Observation, ProgramPart, ProgramRun, Scenario};
 
 /// Time within which a healthy cluster delivers a launch or a status update, even if a disk stalls.
 const DELIVERY_TIME: Duration = Duration::from_secs(10);
+/// Time between SIGTERM and SIGKILL for batch tasks. Source: the default of `kill_grace`.
+const KILL_GRACE: Duration = Duration::from_secs(30);
 
 /// The check of one promise.
 pub(crate) struct PromiseRule {
@@ -184,6 +186,20 @@ impl<'t> TrialFacts<'t> {
             host == run.host || (job.has_ranks() && self.peer_of(run).is_none_or(|peer| peer.host == host))
         };
         self.trial.faults.iter().filter(|fault| fault.host.is_none_or(is_involved)).any(disturbs)
+            || self.has_lost_stopping_peer(run)
+    }
+
+    /// Reports whether a loss of power has ended the other rank within its grace. A run counts only after all ranks
+    /// have ended.
+    fn has_lost_stopping_peer(&self, run: &ProgramRun) -> bool {
+        let Some(peer) = self.peer_of(run).filter(|peer| peer.has_ended(Ending::Vanished)) else {
+            return false;
+        };
+        let lost_at = peer.ended_at();
+        let is_cause = |fault: &InjectedFault| {
+            fault.mishap.cuts_power() && fault.host == Some(peer.host) && fault.span.touches(lost_at, lost_at)
+        };
+        lost_at <= self.reported_at(run).saturating_add(KILL_GRACE) && self.trial.faults.iter().any(is_cause)
     }
 
     /// Returns the other rank that has started together with a run.

@@ -45,6 +45,10 @@ impl MadeUp {
     /// Returns the rules that object if a fault lasts from second 10 to 100.
     fn objections(&mut self, mishap: Mishap, host: u8) -> Vec<&'static str> {
         let span = TimeSpan { from: Duration::from_secs(10), until: Duration::from_secs(100) };
+        self.objections_during(span, mishap, host)
+    }
+
+    fn objections_during(&mut self, span: TimeSpan, mishap: Mishap, host: u8) -> Vec<&'static str> {
         let host = mishap.hits_one_host().then_some(HostNumber(host));
         self.trial.faults = vec![InjectedFault { mishap, host, span }];
         self.trial.hold = mishap.needs_recovery().then_some(span);
@@ -179,4 +183,22 @@ fn gang_with_no_requeue_may_not_start_again() {
     assert_eq!(history.objections(Mishap::BrokenAgent, 2), ["reruns"]);
     history.run(0, Stopped).rank = 1;
     assert_eq!(history.objections(Mishap::Drain, 1), ["reruns"]);
+}
+
+#[test]
+fn gang_may_start_again_if_a_rank_loses_power_within_its_grace() {
+    let objections = |lost_at, mishap, host| {
+        let at = Duration::from_secs(lost_at);
+        let mut history = MadeUp::new(JobFeature::Gang);
+        history.run(0, Completed).rank = 1;
+        let peer = history.run(1, Vanished);
+        peer.host = HostNumber(2);
+        peer.end = Some(ProgramEnd { at, how: Vanished });
+        history.run(300, Completed).rank = 1;
+        history.objections_during(TimeSpan { from: at, until: Duration::from_secs(200) }, mishap, host)
+    };
+    assert_eq!(objections(130, Mishap::Reboot, 2), NONE);
+    assert_eq!(objections(150, Mishap::Reboot, 2), ["reruns"]);
+    assert_eq!(objections(130, Mishap::Reboot, 3), ["reruns"]);
+    assert_eq!(objections(130, Mishap::AgentRestart, 2), ["reruns"]);
 }
