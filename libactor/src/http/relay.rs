@@ -7,6 +7,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use hyper::body::{Body, Frame, Incoming};
 use hyper::client::conn::http1;
@@ -66,36 +67,41 @@ pub(super) struct OpenResponse {
     pub(super) connection: AbortOnDropHandle<hyper::Result<()>>,
 }
 
-/// Sends the method and body of a request over a new connection.
-pub(super) async fn send(
-    node: &Node,
-    target: RelayTarget<'_>,
+/// Sends the method and body of a request over a new connection. The future is boxed, so that only this crate compiles it.
+pub(super) fn send<'a>(
+    node: &'a Node,
+    target: RelayTarget<'a>,
     request: HttpRequest,
-) -> io::Result<OpenResponse> {
-    let stream = tokio::time::timeout(CONNECT_TIMEOUT, connect(node, &target)).await??;
-    let (mut sender, connection) = http1::handshake(ClientIo(stream)).await.map_err(io::Error::other)?;
-    let connection = AbortOnDropHandle::new(crate::task::spawn(connection));
-    let head = hyper::Request::builder().method(request.method).uri(target.path);
-    let head = head.header(HOST, target.address.to_string());
-    let (head, chunks) = match request.stream {
-        Some(body) => {
-            let chunks = stream::unfold(body, |body| async { Some((body.next().await.transpose()?, body)) });
-            (head, chunks.boxed())
-        }
-        None => (head.header(CONTENT_LENGTH, request.body.len()), stream::iter([Ok(request.body)]).boxed()),
-    };
-    let mut outgoing = head.body(RelayedBody(chunks)).map_err(io::Error::other)?;
-    outgoing.headers_mut().extend(target.headers);
-    let (head, body) = sender.send_request(outgoing).await.map_err(io::Error::other)?.into_parts();
+) -> BoxFuture<'a, io::Result<OpenResponse>> {
+    Box::pin(async move {
+        let stream = tokio::time::timeout(CONNECT_TIMEOUT, connect(node, &target)).await??;
+        let (mut sender, connection) = http1::handshake(ClientIo(stream)).await.map_err(io::Error::other)?;
+        let connection = AbortOnDropHandle::new(crate::task::spawn(connection));
+        let head = hyper::Request::builder().method(request.method).uri(target.path);
+        let head = head.header(HOST, target.address.to_string());
+        let (head, chunks) = match request.stream {
+            Some(body) => {
+                let chunks =
+                    stream::unfold(body, |body| async { Some((body.next().await.transpose()?, body)) });
+                (head, chunks.boxed())
+            }
+            None => {
+                (head.header(CONTENT_LENGTH, request.body.len()), stream::iter([Ok(request.body)]).boxed())
+            }
+        };
+        let mut outgoing = head.body(RelayedBody(chunks)).map_err(io::Error::other)?;
+        outgoing.headers_mut().extend(target.headers);
+        let (head, body) = sender.send_request(outgoing).await.map_err(io::Error::other)?.into_parts();
 
-    let mut headers = head.headers;
-    let content_type = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    let content_type = content_type.unwrap_or_default().to_owned();
-    for name in [CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, DATE, TRANSFER_ENCODING] {
-        headers.remove(name);
-    }
-    let head = HttpResponse { content_type, headers, ..HttpResponse::empty(head.status) };
-    Ok(OpenResponse { head, body, connection })
+        let mut headers = head.headers;
+        let content_type = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+        let content_type = content_type.unwrap_or_default().to_owned();
+        for name in [CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, DATE, TRANSFER_ENCODING] {
+            headers.remove(name);
+        }
+        let head = HttpResponse { content_type, headers, ..HttpResponse::empty(head.status) };
+        Ok(OpenResponse { head, body, connection })
+    })
 }
 
 async fn copy(mut body: Incoming, chunks: &mpsc::Sender<io::Result<Bytes>>) {

@@ -23,6 +23,7 @@ use std::thread::ThreadId;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
@@ -243,9 +244,16 @@ impl Node {
         node.publish_gauges();
         let http = HttpServer::new(&node);
         *lock(&node.0.http) = Arc::downgrade(&http);
-        node.spawn_task(net::accept(node.clone(), listener, http));
+        node.serve_tcp(listener, http);
         crate::runtime::bound(&node);
         Ok(node)
+    }
+
+    /// Starts to accept connections. As part of an `async fn`, the whole server would be compiled again in each crate
+    /// that awaits that function.
+    #[inline(never)]
+    fn serve_tcp(&self, listener: TcpListener, http: Arc<HttpServer>) {
+        self.spawn_task(net::accept(self.clone(), listener, http));
     }
 
     /// Returns the checks that decide whether the process can do its work.
@@ -275,7 +283,7 @@ impl Node {
         }
         let listener = TcpListener::bind(address).await.map_err(rejected)?;
         if let Some(http) = lock(&self.0.http).upgrade() {
-            self.spawn_task(net::accept(self.clone(), listener, http));
+            self.serve_tcp(listener, http);
         }
         Ok(())
     }
@@ -430,9 +438,12 @@ impl Node {
 
     /// Runs a task on the node's runtime until it ends or the node has shut down.
     pub(crate) fn spawn_task(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let closed = self.0.closed.clone();
         // Without a box, each future around the task would have room for two copies of it.
-        let task = Box::pin(task);
+        self.spawn_boxed(Box::pin(task));
+    }
+
+    fn spawn_boxed(&self, task: BoxFuture<'static, ()>) {
+        let closed = self.0.closed.clone();
         self.0.tasks.spawn_on(
             async move {
                 // Tasks that must clean up end by themselves when the node closes; this ends all others.
