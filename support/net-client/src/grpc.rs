@@ -4,9 +4,9 @@
 
 use std::error::Error;
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use futures_util::future::BoxFuture;
 use http::uri::{PathAndQuery, Uri};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{self, SendRequest};
@@ -81,11 +81,8 @@ where
 {
     let origin = Uri::try_from(format!("http://{authority}")).map_err(GrpcError::transport)?;
     let method = PathAndQuery::try_from(method).map_err(GrpcError::transport)?;
-    let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(stream));
-    let (sender, connection) = handshake.await.map_err(GrpcError::transport)?;
-    // The task ends when the sender is dropped. Its error is also that of the call.
-    tokio::spawn(connection);
-    let mut client = Grpc::with_origin(Channel(sender), origin).max_decoding_message_size(max_reply_bytes);
+    let channel = Channel::open(Box::new(stream)).await?;
+    let mut client = Grpc::with_origin(channel, origin).max_decoding_message_size(max_reply_bytes);
     client.ready().await.map_err(GrpcError::transport)?;
     let reply = client.unary(tonic::Request::new(request), method, ProstCodec::default()).await?;
     Ok(reply.into_inner())
@@ -94,10 +91,28 @@ where
 /// An HTTP/2 connection as the service that tonic calls. tonic's own channel would reconnect and queue calls.
 struct Channel(SendRequest<Body>);
 
+impl Channel {
+    /// Starts HTTP/2 on a stream. With the boxes, only this crate compiles the protocol, and only once.
+    fn open(stream: Box<dyn ByteStream>) -> BoxFuture<'static, Result<Self, GrpcError>> {
+        Box::pin(async move {
+            let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(stream));
+            let (sender, connection) = handshake.await.map_err(GrpcError::transport)?;
+            // The task ends when the sender is dropped. Its error is also that of the call.
+            tokio::spawn(connection);
+            Ok(Self(sender))
+        })
+    }
+}
+
+/// A connection over TCP or a Unix socket.
+trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for T {}
+
 impl tower_service::Service<http::Request<Body>> for Channel {
     type Response = http::Response<Incoming>;
     type Error = hyper::Error;
-    type Future = Pin<Box<dyn Future<Output = hyper::Result<Self::Response>> + Send>>;
+    type Future = BoxFuture<'static, hyper::Result<Self::Response>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<hyper::Result<()>> {
         self.0.poll_ready(cx)

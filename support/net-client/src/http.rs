@@ -10,6 +10,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::header::{self, HeaderMap};
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Empty};
@@ -139,26 +140,29 @@ impl OpenResponse {
 ///
 /// # Cancel safety
 /// Dropping the future closes the connection.
-pub async fn get(
+pub fn get<'a>(
     address: SocketAddr,
     encryption: Encryption,
-    path: &str,
-    headers: &[(&str, &str)],
-) -> Result<OpenResponse, GetError> {
-    let mut request = Request::get(path).header(header::HOST, address.to_string());
-    for (name, value) in headers {
-        request = request.header(*name, *value);
-    }
-    let request = request.header(header::CONNECTION, "close").body(Empty::new())?;
-    let stream = TcpStream::connect(address).await.map_err(|error| GetError::Connect(address, error))?;
-    let exchanged = match encryption {
-        Encryption::None => exchange(stream, address, request).await,
-        Encryption::UnverifiedTls => {
-            let stream = unverified_tls::connect(stream, address.ip()).await;
-            exchange(stream.map_err(|error| GetError::Handshake(address, error))?, address, request).await
+    path: &'a str,
+    headers: &'a [(&'a str, &'a str)],
+) -> BoxFuture<'a, Result<OpenResponse, GetError>> {
+    // With the box, only this crate compiles the client.
+    Box::pin(async move {
+        let mut request = Request::get(path).header(header::HOST, address.to_string());
+        for (name, value) in headers {
+            request = request.header(*name, *value);
         }
-    };
-    exchanged.map_err(|error| GetError::of_exchange(address, error))
+        let request = request.header(header::CONNECTION, "close").body(Empty::new())?;
+        let stream = TcpStream::connect(address).await.map_err(|error| GetError::Connect(address, error))?;
+        let exchanged = match encryption {
+            Encryption::None => exchange(stream, address, request).await,
+            Encryption::UnverifiedTls => {
+                let stream = unverified_tls::connect(stream, address.ip()).await;
+                exchange(stream.map_err(|error| GetError::Handshake(address, error))?, address, request).await
+            }
+        };
+        exchanged.map_err(|error| GetError::of_exchange(address, error))
+    })
 }
 
 async fn exchange(
