@@ -43,12 +43,12 @@ use reports::{report_checkpoints, report_masters, report_policy};
 pub(crate) const DETECTOR: &str = "detector";
 
 /// Parameters of an agent.
-pub struct AgentOptions<C> {
+pub struct AgentOptions {
     /// Settings of the machine. The actor is named as in `config.pid`.
     pub config: AgentConfig,
     /// Seed of container ids and random waits. Must differ with every start.
     pub seed: u64,
-    pub containerizer: C,
+    pub containerizer: Box<dyn Containerizer>,
     /// Events of the containerizer.
     pub events: mpsc::Receiver<ContainerEvent>,
     /// Receives the directory of the network `cluster`. Absent if the host cannot join that.
@@ -149,7 +149,7 @@ pub fn detect(node: &Node, masters: Vec<Address>) -> Result<watch::Receiver<Opti
 ///
 /// # Errors
 /// See [`StartError`].
-pub fn start<C: Containerizer>(node: &Node, mut options: AgentOptions<C>) -> Result<AgentHandle, StartError> {
+pub fn start(node: &Node, mut options: AgentOptions) -> Result<AgentHandle, StartError> {
     let OpenCheckpoint { store, status, records, errors } = options.checkpoint;
     let recovery = RecoveryTime::start(node);
     let machine = Agent::recover(options.config.clone(), options.seed, recovery.started, records)?;
@@ -240,9 +240,9 @@ impl RecoveryTime {
     }
 }
 
-struct AgentEdge<C> {
+struct AgentEdge {
     wire: Arc<AgentWire>,
-    containerizer: C,
+    containerizer: Box<dyn Containerizer>,
     sandbox_gc: Arc<Collector>,
     network: Option<Arc<NetworkKeeper>>,
     store: Box<dyn Store>,
@@ -260,7 +260,7 @@ struct AgentEdge<C> {
     exit: watch::Sender<Option<AgentExit>>,
 }
 
-impl<C: Containerizer> AgentEdge<C> {
+impl AgentEdge {
     fn event_context(&self, framework: &FrameworkInfo, executor: &ExecutorInfo) -> ExecutorEventContext {
         let latest = |framework_id| self.sandboxes.latest(framework_id, &executor.executor_id);
         ExecutorEventContext {
@@ -294,7 +294,7 @@ impl<C: Containerizer> AgentEdge<C> {
     }
 }
 
-impl<C: Containerizer> Edge<Agent> for AgentEdge<C> {
+impl Edge<Agent> for AgentEdge {
     fn started(&mut self, shell: &ShellHandle<Input>) {
         self.api.feeder.open(shell.clone());
         self.shell = Some(shell.clone());
@@ -415,7 +415,7 @@ impl<C: Containerizer> Edge<Agent> for AgentEdge<C> {
     }
 }
 
-impl<C: Containerizer> Accept<AgentEvent, Agent> for AgentEdge<C> {
+impl Accept<AgentEvent, Agent> for AgentEdge {
     fn input(&mut self, from: Pid, event: AgentEvent) -> Option<Input> {
         if matches!(event, AgentEvent::Acknowledge { .. }) {
             crash_points::reached("acknowledged");
@@ -424,7 +424,7 @@ impl<C: Containerizer> Accept<AgentEvent, Agent> for AgentEdge<C> {
     }
 }
 
-impl<C: Containerizer> Accept<ExecutorCall, Agent> for AgentEdge<C> {
+impl Accept<ExecutorCall, Agent> for AgentEdge {
     fn input(&mut self, from: Pid, mut call: ExecutorCall) -> Option<Input> {
         pipes::reach_crash_point(&call);
         UsageSource(self.containerizer.meter()).add_to(&mut call);

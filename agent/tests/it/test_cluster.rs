@@ -178,7 +178,11 @@ impl TestCluster {
                 config,
                 policy: policy.subscribe(),
                 seed: 1,
-                containerizer: FakeContainerizer { calls, events: containers.clone(), recover_containers },
+                containerizer: Box::new(FakeContainerizer {
+                    calls,
+                    events: containers.clone(),
+                    recover_containers,
+                }),
                 events,
                 checkpoint,
                 // Keeps sandboxes even if the disk is almost full.

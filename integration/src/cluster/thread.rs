@@ -335,7 +335,7 @@ impl ClusterThread {
                 ..AgentConfig::new(node.pid("slave(1)"), info, protocol::wire::API_VERSION)
             },
             seed: self.seed(),
-            containerizer,
+            containerizer: Box::new(containerizer),
             events,
             checkpoint: NullStore::open(),
             // Keeps sandboxes even if the disk of the host is almost full.

@@ -448,7 +448,7 @@ pub fn start(
         },
         network,
         seed,
-        containerizer,
+        containerizer: Box::new(containerizer),
         events,
         checkpoint,
         policy: agent::access::policy(cluster.access, cluster.master.clone()),
