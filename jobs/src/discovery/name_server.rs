@@ -15,6 +15,7 @@ use api::permissions::PermissionQuestion;
 use api::{ApiError, ErrorCode};
 use client::{Client, ClientError};
 use dns_server::{DnsReply, DnsServer, DnsTransport, Responder};
+use futures_util::future::LocalBoxFuture;
 use libactor::http::HttpResponse;
 use libactor::{Context, Install, Node, NodeConfig, Random, SpawnError, Time};
 use protocol::TaskId;
@@ -116,7 +117,15 @@ impl actix::Actor for NameServer {
 ///
 /// # Errors
 /// The cluster is unreachable at the start, or a socket fails.
-pub async fn serve(settings: DnsSettings, client: Client) -> Result<Infallible, NameServerError> {
+pub fn serve(
+    settings: DnsSettings,
+    client: Client,
+) -> LocalBoxFuture<'static, Result<Infallible, NameServerError>> {
+    // With the box, this crate compiles the server, and not the caller.
+    Box::pin(run(settings, client))
+}
+
+async fn run(settings: DnsSettings, client: Client) -> Result<Infallible, NameServerError> {
     let mut source = ZoneSource::new(&settings, client);
     source.refresh().await.map_err(NameServerError::Cluster)?;
     let server = NameServer { zone: source.zone.subscribe(), resolvers: settings.resolvers.into() };

@@ -11,6 +11,7 @@ use std::time::Duration;
 use api::ingress::{HTTP_PORT, IngressCopy, IngressInstructions, IngressReport};
 use api::jobs::ServiceEndpoints;
 use client::Client;
+use futures_util::future::LocalBoxFuture;
 use tokio::sync::watch;
 
 use super::haproxy::{self, BoundPort, ProxyFrontends, ServerLines};
@@ -72,7 +73,16 @@ struct LeaderExchange<'a> {
 ///
 /// # Errors
 /// The services cannot be listed at the start, or HAProxy is not installed.
-pub async fn serve(
+pub fn serve(
+    settings: BalancerSettings,
+    client: Client,
+    stop: LocalBoxFuture<'_, ()>,
+) -> LocalBoxFuture<'_, Result<(), BalancerError>> {
+    // With the boxes, this crate compiles the balancer, and not the caller.
+    Box::pin(run(settings, client, stop))
+}
+
+async fn run(
     settings: BalancerSettings,
     client: Client,
     stop: impl Future<Output = ()>,

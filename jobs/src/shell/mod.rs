@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use access::{RequestSlots, SharedPolicy, TimeShares};
 use api::cluster::{ClusterQuery, ClusterUpdate};
+use futures_util::future::LocalBoxFuture;
 use libactor::login::Token;
 use libactor::{Install, Machine, Node, ShellHandle, SpawnError, Stateless, Time};
 use protocol::store::StoreError;
@@ -199,7 +200,7 @@ impl JobsService {
             Destination::Nowhere(reason) => Some(format!("no scheduler is active: {reason}")),
             Destination::Machine(_) | Destination::Elsewhere(_) => None,
         });
-        service.install_routes(further_routes)?;
+        service.install_routes(Box::new(further_routes))?;
         service.install_metrics();
         Ok(service)
     }
@@ -256,11 +257,20 @@ impl JobsService {
         &self,
         mut changes: impl AsyncFnMut(ClusterQuery) -> Option<ClusterUpdate>,
     ) -> Infallible {
+        self.run_boxed(&mut changes).await
+    }
+
+    /// Boxes the future, so that only this crate compiles the scheduler's loops.
+    fn run_boxed<'a>(&'a self, changes: &'a mut dyn ClusterChangeSource) -> LocalBoxFuture<'a, Infallible> {
+        Box::pin(self.run_terms(changes))
+    }
+
+    async fn run_terms(&self, changes: &mut dyn ClusterChangeSource) -> Infallible {
         let mut supervisor = TermSupervisor::from_environment();
         let restarts = self.node.metrics().counter("jobs/restarts_after_panic");
         let mut previous = String::new();
         loop {
-            let Err(error) = self.term(&mut changes, &mut supervisor).await;
+            let Err(error) = self.term(changes, &mut supervisor).await;
             let reason = error.to_string();
             let mut delay = RETRY_INTERVAL;
             if let TermError::Panic(panic) = error {
@@ -312,7 +322,7 @@ impl JobsService {
 
     async fn term(
         &self,
-        changes: &mut impl AsyncFnMut(ClusterQuery) -> Option<ClusterUpdate>,
+        changes: &mut dyn ClusterChangeSource,
         supervisor: &mut TermSupervisor,
     ) -> Result<Infallible, TermError> {
         let store = StateStore::on_node(&self.node, &self.config.masters)
@@ -323,7 +333,7 @@ impl JobsService {
         jobs.inputs.issuer.secret = Some(Token::generate().ok_or(TermError::NoRandomness)?);
         // The first decisions need the master's --roles: it would reject the framework of all jobs for a single other role.
         let query = ClusterQuery { framework_id: jobs.own_framework().cloned(), after: None };
-        let update = changes(query).await.ok_or(TermError::UnknownCluster)?;
+        let update = changes.read(query).await.ok_or(TermError::UnknownCluster)?;
         let cursor = update.cursor.clone();
         let now = self.node.clock().now();
         let mut policies = self.config.policy.subscribe();
@@ -373,7 +383,7 @@ impl JobsService {
     /// Passes the changes of the cluster to the machine, as often as it needs them and whenever a request does.
     async fn follow_cluster(
         &self,
-        changes: &mut impl AsyncFnMut(ClusterQuery) -> Option<ClusterUpdate>,
+        changes: &mut dyn ClusterChangeSource,
         mut cursor: String,
         mut interests: watch::Receiver<ClusterInterest>,
         shell: &ShellHandle<ServerInput>,
@@ -381,7 +391,8 @@ impl JobsService {
         loop {
             let ClusterInterest { framework_id, interval } = interests.borrow_and_update().clone();
             let started_at = self.node.clock().now();
-            if let Some(next) = changes(ClusterQuery { framework_id, after: Some(cursor.clone()) }).await {
+            if let Some(next) = changes.read(ClusterQuery { framework_id, after: Some(cursor.clone()) }).await
+            {
                 cursor.clone_from(&next.cursor);
                 feed(shell, Input::Cluster(next)).await?;
             }
@@ -392,6 +403,17 @@ impl JobsService {
                 changed = interests.changed() => changed.map_err(|_| TermError::ActorEnded)?,
             }
         }
+    }
+}
+
+/// The parameter of [`JobsService::run`] as a trait object, which an async closure cannot be.
+trait ClusterChangeSource {
+    fn read(&mut self, query: ClusterQuery) -> LocalBoxFuture<'_, Option<ClusterUpdate>>;
+}
+
+impl<F: AsyncFnMut(ClusterQuery) -> Option<ClusterUpdate>> ClusterChangeSource for F {
+    fn read(&mut self, query: ClusterQuery) -> LocalBoxFuture<'_, Option<ClusterUpdate>> {
+        Box::pin(self(query))
     }
 }
 

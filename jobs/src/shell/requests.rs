@@ -44,10 +44,13 @@ impl Unavailable {
     }
 }
 
+/// Adds routes to those of the scheduler. With the box, only this crate compiles the handling of requests.
+type FurtherRoutes<'a> = Box<dyn FnOnce(&mut Install<Stateless>) + 'a>;
+
 impl JobsService {
     pub(super) fn install_routes(
         self: &Arc<Self>,
-        further_routes: impl FnOnce(&mut Install<Stateless>),
+        further_routes: FurtherRoutes<'_>,
     ) -> Result<(), SpawnError> {
         let routes = http::router(self.clone());
         let service = self.clone();

@@ -172,7 +172,7 @@ impl BalancerFlags {
                 let signal = signals.next().await;
                 tracing::info!(signal, "shutting down");
             };
-            balancer::serve(settings, client, stop).await?;
+            balancer::serve(settings, client, Box::pin(stop)).await?;
             Ok(ExitCode::SUCCESS)
         })
     }
