@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use containerizer::host::StepError;
 use containerizer::network::cluster::ClusterKernel;
+use futures_util::future::LocalBoxFuture;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::timeout;
 
@@ -80,7 +81,16 @@ struct NetworkProcess {
 ///
 /// # Errors
 /// Another process runs already, or the network cannot be removed at the end. Other failures go to the agent.
-pub async fn serve(work_dir: &Path, seed: u64, terminated: impl Future) -> Result<(), NetworkProcessError> {
+pub fn serve<'a>(
+    work_dir: &'a Path,
+    seed: u64,
+    terminated: LocalBoxFuture<'a, ()>,
+) -> LocalBoxFuture<'a, Result<(), NetworkProcessError>> {
+    // With the boxes, this crate compiles the server, and not the caller.
+    Box::pin(run(work_dir, seed, terminated))
+}
+
+async fn run(work_dir: &Path, seed: u64, terminated: impl Future) -> Result<(), NetworkProcessError> {
     let files = NetworkFiles::open(work_dir).map_err(NetworkProcessError::Files)?;
     let listener = files.listen().map_err(NetworkProcessError::Files)?;
     let mut process = NetworkProcess { files, run: seed, network: None };

@@ -46,7 +46,10 @@ pub(crate) fn run_process(arguments: &[OsString]) -> Result<ExitCode> {
     let result = process::block_on(async {
         SurvivedSignals::listen(false)?.handle(&log);
         let mut signals = TerminationSignals::listen()?;
-        host_network::serve(work_dir, random_seed()?, signals.next()).await?;
+        let terminated = Box::pin(async {
+            signals.next().await;
+        });
+        host_network::serve(work_dir, random_seed()?, terminated).await?;
         anyhow::Ok(ExitCode::SUCCESS)
     });
     if let Err(error) = &result {
