@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use protocol::TeamName;
+use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::variables::{OPENING, VariableExpander, VariableProblem, default_of, scalar_text};
@@ -206,7 +206,7 @@ impl ApplicationFiles {
             return Err(self.mistake(&[Field("jobs"), Field(name), Field(field)], &sentence));
         }
         self.expand(&path, &mut fields, &mut VariableExpander::new(&self.variables))?;
-        let spec = JobFile::deserialize(&fields).map_err(|error| {
+        let spec = JobFile::deserialize_shared(&fields).map_err(|error| {
             let file = self.file_with(&path);
             file.fault(malformed_part(&file.text, &path, &fields, &error.to_string()))
         })?;

@@ -7,6 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use utoipa::ToSchema;
 
 use super::MAX_APPLICATION_JOBS;
+use crate::job_file::parse::ParsedJobFile;
 use crate::job_file::{JobFile, JobId};
 use crate::jobs::{JobPlan, JobSummary};
 
@@ -46,7 +47,8 @@ pub struct UpRequest {
 
 /// Stops at the first job above the limit, because a job needs far more memory than its text.
 fn deserialize_jobs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<JobFile>, D::Error> {
-    bounded(deserializer, MAX_APPLICATION_JOBS, "jobs in an application")
+    let jobs: Vec<ParsedJobFile> = bounded(deserializer, MAX_APPLICATION_JOBS, "jobs in an application")?;
+    Ok(jobs.into_iter().map(|ParsedJobFile(file)| file).collect())
 }
 
 fn serialize_jobs<S: Serializer>(jobs: &[JobFile], serializer: S) -> Result<S::Ok, S::Error> {

@@ -125,7 +125,7 @@ impl ProblemSearch<'_> {
 
 /// Reads a job that has nothing but one value.
 pub(crate) fn read_alone(path: &[PathStep<'_>], value: &Value) -> serde_json::Result<JobFile> {
-    serde_json::from_value(path.iter().rev().fold(value.clone(), |inner, step| match *step {
+    JobFile::deserialize_shared(&path.iter().rev().fold(value.clone(), |inner, step| match *step {
         PathStep::Field(name) => Value::from_iter([(name, inner)]),
         PathStep::Item(_) => Value::Array(vec![inner]),
     }))

@@ -31,7 +31,7 @@ mod mesos_agents;
 mod mounts;
 pub(crate) mod nesting;
 pub(crate) mod outline;
-mod parse;
+pub(crate) mod parse;
 mod policies;
 mod project;
 mod queue;

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use protocol::Uri;
 use protocol::resources::bounded;
-use serde::{Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
 use super::diagnose::malformed;
@@ -16,6 +16,17 @@ use super::{JobFile, JobFileError, Sidecar};
 /// Stops at the first sidecar above the limit, because a sidecar needs far more memory than its text.
 pub(super) fn read_sidecars<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Sidecar>, D::Error> {
     bounded(deserializer, MAX_LIST_ITEMS, "sidecars")
+}
+
+/// A job file whose large parser all crates share. Read job files within other types through this one.
+pub(crate) struct ParsedJobFile(pub(crate) JobFile);
+
+impl<'de> Deserialize<'de> for ParsedJobFile {
+    // With this attribute, an optimized crate calls the instances of this crate, instead of compiling its own.
+    #[inline(never)]
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        JobFile::deserialize(deserializer).map(Self)
+    }
 }
 
 static DEFAULTS: LazyLock<Value> = LazyLock::new(|| JobFile::default().to_complete_json());
@@ -37,10 +48,17 @@ impl JobFile {
     /// The text has a syntax error, an unknown field or a malformed value.
     pub fn parse_incomplete(text: &str) -> Result<Self, JobFileError> {
         if is_json(text) {
-            serde_json::from_str(text).map_err(|error| json_error(text, &error))
+            serde_json::from_slice(text.as_bytes())
+                .map(|ParsedJobFile(file)| file)
+                .map_err(|error| json_error(text, &error))
         } else {
             from_toml(text).map_err(|error| malformed(text, error.message(), error.span()))
         }
+    }
+
+    /// Deserializes a job with the parser that all crates share.
+    pub(crate) fn deserialize_shared<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        ParsedJobFile::deserialize(deserializer).map(|ParsedJobFile(file)| file)
     }
 
     /// Returns the job as JSON, without the fields that have their defaults.

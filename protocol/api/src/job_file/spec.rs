@@ -43,7 +43,7 @@ impl Serialize for JobSpec {
 /// Reads a stored job. It is not validated, because it must load even if the rules have become stricter.
 impl<'de> Deserialize<'de> for JobSpec {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        JobFile::deserialize(deserializer).map(JobFile::into_draft)
+        JobFile::deserialize_shared(deserializer).map(JobFile::into_draft)
     }
 }
 

@@ -217,7 +217,7 @@ pub struct JobDefaults {
 #[serde(deny_unknown_fields)]
 pub struct SubmitRequest {
     /// The job file. `docs/job.schema.json` describes its fields.
-    #[serde(serialize_with = "JobFile::serialize_briefly")]
+    #[serde(serialize_with = "JobFile::serialize_briefly", deserialize_with = "JobFile::deserialize_shared")]
     #[schema(value_type = Object)]
     pub job: JobFile,
     /// The Unix account to use if neither the job nor its image sets a user. This applies only to
