@@ -89,7 +89,7 @@ impl ControlConnection {
         if self.0.read_line(&mut line).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        Ok(serde_json::from_str(&line)?)
+        Ok(serde_json::from_slice(line.as_bytes())?)
     }
 
     /// Waits for the end of a connection on which no answer is due.

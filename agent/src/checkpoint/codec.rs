@@ -62,7 +62,7 @@ pub(super) struct Entry {
 
 fn write_key<S: Serializer>(key: &RecordKey, serializer: S) -> Result<S::Ok, S::Error> {
     let RecordKey::Unknown(json) = key else { return key.serialize(serializer) };
-    serde_json::from_str::<Value>(json).map_err(ser::Error::custom)?.serialize(serializer)
+    serde_json::from_slice::<Value>(json.as_bytes()).map_err(ser::Error::custom)?.serialize(serializer)
 }
 
 fn read_key<'de, D: Deserializer<'de>>(deserializer: D) -> Result<RecordKey, D::Error> {

@@ -53,7 +53,7 @@ impl DockerTask {
     }
 
     async fn next_report(&mut self) -> Option<ProxyReport> {
-        serde_json::from_str(&self.reports.next_line().await.ok()??).ok()
+        serde_json::from_slice(self.reports.next_line().await.ok()??.as_bytes()).ok()
     }
 
     fn running_process(&self) -> Option<i32> {

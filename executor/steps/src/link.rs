@@ -48,7 +48,7 @@ pub fn is_inside_job() -> bool {
 /// The process is not in a job with steps.
 pub fn allocation() -> Result<Allocation, StepError> {
     let text = std::env::var(ALLOCATION_VARIABLE).unwrap_or_default();
-    let job = serde_json::from_str::<Allocation>(&text).ok();
+    let job = serde_json::from_slice::<Allocation>(text.as_bytes()).ok();
     job.filter(|job| job.own_node < job.node_count).ok_or(StepError::OutsideJob(ALLOCATION_VARIABLE))
 }
 

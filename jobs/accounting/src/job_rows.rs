@@ -92,12 +92,12 @@ pub(crate) fn insert(
         .prepare("INSERT INTO jobs VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)")?;
     let defaults = serde_json::to_value(JobRow::default())?;
     for ArchivedRow { revision, document } in rows {
-        let row: JobRow = serde_json::from_str(document)?;
+        let row: JobRow = serde_json::from_slice(document.as_bytes())?;
         remove_older.execute([signed(row.number), signed(*revision)])?;
         if newer.exists([signed(row.number)])? {
             continue;
         }
-        let mut fields: Map<String, Value> = serde_json::from_str(document)?;
+        let mut fields: Map<String, Value> = serde_json::from_slice(document.as_bytes())?;
         fields.retain(|name, value| defaults.get(name) != Some(value));
         let mut settings = Value::Object(fields);
         let is_one_task = matches!(&row.array[..], [part] if part.length == 1);
@@ -126,7 +126,7 @@ fn take_column(field: &mut Value) -> Option<SqlValue> {
 
 /// Joins the columns of a row with its shared fields.
 fn read_document(row: &Row<'_>, with_steps: bool) -> Result<Value, DatabaseError> {
-    let mut document: Value = serde_json::from_str(&row.get::<_, String>("document")?)?;
+    let mut document: Value = serde_json::from_slice(row.get::<_, String>("document")?.as_bytes())?;
     for (column, field) in OWN_FIELDS.into_iter().enumerate() {
         let Some(field) = document.pointer_mut(field) else { continue };
         match row.get(column)? {

@@ -82,7 +82,7 @@ impl<'a, T: Clone + DeserializeOwned> SharedCache<'a, T> {
             Entry::Vacant(entry) => {
                 let document: String = self.find.query_row([id], |row| row.get(0))?;
                 self.document_bytes += document.len();
-                Ok(entry.insert(serde_json::from_str(&document)?).clone())
+                Ok(entry.insert(serde_json::from_slice(document.as_bytes())?).clone())
             }
         }
     }

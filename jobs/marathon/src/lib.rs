@@ -232,7 +232,7 @@ fn status_of(refusal: &Refusal) -> StatusCode {
 
 /// Returns the JSON with which a job was submitted.
 fn document(origin: &JobOrigin) -> Value {
-    serde_json::from_str(origin.document()).unwrap_or_default()
+    serde_json::from_slice(origin.document().as_bytes()).unwrap_or_default()
 }
 
 /// Returns the ID of an app or pod, as responses show it.

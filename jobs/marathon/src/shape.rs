@@ -30,7 +30,7 @@ pub(super) struct ShapeError {
 
 /// Parses a template.
 pub(super) fn template(json: &str) -> Value {
-    serde_json::from_str(json).expect("templates must be valid JSON")
+    serde_json::from_slice(json.as_bytes()).expect("templates must be valid JSON")
 }
 
 /// Returns a value in the shape of a template. Adds the paths of fields without an effect to `ignored`.

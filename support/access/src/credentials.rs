@@ -60,7 +60,9 @@ struct Mistake {
 /// See [`CredentialsError`].
 pub fn read_credentials(location: &str) -> Result<Vec<Credential>, CredentialsError> {
     read(location, |text| {
-        Ok(serde_json::from_str::<CredentialList>(text).map_err(|error| json_mistake(&error))?.credentials)
+        Ok(serde_json::from_slice::<CredentialList>(text.as_bytes())
+            .map_err(|error| json_mistake(&error))?
+            .credentials)
     })
 }
 
@@ -69,7 +71,9 @@ pub fn read_credentials(location: &str) -> Result<Vec<Credential>, CredentialsEr
 /// # Errors
 /// See [`CredentialsError`].
 pub fn read_credential(location: &str) -> Result<Vec<Credential>, CredentialsError> {
-    read(location, |text| Ok(vec![serde_json::from_str(text).map_err(|error| json_mistake(&error))?]))
+    read(location, |text| {
+        Ok(vec![serde_json::from_slice(text.as_bytes()).map_err(|error| json_mistake(&error))?])
+    })
 }
 
 fn path(location: &str) -> &Path {

@@ -73,12 +73,12 @@ enum JsonType {
 }
 
 fn parse(json: &str) -> Result<Acls, Invalid> {
-    let Fields(fields) =
-        serde_json::from_str::<Fields<Box<RawValue>>>(json).map_err(|error| error.to_string())?;
+    let Fields(fields) = serde_json::from_slice::<Fields<Box<RawValue>>>(json.as_bytes())
+        .map_err(|error| error.to_string())?;
     let mut acls = Acls::default();
     for (name, value) in &fields {
         if name == "permissive" {
-            acls.permissive = serde_json::from_str(value.get())
+            acls.permissive = serde_json::from_slice(value.get().as_bytes())
                 .map_err(|_| "'permissive' must be true or false".to_owned())?;
             continue;
         }
@@ -92,7 +92,7 @@ fn parse(json: &str) -> Result<Acls, Invalid> {
                 "'{name}' is not known: expected 'permissive' or an action such as 'run_tasks'"
             )));
         };
-        let entries: Vec<Fields<JsonEntity>> = serde_json::from_str(value.get())
+        let entries: Vec<Fields<JsonEntity>> = serde_json::from_slice(value.get().as_bytes())
             .map_err(|error| format!("'{name}': {}", without_place(&error)))?;
         let entries = entries.into_iter().enumerate().map(|(index, Fields(entities))| {
             acl(kind, objects, entities)

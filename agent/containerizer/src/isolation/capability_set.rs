@@ -25,7 +25,7 @@ impl FromStr for CapabilitySet {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let unknown = |text: &str| UnknownCapability(text.to_owned());
         let names: Vec<String> = if text.trim().starts_with('{') {
-            let json: Value = serde_json::from_str(text).map_err(|_| unknown(text))?;
+            let json: Value = serde_json::from_slice(text.as_bytes()).map_err(|_| unknown(text))?;
             let listed = json.get("capabilities").and_then(Value::as_array).ok_or_else(|| unknown(text))?;
             listed.iter().map(|name| name.as_str().unwrap_or_default().to_owned()).collect()
         } else {

@@ -31,8 +31,8 @@ pub(crate) fn run_proxy<T: DeserializeOwned>(
 ) -> ExitCode {
     let run = || {
         let request = std::env::var(ProxyRequest::VARIABLE).during("an executor must start this process")?;
-        let request: ProxyRequest = serde_json::from_str(&request).during("invalid request")?;
-        serve(serde_json::from_str(&request.container).during("invalid container")?, request)
+        let request: ProxyRequest = serde_json::from_slice(request.as_bytes()).during("invalid request")?;
+        serve(serde_json::from_slice(request.container.as_bytes()).during("invalid container")?, request)
     };
     ExitCode::from(run().unwrap_or_else(|error| {
         // The exit status reports the failure even if the sandbox is full.

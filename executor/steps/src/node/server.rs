@@ -84,7 +84,7 @@ pub(super) async fn run(command: &[OsString]) -> Result<u8, StepError> {
             line = orders.next_line() => {
                 let line = line.and_then(|line| line.ok_or(io::ErrorKind::UnexpectedEof.into()));
                 let line = line.map_err(StepError::system("read the executor's orders"))?;
-                if let Ok(order) = serde_json::from_str(&line) {
+                if let Ok(order) = serde_json::from_slice(line.as_bytes()) {
                     server.obey(&order, &job).await;
                 }
             }

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `layout.rs` | allowed dependencies of modules, unfinished code |
 //! | `language.rs` | docstrings that are too short, references to unknown documents |
+//! | `json.rs` | the program parses JSON from bytes |
 //! | `names.rs` | type names that are used for too many different things |
 //! | `scheduler.rs` | the parts of the scheduler import each other in one direction |
 //! | `skips.rs` | tests that pass without having run |
@@ -18,6 +19,7 @@
 mod architecture;
 mod commands;
 mod crates;
+mod json;
 mod language;
 mod layout;
 mod names;

@@ -34,7 +34,7 @@ pub(super) fn to_json(value: &impl serde::Serialize) -> String {
 }
 
 pub(super) fn from_json<T: serde::de::DeserializeOwned>(json: &str) -> Decoded<T> {
-    serde_json::from_str(json).map_err(|error| format!("the policy is invalid: {error}"))
+    serde_json::from_slice(json.as_bytes()).map_err(|error| format!("the policy is invalid: {error}"))
 }
 
 pub(super) fn changed_policy(json: &str) -> Decoded<AccessChange> {

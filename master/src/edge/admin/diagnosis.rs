@@ -283,7 +283,7 @@ impl DaemonAddress {
         if topic == DiagnosisTopic::Report && json.len() > MAX_REPORT_BYTES {
             return Err(self.failure("the report is too large"));
         }
-        serde_json::from_str(&json).map_err(|error| self.failure(error))
+        serde_json::from_slice(json.as_bytes()).map_err(|error| self.failure(error))
     }
 
     async fn exchange(&self, node: &Node, topic: DiagnosisTopic) -> Result<String, ApiError> {

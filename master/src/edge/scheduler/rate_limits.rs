@@ -53,7 +53,7 @@ impl FromStr for RateLimits {
     type Err = InvalidRateLimits;
 
     fn from_str(json: &str) -> Result<Self, InvalidRateLimits> {
-        let all: Self = serde_json::from_str(json).map_err(InvalidRateLimits::Json)?;
+        let all: Self = serde_json::from_slice(json.as_bytes()).map_err(InvalidRateLimits::Json)?;
         for (index, limit) in all.limits.iter().enumerate() {
             if all.entry_of(Some(&limit.principal)) != index {
                 return Err(InvalidRateLimits::Duplicate(limit.principal.clone()));

@@ -20,7 +20,7 @@ pub(super) fn read(path: &Path, query: &WebQuery) -> io::Result<Value> {
     let tail = String::from_utf8_lossy(&tail);
     let lines = tail.lines().filter(|line| query.finds([*line]));
     // The first and the last line can be incomplete.
-    let entries: Vec<Value> = lines.filter_map(|line| serde_json::from_str(line).ok()).collect();
+    let entries: Vec<Value> = lines.filter_map(|line| serde_json::from_slice(line.as_bytes()).ok()).collect();
     let rows = entries.iter().map(|entry| {
         let state = match entry.get("status").and_then(Value::as_u64) {
             Some(401 | 403 | 429) => "denied",

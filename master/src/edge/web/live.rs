@@ -51,7 +51,7 @@ pub(crate) async fn respond(api: Arc<Api>, request: HttpRequest) -> HttpResponse
         return rejection;
     }
     let queries = request.query.get("queries").filter(|text| text.len() <= MAX_QUERIES_BYTES);
-    let queries = queries.and_then(|text| serde_json::from_str::<Vec<Value>>(text).ok());
+    let queries = queries.and_then(|text| serde_json::from_slice::<Vec<Value>>(text.as_bytes()).ok());
     let Some(queries) = queries.filter(|queries| queries.len() <= MAX_QUERIES) else {
         return HttpResponse::bad_request(format!(
             "Expecting 'queries': a JSON array with at most {MAX_QUERIES} objects and {MAX_QUERIES_BYTES} bytes"
@@ -162,7 +162,7 @@ async fn update(api: Arc<Api>, key: TopicKey, source: ResultSource) {
                     let text = if fits { text } else { result.to_string() };
                     // A tree can be fifty times as large as its text, so only the text is retained.
                     if previous.as_ref() != Some(&text) {
-                        let before = previous.and_then(|text| serde_json::from_str(&text).ok());
+                        let before = previous.and_then(|text| serde_json::from_slice(text.as_bytes()).ok());
                         api.live.publish(&key, before.as_ref(), &result);
                     }
                     PublishedText { text, fits }

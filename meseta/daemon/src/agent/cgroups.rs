@@ -92,7 +92,7 @@ fn device_paths(text: &str) -> Result<String> {
         return Ok(text.to_owned());
     }
     let whitelist: DeviceWhitelist =
-        serde_json::from_str(text).map_err(|error| anyhow!("invalid JSON: {error}"))?;
+        serde_json::from_slice(text.as_bytes()).map_err(|error| anyhow!("invalid JSON: {error}"))?;
     let mut paths = Vec::new();
     for AllowedDevice { device: DeviceFile { path }, access } in whitelist.allowed_devices {
         for (name, is_allowed) in [("read", access.read), ("write", access.write), ("mknod", access.mknod)] {

@@ -168,7 +168,8 @@ impl FromStr for VariableList {
         const EXPECTED: &str = "expected NAME=VALUE,... or a JSON object of strings";
         let mut variables = Vec::new();
         if text.trim_start().starts_with('{') {
-            let object: BTreeMap<String, String> = serde_json::from_str(text).ok().context(EXPECTED)?;
+            let object: BTreeMap<String, String> =
+                serde_json::from_slice(text.as_bytes()).ok().context(EXPECTED)?;
             variables.extend(object);
         } else {
             for part in text.split(',').filter(|part| !part.is_empty()) {

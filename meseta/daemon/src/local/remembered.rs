@@ -67,5 +67,5 @@ fn read_own_file(path: &Path) -> io::Result<BTreeMap<String, String>> {
     if file.metadata()?.uid() != geteuid().as_raw() {
         return Err(io::Error::other("it belongs to another user"));
     }
-    Ok(serde_json::from_str(&io::read_to_string(file)?)?)
+    Ok(serde_json::from_slice(io::read_to_string(file)?.as_bytes())?)
 }

@@ -16,7 +16,7 @@ use super::{FileProblem, JobFile, JobFileError, SpecError, habits};
 /// Explains a text that the parser has rejected with this message at these bytes.
 pub(super) fn malformed(text: &str, message: &str, span: Option<Range<usize>>) -> JobFileError {
     let document: Option<Value> =
-        if is_json(text) { serde_json::from_str(text).ok() } else { from_toml(text).ok() };
+        if is_json(text) { serde_json::from_slice(text.as_bytes()).ok() } else { from_toml(text).ok() };
     let mut problems = match document {
         Some(document) => find_problems(text, &[], &document),
         None => habits::foreign_format(text).into_iter().collect(),

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use serde_json::Value;
 
 static ROOT: LazyLock<Value> =
-    LazyLock::new(|| serde_json::from_str(super::SCHEMA).expect("the schema must be JSON"));
+    LazyLock::new(|| serde_json::from_slice(super::SCHEMA.as_bytes()).expect("the schema must be JSON"));
 
 /// The schema of a job, or of one of its values.
 #[derive(Clone, Copy)]

@@ -44,14 +44,14 @@ impl Resources {
 
 /// Returns the names in a valid JSON text.
 pub(super) fn names(text: &str) -> BTreeSet<String> {
-    let json = serde_json::from_str(text).unwrap_or(Json::Null);
+    let json = serde_json::from_slice(text.as_bytes()).unwrap_or(Json::Null);
     let entries =
         if json.is_object() { vec![&json] } else { json.as_array().into_iter().flatten().collect() };
     entries.iter().filter_map(|entry| entry.get("name")?.as_str()).map(Into::into).collect()
 }
 
 fn parse(text: &str) -> Result<Resources, Invalid> {
-    let json: Json = serde_json::from_str(text).map_err(|error| format!("not JSON: {error}"))?;
+    let json: Json = serde_json::from_slice(text.as_bytes()).map_err(|error| format!("not JSON: {error}"))?;
     let entries = match json {
         Json::Array(entries) => entries,
         object @ Json::Object(_) => vec![object],

@@ -128,7 +128,7 @@ fn parse_origin(text: &str) -> Option<TaskOrigin> {
         position: fields.next()?.parse().ok()?,
         serial: fields.next()?.parse().ok()?,
         ports: fields.next()?.split_terminator(',').map(str::parse).collect::<Result<_, _>>().ok()?,
-        grants: serde_json::from_str(fields.next()?).ok()?,
+        grants: serde_json::from_slice(fields.next()?.as_bytes()).ok()?,
     })
 }
 

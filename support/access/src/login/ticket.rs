@@ -44,7 +44,7 @@ impl<S: Serialize> AgentTicket<S> {
 impl<S: DeserializeOwned> AgentTicket<S> {
     /// Returns the ticket in the value of a header `Authorization`, if this key has signed it. It may have expired.
     pub fn verify(key: &JwtKey, authorization: &str) -> Option<Self> {
-        serde_json::from_str(key.verify(authorization.strip_prefix(SCHEME)?)?.get(CLAIM)?).ok()
+        serde_json::from_slice(key.verify(authorization.strip_prefix(SCHEME)?)?.get(CLAIM)?.as_bytes()).ok()
     }
 }
 

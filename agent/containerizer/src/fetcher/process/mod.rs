@@ -133,7 +133,7 @@ pub fn main() -> ExitCode {
 /// Runs the job. Returns how many bytes it has written to the sandbox, if that is the target.
 fn run() -> Result<Option<u64>, ProcessError> {
     let text = std::env::var(JOB_VARIABLE).map_err(|_| ProcessError::NoJob)?;
-    let job: Job = serde_json::from_str(&text)?;
+    let job: Job = serde_json::from_slice(text.as_bytes())?;
     job.confinement.join_cgroups()?;
     exit_without_progress(job.limits.stall_timeout);
     let account = job.user.as_deref().map(Account::find).transpose()?.flatten();

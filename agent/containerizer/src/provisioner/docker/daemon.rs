@@ -179,7 +179,8 @@ impl DockerDaemon {
             BufReader::new(patient.send("POST", &path, login.as_slice(), &Value::Null)?.into_reader());
         let mut line = String::new();
         while events.by_ref().take(MAX_DOCUMENT_BYTES).read_line(&mut line)? > 0 {
-            let event: PullEvent = serde_json::from_str(&std::mem::take(&mut line)).unwrap_or_default();
+            let event: PullEvent =
+                serde_json::from_slice(std::mem::take(&mut line).as_bytes()).unwrap_or_default();
             if let Some(error) = event.error {
                 return Err(io::Error::other(format!("{error:.500}")));
             }

@@ -44,7 +44,7 @@ impl FromStr for Assignments {
 
     fn from_str(text: &str) -> Result<Self, FlagValueError> {
         let values: BTreeMap<String, String> = if text.trim_start().starts_with('{') {
-            serde_json::from_str(text).map_err(|_| FlagValueError::Assignment)?
+            serde_json::from_slice(text.as_bytes()).map_err(|_| FlagValueError::Assignment)?
         } else {
             let (name, value) = text.split_once('=').ok_or(FlagValueError::Assignment)?;
             BTreeMap::from([(name.to_owned(), value.to_owned())])
