@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use prost::Message;
+use mesos_wire::WireMessage;
 use serde::{Deserialize, Serialize};
 
 /// A wire message in its protobuf encoding. Two values are equal if their encodings are.
@@ -18,16 +18,16 @@ pub struct Carried<T> {
     of: std::marker::PhantomData<fn() -> T>,
 }
 
-impl<T: Message + Default + PartialEq> Carried<T> {
+impl<T: WireMessage + PartialEq> Carried<T> {
     /// Encodes a message. Returns `None` if no field is set.
     pub fn new(message: &T) -> Option<Self> {
         let has_fields = *message != T::default();
-        has_fields.then(|| Self { encoded: message.encode_to_vec().into(), of: std::marker::PhantomData })
+        has_fields.then(|| Self { encoded: message.encode_plain().into(), of: std::marker::PhantomData })
     }
 
     /// Decodes the message. Returns an empty one if the encoding is invalid, which only another version could cause.
     pub fn read(&self) -> T {
-        T::decode(self.encoded.clone()).unwrap_or_default()
+        T::decode_plain(&self.encoded).unwrap_or_default()
     }
 }
 
@@ -40,7 +40,7 @@ impl<T> Carried<T> {
 
 impl<T: PartialEq> Eq for Carried<T> {}
 
-impl<T: Message + Default + PartialEq + fmt::Debug> fmt::Debug for Carried<T> {
+impl<T: WireMessage + PartialEq + fmt::Debug> fmt::Debug for Carried<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(&self.read(), f)
     }

@@ -1,9 +1,9 @@
 //! Finds the secrets in the fields that Meseta passes on.
 
-use super::v1;
+use super::{WireMessage, v1};
 
 /// A message whose fields can contain secrets.
-pub trait HasSecrets: prost::Message + Default + PartialEq {
+pub trait HasSecrets: WireMessage + PartialEq {
     /// Returns all secrets, always in the same order.
     fn secrets_mut(&mut self) -> Vec<&mut v1::Secret>;
 

@@ -80,12 +80,24 @@ impl Format {
 }
 
 /// A message of the schemas. The generated code implements it for all of them.
+///
+/// The functions of prost are generic, so each crate that calls them compiles them again. The methods of this trait
+/// are compiled once, in this crate.
 pub trait WireMessage: prost::Message + Default {
     /// The full name of the message, such as `mesos.v1.scheduler.Call`.
     const NAME: &'static str;
     /// The schema of the message.
     #[doc(hidden)]
     const TABLE: &'static Message;
+
+    /// Decodes protobuf as prost does, without the checks and limits of [`decode`].
+    ///
+    /// # Errors
+    /// The bytes are not this message.
+    fn decode_plain(bytes: &[u8]) -> Result<Self, prost::DecodeError>;
+
+    /// Encodes the message as prost does. Use [`encode`] for messages to other programs.
+    fn encode_plain(&self) -> Vec<u8>;
 }
 
 /// Decodes a request body.
@@ -153,13 +165,13 @@ pub fn encode<M: WireMessage>(format: Format, message: &M) -> Vec<u8> {
             to_json(message, &mut out);
             out
         }
-        Format::Protobuf => maps::restore(M::TABLE, message.encode_to_vec()),
+        Format::Protobuf => maps::restore(M::TABLE, message.encode_plain()),
     }
 }
 
 /// Appends a message as JSON without whitespace.
 pub fn to_json<M: WireMessage>(message: &M, out: &mut Vec<u8>) {
-    let bytes = maps::restore(M::TABLE, message.encode_to_vec());
+    let bytes = maps::restore(M::TABLE, message.encode_plain());
     out.reserve(bytes.len() * 2);
     json::print::object(M::TABLE, &bytes, out);
 }
@@ -184,7 +196,7 @@ fn from_parsed<M: WireMessage>(read: &Parsed) -> Result<M, JsonError> {
         }
     }
     // The bytes were written by the JSON parser: only these two errors are possible.
-    M::decode(&read.bytes[..]).map_err(|_| {
+    M::decode_plain(&read.bytes).map_err(|_| {
         JsonError::Mismatch(format!(
             "A string is not UTF-8, or messages are nested deeper than {MAX_MESSAGE_DEPTH}"
         ))
@@ -193,11 +205,11 @@ fn from_parsed<M: WireMessage>(read: &Parsed) -> Result<M, JsonError> {
 
 fn from_bytes<M: WireMessage>(body: &[u8], unknown: fn(&'static str, u32)) -> Option<M> {
     if check::is_normalized(M::TABLE, body, unknown).ok()? {
-        return M::decode(body).ok();
+        return M::decode_plain(body).ok();
     }
     let normalized = maps::restore(M::TABLE, check::normalize(M::TABLE, body).ok()?);
     if !check::missing(M::TABLE, &normalized).ok()?.is_empty() {
         return None;
     }
-    M::decode(&normalized[..]).ok()
+    M::decode_plain(&normalized).ok()
 }

@@ -25,7 +25,7 @@ pub enum StoredMessageError {
 
 /// Encodes a message. Equal messages have equal encodings.
 pub fn encode_stored<M: WireMessage>(message: &M) -> Vec<u8> {
-    message.encode_to_vec()
+    message.encode_plain()
 }
 
 /// Decodes a message, without the limits of [`decode`](super::decode), because no other program writes these bytes.
@@ -35,7 +35,7 @@ pub fn encode_stored<M: WireMessage>(message: &M) -> Vec<u8> {
 /// If the bytes are not the message, or required fields are missing.
 pub fn decode_stored<M: WireMessage>(bytes: &[u8]) -> Result<M, StoredMessageError> {
     let undecodable = |reason: String| StoredMessageError::Undecodable { name: M::NAME, reason };
-    let message = M::decode(bytes).map_err(|error| undecodable(error.to_string()))?;
+    let message = M::decode_plain(bytes).map_err(|error| undecodable(error.to_string()))?;
     let fields = check::missing(M::TABLE, bytes).map_err(|_| undecodable("nested too deep".to_owned()))?;
     if fields.is_empty() {
         Ok(message)

@@ -132,4 +132,21 @@ macro_rules! field {
     };
 }
 
+macro_rules! wire_message {
+    ($type:ty, $name:literal, $table:ident) => {
+        impl WireMessage for $type {
+            const NAME: &'static str = $name;
+            const TABLE: &'static Message = &$table;
+
+            fn decode_plain(bytes: &[u8]) -> Result<Self, prost::DecodeError> {
+                prost::Message::decode(bytes)
+            }
+
+            fn encode_plain(&self) -> Vec<u8> {
+                prost::Message::encode_to_vec(self)
+            }
+        }
+    };
+}
+
 include!("generated/tables.rs");

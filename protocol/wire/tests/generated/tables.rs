@@ -88,10 +88,7 @@ impl<'a> Tables<'a> {
             self.message(&mut out, name, entry)?;
             if let Some(rust) = &entry.rust {
                 let (ident, name) = (ident(name), &name[1..]);
-                writeln!(
-                    out,
-                    "impl WireMessage for {rust} {{ const NAME: &'static str = {name:?}; const TABLE: &'static Message = &{ident}; }}"
-                )?;
+                writeln!(out, "wire_message!({rust}, {name:?}, {ident});")?;
                 writeln!(codecs, "    super::tests::Codec::of::<{rust}>(),")?;
             }
         }
