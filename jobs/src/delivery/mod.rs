@@ -32,7 +32,7 @@ pub struct Courier {
     pub allowed_targets: Vec<AllowedTarget>,
     /// Absent without a mail server.
     pub mailer: Option<Mailer>,
-    /// Absent in a scheduler that runs apart from the masters.
+    /// Absent in a cluster within a test, whose scheduler reads no secrets.
     pub secrets: Option<Box<dyn SecretReader>>,
 }
 

@@ -16,8 +16,7 @@ use crate::core::Refusal;
 use crate::limits::MAX_JOB_UPLOADS;
 use crate::uploads::Quorum;
 
-const NO_STORE: &str = "a scheduler that runs apart from the masters accepts no uploads; use a shared file system, \
-    an image, or a URL";
+const NO_STORE: &str = "this cluster accepts no uploads; use a shared file system, an image, or a URL";
 const NO_PROJECT: &str = "a job with workplace = \"upload\" needs a 'project'; submit it with 'meseta submit' from \
     the project's directory";
 

@@ -274,8 +274,7 @@ pub(super) fn unknown_path(api: &Api, request: &HttpRequest) -> HttpResponse {
         return router::with_error_code(HttpResponse::retry_soon("the process is stopping"));
     }
     let error = if request.path.starts_with(api::jobs::LIST) {
-        let advice =
-            "the master runs no jobs; remove its flag --no-jobs, or name the scheduler with --scheduler";
+        let advice = "the master runs no jobs; remove its flag --no-jobs";
         ApiError::new(ErrorCode::UnknownEndpoint, advice)
     } else {
         router::unknown_endpoint(&request.path)

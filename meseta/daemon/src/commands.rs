@@ -25,7 +25,6 @@ use crate::process::log_store::STORE;
 use crate::process::logging::LogFileError;
 use crate::process::signals;
 use crate::program::Program;
-use crate::scheduler::SchedulerFlags;
 use crate::setup::{InitFlags, JoinHostFlags, LeaveFlags};
 use crate::simulate::SimulateFlags;
 
@@ -65,7 +64,6 @@ fn add_cluster_verbs(cluster: Command) -> Command {
         command::<MigrateArgs>("migrate"),
         command::<BalancerFlags>("lb"),
         command::<NameServerFlags>("dns"),
-        command::<SchedulerFlags>("scheduler"),
     ])
 }
 
@@ -92,9 +90,6 @@ pub fn run(line: &CommandLine, program: &Program) -> Option<ExitCode> {
         ["local", "start"] => local::start(arguments).map_err(failed_start),
         ["local", "status"] => line.parse_arguments().and_then(LocalStatusFlags::run),
         ["local", "stop"] => line.parse_arguments().and_then(LocalStopFlags::run),
-        ["cluster", "scheduler"] => {
-            line.parse_arguments().and_then(|flags: SchedulerFlags| flags.run(program))
-        }
         ["cluster", "simulate"] => line.parse_arguments().and_then(SimulateFlags::run),
         ["cluster", "dns"] => line.parse_arguments().and_then(NameServerFlags::run),
         ["cluster", "lb"] => line.parse_arguments().and_then(BalancerFlags::run),

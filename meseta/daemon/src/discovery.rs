@@ -24,23 +24,6 @@ pub const BECOME_HAPROXY: &str = "become-haproxy";
 /// Port of a resolver that names none.
 const DNS_PORT: u16 = 53;
 
-/// Flags that select the cluster whose services are published.
-#[derive(Debug, Args)]
-#[command(rename_all = "snake_case", next_help_heading = "Cluster")]
-pub struct ServiceSourceFlags {
-    /// Address of the job scheduler, if you run it separately with 'meseta cluster scheduler'.
-    #[arg(long, value_name = "HOST:PORT")]
-    scheduler: Option<String>,
-    #[command(flatten)]
-    connection: ConnectionArgs,
-}
-
-impl ServiceSourceFlags {
-    fn connect(&self) -> Result<Client> {
-        Ok(self.connection.connect()?.with_scheduler(self.scheduler.clone()))
-    }
-}
-
 /// Run a DNS server for tasks, such as web.jobs.mesos.
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case", next_help_heading = "DNS")]
@@ -67,7 +50,7 @@ pub struct NameServerFlags {
     #[arg(long, value_name = "IP[:PORT],...", value_delimiter = ',', value_parser = resolver)]
     resolvers: Vec<SocketAddr>,
     #[command(flatten)]
-    source: ServiceSourceFlags,
+    connection: ConnectionArgs,
     #[command(flatten)]
     log: LogFlags,
 }
@@ -79,7 +62,7 @@ impl NameServerFlags {
     /// The cluster cannot be read at the start, or a socket fails.
     pub fn run(self) -> Result<ExitCode> {
         self.log.start("dns")?;
-        let client = self.source.connect()?;
+        let client = self.connection.connect()?;
         let settings = DnsSettings {
             bind: self.bind,
             port: self.port,
@@ -131,7 +114,7 @@ pub struct BalancerFlags {
     #[arg(long)]
     print: bool,
     #[command(flatten)]
-    source: ServiceSourceFlags,
+    connection: ConnectionArgs,
     #[command(flatten)]
     log: LogFlags,
 }
@@ -148,7 +131,7 @@ impl BalancerFlags {
                 .context("--as_job is only for the tasks of 'meseta cluster ingress start'")?;
             client.with_leader_timeout(Duration::MAX)
         } else {
-            self.source.connect()?
+            self.connection.connect()?
         };
         let settings = BalancerSettings {
             bind: self.bind,

@@ -1,17 +1,11 @@
 //! Connects the scheduler of jobs with the masters' list of secrets.
 
-use std::convert::Infallible;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use api::secrets::SecretList;
-use client::Client;
 use jobs::shell::JobsService;
 use master::{GroupHandle, SecretUsers, SecretUsersFuture, describe_secret};
 use registry::SecretId;
-
-/// Interval in which a scheduler that runs apart lists the secrets.
-const LIST_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 struct EmbeddedJobs(Weak<JobsService>);
@@ -34,19 +28,4 @@ pub(crate) fn connect(master: &GroupHandle, service: Arc<JobsService>) {
             service.set_secrets(SecretList { secrets }.into());
         }
     });
-}
-
-/// Informs a scheduler that runs apart. While no master answers, no secret can change.
-pub(crate) async fn poll(client: Client, service: &JobsService) -> Infallible {
-    loop {
-        match list(client.clone()).await {
-            Ok(secrets) => service.set_secrets(secrets.into()),
-            Err(error) => tracing::debug!(%error, "cannot list the secrets"),
-        }
-        client.clock().sleep(LIST_INTERVAL).await;
-    }
-}
-
-async fn list(client: Client) -> anyhow::Result<SecretList> {
-    Ok(tokio::task::spawn_blocking(move || client.secrets()).await??)
 }

@@ -20,7 +20,7 @@ pub const USERS: &str = "/meseta/v1/users";
 pub const ADD_USER: &str = "/meseta/v1/users/add";
 /// `POST` of a [`TeamOrUser`] returns a [`RemovedUser`].
 pub const REMOVE_USER: &str = "/meseta/v1/users/remove";
-/// `GET` returns the whole policy, for a scheduler that runs apart. The format may change in any version.
+/// `GET` returns the whole policy. The format may change in any version.
 pub const POLICY: &str = "/meseta/v1/policy";
 
 /// The teams that the client may see.

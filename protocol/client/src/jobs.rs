@@ -18,8 +18,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::{Client, ClientError, Request, if_served};
 
-const NO_SCHEDULER: &str =
-    "the master runs no jobs; remove its flag --no-jobs, or name the scheduler with --scheduler";
+const NO_SCHEDULER: &str = "the master runs no jobs; remove its flag --no-jobs";
 /// Time for the response to a watch, besides the time for which the scheduler waits.
 const WATCH_MARGIN: Duration = Duration::from_secs(10);
 

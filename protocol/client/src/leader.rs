@@ -13,7 +13,6 @@ use std::time::Duration;
 use api::masters::MasterStatus;
 use libactor::Clock;
 use libactor::login::Token;
-use libactor::security::NodeCertificate;
 use libactor::sync::lock;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -46,8 +45,6 @@ pub struct Client {
     leader_timeout: Duration,
     /// Present if the client fails fast. Receives the reason of a delay.
     on_delay: Option<fn(&str)>,
-    /// Address of a scheduler of jobs that runs apart from the masters.
-    scheduler: Option<String>,
     /// The team of the jobs whose names have none.
     team: Option<protocol::TeamName>,
     /// Returns the cluster of this host's agent.
@@ -96,7 +93,6 @@ impl Client {
             clock: Clock::real(),
             leader_timeout: Duration::ZERO,
             on_delay: None,
-            scheduler: None,
             team: None,
             configured: || None,
         }
@@ -111,11 +107,6 @@ impl Client {
     /// leads, the request waits as usual, and `on_delay` receives a sentence about the reason.
     pub fn failing_fast(self, on_delay: fn(&str)) -> Self {
         Self { on_delay: Some(on_delay), ..self }
-    }
-
-    /// Sends the requests for jobs to a scheduler at `host:port` that runs apart from the masters.
-    pub fn with_scheduler(self, scheduler: Option<String>) -> Self {
-        Self { scheduler, ..self }
     }
 
     /// Selects the team of the jobs whose names have none, and lists only the jobs of this team.
@@ -234,15 +225,7 @@ impl Client {
     /// # Errors
     /// The master rejects the request, or no master leads for too long.
     pub fn send(&self, request: &Request) -> Result<Response, ClientError> {
-        let response = match &self.scheduler {
-            // The scheduler has no certificate of a master, and could not verify the token.
-            Some(address) if request.target.starts_with(api::jobs::LIST) => {
-                ServerConnection::without_login(address)
-                    .exchange(request)
-                    .map_err(|error| error.at(address))?
-            }
-            _ => self.ask_leader(request)?,
-        };
+        let response = self.ask_leader(request)?;
         response.accepted_for(request, Server::Master)
     }
 
@@ -293,12 +276,6 @@ impl Client {
     /// whether the client has such a login now.
     pub fn log_in_at(&self, servers: &[String]) -> bool {
         self.login().log_in_locally(servers, &self.masters())
-    }
-
-    /// Returns a certificate for a scheduler driver, if there is no token, none of `masters` is on this host,
-    /// and another master of the same cluster is.
-    pub fn certificate_for_driver(&self, masters: &[String]) -> Option<NodeCertificate> {
-        self.login().certificate_for_driver(masters)
     }
 
     pub(crate) fn login(&self) -> &Login {

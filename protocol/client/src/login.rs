@@ -220,20 +220,6 @@ impl Login {
         self.is_local()
     }
 
-    /// Returns a certificate for a scheduler whose masters are all on other hosts. A driver requests its
-    /// certificate only from the masters that it is given.
-    pub(crate) fn certificate_for_driver(&self, masters: &[String]) -> Option<NodeCertificate> {
-        if self.token.is_some() {
-            return None;
-        }
-        let has_local_master = block_on(async { timeout(CONNECT_TIMEOUT, is_any_local(masters)).await });
-        if matches!(has_local_master, Ok(Ok(true))) {
-            return None;
-        }
-        self.log_in_locally(masters, &[]);
-        Some(lock(&self.trust).clone()?.local?.certificate)
-    }
-
     /// Returns the TLS settings for the server at `host:port`, or `None` if there is no login.
     ///
     /// # Errors
@@ -327,15 +313,6 @@ async fn resolve(address: &str) -> Option<SocketAddr> {
 /// Resolves `host:port` if it belongs to this host.
 async fn local_address(address: &str) -> Option<SocketAddr> {
     resolve(address).await.filter(|address| libactor::security::is_local(address.ip()))
-}
-
-async fn is_any_local(addresses: &[String]) -> bool {
-    for address in addresses {
-        if local_address(address).await.is_some() {
-            return true;
-        }
-    }
-    false
 }
 
 async fn first_certificate(

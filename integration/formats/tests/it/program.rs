@@ -54,6 +54,7 @@ fn shared_types(list: &mut FormatRecorder) {
     list.json::<access::AccessPolicy>("registry: policy");
     list.json::<registry::AgentHosts>("registry: hosts");
     list.json::<access::login::ticket::AgentTicket<api::tickets::TicketScope>>("ticket for an agent");
+    // Release 0.2.0 has recorded this response of the HTTP API under this name.
     list.json::<api::cluster::ClusterUpdate>("changes of the cluster, for a separate scheduler");
     list.json::<api::masters::MasterStatus>("status of a master");
     list.json::<client::contexts::Contexts>("contexts of a user");

@@ -54,7 +54,7 @@ impl DeliveryAbilities {
                 "its domain is not in the masters' --smtp_domains"
             }
             (Recipient::Webhook(_, UrlSource::Secret(_)), _) if !self.reads_secrets => {
-                "a scheduler that runs apart cannot read secrets; give the URL to 'meseta team notify add'"
+                "this cluster's scheduler cannot read secrets; give the URL to 'meseta team notify add'"
             }
             (Recipient::Mail(_) | Recipient::Webhook(..), _) => return Ok(()),
         };

@@ -264,8 +264,7 @@ impl<'v> VolumeView<'v> {
             Some(minutes @ ..120) => format!("was backed up {minutes}m ago"),
             Some(minutes) => format!("was backed up {}h ago", minutes / 60),
             None if !memory.has_backup_service => {
-                "has no backup yet; note that 'meseta local' and 'meseta cluster scheduler' write none"
-                    .to_owned()
+                "has no backup yet; note that 'meseta local' writes none".to_owned()
             }
             None => "has no backup yet".to_owned(),
         };

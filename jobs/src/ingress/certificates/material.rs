@@ -25,7 +25,7 @@ const BACKDATING: Duration = Duration::from_secs(86_400);
 /// The reason why a name has no certificate. No message quotes a secret.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SiteCertificateError {
-    #[error("a scheduler that runs apart from the masters cannot read secrets")]
+    #[error("this cluster's scheduler cannot read secrets")]
     NoSecrets,
     #[error(transparent)]
     Vault(VaultFailure),

@@ -247,7 +247,7 @@ pub(crate) async fn remove_user(
     Ok(Json(RemovedUser { name, still_running }))
 }
 
-/// Returns the full access policy, for use by a standalone scheduler. The format may change in any version.
+/// Returns the full access policy. The format may change in any version.
 #[utoipa::path(get, path = POLICY, tag = "teams", responses(
     (status = OK, description = "The rules, teams and users", body = Object),
 ))]

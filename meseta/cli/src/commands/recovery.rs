@@ -176,7 +176,7 @@ fn fetch(client: &Client) -> anyhow::Result<RecoveryReport> {
         }
         None => print_progress(
             "cluster recovery",
-            "the masters run no scheduler; if one runs apart, repeat this with --scheduler",
+            "the masters run with --no-jobs, so this report includes no jobs",
         ),
     }
     report.differences.sort();

@@ -47,7 +47,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Command, Subcommand};
 
-pub use self::job::job_listing;
+pub(crate) use self::job::job_listing;
 pub(crate) use self::lookup::{check_agent_name, search};
 pub(crate) use self::ps::{state_cell, task_listing};
 pub use self::run::{EXIT_STATUSES, JobSignals, LocalRun, run_local};

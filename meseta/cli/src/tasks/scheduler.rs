@@ -36,21 +36,18 @@ impl JobTeamArg {
     }
 }
 
-/// The flags that select a cluster and its scheduler.
+/// The flags that select a cluster and a team for requests to the scheduler.
 #[derive(Clone, Debug, Default, Args)]
 pub struct SchedulerArgs {
     #[command(flatten)]
     connection: ConnectionArgs,
-    /// Address of the job scheduler, if you run it separately with 'meseta cluster scheduler'
-    #[arg(long, value_name = "HOST:PORT", help_heading = "Cluster")]
-    scheduler: Option<String>,
     #[command(flatten)]
     team: JobTeamArg,
 }
 
 impl SchedulerArgs {
     pub(super) fn connect(&self) -> anyhow::Result<Client> {
-        Ok(self.connection.connect()?.with_scheduler(self.scheduler.clone()).with_team(self.team.selected()?))
+        Ok(self.connection.connect()?.with_team(self.team.selected()?))
     }
 
     /// Returns the team of the flag `--team`, which replaces that of a file.

@@ -17,7 +17,7 @@ use crate::node::logins::{LoginFlags, PermissionFlags};
 use crate::node::mesos_flags::{AGENT_SECURITY, MASTER_SECURITY, PERMISSIONS};
 use crate::node::policy::LoginRules;
 use crate::process::logging::{LogLevel, LogOutputFlags, ParseLevelError};
-use crate::scheduler::EmbeddedSchedulerFlags;
+use crate::scheduler::SchedulerFlags;
 
 /// Port of the master if neither `--port` nor `--run` is set.
 const DEFAULT_PORT: u16 = 5050;
@@ -62,7 +62,7 @@ pub struct LocalFlags {
     #[command(flatten)]
     pub log_output: LogOutputFlags,
     #[command(flatten)]
-    pub scheduler: EmbeddedSchedulerFlags,
+    pub scheduler: SchedulerFlags,
     #[command(flatten)]
     images: ImageFlags,
     #[command(flatten)]
@@ -123,7 +123,7 @@ impl LocalFlags {
 
     /// Returns the address and the name that the master and all agents have.
     pub fn address(&self) -> AddressFlags {
-        AddressFlags::of_ip(Some(self.ip), None)
+        AddressFlags::of_ip(self.ip)
     }
 
     /// Returns `--logging_level`, or its default.

@@ -47,7 +47,7 @@ pub fn run(arguments: &[String], program: &Program) -> Result<ExitCode> {
 fn serve(values: &FlagValues, program: &Program) -> Result<ExitCode> {
     let mut flags: LocalFlags = values.parse()?;
     flags.scheduler.check()?;
-    let workplace = *flags.scheduler.common.workplace.get_or_insert(Workplace::Shared);
+    let workplace = *flags.scheduler.workplace.get_or_insert(Workplace::Shared);
     if flags.task.run.is_some() && workplace == Workplace::Upload {
         return Err(invalid("workplace", "--run uploads nothing; choose shared or sandbox").into());
     }

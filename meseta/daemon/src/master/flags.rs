@@ -22,7 +22,7 @@ use crate::node::listen::{AddressFlags, HttpFlags};
 use crate::node::logins::{LoginFlags, PermissionFlags};
 use crate::node::mesos_flags::{COMMON, MASTER_SECURITY};
 use crate::node::report::ServedLogFlags;
-use crate::scheduler::EmbeddedSchedulerFlags;
+use crate::scheduler::SchedulerFlags;
 
 /// Run a master.
 #[derive(Debug, Args)]
@@ -84,7 +84,7 @@ pub struct MasterFlags {
     #[command(flatten)]
     pub history: HistoryFlags,
     #[command(flatten)]
-    pub scheduler: EmbeddedSchedulerFlags,
+    pub scheduler: SchedulerFlags,
     #[command(flatten)]
     pub model: ModelFlags,
     #[command(flatten)]

@@ -45,12 +45,12 @@ pub struct AddressFlags {
 }
 
 impl AddressFlags {
-    /// Returns the flags of a daemon that can only set its IP addresses.
-    pub fn of_ip(ip: Option<IpAddr>, advertise_ip: Option<IpAddr>) -> Self {
+    /// Returns the flags of a daemon that can only set its IP address.
+    pub fn of_ip(ip: IpAddr) -> Self {
         Self {
-            ip,
+            ip: Some(ip),
             _ip_discovery_command: None,
-            advertise_ip,
+            advertise_ip: None,
             advertise_port: None,
             hostname: None,
             hostname_lookup: true,
@@ -90,30 +90,40 @@ fn is_remote(address: &str) -> bool {
     !host.eq_ignore_ascii_case("localhost") && !ip.is_ok_and(|ip| ip.is_loopback())
 }
 
+/// Heading of the flags that the promise of stability does not cover.
+const TUNING: &str = "HTTP limits (for tuning; may change in any release)";
+
 /// Flags that limit the HTTP clients of a daemon.
 #[derive(Debug, Args)]
-#[command(rename_all = "snake_case", next_help_heading = "HTTP limits")]
+#[command(rename_all = "snake_case", next_help_heading = "HTTP access")]
 pub struct HttpFlags {
     /// Maximum size of a request's headers.
     #[arg(long, value_name = "SIZE", default_value = "128KB", value_parser = positive_size)]
+    #[arg(help_heading = TUNING)]
     http_max_head_size: ByteSize,
     /// Maximum size of a request's body, uncompressed.
     #[arg(long, value_name = "SIZE", default_value = "16MB", value_parser = positive_size)]
+    #[arg(help_heading = TUNING)]
     http_max_body_size: ByteSize,
     /// How long a client may take to send the headers.
     #[arg(long, value_name = "DURATION", default_value = "30secs", value_parser = positive_duration)]
+    #[arg(help_heading = TUNING)]
     http_head_timeout: Duration,
     /// How long a client may take to send the body.
     #[arg(long, value_name = "DURATION", default_value = "1mins", value_parser = positive_duration)]
+    #[arg(help_heading = TUNING)]
     http_body_timeout: Duration,
     /// Close the connection if the client reads none of the response for this long.
     #[arg(long, value_name = "DURATION", default_value = "1mins", value_parser = positive_duration)]
+    #[arg(help_heading = TUNING)]
     http_write_timeout: Duration,
     /// Close an event stream if its client falls behind by more than this much data.
     #[arg(long, value_name = "SIZE", default_value = "1MB", value_parser = positive_size)]
+    #[arg(help_heading = TUNING)]
     http_stream_buffer: ByteSize,
     /// Maximum number of connections.
     #[arg(long, value_name = "N", default_value = "8192", value_parser = positive_number::<usize>)]
+    #[arg(help_heading = TUNING)]
     http_max_connections: usize,
     /// Additional host names that browsers may use to reach this process, and sites allowed to send it requests.
     #[arg(long, value_name = "NAME,...")]

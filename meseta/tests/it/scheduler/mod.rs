@@ -176,27 +176,21 @@ fn gang_gets_ranks_and_volume_keeps_its_data() {
 }
 
 #[test]
-fn scheduler_runs_apart_and_its_tasks_survive_it() {
+fn status_explains_that_the_master_runs_no_jobs() {
     let directory = tempfile::tempdir().unwrap();
     let (_master, address) = start_master_with(directory.path(), &["--no-jobs"]);
-    let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
     JobsUser::of(&address).expect(&["status"], 66, "--no-jobs");
-    for instances in 1..=2 {
-        let mut user = JobsUser::of(&address);
-        let mut scheduler = user.start(&["cluster", "scheduler", "--port=0"]);
-        user.0.push(format!("--scheduler={}", scheduler.wait_for("scheduler listening on ")));
-        user.expect(
-            &["submit", "--name=nap", &format!("--instances={instances}"), "--wait", "--", "sleep", "600"],
-            0,
-            "running",
-        );
-        assert_eq!(user.until("nap", |_| true)["tasks"].as_array().unwrap().len(), instances);
-        let team = format!("team{instances}");
-        let submit = ["submit", "--name=idle", "--instances=0", "--team", &team, "--", "true"];
-        assert!(user.run(&submit).1.contains("there is no team"));
-        JobsUser::of(&address).expect(&["team", "create", &team], 0, "");
-        crate::support::wait_until("the scheduler must follow the policy", || user.run(&submit).0 == 0);
-    }
+}
+
+#[test]
+fn scheduler_accepts_jobs_of_a_team_once_the_team_exists() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let user = JobsUser::of(&address);
+    let submit = ["submit", "--name=idle", "--instances=0", "--team=vision", "--", "true"];
+    assert!(user.run(&submit).1.contains("there is no team"));
+    user.expect(&["team", "create", "vision"], 0, "");
+    crate::support::wait_until("the scheduler must follow the policy", || user.run(&submit).0 == 0);
 }
 
 #[test]

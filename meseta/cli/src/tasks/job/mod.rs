@@ -18,7 +18,7 @@ use protocol::notation::Span;
 pub(super) use self::failure::{
     culprit, culprit_of_version, last_output, output_in, print_last_output, rerun_advice, rollback_advice,
 };
-pub use self::show::job_listing;
+pub(crate) use self::show::job_listing;
 pub(super) use self::show::{NEEDS_BALANCER, headline, jobs_table, plan_text};
 pub(super) use self::wait::wait_until_stopped;
 pub(super) use self::wait::{AwaitedJob, exit_status, replacement_of, wait_for_all, wait_for_status};

@@ -95,7 +95,7 @@ fn sorted_jobs(client: &Client) -> anyhow::Result<Vec<JobSummary>> {
 ///
 /// # Errors
 /// The scheduler does not answer, or the cluster has none.
-pub fn job_listing(client: &Client) -> anyhow::Result<Listing> {
+pub(crate) fn job_listing(client: &Client) -> anyhow::Result<Listing> {
     Ok(jobs_table(sorted_jobs(client)?.iter()))
 }
 
