@@ -1,4 +1,4 @@
-//! Writes JSON values in the block style of YAML. Unlike the emitter of yaml-rust2, it escapes all characters that control a terminal.
+//! Writes JSON values in the block style of YAML. Unlike the emitters of libraries, it escapes all characters that control a terminal.
 
 use serde_json::Value;
 

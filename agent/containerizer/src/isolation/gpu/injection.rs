@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use yaml_rust2::{Yaml, YamlLoader};
+use serde_json::Value;
 
 use super::device::Device;
-use super::device_files;
 use super::settings::GpuSettings;
+use super::{device_files, yaml};
 use crate::host::context::{During, StepError};
 use crate::host::files;
 use crate::isolation::error::IsolationError;
@@ -59,7 +59,7 @@ pub(super) fn inject(
     // Sources by their targets.
     let mut mounts = BTreeMap::<PathBuf, PathBuf>::new();
     if let Some(specification) = find_specification(host)? {
-        let is_own = |entry: &&Yaml| {
+        let is_own = |entry: &&Value| {
             devices.iter().any(|device| {
                 entry["name"]
                     .as_str()
@@ -122,13 +122,13 @@ pub(super) fn inject(
     Ok(())
 }
 
-fn list(value: &Yaml) -> impl Iterator<Item = &Yaml> {
-    value.as_vec().into_iter().flatten()
+fn list(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
 }
 
-/// Returns the specification of NVIDIA's GPUs. The parser for YAML reads JSON too.
+/// Returns the specification of NVIDIA's GPUs.
 #[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
-fn find_specification(host: &Path) -> Result<Option<Yaml>, StepError> {
+fn find_specification(host: &Path) -> Result<Option<Value>, StepError> {
     for directory in CDI_DIRECTORIES.map(|directory| host.join(directory)) {
         let names = files::names(&directory).during("cannot list the CDI specifications")?;
         for path in names
@@ -137,8 +137,7 @@ fn find_specification(host: &Path) -> Result<Option<Yaml>, StepError> {
             .map(|name| directory.join(name))
         {
             let failed = format!("cannot read the CDI specification {}", path.display());
-            let documents =
-                YamlLoader::load_from_str(&fs::read_to_string(&path).during(&failed)?).during(&failed)?;
+            let documents = yaml::documents(&fs::read_to_string(&path).during(&failed)?).during(&failed)?;
             if let Some(found) =
                 documents.into_iter().find(|document| document["kind"].as_str() == Some("nvidia.com/gpu"))
             {

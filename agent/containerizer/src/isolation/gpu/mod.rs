@@ -36,6 +36,7 @@ mod selection;
 pub mod settings;
 mod variables;
 pub mod vendor;
+mod yaml;
 
 pub use device::{Device, Devices, Inventory};
 pub use driver::{Driver, DriverError};
