@@ -1,51 +1,34 @@
 //! Masters and agents as processes of the program `meseta`, on free ports.
 
-use std::io::{BufRead, BufReader};
+#[path = "../support/process.rs"]
+mod process;
+
 use std::net::SocketAddr;
-use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::OnceLock;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::SystemTime;
 
-use libactor::Clock;
-use nix::sys::signal::{Signal, kill};
-use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
-use nix::unistd::Pid;
-
+pub(crate) use self::process::{DaemonExit, Meseta};
 use crate::http::TIMEOUT;
 
-/// A running daemon. Dropping it stops the process.
-pub(crate) struct Daemon {
-    child: Child,
-    /// Agents leave their executors running unless they are asked to unregister.
-    is_agent: bool,
-    lines: Receiver<String>,
-    log: Vec<String>,
-}
-
-#[derive(Debug)]
-pub(crate) struct DaemonExit {
-    pub(crate) code: Option<i32>,
-    pub(crate) signal: Option<i32>,
-    pub(crate) log: Vec<String>,
-}
+/// A dropped agent unregisters, because it would otherwise leave its executors running.
+const AGENTS_UNREGISTER: bool = true;
 
 pub(crate) struct MasterAndAgent {
     pub(crate) address: SocketAddr,
-    _master: Daemon,
-    _agent: Daemon,
+    _master: Meseta,
+    _agent: Meseta,
 }
 
 impl MasterAndAgent {
     pub(crate) fn start(directory: &Path) -> Self {
         let folder = |name: &str| format!("--work_dir={}", directory.join(name).display());
-        let mut master = Daemon::start(&["master", &folder("master"), "--ip=127.0.0.1", "--port=0"]);
+        let mut master = Meseta::start(&["master", &folder("master"), "--ip=127.0.0.1", "--port=0"]);
         let address = master.address();
         let master_flag = format!("--master={address}");
         let resources = "--resources=cpus:4;mem:2048;disk:1024";
-        let mut agent = Daemon::start(&[
+        let mut agent = Meseta::start(&[
             "agent",
             &folder("agent"),
             &master_flag,
@@ -55,131 +38,6 @@ impl MasterAndAgent {
         ]);
         agent.wait_for("registered agent_id=");
         Self { address, _master: master, _agent: agent }
-    }
-}
-
-impl Daemon {
-    pub(crate) fn start(arguments: &[&str]) -> Self {
-        Self::start_with(arguments, &[])
-    }
-
-    pub(crate) fn start_with(arguments: &[&str], environment: &[(&str, &str)]) -> Self {
-        Self::start_command(Command::new(meseta_program()), arguments, environment)
-    }
-
-    /// Starts the program in a process that these shell commands have prepared.
-    pub(crate) fn start_after(commands: &str, arguments: &[&str]) -> Self {
-        let mut shell = Command::new("sh");
-        shell.args(["-c", &format!("{commands}; exec \"$0\" \"$@\"")]).arg(meseta_program());
-        Self::start_command(shell, arguments, &[])
-    }
-
-    fn start_command(mut command: Command, arguments: &[&str], environment: &[(&str, &str)]) -> Self {
-        command.args(arguments).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
-        for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("MESOS_")) {
-            command.env_remove(name);
-        }
-        command.envs(environment.iter().copied());
-        let mut child = command.spawn().expect("meseta must start");
-        let output = child.stderr.take().expect("stderr must be piped");
-        let (sender, lines) = sync_channel(100_000);
-        std::thread::spawn(move || {
-            for line in BufReader::new(output).lines().map_while(Result::ok) {
-                if sender.send(line).is_err() {
-                    return;
-                }
-            }
-        });
-        let is_agent = arguments.first() == Some(&"agent");
-        Self { child, is_agent, lines, log: Vec::new() }
-    }
-
-    /// Waits for a log line that contains a text, and returns the rest of this line.
-    pub(crate) fn wait_for(&mut self, text: &str) -> String {
-        loop {
-            let Ok(line) = self.lines.recv_timeout(TIMEOUT) else {
-                panic!("no log line contains '{text}': {:#?}", self.log)
-            };
-            let found = line.split_once(text).map(|(_, rest)| rest.to_owned());
-            self.log.push(line);
-            if let Some(rest) = found {
-                return rest;
-            }
-        }
-    }
-
-    /// Returns all log lines so far.
-    pub(crate) fn log(&mut self) -> &[String] {
-        self.log.extend(self.lines.try_iter());
-        &self.log
-    }
-
-    pub(crate) fn pid(&self) -> u32 {
-        self.child.id()
-    }
-
-    pub(crate) fn signal(&self, signal: Signal) {
-        let pid = Pid::from_raw(self.child.id().try_into().expect("a process ID must fit"));
-        kill(pid, signal).expect("the process must exist");
-    }
-
-    /// Copies a directory of the daemon as a snapshot of its disk would.
-    pub(crate) fn snapshot(&self, directory: &Path, copy: &Path) {
-        let status = self.while_suspended(|| Command::new("cp").arg("-a").args([directory, copy]).status());
-        assert!(status.unwrap().success());
-    }
-
-    /// Suspends the daemon during an action, so that it renames no file which the action has already listed.
-    pub(crate) fn while_suspended<T>(&self, action: impl FnOnce() -> T) -> T {
-        let pid = Pid::from_raw(self.pid().try_into().unwrap());
-        self.signal(Signal::SIGSTOP);
-        let state = waitpid(pid, Some(WaitPidFlag::WUNTRACED));
-        assert_eq!(state, Ok(WaitStatus::Stopped(pid, Signal::SIGSTOP)));
-        let result = action();
-        self.signal(Signal::SIGCONT);
-        result
-    }
-
-    pub(crate) fn has_exited(&mut self) -> bool {
-        !matches!(self.child.try_wait(), Ok(None))
-    }
-
-    /// Waits until the process exits.
-    pub(crate) fn wait(mut self) -> DaemonExit {
-        let clock = Clock::real();
-        let start = clock.now();
-        // The log ends when the process exits.
-        loop {
-            match self.lines.recv_timeout(TIMEOUT.saturating_sub(clock.now().since(start))) {
-                Ok(line) => self.log.push(line),
-                Err(RecvTimeoutError::Disconnected) => break,
-                Err(RecvTimeoutError::Timeout) => panic!("the process does not exit: {:#?}", self.log),
-            }
-        }
-        let status = self.child.wait().expect("a child process must have a status");
-        DaemonExit { code: status.code(), signal: status.signal(), log: std::mem::take(&mut self.log) }
-    }
-
-    pub(crate) fn address(&mut self) -> SocketAddr {
-        let pid = self.wait_for("listening on ");
-        let address = pid.split_whitespace().next().and_then(|pid| pid.split_once('@'));
-        address
-            .and_then(|(_, address)| address.parse().ok())
-            .unwrap_or_else(|| panic!("'{pid}' has no address"))
-    }
-}
-
-impl Drop for Daemon {
-    fn drop(&mut self) {
-        if self.is_agent && !self.has_exited() {
-            // After the second signal the agent no longer waits for its executors.
-            self.signal(Signal::SIGUSR1);
-            self.signal(Signal::SIGUSR1);
-            while self.lines.recv_timeout(TIMEOUT).is_ok() {}
-        }
-        // These calls fail if the process has already exited.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

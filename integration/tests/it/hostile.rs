@@ -8,7 +8,7 @@ use std::time::Duration;
 use libactor::Clock;
 use serde_json::{Value, json};
 
-use crate::daemons::Daemon;
+use crate::daemons::Meseta;
 use crate::http::{Connection, HttpScheduler, TIMEOUT};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -22,8 +22,8 @@ pub(crate) struct IsolationHarness {
     /// Offers that have not been used yet.
     offers: Vec<Value>,
     clock: Clock,
-    _agent: Daemon,
-    _master: Daemon,
+    _agent: Meseta,
+    _master: Meseta,
     _root: RootCgroup,
 }
 
@@ -45,7 +45,7 @@ impl IsolationHarness {
     pub(crate) fn start(directory: &Path, flags: &[&str]) -> Self {
         assert!(nix::unistd::geteuid().is_root(), "only root can enforce limits");
         let folder = |name: &str| format!("--work_dir={}", directory.join(name).display());
-        let mut master = Daemon::start(&["master", &folder("master"), "--ip=127.0.0.1", "--port=0"]);
+        let mut master = Meseta::start(&["master", &folder("master"), "--ip=127.0.0.1", "--port=0"]);
         let address = master.address();
         let master_flag = format!("--master={address}");
         let name = directory.file_name().expect("the directory must have a name").to_string_lossy();
@@ -56,7 +56,7 @@ impl IsolationHarness {
         let mut arguments =
             vec!["agent", &folder, &master_flag, "--ip=127.0.0.1", "--port=0", resources, &root];
         arguments.extend(flags);
-        let mut agent = Daemon::start(&arguments);
+        let mut agent = Meseta::start(&arguments);
         let agent_address = agent.address();
         agent.wait_for("registered agent_id=");
         let framework = json!({ "user": "root", "name": "hostile", "roles": ["web"],

@@ -7,19 +7,20 @@ use nix::sys::signal::Signal;
 
 use super::test_cluster::{TestCluster, poll};
 use super::test_framework::TestFramework;
-use crate::daemons::Daemon;
+use crate::daemons::Meseta;
 use crate::http::Connection;
 
 /// Returns the ID with which an agent has registered.
-fn agent_id(agent: &mut Daemon) -> String {
-    let id = agent.log().iter().rev().find_map(|line| line.split_once("registered agent_id="));
+fn agent_id(agent: &mut Meseta) -> String {
+    let log = agent.log();
+    let id = log.iter().rev().find_map(|line| line.split_once("registered agent_id="));
     id.expect("the agent has registered").1.to_owned()
 }
 
-fn start(cluster: &TestCluster, work_dir: &Path) -> Daemon {
+fn start(cluster: &TestCluster, work_dir: &Path) -> Meseta {
     let [master, work_dir] =
         [format!("--master={}", cluster.address), format!("--work_dir={}", work_dir.display())];
-    Daemon::start(&[
+    Meseta::start(&[
         "agent",
         &master,
         &work_dir,
@@ -66,7 +67,7 @@ fn agent_of_a_moved_work_directory_keeps_its_id_or_names_the_reason() {
     let old = cluster.work_dir();
     let new = cluster.shared_dir().join("moved");
     std::fs::rename(&old, &new).unwrap();
-    let exit = start(&cluster, &new).wait();
+    let exit = start(&cluster, &new).wait_for_exit();
     let last = exit.log.last().cloned().unwrap_or_default();
     assert!(last.contains("running executors") && last.contains(&old.display().to_string()), "{last}");
     std::fs::rename(&new, &old).unwrap();

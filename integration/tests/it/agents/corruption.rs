@@ -11,7 +11,7 @@ use nix::sys::signal::Signal;
 use protocol::FrameworkInfo;
 
 use super::test_cluster::{TestCluster, poll_delay};
-use crate::daemons::{Daemon, DaemonExit};
+use crate::daemons::{DaemonExit, Meseta};
 use crate::http::TIMEOUT;
 
 /// Number of corruptions in an ordinary run; `MESETA_CORRUPTIONS` overrides it.
@@ -114,7 +114,7 @@ fn corrupt(directory: &Path, random: &mut Random) -> String {
 }
 
 /// Waits until a daemon listens. Returns `false` if it exits instead.
-fn wait_until_listening(daemon: &mut Daemon, context: &str) -> bool {
+fn wait_until_listening(daemon: &mut Meseta, context: &str) -> bool {
     let clock = Clock::real();
     let start = clock.now();
     loop {
@@ -188,11 +188,11 @@ fn masters_explain_corrupted_replicas() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("master/replica");
     let work_dir = format!("--work_dir={}", root.path().join("master").display());
-    let start = || Daemon::start_with(&["master", &work_dir, "--ip=127.0.0.1", "--port=0"], &[]);
+    let start = || Meseta::start_with(&["master", &work_dir, "--ip=127.0.0.1", "--port=0"], &[]);
     let mut master = start();
     assert!(wait_until_listening(&mut master, "intact"));
     master.signal(Signal::SIGKILL);
-    master.wait();
+    master.wait_for_exit();
     let intact = root.path().join("intact");
     copy(&path, &intact);
     let trials = std::env::var("MESETA_CORRUPTIONS").map_or(CORRUPTIONS, |text| text.parse().unwrap());
@@ -205,10 +205,10 @@ fn masters_explain_corrupted_replicas() {
         let mut master = start();
         if wait_until_listening(&mut master, &context) {
             master.signal(Signal::SIGKILL);
-            master.wait();
+            master.wait_for_exit();
             continue;
         }
-        let last = failure_message(&master.wait(), &context);
+        let last = failure_message(&master.wait_for_exit(), &context);
         explained += 1;
         panics += u64::from(last.contains("sled panicked"));
         assert!(

@@ -26,7 +26,7 @@ fn agent_without_free_descriptors_continues() {
     let framework = TestFramework::start(&cluster, "descriptors", true);
     framework.launch("before", "exec sleep 1000");
     framework.wait_running("before");
-    let pid = cluster.agent().pid();
+    let pid = cluster.agent().id();
     limit_files(pid, lowest_free_descriptor(pid));
     framework.launch("without", "true");
     let history = framework.wait_terminated("without");

@@ -10,7 +10,7 @@ use protocol::{CommandInfo, Operation, Resources, Source, TaskId, TaskInfo, Task
 
 use super::test_cluster::TestCluster;
 use super::test_framework::TestFramework;
-use crate::daemons::Daemon;
+use crate::daemons::Meseta;
 
 /// Launches the task `t`, and waits until it runs.
 fn launch_task(cluster: &TestCluster) -> TestFramework {
@@ -34,7 +34,7 @@ fn run(command: &mut Command) {
 }
 
 /// Starts an agent in a mount namespace in which `directory` has the path of the first agent's work directory.
-fn start_at_the_same_path(cluster: &TestCluster, directory: &Path) -> Daemon {
+fn start_at_the_same_path(cluster: &TestCluster, directory: &Path) -> Meseta {
     unshare(CloneFlags::CLONE_NEWNS).unwrap();
     run(Command::new("mount").args(["--make-rprivate", "/"]));
     run(Command::new("mount").arg("--bind").arg(directory).arg(cluster.work_dir()));
@@ -46,7 +46,7 @@ fn start_at_the_same_path(cluster: &TestCluster, directory: &Path) -> Daemon {
     agent
 }
 
-fn has_logged(agent: &mut Daemon, text: &str) -> bool {
+fn has_logged(agent: &mut Meseta, text: &str) -> bool {
     agent.log().iter().any(|line| line.contains(text))
 }
 
@@ -105,7 +105,7 @@ fn agent_rejects_the_runtime_directory_of_an_agent_that_is_restarting() {
     cluster.start_agent(&[&flag], &[]);
     let framework = launch_task(&cluster);
     cluster.kill_agent();
-    let exit = cluster.spawn_neighbor(&cluster.shared_dir().join("second"), &[&flag]).wait();
+    let exit = cluster.spawn_neighbor(&cluster.shared_dir().join("second"), &[&flag]).wait_for_exit();
     assert!(exit.log.concat().contains("has running containers of the agent"), "{:#?}", exit.log);
     cluster.start_agent(&[&flag], &[]);
     assert_task_is_unharmed(&framework);
@@ -116,6 +116,6 @@ fn agent_rejects_the_fetcher_cache_of_another_agent() {
     let mut cluster = TestCluster::without_agent();
     let flag = format!("--fetcher_cache_dir={}", cluster.shared_dir().join("cache").display());
     cluster.start_agent(&[&flag], &[]);
-    let exit = cluster.spawn_neighbor(&cluster.shared_dir().join("second"), &[&flag]).wait();
+    let exit = cluster.spawn_neighbor(&cluster.shared_dir().join("second"), &[&flag]).wait_for_exit();
     assert!(exit.log.concat().contains("is in use by another agent"), "{:#?}", exit.log);
 }

@@ -13,7 +13,7 @@ use protocol::TaskState;
 
 use super::test_cluster::{TestCluster, poll_delay, sleep};
 use super::test_framework::TestFramework;
-use crate::daemons::{Daemon, DaemonExit};
+use crate::daemons::{DaemonExit, Meseta};
 use crate::http::TIMEOUT;
 
 /// Number of agents that receive a signal at a random time of their start.
@@ -93,12 +93,12 @@ fn signals_during_the_start_of_a_master_stop_it() {
     for signal in [Signal::SIGTERM, Signal::SIGINT] {
         let piped_flag = PipedFlag::new(root.path(), signal.as_str());
         let master =
-            Daemon::start(&["master", &work_dir, "--ip=127.0.0.1", "--port=0", &piped_flag.flag("hostname")]);
+            Meseta::start(&["master", &work_dir, "--ip=127.0.0.1", "--port=0", &piped_flag.flag("hostname")]);
         let mut value = piped_flag.wait_for_reader();
         master.signal(signal);
         value.write_all(b"localhost").unwrap();
         drop(value);
-        let exit = master.wait();
+        let exit = master.wait_for_exit();
         assert_eq!((exit.code, exit.signal), (Some(0), None), "{signal}: {:#?}", exit.log);
     }
 }

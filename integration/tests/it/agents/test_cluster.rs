@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use libactor::Clock;
 use nix::sys::signal::Signal;
 
-use crate::daemons::{Daemon, DaemonExit};
+use crate::daemons::{DaemonExit, Meseta};
 use crate::http::{Connection, TIMEOUT};
 
 /// Environment variable that identifies the processes of a cluster's tasks.
@@ -21,9 +21,9 @@ pub(crate) struct TestCluster {
     /// Distinguishes the tasks and cgroups of this cluster from those of others.
     pub(crate) name: String,
     root: tempfile::TempDir,
-    agent: Option<Daemon>,
+    agent: Option<Meseta>,
     /// The masters by their ID.
-    masters: BTreeMap<u64, (SocketAddr, Daemon)>,
+    masters: BTreeMap<u64, (SocketAddr, Meseta)>,
 }
 
 impl TestCluster {
@@ -44,7 +44,7 @@ impl TestCluster {
         let number = CLUSTERS.fetch_add(1, Ordering::Relaxed);
         let root = tempfile::tempdir().unwrap();
         let work_dir = format!("--work_dir={}", root.path().join("master").display());
-        let mut master = Daemon::start(&[
+        let mut master = Meseta::start(&[
             "master",
             &work_dir,
             "--ip=127.0.0.1",
@@ -59,7 +59,7 @@ impl TestCluster {
     /// Starts another master, and waits until it votes.
     pub(crate) fn add_master(&mut self, id: u64) {
         let root = self.root.path().display();
-        let mut master = Daemon::start(&[
+        let mut master = Meseta::start(&[
             "master",
             &format!("--id={id}"),
             &format!("--join={}", self.address),
@@ -72,7 +72,7 @@ impl TestCluster {
         let address = master.address();
         let member = format!("{id}={address}");
         let masters = format!("--master={}", self.addresses());
-        let exit = Daemon::start(&["cluster", "master", "add", &member, &masters]).wait();
+        let exit = Meseta::start(&["cluster", "master", "add", &member, &masters]).wait_for_exit();
         assert_eq!(exit.code, Some(0), "{:#?} {:#?}", master.log(), exit.log);
         self.masters.insert(id, (address, master));
     }
@@ -111,23 +111,23 @@ impl TestCluster {
     pub(crate) fn spawn_agent(&mut self, flags: &[&str], environment: &[(&str, &str)]) {
         let arguments = self.agent_arguments(flags);
         let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-        self.agent = Some(Daemon::start_with(&arguments, environment));
+        self.agent = Some(Meseta::start_with(&arguments, environment));
     }
 
     /// Starts the agent in a process that these shell commands have prepared, and waits until it is registered.
     pub(crate) fn start_agent_after(&mut self, commands: &str) {
         let arguments = self.agent_arguments(&[]);
         let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-        self.agent = Some(Daemon::start_after(commands, &arguments));
+        self.agent = Some(Meseta::start_after(commands, &arguments));
         self.agent().wait_for("registered ");
     }
 
     /// Starts a further agent, which has no resources for tasks.
-    pub(crate) fn spawn_neighbor(&self, work_dir: &Path, flags: &[&str]) -> Daemon {
+    pub(crate) fn spawn_neighbor(&self, work_dir: &Path, flags: &[&str]) -> Meseta {
         let work_dir = format!("--work_dir={}", work_dir.display());
         let arguments = self
             .agent_arguments(&[flags, &[work_dir.as_str(), "--resources=cpus:0.01;mem:1;disk:1"]].concat());
-        Daemon::start(&Vec::from_iter(arguments.iter().map(String::as_str)))
+        Meseta::start(&Vec::from_iter(arguments.iter().map(String::as_str)))
     }
 
     /// Returns the command line of the agent. The flags override the default ones.
@@ -165,12 +165,12 @@ impl TestCluster {
         port.expect("the agent has logged its address")
     }
 
-    pub(crate) fn agent(&mut self) -> &mut Daemon {
+    pub(crate) fn agent(&mut self) -> &mut Meseta {
         self.agent.as_mut().expect("the agent must have been started")
     }
 
     pub(crate) fn wait_for_agent_exit(&mut self) -> DaemonExit {
-        self.agent.take().expect("the agent must have been started").wait()
+        self.agent.take().expect("the agent must have been started").wait_for_exit()
     }
 
     /// Kills the agent, to simulate a crash.

@@ -15,7 +15,7 @@ use hosts::NetworkHosts;
 use load::LoadFramework;
 use processes::MasterProcesses;
 
-use crate::daemons::Daemon;
+use crate::daemons::Meseta;
 use crate::http::TIMEOUT;
 
 /// Number of rounds in an ordinary run; `MESETA_DRILL_ROUNDS` overrides it.
@@ -96,7 +96,8 @@ fn tasks_continue_when_the_leader_fails() {
 fn check_logins_of_commands(hosts: &NetworkHosts, leader: u8) {
     let follower = leader % 3 + 1;
     let master = format!("--master={}:{}", hosts.address(follower), processes::PORT);
-    let list_tokens = |host| hosts.on(host, || Daemon::start(&["auth", "token", "list", &master])).wait();
+    let list_tokens =
+        |host| hosts.on(host, || Meseta::start(&["auth", "token", "list", &master])).wait_for_exit();
     let local = list_tokens(follower);
     assert_eq!(local.code, Some(0), "{:?}", local.log);
     let remote = list_tokens(0);

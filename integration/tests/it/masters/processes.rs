@@ -10,7 +10,7 @@ use scheduler_driver::Token;
 use serde_json::{Value, json};
 
 use super::hosts::NetworkHosts;
-use crate::daemons::Daemon;
+use crate::daemons::Meseta;
 use crate::http::TIMEOUT;
 
 const MASTERS: u8 = 3;
@@ -21,8 +21,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct MasterProcesses<'a> {
     hosts: &'a NetworkHosts,
     directory: &'a Path,
-    masters: Vec<Option<Daemon>>,
-    _agent: Daemon,
+    masters: Vec<Option<Meseta>>,
+    _agent: Meseta,
 }
 
 impl<'a> MasterProcesses<'a> {
@@ -38,7 +38,7 @@ impl<'a> MasterProcesses<'a> {
         }
         masters.extend((2..=MASTERS).map(|id| Some(spawn_master(hosts, directory, id))));
         let agent = hosts.on(MASTERS + 1, || {
-            Daemon::start(&[
+            Meseta::start(&[
                 "agent",
                 &format!("--work_dir={}", directory.join("agent").display()),
                 &format!("--master={}", addresses(hosts)),
@@ -58,7 +58,7 @@ impl<'a> MasterProcesses<'a> {
         addresses(self.hosts)
     }
 
-    pub(crate) fn master(&self, id: u8) -> &Daemon {
+    pub(crate) fn master(&self, id: u8) -> &Meseta {
         self.masters[usize::from(id) - 1].as_ref().expect("the master must be running")
     }
 
@@ -187,14 +187,14 @@ fn addresses(hosts: &NetworkHosts) -> String {
     all.join(",")
 }
 
-fn spawn_master(hosts: &NetworkHosts, directory: &Path, id: u8) -> Daemon {
+fn spawn_master(hosts: &NetworkHosts, directory: &Path, id: u8) -> Meseta {
     let peers: Vec<String> = (1..=MASTERS).map(|id| format!("{id}={}:{PORT}", hosts.address(id))).collect();
     let join_token = match id {
         1 => "--join_token=".to_owned(),
         _ => format!("--join_token={}", token_file(directory, "master")),
     };
     hosts.on(id, || {
-        Daemon::start(&[
+        Meseta::start(&[
             "master",
             &format!("--id={id}"),
             &format!("--peers={}", peers.join(",")),
