@@ -69,7 +69,9 @@ fn members_reach_the_masters_host_in_no_notation() {
 fn private_addresses_need_an_exception() {
     let exceptions = ["10.251.0.0/16".parse().unwrap(), "127.0.0.1:9093".parse().unwrap()];
     let is_allowed = |address: &str| addresses::is_allowed(&exceptions, address.parse().unwrap());
-    assert_eq!(["8.8.8.8:443", "10.251.252.253:80", "127.0.0.1:9093"].map(is_allowed), [true; 3]);
+    let mut in_network = (1..255).map(|last| std::net::IpAddr::from([10, 251, 252, last]));
+    let other_host = in_network.find(|ip| libactor::security::is_remote(*ip)).unwrap();
+    assert_eq!(["8.8.8.8:443", &format!("{other_host}:80"), "127.0.0.1:9093"].map(is_allowed), [true; 3]);
     assert_eq!(
         ["10.2.0.1:80", "127.0.0.1:5050", "[fd12::1]:80", "[64:ff9b::a00:1]:80"].map(is_allowed),
         [false; 4]

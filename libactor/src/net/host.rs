@@ -64,6 +64,7 @@ mod tests {
     fn lack_of_ports_or_descriptors_makes_no_address_remote() {
         assert_eq!(read_probe(Err(Errno::EADDRINUSE.into())), Some(true));
         assert_eq!(read_probe(Err(Errno::EMFILE.into())), None);
-        assert!(is_remote("203.0.113.77".parse().unwrap()));
+        // No host has an address in 0.0.0.0/8 (RFC 1122).
+        assert!(is_remote("0.1.0.1".parse().unwrap()));
     }
 }

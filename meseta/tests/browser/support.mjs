@@ -115,8 +115,11 @@ export class Cluster {
   }
 }
 
+/** Chromium would otherwise look up the servers of its makers. */
+const NO_LOOKUPS = '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.*';
+
 export const launchBrowser = () =>
-  require('playwright-core').chromium.launch({ executablePath: process.env.CHROMIUM, args: ['--disable-gpu'] });
+  require('playwright-core').chromium.launch({ executablePath: process.env.CHROMIUM, args: ['--disable-gpu', NO_LOOKUPS] });
 
 /** Options of a browser on another host: requests through a proxy need a login, even from the user of the master. */
 export const REMOTE = { extraHTTPHeaders: { 'X-Forwarded-For': '192.0.2.1' } };

@@ -26,7 +26,7 @@ struct Cluster {
 impl Cluster {
     fn new() -> Self {
         let authority = Authority::create(Time::default() + DAY).unwrap();
-        let names = ["203.0.113.1".to_owned(), "master.example".to_owned(), "localhost".to_owned()];
+        let names = ["0.1.0.1".to_owned(), "master.example".to_owned(), "localhost".to_owned()];
         let own = authority.issue_own("master", &names, Time::default() + DAY, DAY).unwrap();
         Self {
             office: Office { authority: Arc::new(authority), admission: Arc::new(Door), lifetime: DAY },
@@ -50,7 +50,8 @@ impl Cluster {
             public_key: self.key.public(),
         };
         let client = RemoteClient {
-            address: "203.0.113.9:40000".parse().unwrap(),
+            // No host has an address in 0.0.0.0/8 (RFC 1122).
+            address: "0.1.0.9:40000".parse().unwrap(),
             is_encrypted: true,
             certificate: former.and_then(CertifiedIdentity::of_certificate),
             user: None,
@@ -89,7 +90,7 @@ async fn certificate_is_revoked_with_the_login_that_has_requested_it() {
 async fn certificates_contain_no_names_of_the_authority() {
     let cluster = Cluster::new();
     let foreign = [
-        "203.0.113.1",
+        "0.1.0.1",
         "master.example",
         "MASTER.example.",
         "localhost",
@@ -97,7 +98,7 @@ async fn certificates_contain_no_names_of_the_authority() {
         "master.libactor.internal",
         "certificate-authority.libactor.internal.",
     ];
-    let own = ["203.0.113.9", "agent.example"];
+    let own = ["0.1.0.9", "agent.example"];
     let (certificate, _) = cluster.join("agent", None, &[&foreign[..], &own].concat(), None).await;
     let (renewed, _) = cluster.join("agent", None, &[&foreign[..], &own].concat(), Some(&certificate)).await;
     let (person, _) = cluster.join("viewer", Some("alice"), &[&foreign[..], &own].concat(), None).await;

@@ -308,17 +308,17 @@ mod tests {
             workers: 0,
             max_connections: 1,
         };
-        // No host has 192.0.2.1 (RFC 5737).
+        // No host has an address in 0.0.0.0/8 (RFC 1122). A name with an empty label causes no query.
         for (own, ip, advertise, expected) in [
             ("127.0.0.1", "0.0.0.0", None, Ok(Some("127.0.0.1"))),
             ("127.0.0.1", "127.0.0.1", None, Ok(None)),
-            ("192.0.2.1", "0.0.0.0", Some("192.0.2.1"), Ok(Some("192.0.2.1"))),
-            ("192.0.2.1", "0.0.0.0", None, Err("resolves to 192.0.2.1, which is another host")),
+            ("0.1.0.1", "0.0.0.0", Some("0.1.0.1"), Ok(Some("0.1.0.1"))),
+            ("0.1.0.1", "0.0.0.0", None, Err("resolves to 0.1.0.1, which is another host")),
             ("127.0.0.1", "127.0.0.2", None, Err("resolves to 127.0.0.1, but this master uses 127.0.0.2")),
-            ("127.0.0.1", "0.0.0.0", Some("192.0.2.1"), Err("but this master uses 192.0.2.1")),
-            ("no-such-host.invalid", "0.0.0.0", None, Err("can't be resolved")),
+            ("127.0.0.1", "0.0.0.0", Some("0.1.0.1"), Err("but this master uses 0.1.0.1")),
+            ("no-such-host..invalid", "0.0.0.0", None, Err("can't be resolved")),
         ] {
-            let membership = parse(&["--id=1", &format!("--peers=1={own}:5050,2=192.0.2.7:5050")]).unwrap();
+            let membership = parse(&["--id=1", &format!("--peers=1={own}:5050,2=0.1.0.7:5050")]).unwrap();
             let mut listen = listen(ip, advertise);
             match (membership.choose_advertised_ip(&mut listen).await, expected) {
                 (Ok(()), Ok(advertised)) => {

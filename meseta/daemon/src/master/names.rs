@@ -102,12 +102,9 @@ mod tests {
     use super::*;
 
     fn registry() -> State {
-        let members =
-            [(MemberId(1), "203.0.113.1:5050".to_owned()), (MemberId(2), "203.0.113.2:5050".to_owned())];
+        let members = [(MemberId(1), "0.1.0.1:5050".to_owned()), (MemberId(2), "0.1.0.2:5050".to_owned())];
         let mut registry = State::of_founders(&members.into());
-        for (id, key, ip) in
-            [("S1", 1, Some("203.0.113.11")), ("S2", 2, Some("203.0.113.12")), ("S3", 3, None)]
-        {
+        for (id, key, ip) in [("S1", 1, Some("0.1.0.11")), ("S2", 2, Some("0.1.0.12")), ("S3", 3, None)] {
             let agent = AgentInfo {
                 domain: None,
                 hostname: format!("{id}.example"),
@@ -141,16 +138,15 @@ mod tests {
             let refused = super::refused(&request, &masters, &registry);
             refused.into_iter().map(|refused| refused.name).collect::<Vec<_>>()
         };
-        let foreign =
-            ["203.0.113.2", "203.0.113.11", "s1.example.", "203.0.113.12", "S2.example", "S3.example"];
-        let own = ["203.0.113.99", "new.example"];
-        assert_eq!(refused(AGENT, 9, "203.0.113.9", &[&foreign[..], &own].concat()), foreign);
+        let foreign = ["0.1.0.2", "0.1.0.11", "s1.example.", "0.1.0.12", "S2.example", "S3.example"];
+        let own = ["0.1.0.99", "new.example"];
+        assert_eq!(refused(AGENT, 9, "0.1.0.9", &[&foreign[..], &own].concat()), foreign);
         // An agent behind NAT renews its certificate from another address.
-        assert_eq!(refused(AGENT, 1, "203.0.113.50", &["203.0.113.11", "S1.example"]), [""; 0]);
+        assert_eq!(refused(AGENT, 1, "0.1.0.50", &["0.1.0.11", "S1.example"]), [""; 0]);
         // The work directory of the agent is new, or a master runs on the same host.
-        assert_eq!(refused(AGENT, 9, "203.0.113.11", &["S1.example", "S2.example"]), ["S2.example"]);
-        assert_eq!(refused(AGENT, 9, "203.0.113.2", &["203.0.113.2"]), [""; 0]);
-        let person = refused("viewer", 9, "203.0.113.9", &["203.0.113.8", "203.0.113.11", "new.example"]);
-        assert_eq!(person, ["203.0.113.11", "new.example"]);
+        assert_eq!(refused(AGENT, 9, "0.1.0.11", &["S1.example", "S2.example"]), ["S2.example"]);
+        assert_eq!(refused(AGENT, 9, "0.1.0.2", &["0.1.0.2"]), [""; 0]);
+        let person = refused("viewer", 9, "0.1.0.9", &["0.1.0.8", "0.1.0.11", "new.example"]);
+        assert_eq!(person, ["0.1.0.11", "new.example"]);
     }
 }

@@ -64,7 +64,7 @@ fn libprocess_cannot_pose_as_a_node_with_a_certificate() {
     let claim = pack(&internal::ReregisterSlaveMessage { slave, ..Default::default() });
     post(&leader, &pid, &claim);
     master.wait_for("another key than the agent");
-    assert!(post(&leader, "slave(1)@198.51.100.1:5051", &claim).starts_with("HTTP/1.1 400"));
+    assert!(post(&leader, "slave(1)@0.1.0.1:5051", &claim).starts_with("HTTP/1.1 400"));
     assert_eq!(listed(), before);
 }
 

@@ -119,7 +119,7 @@ fn errors_distinguish_closed_ports_timeouts_and_unknown_hosts() {
     );
     let rejected = send("127.0.0.1:1", &Request::get("/")).unwrap_err().to_string();
     assert!(rejected.contains("refused"), "{rejected}");
-    for address in ["no host:5050", "host.invalid:5050"] {
+    for address in ["no host:5050", "host..invalid:5050"] {
         let error = send(address, &Request::get("/")).unwrap_err();
         assert!(matches!(error, ConnectionError::Disconnected(_)), "{address}: {error}");
     }

@@ -100,11 +100,11 @@ fn errors_explain_why_no_leader_answers() {
     assert!(error.contains(&format!("{}: another master leads now", leader.address)), "{error}");
 
     let closed = closed_port();
-    let client = client(&[&closed, "no-such-host.invalid:5050"], Duration::ZERO);
+    let client = client(&[&closed, "no-such-host..invalid:5050"], Duration::ZERO);
     for error in [page(&client).unwrap_err(), client.status().unwrap_err()] {
         assert!(error.is_unreachable());
         let error = error.to_string();
-        for part in ["no master answers (", "name others with --master", "no-such-host.invalid:5050: "] {
+        for part in ["no master answers (", "name others with --master", "no-such-host..invalid:5050: "] {
             assert!(error.contains(part), "{error}");
         }
         assert!(error.contains(&format!("{closed}: ")), "{error}");
@@ -129,16 +129,15 @@ fn missing_objects_differ_from_missing_endpoints() {
 
 #[test]
 fn server_on_another_host_needs_a_certificate_if_the_agent_has_a_closed_cluster() {
-    const MASTER: &str = "192.0.2.1:5050";
+    // No host has an address in 0.0.0.0/8 (RFC 1122).
+    const MASTER: &str = "0.1.0.1:5050";
     let closed = || Some(ConfiguredCluster { masters: vec![MASTER.to_owned()], is_closed: true });
     let open = || Some(ConfiguredCluster { masters: vec![MASTER.to_owned()], is_closed: false });
     let of_closed = client(&[MASTER], LONG).with_configured_cluster(closed);
     assert!(of_closed.needs_certificate_from(MASTER));
     // An impostor can name further members.
-    assert!(of_closed.needs_certificate_from("192.0.2.2:31000"));
+    assert!(of_closed.needs_certificate_from("0.1.0.2:31000"));
     assert!(!of_closed.needs_certificate_from("127.0.0.1:5050"));
     assert!(!client(&[MASTER], LONG).with_configured_cluster(open).needs_certificate_from(MASTER));
-    assert!(
-        !client(&["192.0.2.3:5050"], LONG).with_configured_cluster(closed).needs_certificate_from(MASTER)
-    );
+    assert!(!client(&["0.1.0.3:5050"], LONG).with_configured_cluster(closed).needs_certificate_from(MASTER));
 }

@@ -41,10 +41,10 @@ impl PullReach {
     pub(crate) fn of(team: &TeamName, source: &str, settings: &ImageSettings) -> Self {
         let all = settings.registries.iter().chain(&settings.insecure_registries);
         let listed = Vec::from_iter(all.map(|registry| login::host(registry).to_owned()));
-        // A registry on this host may have its token server and its storage here too.
-        let is_listed = listed.iter().any(|host| host == login::host(source)) && is_on_this_host(source);
+        // A registry on this host may have its token server and its storage here too. The check looks up a name.
+        let is_listed = || listed.iter().any(|host| host == login::host(source)) && is_on_this_host(source);
         // Without root, the agent has no more access than its tasks.
-        if team.is_default() || is_listed || !os::is_root() || rootless::is_active() {
+        if team.is_default() || !os::is_root() || rootless::is_active() || is_listed() {
             Self::Everywhere
         } else {
             Self::Remote { listed }
