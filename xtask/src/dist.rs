@@ -99,7 +99,7 @@ fn empty_output(chosen: Option<PathBuf>) -> Result<PathBuf, TaskError> {
 
 /// Builds the program, and returns its path. On Linux, it runs with glibc 2.28, whichever version this host has.
 fn build() -> Result<PathBuf, TaskError> {
-    let program = target()?.join("packaged/meseta");
+    let program = packaged_program()?;
     let mut command = cargo(&["build", "--locked", "--profile", "packaged", "--package", "meseta"]);
     if !cfg!(target_os = "linux") {
         process::run(&mut command)?;
@@ -114,12 +114,17 @@ fn build() -> Result<PathBuf, TaskError> {
     Ok(program)
 }
 
-/// Builds a release, installs its files on clean systems, and runs the examples of the README there.
+/// Builds a release, checks its size, installs its files on clean systems, and runs the examples of the README there.
 pub(crate) fn test() -> Result<(), TaskError> {
     process::require_root()?;
     install::packages("release")?;
     run(&[])?;
-    process::run(&mut script("tests/release.sh", &default_output()?))
+    let size = process::run(&mut script("check-size.sh", &packaged_program()?));
+    process::run(&mut script("tests/release.sh", &default_output()?)).and(size)
+}
+
+fn packaged_program() -> Result<PathBuf, TaskError> {
+    Ok(target()?.join("packaged/meseta"))
 }
 
 fn default_output() -> Result<PathBuf, TaskError> {
