@@ -1,6 +1,6 @@
 #!/bin/sh
-# as-user.sh PROGRAM [ARGUMENT...]: runs a program as $MESETA_TEST_USER, without a network, and without the programs that only system
-# tests may use. This proves that `cargo test` needs none of them. runner.sh calls it as root, in new mount and network namespaces.
+# as-user.sh PROGRAM [ARGUMENT...]: runs a program as $MESETA_TEST_USER, without the programs that only system
+# tests may use. This proves that `cargo test` needs none of them. runner.sh calls it as root, in a new mount namespace.
 set -eu
 
 user=$MESETA_TEST_USER
@@ -12,7 +12,6 @@ workspace=$(realpath "$(dirname "$0")/..")
 build=$(realpath "$(dirname "$2")")
 build=${build%/*/deps}
 
-ip link set lo up
 # Files of earlier runs belong to root.
 mount -t tmpfs -o mode=1777 shm /dev/shm
 

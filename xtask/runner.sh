@@ -8,9 +8,14 @@ case ${1%/*} in
 *) exec "$@" ;;
 esac
 
+if [ -n "${MESETA_PRIVATE_NETWORK:-}" ]; then
+    unset MESETA_PRIVATE_NETWORK
+    exec unshare --net "$(dirname "$0")/private-network.sh" "$0" "$@"
+fi
+
 if [ -n "${MESETA_TEST_USER:-}" ]; then
     # A test program names each test that has run for a minute, so its output shows which one hangs.
-    exec timeout --verbose --kill-after=10 900 unshare --mount --net "$(dirname "$0")/as-user.sh" "$0" "$@"
+    exec timeout --verbose --kill-after=10 900 unshare --mount "$(dirname "$0")/as-user.sh" "$0" "$@"
 fi
 
 umask 022

@@ -25,7 +25,7 @@ usage: cargo xtask COMMAND
                             With filters, run only the tests whose names contain one of them.
   server-tests [FILTER...]  Install the Debian package on servers with systemd, and run the runbooks of the manual there.
   nightly [PART...]         Run the long tests. Parts: seeds, comparison, drills, upgrade, chaos, fuzz, programs, servers,
-                            old-kernel, release, benchmarks. The default is all of them.
+                            old-kernel, as-root, libactor, release, benchmarks. The default is all of them.
   upgrade-test [REF]        Build an earlier commit, then upgrade and downgrade a cluster under load. The default is the commit
                             that has recorded the newest release. With --program PATH, use that program as the earlier one.
   chaos [FLAG...]           Run the comparison with real processes, as root. Flags: --faults N, --seed N, --clusters N, --program FILE
@@ -35,7 +35,8 @@ usage: cargo xtask COMMAND
   dist [PART...]            Build the files of a release into target/dist, or into --output DIRECTORY. Parts: archive, deb, rpm, image,
                             symbols, dependencies, wheel, crates. The default is all of them.
                             With --program PATH, package that program instead of building one.
-  install CLIENT...         Install third-party clients for tests: xtask/install/ has a script for each.
+  install [CLIENT...]       Install third-party clients for tests: xtask/install/ has a script for each. The default is
+                            the packages and clients of the system tests.
 
 MESETA_SIM_SEEDS sets the number of simulated seeds, and MESETA_FUZZ_SECONDS the time for each fuzz target.";
 
@@ -65,7 +66,8 @@ fn run(arguments: &[&str]) -> Result<(), TaskError> {
         ["manual"] => manual::build(),
         ["record-formats", options @ ..] => upgrades::record_formats(options),
         ["dist", arguments @ ..] => dist::run(arguments),
-        ["install", clients @ ..] if !clients.is_empty() => install::clients(clients),
+        ["install"] => system_tests::prepare(),
+        ["install", clients @ ..] => install::clients(clients),
         _ => Err(TaskError::Usage),
     }
 }

@@ -24,6 +24,8 @@ const PARTS: &[NightlyPart] = &[
     NightlyPart { name: "programs", run: programs },
     NightlyPart { name: "servers", run: || crate::server_tests::run(&[]) },
     NightlyPart { name: "old-kernel", run: old_kernel },
+    NightlyPart { name: "as-root", run: crate::system_tests::run_others_as_root },
+    NightlyPart { name: "libactor", run: libactor },
     NightlyPart { name: "release", run: crate::dist::test },
     NightlyPart { name: "benchmarks", run: benchmarks },
 ];
@@ -60,6 +62,9 @@ const ON_OLD_KERNEL: &[&str] = &[
     "pods::sessions::",
     "pods::volumes::",
 ];
+
+/// The sets of features with which libactor must compile, besides all of them together.
+const LIBACTOR_FEATURES: &[&str] = &["", "http", "libprocess", "tls", "sim", "http,tls"];
 
 /// Time for each fuzz target, in seconds.
 const FUZZ_SECONDS: &str = "600";
@@ -153,6 +158,15 @@ fn old_kernel() -> Result<(), TaskError> {
     let supported = "not test(mounts_in_an_image_do_not_propagate_to_a_host_with_shared_mounts)";
     let tests = filtered_test_command(RunMode::System, &matching(&catalog, ON_OLD_KERNEL)?, supported)?;
     process::run(&mut process::wrapped("xtask/old-kernel.py", &tests))
+}
+
+/// Checks libactor as its users compile it: with few features, and from its packages for crates.io.
+fn libactor() -> Result<(), TaskError> {
+    for features in LIBACTOR_FEATURES {
+        process::run(&mut cargo(&["clippy", "-p", "libactor", "--features", features, "--", "-Dwarnings"]))?;
+    }
+    let packages = ["-p", "libactor-codec", "-p", "libactor-macros", "-p", "libactor"];
+    process::run(cargo(&["package", "--allow-dirty"]).args(packages))
 }
 
 fn fuzz() -> Result<(), TaskError> {

@@ -1,5 +1,6 @@
 //! Starts cargo and other programs.
 
+use std::ffi::OsStr;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
@@ -16,8 +17,15 @@ pub(crate) fn workspace() -> &'static Path {
 
 /// Returns a command of cargo that runs in the root of the workspace.
 pub(crate) fn cargo(arguments: &[&str]) -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    command.args(arguments).current_dir(workspace());
+    let mut command = build_tool(&std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    command.args(arguments);
+    command
+}
+
+/// Returns a command for a program that builds the workspace, such as cargo or cargo-nextest.
+pub(crate) fn build_tool(program: &OsStr) -> Command {
+    let mut command = Command::new(program);
+    command.current_dir(workspace());
     // `cargo run` has set these for this package. Some build scripts watch them, and everything above them would be rebuilt.
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
@@ -41,7 +49,7 @@ pub(crate) fn wrapped(script: &str, inner: &Command) -> Command {
     command
 }
 
-/// Whether a subcommand of cargo, such as `nextest`, is installed.
+/// Whether a subcommand of cargo, such as `fuzz`, is installed.
 pub(crate) fn cargo_has(subcommand: &str) -> bool {
     cargo(&[subcommand, "--version"]).output().is_ok_and(|output| output.status.success())
 }

@@ -2,11 +2,10 @@
 
 use std::process::Command;
 
-use crate::TaskError;
-use crate::process::{self, cargo, cargo_has};
+use crate::{TaskError, install, process};
 
-/// The version that is installed on a host without nextest. The newest one may need a newer compiler.
-const NEXTEST: &str = "cargo-nextest@0.9.143";
+/// The script in `xtask/install/` for cargo-nextest.
+pub(crate) const NEXTEST: &str = "nextest";
 
 /// Selects how tests are built and run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,10 +48,10 @@ pub(crate) fn filtered_test_command(
     if tests.is_empty() {
         return Err(TaskError::NoTests);
     }
-    if !cargo_has("nextest") {
-        process::run(&mut cargo(&["install", "--locked", NEXTEST]))?;
-    }
-    let mut command = cargo(&["nextest", "run", "--workspace", "--cargo-profile", mode.cargo_profile()]);
+    install::clients(&[NEXTEST])?;
+    let nextest = install::client_directory(NEXTEST)?.join("bin/cargo-nextest");
+    let mut command = process::build_tool(nextest.as_os_str());
+    command.args(["nextest", "run", "--workspace", "--cargo-profile", mode.cargo_profile()]);
     command.args(["--profile", mode.nextest_profile(), "--run-ignored=all", "--filterset", filterset]);
     if mode == RunMode::Benchmark {
         command.arg("--no-capture");

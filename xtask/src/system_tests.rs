@@ -3,25 +3,33 @@
 use std::path::Path;
 
 use crate::catalog::{Catalog, Level};
-use crate::runner::{RunMode, filtered_test_command};
+use crate::runner::{NEXTEST, RunMode, filtered_test_command};
 use crate::{TaskError, install, process};
 
 const CLIENTS: &[&str] =
-    &["pymesos", "marathon", "mesos-framework", "playwright", "oidc-provider", "mdbook", "python"];
+    &[NEXTEST, "pymesos", "marathon", "mesos-framework", "playwright", "oidc-provider", "mdbook", "python"];
 
 /// The ordinary tests that also run as root, as a filterset of nextest. They start real agents, containers or executors,
 /// which isolate tasks in other ways as root, or they test code that depends on the user.
-const AFFECTED_BY_ROOT: &str = "package(=meseta) | package(=meseta-containerizer) | package(=meseta-executor) \
-    | package(=meseta-linux) | package(=meseta-daemon) | package(=meseta-slurm) | binary_id(=meseta-agent::it) \
-    | binary_id(=meseta-examples::frameworks) | (package(=meseta-integration) & test(/^agents::/))";
+/// The nightly part `as-root` runs all others as root.
+const AFFECTED_BY_ROOT: &str = "package(=meseta-containerizer) | package(=meseta-executor) | package(=meseta-linux) \
+    | package(=meseta-daemon) | binary_id(=meseta-agent::it) | binary_id(=meseta-examples::frameworks) \
+    | package(=meseta-slurm) | (package(=meseta-integration) & test(/^agents::/)) \
+    | (package(=meseta) & test(/^(doctor|jobs|laptop|local|logins|pods|secrets|security|slurm|teams)::/)) \
+    | (package(=meseta) & test(/^scheduler::(downloads|gpus|usage|volume_backups)::/))";
 
 /// A device file that exists on every host with NVIDIA's driver.
 const GPU_DEVICE: &str = "/dev/nvidiactl";
 
-pub(crate) fn run(filters: &[&str]) -> Result<(), TaskError> {
+/// Installs the packages and clients that the system tests need.
+pub(crate) fn prepare() -> Result<(), TaskError> {
     process::require_root()?;
     install::packages("system")?;
-    install::clients(CLIENTS)?;
+    install::clients(CLIENTS)
+}
+
+pub(crate) fn run(filters: &[&str]) -> Result<(), TaskError> {
+    prepare()?;
     let catalog = Catalog::load()?;
 
     let mut levels = vec![Level::System];
@@ -39,5 +47,18 @@ pub(crate) fn run(filters: &[&str]) -> Result<(), TaskError> {
         filterset += &format!(" | test(={test})");
     }
     levels.push(Level::Ordinary);
-    process::run(&mut filtered_test_command(RunMode::System, &catalog.select(&levels, filters), &filterset)?)
+    run_in_private_networks(&catalog.select(&levels, filters), &filterset)
+}
+
+/// Runs the ordinary tests as root that [`run`] leaves out.
+pub(crate) fn run_others_as_root() -> Result<(), TaskError> {
+    prepare()?;
+    let catalog = Catalog::load()?;
+    run_in_private_networks(&catalog.select(&[Level::Ordinary], &[]), &format!("not ({AFFECTED_BY_ROOT})"))
+}
+
+/// Gives each test a network of its own: see `xtask/private-network.sh`.
+fn run_in_private_networks(tests: &[&str], filterset: &str) -> Result<(), TaskError> {
+    let mut command = filtered_test_command(RunMode::System, tests, filterset)?;
+    process::run(command.env("MESETA_PRIVATE_NETWORK", "1"))
 }
