@@ -237,7 +237,7 @@ impl Database {
             let mut rows =
                 statement.query(params![signed(first.max(start)), signed(last), since, titles, users])?;
             while let Some(row) = rows.next()? {
-                if visit(serde_json::from_value(read_document(row, filter.steps)?)?).is_break() {
+                if visit(serde::Deserialize::deserialize(&read_document(row, filter.steps)?)?).is_break() {
                     return Ok(());
                 }
             }

@@ -10,7 +10,7 @@ const TOOLS: &[&str] = &["bench/", "examples/", "fuzz/", "integration/", "xtask/
 fn string_parsers(sources: &[Source]) -> Vec<String> {
     let mut problems = Vec::new();
     for Source { path, text } in &without_tests(sources) {
-        if path.ends_with("tests.rs") || TOOLS.iter().any(|tool| path.starts_with(tool)) {
+        if TOOLS.iter().any(|tool| path.starts_with(tool)) {
             continue;
         }
         for (number, _) in code(text).filter(|(_, line)| line.contains("serde_json::from_str")) {

@@ -19,7 +19,9 @@ fn to_json(key: &ComposeKey<'_>, is_text: bool) -> Value {
     match key.value() {
         YamlValue::Null => Value::Null,
         YamlValue::Text { text, is_quoted } => {
-            let literal = text.parse::<Value>().ok().filter(|value| value.is_number() || value.is_boolean());
+            let literal = serde_json::from_slice::<Value>(text.as_bytes())
+                .ok()
+                .filter(|value| value.is_number() || value.is_boolean());
             literal.filter(|_| !is_text && !is_quoted).unwrap_or_else(|| text.as_str().into())
         }
         YamlValue::List(_) => key.items().iter().map(|item| to_json(item, is_text)).collect(),

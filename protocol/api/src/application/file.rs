@@ -246,8 +246,9 @@ impl ApplicationFiles {
             Value::String(text) if text.contains(OPENING) => {
                 let text =
                     expander.expand(text).map_err(|problem| self.mistake(path, &problem.to_string()))?;
-                let unquoted =
-                    text.parse::<Value>().ok().filter(|other| other.is_number() || other.is_boolean());
+                let unquoted = serde_json::from_slice::<Value>(text.as_bytes())
+                    .ok()
+                    .filter(|other| other.is_number() || other.is_boolean());
                 *value = Value::String(text);
                 if let [Field("jobs"), _, inner @ ..] = path
                     && let Some(unquoted) = unquoted

@@ -18,7 +18,7 @@ pub(super) fn read_sidecars<'de, D: Deserializer<'de>>(deserializer: D) -> Resul
     bounded(deserializer, MAX_LIST_ITEMS, "sidecars")
 }
 
-/// A job file whose large parser all crates share. Read job files within other types through this one.
+/// Provides [`JobFile::deserialize_shared`] where a caller needs a type that implements `Deserialize`.
 pub(crate) struct ParsedJobFile(pub(crate) JobFile);
 
 impl<'de> Deserialize<'de> for ParsedJobFile {
