@@ -6,10 +6,8 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`core`] | the machine, which makes all decisions |
-//! | `launch` | the Mesos tasks for an instance of a job |
+//! | [`core`] | the machine, which makes all decisions; a crate of its own |
 //! | [`storage`] | the machine's records in the key-value store |
-//! | `usage` | the accounting record of an ended task |
 //! | [`http`] | the routes of the API, and the permissions of its clients |
 //! | [`shell`] | runs the machine with its driver |
 //! | [`uploads`] | the files that users upload for their jobs, on the disks of the masters |
@@ -36,26 +34,20 @@
 
 #![warn(missing_docs)]
 
-pub mod core;
 pub mod delivery;
 pub mod discovery;
 mod formats;
-#[cfg(test)]
-#[path = "../../libactor/tests/support/golden.rs"]
-mod golden;
 pub mod http;
 pub mod ingress;
-mod launch;
 pub mod limits;
 #[cfg(any(test, feature = "model"))]
 pub mod model;
 pub mod secrets;
 pub mod shell;
-pub mod storage;
-pub mod time;
 pub mod uploads;
-mod usage;
 
 pub use formats::formats;
 pub use http::openapi;
+use jobs_core::launch;
+pub use jobs_core::{self as core, storage, time};
 pub use launch::{JOB_LABEL, sidecar_id};

@@ -2,7 +2,8 @@ use libactor::Random;
 use serde_json::{Value, json};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
 
-use super::dns::{DnsZone, team_label};
+use super::dns::DnsZone;
+use crate::core::dns_names::team_label;
 
 /// Returns the records for 502 tasks, of which one is unhealthy and one is being stopped.
 fn zone() -> DnsZone {

@@ -18,20 +18,14 @@ use utoipa::OpenApi;
 
 use super::errand::with_agents;
 use super::secrets::NeededSecrets;
-use super::views::{self, Depth};
 use super::{Caller, ClientSession, Scheduler, Timing};
+use crate::core::views::{self, Depth};
 use crate::core::{ApplicationSubmission, Refusal};
 use crate::limits::AGENTS_AGE;
 
 #[derive(OpenApi)]
 #[openapi(paths(status, plan, up, down))]
 pub(super) struct ApplicationsApi;
-
-impl From<ApplicationError> for Refusal {
-    fn from(error: ApplicationError) -> Self {
-        Self::Invalid(error.to_string())
-    }
-}
 
 /// A response that still lacks the facts about secrets, which only a handler can look up.
 struct SecretsToCheck<T> {
@@ -86,15 +80,6 @@ fn check_digests(spec: &JobSpec, digests: &BTreeMap<String, String>) -> Result<(
         }
     }
     Ok(())
-}
-
-impl Refusal {
-    fn of_job(mut self, name: &JobId) -> Self {
-        let (Self::Unknown(text) | Self::Invalid(text) | Self::Conflict(text) | Self::Forbidden(text)) =
-            &mut self;
-        text.insert_str(0, &format!("{name:.200}: "));
-        self
-    }
 }
 
 impl Caller<'_> {

@@ -16,20 +16,6 @@ use crate::core::{EventId, LoggedEvent, ReceiverKey, Refusal};
 use crate::limits::EVENTS_PER_PAGE;
 use crate::time::seconds;
 
-impl From<&LoggedEvent> for ClusterEvent {
-    fn from(event: &LoggedEvent) -> Self {
-        Self {
-            id: event.id.0,
-            at: seconds(event.at),
-            kind: event.kind,
-            team: event.team.clone(),
-            job: event.job.clone(),
-            agent_id: event.agent_id.clone(),
-            message: event.message.clone(),
-        }
-    }
-}
-
 fn is_named(job: &JobId, wanted: &JobId) -> bool {
     if !wanted.starts_with(job.base()) {
         return false;

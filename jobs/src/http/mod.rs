@@ -8,7 +8,7 @@
 //! | `routes` | the paths of Meseta's own API, and their OpenAPI document |
 //! | `errand` | the way of a request to the machine's thread and back |
 //! | `caller`, `own_job` | the permissions of a client, and those of the token of a job |
-//! | `native`, `pages`, `views`, `agents`, `volumes`, `recovery` | the effects and the responses of Meseta's own API |
+//! | `native`, `pages`, `agents`, `volumes`, `recovery` | the effects and the responses of Meseta's own API |
 //! | `numbers`, `rows`, `shares` | jobs by number; the lists of batch jobs and of fair shares |
 //! | `events`, `monitoring` | events and notifications; metrics and targets for Prometheus |
 //! | `ingress` | the reports of load balancers, and the addresses of services |
@@ -36,11 +36,9 @@ mod shares;
 #[cfg(test)]
 mod tests;
 mod uploads;
-pub(crate) mod views;
 mod volumes;
 
 use access::{Level, Subject};
-use api::{ApiError, ErrorCode};
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 
 pub use adapter::{Adapter, AdapterFactory, AdapterRoute};
@@ -50,7 +48,6 @@ pub(crate) use own_job::OWN_JOB_ONLY;
 pub use routes::openapi;
 pub(crate) use routes::router;
 
-use crate::core::Refusal;
 use crate::limits::MAX_BODY_BYTES;
 
 /// Returns the client of a request, as the ACLs see it.
@@ -71,22 +68,4 @@ pub(crate) fn rejection(request: &HttpRequest) -> Option<HttpResponse> {
         return Some(HttpResponse::text(StatusCode::PAYLOAD_TOO_LARGE, text));
     }
     None
-}
-
-impl Refusal {
-    /// Returns the code with which the API reports the refusal.
-    pub fn code(&self) -> ErrorCode {
-        match self {
-            Self::Unknown(_) => ErrorCode::NotFound,
-            Self::Invalid(_) => ErrorCode::InvalidRequest,
-            Self::Conflict(_) => ErrorCode::Conflict,
-            Self::Forbidden(_) => ErrorCode::Forbidden,
-        }
-    }
-}
-
-impl From<Refusal> for ApiError {
-    fn from(refusal: Refusal) -> Self {
-        Self::new(refusal.code(), refusal)
-    }
 }

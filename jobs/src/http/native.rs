@@ -14,8 +14,8 @@ use api::jobs::{
 use protocol::TeamName;
 
 use super::secrets::NeededSecrets;
-use super::views::{self, Depth};
 use super::{Caller, DefaultUser};
+use crate::core::views::{self, Depth};
 use crate::core::{JobOrigin, JobPart, Mandate, Refusal, Submission};
 
 /// Returns a warning if an action has another effect on a service of a Compose file than it has in Docker.

@@ -11,7 +11,7 @@ use api::jobs::{
 use protocol::TeamName;
 
 use super::Caller;
-use super::views::{self, Depth};
+use crate::core::views::{self, Depth};
 use crate::core::{Refusal, Shelf, ShelfKey, merge};
 use crate::launch;
 use crate::time::seconds;

@@ -25,7 +25,15 @@ fn job(lines: &str) -> SubmitRequest {
     )
 }
 
-impl ModelCluster {
+/// The requests of an administrator.
+trait ApiRequests {
+    fn send<T: DeserializeOwned>(&mut self, request: HttpRequest) -> Result<T, ApiError>;
+    fn get<T: DeserializeOwned>(&mut self, path: &str, query: &str) -> T;
+    fn post(&mut self, path: &str, body: &impl Serialize) -> Result<Value, ApiError>;
+    fn changes_since(&mut self, revision: &Revision) -> JobUpdate;
+}
+
+impl ApiRequests for ModelCluster {
     fn send<T: DeserializeOwned>(&mut self, request: HttpRequest) -> Result<T, ApiError> {
         let (status, text) = model::respond(
             self.jobs.at(self.now),
@@ -324,4 +332,29 @@ fn load_balancers_get_only_the_labels_that_they_read() {
     assert_eq!(names, ["HAPROXY_0_MODE HAPROXY_GROUP", "", "MESETA_INGRESS"]);
     let [service]: [ServiceEndpoints; 1] = cluster.get(jobs::ENDPOINTS, "name=b");
     assert_eq!(service.labels.len(), 3);
+}
+
+#[test]
+fn rows_of_one_user_visit_no_job_of_others() {
+    let cost_at = |size: usize| {
+        let mut cluster = ModelCluster::new(1);
+        let others = (0..size).map(|number| format!("name='j{number}'"));
+        for lines in ["name='own';user='ann'".to_owned()].into_iter().chain(others) {
+            let text = format!("{lines};type='batch';command='x';resources.cpus=9").replace(';', "\n");
+            let submission =
+                crate::core::Submission { spec: JobSpec::parse(&text).unwrap(), ..Default::default() };
+            cluster.jobs.at(cluster.now).submit(vec![submission]).unwrap();
+        }
+        cluster.settle();
+        cluster.jobs.queue_view().predict_for_list();
+        let before = cluster.jobs.visits();
+        let request = model::request(&format!("GET {}?users=ann", jobs::ROWS), Vec::new()).unwrap();
+        let policy = cluster.jobs.policy().clone();
+        let (_, text) = model::respond(cluster.jobs.at(cluster.now), &policy, &[], request).status_and_text();
+        assert_eq!(serde_json::from_slice::<jobs::JobRowPage>(text.as_bytes()).unwrap().rows.len(), 1);
+        cluster.jobs.visits() - before
+    };
+    let small = cost_at(8);
+    let large = cost_at(400);
+    assert!(large <= small + 50, "the cost has grown from {small} to {large}");
 }

@@ -2,22 +2,12 @@
 
 use std::time::Duration;
 
+pub(crate) use crate::core::limits::MAX_ACCESS_LINE_BYTES;
+
 /// Interval in which a copy reads the tasks of services. Must be well below the shutdown delay of services.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(400);
 /// Interval in which a copy reports to the leader.
 pub(crate) const REPORT_INTERVAL: Duration = Duration::from_millis(700);
-/// Time after which the leader forgets a silent copy.
-pub(crate) const REPORT_LIFETIME: Duration = Duration::from_secs(10);
-/// Maximum number of copies whose reports the leader holds.
-pub(crate) const MAX_COPIES: usize = 1000;
-/// Maximum number of a team's addresses. HAProxy compares the requests for other teams with them too.
-pub(crate) const MAX_TEAM_ADDRESSES: usize = 2000;
-/// Maximum size of a team's routes and labels for load balancers, in bytes. Each copy reads them in each poll.
-pub(crate) const MAX_TEAM_ROUTE_BYTES: usize = 1 << 20;
-/// Number of a job's addresses after which its other host names are not listed.
-pub(crate) const MAX_ADDRESSES: usize = 1024;
-/// Interval in which the scheduler checks whether a stopping instance has finished its streams.
-pub(crate) const STREAM_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Time for which a client's connection stays open between two requests.
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(30);
@@ -48,12 +38,6 @@ pub(crate) const MAX_CERTIFICATE_CHECKS: usize = 17;
 /// Time after a rejected certificate for which the other certificates of its team are not checked.
 pub(crate) const REJECTION_PAUSE: Duration = Duration::from_secs(2);
 
-/// Maximum length of a line in an access log, in bytes.
-pub(crate) const MAX_ACCESS_LINE_BYTES: usize = 1024;
-/// Maximum size of the access log of one service, in bytes.
-pub(crate) const MAX_SERVICE_ACCESS_BYTES: usize = 2 << 20;
-/// Maximum size of all access logs at the leader, in bytes.
-pub(crate) const MAX_STORED_ACCESS_BYTES: usize = 64 << 20;
 /// Maximum size of the access logs in one report, in bytes.
 pub(crate) const MAX_REPORTED_ACCESS_BYTES: usize = 128 << 10;
 

@@ -19,10 +19,11 @@ struct DeclaredType {
 }
 
 impl DeclaredType {
-    /// Reports whether a path in Rust, such as `jobs::core::store::attempt::Attempt`, names this type.
+    /// Reports whether a path in Rust, such as `jobs_core::store::attempt::Attempt`, names this type.
     fn has_path(&self, path: &str) -> bool {
         let Some((package, file)) = self.file.split_once("/src/") else { return false };
-        let library = package.rsplit('/').next().unwrap().replace('-', "_");
+        // No library can have the name `core`.
+        let library = package.replace("/core", "_core").rsplit('/').next().unwrap().replace('-', "_");
         let modules = file.trim_end_matches(".rs").split('/').filter(|part| !["mod", "lib"].contains(part));
         path.split("::").eq([library.as_str()].into_iter().chain(modules).chain([self.name.as_str()]))
     }
@@ -109,8 +110,8 @@ pub(crate) fn unlisted(present: &crate::recorder::FormatRecorder) -> Vec<String>
 fn derived_and_manual_implementations_are_found() {
     let text = "use serde::Deserialize;\nstruct Plain;\n#[derive(\nDebug,\nDeserialize,\n)]\npub(crate) enum Derived {}\n\
                 #[message]\nstruct Sent(u8);\nimpl<'de> Deserialize<'de> for Manual {}";
-    let found = types_in("jobs/src/core/mod.rs", text);
+    let found = types_in("master/src/core/mod.rs", text);
     assert_eq!(Vec::from_iter(found.iter().map(|one| &one.name)), ["Derived", "Sent", "Manual"]);
-    assert!(found[0].has_path("jobs::core::Derived") && !found[0].has_path("agent::core::Derived"));
+    assert!(found[0].has_path("master::core::Derived") && !found[0].has_path("agent::core::Derived"));
     assert!(found[0].is_exempted_by("jobs/") && !found[1].is_exempted_by("jobs/"));
 }

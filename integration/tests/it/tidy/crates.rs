@@ -17,6 +17,7 @@ const EXECUTOR: &str = "meseta-executor";
 const SCHEDULER_DRIVER: &str = "meseta-scheduler-driver";
 const CONTAINERIZER: &str = "meseta-containerizer";
 const JOBS: &str = "meseta-jobs";
+const JOBS_CORE: &str = "meseta-jobs-core";
 
 const BOUNDARIES: &[Boundary] = &[
     Boundary {
@@ -26,14 +27,27 @@ const BOUNDARIES: &[Boundary] = &[
     Boundary { package: "meseta-protocol", forbidden: &["libactor", "tokio", "nix"] },
     Boundary { package: "meseta-api", forbidden: &["libactor", "tokio", "nix"] },
     Boundary { package: "meseta-allocator", forbidden: &["meseta-registry", "meseta-journal"] },
-    Boundary { package: MASTER, forbidden: &[AGENT, CONTAINERIZER, EXECUTOR, SCHEDULER_DRIVER, JOBS] },
-    Boundary { package: AGENT, forbidden: &[MASTER, EXECUTOR, SCHEDULER_DRIVER, JOBS] },
+    Boundary {
+        package: MASTER,
+        forbidden: &[AGENT, CONTAINERIZER, EXECUTOR, SCHEDULER_DRIVER, JOBS, JOBS_CORE],
+    },
+    Boundary { package: AGENT, forbidden: &[MASTER, EXECUTOR, SCHEDULER_DRIVER, JOBS, JOBS_CORE] },
     Boundary { package: EXECUTOR, forbidden: &[MASTER, AGENT, CONTAINERIZER, SCHEDULER_DRIVER] },
-    Boundary { package: SCHEDULER_DRIVER, forbidden: &[MASTER, AGENT, EXECUTOR, JOBS, "meseta-accounting"] },
+    Boundary {
+        package: SCHEDULER_DRIVER,
+        forbidden: &[MASTER, AGENT, EXECUTOR, JOBS, JOBS_CORE, "meseta-accounting"],
+    },
     Boundary { package: JOBS, forbidden: &[MASTER, AGENT, "meseta-marathon"] },
-    Boundary { package: "meseta-cli", forbidden: &[MASTER, AGENT, CONTAINERIZER, JOBS, "meseta-registry"] },
+    Boundary { package: JOBS_CORE, forbidden: &[JOBS, "axum", "instant-acme", "lettre"] },
+    Boundary {
+        package: "meseta-cli",
+        forbidden: &[MASTER, AGENT, CONTAINERIZER, JOBS, JOBS_CORE, "meseta-registry"],
+    },
     Boundary { package: "meseta-integration", forbidden: &["meseta-accounting", "meseta-backup"] },
-    Boundary { package: "meseta-actors", forbidden: &[MASTER, AGENT, JOBS, "meseta-cli", "meseta-linux"] },
+    Boundary {
+        package: "meseta-actors",
+        forbidden: &[MASTER, AGENT, JOBS, JOBS_CORE, "meseta-cli", "meseta-linux"],
+    },
 ];
 
 /// Returns the lines that `cargo tree` prints, each once.
@@ -82,6 +96,14 @@ fn undocumented_libraries<'a>(manifest: &'a str, document: &str) -> Vec<&'a str>
 fn crates_stay_within_their_boundaries() {
     let problems: Vec<String> = BOUNDARIES.iter().flat_map(crossings).collect();
     assert_no_problems(&problems);
+}
+
+#[test]
+fn core_of_the_scheduler_imports_no_library_for_io() {
+    let direct = linked_packages(JOBS_CORE, &["--depth=1"]);
+    for library in ["actix", "hyper", "meseta-client", "meseta-linux", "nix", "tokio", "ureq"] {
+        assert!(!direct.contains(library), "{JOBS_CORE} must not depend on {library}");
+    }
 }
 
 #[test]

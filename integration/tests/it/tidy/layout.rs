@@ -37,7 +37,11 @@ const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
 ];
 
 /// Parts of the paths of code that must be pure.
-const CORES: &[&str] = &["/src/core/", "/src/replication/", "master/allocator/src/"];
+const CORES: &[&str] = &["/src/core/", "/src/replication/", "jobs/core/src/", "master/allocator/src/"];
+
+/// Files of a core that may use `f64`, because the API and Prometheus report times and amounts in that type.
+const REPORTING_FILES: &[&str] =
+    &["jobs/core/src/metrics.rs", "jobs/core/src/time.rs", "jobs/core/src/usage.rs"];
 
 /// Marks of unfinished code. They are split so that this file has none.
 const UNFINISHED_MARKS: &[&str] =
@@ -89,6 +93,9 @@ fn impure_cores(sources: &[Source]) -> Vec<String> {
     for Source { path, text } in without_tests(sources).iter().filter(|source| is_core(&source.path)) {
         for (number, line) in code(text) {
             for banned in BANNED_IN_CORES.iter().filter(|banned| has_name(line, banned)) {
+                if *banned == " f64" && REPORTING_FILES.contains(&path.as_str()) {
+                    continue;
+                }
                 problems.push(format!("{path}:{number}: a core must not use '{}'", banned.trim()));
             }
         }

@@ -22,7 +22,14 @@ fn value<'a>(task: &'a TaskInfo, wanted: &str) -> Option<&'a str> {
     variables.into_iter().rfind(|(name, _)| *name == wanted).map(|(_, value)| value)
 }
 
-impl ModelCluster {
+/// The requests that the tests of this module share.
+trait WorkplaceRequests {
+    fn submit_and_run(&mut self, request: &SubmitRequest, seconds: u64);
+    fn equip(&mut self, agent: &str, resources: &str);
+    fn first_size(&self) -> String;
+}
+
+impl WorkplaceRequests for ModelCluster {
     fn submit_and_run(&mut self, request: &SubmitRequest, seconds: u64) {
         self.post(jobs::SUBMIT, request).unwrap();
         self.run(seconds);

@@ -1,0 +1,106 @@
+//! Turns the request of a user into new versions of jobs, or into a refusal.
+//!
+//! ```text
+//!   Submission ──► next_versions: valid, and compatible with the job ──► admit: within the team's limits ──► AdmittedVersions
+//! ```
+//!
+//! An [`Admission`] only reads, so a refused request changes nothing. Only `admit` creates the value that
+//! `flows/submissions.rs` stores, so no version avoids the checks. The state of this part consists of three indexes:
+//! the catalog of jobs, their claims, and their history.
+//!
+//! | module | content |
+//! |---|---|
+//! | `submissions`, `changes`, `applications` | the versions that a request creates |
+//! | `allowances`, `qos`, `room`, `teams` | the classes, times and space that a team may use |
+//! | `claims`, `routes`, `listings` | host names, ports and names in DNS |
+//! | `environments`, `numbers` | the submitter's variables, and the number of a job |
+//! | `previews` | the effect that a submission would have |
+//! | `catalog`, `history` | the lists of jobs, and the records that may be removed |
+
+mod allowances;
+mod applications;
+mod catalog;
+mod changes;
+mod claims;
+mod environments;
+mod history;
+mod listings;
+mod numbers;
+mod previews;
+mod qos;
+mod room;
+mod routes;
+mod submissions;
+mod teams;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use access::AccessPolicy;
+use api::job_file::JobId;
+use libactor::Time;
+
+pub use applications::ApplicationSubmission;
+pub(super) use applications::ApplicationUpdate;
+pub(super) use catalog::CatalogEntry;
+pub use catalog::{JobCatalog, Shelf, ShelfKey, merge};
+pub use environments::EnvironmentParts;
+pub(super) use history::{HistoryKey, Retention};
+pub use numbers::JobPart;
+pub use submissions::{Submission, is_scaling};
+
+use super::panics::RecentPanics;
+use super::queue::QueueView;
+use super::reconcile::StateSnapshot;
+use super::recovery::RecoveryView;
+use super::routing::IngressView;
+use super::store::{JobVersion, Tables};
+use claims::ClaimIndex;
+use history::HistoryIndex;
+
+/// The state of this part. A new leader derives it from the records.
+#[derive(Debug, Default)]
+pub(super) struct JobIndexes {
+    pub(super) catalog: JobCatalog,
+    pub(super) claims: ClaimIndex,
+    pub(super) history: HistoryIndex,
+}
+
+/// Checks one request against the present state.
+pub struct Admission<'v> {
+    pub(super) tables: &'v Tables,
+    pub(super) policy: &'v AccessPolicy,
+    pub(super) catalog: &'v JobCatalog,
+    pub(super) claims: &'v ClaimIndex,
+    pub(super) recent_panics: &'v RecentPanics,
+    pub(super) retention: Retention<'v>,
+    pub(super) snapshot: StateSnapshot<'v>,
+    pub(super) queue: QueueView<'v>,
+    pub(super) recovery: RecoveryView<'v>,
+    pub(super) ingress: IngressView<'v>,
+    /// The addresses of the masters, separated by commas.
+    pub(super) masters: &'v str,
+    /// The newest protocol version that all masters understand.
+    pub(super) masters_protocol: u32,
+    /// Whether an administrator requests the change, so that no limit of a team applies to it.
+    pub(super) serves_admin: bool,
+    /// The principal who requests the present change, unless that is an operator or an administrator.
+    pub(super) requester: Option<&'v str>,
+    /// Whether an operator is adjusting a job, so that it may exceed the classes and times of its team.
+    pub(super) grants_exception: bool,
+    /// The jobs that the request removes from their application. Its other jobs may take their ports and names.
+    pub(super) leaving: BTreeSet<JobId>,
+    pub(super) now: Time,
+}
+
+/// New versions of one team's jobs that have passed all checks together.
+#[derive(Default)]
+#[must_use]
+pub(super) struct AdmittedVersions(Vec<JobVersion>);
+
+impl AdmittedVersions {
+    pub(super) fn into_versions(self) -> Vec<JobVersion> {
+        self.0
+    }
+}

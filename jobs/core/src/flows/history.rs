@@ -1,0 +1,142 @@
+//! Removes ended jobs, tasks and versions.
+
+use api::job_file::JobId;
+use libactor::Time;
+use protocol::TeamName;
+
+use crate::Jobs;
+use crate::admission::HistoryKey;
+use crate::alarms::Alarm;
+use crate::limits::{HISTORY_BYTES, RETRY_INTERVAL, SWEEP_INTERVAL};
+use crate::store::{Attempt, JobVersion};
+
+impl Jobs {
+    /// Removes an ended job with its runs.
+    pub(crate) fn forget(&mut self, name: &JobId) {
+        let _focus = self.focus.on(name);
+        for run in self.tables.runs(name) {
+            self.forget(&run);
+        }
+        self.settle_followers(name, None);
+        self.work_on(name, |jobs| jobs.indexes.history.unindex_job(&jobs.tables, name));
+        self.discard_unreadable(name);
+        self.tables.ended.remove_all_of(name);
+        self.tables.versions.remove_all_of(name);
+        self.tables.jobs.remove(name);
+        self.revisions.note_change(name);
+        self.indexes.history.note_removal(name.team());
+        self.touch_deployment(name);
+        self.indexes.catalog.remove(name);
+        self.indexes.claims.release(name);
+        self.routing.ingress.access_logs.remove(name);
+        self.stale.extend(self.reviews.take_followers(name));
+    }
+
+    /// Stores the result of an ended job in the jobs that wait for it, before it is removed or its name is reused. The
+    /// members of `application` are started together, so they wait for the next job with that name instead.
+    pub(super) fn settle_followers(&mut self, name: &JobId, application: Option<&str>) {
+        if self.tables.jobs.get(name).is_none_or(|job| job.is_active()) {
+            return;
+        }
+        let followers: Vec<JobId> = self.indexes.history.followers(name).cloned().collect();
+        for follower in followers {
+            let Some(spec) = self.tables.active_spec(&follower) else { continue };
+            if application.is_some()
+                && spec.application.as_deref() == application
+                && follower.team() == name.team()
+            {
+                continue;
+            }
+            if let Some(settled) =
+                self.work_on(name, |jobs| jobs.tables.settlement(&follower, name)).flatten()
+            {
+                self.tables.jobs.edit(&follower).settled.insert(name.clone(), settled);
+                self.stale.insert(follower);
+            }
+        }
+    }
+
+    /// Lets the next sweeps measure the history of the team of an existing job.
+    pub(crate) fn note_history(&mut self, name: &JobId) {
+        let lease = self.current(name).lease;
+        self.indexes.history.note_history(name.team(), lease, self.clock.now());
+    }
+
+    pub(crate) fn schedule_sweep(&mut self) {
+        let interval = self.settings.history.clamp(RETRY_INTERVAL, SWEEP_INTERVAL);
+        self.timers.set(Alarm::Sweep, self.clock.now() + interval);
+    }
+
+    pub(crate) fn sweep(&mut self) {
+        self.schedule_sweep();
+        if self.recovery().hold().is_some() {
+            return self.sweep_framework();
+        }
+        let horizon =
+            if self.clock.is_trusted() { self.clock.now() - self.settings.history } else { Time::default() };
+        let teams: Vec<TeamName> = self.tables.jobs.teams().cloned().collect();
+        for team in &teams {
+            self.stop_orphans(team);
+            self.remove_history(self.retention().beyond_limit(team));
+        }
+        for team in &self.indexes.history.take_recent_teams(self.clock.now()) {
+            self.indexes.history.note_removal(team.clone());
+            if team.is_default() {
+                self.remove_history(self.retention().beyond_size(team, HISTORY_BYTES));
+            }
+            self.remove_history(self.retention().older_work(team));
+        }
+        for name in self.retention().expired_jobs(horizon) {
+            if !self.retention().is_needed(&name) {
+                self.forget(&name);
+            }
+        }
+        for key in self.tables.ended.ended_until(horizon) {
+            self.tables.ended.remove(&key);
+        }
+        self.tables.abandoned.retain(|task| self.tables.frameworks.contains_key(&task.framework_id));
+        for team in self.indexes.history.take_shrunk_teams() {
+            self.tables.sweep_environments(&team);
+        }
+        self.sweep_faults();
+        let directory = self.policy.directory.clone();
+        self.event_writer().sweep_receivers(|team| directory.is_dissolved(team));
+        self.sweep_framework();
+    }
+
+    /// Lets the continuing tasks of a job refer to its new version if the team is over its limit. Otherwise each step of
+    /// scaling down, which is always accepted, could retain one more version.
+    pub(super) fn release_equal_versions(&mut self, version: &JobVersion) {
+        let name = &version.spec.name;
+        let team = name.team();
+        if self.tables.bytes_in(&team) > self.retention().byte_limit(&team) {
+            let is_equal = |task: &Attempt| {
+                task.template == version.template
+                    && self.tables.version(name, task.version).principal == version.principal
+            };
+            for key in self.tables.tasks.keys_of_where(name, is_equal) {
+                self.tables.tasks.edit(&key).version = version.number;
+            }
+        }
+    }
+
+    fn remove_history(&mut self, keys: Vec<HistoryKey>) {
+        for key in keys {
+            match key {
+                HistoryKey::Task(key) => drop(self.tables.ended.remove(&key)),
+                HistoryKey::Version(key) => {
+                    self.tables.versions.remove(&key);
+                    self.indexes.history.note_removal(key.job.team());
+                }
+                HistoryKey::Job(name) => self.forget(&name),
+                HistoryKey::Environment(key) => drop(self.tables.environments.remove(&key)),
+            }
+        }
+    }
+
+    pub(crate) fn trim_grown_teams(&mut self) {
+        for team in self.indexes.history.take_grown_teams() {
+            self.remove_history(self.retention().beyond_limit(&team));
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Starts and ends the updates of services.
+
+use std::num::NonZeroU64;
+
+use api::events::EventKind;
+use api::job_file::{JobId, JobSpec};
+
+use crate::Jobs;
+use crate::admission::Submission;
+use crate::answers::Refusal;
+use crate::reconcile::RolloutFailure;
+use crate::store::JobVersion;
+
+impl Jobs {
+    pub(super) fn start_preparation(&mut self, name: &JobId, mut spec: JobSpec) -> Result<(), Refusal> {
+        let version = self.current(name).clone();
+        let run = name.run(version.number);
+        spec.name = run.clone();
+        if spec.placement.queue.partitions.is_empty() && !self.sites().default_partition.is_empty() {
+            // The service ignores the default partition, which may not admit its team.
+            spec.placement.queue.partitions.push(api::job_file::ALL_AGENTS.to_owned());
+        }
+        let next = self.admission().next_version(Submission { spec, ..Submission::from(&*version) });
+        self.install(self.admission().admit(vec![JobVersion { digests: version.digests.clone(), ..next }])?);
+        let job = self.tables.jobs.edit(name);
+        job.preparing_run = NonZeroU64::new(version.number);
+        job.restart_deadline(self.clock.now());
+        let owner = job.owner.clone();
+        self.tables.jobs.edit(&run).owner = owner;
+        self.record_event(name, format!("runs {run} before version {}", version.number));
+        self.trim_runs(name);
+        Ok(())
+    }
+
+    /// Restarts the deadlines of updates: the time without a scheduler says nothing about a version. Restarts
+    /// shutdown delays too, because load balancers could not ask for changes.
+    pub(crate) fn extend_deadlines(&mut self) {
+        for key in self.tables.tasks.keys_where(|task| task.is_stopping()) {
+            if !self.tables.is_marked(&key.job)
+                && let Some(stop) = self.tables.tasks.edit_in_memory(&key).stop.take()
+            {
+                let _focus = self.focus.on(&key.job);
+                self.stop_task(&key, stop.cause);
+            }
+        }
+        for rollout in self.tables.jobs.edit_all_in_memory().filter_map(|job| job.rollout.as_mut()) {
+            rollout.progress_at = self.clock.now();
+        }
+    }
+
+    /// Returns the services that have instances on draining agents.
+    pub fn moving_services(&self) -> impl Iterator<Item = &JobId> {
+        self.reviews.moving_services()
+    }
+
+    pub(super) fn complete_rollout(&mut self, name: &JobId) {
+        let job = self.tables.jobs.edit(name);
+        if job.is_overdue() {
+            // The version has become ready after all. A failure that a rollback has left behind stays
+            // visible.
+            job.update_failure = None;
+        }
+        job.rollout = None;
+        job.stable = Some(job.version);
+        let event = format!("version {} is ready", job.version);
+        self.record_event_as(name, EventKind::Ready, &event);
+        self.stale.extend(self.reviews.take_followers(name));
+    }
+
+    /// Ends the update to the current version, and rolls it back if the service asks for that.
+    pub(super) fn fail_rollout(&mut self, name: &JobId, reason: &RolloutFailure) {
+        let cause = self.explainer().describe_failure(name, reason);
+        if matches!(reason, RolloutFailure::Preparation(_) | RolloutFailure::LatePreparation(_)) {
+            self.stop_runs(name);
+        }
+        let version = self.current(name).clone();
+        let failure = format!("version {} failed: {cause}", version.number);
+        self.record_event_as(name, EventKind::UpdateFailed, &failure);
+        self.tables.jobs.edit(name).rollout.get_or_insert_default().failure = Some(failure.clone());
+        if version.spec.service().is_some_and(|service| service.update.auto_rollback)
+            && self.tables.fallback(name).is_some()
+            && let Err(refusal) = self.roll_back(name, None)
+        {
+            self.record_event(name, format!("cannot roll back: {refusal}"));
+        }
+        self.tables.jobs.edit(name).update_failure = Some(failure);
+        self.stale.insert(name.clone());
+    }
+}

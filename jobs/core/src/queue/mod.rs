@@ -1,0 +1,329 @@
+//! The queue of all teams: it decides when and where the tasks start that the reviews of jobs want.
+//! `docs/internals/queue.md` has the design.
+//!
+//! ```text
+//!   demand ──► group ──► its turn in a pass ──► fits, and delays no reservation ──► launch ──► booking
+//!                ▲               └──► reservation ──► preemption                       │
+//!                └──────────────────────── the master reports a conflict ◄─────────────┘
+//! ```
+//!
+//! [`JobQueue`] has the state. [`QueueView`] answers questions, and [`QueueEditor`] changes demands and bookings.
+//! [`run_pass`] decides about launches and preemptions, and a [`PassHost`] carries them out.
+//!
+//! # State
+//! `JobQueue` has the demands and their groups, the bookings, the use of each limit, the reservations of the last pass, and
+//! the pauses after conflicts. A new leader derives its queue from the records and the master's reports. The queue stores
+//! only past use, in the table `shares`, and the time of a firm reservation, in `JobRecord::reserved_since`.
+//!
+//! # Invariants
+//! - Each demand is in exactly one group.
+//! - Each active task has one booking, except possibly in a job that is marked after a panic.
+//! - An agent has at most one reservation. Each pass makes all reservations again, and backfill delays none of them.
+//! - A job preempts only tasks of a lower tier, so a victim cannot preempt that job in return.
+//! - No launch depends on a forecast.
+//!
+//! | module | content |
+//! |---|---|
+//! | `handles` | `QueueView` and `QueueEditor` |
+//! | `waiting`, `families`, `crowds` | demands, and their indexes |
+//! | `lineup`, `shares`, `promotions`, `series` | the order: fair share, and its exceptions for old and for large jobs |
+//! | `pass`, `search`, `bookings` | the tasks that start now, their agents, and their resources |
+//! | `reservations`, `preemption` | agents and victims for jobs that must wait |
+//! | `quotas`, `pledges` | limits, and the parts of them that are reserved for waiting jobs |
+//! | `role_changes` | the jobs that a new weight or quota concerns |
+//! | `gpus`, `partitions`, `whole_agents`, `fitting` | jobs that depend on the kinds and sizes of agents |
+//! | `conflicts`, `rivals` | refused launches, and the turns of other frameworks |
+//! | `causes`, `forecast`, `plan`, `timeline`, `agent_demand` | explanations and estimates for users |
+
+mod agent_demand;
+mod bookings;
+mod causes;
+mod conflicts;
+mod crowds;
+mod families;
+mod fitting;
+mod forecast;
+mod gpus;
+mod handles;
+mod lineup;
+mod partitions;
+mod pass;
+mod plan;
+mod pledges;
+mod preemption;
+mod promotions;
+mod quotas;
+mod reservations;
+mod rivals;
+mod role_changes;
+mod search;
+mod series;
+mod shares;
+#[cfg(test)]
+mod tests;
+mod timeline;
+mod waiting;
+mod whole_agents;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use api::cluster::AgentCapacity;
+use api::job_file::JobId;
+use libactor::Time;
+use protocol::planning::RolePolicy;
+use protocol::{AgentId, Resources, Role};
+
+pub(super) use bookings::BookingTerms;
+pub use causes::UnfitAgent;
+pub use handles::QueueView;
+pub(super) use handles::{QueueEditor, QueueInputs};
+pub(super) use pass::{PassHost, run_pass};
+pub(super) use role_changes::RoleChange;
+pub use shares::{ShareBalance, ShareSettings};
+
+use super::fleet::{Booking, BookingKey, Standing};
+use super::framework::{RoleNeed, RoleUse, Subscription};
+use super::placement::{Placer, has_same_hardware};
+use super::store::{ShareKey, TaskKey};
+use crate::limits::RESERVATION_RECOVERY;
+use conflicts::ConflictPause;
+use waiting::{Demand, GroupKey, WaitingGroup};
+
+/// The state of the queue that a new leader derives from the records and from the master.
+#[derive(Debug, Default)]
+pub struct JobQueue {
+    settings: ShareSettings,
+    roles: RolePolicy,
+    /// The resources of other frameworks in the roles with a quota.
+    used_by_others: BTreeMap<Role, Resources>,
+
+    /// The last time at which work ended on each registered agent, or else the time at which the agent appeared.
+    last_uses: BTreeMap<AgentId, Time>,
+    bookings: BTreeMap<BookingKey, Arc<Booking>>,
+    consumption: quotas::Consumption,
+    /// The standings of all bookings and demands, which share them.
+    standings: BTreeSet<Arc<Standing>>,
+    demands: BTreeMap<JobId, Demand>,
+    groups: BTreeMap<Arc<GroupKey>, WaitingGroup>,
+    families: families::Families,
+    /// Number of waiting jobs of each member.
+    backlogs: BTreeMap<ShareKey, usize>,
+    promotions: promotions::Promotions,
+    /// The jobs with a firm reservation, each with its series if it has inherited the reservation.
+    firm_jobs: BTreeMap<JobId, Option<series::Series>>,
+    /// Number of instances of each service that have released their resources since the last pass.
+    returning: BTreeMap<JobId, usize>,
+    /// Services that keep a place on an agent which is not registered.
+    unkept: BTreeSet<JobId>,
+    /// Batch jobs whose size stays open until a suitable agent registers.
+    open_sizes: BTreeSet<JobId>,
+    plan: reservations::QueuePlan,
+    paused_agents: BTreeMap<AgentId, ConflictPause>,
+    paused_groups: BTreeMap<Arc<GroupKey>, ConflictPause>,
+    rivalry: rivals::Rivalry,
+    /// Whether anything has changed since the last pass that could start a job or move a reservation.
+    needs_pass: bool,
+    /// Whether a pass has tried all groups since the last sweep.
+    has_tried_all: bool,
+    /// The end of the pause after the last pass.
+    next_pass_at: Time,
+    /// The time of the alarm for a pass.
+    pass_due: Option<Time>,
+    /// The time until which agents may still be looking for a new leader.
+    recovers_until: Time,
+    /// Whether an earlier scheduler has had jobs.
+    is_successor: bool,
+    default_partition: Option<String>,
+    /// Varies the ports of tasks and the IDs of volumes.
+    salt: u64,
+
+    forecasts: forecast::Forecasts,
+    has_stale_forecast: bool,
+    /// Whether waiting jobs may be missing, because their reviews are outstanding.
+    is_incomplete: bool,
+}
+
+/// The effect of a change of an agent.
+pub(super) struct AgentChange {
+    /// The jobs that need a review.
+    pub(super) affected: BTreeSet<JobId>,
+    /// Whether the agent has come or gone, or has another state or address.
+    pub(super) has_new_state: bool,
+}
+
+impl JobQueue {
+    pub(super) fn new(now: Time, is_successor: bool) -> Self {
+        Self { recovers_until: now + RESERVATION_RECOVERY, is_successor, ..Self::default() }
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        !self.is_waiting() && self.bookings.is_empty()
+    }
+
+    pub(super) fn role_uses(&self, subscription: &Subscription) -> BTreeSet<RoleUse> {
+        let waiting: BTreeSet<_> = self.groups.keys().map(|group| &group.standing).collect();
+        let need = |one| if waiting.contains(one) { RoleNeed::Waiting } else { RoleNeed::Running };
+        let standings = self.standings.iter();
+        standings.map(|one| subscription.role_use(&one.role, one.owner.clone(), need(one))).collect()
+    }
+
+    /// Returns the roles without which the master would refuse the launches and the reservations of the last pass.
+    pub(super) fn required_roles(&self) -> &BTreeSet<Role> {
+        &self.plan.used_roles
+    }
+
+    /// Converts all times to a clock that was set.
+    pub(super) fn move_times(&mut self, convert: impl Fn(Time) -> Time) {
+        let pauses = self.paused_agents.values_mut().chain(self.paused_groups.values_mut());
+        let times = pauses
+            .map(|pause| &mut pause.until)
+            .chain(self.demands.values_mut().map(|demand| &mut demand.since))
+            .chain(self.promotions.times_mut())
+            .chain(self.firm_jobs.values_mut().flatten().flat_map(|one| [&mut one.since, &mut one.until]))
+            .chain(self.plan.reservations.iter_mut().map(|reservation| &mut reservation.made_at))
+            .chain(self.last_uses.values_mut())
+            .chain([&mut self.next_pass_at, &mut self.recovers_until]);
+        for time in times {
+            *time = convert(*time);
+        }
+    }
+
+    /// Reports whether a service has the first claim to resources that it has released since the last pass.
+    pub(super) fn is_returning(&self, name: &JobId) -> bool {
+        self.returning.contains_key(name)
+    }
+
+    /// Reports whether a service has places to keep on agents that were not registered at its last review.
+    pub(super) fn has_unkept_places(&self, name: &JobId) -> bool {
+        self.unkept.contains(name)
+    }
+
+    pub(super) fn forget_unkept_places(&mut self, name: &JobId) {
+        self.unkept.remove(name);
+    }
+
+    pub(super) fn is_booked_as_lost(&self, key: &TaskKey) -> bool {
+        self.bookings.get(&BookingKey::Task(key.clone())).is_some_and(|booking| booking.size.is_empty())
+    }
+
+    pub(super) fn request_pass(&mut self) {
+        self.needs_pass = true;
+    }
+
+    pub(super) fn needs_pass(&self) -> bool {
+        self.needs_pass
+    }
+
+    pub(super) fn pass_due(&self) -> Option<Time> {
+        self.pass_due
+    }
+
+    /// Plans the next pass for the end of the pause after the last one. Returns whether that pause continues.
+    pub(super) fn postpone_pass(&mut self, now: Time) -> bool {
+        self.pass_due = Some(self.next_pass_at);
+        now < self.next_pass_at
+    }
+
+    pub(super) fn set_salt(&mut self, salt: u64) {
+        self.salt = salt;
+    }
+
+    /// Notes a job that needs a review when an agent with other hardware registers.
+    pub(super) fn await_size(&mut self, name: &JobId) {
+        self.open_sizes.insert(name.clone());
+    }
+
+    /// Returns whether the settings have changed, so that all tasks must be booked again.
+    pub(super) fn replace_settings(&mut self, settings: ShareSettings) -> bool {
+        std::mem::replace(&mut self.settings, settings) != settings
+    }
+
+    /// Removes what no job needs any more. The pass applies the ages and shares, which change without any event.
+    pub(super) fn sweep_queue(&mut self, now: Time) {
+        self.promotions.expire(now);
+        self.open_sizes.retain(|name| self.demands.contains_key(name));
+        self.standings.retain(|standing| Arc::strong_count(standing) > 1);
+        self.has_tried_all = false;
+        self.families.unrank_all();
+        self.needs_pass |= !self.demands.is_empty();
+    }
+}
+
+impl QueueView<'_> {
+    pub(super) fn check_queue(&self) {
+        let queue = self.queue;
+        self.fleet.check();
+        self.check_outlooks();
+        let grouped: usize = queue.groups.values().map(|group| group.by_rank.len()).sum();
+        assert_eq!(grouped, queue.demands.len(), "each demand must be in one group");
+        assert_eq!(grouped, queue.backlogs.values().sum::<usize>(), "each demand must be in one backlog");
+        queue.families.check(queue.groups.len());
+        let booked = queue
+            .bookings
+            .keys()
+            .filter(|key| matches!(key, BookingKey::Task(task) if !self.tables.is_marked(&task.job)));
+        let tasks = self.tables.tasks.keys().filter(|key| !self.tables.is_marked(&key.job));
+        assert!(booked.cloned().eq(tasks.cloned().map(BookingKey::Task)), "each task must be booked");
+        let running = queue.demands.keys().filter(|name| self.tables.tasks.has_any(name));
+        for name in running.filter(|name| !self.tables.is_frozen(name)) {
+            let launching = [self.tables.current(name)].into_iter().chain(self.tables.fallback(name));
+            for version in launching {
+                Placer::check_indexes(&self.sites, version);
+            }
+        }
+    }
+}
+
+impl QueueEditor<'_> {
+    pub(super) fn replace_agent(&mut self, id: &AgentId, capacity: Option<AgentCapacity>) -> AgentChange {
+        let mut affected = BTreeSet::new();
+        let old = self.fleet.agent(id);
+        if old == capacity.as_ref() {
+            return AgentChange { affected, has_new_state: false };
+        }
+        let has_same_info = old.zip(capacity.as_ref()).is_some_and(|(old, new)| old.info == new.info);
+        let has_same_state = old.zip(capacity.as_ref()).is_some_and(|(old, new)| {
+            old.connected == new.connected
+                && old.deactivated == new.deactivated
+                && old.draining == new.draining
+                && old.network == new.network
+                && old.address == new.address
+        });
+        if capacity.as_ref().is_some_and(|new| old.is_none_or(|old| !has_same_hardware(old, new))) {
+            affected.append(&mut self.queue.open_sizes);
+        }
+        if !has_same_state {
+            affected.extend(self.fleet.bookings_on(id).iter().map(|booking| booking.key.job().clone()));
+            // A job stays in the set until its review, which a pause can postpone.
+            affected.extend(self.queue.unkept.iter().cloned());
+        }
+        if capacity.is_none() {
+            self.queue.last_uses.remove(id);
+        } else if self.fleet.agent(id).is_none_or(|old| !old.used_by_others.is_empty()) {
+            self.queue.last_uses.insert(id.clone(), self.inputs.now);
+        }
+        if !has_same_state || !has_same_info {
+            affected.extend(self.inputs.rosters.keys().cloned());
+        }
+        self.fleet.set(id, capacity);
+        self.queue.needs_pass = true;
+        AgentChange { affected, has_new_state: !has_same_state }
+    }
+
+    /// Removes all bookings. Returns the jobs that have had one, or have a demand.
+    pub(super) fn clear_bookings(&mut self) -> BTreeSet<JobId> {
+        let mut affected = BTreeSet::new();
+        for key in self.queue.bookings.keys().cloned().collect::<Vec<_>>() {
+            self.unbook(&key);
+            affected.insert(key.job().clone());
+        }
+        self.clear_rates();
+        self.queue.families.unrank_all();
+
+        affected.extend(self.queue.demands.keys().cloned());
+        self.queue.forecasts = forecast::Forecasts::default();
+        self.queue.needs_pass = true;
+        affected
+    }
+}

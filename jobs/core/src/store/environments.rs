@@ -1,0 +1,76 @@
+//! The records with the environments of submitters, which versions share.
+
+use std::collections::BTreeMap;
+
+use api::job_file::JobId;
+use api::jobs::SubmitterEnvironment;
+use libactor::Time;
+use protocol::TeamName;
+
+use super::cluster::EnvironmentKey;
+use super::job::JobVersion;
+use super::records::Tables;
+
+impl JobVersion {
+    pub(crate) fn environment_keys(&self) -> impl Iterator<Item = EnvironmentKey> {
+        let digests = self.environment.iter().flat_map(|environment| &environment.digests);
+        digests.map(|digest| EnvironmentKey { team: self.spec.name.team(), digest: digest.clone() })
+    }
+}
+
+impl Tables {
+    /// Returns the parts of the environment that the tasks of a version inherit.
+    pub(crate) fn environment_of(&self, version: &JobVersion) -> Vec<&SubmitterEnvironment> {
+        version.environment_keys().filter_map(|key| self.environments.get(&key)).collect()
+    }
+
+    /// Returns the stored size of a version's environment, in bytes.
+    pub(crate) fn environment_bytes(&self, version: &JobVersion) -> u64 {
+        let table = &self.environments;
+        version.environment_keys().filter(|key| table.contains_key(key)).map(|key| table.bytes_of(&key)).sum()
+    }
+
+    /// Returns the records of a team that no unfinished job needs, each with the time of its last use. That time is
+    /// absent if no version refers to the record. `past` lists each job of the team once that has ended or has older versions.
+    pub(crate) fn idle_environments<'a>(
+        &self,
+        team: &TeamName,
+        past: impl IntoIterator<Item = &'a JobId>,
+    ) -> BTreeMap<EnvironmentKey, Option<Time>> {
+        let mut past_uses: BTreeMap<EnvironmentKey, Vec<Time>> = BTreeMap::new();
+        for (key, version) in past.into_iter().flat_map(|name| self.versions.of(name)) {
+            let job = self.jobs.get(&key.job).filter(|job| job.version == key.number);
+            let Some(used_until) = job.map_or(Some(version.at), |job| job.ended_at) else { continue };
+            for part in version.environment_keys() {
+                past_uses.entry(part).or_default().push(used_until);
+            }
+        }
+        let mut idle = BTreeMap::new();
+        for key in self.environments.keys_in(team) {
+            let times = past_uses.remove(key).unwrap_or_default();
+            if times.len() == self.count_environment_uses(key) {
+                idle.insert(key.clone(), times.into_iter().max());
+            }
+        }
+        idle
+    }
+
+    /// Removes the environments of a team's jobs that have left the history.
+    pub(crate) fn sweep_environments(&mut self, team: &TeamName) {
+        let is_unused = |key: &&EnvironmentKey| self.count_environment_uses(key) == 0;
+        let unused: Vec<EnvironmentKey> =
+            self.environments.keys_in(team).filter(is_unused).cloned().collect();
+        for key in unused {
+            self.environments.remove(&key);
+        }
+    }
+
+    pub(crate) fn check_environments(&self) {
+        for (key, version) in self.versions.iter().filter(|(key, _)| !self.is_unreadable(&key.job)) {
+            assert!(
+                version.environment.is_none() || version.spec.task.is_shared(),
+                "{key} must not inherit variables"
+            );
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Persistent volumes, named volumes and network disks. `docs/internals/volumes.md` has the design.
+//!
+//! A *claim* records which agent or plugin has a volume. A [`VolumeView`] answers where the volumes of a job are. A
+//! [`VolumeEditor`] changes claims, and returns the consequences for other parts as [`VolumeEffect`]s.
+//!
+//! | module | content |
+//! |---|---|
+//! | `persistent` | the volumes of instances: their creation, release and destruction |
+//! | `named`, `borrowing` | volumes that several jobs mount |
+//! | `disks` | network disks, which follow their instances |
+//! | `inventory`, `orders` | the list of volumes, and their growth and removal by users |
+//! | `lost` | volumes on agents that have left |
+//! | `backups`, `replacement` | the schedule and the results of backups; new volumes for a move or a restore |
+
+mod backups;
+mod borrowing;
+mod disks;
+mod inventory;
+mod lost;
+mod named;
+mod orders;
+mod persistent;
+mod replacement;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use access::AccessPolicy;
+use api::job_file::JobId;
+use api::volumes::VolumeAddress;
+use libactor::{Random, Time, Timers};
+use protocol::messages::Call;
+use protocol::{AgentId, Filters, OfferId, Operation, Role};
+
+pub use backups::{BackupCommand, BackupSeries, DueBackup};
+pub use disks::{DiskCall, DiskProfile, DiskReply, DiskStep};
+pub(super) use disks::{DiskMemory, ReportedDisk};
+pub(super) use named::{VolumeGroup, named_keys};
+pub(super) use persistent::{VolumePlan, claim_of, is_ordinary, plan_volumes};
+pub(super) use replacement::{Replacement, VolumeBundle};
+
+use super::alarms::Alarm;
+use super::fleet::Fleet;
+use super::framework::Subscription;
+use super::store::{Tables, TaskKey};
+use orders::VolumeOrder;
+
+/// The state of the volumes that a failover discards.
+#[derive(Debug, Default)]
+pub(super) struct VolumeMemory {
+    /// The changes of volumes that users wait for.
+    orders: BTreeMap<VolumeAddress, VolumeOrder>,
+    /// The replacements in progress, by the volumes that their clients have named.
+    replacements: BTreeMap<VolumeAddress, Replacement>,
+    /// The time of the last attempt to destroy released volumes.
+    destroyed_at: Time,
+    /// Agents with volumes that the master has reported as unreachable or unknown.
+    absent_agents: BTreeSet<AgentId>,
+    /// Whether a master has asked this scheduler for due backups.
+    pub(super) has_backup_service: bool,
+    pub(super) disks: DiskMemory,
+}
+
+/// Answers where the volumes of a job are, and which agents can mount them.
+#[derive(Clone, Copy)]
+pub struct VolumeView<'v> {
+    pub(super) tables: &'v Tables,
+    pub(super) fleet: &'v Fleet,
+    pub(super) disks: &'v DiskMemory,
+    pub(super) policy: &'v AccessPolicy,
+}
+
+/// A consequence that a change of volumes has for other parts.
+#[derive(Debug)]
+pub(super) enum VolumeEffect {
+    /// Send operations to the master.
+    Send(Call),
+    /// Call the controller of a plugin.
+    CallPlugin(Box<DiskCall>),
+    /// End a task that has waited for its disk. Its record has its last state.
+    CancelLaunch(TaskKey),
+    /// Inform the clients that watch a task of its new message.
+    ShowTask(TaskKey),
+    /// Place waiting jobs again, because a volume no longer excludes agents.
+    ReconsiderAgents,
+    /// Run a pass of the queue.
+    RequestPass,
+    /// Subscribe to a role, in which operations will be sent.
+    NeedRole(Role),
+    /// Add an event to a job.
+    Report(JobId, String),
+    /// Review a job.
+    Review(JobId),
+}
+
+/// Changes volumes and disks. Of the other records, it writes only `JobRecord::disk_generations`, and the tasks
+/// that wait for a disk.
+pub(super) struct VolumeEditor<'v> {
+    pub(super) volumes: &'v mut VolumeMemory,
+    pub(super) tables: &'v mut Tables,
+    pub(super) timers: &'v mut Timers<Alarm>,
+    pub(super) random: &'v mut Random,
+    pub(super) fleet: &'v Fleet,
+    pub(super) policy: &'v AccessPolicy,
+    pub(super) subscription: &'v Subscription,
+    pub(super) now: Time,
+    /// The monotonic time.
+    pub(super) reading: Time,
+    pub(super) effects: &'v mut Vec<VolumeEffect>,
+}
+
+impl VolumeEditor<'_> {
+    fn view(&self) -> VolumeView<'_> {
+        VolumeView { tables: self.tables, fleet: self.fleet, disks: &self.volumes.disks, policy: self.policy }
+    }
+
+    fn send(&mut self, offer_ids: Vec<OfferId>, operations: Vec<Operation>) {
+        let call = Call::Accept { offer_ids, operations, filters: Filters::default() };
+        self.effects.push(VolumeEffect::Send(call));
+    }
+}
