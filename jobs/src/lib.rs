@@ -21,12 +21,12 @@
 //! use std::time::Duration;
 //!
 //! use api::job_file::JobSpec;
-//! use jobs::core::{Jobs, Submission, Tables};
+//! use jobs::core::{Jobs, Requester, Submission, Tables};
 //! use libactor::{Machine, Time};
 //!
 //! let spec = JobSpec::parse("name = 'sim'\ntype = 'batch'\ncommand = './sim.sh'")?;
 //! let mut jobs = Jobs::recover(Tables::default(), Duration::from_secs(3600), 1, Time::default());
-//! jobs.submit(vec![Submission { spec, ..Submission::default() }])?;
+//! jobs.submit(vec![Submission { spec, ..Submission::default() }], Requester::SCHEDULER)?;
 //! jobs.tick(Time::default(), &mut Vec::new());
 //! assert_eq!(jobs.explainer().explain(&"sim".into()), "waits for hosts: none is connected and active");
 //! # Ok::<(), Box<dyn std::error::Error>>(())

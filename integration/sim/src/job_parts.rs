@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use api::job_file::{JobId, JobKind};
 use api::jobs::{JobRow, JobSelector, RowState};
 use api::usage::JOB_OUTBOX;
-use jobs::core::{JobResult, Jobs, RecordChange, StoredRecord};
+use jobs::core::{JobResult, Jobs, RecordChange, Requester, StoredRecord};
 use registry::{ADMINISTRATORS, State};
 
 /// The array whose tasks the user selects. It has the indices 0 to 3.
@@ -42,7 +42,7 @@ impl JobParts {
             && self.requeues < REQUEUES
             && jobs.tasks(&name).any(|task| !task.is_stopping())
         {
-            self.requeues += u32::from(jobs.requeue(&name.into()).is_ok());
+            self.requeues += u32::from(jobs.requeue(&name.into(), Requester::SCHEDULER).is_ok());
         }
     }
 

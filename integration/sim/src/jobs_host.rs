@@ -9,7 +9,7 @@ use std::time::Duration;
 use api::cluster::ClusterQuery;
 use api::job_file::JobId;
 use driver::DriverEvent;
-use jobs::core::{DeliveryFailure, Input, Jobs, Output, Submission};
+use jobs::core::{DeliveryFailure, Input, Jobs, Output, Requester, Submission};
 use jobs::storage::{PREFIX, RecordStorage};
 use libactor::detect::Leader;
 use libactor::sim::{Context, Host, Incarnation};
@@ -330,7 +330,9 @@ impl JobsHost {
                     .is_shared()
                     .then_some(api::jobs::SubmitterEnvironment { variables, umask: None });
                 let parts = submission.inherit(environment).expect("the environment must be valid");
-                jobs.at(now).submit_with(submission, parts).expect("the file must be valid");
+                jobs.at(now)
+                    .submit_with(submission, parts, Requester::SCHEDULER)
+                    .expect("the file must be valid");
                 self.world.borrow_mut().parts.act(jobs);
             }
             self.step(now, Some(Input::Confirm(RequestId(files - 1))), cx);

@@ -106,8 +106,8 @@ use protocol::{FrameworkId, FrameworkInfo, TeamName};
 use scheduler_driver::core::Callback;
 
 pub use admission::{
-    Admission, ApplicationSubmission, EnvironmentParts, JobCatalog, JobPart, Shelf, ShelfKey, Submission,
-    is_scaling, merge,
+    Admission, ApplicationSubmission, EnvironmentParts, JobCatalog, JobPart, Requester, Shelf, ShelfKey,
+    Submission, is_scaling, merge,
 };
 pub use answers::{Refusal, Wait};
 pub use events::{DeliveryAbilities, DeliveryFailure, Notification};
@@ -275,10 +275,6 @@ pub struct Jobs {
     stale: BTreeSet<JobId>,
     /// Whether an input has arrived since the last tick.
     is_due: bool,
-    /// Whether an administrator requests the present change, so that no limit of a team applies to it.
-    serves_admin: bool,
-    /// The principal who requests the present change, unless that is an operator or an administrator.
-    requester: Option<String>,
     /// The unfinished deployment of each service that has one.
     deployment_ids: BTreeMap<JobId, JobId>,
     /// The deployments that may have finished, because they are new or one of their services has changed.
@@ -335,8 +331,6 @@ impl Jobs {
             indexes: JobIndexes::default(),
             stale: BTreeSet::new(),
             is_due: true,
-            serves_admin: false,
-            requester: None,
             deployment_ids: BTreeMap::new(),
             changed_deployments: BTreeSet::new(),
             dependent_runs: RateBudgets::default(),
@@ -397,8 +391,6 @@ impl Jobs {
         self.read_clock(now);
         self.queue.expire_forecast(self.clock.now());
         self.is_due = true;
-        self.serves_admin = false;
-        self.requester = None;
         self
     }
 
@@ -462,8 +454,6 @@ impl Machine for Jobs {
     fn tick(&mut self, now: Time, out: &mut Vec<Output>) {
         self.read_clock(now);
         self.is_due = false;
-        self.serves_admin = false;
-        self.requester = None;
         while let Some(alarm) = self.timers.pop(self.clock.now()) {
             match alarm {
                 Alarm::Review(name) => {

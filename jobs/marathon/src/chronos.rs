@@ -228,13 +228,20 @@ impl ApiCall<'_> {
                 self.caller.jobs.remove(name);
             }
             (&Method::DELETE, ["task", "kill", _]) => self.caller.jobs.stop_runs(name),
-            (&Method::PUT, ["job", "success", _]) => self.caller.jobs.count_run(name, true),
+            (&Method::PUT, ["job", "success", _]) => {
+                self.caller.jobs.count_run(name, true, &self.caller.requester)
+            }
             (&Method::PUT, ["job", _]) => {
                 let arguments = self.parameter("arguments").unwrap_or_default();
                 if !arguments.is_empty() {
                     self.caller.may_run(self.caller.jobs.current(name))?;
                 }
-                self.caller.jobs.start_run(name, self.caller.jobs.now(), arguments)?;
+                self.caller.jobs.start_run(
+                    name,
+                    self.caller.jobs.now(),
+                    arguments,
+                    &self.caller.requester,
+                )?;
             }
             _ => return Err(Refusal::Unknown("URI not found".to_owned())),
         }
@@ -268,7 +275,7 @@ impl ApiCall<'_> {
         let spec = job_spec(&job, parents)?;
         let submission =
             self.submission(spec, JobOrigin::Chronos(job.to_string()), DefaultUser::Submitter(None))?;
-        self.caller.jobs.submit(vec![submission])
+        self.caller.jobs.submit(vec![submission], &self.caller.requester)
     }
 
     fn chronos_job(&self, name: &JobId) -> Value {

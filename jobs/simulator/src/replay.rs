@@ -12,7 +12,7 @@ use std::time::Duration;
 use api::cluster::{AgentCapacity, ClusterUpdate};
 use api::job_file::JobId;
 use api::job_file::limits::MAX_DURATION;
-use jobs::core::{Input, Jobs, Output, ShareSettings, Submission, Tables};
+use jobs::core::{Input, Jobs, Output, Requester, ShareSettings, Submission, Tables};
 use libactor::{Machine, Time};
 use protocol::gpus::{GpuStock, WHOLE_GPU};
 use protocol::messages::{Call, MasterInfo};
@@ -164,9 +164,9 @@ impl<'a> Replay<'a> {
     fn submit_as(&mut self, name: JobId, job: &'a RecordedJob) {
         let scheduler = self.scheduler.at(self.now);
         let result = job.file(&name).map_err(Into::into).and_then(|file| Ok(file.to_spec()?));
-        let refusal = match result
-            .and_then(|spec| scheduler.submit(vec![Submission { spec, ..Submission::default() }]))
-        {
+        let refusal = match result.and_then(|spec| {
+            scheduler.submit(vec![Submission { spec, ..Submission::default() }], Requester::SCHEDULER)
+        }) {
             Ok(()) => scheduler.queue_view().why_impossible(&name).inspect(|_| scheduler.remove(&name)),
             Err(refusal) => Some(refusal.to_string()),
         };

@@ -182,7 +182,10 @@ impl Caller<'_> {
         self.promised_secrets.clone_from(&request.own_secrets);
         let name = self.application_name(&request.name)?;
         let SecretsToCheck { response: submissions, secrets } = self.read_application(&name, request)?;
-        Ok(SecretsToCheck { response: self.jobs.admission().plan_application(&name, submissions)?, secrets })
+        Ok(SecretsToCheck {
+            response: self.jobs.admission(&self.requester).plan_application(&name, submissions)?,
+            secrets,
+        })
     }
 
     fn start_application(
@@ -192,7 +195,7 @@ impl Caller<'_> {
         let name = self.application_name(&request.name)?;
         let mut warnings = Vec::from_iter(self.other_team_warning(&request.name));
         let SecretsToCheck { response: submissions, secrets } = self.read_application(&name, request)?;
-        let jobs = self.jobs.start_application(&name, submissions)?;
+        let jobs = self.jobs.start_application(&name, submissions, &self.requester)?;
         warnings.extend(self.jobs.stranded_children(&jobs));
         let volumes = self.visible_volumes(&name);
         for job in

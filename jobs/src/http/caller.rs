@@ -11,7 +11,9 @@ use protocol::container::{IMAGE_USER_VARIABLE, has_group};
 use protocol::{Operation, Owner, TeamName};
 
 use super::secrets::names_in;
-use crate::core::{JobOrigin, JobVersion, Jobs, Refusal, Submission, is_scaling, responsible_team};
+use crate::core::{
+    JobOrigin, JobVersion, Jobs, Refusal, Requester, Submission, is_scaling, responsible_team,
+};
 use crate::launch;
 
 /// Number of jobs that the error about an ambiguous name lists.
@@ -29,6 +31,8 @@ pub struct Caller<'a> {
     pub policy: &'a AccessPolicy,
     /// The role and the principal of this client.
     pub subject: Subject,
+    /// This client, as the parameter for the changes that it requests.
+    pub requester: Requester,
     /// The job whose token the client has sent.
     pub(super) own_job: Option<Arc<JobVersion>>,
     /// The secrets whose values a plan cannot check, because the client stores them afterwards.
@@ -65,8 +69,16 @@ impl<'a> Caller<'a> {
     /// Combines a client with the machine, whose time must have been set with [`Jobs::at`].
     pub fn new(jobs: &'a mut Jobs, policy: &'a AccessPolicy, subject: Subject) -> Self {
         jobs.set_policy(policy);
-        jobs.serve(&subject);
-        Self { jobs, policy, subject, own_job: None, promised_secrets: BTreeSet::new(), courier: None }
+        let requester = Requester::of(&subject);
+        Self {
+            jobs,
+            policy,
+            subject,
+            requester,
+            own_job: None,
+            promised_secrets: BTreeSet::new(),
+            courier: None,
+        }
     }
 
     /// Returns the principal that owns what this client creates; none for an administrator.
@@ -361,7 +373,7 @@ impl<'a> Caller<'a> {
         };
         let is_owner = account == spec.name.team();
         if !is_owner || self.require(ActionKind::Deploy, None, &account).is_err() {
-            self.jobs.admission().require_account(self.principal().as_deref(), &account)?;
+            self.jobs.admission(&self.requester).require_account(self.principal().as_deref(), &account)?;
         }
         spec.placement.queue.account = (!is_owner).then_some(account);
         Ok(())

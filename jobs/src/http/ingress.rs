@@ -126,7 +126,7 @@ impl Caller<'_> {
             let problem = "only an administrator may run the ingress, and in no team, because it receives the certificates of all teams";
             return Err(Refusal::Forbidden(problem.to_owned()));
         }
-        if self.jobs.admission().keeps_routes(spec) {
+        if self.jobs.admission(&self.requester).keeps_routes(spec) {
             return Ok(());
         }
         spec.validate_balancer_labels()?;

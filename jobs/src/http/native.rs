@@ -163,11 +163,11 @@ impl Caller<'_> {
         let mut submission = self.submission(spec, JobOrigin::Native, default_user)?;
         self.resolve_dependencies(&mut submission.spec)?;
         if let Some(spread) = request.spread {
-            submission = self.jobs.admission().choose_nodes(&submission, spread)?;
+            submission = self.jobs.admission(&self.requester).choose_nodes(&submission, spread)?;
         }
         submission.lease = request.lease_ms.map(Duration::from_millis);
         if request.require_fit {
-            self.jobs.admission().require_fit(&submission)?;
+            self.jobs.admission(&self.requester).require_fit(&submission)?;
         }
         let size = &submission.spec.task.resources;
         let is_size_open = request.job.takes_fair_size() && (size.cpus.is_default() || size.mem.is_default());
@@ -206,7 +206,7 @@ impl Caller<'_> {
         let mut submission = self.read_submission(request)?;
         submission.inherit(environment)?;
         let secrets = NeededSecrets::of(&submission);
-        Ok((self.jobs.admission().plan(submission)?, secrets))
+        Ok((self.jobs.admission(&self.requester).plan(submission)?, secrets))
     }
 
     pub(super) fn submit(
@@ -226,7 +226,7 @@ impl Caller<'_> {
         let name = submission.spec.name.clone();
         let secrets = NeededSecrets::of(&submission);
         let receipt = self.apply_once(&name, token, |caller| {
-            caller.jobs.submit_with(submission, parts)?;
+            caller.jobs.submit_with(submission, parts, &caller.requester)?;
             if is_held && caller.jobs.is_active(&name) {
                 caller.jobs.hold_job(&name, Mandate::Member)
             } else {
@@ -342,23 +342,23 @@ impl Caller<'_> {
         let mandate =
             if self.subject.level >= Some(Level::Operator) { Mandate::Operator } else { Mandate::Member };
         match action {
-            JobAction::Scale { instances } => self.jobs.scale(name, instances)?,
-            JobAction::Set(adjustment) => self.jobs.adjust(name, adjustment, mandate)?,
+            JobAction::Scale { instances } => self.jobs.scale(name, instances, &self.requester)?,
+            JobAction::Set(adjustment) => self.jobs.adjust(name, adjustment, mandate, &self.requester)?,
             JobAction::Hold => self.jobs.hold_job(name, mandate)?,
             JobAction::Release => self.jobs.release_hold(name, mandate)?,
             JobAction::Stop => self.jobs.stop_part(part)?,
-            JobAction::Requeue => self.jobs.requeue(part)?,
-            JobAction::Restart => self.jobs.restart(name)?,
-            JobAction::Rollback { version } => self.jobs.roll_back(name, version)?,
+            JobAction::Requeue => self.jobs.requeue(part, &self.requester)?,
+            JobAction::Restart => self.jobs.restart(name, &self.requester)?,
+            JobAction::Rollback { version } => self.jobs.roll_back(name, version, &self.requester)?,
             JobAction::ReplaceLostVolumes => {
                 self.may_wipe(name)?;
                 self.may_wipe_named(self.jobs.current(name).spec.named_volumes())?;
-                self.jobs.replace_lost_volumes(name)?;
+                self.jobs.replace_lost_volumes(name, &self.requester)?;
             }
             JobAction::Promote => self.jobs.promote(name)?,
             JobAction::Remove { volumes } => self.remove(name, volumes)?,
             JobAction::Trigger => {
-                self.jobs.start_run(name, self.jobs.now(), "")?;
+                self.jobs.start_run(name, self.jobs.now(), "", &self.requester)?;
             }
             JobAction::Signal(signal) => self.jobs.signal(part, signal, SignalScope::All)?,
             JobAction::SignalTo { signal, target } => self.jobs.signal(part, signal, target)?,

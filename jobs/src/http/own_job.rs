@@ -7,7 +7,7 @@ use api::notifications::Recipient;
 use protocol::TaskId;
 
 use super::Caller;
-use crate::core::{JobVersion, Refusal, is_plain_script};
+use crate::core::{JobVersion, Refusal, Requester, is_plain_script};
 
 /// The label of a job that another job has submitted, with the number of that job.
 const PARENT_LABEL: &str = "submitted_by_job";
@@ -27,7 +27,7 @@ impl Caller<'_> {
         let version = self.jobs.tables().version(name, task.version).clone();
         self.subject = version.subject();
         if version.principal.is_some() {
-            self.jobs.serve(&self.subject);
+            self.requester = Requester::of(&self.subject);
         }
         self.own_job = Some(version);
         Ok(())
@@ -54,7 +54,7 @@ impl Caller<'_> {
     /// Checks a job that a token submits, and gives it the account of the token's job.
     pub(super) fn adopt_submission(&self, spec: &mut JobSpec) -> Result<(), Refusal> {
         let Some(own) = &self.own_job else { return Ok(()) };
-        let is_allowed = self.jobs.admission().may_submit_jobs(own)
+        let is_allowed = self.jobs.admission(&self.requester).may_submit_jobs(own)
             && is_plain_script(spec)
             && spec.notify.iter().all(|rule| matches!(rule.to, Recipient::Mail(_)))
             && (spec.task.user.is_empty() || spec.task.user == own.spec.task.user)

@@ -144,7 +144,7 @@ mod tests {
     use api::job_file::JobSpec;
 
     use super::*;
-    use crate::core::Submission;
+    use crate::core::{Requester, Submission};
     use crate::model::ModelCluster;
 
     #[test]
@@ -153,7 +153,10 @@ mod tests {
         for team in ["ann", "bob", "cay"] {
             let mut spec = JobSpec::parse("name='a'\ntype='batch'\ncommand='x'").unwrap();
             spec.name = format!("a@{team}").into();
-            cluster.jobs.submit(vec![Submission { spec, ..Submission::default() }]).unwrap();
+            cluster
+                .jobs
+                .submit(vec![Submission { spec, ..Submission::default() }], Requester::SCHEDULER)
+                .unwrap();
         }
         let policy = AccessPolicy::default();
         let member = Subject { level: Some(Level::Framework), principal: Some("ann".to_owned()) };

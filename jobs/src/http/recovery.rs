@@ -15,7 +15,7 @@ impl Caller<'_> {
             return Err(Refusal::Forbidden("only administrators can review a recovery".to_owned()));
         }
         if let Some(choice) = confirmation {
-            self.jobs.confirm_recovery(choice)?;
+            self.jobs.confirm_recovery(choice, &self.requester)?;
         }
         let mut report = self.jobs.recovery().report();
         if confirmation.is_some_and(|choice| choice.kill_unknown) {

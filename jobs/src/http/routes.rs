@@ -156,7 +156,7 @@ async fn nodes(session: ClientSession, Query(query): Query<NodeQuery>) -> JsonRe
     session
         .ask(with_agents(AGENTS_AGE), move |caller| {
             let owner = protocol::Owner { team: caller.home_team(), submitter: caller.principal() };
-            Ok(caller.jobs.admission().nodes(query.offset, &owner))
+            Ok(caller.jobs.admission(&caller.requester).nodes(query.offset, &owner))
         })
         .await
 }

@@ -17,6 +17,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use crate::core::Requester;
 use crate::model::{self, ModelCluster};
 
 fn job(lines: &str) -> SubmitRequest {
@@ -316,7 +317,7 @@ fn name_in_another_team_does_not_capture_a_number() {
     let name = jobs::JobId::from("1").in_team(&protocol::TeamName::personal("eve"));
     let decoy =
         crate::core::Submission { spec: JobSpec { name, ..request.job.draft() }, ..Default::default() };
-    cluster.jobs.submit(vec![decoy]).unwrap();
+    cluster.jobs.submit(vec![decoy], Requester::SCHEDULER).unwrap();
     assert_eq!(cluster.get::<JobSummary>(jobs::SUMMARY, "name=1").name.base(), "a");
 }
 
@@ -343,7 +344,7 @@ fn rows_of_one_user_visit_no_job_of_others() {
             let text = format!("{lines};type='batch';command='x';resources.cpus=9").replace(';', "\n");
             let submission =
                 crate::core::Submission { spec: JobSpec::parse(&text).unwrap(), ..Default::default() };
-            cluster.jobs.at(cluster.now).submit(vec![submission]).unwrap();
+            cluster.jobs.at(cluster.now).submit(vec![submission], Requester::SCHEDULER).unwrap();
         }
         cluster.settle();
         cluster.jobs.queue_view().predict_for_list();

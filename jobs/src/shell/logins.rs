@@ -12,7 +12,7 @@ use libactor::sync::lock;
 use protocol::TaskId;
 use protocol::job_access::SCHEME;
 
-use crate::core::{Attempt, Jobs, RecordChange, StoredRecord};
+use crate::core::{Attempt, Jobs, RecordChange, Requester, StoredRecord};
 use crate::http::OWN_JOB_ONLY;
 
 /// The paths of the scheduler that accept a token. `http::own_job` decides about each job.
@@ -93,7 +93,9 @@ impl HolderIndex {
         let holder = TokenHolder {
             task_id: task.id.clone(),
             submitter: version.principal.clone(),
-            may_submit: jobs.try_view(|| jobs.admission().may_submit_jobs(version)).unwrap_or(false),
+            may_submit: jobs
+                .try_view(|| jobs.admission(Requester::SCHEDULER).may_submit_jobs(version))
+                .unwrap_or(false),
             is_ingress: version.spec.ingress().is_some(),
         };
         self.by_hash.insert(*hash, holder);

@@ -13,7 +13,7 @@ use libactor::{Clock, Identity, Machine, Node, NodeConfig, Time};
 use super::server::{JobsServer, ServerInput};
 use super::supervisor::{SupervisedServer, TermSupervisor, contain_future};
 use super::{JobsConfig, JobsService, TermError};
-use crate::core::{Input, Jobs, Output, SchedulerPanic, Submission, Tables};
+use crate::core::{Input, Jobs, Output, Requester, SchedulerPanic, Submission, Tables};
 use crate::http::{self, Caller, ClientSession, Errand, Scheduler, SchedulerFuture, Timing};
 use crate::limits::WATCH_COALESCING;
 use crate::model::request;
@@ -54,7 +54,7 @@ impl Fixture {
         let now = Time::from_nanos(1_000_000_000);
         let mut jobs = Jobs::recover(Tables::default(), history, 1, now);
         let spec = JobSpec::parse("name = 'sim'\ntype = 'batch'\ncommand = 'x'").unwrap();
-        jobs.submit(vec![Submission { spec, ..Submission::default() }]).unwrap();
+        jobs.submit(vec![Submission { spec, ..Submission::default() }], Requester::SCHEDULER).unwrap();
         let time_shares = access::TimeShares::new(Clock::manual(Time::default()), config.policy.clone(), 1);
         let server = JobsServer::new(jobs, &config, "127.0.0.1:1".parse().unwrap(), time_shares);
         let mut fixture = Self { server, now, is_writing: false };
@@ -125,7 +125,7 @@ fn change_of_a_job_visits_only_its_own_watches() {
         let _watches: Vec<_> = (0..count).map(|_| fixture.watch_for_next_change()).collect();
         let JobsServer { jobs, watches, .. } = &mut fixture.server;
         let spec = JobSpec::parse("name = 'other'\ntype = 'batch'\ncommand = 'x'").unwrap();
-        jobs.submit(vec![Submission { spec, ..Submission::default() }]).unwrap();
+        jobs.submit(vec![Submission { spec, ..Submission::default() }], Requester::SCHEDULER).unwrap();
         jobs.tick(fixture.now, &mut Vec::new());
         assert_eq!(watches.take_affected(jobs, fixture.now).len(), 0);
         jobs.remove(&"sim".into());

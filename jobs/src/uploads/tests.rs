@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use super::quorum::ChunkHolder;
 use super::store::ChunkStore;
 use super::{ChunkRequest, ChunkResponse, Quorum, TeamUploads, UploadLimits};
-use crate::core::{Jobs, Submission, Tables};
+use crate::core::{Jobs, Requester, Submission, Tables};
 use crate::limits::MIN_CHUNK_CHARGE_BYTES;
 
 /// Room for four uploads of each team, and for ten in total. An upload has two chunks here.
@@ -199,8 +199,11 @@ fn service_needs_the_uploads_of_its_last_two_versions() {
     let hashes = [b"1", b"2", b"3"].map(|content| ChunkHash::of(content));
     for hash in hashes {
         let text = format!("name='web'\ntype='service'\ncommand='x'\nfetch=[{{uri='{}'}}]", hash.to_uri());
-        jobs.submit(vec![Submission { spec: JobSpec::parse(&text).unwrap(), ..Submission::default() }])
-            .unwrap();
+        jobs.submit(
+            vec![Submission { spec: JobSpec::parse(&text).unwrap(), ..Submission::default() }],
+            Requester::SCHEDULER,
+        )
+        .unwrap();
     }
     let expected =
         TeamUploads { team: team(), needed: [hashes[1], hashes[2]].into(), spare: [hashes[0]].into() };

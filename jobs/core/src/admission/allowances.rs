@@ -143,7 +143,7 @@ impl Admission<'_> {
             let allowance = self.allowance(spec, version.principal.as_deref());
             if let Some(account) = &spec.placement.queue.account {
                 self.require_account(version.principal.as_deref(), account)?;
-                self.require_account(self.requester, account)?;
+                self.require_account(self.requester.member.as_deref(), account)?;
             }
             check_signal(spec, &allowance)?;
             self.check_pool_change(spec)?;
@@ -294,7 +294,7 @@ impl Admission<'_> {
         } else {
             return Ok(());
         };
-        if self.serves_admin {
+        if self.requester.is_admin {
             return Ok(());
         }
         Err(Refusal::Forbidden(format!(

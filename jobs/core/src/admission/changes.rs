@@ -86,10 +86,10 @@ impl Admission<'_> {
             "it has 'no_requeue'; stop it, and submit it again"
         } else {
             if let Some(account) = &version.spec.placement.queue.account
-                && self.requester.is_some()
-                && self.requester != version.principal.as_deref()
+                && self.requester.member.is_some()
+                && self.requester.member != version.principal
             {
-                self.require_account(self.requester, account)?;
+                self.require_account(self.requester.member.as_deref(), account)?;
             }
             return self.recovery.require_recovered(name);
         };

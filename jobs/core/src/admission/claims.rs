@@ -167,7 +167,7 @@ impl Admission<'_> {
     }
 
     fn check_claim_count(&self, team: &TeamName, versions: &[JobVersion]) -> Result<(), Refusal> {
-        if self.serves_admin || team.is_default() {
+        if self.requester.is_admin || team.is_default() {
             return Ok(());
         }
         let before = self.claims.counts.get(team).copied().unwrap_or(0);
@@ -196,7 +196,7 @@ impl Admission<'_> {
         let name = &version.spec.name;
         let decision =
             decide(self.policy, &version.subject(), &Action::on(kind, &object).in_team(&name.team()));
-        if decision.allowed || self.serves_admin {
+        if decision.allowed || self.requester.is_admin {
             return Ok(());
         }
         Err(Refusal::Forbidden(decision.explained(format!("the job '{name}' cannot have {claim}"))))
@@ -204,7 +204,7 @@ impl Admission<'_> {
 
     fn check_holders(&self, version: &JobVersion, claim: &TrafficClaim) -> Result<(), Refusal> {
         // An administrator may choose to share a claim, but does not do so by restarting the job of somebody else.
-        let is_chosen_by_admin = self.serves_admin && version.principal.is_none();
+        let is_chosen_by_admin = self.requester.is_admin && version.principal.is_none();
         if is_chosen_by_admin || self.claims.holds(&version.spec.name, claim) {
             return Ok(());
         }

@@ -14,6 +14,7 @@
 //! | `allowances`, `qos`, `room`, `teams` | the classes, times and space that a team may use |
 //! | `claims`, `routes`, `listings` | host names, ports and names in DNS |
 //! | `environments`, `numbers` | the submitter's variables, and the number of a job |
+//! | `requester` | the caller of a change |
 //! | `previews` | the effect that a submission would have |
 //! | `catalog`, `history` | the lists of jobs, and the records that may be removed |
 
@@ -28,6 +29,7 @@ mod listings;
 mod numbers;
 mod previews;
 mod qos;
+mod requester;
 mod room;
 mod routes;
 mod submissions;
@@ -48,6 +50,7 @@ pub use catalog::{JobCatalog, Shelf, ShelfKey, merge};
 pub use environments::EnvironmentParts;
 pub(super) use history::{HistoryKey, Retention};
 pub use numbers::JobPart;
+pub use requester::Requester;
 pub use submissions::{Submission, is_scaling};
 
 use super::panics::RecentPanics;
@@ -83,10 +86,7 @@ pub struct Admission<'v> {
     pub(super) masters: &'v str,
     /// The newest protocol version that all masters understand.
     pub(super) masters_protocol: u32,
-    /// Whether an administrator requests the change, so that no limit of a team applies to it.
-    pub(super) serves_admin: bool,
-    /// The principal who requests the present change, unless that is an operator or an administrator.
-    pub(super) requester: Option<&'v str>,
+    pub(super) requester: &'v Requester,
     /// Whether an operator is adjusting a job, so that it may exceed the classes and times of its team.
     pub(super) grants_exception: bool,
     /// The jobs that the request removes from their application. Its other jobs may take their ports and names.

@@ -145,7 +145,7 @@ impl Admission<'_> {
         let is_defined = |spec: &JobSpec| self.policy.rules.qos.contains_key(&spec.qos());
         let has_moved = old.qos() != version.spec.qos() && (is_defined(old) || is_defined(&version.spec));
         if has_moved
-            && !self.serves_admin
+            && !self.requester.is_admin
             && self.tables.tasks(name).any(|task| task.template == version.template)
         {
             return Err(Refusal::Forbidden(format!(

@@ -74,12 +74,12 @@ impl Admission<'_> {
         if growth.added_bytes == 0 {
             return Ok(());
         }
-        let reserve = if self.serves_admin { ADMIN_RESERVE_BYTES } else { 0 };
+        let reserve = if self.requester.is_admin { ADMIN_RESERVE_BYTES } else { 0 };
         if self.retention.charged_bytes() > MAX_STORED_BYTES + reserve {
             let problem = "the store of the scheduler is full; an administrator must remove jobs";
             return Err(Refusal::Conflict(problem.to_owned()));
         }
-        if self.serves_admin {
+        if self.requester.is_admin {
             return Ok(());
         }
         versions

@@ -156,7 +156,7 @@ impl Admission<'_> {
         };
         let team = routed.spec.name.team();
         let sizes = self.with_team_services(versions).map(|version| version.spec.balancer_bytes());
-        if team.is_default() || self.serves_admin || sizes.sum::<usize>() <= MAX_TEAM_ROUTE_BYTES {
+        if team.is_default() || self.requester.is_admin || sizes.sum::<usize>() <= MAX_TEAM_ROUTE_BYTES {
             return Ok(());
         }
         Err(Refusal::Conflict(format!(
@@ -170,7 +170,7 @@ impl Admission<'_> {
         let all = self.with_team_services(versions);
         let routes = all.flat_map(|version| version.spec.task.balanced_ports()).map(|port| port.route);
         let count: usize = routes.map(|route| route.host_names().len() * route.paths.len().max(1)).sum();
-        if count <= MAX_TEAM_ADDRESSES || team.is_default() || self.serves_admin {
+        if count <= MAX_TEAM_ADDRESSES || team.is_default() || self.requester.is_admin {
             return Ok(());
         }
         Err(Refusal::Conflict(format!(
@@ -218,7 +218,7 @@ impl Admission<'_> {
     }
 
     fn check_port_range(&self, spec: &JobSpec) -> Result<(), Refusal> {
-        if self.serves_admin {
+        if self.requester.is_admin {
             return Ok(());
         }
         let team = spec.name.team();

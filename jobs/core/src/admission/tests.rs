@@ -1,6 +1,6 @@
 //! Tests of single requests against the records of one job.
 
-use super::{Admission, Retention, Submission};
+use super::{Admission, Requester, Retention, Submission};
 use crate::answers::Refusal;
 use crate::limits::MAX_STORED_BYTES;
 use crate::recovery::{RecoveryMemory, RecoveryView};
@@ -9,7 +9,7 @@ use crate::store::JobVersion;
 use crate::tests::sample::SampleState;
 
 /// Submits a new description of a service with two instances, to a store of some size.
-fn submit(lines: &str, stored_bytes: u64, serves_admin: bool) -> Result<JobVersion, Refusal> {
+fn submit(lines: &str, stored_bytes: u64, is_admin: bool) -> Result<JobVersion, Refusal> {
     let state = SampleState::new("type='service';instances=2");
     let tables = &state.tables;
     let now = state.now;
@@ -30,8 +30,7 @@ fn submit(lines: &str, stored_bytes: u64, serves_admin: bool) -> Result<JobVersi
             ingress: ingress.view(tables, now, now),
             masters: "",
             masters_protocol: protocol::version::PROTOCOL,
-            serves_admin,
-            requester: None,
+            requester: &Requester { is_admin, member: None },
             grants_exception: false,
             leaving: Default::default(),
             now,
@@ -56,8 +55,8 @@ fn another_type_and_a_missing_dependency_are_refused() {
 
 #[test]
 fn full_store_admits_only_shrinking_jobs_and_administrators() {
-    for (instances, serves_admin, is_admitted) in [(3, false, false), (1, false, true), (3, true, true)] {
+    for (instances, is_admin, is_admitted) in [(3, false, false), (1, false, true), (3, true, true)] {
         let lines = format!("type='service';instances={instances}");
-        assert_eq!(submit(&lines, MAX_STORED_BYTES + 1, serves_admin).is_ok(), is_admitted);
+        assert_eq!(submit(&lines, MAX_STORED_BYTES + 1, is_admin).is_ok(), is_admitted);
     }
 }

@@ -9,6 +9,7 @@ use protocol::task::TaskOrder;
 use protocol::time_limit::NewTimeLimit;
 use protocol::{ExecutorId, TaskState};
 
+use crate::admission::Requester;
 use crate::answers::Refusal;
 use crate::limits::{RETRY_INTERVAL, TASKS_PER_TURN};
 use crate::store::{JobVersion, LimitDelivery, Mandate};
@@ -24,8 +25,9 @@ impl Jobs {
         name: &JobId,
         adjustment: JobAdjustment,
         mandate: Mandate,
+        requester: &Requester,
     ) -> Result<(), Refusal> {
-        self.install(self.admission().adjusted(name, adjustment, mandate)?);
+        self.install(self.admission(requester).adjusted(name, adjustment, mandate)?, requester);
         Ok(())
     }
 

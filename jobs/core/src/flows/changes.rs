@@ -8,7 +8,7 @@ use protocol::steps::ServerOrder;
 use protocol::task::{CommandRequest, TaskOrder};
 use protocol::{TaskId, TaskState};
 
-use crate::admission::JobPart;
+use crate::admission::{JobPart, Requester};
 use crate::answers::Refusal;
 use crate::store::{JobResult, JobVersion, Rollout, StopCause, VolumeKey};
 use crate::{Jobs, Output};
@@ -18,16 +18,16 @@ impl Jobs {
     ///
     /// # Errors
     /// The job is neither a service nor an active array, or the number is not allowed.
-    pub fn scale(&mut self, name: &JobId, instances: u32) -> Result<(), Refusal> {
-        self.submit(vec![self.admission().scaled(name, instances)?])
+    pub fn scale(&mut self, name: &JobId, instances: u32, requester: &Requester) -> Result<(), Refusal> {
+        self.submit(vec![self.admission(requester).scaled(name, instances)?], requester)
     }
 
     /// Replaces all instances of a service, or starts an ended job again. That job is no longer attached.
     ///
     /// # Errors
     /// The job is an active one of another type, or would be refused as a submission.
-    pub fn restart(&mut self, name: &JobId) -> Result<(), Refusal> {
-        self.install_without_canaries(self.admission().restarted(name)?)
+    pub fn restart(&mut self, name: &JobId, requester: &Requester) -> Result<(), Refusal> {
+        self.install_without_canaries(self.admission(requester).restarted(name)?, requester)
     }
 
     /// Returns to a version. Without a number, it returns to the last other description and retains the
@@ -35,8 +35,13 @@ impl Jobs {
     ///
     /// # Errors
     /// There is no such version, it would be refused as a submission, or it has failed and is not named.
-    pub fn roll_back(&mut self, name: &JobId, number: Option<u64>) -> Result<(), Refusal> {
-        let version = self.admission().rolled_back(name, number)?;
+    pub fn roll_back(
+        &mut self,
+        name: &JobId,
+        number: Option<u64>,
+        requester: &Requester,
+    ) -> Result<(), Refusal> {
+        let version = self.admission(requester).rolled_back(name, number)?;
         let keeps_files = self.tasks(name).any(|task| task.keeps_files && task.template == version.template);
         if keeps_files && version.spec.task.files != self.current(name).spec.task.files {
             let problem =
@@ -50,7 +55,7 @@ impl Jobs {
             && version.spec.service().is_some_and(|service| service.before_update.is_some());
         // The earlier version may have other receivers, or none. Those who watched the update must learn of its end.
         let replaced = self.current(name).clone();
-        self.install_without_canaries(version)?;
+        self.install_without_canaries(version, requester)?;
         if skips_preparation {
             self.tables.jobs.edit(name).released = true;
         }
@@ -58,9 +63,13 @@ impl Jobs {
         Ok(())
     }
 
-    pub(super) fn install_without_canaries(&mut self, version: JobVersion) -> Result<(), Refusal> {
+    pub(super) fn install_without_canaries(
+        &mut self,
+        version: JobVersion,
+        requester: &Requester,
+    ) -> Result<(), Refusal> {
         let name = version.spec.name.clone();
-        self.install(self.admission().admit(vec![version])?);
+        self.install(self.admission(requester).admit(vec![version])?, requester);
         if let Some(rollout) = &mut self.tables.jobs.edit(&name).rollout {
             rollout.promoted = true;
         }

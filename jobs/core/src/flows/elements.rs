@@ -9,7 +9,7 @@ use api::jobs::{JobRow, RowState, WaitReason};
 use protocol::Ranges;
 
 use crate::Jobs;
-use crate::admission::JobPart;
+use crate::admission::{JobPart, Requester};
 use crate::answers::Refusal;
 use crate::limits::{MAX_CANCELLED_RANGES, MAX_LISTED_HOSTS};
 use crate::store::{
@@ -174,8 +174,8 @@ impl Jobs {
     ///
     /// # Errors
     /// The tasks have ended, or must not run twice.
-    pub fn requeue(&mut self, part: &JobPart) -> Result<(), Refusal> {
-        self.admission().check_requeue(part)?;
+    pub fn requeue(&mut self, part: &JobPart, requester: &Requester) -> Result<(), Refusal> {
+        self.admission(requester).check_requeue(part)?;
         let name = &part.name;
         let version = self.current(name).clone();
         let spec = &version.spec;

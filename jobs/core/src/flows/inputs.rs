@@ -12,7 +12,7 @@ use protocol::idle::LoadSample;
 use protocol::task_files::{FilesReceipt, TemplateNeeds};
 use protocol::{AgentId, ExecutorId, TaskId, TaskState, TaskStatus, TeamName};
 
-use crate::admission::Submission;
+use crate::admission::{Requester, Submission};
 use crate::alarms::Alarm;
 use crate::inputs::{Resize, RewriteAnswer, SecretIndex, first_change, is_used};
 use crate::limits::{INPUTS_INTERVAL, MAX_MESSAGE_CHARS, SCALING_INTERVAL, WARM_UP};
@@ -201,12 +201,14 @@ impl Jobs {
     /// Replaces the tasks by those of the same images. An update that waits for its promotion continues to wait.
     fn update_for_inputs(&mut self, current: &JobVersion, cause: &str) {
         let name = &current.spec.name;
-        let next = self.admission().next_version(Submission::from(current));
+        let next = self.admission(Requester::SCHEDULER).next_version(Submission::from(current));
         let version = JobVersion { digests: current.digests.clone(), ..next }.with_new_tasks(cause);
         let installed = if self.job(name).canaries().is_some() {
-            self.admission().admit(vec![version]).map(|admitted| self.install(admitted))
+            self.admission(Requester::SCHEDULER)
+                .admit(vec![version])
+                .map(|admitted| self.install(admitted, Requester::SCHEDULER))
         } else {
-            self.install_without_canaries(version)
+            self.install_without_canaries(version, Requester::SCHEDULER)
         };
         if let Err(refusal) = installed {
             self.report_input_failure(name, format!("cannot update after {cause}: {refusal}"));

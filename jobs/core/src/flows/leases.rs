@@ -12,6 +12,7 @@ use protocol::TaskId;
 use protocol::notation::Span;
 
 use crate::Jobs;
+use crate::admission::Requester;
 use crate::answers::Refusal;
 use crate::limits::POOL_OVERRUN;
 use crate::store::{JobResult, StopCause};
@@ -33,7 +34,7 @@ impl Jobs {
     /// Returns the maximum time of batch tasks, if a job is a pool.
     fn max_time_of_pool(&self, name: &JobId) -> Option<Duration> {
         let version = Some(self.current(name)).filter(|version| version.is_pool())?;
-        self.admission().allowance(&version.spec, version.principal.as_deref()).max_time
+        self.admission(Requester::SCHEDULER).allowance(&version.spec, version.principal.as_deref()).max_time
     }
 
     /// Ends a pool as soon as one of its tasks has run for the maximum time of batch tasks.

@@ -10,6 +10,7 @@ use protocol::messages::Call;
 use protocol::recovery::HoldCause;
 use protocol::{Reason, TaskState, TaskStatus};
 
+use crate::admission::Requester;
 use crate::answers::Refusal;
 use crate::launch::stable_hash;
 use crate::recovery::RecoveryMemory;
@@ -62,10 +63,10 @@ impl Jobs {
         } else if self.recovery.last_recovery().is_some() {
             for name in released {
                 self.unblock(&name);
-                self.settle(&name, None);
+                self.settle(&name, None, Requester::SCHEDULER);
             }
             for name in self.recovery().owners_of_volumes_on(&arrived) {
-                self.settle(&name, None);
+                self.settle(&name, None, Requester::SCHEDULER);
             }
             for id in &arrived {
                 for (name, warning) in self.recovery().displaced_volumes_on(id) {
@@ -149,7 +150,7 @@ impl Jobs {
     }
 
     /// Lets a job that a user has submitted adopt its tasks and volumes. `is_fresh`: it was not active before.
-    pub(super) fn adopt_at_submission(&mut self, name: &JobId, is_fresh: bool) {
+    pub(super) fn adopt_at_submission(&mut self, name: &JobId, is_fresh: bool, requester: &Requester) {
         if self.recovery.last_recovery().is_none() || name.is_run() {
             return;
         }
@@ -166,7 +167,7 @@ impl Jobs {
             return self.adopt_early(name);
         }
         if is_fresh || was_blocked || self.current(name).spec.kind() == JobKind::Service {
-            self.settle(name, None);
+            self.settle(name, None, requester);
         } else if let Some(problem) = self.adopt_volumes(name, &[], false) {
             self.block(name, problem);
         }
@@ -177,11 +178,11 @@ impl Jobs {
     ///
     /// # Errors
     /// Agents have not reported, or an active job is unreadable.
-    pub fn confirm_recovery(&mut self, choice: Confirmation) -> Result<(), Refusal> {
+    pub fn confirm_recovery(&mut self, choice: Confirmation, requester: &Requester) -> Result<(), Refusal> {
         if let Some(hold) = self.recovery().hold() {
             self.recovery().check_confirmation(choice)?;
             self.tables.recoveries.insert(self.recovery.epoch().0, hold);
-            self.settle_all(choice);
+            self.settle_all(choice, requester);
             for volume in self.recovery().unowned_volumes() {
                 self.tables.unowned_volumes.insert(stable_hash(&volume.claim.id), volume);
             }
@@ -196,7 +197,7 @@ impl Jobs {
         Ok(())
     }
 
-    fn settle_all(&mut self, choice: Confirmation) {
+    fn settle_all(&mut self, choice: Confirmation, requester: &Requester) {
         let released = self.recovery.reporting_agents().flat_map(|id| self.recovery().jobs_released_by(id));
         for name in released.collect::<Vec<_>>() {
             self.unblock(&name);
@@ -209,7 +210,7 @@ impl Jobs {
             schedules.into_iter().partition(|name| self.recovery().has_run_since(name));
         self.recovery.replace_unsettled(late.clone());
         for name in others.iter().chain(&early) {
-            self.settle(name, Some(choice));
+            self.settle(name, Some(choice), requester);
         }
         self.extend_deadlines();
         for name in self.tables.jobs.keys_where(|job| job.is_active()) {
@@ -217,7 +218,7 @@ impl Jobs {
         }
         self.review_all();
         for name in &late {
-            self.settle(name, Some(choice));
+            self.settle(name, Some(choice), requester);
         }
         self.review_all();
         self.stale.extend(self.recovery.replace_unsettled(BTreeSet::new()));

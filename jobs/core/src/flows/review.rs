@@ -7,6 +7,7 @@ use api::job_file::{JobId, JobKind, Workload};
 use protocol::AgentId;
 
 use crate::Jobs;
+use crate::admission::Requester;
 use crate::alarms::Alarm;
 use crate::focus::PanicSite;
 use crate::reconcile::{Plan, PlanStep, RolloutFailure};
@@ -191,12 +192,12 @@ impl Jobs {
     /// Carries out the steps of a plan. Returns the attempts that it wants to start.
     pub(super) fn apply(&mut self, name: &JobId, plan: Plan) -> Option<Wanted> {
         for step in plan.steps {
-            self.apply_step(name, step);
+            self.apply_step(name, step, Requester::SCHEDULER);
         }
         plan.wanted
     }
 
-    fn apply_step(&mut self, name: &JobId, step: PlanStep) {
+    pub(super) fn apply_step(&mut self, name: &JobId, step: PlanStep, requester: &Requester) {
         let version = self.current(name).clone();
         let records = &mut self.tables.jobs;
         match step {
@@ -235,8 +236,8 @@ impl Jobs {
             PlanStep::SetQueuedRun(time) => records.edit(name).timetable.queued = time,
             PlanStep::StartRun(due) => {
                 records.edit(name).timetable.repetitions += 1;
-                if let Err(refusal) = self.start_run(name, due, "") {
-                    self.apply_step(name, PlanStep::skip_run(due, &refusal.to_string()));
+                if let Err(refusal) = self.start_run(name, due, "", requester) {
+                    self.apply_step(name, PlanStep::skip_run(due, &refusal.to_string()), requester);
                 }
             }
             PlanStep::StopRun(run) => self.stop(&run),

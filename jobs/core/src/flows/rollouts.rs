@@ -6,7 +6,7 @@ use api::events::EventKind;
 use api::job_file::{JobId, JobSpec};
 
 use crate::Jobs;
-use crate::admission::Submission;
+use crate::admission::{Requester, Submission};
 use crate::answers::Refusal;
 use crate::reconcile::RolloutFailure;
 use crate::store::JobVersion;
@@ -20,8 +20,14 @@ impl Jobs {
             // The service ignores the default partition, which may not admit its team.
             spec.placement.queue.partitions.push(api::job_file::ALL_AGENTS.to_owned());
         }
-        let next = self.admission().next_version(Submission { spec, ..Submission::from(&*version) });
-        self.install(self.admission().admit(vec![JobVersion { digests: version.digests.clone(), ..next }])?);
+        let next = self
+            .admission(Requester::SCHEDULER)
+            .next_version(Submission { spec, ..Submission::from(&*version) });
+        self.install(
+            self.admission(Requester::SCHEDULER)
+                .admit(vec![JobVersion { digests: version.digests.clone(), ..next }])?,
+            Requester::SCHEDULER,
+        );
         let job = self.tables.jobs.edit(name);
         job.preparing_run = NonZeroU64::new(version.number);
         job.restart_deadline(self.clock.now());
@@ -79,7 +85,7 @@ impl Jobs {
         self.tables.jobs.edit(name).rollout.get_or_insert_default().failure = Some(failure.clone());
         if version.spec.service().is_some_and(|service| service.update.auto_rollback)
             && self.tables.fallback(name).is_some()
-            && let Err(refusal) = self.roll_back(name, None)
+            && let Err(refusal) = self.roll_back(name, None, Requester::SCHEDULER)
         {
             self.record_event(name, format!("cannot roll back: {refusal}"));
         }

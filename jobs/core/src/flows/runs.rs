@@ -7,7 +7,7 @@ use api::job_file::{CommandLine, JobId, JobKind, JobSpec, Workload};
 use libactor::Time;
 
 use crate::Jobs;
-use crate::admission::Submission;
+use crate::admission::{Requester, Submission};
 use crate::answers::Refusal;
 use crate::launch::SCHEDULED_AT;
 use crate::limits::{DEPENDENT_RUNS_BURST, MAX_RUNS, MAX_TEAM_RUNS_PER_MINUTE};
@@ -40,7 +40,13 @@ impl Jobs {
     ///
     /// # Errors
     /// The job is not an active scheduled job, it has too many active runs, or its team is at a limit.
-    pub fn start_run(&mut self, name: &JobId, due: Time, arguments: &str) -> Result<JobId, Refusal> {
+    pub fn start_run(
+        &mut self,
+        name: &JobId,
+        due: Time,
+        arguments: &str,
+        requester: &Requester,
+    ) -> Result<JobId, Refusal> {
         self.tables.check_readable(name)?;
         self.recovery().require_recovered(name)?;
         let mut submission = Submission::from(&**self.current(name));
@@ -66,8 +72,8 @@ impl Jobs {
         spec.task.env.insert(SCHEDULED_AT.to_owned(), format_time(due));
         append_arguments(spec, arguments);
         let digests = self.current(name).digests.inherited_by(spec);
-        let version = self.sites().with_fair_size(self.admission().next_version(submission));
-        self.install(self.admission().admit(vec![JobVersion { digests, ..version }])?);
+        let version = self.sites().with_fair_size(self.admission(requester).next_version(submission));
+        self.install(self.admission(requester).admit(vec![JobVersion { digests, ..version }])?, requester);
         self.tables.jobs.edit(name).launched += 1;
         self.tables.jobs.edit(&run).owner = owner;
         self.trim_runs(name);
@@ -91,14 +97,14 @@ impl Jobs {
             return;
         }
         match self.tables.jobs[run].result() {
-            Some(JobResult::Succeeded) => self.count_run(&name, true),
-            Some(JobResult::Failed) => self.count_run(&name, false),
+            Some(JobResult::Succeeded) => self.count_run(&name, true, Requester::SCHEDULER),
+            Some(JobResult::Failed) => self.count_run(&name, false, Requester::SCHEDULER),
             Some(JobResult::Stopped) | None => {}
         }
     }
 
     /// Counts the result of a run, and starts the jobs that have waited for it.
-    pub fn count_run(&mut self, name: &JobId, succeeded: bool) {
+    pub fn count_run(&mut self, name: &JobId, succeeded: bool, requester: &Requester) {
         let JobRecord { tally, timetable, .. } = self.tables.jobs.edit(name).as_mut();
         if succeeded {
             tally.succeeded += 1;
@@ -131,7 +137,9 @@ impl Jobs {
                 self.tables.jobs.edit(&child).timetable.parents_done = done;
             }
             if is_due && self.admit_dependent_run(&child) {
-                self.apply(&child, self.job(&child).plan_run(schedule.overlap, self.clock.now()));
+                for step in self.job(&child).plan_run(schedule.overlap, self.clock.now()).steps {
+                    self.apply_step(&child, step, requester);
+                }
             } else if is_due {
                 skipped += 1;
             }

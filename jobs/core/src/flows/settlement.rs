@@ -9,6 +9,7 @@ use protocol::notation::counted;
 use protocol::recovery::HoldCause;
 
 use crate::Jobs;
+use crate::admission::Requester;
 use crate::alarms::Alarm;
 use crate::launch::{fingerprint, stable_hash};
 use crate::recovery::{AdoptedTask, JobFate, JobFindings, LostRun, Stray, UNKNOWN_TEMPLATE, submitted_at};
@@ -73,7 +74,7 @@ impl Jobs {
     }
 
     /// Corrects the records of a job, at the confirmation or else at a later submission.
-    pub(crate) fn settle(&mut self, name: &JobId, confirmation: Option<Confirmation>) {
+    pub(crate) fn settle(&mut self, name: &JobId, confirmation: Option<Confirmation>, requester: &Requester) {
         // The new runs of another job can displace an ended one. The records of an unreadable job are not written.
         if !self.tables.jobs.contains_key(name) || self.tables.is_frozen(name) {
             return;
@@ -93,7 +94,7 @@ impl Jobs {
         let disk_problem;
         if kind == JobKind::Scheduled {
             disk_problem = self.adopt_disks(name, is_restored);
-            self.continue_schedule(name, &findings.runs, confirmation);
+            self.continue_schedule(name, &findings.runs, confirmation, requester);
             self.apply_fate(name, findings.fate);
         } else {
             self.settle_tasks(name, findings);
@@ -324,15 +325,21 @@ impl Jobs {
     }
 
     /// Adds the runs that may be unfinished, and continues the schedule after the last run.
-    fn continue_schedule(&mut self, name: &JobId, runs: &[LostRun], confirmation: Option<Confirmation>) {
+    fn continue_schedule(
+        &mut self,
+        name: &JobId,
+        runs: &[LostRun],
+        confirmation: Option<Confirmation>,
+        requester: &Requester,
+    ) {
         let version = self.current(name).clone();
         let Some(schedule) = version.spec.schedule().filter(|_| self.is_active(name)) else { return };
         for (index, run) in runs.iter().enumerate() {
             let is_needed = run.is_running || (index + 1 == runs.len() && confirmation.is_some());
             if is_needed && run.work.fingerprint == fingerprint(&version.spec) {
                 self.tables.jobs.edit(name).launched = run.number - 1;
-                match self.start_run(name, submitted_at(&run.work).min(self.clock.now()), "") {
-                    Ok(added) => self.settle(&added, confirmation),
+                match self.start_run(name, submitted_at(&run.work).min(self.clock.now()), "", requester) {
+                    Ok(added) => self.settle(&added, confirmation, requester),
                     Err(refusal) => {
                         self.record_event(name, format!("cannot adopt run {}: {refusal}", run.number))
                     }

@@ -8,7 +8,8 @@ use api::events::EventKind;
 use api::job_file::JobId;
 
 use crate::admission::{
-    AdmittedVersions, ApplicationSubmission, ApplicationUpdate, CatalogEntry, EnvironmentParts, Submission,
+    AdmittedVersions, ApplicationSubmission, ApplicationUpdate, CatalogEntry, EnvironmentParts, Requester,
+    Submission,
 };
 use crate::answers::Refusal;
 use crate::store::{JobRecord, JobVersion, VersionKey};
@@ -20,7 +21,7 @@ impl Jobs {
     ///
     /// # Errors
     /// As [`crate::Admission::check_submissions`].
-    pub fn submit(&mut self, submissions: Vec<Submission>) -> Result<(), Refusal> {
+    pub fn submit(&mut self, submissions: Vec<Submission>, requester: &Requester) -> Result<(), Refusal> {
         let mut names = BTreeSet::new();
         for submission in &submissions {
             let name = &submission.spec.name;
@@ -30,12 +31,12 @@ impl Jobs {
                 self.recovery().require_recovered(name)?;
             }
         }
-        let versions = self.admission().next_versions(submissions)?.into_iter();
+        let versions = self.admission(requester).next_versions(submissions)?.into_iter();
         let (unchanged, changed): (Vec<_>, Vec<_>) =
-            versions.partition(|version| self.admission().is_current(version));
-        self.install(self.admission().admit(changed)?);
+            versions.partition(|version| self.admission(requester).is_current(version));
+        self.install(self.admission(requester).admit(changed)?, requester);
         for version in unchanged {
-            self.adopt_at_submission(&version.spec.name, false);
+            self.adopt_at_submission(&version.spec.name, false, requester);
         }
         for name in &names {
             self.resume_rewrites(name);
@@ -52,10 +53,15 @@ impl Jobs {
     ///
     /// # Errors
     /// As [`Self::submit`].
-    pub fn submit_with(&mut self, submission: Submission, parts: EnvironmentParts) -> Result<(), Refusal> {
+    pub fn submit_with(
+        &mut self,
+        submission: Submission,
+        parts: EnvironmentParts,
+        requester: &Requester,
+    ) -> Result<(), Refusal> {
         let name = submission.spec.name.clone();
         let added = parts.store(&mut self.tables, &name.team());
-        let result = self.submit(vec![submission]);
+        let result = self.submit(vec![submission], requester);
         for key in added {
             let current = self.tables.find_current(&name);
             if !current.is_some_and(|version| version.environment_keys().any(|own| own == key)) {
@@ -66,7 +72,7 @@ impl Jobs {
     }
 
     /// Makes versions the current ones.
-    pub(crate) fn install(&mut self, admitted: AdmittedVersions) {
+    pub(crate) fn install(&mut self, admitted: AdmittedVersions, requester: &Requester) {
         let versions = admitted.into_versions();
         // This comes first, because a new follower among these versions waits for the new job.
         for version in &versions {
@@ -76,7 +82,7 @@ impl Jobs {
             let name = version.spec.name.clone();
             let is_fresh = !self.is_active(&name);
             self.activate(version);
-            self.adopt_at_submission(&name, is_fresh);
+            self.adopt_at_submission(&name, is_fresh, requester);
         }
     }
 
@@ -88,7 +94,7 @@ impl Jobs {
         let name = &version.spec.name;
         let team = name.team();
         let running = self.tables.active_version(name).cloned();
-        let scaled_to = self.admission().inherited_size(&version);
+        let scaled_to = self.admission(Requester::SCHEDULER).inherited_size(&version);
         self.work_on(name, |jobs| jobs.indexes.history.unindex_job(&jobs.tables, name));
         self.replace_unreadable(name);
         if !self.tables.jobs.contains_key(name) {
@@ -145,14 +151,15 @@ impl Jobs {
         &mut self,
         application: &JobId,
         request: ApplicationSubmission,
+        requester: &Requester,
     ) -> Result<Vec<MemberChange>, Refusal> {
         let ApplicationUpdate { mut changes, versions } =
-            self.admission().compare_application(application, request)?;
-        self.install(versions);
+            self.admission(requester).compare_application(application, request)?;
+        self.install(versions, requester);
         self.apply_removals(&changes);
         for change in changes.iter_mut().filter(|change| change.effect == MemberEffect::Unchanged) {
             if self.is_active(&change.name) {
-                self.adopt_at_submission(&change.name, false);
+                self.adopt_at_submission(&change.name, false, requester);
                 self.resume_member(change);
             }
         }
@@ -179,8 +186,10 @@ impl Jobs {
     pub fn remove_application(&mut self, request: &DownRequest) -> Vec<MemberChange> {
         let mut members = self.tables.application_jobs(&request.name);
         members.retain(|name| request.removes(name));
-        let changes: Vec<_> =
-            members.iter().map(|name| self.admission().removal_of(name, request.volumes)).collect();
+        let changes: Vec<_> = members
+            .iter()
+            .map(|name| self.admission(Requester::SCHEDULER).removal_of(name, request.volumes))
+            .collect();
         self.apply_removals(&changes);
         self.release_application_volumes(request);
         changes

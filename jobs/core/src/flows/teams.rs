@@ -1,6 +1,6 @@
 //! The effects of the policy on jobs that exist already.
 
-use access::{AccessPolicy, Level, Subject};
+use access::AccessPolicy;
 use api::job_file::JobId;
 use protocol::TeamName;
 
@@ -51,12 +51,6 @@ impl Jobs {
             }
         }
         self.event_writer().remove_receivers_of(|team| removed.contains(team));
-    }
-
-    /// Exempts the changes until the next call of [`Self::at`] from the limits of teams, if they are an administrator's.
-    pub fn serve(&mut self, subject: &Subject) {
-        self.serves_admin = subject.is_admin();
-        self.requester = subject.principal.clone().filter(|_| subject.level < Some(Level::Operator));
     }
 
     /// Stops the jobs of a team if that team, or its person, was removed.

@@ -3,7 +3,7 @@
 use api::job_file::JobId;
 
 use crate::Jobs;
-use crate::admission::{Admission, JobCatalog, Retention};
+use crate::admission::{Admission, JobCatalog, Requester, Retention};
 use crate::events::{EventConditions, EventWriter};
 use crate::inputs::{ScalingView, TemplateView};
 use crate::limits::MAX_STORED_BYTES;
@@ -115,8 +115,8 @@ impl Jobs {
         Retention { tables, history_index, policy, stored_bytes: self.stored_bytes, now: self.clock.now() }
     }
 
-    /// Returns the checks for the present request.
-    pub fn admission(&self) -> Admission<'_> {
+    /// Returns the checks for the changes that a caller requests.
+    pub fn admission<'v>(&'v self, requester: &'v Requester) -> Admission<'v> {
         Admission {
             tables: &self.tables,
             policy: &self.policy,
@@ -130,8 +130,7 @@ impl Jobs {
             ingress: self.ingress_view(),
             masters: &self.inputs.issuer.contact.masters,
             masters_protocol: self.masters_protocol,
-            serves_admin: self.serves_admin,
-            requester: self.requester.as_deref(),
+            requester,
             grants_exception: false,
             leaving: Default::default(),
             now: self.clock.now(),

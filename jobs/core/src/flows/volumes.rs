@@ -6,6 +6,7 @@ use api::application::DownRequest;
 use api::job_file::JobId;
 use api::volumes::{VolumeAction, VolumeSummary};
 
+use crate::admission::Requester;
 use crate::answers::Refusal;
 use crate::store::VolumeKey;
 use crate::volumes::{DiskCall, DiskProfile, DiskReply, VolumeEditor, VolumeEffect};
@@ -41,10 +42,10 @@ impl Jobs {
     ///
     /// # Errors
     /// The service has no such volume, or an instance may still run on one.
-    pub fn replace_lost_volumes(&mut self, name: &JobId) -> Result<(), Refusal> {
+    pub fn replace_lost_volumes(&mut self, name: &JobId, requester: &Requester) -> Result<(), Refusal> {
         let lost = self.volume_view().lost_volumes(&self.volumes, name)?;
         if !self.is_active(name) {
-            self.restart(name)?;
+            self.restart(name, requester)?;
         }
         for key in lost {
             self.edit_volumes(|volumes| volumes.report_lost_volume(&key));

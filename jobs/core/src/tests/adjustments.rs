@@ -8,7 +8,7 @@ use protocol::{Reason, TaskState};
 
 use super::*;
 use crate::model::Observer;
-use crate::{JobPart, Mandate, Output};
+use crate::{JobPart, Mandate, Output, Requester};
 
 /// Lets time pass, and returns the distinct messages to executors. The model loses all of them.
 fn messages_within(cluster: &mut ModelCluster, seconds: u64) -> Vec<TaskOrder> {
@@ -37,7 +37,11 @@ fn new_time_limit_is_repeated_through_a_failover_until_the_executor_confirms_it(
     cluster.submit("a", "batch", "command='x';time_limit=50", 1);
     for seconds in [40, 90] {
         let adjustment = JobAdjustment { time_limit_ms: Some(1000 * seconds), ..JobAdjustment::default() };
-        cluster.jobs.at(cluster.now).adjust(&id("a"), adjustment, Mandate::Operator).unwrap();
+        cluster
+            .jobs
+            .at(cluster.now)
+            .adjust(&id("a"), adjustment, Mandate::Operator, Requester::SCHEDULER)
+            .unwrap();
     }
     let newest = NewTimeLimit { serial: 3, limit: std::time::Duration::from_secs(90) };
     assert_eq!(messages_within(cluster, 2), [TaskOrder::TimeLimit(newest)]);

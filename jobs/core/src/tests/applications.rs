@@ -4,7 +4,7 @@ use api::application::DownRequest;
 use api::application::MemberEffect::{self, Removed, Started, Stopped, Unchanged, Updated};
 
 use super::{ModelCluster, Refusal, command, id, image, submission};
-use crate::ApplicationSubmission;
+use crate::{ApplicationSubmission, Requester};
 
 const DB: [&str; 3] = ["db", "service", "command='db';volumes=[{path='data',size=10}]"];
 const SEED: [&str; 3] = ["seed", "batch", "command='exit 0';after=['shop/db']"];
@@ -18,7 +18,8 @@ fn request(jobs: &[[&str; 3]]) -> ApplicationSubmission {
 }
 
 fn send(cluster: &mut ModelCluster, request: ApplicationSubmission) -> Result<Vec<MemberEffect>, Refusal> {
-    let changes = cluster.jobs.at(cluster.now).start_application(&id("shop"), request)?;
+    let changes =
+        cluster.jobs.at(cluster.now).start_application(&id("shop"), request, Requester::SCHEDULER)?;
     cluster.run(10);
     Ok(changes.iter().map(|change| change.effect).collect())
 }
@@ -74,7 +75,7 @@ fn new_build_after_a_rollback_runs_its_migration() {
     let first = ["api", "service", "image='app';command='v1';before_update.command='exit 0'"];
     pull(cluster, "ann", &[first]);
     pull(cluster, "ann", &[["api", "service", "image='app';command='v2'"]]);
-    cluster.jobs.at(cluster.now).roll_back(&id("shop/api"), None).unwrap();
+    cluster.jobs.at(cluster.now).roll_back(&id("shop/api"), None, Requester::SCHEDULER).unwrap();
     cluster.run(20);
     cluster.launched.clear();
     cluster.build = Some('b');
@@ -159,7 +160,12 @@ fn plan_counts_the_jobs_together() {
     let large = |name| submission(name, "service", "application='shop';command='x';resources.cpus=3");
     let jobs = ["shop/a", "shop/b", "shop/c"].map(large).to_vec();
     let submissions = ApplicationSubmission { jobs, ..ApplicationSubmission::default() };
-    let plan = cluster.jobs.at(cluster.now).admission().plan_application(&id("shop"), submissions).unwrap();
+    let plan = cluster
+        .jobs
+        .at(cluster.now)
+        .admission(Requester::SCHEDULER)
+        .plan_application(&id("shop"), submissions)
+        .unwrap();
     assert_eq!(Vec::from_iter(plan.plans.iter().map(|job| job.fits)), [true, true, false]);
 }
 
@@ -205,7 +211,7 @@ fn rolled_back_service_replaces_its_instances_despite_a_failed_sibling() {
         &[["seed", "batch", "command='exit 1'"], ["api", "service", "command='v2';after=['shop/seed']"]],
     )
     .unwrap();
-    cluster.jobs.at(cluster.now).roll_back(&id("shop/api"), None).unwrap();
+    cluster.jobs.at(cluster.now).roll_back(&id("shop/api"), None, Requester::SCHEDULER).unwrap();
     cluster.report(&cluster.first_task(), protocol::TaskState::Failed, |_| {});
     cluster.run(20);
     assert_eq!(cluster.census(command), "v1");

@@ -7,15 +7,16 @@ use protocol::{Reason, TaskState};
 
 use super::JobResult::{Failed, Stopped, Succeeded};
 use super::{LaunchFailure, ModelCluster, Refusal, Submission, id, submission, variable};
+use crate::Requester;
 use crate::limits::MAX_ENDED_ATTACHED;
 
 const LEASE: Duration = Duration::from_secs(10);
 
 fn attach(cluster: &mut ModelCluster, name: &str, kind: &str, lines: &str) -> Result<(), Refusal> {
-    cluster
-        .jobs
-        .at(cluster.now)
-        .submit(vec![Submission { lease: Some(LEASE), ..submission(name, kind, lines) }])
+    cluster.jobs.at(cluster.now).submit(
+        vec![Submission { lease: Some(LEASE), ..submission(name, kind, lines) }],
+        Requester::SCHEDULER,
+    )
 }
 
 #[test]
@@ -33,7 +34,10 @@ fn lease_needs_a_new_job_without_a_schedule() {
     assert_eq!(cluster.launched.len(), 2);
     for lease in [Duration::ZERO, Duration::MAX] {
         let submission = Submission { lease: Some(lease), ..submission("odd", "batch", "command='x'") };
-        assert!(matches!(cluster.jobs.submit(vec![submission]), Err(Refusal::Invalid(_))));
+        assert!(matches!(
+            cluster.jobs.submit(vec![submission], Requester::SCHEDULER),
+            Err(Refusal::Invalid(_))
+        ));
     }
 }
 
@@ -44,7 +48,7 @@ fn update_retains_the_lease_and_a_restart_has_none() {
     cluster.submit("run", "batch", "command='x';priority=1", 11);
     assert_eq!(variable(&cluster.launched[0], MODE_VARIABLE), ATTACHED);
     assert_eq!(cluster.result("run"), Some(Stopped));
-    cluster.jobs.restart(&id("run")).unwrap();
+    cluster.jobs.restart(&id("run"), Requester::SCHEDULER).unwrap();
     cluster.run(30);
     assert_eq!(cluster.result("run"), None);
     let variables = &cluster.launched[1].command.as_ref().unwrap().environment.0;
@@ -133,8 +137,8 @@ fn pool_competes_with_batch_jobs_and_ends_with_its_lease() {
     assert_eq!(cluster.jobs.current(&id("pool")).spec.class(), protocol::JobClass::Normal);
     cluster.run(12);
     assert_eq!(cluster.result("pool"), Some(Stopped));
-    assert!(matches!(cluster.jobs.scale(&id("pool"), 1), Err(Refusal::Conflict(_))));
-    assert!(matches!(cluster.jobs.restart(&id("pool")), Err(Refusal::Conflict(_))));
+    assert!(matches!(cluster.jobs.scale(&id("pool"), 1, Requester::SCHEDULER), Err(Refusal::Conflict(_))));
+    assert!(matches!(cluster.jobs.restart(&id("pool"), Requester::SCHEDULER), Err(Refusal::Conflict(_))));
 }
 
 #[test]
@@ -143,7 +147,7 @@ fn pool_loses_its_highest_instances_even_while_a_lower_one_is_missing() {
     attach(cluster, "pool", "service", "command='x';instances=3").unwrap();
     cluster.run(2);
     cluster.jobs.give_up_tasks(&id("pool"), &[cluster.launched[0].task_id.clone()]).unwrap();
-    cluster.jobs.scale(&id("pool"), 2).unwrap();
+    cluster.jobs.scale(&id("pool"), 2, Requester::SCHEDULER).unwrap();
     cluster.run(3);
     assert_eq!(positions(cluster), [0, 1]);
     assert!(cluster.running_ids().contains(&cluster.launched[1].task_id));
@@ -203,9 +207,9 @@ fn pool_cannot_grow_beyond_the_limit_of_its_user() {
     cluster.jobs.set_policy(&policy);
     let pool = submission("pool", "service", "command='x';resources.gpus=1");
     let pool = Submission { lease: Some(LEASE), principal: Some("ann".to_owned()), ..pool };
-    cluster.jobs.at(cluster.now).submit(vec![pool]).unwrap();
+    cluster.jobs.at(cluster.now).submit(vec![pool], Requester::SCHEDULER).unwrap();
     cluster.run(2);
-    cluster.jobs.scale(&id("pool"), 2).unwrap();
-    let refusal = cluster.jobs.scale(&id("pool"), 3).unwrap_err().to_string();
+    cluster.jobs.scale(&id("pool"), 2, Requester::SCHEDULER).unwrap();
+    let refusal = cluster.jobs.scale(&id("pool"), 3, Requester::SCHEDULER).unwrap_err().to_string();
     assert!(refusal.contains("exceed a limit of 2 gpus"), "{refusal}");
 }

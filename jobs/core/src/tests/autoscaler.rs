@@ -6,6 +6,7 @@ use protocol::idle::LoadSample;
 use protocol::task::ExecutorReport;
 
 use super::*;
+use crate::Requester;
 
 const BY_CPU: &str = "resources.cpus=1;autoscale={max=8,cpu_percent=50,scale_down_after='30s'}";
 const BY_REQUESTS: &str = "ports=[{route={hosts=['web.test']}}];autoscale={min=0,max=8,requests_per_second=10,scale_down_after='30s'}";
@@ -123,11 +124,18 @@ fn updates_and_rollbacks_retain_the_size() {
     assert_eq!(cluster.jobs.tables.jobs["web"].version, 1);
     cluster.submit("web", "service", &format!("command='two';{BY_CPU}"), 90);
     assert_eq!(cluster.census(command), "two two two two");
-    cluster.jobs.at(cluster.now).roll_back(&id("web"), None).unwrap();
+    cluster.jobs.at(cluster.now).roll_back(&id("web"), None, Requester::SCHEDULER).unwrap();
     cluster.run(90);
     assert_eq!(cluster.census(command), "one one one one");
     assert_eq!(cluster.min_serving, 4);
-    assert!(cluster.jobs.scale(&id("web"), 2).unwrap_err().to_string().contains("change autoscale.min"));
+    assert!(
+        cluster
+            .jobs
+            .scale(&id("web"), 2, Requester::SCHEDULER)
+            .unwrap_err()
+            .to_string()
+            .contains("change autoscale.min")
+    );
 }
 
 #[test]
@@ -136,7 +144,7 @@ fn size_survives_the_change_between_fixed_and_automatic() {
     cluster.submit("web", "service", &format!("command='one';{BY_CPU}"), 60);
     for _ in 0..3 {
         assert_eq!(cluster.running.len(), 3);
-        cluster.jobs.at(cluster.now).roll_back(&id("web"), None).unwrap();
+        cluster.jobs.at(cluster.now).roll_back(&id("web"), None, Requester::SCHEDULER).unwrap();
         cluster.run(60);
     }
 }

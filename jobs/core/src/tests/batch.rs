@@ -2,6 +2,7 @@ use protocol::{Reason, TaskState};
 
 use super::JobResult::{Failed, Succeeded};
 use super::{ModelCluster, command, id, variable};
+use crate::Requester;
 
 fn launched(cluster: &ModelCluster, name: &str) -> String {
     cluster.launched.iter().map(|task| variable(task, name)).collect::<Vec<_>>().join(" ")
@@ -30,7 +31,7 @@ fn array_runs_each_index_once_within_its_limit() {
 fn waiting_array_tasks_have_no_records() {
     let cluster = &mut ModelCluster::new(1);
     cluster.submit("sim", "batch", "command='x';array='1-5000000%2'", 2);
-    cluster.jobs.scale(&id("sim"), 3).unwrap();
+    cluster.jobs.scale(&id("sim"), 3, Requester::SCHEDULER).unwrap();
     cluster.run(1);
     assert!(cluster.launched.len() == 3 && cluster.storage.bytes() < 10_000, "{}", cluster.storage.bytes());
 }

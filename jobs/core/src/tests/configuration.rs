@@ -8,7 +8,7 @@ use protocol::task::ExecutorReport;
 use protocol::task_files::{FilesOrder, FilesReceipt};
 
 use super::*;
-use crate::SecretIndex;
+use crate::{Requester, SecretIndex};
 
 const CRASH: LaunchFailure = LaunchFailure { starts: true, state: protocol::TaskState::Failed, reason: None };
 
@@ -165,7 +165,7 @@ fn template_of_a_teammate_never_reaches_the_tasks_of_an_administrator() {
     for text in ["1", "secret('ingress/authority')"] {
         let mut of_bob = submission("web@ml", "service", &format!("{};instances=2", file(text)));
         of_bob.principal = Some("bob".to_owned());
-        cluster.jobs.at(cluster.now).submit(vec![of_bob]).unwrap();
+        cluster.jobs.at(cluster.now).submit(vec![of_bob], Requester::SCHEDULER).unwrap();
     }
     cluster.run(30);
     assert!(!cluster.messages.is_empty());
@@ -203,7 +203,7 @@ fn restore_rewrites_no_files_until_the_service_is_submitted() {
     cluster.restore(backup);
     cluster.assert_reports("proxy may have newer files");
     cluster.confirm();
-    cluster.jobs.scale(&id("proxy"), 1).unwrap();
+    cluster.jobs.scale(&id("proxy"), 1, Requester::SCHEDULER).unwrap();
     cluster.run(5);
     cluster.assert_reports("proxy may have newer files");
     assert!(cluster.messages.is_empty());
@@ -240,10 +240,17 @@ fn stored_description_brings_no_files_after_a_restore() {
     }
     cluster.restore(cluster.store.clone());
     let stored = crate::Submission::from(&**cluster.jobs.current(&id("proxy")));
-    assert!(cluster.jobs.submit(vec![stored.clone()]).is_err());
+    assert!(cluster.jobs.submit(vec![stored.clone()], Requester::SCHEDULER).is_err());
     cluster.confirm();
-    cluster.jobs.submit(vec![stored]).unwrap();
-    assert!(cluster.jobs.roll_back(&id("proxy"), Some(1)).unwrap_err().to_string().contains("no new files"));
+    cluster.jobs.submit(vec![stored], Requester::SCHEDULER).unwrap();
+    assert!(
+        cluster
+            .jobs
+            .roll_back(&id("proxy"), Some(1), Requester::SCHEDULER)
+            .unwrap_err()
+            .to_string()
+            .contains("no new files")
+    );
     cluster.run(5);
     assert!(cluster.messages.is_empty());
 }

@@ -20,7 +20,7 @@ use crate::queue::BookingTerms;
 use crate::storage::RecordStorage;
 use crate::store::{StopCause, StopRequest, VolumeKey};
 use crate::views::{self, Depth};
-use crate::{JobResult, Jobs, Refusal};
+use crate::{JobResult, Jobs, Refusal, Requester};
 
 const TINY: &str = "resources.cpus=0.01;resources.mem=32";
 
@@ -161,9 +161,9 @@ fn submission_in_a_used_segment_visits_one_of_its_jobs() {
             job
         };
         for number in 0..size {
-            cluster.jobs.at(cluster.now).submit(vec![job(number)]).unwrap();
+            cluster.jobs.at(cluster.now).submit(vec![job(number)], Requester::SCHEDULER).unwrap();
         }
-        cluster.cost_of_question(|jobs| jobs.submit(vec![job(size)]).unwrap())
+        cluster.cost_of_question(|jobs| jobs.submit(vec![job(size)], Requester::SCHEDULER).unwrap())
     });
 }
 
@@ -220,7 +220,7 @@ fn search_for_idle_environments_visits_no_waiting_job() {
             let mut job = submission(name, "batch", &format!("workplace='shared';cwd='/tmp';{lines}"));
             let variables = [("NAME".to_owned(), name.to_owned())].into();
             let parts = job.inherit(Some(SubmitterEnvironment { variables, umask: None })).unwrap();
-            cluster.jobs.at(cluster.now).submit_with(job, parts).unwrap();
+            cluster.jobs.at(cluster.now).submit_with(job, parts, Requester::SCHEDULER).unwrap();
         }
         cluster.run(3);
         cluster.submit_waiting(size);
@@ -248,8 +248,8 @@ fn claim_of_a_port_visits_one_of_the_agents_that_have_the_same_ports() {
             "command='x';network='cluster';ports=[{container_port=80,service_port=8080}]",
         );
         cluster.cost_of_question(|jobs| {
-            assert!(matches!(jobs.submit(vec![job]), Err(Refusal::Conflict(_))));
-            jobs.submit(vec![free]).unwrap();
+            assert!(matches!(jobs.submit(vec![job], Requester::SCHEDULER), Err(Refusal::Conflict(_))));
+            jobs.submit(vec![free], Requester::SCHEDULER).unwrap();
         })
     });
 }

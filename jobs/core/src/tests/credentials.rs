@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use protocol::job_access::{KEY_VARIABLE, TOKEN_VARIABLE};
 
 use super::*;
+use crate::Requester;
 
 #[test]
 fn each_run_has_a_key_and_each_task_a_token_whose_hash_survives_a_failover() {
     let cluster = &mut ModelCluster::new(2);
     cluster.jobs.inputs.issuer.contact.accepts_tokens = true;
     cluster.submit("a", "batch", "command='x';nodes=2;array='1-2';steps={}", 2);
-    cluster.jobs.at(cluster.now).requeue(&id("a").into()).unwrap();
+    cluster.jobs.at(cluster.now).requeue(&id("a").into(), Requester::SCHEDULER).unwrap();
     cluster.run(10);
     cluster.fail_over();
     let values = |wanted: &str| -> BTreeSet<&str> {

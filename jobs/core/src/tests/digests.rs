@@ -3,6 +3,7 @@
 use protocol::TaskId;
 
 use super::{JobResult, ModelCluster, id, image};
+use crate::Requester;
 use crate::limits::DIGEST_WAIT;
 
 /// Returns the build that each task since the last call has requested, or `-` for the tag.
@@ -23,11 +24,11 @@ fn version_retains_its_build_through_scaling_failovers_and_updates() {
         assert_eq!(requests(cluster), "-aa");
         cluster.build = Some('b');
         cluster.fail_over();
-        cluster.jobs.scale(&id("web"), 4).unwrap();
+        cluster.jobs.scale(&id("web"), 4, Requester::SCHEDULER).unwrap();
         cluster.run(9);
         assert_eq!(requests(cluster), "a");
         cluster.submit("web", "service", &format!("image='app';instances=2;env.A='1';{runtime}"), 30);
-        cluster.jobs.restart(&id("web")).unwrap();
+        cluster.jobs.restart(&id("web"), Requester::SCHEDULER).unwrap();
         cluster.run(30);
         assert_eq!(requests(cluster), "aaaa");
         cluster.submit("web", "service", &format!("image='app:2';instances=2;{runtime}"), 30);
@@ -40,15 +41,15 @@ fn force_pull_gets_a_new_build_at_a_restart_and_a_rollback_returns_to_the_old_on
     let cluster = &mut cluster_with_build('a');
     cluster.submit("web", "service", "image='app';force_pull=true;instances=2", 9);
     cluster.build = Some('b');
-    cluster.jobs.scale(&id("web"), 3).unwrap();
+    cluster.jobs.scale(&id("web"), 3, Requester::SCHEDULER).unwrap();
     cluster.run(9);
     let pinned = cluster.launched[2].details().container.unwrap().mesos.unwrap().image.unwrap();
     assert!(pinned.cached(), "a pinned build needs no registry");
     assert_eq!(requests(cluster), "-aa");
-    cluster.jobs.restart(&id("web")).unwrap();
+    cluster.jobs.restart(&id("web"), Requester::SCHEDULER).unwrap();
     cluster.run(30);
     assert_eq!(requests(cluster), "-bb");
-    cluster.jobs.roll_back(&id("web"), None).unwrap();
+    cluster.jobs.roll_back(&id("web"), None, Requester::SCHEDULER).unwrap();
     cluster.run(30);
     assert_eq!(requests(cluster), "aaa");
 }

@@ -6,7 +6,7 @@ use protocol::{Reason, TaskId, TaskState};
 
 use super::JobResult::{Failed, Stopped, Succeeded};
 use super::{ModelCluster, id, variable};
-use crate::JobPart;
+use crate::{JobPart, Requester};
 
 impl ModelCluster {
     fn part(&self, selector: &str) -> JobPart {
@@ -21,7 +21,7 @@ impl ModelCluster {
 
     fn requeue_number(&mut self, selector: &str) {
         let part = self.part(selector);
-        self.jobs.at(self.now).requeue(&part).unwrap();
+        self.jobs.at(self.now).requeue(&part, Requester::SCHEDULER).unwrap();
         self.run(1);
     }
 
@@ -229,7 +229,7 @@ fn plan_places_all_tasks_of_an_array_with_one_node() {
     cluster.run(1);
     let plan = cluster
         .jobs
-        .admission()
+        .admission(Requester::SCHEDULER)
         .plan(super::submission("a", "batch", "command='x';array='1-3';nodes=1"))
         .unwrap();
     assert_eq!(plan.placements["a0"], 3);
@@ -298,7 +298,7 @@ fn follower_that_is_submitted_with_a_new_job_waits_for_that_job() {
     cluster.submit("b", "batch", follower, 3);
     let both =
         [("a", "command='x'"), ("b", follower)].map(|(name, lines)| super::submission(name, "batch", lines));
-    cluster.jobs.submit(both.into()).unwrap();
+    cluster.jobs.submit(both.into(), Requester::SCHEDULER).unwrap();
     cluster.jobs.stop(&id("gate"));
     cluster.run(3);
     assert_eq!(cluster.jobs.tasks(&id("b")).count(), 0);

@@ -9,7 +9,7 @@ use super::{Input, ModelCluster, id};
 use crate::limits::{
     MAX_LOGGED_EVENTS, MAX_METRIC_JOBS, MAX_TEAM_MAILBOXES, MAX_TEAM_NOTICES, TEAM_DELIVERIES,
 };
-use crate::{DeliveryFailure, EventId, Notification, ReceiverKey};
+use crate::{DeliveryFailure, EventId, Notification, ReceiverKey, Requester};
 
 const NOTIFY: &str = "notify=[{to='http://hook'}]";
 
@@ -197,8 +197,11 @@ fn team_with_too_many_jobs_costs_no_other_team_its_series() {
     let mut service = super::submission("web", "service", "command='serve';instances=0");
     for name in (0..MAX_METRIC_JOBS).map(|number| format!("web{number}")).chain(["web@ml".to_owned()]) {
         service.spec.name = name.into();
-        let version = cluster.jobs.admission().next_version(service.clone());
-        cluster.jobs.install(cluster.jobs.admission().admit(vec![version]).unwrap());
+        let version = cluster.jobs.admission(Requester::SCHEDULER).next_version(service.clone());
+        cluster.jobs.install(
+            cluster.jobs.admission(Requester::SCHEDULER).admit(vec![version]).unwrap(),
+            Requester::SCHEDULER,
+        );
     }
     let metrics = cluster.metrics();
     assert!(metrics.contains("meseta_team_omitted_jobs{team=\"default\"} 1\n"));

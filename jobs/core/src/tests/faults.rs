@@ -5,6 +5,7 @@ use protocol::{AgentId, Reason, Source, TaskState, TaskStatus};
 
 use super::JobResult::{Failed, Succeeded};
 use super::{LaunchFailure, ModelCluster, Submission, command, id, submission, variable};
+use crate::Requester;
 use crate::limits::{MAX_EXCUSED_FAULTS, MIN_QUARANTINE, RETRY_PATIENCE};
 use crate::views::{Depth, summary};
 
@@ -67,7 +68,7 @@ fn quarantine_needs_the_jobs_of_two_users() {
     let cluster = &mut with_broken_agent(2);
     for (name, user, expected) in [("a", "eve", 0), ("b", "eve", 0), ("c", "ann", 1)] {
         let job = Submission { principal: Some(user.to_owned()), ..submission(name, "batch", ARRAY) };
-        cluster.jobs.at(cluster.now).submit(vec![job]).unwrap();
+        cluster.jobs.at(cluster.now).submit(vec![job], Requester::SCHEDULER).unwrap();
         cluster.run(20);
         assert_eq!((cluster.result(name), quarantined(cluster).len()), (Some(Succeeded), expected));
     }
@@ -234,12 +235,15 @@ fn volume_is_given_up_only_on_request_even_if_its_agent_is_gone() {
         });
         cluster.agents.remove(&agent);
         cluster.run(1);
-        assert!(cluster.jobs.replace_lost_volumes(&id("db")).is_err(), "the agent may be about to register");
+        assert!(
+            cluster.jobs.replace_lost_volumes(&id("db"), Requester::SCHEDULER).is_err(),
+            "the agent may be about to register"
+        );
         cluster.fates.insert(agent, fate);
         cluster.run(60);
         assert!(cluster.running.is_empty(), "{fate}");
         cluster.assert_explains("db", "meseta restart db --replace_lost_volumes");
-        cluster.jobs.replace_lost_volumes(&id("db")).unwrap();
+        cluster.jobs.replace_lost_volumes(&id("db"), Requester::SCHEDULER).unwrap();
         cluster.run(1);
         assert_eq!(cluster.running.len(), 1, "{fate}");
     }
@@ -383,7 +387,7 @@ fn service_reports_the_lost_volume_for_which_its_migration_waits() {
     let wait = cluster.jobs.explainer().why_waiting(&id("db")).unwrap();
     assert_eq!(wait.reason, api::jobs::WaitReason::VolumeAgent);
     cluster.assert_explains("db", "meseta restart db --replace_lost_volumes");
-    cluster.jobs.replace_lost_volumes(&id("db")).unwrap();
+    cluster.jobs.replace_lost_volumes(&id("db"), Requester::SCHEDULER).unwrap();
     cluster.run(60);
     assert_eq!(cluster.census(command), "v2");
 }

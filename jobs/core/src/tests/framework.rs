@@ -4,13 +4,14 @@ use protocol::container::retains_image_user;
 use protocol::{Owner, Role, TaskState};
 
 use super::{ModelCluster, Submission, command, id, submission};
+use crate::Requester;
 use crate::limits::{MAX_OWN_ROLES, MAX_ROLES};
 
 /// Submits a batch job of a principal. Its command is its name.
 fn submit_as(cluster: &mut ModelCluster, principal: &str, name: &str, lines: &str) {
     let job = submission(name, "batch", &format!("command='{name}';{lines}"));
     let job = Submission { principal: Some(principal.to_owned()), ..job };
-    cluster.jobs.at(cluster.now).submit(vec![job]).unwrap();
+    cluster.jobs.at(cluster.now).submit(vec![job], Requester::SCHEDULER).unwrap();
 }
 
 fn roles(cluster: &ModelCluster) -> Vec<&str> {
@@ -92,7 +93,7 @@ fn jobs_start_and_reserve_although_more_roles_wait_than_the_framework_can_have()
     let job = |number| {
         submission(&format!("j{number}"), "batch", &format!("command='x';role='r{number}';resources.cpus=5"))
     };
-    cluster.jobs.at(cluster.now).submit((0..=MAX_ROLES).map(job).collect()).unwrap();
+    cluster.jobs.at(cluster.now).submit((0..=MAX_ROLES).map(job).collect(), Requester::SCHEDULER).unwrap();
     cluster.run(1);
     submit_as(cluster, "ann", "small", "role='z1';time_limit='1h'");
     cluster.run(1);
@@ -112,7 +113,7 @@ fn jobs_run_in_more_roles_than_the_framework_can_have() {
             &format!("command='x';role='r{number}';resources={{cpus=0.1,mem=32}}"),
         )
     };
-    cluster.jobs.at(cluster.now).submit((0..=MAX_ROLES).map(job).collect()).unwrap();
+    cluster.jobs.at(cluster.now).submit((0..=MAX_ROLES).map(job).collect(), Requester::SCHEDULER).unwrap();
     cluster.run(4);
     assert_eq!(cluster.running.len(), MAX_ROLES + 1);
 }
@@ -122,7 +123,7 @@ fn description_with_the_most_and_longest_roles_is_valid() {
     let cluster = &mut ModelCluster::new(1);
     let job =
         |number| submission(&format!("j{number}"), "batch", &format!("command='x';role='{number:0255}'"));
-    cluster.jobs.at(cluster.now).submit((0..=MAX_ROLES).map(job).collect()).unwrap();
+    cluster.jobs.at(cluster.now).submit((0..=MAX_ROLES).map(job).collect(), Requester::SCHEDULER).unwrap();
     cluster.settle();
     assert_eq!(roles(cluster).len(), MAX_ROLES);
     protocol::validate::framework(&cluster.framework).unwrap();

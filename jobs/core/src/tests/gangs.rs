@@ -4,7 +4,7 @@ use libactor::Machine;
 use protocol::{Reason, TaskState};
 
 use super::{JobResult, ModelCluster, id, variable};
-use crate::{JobPart, Output};
+use crate::{JobPart, Output, Requester};
 
 /// Returns a job whose rank 0 has failed, while rank 1 has not started and has not been killed yet.
 fn with_failed_rank(lines: &str) -> ModelCluster {
@@ -69,7 +69,7 @@ fn stop_does_not_hide_the_failure_of_a_rank() {
 #[test]
 fn requeue_replaces_the_failure_of_a_rank() {
     let mut cluster = with_failed_rank("");
-    cluster.jobs.requeue(&id("train").into()).unwrap();
+    cluster.jobs.requeue(&id("train").into(), Requester::SCHEDULER).unwrap();
     cluster.run(5);
     assert_eq!((cluster.result("train"), cluster.running.len()), (None, 2));
     assert_eq!(variable(&cluster.launched[2], "MESETA_RESTART_COUNT"), "1");

@@ -9,9 +9,9 @@ use protocol::messages::Call;
 use protocol::{AgentId, AgentInfo, Operation, Reason, TaskId, TaskState};
 
 use super::{Callback, Input, ModelCluster, Refusal, Submission, command, id, submission};
-use crate::Output;
 use crate::model::Observer;
 use crate::views::{self, Depth};
+use crate::{Output, Requester};
 
 #[test]
 fn golden_scripts_describe_the_machine() {
@@ -128,10 +128,12 @@ impl JobsScript {
             ["attach", name, lease] => {
                 let submission =
                     Submission { lease: Some(seconds(lease)), ..submission(name, "batch", file) };
-                cluster.jobs.submit(vec![submission])?;
+                cluster.jobs.submit(vec![submission], Requester::SCHEDULER)?;
             }
             ["renew", name] => cluster.jobs.renew(&id(name))?,
-            ["scale", name, count] => cluster.jobs.scale(&id(name), count.parse().unwrap())?,
+            ["scale", name, count] => {
+                cluster.jobs.scale(&id(name), count.parse().unwrap(), Requester::SCHEDULER)?
+            }
             ["promote", name] => cluster.jobs.promote(&id(name))?,
             ["stop", name] => cluster.jobs.stop(&id(name)),
             ["remove", name] => cluster.jobs.remove(&id(name)),

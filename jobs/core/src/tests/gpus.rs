@@ -8,6 +8,7 @@ use protocol::{AgentId, Resources, TaskState};
 
 use super::queue::{end, submit};
 use super::{JobResult, ModelCluster, command, id, submission};
+use crate::Requester;
 
 /// Returns agents that each have these numbers of a small and of a large model.
 fn cluster_with(agents: usize, small: u32, large: u32) -> ModelCluster {
@@ -63,7 +64,15 @@ fn parts_are_packed_onto_one_device() {
 fn plan_counts_the_parts_that_fit_into_each_device() {
     let cluster = cluster_with(1, 0, 2);
     let lines = "command='x';array='1-5';resources={cpus=0.1,mem=32,gpus=0.4}";
-    assert_eq!(cluster.jobs.admission().plan(submission("x", "batch", lines)).unwrap().placements["a0"], 4);
+    assert_eq!(
+        cluster
+            .jobs
+            .admission(Requester::SCHEDULER)
+            .plan(submission("x", "batch", lines))
+            .unwrap()
+            .placements["a0"],
+        4
+    );
 }
 
 #[test]

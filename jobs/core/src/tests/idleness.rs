@@ -6,6 +6,7 @@ use std::time::Duration;
 use protocol::idle::IdleReport;
 
 use super::*;
+use crate::Requester;
 
 const LONG: Duration = Duration::from_secs(99);
 const IDLE_GPUS: IdleReport = IdleReport { session: Duration::ZERO, gpus: LONG };
@@ -16,7 +17,7 @@ fn start(kind: &str, lines: &str) -> ModelCluster {
     set_limits(&mut cluster);
     let mut job = submission("a", kind, &format!("command='x';{lines}"));
     job.principal = Some("ann".to_owned());
-    cluster.jobs.at(cluster.now).submit(vec![job]).unwrap();
+    cluster.jobs.at(cluster.now).submit(vec![job], Requester::SCHEDULER).unwrap();
     cluster.run(2);
     cluster
 }
@@ -95,7 +96,7 @@ fn pool_is_stopped_only_if_all_its_gpus_are_idle() {
     let mut pool = submission("a", "service", "command='x';instances=2");
     pool.principal = Some("ann".to_owned());
     pool.lease = Some(LONG);
-    cluster.jobs.at(cluster.now).submit(vec![pool]).unwrap();
+    cluster.jobs.at(cluster.now).submit(vec![pool], Requester::SCHEDULER).unwrap();
     cluster.run(2);
     report(cluster, 1, IDLE_GPUS, 15);
     assert_eq!(cluster.result("a"), None);

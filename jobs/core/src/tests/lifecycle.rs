@@ -4,6 +4,7 @@ use api::jobs::JobState;
 use protocol::{AgentId, TaskState};
 
 use super::{JobResult, ModelCluster, command, id};
+use crate::Requester;
 
 const SHIPPER: &str = "every_agent=true;ports=[{host_port=31000}]";
 
@@ -93,11 +94,11 @@ fn migration_runs_once_despite_a_failover_and_scaling() {
     cluster.submit("api", "service", "command='v1';before_update.command='migrate'", 3);
     cluster.assert_explains("api", "waits for api:1");
     cluster.fail_over();
-    cluster.jobs.at(cluster.now).scale(&id("api"), 2).unwrap();
+    cluster.jobs.at(cluster.now).scale(&id("api"), 2, Requester::SCHEDULER).unwrap();
     cluster.run(20);
     cluster.report(&cluster.first_task(), TaskState::Finished, |_| {});
     cluster.run(5);
-    cluster.jobs.at(cluster.now).scale(&id("api"), 3).unwrap();
+    cluster.jobs.at(cluster.now).scale(&id("api"), 3, Requester::SCHEDULER).unwrap();
     cluster.run(5);
     assert_eq!(launched_commands(&cluster), ["migrate", "v1", "v1", "v1"]);
 }
@@ -135,7 +136,7 @@ fn rollback_runs_no_migration() {
     let mut cluster = ModelCluster::new(1);
     cluster.submit("api", "service", "command='v1';before_update.command='exit 0'", 8);
     cluster.submit("api", "service", "command='v2';before_update.command='exit 0'", 8);
-    cluster.jobs.at(cluster.now).roll_back(&id("api"), None).unwrap();
+    cluster.jobs.at(cluster.now).roll_back(&id("api"), None, Requester::SCHEDULER).unwrap();
     cluster.run(8);
     assert_eq!(launched_commands(&cluster), ["exit 0", "v1", "exit 0", "v2", "v1"]);
 }
@@ -210,9 +211,9 @@ fn restart_after_a_rollback_runs_no_old_migration() {
     let mut cluster = ModelCluster::new(1);
     cluster.submit("api", "service", "command='v1';before_update.command='exit 0'", 10);
     cluster.submit("api", "service", "command='v2';before_update.command='exit 0'", 10);
-    cluster.jobs.at(cluster.now).roll_back(&id("api"), None).unwrap();
+    cluster.jobs.at(cluster.now).roll_back(&id("api"), None, Requester::SCHEDULER).unwrap();
     cluster.run(10);
-    cluster.jobs.at(cluster.now).restart(&id("api")).unwrap();
+    cluster.jobs.at(cluster.now).restart(&id("api"), Requester::SCHEDULER).unwrap();
     cluster.run(10);
     cluster.submit("api", "service", "command='v2';before_update.command='exit 0'", 10);
     assert_eq!(launched_commands(&cluster)[4..], ["v1", "v1", "exit 0", "v2"]);

@@ -47,6 +47,7 @@ use protocol::{TaskId, TaskInfo};
 use scheduler_driver::core::Callback;
 
 use super::{Input, JobResult, Refusal, Submission};
+use crate::Requester;
 use crate::model::{LaunchFailure, ModelCluster, command, image, variable};
 
 fn id(name: &str) -> JobId {
@@ -63,7 +64,7 @@ impl ModelCluster {
     fn try_submit(&mut self, name: &str, kind: &str, lines: &str) -> Result<(), Refusal> {
         self.min_serving = usize::MAX;
         self.max_running = 0;
-        self.jobs.at(self.now).submit(vec![submission(name, kind, lines)])
+        self.jobs.at(self.now).submit(vec![submission(name, kind, lines)], Requester::SCHEDULER)
     }
 
     fn submit(&mut self, name: &str, kind: &str, lines: &str, seconds: u64) {

@@ -4,6 +4,7 @@ use api::jobs::TaskSpread;
 use protocol::{AgentId, TaskState};
 
 use super::{ModelCluster, command, submission};
+use crate::Requester;
 
 fn partitioned() -> ModelCluster {
     let mut cluster = ModelCluster::new(3);
@@ -56,7 +57,7 @@ fn job_that_exceeds_the_limits_of_all_its_partitions_is_refused() {
     ] {
         let mut job = submission("a", "batch", &format!("command='x';{lines}"));
         job.spec.name = job.spec.name.in_team(&"bio".parse().unwrap());
-        let refusal = with_limits().jobs.submit(vec![job]).unwrap_err();
+        let refusal = with_limits().jobs.submit(vec![job], Requester::SCHEDULER).unwrap_err();
         assert!(refusal.to_string().contains(reason), "{refusal}");
     }
 }
@@ -73,7 +74,7 @@ fn no_choice_of_partitions_evades_their_limits() {
         let mut cluster = with_limits();
         let mut job = submission("a", "batch", &format!("command='x';array='1-9';resources.cpus=4;{lines}"));
         job.spec.name = job.spec.name.in_team(&team.parse().unwrap());
-        cluster.jobs.at(cluster.now).submit(vec![job]).unwrap();
+        cluster.jobs.at(cluster.now).submit(vec![job], Requester::SCHEDULER).unwrap();
         cluster.run(2);
         cluster.fail_over();
         cluster.run(10);
@@ -148,7 +149,7 @@ fn processes_are_spread_over_the_fewest_nodes() {
     for (tasks, expected) in [(8, Some("1 x 8, 800")), (10, Some("3 x 4, 400")), (17, None), (0, None)] {
         let chosen = cluster
             .jobs
-            .admission()
+            .admission(Requester::SCHEDULER)
             .choose_nodes(&job, TaskSpread { tasks, mem_per_task: true, ..TaskSpread::default() });
         let size = chosen.ok().map(|job| {
             format!(
@@ -168,13 +169,17 @@ fn job_for_a_drained_agent_counts_as_fitting() {
     cluster.draining.insert("a2".into());
     cluster.run(1);
     assert_eq!(
-        cluster.jobs.admission().require_fit(&submission("a", "batch", "command='x';resources.cpus=8")),
+        cluster.jobs.admission(Requester::SCHEDULER).require_fit(&submission(
+            "a",
+            "batch",
+            "command='x';resources.cpus=8"
+        )),
         Ok(())
     );
     assert!(
         cluster
             .jobs
-            .admission()
+            .admission(Requester::SCHEDULER)
             .require_fit(&submission("a", "batch", "command='x';resources.cpus=9"))
             .is_err()
     );
@@ -186,7 +191,7 @@ fn search_for_the_number_of_nodes_is_bounded() {
     cluster.run(1);
     let job = submission("a", "batch", "command='x';nodes=1;resources={cpus=0.001,custom={absent=1}}");
     let spread = TaskSpread { tasks: 20_000, ..TaskSpread::default() };
-    let refusal = cluster.jobs.admission().choose_nodes(&job, spread).unwrap_err();
+    let refusal = cluster.jobs.admission(Requester::SCHEDULER).choose_nodes(&job, spread).unwrap_err();
     assert!(refusal.to_string().contains("takes too long"), "{refusal}");
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use protocol::{Scalar, TaskState, Unavailability, UnixTime};
 
 use super::{ModelCluster, command, id, submission, variable};
+use crate::Requester;
 
 /// Submits a batch job whose command is its name, and lets a second pass.
 pub(super) fn submit(cluster: &mut ModelCluster, name: &str, lines: &str) {
@@ -48,8 +49,11 @@ fn status_and_plan_estimate_starts_from_the_time_limits() {
     let cluster = &mut reserved_cluster();
     cluster.assert_explains("gang", "number 1 in the queue; has a reservation for 2026-03-01 00:10:32 UTC");
     let lines = "resources.cpus=1;time_limit='1h'";
-    let plan =
-        cluster.jobs.admission().plan(submission("long", "batch", &format!("command='x';{lines}"))).unwrap();
+    let plan = cluster
+        .jobs
+        .admission(Requester::SCHEDULER)
+        .plan(submission("long", "batch", &format!("command='x';{lines}")))
+        .unwrap();
     assert!(!plan.fits && plan.message.ends_with("expected to start by 2026-03-01 01:11:02 UTC"), "{plan:?}");
     submit(cluster, "long", lines);
     assert_eq!(cluster.jobs.explainer().explain(&id("long")), plan.message);
@@ -156,7 +160,7 @@ fn small_jobs_do_not_starve_a_large_one_within_a_quota() {
     assert!(
         !cluster
             .jobs
-            .admission()
+            .admission(Requester::SCHEDULER)
             .plan(submission("p", "batch", "command='p';role='lab';resources.cpus=2"))
             .unwrap()
             .fits
@@ -176,7 +180,7 @@ fn user_stays_within_the_limits_of_gpus_and_running_jobs() {
     for (name, lines) in [("a", "array='1-5';resources.gpus=1"), ("b", ""), ("c", "")] {
         let mut job = submission(name, "batch", &format!("command='{name}';{lines}"));
         job.principal = Some("ann".to_owned());
-        cluster.jobs.at(cluster.now).submit(vec![job]).unwrap();
+        cluster.jobs.at(cluster.now).submit(vec![job], Requester::SCHEDULER).unwrap();
     }
     cluster.run(1);
     assert_eq!(cluster.census(command), "a a a b");
@@ -199,7 +203,7 @@ fn cost_of_a_decision_depends_neither_on_the_agents_nor_on_the_waiting_jobs() {
         let cluster = &mut ModelCluster::new(agents);
         let lines = "command='x';resources.cpus=4;time_limit='1h'";
         let jobs = (0..agents + waiting).map(|number| submission(&format!("j{number}"), "batch", lines));
-        cluster.jobs.at(cluster.now).submit(jobs.collect()).unwrap();
+        cluster.jobs.at(cluster.now).submit(jobs.collect(), Requester::SCHEDULER).unwrap();
         cluster.run(3);
         let before = cluster.jobs.decision_steps();
         cluster.submit("further", "batch", lines, 1);
@@ -216,7 +220,7 @@ fn default_size_is_chosen_from_one_of_many_equal_agents() {
     let mut job = submission("a", "batch", "command='x';resources.cpus=1");
     job.is_size_open = true;
     let before = cluster.jobs.decision_steps();
-    cluster.jobs.at(cluster.now).submit(vec![job]).unwrap();
+    cluster.jobs.at(cluster.now).submit(vec![job], Requester::SCHEDULER).unwrap();
     assert_eq!(cluster.jobs.decision_steps() - before, 1);
     assert!(!cluster.jobs.current(&id("a")).is_size_open);
 }
@@ -227,7 +231,7 @@ fn submit_varied(cluster: &mut ModelCluster, megabytes: std::ops::Range<usize>) 
         let lines = format!("command='m{mem}';resources={{cpus=1,mem={mem}}};time_limit='1h'");
         submission(&format!("m{mem}"), "batch", &lines)
     };
-    cluster.jobs.at(cluster.now).submit(megabytes.map(job).collect()).unwrap();
+    cluster.jobs.at(cluster.now).submit(megabytes.map(job).collect(), Requester::SCHEDULER).unwrap();
     cluster.run(1);
 }
 
@@ -470,7 +474,7 @@ fn submit_for_users(cluster: &mut ModelCluster, users: std::ops::Range<usize>, l
         let name = format!("u{user:04}");
         submission(&name, "batch", &format!("command='{name}';user='{name}';{lines}"))
     };
-    cluster.jobs.at(cluster.now).submit(users.map(job).collect()).unwrap();
+    cluster.jobs.at(cluster.now).submit(users.map(job).collect(), Requester::SCHEDULER).unwrap();
     cluster.run(1);
 }
 
@@ -539,7 +543,7 @@ fn change_of_a_quota_or_a_weight_concerns_only_the_jobs_of_its_role() {
     let cost = |waiting: usize| {
         let cluster = &mut ModelCluster::new(1);
         let huge = |number| submission(&format!("j{number}"), "batch", "command='x';resources.cpus=9");
-        cluster.jobs.at(cluster.now).submit((0..waiting).map(huge).collect()).unwrap();
+        cluster.jobs.at(cluster.now).submit((0..waiting).map(huge).collect(), Requester::SCHEDULER).unwrap();
         submit(cluster, "a", "role='lab/x';array='1-9';resources.cpus=1");
         let before = cluster.jobs.decision_steps();
         for cpus in [3, 2, 4] {

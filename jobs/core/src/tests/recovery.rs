@@ -8,6 +8,7 @@ use protocol::store::StoreEntry;
 use protocol::{Reason, TaskState, UnixTime};
 
 use super::{JobResult, ModelCluster, command, id, variable};
+use crate::Requester;
 
 const DATABASE: &str = "command='db';volumes=[{path='data',size=5}]";
 
@@ -36,7 +37,7 @@ impl ModelCluster {
     }
 
     fn confirm_with(&mut self, choice: Confirmation) {
-        self.jobs.at(self.now).confirm_recovery(choice).unwrap();
+        self.jobs.at(self.now).confirm_recovery(choice, Requester::SCHEDULER).unwrap();
         self.run(5);
         self.fail_over();
         self.report_running(self.running_ids());
@@ -136,7 +137,7 @@ fn missing_agent_prevents_the_confirmation_or_holds_waiting_jobs() {
     cluster.submit("sim", "batch", "command='work';array='0-3%1'", 2);
     cluster.witnesses.missing_agents = 1;
     cluster.restore(cluster.store.clone());
-    assert!(cluster.jobs.confirm_recovery(Confirmation::default()).is_err());
+    assert!(cluster.jobs.confirm_recovery(Confirmation::default(), Requester::SCHEDULER).is_err());
     cluster.confirm_with(Confirmation { without_missing_agents: true, ..Confirmation::default() });
     cluster.end_first(TaskState::Finished);
     assert_eq!(cluster.launched.len(), 1);
@@ -169,7 +170,7 @@ fn newer_version_serves_until_its_file_returns_or_the_operator_reverts() {
         cluster.assert_untouched(|cluster| {
             cluster.confirm();
             cluster.assert_explains("web", "submit its current file");
-            assert!(cluster.jobs.scale(&id("web"), 5).is_err());
+            assert!(cluster.jobs.scale(&id("web"), 5, Requester::SCHEDULER).is_err());
             cluster.submit("web", "service", newer, 30);
         });
         assert_eq!(cluster.jobs.explainer().explain(&id("web")), "");
@@ -293,7 +294,7 @@ fn restart_does_not_replace_a_newer_version_by_that_of_the_backup() {
     cluster.submit("web", "service", "command='new'", 60);
     cluster.restore(backup);
     cluster.confirm();
-    assert!(cluster.jobs.restart(&id("web")).is_err());
+    assert!(cluster.jobs.restart(&id("web"), Requester::SCHEDULER).is_err());
 }
 
 #[test]
@@ -326,7 +327,7 @@ fn frozen_job_prevents_the_confirmation_until_it_is_stopped() {
     cluster.submit("web", "service", "command='serve'", 5);
     cluster.restore(cluster.store.clone());
     cluster.damage_task_record();
-    let refusal = cluster.jobs.confirm_recovery(Confirmation::default()).unwrap_err();
+    let refusal = cluster.jobs.confirm_recovery(Confirmation::default(), Requester::SCHEDULER).unwrap_err();
     assert!(refusal.to_string().contains("'web'"), "{refusal}");
     cluster.jobs.stop(&id("web"));
     cluster.run(5);
@@ -468,7 +469,7 @@ fn chosen_size_of_a_run_is_no_change_of_its_schedule() {
     let lines = "command='exit 0';schedule.interval='R4//PT60S';workplace='shared';resources.cpus=2";
     let mut submission = super::submission("tick", "scheduled", lines);
     submission.is_size_open = true;
-    cluster.jobs.at(cluster.now).submit(vec![submission]).unwrap();
+    cluster.jobs.at(cluster.now).submit(vec![submission], Requester::SCHEDULER).unwrap();
     cluster.run(1);
     let backup = cluster.store.clone();
     cluster.run(130);
@@ -530,7 +531,7 @@ fn only_the_last_attempt_before_a_restore_has_the_results() {
     for stops in [false, true] {
         let cluster = &mut ModelCluster::new(1);
         let backup = cluster.start_with_backup("command='x'", true);
-        cluster.jobs.requeue(&id("sim").into()).unwrap();
+        cluster.jobs.requeue(&id("sim").into(), Requester::SCHEDULER).unwrap();
         cluster.end_first(TaskState::Failed);
         if stops {
             cluster.jobs.stop(&id("sim"));
@@ -661,13 +662,13 @@ fn only_a_running_task_chooses_between_two_generations_of_a_volume() {
 fn unreadable_claim_of_a_named_volume_yields_no_empty_one() {
     let cluster = &mut ModelCluster::new(2);
     cluster.submit("db", "service", NAMED, 5);
-    cluster.jobs.scale(&id("db"), 0).unwrap();
+    cluster.jobs.scale(&id("db"), 0, Requester::SCHEDULER).unwrap();
     cluster.run(20);
     cluster.store.values_mut().find(|entry| entry.key.starts_with("jobs/volumes/")).unwrap().value =
         "{".into();
     cluster.fail_over_with_damage();
     cluster.assert_untouched(|cluster| {
-        cluster.jobs.scale(&id("db"), 1).ok();
+        cluster.jobs.scale(&id("db"), 1, Requester::SCHEDULER).ok();
         cluster.run(20);
     });
 }

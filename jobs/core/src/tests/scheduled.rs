@@ -3,6 +3,7 @@ use std::time::Duration;
 use protocol::TaskState;
 
 use super::{ModelCluster, id, variable};
+use crate::Requester;
 
 /// Returns the minutes and seconds for which runs were launched.
 fn times(cluster: &ModelCluster) -> String {
@@ -73,7 +74,7 @@ fn child_runs_once_for_each_round_of_its_parents() {
         cluster.submit(name, "scheduled", &format!("command='exit 0';schedule.{schedule}"), 0);
     }
     for name in ["a", "a", "b", "b"] {
-        cluster.jobs.start_run(&id(name), cluster.now, "").unwrap();
+        cluster.jobs.start_run(&id(name), cluster.now, "", Requester::SCHEDULER).unwrap();
         cluster.run(4);
         cluster.fail_over();
     }
@@ -98,7 +99,7 @@ fn runs_that_parents_start_are_limited_for_each_team() {
         };
         cluster.jobs.tables.jobs.edit(&child).timetable.queued = None;
         let before = state(cluster);
-        cluster.jobs.at(cluster.now).count_run(&id(&format!("tick@{team}")), true);
+        cluster.jobs.at(cluster.now).count_run(&id(&format!("tick@{team}")), true, Requester::SCHEDULER);
         state(cluster) != before
     };
     assert_eq!((0..400).filter(|_| notifies(cluster, "red")).count(), 300);

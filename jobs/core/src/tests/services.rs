@@ -1,6 +1,7 @@
 use protocol::{Reason, TaskState};
 
 use super::{ModelCluster, command, id, submission, variable};
+use crate::Requester;
 
 fn web(cluster: &mut ModelCluster, command: &str, more: &str, seconds: u64) {
     cluster.submit(
@@ -96,13 +97,18 @@ fn rollback_deploys_a_failed_version_only_by_its_number() {
         web(cluster, "v2", "instances=1", 20);
         web(cluster, "sick", "update.deadline='20s'", if is_automatic { 30 } else { 5 });
         if !is_automatic {
-            cluster.jobs.at(cluster.now).roll_back(&id("web"), None).unwrap();
+            cluster.jobs.at(cluster.now).roll_back(&id("web"), None, Requester::SCHEDULER).unwrap();
         }
         cluster.run(20);
-        let refusal = cluster.jobs.at(cluster.now).roll_back(&id("web"), None).unwrap_err().to_string();
+        let refusal = cluster
+            .jobs
+            .at(cluster.now)
+            .roll_back(&id("web"), None, Requester::SCHEDULER)
+            .unwrap_err()
+            .to_string();
         assert!(refusal.contains("version 3 of") && refusal.contains("'meseta rollback web 1'"), "{refusal}");
         assert_eq!(cluster.census(command), "v2");
-        cluster.jobs.at(cluster.now).roll_back(&id("web"), Some(3)).unwrap();
+        cluster.jobs.at(cluster.now).roll_back(&id("web"), Some(3), Requester::SCHEDULER).unwrap();
     }
 }
 
@@ -113,7 +119,12 @@ fn rollback_does_not_undo_the_repair_of_a_first_version() {
     cluster.jobs.at(cluster.now).stop(&id("web"));
     cluster.run(20);
     web(cluster, "v2", "instances=1", 20);
-    let refusal = cluster.jobs.at(cluster.now).roll_back(&id("web"), None).unwrap_err().to_string();
+    let refusal = cluster
+        .jobs
+        .at(cluster.now)
+        .roll_back(&id("web"), None, Requester::SCHEDULER)
+        .unwrap_err()
+        .to_string();
     assert!(refusal.contains("never became ready"), "{refusal}");
 }
 
@@ -251,7 +262,8 @@ fn plans_agree_with_the_scheduler_and_name_the_obstacle() {
         let cluster = &mut ModelCluster::new(2);
         let lines = format!("command='x';{lines}");
         web(cluster, "v1", "resources.cpus=2", 2);
-        let plan = cluster.jobs.admission().plan(submission("new", "service", &lines)).unwrap();
+        let plan =
+            cluster.jobs.admission(Requester::SCHEDULER).plan(submission("new", "service", &lines)).unwrap();
         assert!(plan.message.contains(reason) && !plan.fits, "{plan:?}");
         cluster.submit("new", "service", &lines, 3);
         assert_eq!([plan.placements.values().sum(), cluster.jobs.tasks(&id("new")).count()], [placed; 2]);
@@ -270,7 +282,7 @@ fn teardown_of_the_framework_stops_its_jobs() {
     ));
     cluster.run(5);
     assert_eq!((cluster.result("web"), cluster.launched.len()), (Some(super::JobResult::Stopped), 1));
-    cluster.jobs.restart(&id("web")).unwrap();
+    cluster.jobs.restart(&id("web"), Requester::SCHEDULER).unwrap();
     cluster.run(5);
     assert_eq!(cluster.census(command), "v1");
 }

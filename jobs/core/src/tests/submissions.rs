@@ -5,6 +5,7 @@ use libactor::Machine;
 use protocol::features::HostFeature;
 
 use super::*;
+use crate::Requester;
 
 #[test]
 fn plan_names_a_feature_only_if_all_agents_lack_it() {
@@ -28,7 +29,7 @@ fn plan_names_a_feature_only_if_all_agents_lack_it() {
             let plan = |lines: &str| {
                 cluster
                     .jobs
-                    .admission()
+                    .admission(Requester::SCHEDULER)
                     .plan(submission("a", "batch", &format!("command='x';{lines}")))
                     .unwrap()
             };
@@ -45,9 +46,17 @@ fn sidecar_cannot_take_the_dns_name_of_another_principal() {
     for [first, second] in [[&plain, &pod], [&pod, &plain]] {
         let mut cluster = ModelCluster::new(1);
         let jobs = cluster.jobs.at(cluster.now);
-        jobs.submit(vec![Submission { principal: Some("ann".into()), ..first.clone() }]).unwrap();
-        let refusal =
-            jobs.submit(vec![Submission { principal: Some("bob".into()), ..second.clone() }]).unwrap_err();
+        jobs.submit(
+            vec![Submission { principal: Some("ann".into()), ..first.clone() }],
+            Requester::SCHEDULER,
+        )
+        .unwrap();
+        let refusal = jobs
+            .submit(
+                vec![Submission { principal: Some("bob".into()), ..second.clone() }],
+                Requester::SCHEDULER,
+            )
+            .unwrap_err();
         assert!(refusal.to_string().contains("the DNS name 'shop-api'"), "{refusal}");
     }
 }
@@ -61,8 +70,8 @@ fn native_job_does_not_claim_its_reversed_dns_name() {
     for (name, is_free) in [("api-shop", true), ("api/shop", true), ("shop-api", false)] {
         let mut cluster = ModelCluster::new(1);
         let jobs = cluster.jobs.at(cluster.now);
-        jobs.submit(vec![service("shop/api", "ann")]).unwrap();
-        assert_eq!(jobs.submit(vec![service(name, "bob")]).is_ok(), is_free, "{name}");
+        jobs.submit(vec![service("shop/api", "ann")], Requester::SCHEDULER).unwrap();
+        assert_eq!(jobs.submit(vec![service(name, "bob")], Requester::SCHEDULER).is_ok(), is_free, "{name}");
     }
 }
 
@@ -85,6 +94,6 @@ fn name_of_a_sidecar_starts_with_its_job() {
 fn scaling_an_ended_array_reports_its_end() {
     let mut cluster = ModelCluster::new(1);
     cluster.submit("a", "batch", "command='exit 0';array='0-1'", 10);
-    let refusal = cluster.jobs.scale(&id("a"), 1).unwrap_err();
+    let refusal = cluster.jobs.scale(&id("a"), 1, Requester::SCHEDULER).unwrap_err();
     assert!(refusal.to_string().contains("has ended"), "{refusal}");
 }

@@ -12,7 +12,7 @@ use protocol::{Source, TaskState, TaskStatus, Uuid};
 use serde_json::Value;
 
 use super::{Input, JobResult, ModelCluster, id};
-use crate::Output;
+use crate::{Output, Requester};
 
 const DATABASE: &str = "command='x';ports=[{name='sql'}];volumes=[{path='data',size=1}]";
 const VERSION: &str = "jobs/versions/db@000000000001";
@@ -91,7 +91,7 @@ fn service_of_a_newer_release_keeps_its_ports_and_its_task_until_and_after_its_r
         cluster.assert_explains("db", "unknown field `future`");
         assert_eq!(cluster.jobs.current(&id("db")).spec, original.spec);
         assert_eq!(cluster.jobs.current(&id("db")).service_ports, original.service_ports);
-        assert!(cluster.jobs.scale(&id("db"), 2).is_err());
+        assert!(cluster.jobs.scale(&id("db"), 2, Requester::SCHEDULER).is_err());
 
         cluster.submit("db", "service", DATABASE, 10);
         cluster.fail_over();
@@ -144,7 +144,7 @@ fn stopped_job_keeps_its_unreadable_description() {
     cluster.fail_over_with_damage();
     assert_eq!(cluster.result("db"), Some(JobResult::Stopped));
     assert_eq!(cluster.store[VERSION].value, description);
-    assert!(cluster.jobs.restart(&id("db")).is_err());
+    assert!(cluster.jobs.restart(&id("db"), Requester::SCHEDULER).is_err());
 }
 
 #[test]

@@ -4,6 +4,7 @@ use api::volumes::{VolumeAction, VolumeState, VolumeSummary};
 use protocol::{Resources, TaskState};
 
 use super::*;
+use crate::Requester;
 
 const DATABASE: &str = "command='db';volumes=[{path='data',size=100}]";
 const BACKUP: &str = "command='dump';volumes=[{path='db',from.job='db',read_only=true},{path='out',size=10}]";
@@ -127,8 +128,11 @@ fn runs_share_their_own_volume_and_borrow_that_of_a_running_service() {
     cluster.submit("backup", "scheduled", &file, 1);
     let lent = volumes(cluster).into_iter().find(|one| one.instance == Some(2)).unwrap().address;
     for _ in 0..2 {
-        let run = cluster.jobs.start_run(&id("backup"), cluster.now, "").unwrap();
-        assert_refused(cluster.jobs.start_run(&id("backup"), cluster.now, ""), "too many active runs");
+        let run = cluster.jobs.start_run(&id("backup"), cluster.now, "", Requester::SCHEDULER).unwrap();
+        assert_refused(
+            cluster.jobs.start_run(&id("backup"), cluster.now, "", Requester::SCHEDULER),
+            "too many active runs",
+        );
         cluster.run(3);
         let task = cluster.launched.last().unwrap().clone();
         assert_eq!(task.agent_id, lent.agent_id);
@@ -150,7 +154,7 @@ fn borrower_waits_for_the_volume_and_delays_its_destruction() {
     assert_refused(cluster.try_submit("backup", "batch", &format!("{BACKUP};role='x'")), "needs the role");
     let mut foreign = submission("backup", "batch", BACKUP);
     foreign.spec.task.volumes[0].from.as_mut().unwrap().job = "db@ml".to_owned();
-    assert_refused(cluster.jobs.submit(vec![foreign]), "same team");
+    assert_refused(cluster.jobs.submit(vec![foreign], Requester::SCHEDULER), "same team");
     cluster.submit("backup", "batch", BACKUP, 3);
     cluster.submit("late", "batch", &format!("{BACKUP};resources.cpus=1000"), 3);
     cluster.assert_explains("backup", "waits until 'db' has created its volume");

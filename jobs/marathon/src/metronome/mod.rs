@@ -81,7 +81,8 @@ impl ApiCall<'_> {
             (&Method::GET, ["runs", id]) => self.reply(&self.describe_run(name, &self.find_run(name, id)?)),
             (&Method::POST, ["runs"]) => {
                 self.caller.may_change(name)?;
-                let run = self.caller.jobs.start_run(name, self.caller.jobs.now(), "")?;
+                let run =
+                    self.caller.jobs.start_run(name, self.caller.jobs.now(), "", &self.caller.requester)?;
                 self.reply(&self.describe_run(name, &run))
             }
             (&Method::POST, ["runs", id, "actions", "stop"]) => {
@@ -97,7 +98,7 @@ impl ApiCall<'_> {
     fn submit_job(&mut self, job: &Value, default_user: DefaultUser<'_>) -> Result<(), Fault> {
         let origin = JobOrigin::Metronome(job.to_string());
         let submission = self.submission(job_file::job_spec(job)?, origin, default_user)?;
-        Ok(self.caller.jobs.submit(vec![submission])?)
+        Ok(self.caller.jobs.submit(vec![submission], &self.caller.requester)?)
     }
 
     /// Reads a job with its optional schedule from the body.

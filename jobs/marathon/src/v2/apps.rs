@@ -59,7 +59,7 @@ impl ApiCall<'_> {
                 let name = self.existing_app(id)?;
                 self.caller.may_change(&name)?;
                 let before = self.lock(std::slice::from_ref(&name), false)?;
-                self.caller.jobs.restart(&name)?;
+                self.caller.jobs.restart(&name, &self.caller.requester)?;
                 self.track(before).respond(false)
             }
             (&Method::DELETE, [id @ .., "tasks"]) => {

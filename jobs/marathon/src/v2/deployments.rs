@@ -210,20 +210,22 @@ impl ApiCall<'_> {
     pub(super) fn deploy(&mut self, mut change: ChangeSet, force: bool) -> Result<Started, Fault> {
         self.authorize(&change)?;
         self.link(&mut change)?;
-        let versions = self.caller.jobs.admission().check_submissions(change.put.clone())?;
+        let versions =
+            self.caller.jobs.admission(&self.caller.requester).check_submissions(change.put.clone())?;
         // An unchanged service that is not ready yet belongs to the deployment, because clients wait for its
         // end.
         let is_done = |name: &JobId| self.caller.jobs.tables().jobs[name].rollout.is_none();
         let changed = versions.iter().filter(|version| {
-            !self.caller.jobs.admission().is_current(version) || !is_done(&version.spec.name)
+            !self.caller.jobs.admission(&self.caller.requester).is_current(version)
+                || !is_done(&version.spec.name)
         });
         let before = self.lock(
             &changed.map(|version| &version.spec.name).chain(&change.delete).cloned().collect::<Vec<_>>(),
             force,
         )?;
         let groups = change.groups.iter().filter_map(|(name, group)| Some((self.key(name), group.as_ref()?)));
-        self.caller.jobs.admission().check_room(&self.team, &versions, groups)?;
-        self.caller.jobs.submit(change.put)?;
+        self.caller.jobs.admission(&self.caller.requester).check_room(&self.team, &versions, groups)?;
+        self.caller.jobs.submit(change.put, &self.caller.requester)?;
         let starting = versions
             .iter()
             .map(|version| &version.spec)
@@ -257,7 +259,7 @@ impl ApiCall<'_> {
             .iter()
             .map(|name| action("Stop", name, &self.caller.jobs.current(name).origin))
             .collect();
-        let admission = self.caller.jobs.admission();
+        let admission = self.caller.jobs.admission(&self.caller.requester);
         let versions = admission.check_submissions(change.put)?;
         for version in versions.iter().filter(|version| !admission.is_current(version)) {
             let name = &version.spec.name;
@@ -311,7 +313,7 @@ impl ApiCall<'_> {
         let before = self.lock(&previous.keys().cloned().collect::<Vec<_>>(), true)?;
         for (name, number) in previous {
             if number.is_some() {
-                self.caller.jobs.roll_back(&name, number)?
+                self.caller.jobs.roll_back(&name, number, &self.caller.requester)?
             } else {
                 self.caller.jobs.stop(&name)
             }

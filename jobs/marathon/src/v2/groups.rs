@@ -246,7 +246,7 @@ impl ApiCall<'_> {
                 &format!("can have at most {MAX_LIST_ITEMS} entries"),
             ));
         }
-        let at = self.caller.jobs.admission().version_time();
+        let at = self.caller.jobs.admission(&self.caller.requester).version_time();
         let owner = old.map_or_else(|| self.caller.principal(), |old| old.owner.clone());
         // Scaling needs no new record, so that a team at its limits can still scale down. As in Marathon, scaling a
         // missing group creates it.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::job_file::limits::MAX_NODES;
 use api::job_file::{JobFile, StepsSpec};
-use jobs::core::{JobResult, Output, Submission};
+use jobs::core::{JobResult, Output, Requester, Submission};
 use libactor::Machine;
 use protocol::TaskState;
 use protocol::messages::Call;
@@ -33,7 +33,7 @@ fn run_gang(nodes: u32, steps: Option<StepsSpec>, first_end: TaskState, expected
     replay.settle();
     let file = JobFile { steps: steps.map(Box::new), ..job.file(&job_name(0)).unwrap() };
     let submission = Submission { spec: file.to_spec().unwrap(), ..Submission::default() };
-    replay.scheduler.at(replay.now).submit(vec![submission]).unwrap();
+    replay.scheduler.at(replay.now).submit(vec![submission], Requester::SCHEDULER).unwrap();
     replay.runs.push(JobRun {
         job: &job,
         submitted: Duration::ZERO,

@@ -5,6 +5,7 @@ use protocol::setup::WriteMode;
 use protocol::{AgentId, TaskInfo};
 
 use super::*;
+use crate::core::Requester;
 
 const PASSWORD: &str = "hunter2";
 
@@ -163,7 +164,7 @@ fn job_without_an_open_size_retains_its_size() {
     cluster
         .jobs
         .at(cluster.now)
-        .submit(vec![crate::core::Submission { spec, ..Default::default() }])
+        .submit(vec![crate::core::Submission { spec, ..Default::default() }], Requester::SCHEDULER)
         .unwrap();
     cluster.run(1);
     cluster.fail_over();

@@ -1,0 +1,23 @@
+//! The caller of a change, as far as the admission depends on it.
+
+use access::{Level, Subject};
+
+/// The caller of a change. It can differ from the owner of the job, for example if a teammate restarts that job.
+#[derive(Clone, Debug)]
+pub struct Requester {
+    /// Whether the caller is an administrator, so that no limit of a team applies to the change.
+    pub(super) is_admin: bool,
+    /// The principal who must be allowed to charge the job's account. Absent for operators and administrators.
+    pub(super) member: Option<String>,
+}
+
+impl Requester {
+    /// The scheduler itself, for example when it starts a scheduled run. All limits of the job's team apply.
+    pub const SCHEDULER: &Self = &Self { is_admin: false, member: None };
+
+    /// Returns the requester for a client of the API.
+    pub fn of(subject: &Subject) -> Self {
+        let member = subject.principal.clone().filter(|_| subject.level < Some(Level::Operator));
+        Self { is_admin: subject.is_admin(), member }
+    }
+}
