@@ -271,7 +271,8 @@ pub struct Jobs {
     indexes: JobIndexes,
 
     // The state of the flows.
-    /// Jobs that need a review.
+    /// Jobs that need a review. The tables report those whose stored records have changed. Code adds a job only for
+    /// another cause: a timer, an agent, another job, or a report that is not stored.
     stale: BTreeSet<JobId>,
     /// Whether an input has arrived since the last tick.
     is_due: bool,
@@ -305,6 +306,7 @@ impl Jobs {
     ) -> Self {
         tables.index_tasks();
         tables.apply_marks();
+        tables.track_unreviewed();
         let now = reading.time_of_day();
         let mut jobs = Self {
             held: WriteGate::new(),

@@ -45,7 +45,6 @@ impl Jobs {
             self.tables.jobs.edit(name).hold = Some(mandate);
             self.record_event(name, "held".to_owned());
             self.set_demand(name, None);
-            self.stale.insert(name.clone());
         }
         Ok(())
     }
@@ -70,7 +69,6 @@ impl Jobs {
         job.hold = None;
         job.queued_at = Some(self.clock.now());
         self.record_event(name, "released".to_owned());
-        self.stale.insert(name.clone());
         Ok(())
     }
 

@@ -127,7 +127,6 @@ impl Jobs {
         job.tally.failed += elements.count();
         job.tally.cut_short.cancelled += elements.count();
         job.tally.add_failed_indices(&version.spec, &array.progressions(elements));
-        self.stale.insert(name.clone());
         self.conclude_if_complete(name);
     }
 

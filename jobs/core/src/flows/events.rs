@@ -22,7 +22,7 @@ impl Jobs {
     pub(super) fn record_event_as(&mut self, name: &JobId, kind: EventKind, message: &str) {
         self.publish(name, kind, message);
         tracing::info!(job = name.as_str(), "job {message}");
-        let events = &mut self.tables.jobs.edit(name).events;
+        let events = &mut self.tables.jobs.edit_without_review(name).events;
         if events.len() >= MAX_EVENTS {
             events.pop_front();
         }

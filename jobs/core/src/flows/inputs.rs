@@ -16,7 +16,7 @@ use crate::admission::{Requester, Submission};
 use crate::alarms::Alarm;
 use crate::inputs::{Resize, RewriteAnswer, SecretIndex, first_change, is_used};
 use crate::limits::{INPUTS_INTERVAL, MAX_MESSAGE_CHARS, SCALING_INTERVAL, WARM_UP};
-use crate::store::{ImageDigests, JobVersion, StopCause, TaskKey};
+use crate::store::{JobVersion, StopCause, TaskKey};
 use crate::{Jobs, Output};
 
 impl Jobs {
@@ -81,7 +81,6 @@ impl Jobs {
         let previous = job.scaled_to.replace(size).unwrap_or_default();
         job.restart_deadline(self.clock.now());
         self.record_event(name, format!("scaled from {previous} to {size}: {reason}"));
-        self.stale.insert(name.clone());
     }
 
     pub(crate) fn check_autoscalers(&self) {
@@ -323,13 +322,13 @@ impl Jobs {
         if digests == version.digests {
             return false;
         }
-        self.store_digests(&version, &digests);
+        self.tables.replace_digests(&version, &digests);
         let parent = name.parent().and_then(|parent| self.tables.find_current(&parent));
         if let Some(schedule) = parent.filter(|parent| parent.spec.schedule().is_some()).cloned() {
             let mut inherited = digests.inherited_by(&schedule.spec);
             inherited.by_name.extend(schedule.digests.by_name.clone());
             if inherited != schedule.digests {
-                self.store_digests(&schedule, &inherited);
+                self.tables.replace_digests(&schedule, &inherited);
             }
         }
         true
@@ -349,11 +348,5 @@ impl Jobs {
         if self.tables.jobs[name].events.iter().all(|event| event.message != message) {
             self.record_event(name, message);
         }
-    }
-
-    /// Replaces the digests of all versions with the same template.
-    pub(super) fn store_digests(&mut self, version: &JobVersion, digests: &ImageDigests) {
-        self.tables.replace_digests(version, digests);
-        self.stale.insert(version.spec.name.clone());
     }
 }

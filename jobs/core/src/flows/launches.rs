@@ -63,7 +63,6 @@ impl Jobs {
         }
         self.publish_start(version);
         self.stale.extend(self.reviews.take_task_followers(&version.spec.name));
-        self.stale.insert(version.spec.name.clone());
         bytes as u64
     }
 
@@ -213,7 +212,6 @@ impl Jobs {
         for volume in named_keys(&version.spec) {
             self.edit_volumes(|volumes| volumes.release_missing_volume(&volume));
         }
-        self.stale.insert(name.clone());
         self.queue_editor().pause_launches(&version, &task.agent_id, conflict, message.clone());
         if version.lease.is_some() {
             // The client may have seen the task, and would wait for its output.

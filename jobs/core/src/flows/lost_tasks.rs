@@ -77,6 +77,5 @@ impl Jobs {
         self.retire_member(&key, &task);
         self.tables.archive(self.clock.now(), &key, task);
         self.conclude_if_complete(name);
-        self.stale.insert(key.job);
     }
 }

@@ -162,7 +162,6 @@ impl Jobs {
         own.is_fresh |= is_fresh;
         own.is_exempt = false;
         self.rebook_job(name);
-        self.stale.insert(name.clone());
         if self.recovery().hold().is_some() {
             return self.adopt_early(name);
         }

@@ -11,17 +11,36 @@ use crate::admission::Requester;
 use crate::alarms::Alarm;
 use crate::focus::PanicSite;
 use crate::reconcile::{Plan, PlanStep, RolloutFailure};
-use crate::store::{Outcome, StopCause, Wanted};
+use crate::store::{JobRecord, Outcome, StopCause, Wanted};
+
+/// The facts that all plans for a job assume. A review that changes one of them has outdated its own plans, and is repeated.
+#[derive(PartialEq)]
+struct PlanPremises {
+    is_active: bool,
+    failed_tasks: u64,
+    has_failed_update: bool,
+}
+
+impl PlanPremises {
+    fn of(job: &JobRecord) -> Self {
+        let has_failed_update = job.rollout.as_ref().is_some_and(|rollout| rollout.failure.is_some());
+        Self { is_active: job.is_active(), failed_tasks: job.tally.failed, has_failed_update }
+    }
+}
 
 impl Jobs {
     pub(crate) fn review_stale(&mut self) {
-        while let Some(name) = self.stale.pop_first() {
+        loop {
+            // A review can change other jobs, such as the runs of a schedule.
+            self.stale.extend(self.tables.take_unreviewed());
+            let Some(name) = self.stale.pop_first() else { return };
             if let Some(time) = self.pacing.postpone(&name, self.clock.now()) {
                 self.timers.set(Alarm::Review(name), time);
                 continue;
             }
             let before = self.visits();
             self.review_job(&name);
+            self.tables.finish_review(&name);
             self.pacing.note_review(&name, self.visits() - before, self.clock.now());
         }
     }
@@ -50,6 +69,7 @@ impl Jobs {
         loop {
             self.stale.extend(self.pacing.take_portion());
             self.stale.extend(self.pacing.end_pauses());
+            self.stale.extend(self.tables.take_unreviewed());
             if self.stale.is_empty() {
                 return;
             }
@@ -92,7 +112,7 @@ impl Jobs {
     }
 
     pub(super) fn awaits_review(&self, name: &JobId) -> bool {
-        self.stale.contains(name) || self.pacing.is_postponed(name)
+        self.stale.contains(name) || self.tables.is_unreviewed(name) || self.pacing.is_postponed(name)
     }
 
     fn review_job(&mut self, name: &JobId) {
@@ -117,7 +137,11 @@ impl Jobs {
             self.touch_job(name);
             return;
         }
+        let premises = PlanPremises::of(&self.tables.jobs[name]);
         let wanted = self.review(name);
+        if PlanPremises::of(&self.tables.jobs[name]) != premises {
+            self.stale.insert(name.clone());
+        }
         let job = self.job(name);
         let wanted = wanted.map(|wanted| job.limit_until_resolved(wanted));
         let places = job.kept_places();
@@ -221,7 +245,7 @@ impl Jobs {
                     self.fail_rollout(name, &RolloutFailure::Preparation(format!("cannot start: {refusal}")));
                 }
             }
-            PlanStep::AdoptDigests(digests) => self.store_digests(&version, &digests),
+            PlanStep::AdoptDigests(digests) => self.tables.replace_digests(&version, &digests),
             PlanStep::AdvanceRollout(rollout) => records.edit(name).rollout = Some(rollout),
             PlanStep::CompleteRollout => self.complete_rollout(name),
             PlanStep::FailRollout(failure) => self.fail_rollout(name, &failure),

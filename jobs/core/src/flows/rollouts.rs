@@ -90,6 +90,5 @@ impl Jobs {
             self.record_event(name, format!("cannot roll back: {refusal}"));
         }
         self.tables.jobs.edit(name).update_failure = Some(failure);
-        self.stale.insert(name.clone());
     }
 }

@@ -134,7 +134,7 @@ impl Jobs {
                 done.clear();
             }
             if done != self.tables.jobs[&child].timetable.parents_done {
-                self.tables.jobs.edit(&child).timetable.parents_done = done;
+                self.tables.jobs.edit_without_review(&child).timetable.parents_done = done;
             }
             if is_due && self.admit_dependent_run(&child) {
                 for step in self.job(&child).plan_run(schedule.overlap, self.clock.now()).steps {

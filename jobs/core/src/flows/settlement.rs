@@ -217,7 +217,6 @@ impl Jobs {
             self.record_adoption(name, format!("adopted {}", counted(strays.len(), "running task")));
             self.subscription.reconsider_roles();
             self.timers.set(Alarm::Reconcile, self.clock.now());
-            self.stale.insert(name.clone());
         }
         let mut overtaking = Vec::new();
         for stray in strays {

@@ -40,7 +40,6 @@ impl Jobs {
         } else if self.tables.is_marked(name) {
             return;
         }
-        self.stale.insert(name.clone());
         if !self.is_active(name) {
             return;
         }
@@ -118,7 +117,6 @@ impl Jobs {
         self.held.push(Output::Notify(JobEvent::Task(version, task.clone())));
         self.book_task(key);
         self.touch_task(key);
-        self.stale.insert(key.job.clone());
     }
 
     /// Sends the kills that are due. Those of a marked job depend on nothing but the records of its tasks.

@@ -43,7 +43,6 @@ impl Jobs {
             // Jobs that are submitted together wait for each other, and not for earlier jobs with these names.
             if self.tables.jobs.get(name).is_some_and(|job| !job.released && !job.settled.is_empty()) {
                 self.tables.jobs.edit(name).unsettle(|other| names.contains(other));
-                self.stale.insert(name.clone());
             }
         }
         Ok(())

@@ -197,7 +197,6 @@ impl Jobs {
             self.void_run_without_result(key, &task, end);
         }
         self.work_on(name, |jobs| jobs.retire_member(key, &task));
-        self.stale.insert(name.clone());
         self.held.push(Output::Notify(JobEvent::Task(version, task)));
     }
 

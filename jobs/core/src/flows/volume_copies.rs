@@ -102,7 +102,6 @@ impl Jobs {
                         self.volume_view().tasks_with(&replacement.bundle.agent_id, &replacement.bundle.keys)
                     {
                         self.stop_task(&key, StopCause::Move);
-                        self.stale.insert(key.job);
                     }
                 }
                 self.edit_volumes(|volumes| volumes.hold_replacement(&request.volume, replacement));

@@ -164,7 +164,7 @@ impl QueueEditor<'_> {
         for name in earlier.map(|one| &one.job).chain([name]) {
             let since = self.tables.jobs[name].reserved_since;
             if since.is_none() {
-                self.tables.jobs.edit(name).reserved_since = Some(time);
+                self.tables.jobs.edit_without_review(name).reserved_since = Some(time);
                 self.queue.firm_jobs.insert(name.clone(), None);
             }
             time = time.max(since.unwrap_or(time) + std::time::Duration::from_nanos(1));

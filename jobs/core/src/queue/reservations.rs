@@ -426,7 +426,7 @@ impl QueueEditor<'_> {
     pub(super) fn end_firm_reservation(&mut self, name: &JobId) {
         self.queue.firm_jobs.remove(name);
         if self.tables.jobs.get(name).is_some_and(|job| job.reserved_since.is_some()) {
-            self.tables.jobs.edit(name).reserved_since = None;
+            self.tables.jobs.edit_without_review(name).reserved_since = None;
         }
     }
 }

@@ -20,6 +20,11 @@ pub trait RecordKey: Clone + Ord + fmt::Display {
     fn team(&self) -> TeamName {
         TeamName::default()
     }
+
+    /// Returns the job that a change of the record concerns, in a table that marks jobs for review.
+    fn job(&self) -> Option<&JobId> {
+        None
+    }
 }
 
 /// A key that belongs to a job. The keys of one job are adjacent.
@@ -47,6 +52,10 @@ impl RecordKey for u64 {
 }
 
 impl RecordKey for JobId {
+    fn job(&self) -> Option<&JobId> {
+        Some(self)
+    }
+
     fn parse(text: &str) -> Option<Self> {
         Some(text.into())
     }
@@ -72,6 +81,10 @@ impl fmt::Display for TaskKey {
 }
 
 impl RecordKey for TaskKey {
+    fn job(&self) -> Option<&JobId> {
+        Some(&self.job)
+    }
+
     fn team(&self) -> TeamName {
         self.job.team()
     }
@@ -109,6 +122,10 @@ impl fmt::Display for VersionKey {
 }
 
 impl RecordKey for VersionKey {
+    fn job(&self) -> Option<&JobId> {
+        Some(&self.job)
+    }
+
     fn team(&self) -> TeamName {
         self.job.team()
     }

@@ -14,6 +14,7 @@
 //! | `step_budget` | the bound on the steps in the rows for accounting |
 //! | `times` | the correction of records after a clock was wrong |
 //! | `gate`, `revisions` | the pending write, and the counter of changes for clients |
+//! | `unreviewed` | the jobs that need a review because their records have changed |
 //! | `tokens` | the signatures by which the tokens of tasks survive a restore |
 //! | `loader`, `unreadable` | records that are damaged, or of a newer release |
 
@@ -40,6 +41,7 @@ mod tests;
 mod times;
 mod tokens;
 mod unreadable;
+mod unreviewed;
 mod version_index;
 mod volumes;
 

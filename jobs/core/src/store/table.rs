@@ -97,6 +97,8 @@ pub struct Table<K, V, I: RecordIndex<K, V> = NoIndex> {
     changed: BTreeSet<K>,
     /// The changed records that were not edited since their insertion, so that their sizes are known.
     measured: BTreeSet<K>,
+    /// The jobs whose records have changed since their last reviews. Absent unless this table marks jobs for review.
+    pub(super) unreviewed: Option<BTreeSet<JobId>>,
     /// Number of changes, including those that are not stored.
     edits: u64,
     teams: BTreeMap<TeamName, TeamRecords<K>>,
@@ -116,6 +118,7 @@ impl<K, V, I: RecordIndex<K, V>> Default for Table<K, V, I> {
             restored: Vec::new(),
             changed: BTreeSet::new(),
             measured: BTreeSet::new(),
+            unreviewed: None,
             edits: 0,
             teams: BTreeMap::new(),
             total_bytes: 0,
@@ -302,8 +305,18 @@ impl<K: RecordKey, V: ChargedRecord, I: RecordIndex<K, V>> Table<K, V, I> {
         self.entries.iter().filter(|(_, record)| is_wanted(record)).map(|(key, _)| key.clone()).collect()
     }
 
-    pub(crate) fn insert(&mut self, key: K, value: V) {
+    /// Adds a key to the next write, and marks its job for review.
+    fn note_change(&mut self, key: &K) {
         self.changed.insert(key.clone());
+        if let Some(unreviewed) = &mut self.unreviewed
+            && let Some(job) = key.job()
+        {
+            unreviewed.insert(job.clone());
+        }
+    }
+
+    pub(crate) fn insert(&mut self, key: K, value: V) {
+        self.note_change(&key);
         self.measured.insert(key.clone());
         self.insert_in_memory(key, value);
     }
@@ -312,7 +325,7 @@ impl<K: RecordKey, V: ChargedRecord, I: RecordIndex<K, V>> Table<K, V, I> {
         self.update_index();
         let value = self.entries.remove(key)?;
         self.index.get_mut().remove(key, I::facts(&value));
-        self.changed.insert(key.clone());
+        self.note_change(key);
         self.charge(key);
         Some(value)
     }
@@ -329,13 +342,19 @@ impl<K: RecordKey, V: ChargedRecord, I: RecordIndex<K, V>> Table<K, V, I> {
         self.edit_in_memory(key)
     }
 
+    /// As [`Self::edit`], for a field on which no review depends.
+    pub(crate) fn edit_without_review(&mut self, key: &K) -> &mut V {
+        self.changed.insert(key.clone());
+        self.edit_in_memory(key)
+    }
+
     /// Adds a record to the next write.
     pub(crate) fn persist(&mut self, key: &K) {
         self.edits += 1;
-        self.changed.insert(key.clone());
+        self.note_change(key);
     }
 
-    /// Returns an existing record for a change that need not survive a failover.
+    /// Returns an existing record for a change that need not survive a failover. It marks no job for review.
     pub(crate) fn edit_in_memory(&mut self, key: &K) -> &mut V {
         self.edits += 1;
         self.update_index();

@@ -31,6 +31,7 @@ mod placement;
 mod pods;
 mod queue;
 mod recovery;
+mod reviews;
 pub(super) mod sample;
 mod scheduled;
 mod services;
