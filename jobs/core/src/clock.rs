@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use libactor::Time;
 
+use crate::limits::CLOCK_CHECK_INTERVAL;
+
 /// The time of the last input.
 #[derive(Debug)]
 pub(super) struct DayClock {
@@ -48,5 +50,11 @@ impl DayClock {
 
     pub(super) fn distrust_for(&mut self, probation: Duration) {
         self.trusted_from = self.now + probation;
+    }
+
+    /// Returns the reading of the clock at which the machine must handle an alarm, or notice that the clock
+    /// was set.
+    pub(crate) fn wake_time(&self, alarm: Time) -> Time {
+        self.reading.locate(alarm).min(self.reading + CLOCK_CHECK_INTERVAL)
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use api::job_file::JobId;
-use libactor::panics::is_unwinding;
+use libactor::panics::{contain, is_unwinding};
 use libactor::sync::lock;
 
 use super::store::Tables;
@@ -36,6 +36,13 @@ impl JobFocus {
         let Some(variable) = &self.planted_variable else { return };
         let requested = tables.find_current(name).and_then(|version| version.spec.task.env.get(variable));
         assert!(requested.is_none_or(|value| value != site.name()), "planted panic: {}", site.name());
+    }
+
+    /// Returns the result of code that only reads the machine, unless it panics. No job is marked for that.
+    pub fn try_view<T>(&self, view: impl FnOnce() -> T) -> Option<T> {
+        let result = contain(view);
+        self.take_interrupted();
+        result.ok()
     }
 }
 

@@ -33,6 +33,7 @@
 //! | `recovery` | the comparison of restored records with the reports of the agents |
 //! | `inputs` | the load, secrets and addresses on which tasks depend |
 //! | `admission` | the checks of new versions, the indexes of jobs, and the retention of history |
+//! | `deployments` | the unfinished deployments of Marathon's API |
 //! | `status` | the reason why a job waits |
 //!
 //! [`Jobs`] has one field for the state of each part. Its methods are in `flows`, and carry out the changes that concern
@@ -59,6 +60,7 @@ mod alarms;
 mod answers;
 mod attempts;
 mod clock;
+mod deployments;
 pub mod dns_names;
 mod events;
 mod fleet;
@@ -101,7 +103,6 @@ use api::job_file::JobId;
 use libactor::{Machine, Random, RequestId, Time, Timers};
 use protocol::messages::Call;
 use protocol::rate_budget::RateBudgets;
-use protocol::recovery::Work;
 use protocol::{FrameworkId, FrameworkInfo, TeamName};
 use scheduler_driver::core::Callback;
 
@@ -143,6 +144,7 @@ use admission::JobIndexes;
 use alarms::Alarm;
 use attempts::LaunchFaults;
 use clock::DayClock;
+use deployments::DeploymentIndex;
 use events::EventLog;
 use fleet::Fleet;
 use framework::Subscription;
@@ -151,7 +153,7 @@ use panics::PanicMemory;
 use placement::Roster;
 use queue::JobQueue;
 use reconcile::{ReviewMemory, ReviewPacing};
-use recovery::RecoveryMemory;
+use recovery::{RecoveryMemory, TaskOrigins};
 use routing::{IngressMemory, RoutingMemory};
 use store::{Revisions, WriteGate};
 use volumes::VolumeMemory;
@@ -240,7 +242,8 @@ pub struct Jobs {
     // The store, and the means that all parts use.
     tables: Tables,
     held: WriteGate<Output>,
-    revisions: Revisions,
+    /// The counter by which clients follow changes.
+    pub revisions: Revisions,
     clock: DayClock,
     timers: Timers<Alarm>,
     random: Random,
@@ -266,9 +269,11 @@ pub struct Jobs {
     reviews: ReviewMemory,
     pacing: ReviewPacing,
     recovery: RecoveryMemory,
+    origins: TaskOrigins,
     /// The load, secrets and credentials on which tasks depend.
     pub inputs: InputMemory,
     indexes: JobIndexes,
+    deployments: DeploymentIndex,
 
     // The state of the flows.
     /// Jobs that need a review. The tables report those whose stored records have changed. Code adds a job only for
@@ -276,14 +281,8 @@ pub struct Jobs {
     stale: BTreeSet<JobId>,
     /// Whether an input has arrived since the last tick.
     is_due: bool,
-    /// The unfinished deployment of each service that has one.
-    deployment_ids: BTreeMap<JobId, JobId>,
-    /// The deployments that may have finished, because they are new or one of their services has changed.
-    changed_deployments: BTreeSet<JobId>,
     /// The schedules of each team that the runs of their parents have notified.
     dependent_runs: RateBudgets<TeamName>,
-    /// The version of the last launch, so that an array does not hash its description for each task.
-    last_work: Work,
     stored_bytes: u64,
     /// The newest protocol version that all masters understand.
     masters_protocol: u32,
@@ -329,14 +328,13 @@ impl Jobs {
             reviews: ReviewMemory::default(),
             pacing: ReviewPacing::default(),
             recovery: RecoveryMemory::default(),
+            origins: TaskOrigins::default(),
             inputs: InputMemory::default(),
             indexes: JobIndexes::default(),
+            deployments: DeploymentIndex::default(),
             stale: BTreeSet::new(),
             is_due: true,
-            deployment_ids: BTreeMap::new(),
-            changed_deployments: BTreeSet::new(),
             dependent_runs: RateBudgets::default(),
-            last_work: Work::default(),
             stored_bytes: 0,
             masters_protocol: protocol::version::PROTOCOL,
             tables,
@@ -350,7 +348,7 @@ impl Jobs {
         self.tables.finish_disk_releases();
         self.event_writer().index_events();
         self.routing.network.index_network(&self.tables);
-        self.index_deployments();
+        self.deployments.load(&self.tables);
         self.check_stored_times(MAX_CLOCK_SKEW);
         self.rebuild_queue();
         self.extend_deadlines();
@@ -410,15 +408,8 @@ impl Jobs {
     pub fn needs_agents(&self) -> bool {
         !self.queue.is_idle()
             || !self.rosters.is_empty()
-            || self.has_storage()
+            || self.volumes.has_storage(&self.tables)
             || self.recovery().hold().is_some()
-    }
-
-    /// Reports whether any volume or network disk exists or has been ordered.
-    fn has_storage(&self) -> bool {
-        !(self.tables.volumes.is_empty()
-            && self.volumes.ordered().count() == 0
-            && self.tables.disks.is_empty())
     }
 }
 
@@ -449,7 +440,7 @@ impl Machine for Jobs {
         if self.is_due || self.pacing.has_deferred() {
             Some(Time::default())
         } else {
-            self.timers.next().map(|alarm| self.wake_time(alarm))
+            self.timers.next().map(|alarm| self.clock.wake_time(alarm))
         }
     }
 
@@ -516,9 +507,9 @@ impl Machine for Jobs {
         for (name, job) in self.tables.jobs.iter().filter(|(name, _)| !self.tables.is_marked(name)) {
             self.job(name).check_steady_plan();
             if self.tables.tasks.has_any(name) {
-                let ready = self.tasks(name).filter(|task| self.is_ready(task));
+                let ready = self.tasks(name).filter(|task| self.fleet.is_ready(task));
                 assert_eq!(
-                    self.count_ready(name),
+                    self.job(name).count_ready(),
                     ready.count(),
                     "the ready tasks of {name} must be counted"
                 );
@@ -531,16 +522,16 @@ impl Machine for Jobs {
             );
         }
         self.indexes.catalog.check_catalog(&self.tables);
-        self.check_autoscalers();
+        self.inputs.check_autoscalers(&self.tables);
         self.indexes.catalog.check_numbers(&self.tables);
         self.routing.network.check_network(&self.tables);
         // During a hold, the records still have the tasks that have ended before their volume was moved.
         if self.recovery().hold().is_none() {
             self.volume_view().check_volume_hosts();
         }
-        self.check_posts();
+        self.snapshot().check_posts(|name| self.awaits_review(name));
         self.pacing.check_pauses(self.timers.next());
-        self.check_deployments();
+        self.deployments.check(&self.tables, |name| self.awaits_review(name));
         self.tables.check_elements();
         self.events.check_events(&self.tables);
         self.tables.check_environments();

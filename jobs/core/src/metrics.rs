@@ -24,7 +24,7 @@ pub fn collect(
     metrics.add("meseta_sees_all_teams", &[], sees_team(&TeamName::default()).into());
     metrics.add("meseta_quarantined_agents", &[], jobs.tables().quarantines().count() as f64);
     let mut teams: BTreeSet<&TeamName> = tables.jobs.teams().chain(tables.receivers.teams()).collect();
-    teams.extend(jobs.activity().keys());
+    teams.extend(jobs.events.activity().keys());
     teams.retain(|team| sees_team(team));
     metrics.add("meseta_omitted_teams", &[], teams.len().saturating_sub(MAX_METRIC_TEAMS) as f64);
     let teams: BTreeSet<&TeamName> = teams.into_iter().take(MAX_METRIC_TEAMS).collect();
@@ -81,7 +81,7 @@ fn add_teams(metrics: &mut LabeledMetrics, jobs: &Jobs, teams: &BTreeSet<&TeamNa
     let idle = TeamActivity::default();
     for team in teams {
         let mut add = |name, value| metrics.add(name, &[("team", team.as_str())], value);
-        let activity = jobs.activity().get(team).unwrap_or(&idle);
+        let activity = jobs.events.activity().get(team).unwrap_or(&idle);
         add("meseta_team_waiting_jobs", jobs.catalog().waiting_in(team) as f64);
         add("meseta_team_longest_wait_seconds", longest_waits.get(team).copied().unwrap_or_default());
         add("meseta_team_wait_seconds_total", activity.waited.as_secs_f64());
@@ -155,7 +155,7 @@ fn add_job(metrics: &mut LabeledMetrics, jobs: &Jobs, name: &JobId) {
             add("meseta_job_wanted_instances", jobs.job(name).unfinished_size().into());
             add(
                 "meseta_job_ready_instances",
-                jobs.tasks(name).filter(|task| jobs.may_be_ready(task)).count() as f64,
+                jobs.tasks(name).filter(|task| jobs.fleet.may_be_ready(task)).count() as f64,
             );
             add("meseta_job_restarts_total", job.tally.failed_attempts as f64);
             add("meseta_job_failing", jobs.job(name).is_failing().into());

@@ -25,7 +25,7 @@ pub enum Depth {
 
 /// Returns the summary of a job, or a placeholder if that panics, so that one job cannot break a list.
 pub fn list_entry(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
-    if let Some(entry) = jobs.try_view(|| summary(jobs, name, depth)) {
+    if let Some(entry) = jobs.focus.try_view(|| summary(jobs, name, depth)) {
         return entry;
     }
     let job = &jobs.tables().jobs[name];
@@ -37,7 +37,7 @@ pub fn list_entry(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
         team: name.team(),
         submitter: version.principal.clone(),
         kind: version.spec.kind(),
-        state: jobs.try_view(|| jobs.job(name).state()).unwrap_or(JobState::Paused),
+        state: jobs.focus.try_view(|| jobs.job(name).state()).unwrap_or(JobState::Paused),
         user: version.spec.task.user.clone(),
         version: job.version,
         desired: 0,
@@ -89,7 +89,7 @@ pub fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
         version: job.version,
         desired,
         running,
-        healthy: jobs.count_ready(name) as u64,
+        healthy: jobs.job(name).count_ready() as u64,
         pending: if job.is_active() { desired.saturating_sub(running + job.tally.done.count()) } else { 0 },
         succeeded: job.tally.succeeded,
         failed: job.tally.failed,
@@ -132,7 +132,7 @@ pub fn task(jobs: &Jobs, name: &JobId, task: &Attempt) -> TaskReport {
         version: task.version,
         state: task.state,
         reason: task.reason,
-        healthy: task.ended_at().is_none().then(|| jobs.is_ready(task)),
+        healthy: task.ended_at().is_none().then(|| jobs.fleet.is_ready(task)),
         fails_checks: !task.passes_all_checks(&version.spec),
         framework_id: task.framework_id.clone(),
         agent_id: task.agent_id.clone(),
@@ -204,7 +204,7 @@ pub fn details(jobs: &Jobs, name: &JobId) -> JobDetails {
         spec: JobSpec::clone(&version.spec),
         service_ports: version.service_ports.clone(),
         network: jobs.reach_of(name),
-        addresses: jobs.addresses(name),
+        addresses: jobs.ingress_view().addresses_of(name),
         images: version.digests.pinned_names(),
         tasks: tasks(jobs, name),
         runs: runs.iter().map(run_summary).collect(),

@@ -224,7 +224,7 @@ impl ApiCall<'_> {
         }
         match (&self.request.method, path) {
             (&Method::DELETE, ["job", _]) => {
-                self.caller.jobs.require_no_children(name)?;
+                self.caller.jobs.admission(&self.caller.requester).require_no_children(name)?;
                 self.caller.jobs.remove(name);
             }
             (&Method::DELETE, ["task", "kill", _]) => self.caller.jobs.stop_runs(name),

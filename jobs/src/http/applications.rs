@@ -196,7 +196,7 @@ impl Caller<'_> {
         let mut warnings = Vec::from_iter(self.other_team_warning(&request.name));
         let SecretsToCheck { response: submissions, secrets } = self.read_application(&name, request)?;
         let jobs = self.jobs.start_application(&name, submissions, &self.requester)?;
-        warnings.extend(self.jobs.stranded_children(&jobs));
+        warnings.extend(self.jobs.admission(&self.requester).stranded_children(&jobs));
         let volumes = self.visible_volumes(&name);
         for job in
             jobs.iter().filter(|job| matches!(job.effect, MemberEffect::Started | MemberEffect::Updated))
@@ -221,7 +221,7 @@ impl Caller<'_> {
         }
         let mut warnings = Vec::from_iter(self.other_team_warning(&request.name));
         let jobs = self.jobs.remove_application(&DownRequest { name: name.clone(), ..request.clone() });
-        warnings.extend(self.jobs.stranded_children(&jobs));
+        warnings.extend(self.jobs.admission(&self.requester).stranded_children(&jobs));
         let volumes = self.visible_volumes(&name);
         Ok(ApplicationReceipt { name, jobs, volumes, warnings })
     }

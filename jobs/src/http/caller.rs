@@ -443,7 +443,7 @@ impl<'a> Caller<'a> {
     ) -> Result<(), Refusal> {
         let Some(author) = amended.principal.as_deref() else { return Ok(()) };
         let gets = |team: TeamName, submitter: Option<&str>, name: &str| {
-            self.jobs.has_secret(&Owner { team, submitter: submitter.map(str::to_owned) }, name)
+            self.jobs.inputs.has_secret(&Owner { team, submitter: submitter.map(str::to_owned) }, name)
         };
         // A secret of the team hides a shared one only until the author removes it.
         let is_lent = |name: &String| {

@@ -103,7 +103,7 @@ impl Errand {
         let after = watch.after.as_ref()?;
         let job = jobs.tables().jobs.get(&watch.name)?;
         let mut timeout = Duration::from_millis(watch.timeout_ms).min(MAX_WATCH);
-        if jobs.has_changed_since(&watch.name, Some(after)) {
+        if jobs.revisions.has_changed_since(jobs.tables(), &watch.name, Some(after)) {
             if job.ended_at.is_some() {
                 return None;
             }

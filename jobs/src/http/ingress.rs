@@ -74,7 +74,7 @@ impl Caller<'_> {
         let visible = self.jobs.catalog().services_after(None).filter(|name| self.is_visible(name));
         IngressStatus {
             copies: self.jobs.ingress_view().ingress_reports().map(|report| report.copy.clone()).collect(),
-            addresses: visible.flat_map(|name| self.jobs.addresses(name)).collect(),
+            addresses: visible.flat_map(|name| self.jobs.ingress_view().addresses_of(name)).collect(),
             acme_server: self
                 .jobs
                 .ingress_view()

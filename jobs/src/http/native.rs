@@ -83,11 +83,15 @@ impl Caller<'_> {
         let summary = self.summary(&query.name)?;
         let mut tasks = Vec::new();
         if query.tasks {
-            let changed = self.jobs.tasks_changed_since(&summary.name, query.after.as_ref());
+            let changed = self.jobs.revisions.tasks_changed_since(
+                self.jobs.tables(),
+                &summary.name,
+                query.after.as_ref(),
+            );
             let reports = changed.into_iter().map(|task| views::task(self.jobs, &summary.name, task));
             tasks.extend(reports.filter(|report| !report.earlier));
         }
-        Ok(JobUpdate { revision: self.jobs.revision(), summary, tasks })
+        Ok(JobUpdate { revision: self.jobs.revisions.present(), summary, tasks })
     }
 
     /// Returns the tasks of a job and its runs, or those whose IDs start with the text.
@@ -138,7 +142,7 @@ impl Caller<'_> {
             if !is_listed {
                 return None;
             }
-            let mut service = self.jobs.try_view(|| views::endpoints(self.jobs, name))?;
+            let mut service = self.jobs.focus.try_view(|| views::endpoints(self.jobs, name))?;
             if !query.all_teams {
                 service.labels.clone_from(&self.jobs.current(name).spec.task.labels);
             }
@@ -372,7 +376,7 @@ impl Caller<'_> {
             return Err(Refusal::Conflict(problem));
         }
         self.may_wipe(name)?;
-        self.jobs.require_no_children(name)?;
+        self.jobs.admission(&self.requester).require_no_children(name)?;
         self.jobs.remove(name);
         Ok(())
     }

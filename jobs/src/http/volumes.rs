@@ -88,7 +88,7 @@ impl Caller<'_> {
     /// Applies the rules with which an agent protects the files of a volume.
     fn may_use_files(&self, volume: &VolumeSummary) -> Result<(), Refusal> {
         self.may_use_volume(volume)?;
-        self.may_use_files_of(&self.jobs.jobs_of_volume(volume)?, &volume.team)
+        self.may_use_files_of(&self.jobs.volume_view().jobs_of_volume(volume)?, &volume.team)
     }
 
     fn may_use_volume(&self, volume: &VolumeSummary) -> Result<(), Refusal> {

@@ -94,6 +94,7 @@ impl HolderIndex {
             task_id: task.id.clone(),
             submitter: version.principal.clone(),
             may_submit: jobs
+                .focus
                 .try_view(|| jobs.admission(Requester::SCHEDULER).may_submit_jobs(version))
                 .unwrap_or(false),
             is_ingress: version.spec.ingress().is_some(),

@@ -151,7 +151,7 @@ impl JobsServer {
         for output in out {
             if let Output::Notify(event) = output {
                 for adapter in &mut self.adapters {
-                    self.jobs.try_view(|| adapter.publish(&self.jobs, &self.policy.current(), event));
+                    self.jobs.focus.try_view(|| adapter.publish(&self.jobs, &self.policy.current(), event));
                 }
             } else if let Output::Persist(changes) = output {
                 lock(&self.holders).apply(&self.jobs, changes);

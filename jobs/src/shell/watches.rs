@@ -51,7 +51,7 @@ impl WaitingWatches {
         self.last_serial += 1;
         if let Some(subject) = watch.subject() {
             match &subject {
-                WatchSubject::Job(name) => jobs.watch_job(name),
+                WatchSubject::Job(name) => jobs.revisions.watch(name),
                 WatchSubject::EventAfter(_) => {
                     self.newest_events.insert(jobs.tables().events.last_id());
                 }
@@ -87,7 +87,7 @@ impl WaitingWatches {
 
     /// Removes and returns the requests that may be due.
     pub(super) fn take_affected(&mut self, jobs: &mut Jobs, now: Time) -> Vec<WaitingWatch> {
-        let mut changed: Vec<_> = jobs.take_changed_jobs().into_iter().map(WatchSubject::Job).collect();
+        let mut changed: Vec<_> = jobs.revisions.take_changed().into_iter().map(WatchSubject::Job).collect();
         let newest = jobs.tables().events.last_id();
         changed.extend(
             self.newest_events.iter().copied().filter(|id| *id != newest).map(WatchSubject::EventAfter),

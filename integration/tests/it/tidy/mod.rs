@@ -9,7 +9,7 @@
 //! | `language.rs` | docstrings that are too short, references to unknown documents |
 //! | `json.rs` | the program parses JSON from bytes |
 //! | `names.rs` | type names that are used for too many different things |
-//! | `scheduler.rs` | the parts of the scheduler import each other in one direction |
+//! | `scheduler.rs` | the parts of the scheduler import each other in one direction, and `Jobs` stays small |
 //! | `skips.rs` | tests that pass without having run |
 //! | `architecture.rs` | tests and paths that documents name exist |
 //! | `commands.rs` | commands that messages and documents name exist |

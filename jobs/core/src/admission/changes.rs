@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use api::job_file::{JobId, JobKind, JobSpec, Scale, ServiceSpec, Workload};
 use api::jobs::{JobAdjustment, array_rerun_advice};
+use libactor::Time;
 use protocol::Ranges;
 
 use super::allowances::written_limit;
@@ -12,7 +13,7 @@ use super::numbers::JobPart;
 use super::submissions::{Submission, is_scaling};
 use super::{Admission, AdmittedVersions};
 use crate::answers::Refusal;
-use crate::store::{JobVersion, Mandate, Tables};
+use crate::store::{JobVersion, LimitDelivery, Mandate, Tables};
 
 impl Tables {
     pub(crate) fn require_active(&self, name: &JobId) -> Result<(), Refusal> {
@@ -20,6 +21,19 @@ impl Tables {
             return Ok(());
         }
         Err(Refusal::Conflict(format!("the job '{name}' has ended; submit it again")))
+    }
+
+    /// Records that the running tasks of a job need the time limit of its new version.
+    pub(crate) fn start_limit_delivery(&mut self, version: &JobVersion, old: &JobVersion, now: Time) {
+        let name = &version.spec.name;
+        if let Some(limit) = version.spec.time_limit()
+            && old.spec.time_limit() != Some(limit)
+            && let Some((last, _)) = self.tasks.of(name).next_back()
+        {
+            let delivery =
+                LimitDelivery { version: version.number, limit, last_task: last.serial, repeat_at: now };
+            self.jobs.edit(name).limit_delivery = Some(Box::new(delivery));
+        }
     }
 }
 

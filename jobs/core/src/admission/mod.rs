@@ -17,11 +17,13 @@
 //! | `requester` | the caller of a change |
 //! | `previews` | the effect that a submission would have |
 //! | `catalog`, `history` | the lists of jobs, and the records that may be removed |
+//! | `children` | the schedules that the removal of a job would leave waiting |
 
 mod allowances;
 mod applications;
 mod catalog;
 mod changes;
+mod children;
 mod claims;
 mod environments;
 mod history;

@@ -1,6 +1,6 @@
 //! The results of the elements of a batch job.
 
-use api::job_file::{Array, JobSpec, Progression};
+use api::job_file::{Array, JobKind, JobSpec, Progression};
 use api::jobs::RowState;
 use api::usage::MeasuredUse;
 use protocol::{Ranges, TaskState};
@@ -8,7 +8,8 @@ use protocol::{Ranges, TaskState};
 use super::pods::DecidingEnd;
 use crate::limits::{MAX_ENDED_TASKS, MAX_FOLLOWED_TASKS};
 use crate::store::{
-    Attempt, ElementNotes, ElementResult, JobRecord, LateRanks, MemberEnd, Tables, Tally, only, positions_of,
+    Attempt, AttemptEnd, ElementNotes, ElementResult, EndEffect, JobRecord, LateRanks, MemberEnd, Revisions,
+    Tables, Tally, TaskKey, only, positions_of,
 };
 
 impl JobRecord {
@@ -156,6 +157,34 @@ impl Tables {
         for (key, task) in self.tasks.iter().filter(|(key, _)| !self.is_frozen(&key.job)) {
             let must_stop = task.element.result.is_some() || task.element.pending_end.is_some();
             assert!(!must_stop || task.is_stopping(), "{key} continues after the end of its element");
+        }
+    }
+
+    /// Marks the attempts that were launched together, if the last of them has ended and they have produced no result.
+    /// Their order cannot show that: an earlier attempt can succeed late, and failures stay longer in the history.
+    pub(crate) fn void_run_without_result(
+        &mut self,
+        key: &TaskKey,
+        last: &Attempt,
+        end: AttemptEnd,
+        revisions: &mut Revisions,
+    ) {
+        let version = self.current(&key.job).clone();
+        let spec = &version.spec;
+        let has_other_succeeded =
+            spec.members() == 1 && last.element.is_completed() && end.effect() != EndEffect::Success;
+        let counts = last.element.result.is_some() && !has_other_succeeded;
+        if counts || spec.kind() != JobKind::Batch || self.members(key, last.position).next().is_some() {
+            return;
+        }
+        let first = key.serial.saturating_sub(spec.rank(last.position).into());
+        for serial in first..first + u64::from(spec.members()) {
+            let member = TaskKey { job: key.job.clone(), serial };
+            if self.ended.contains_key(&member) {
+                let attempt = self.ended.edit(&member);
+                attempt.is_void = true;
+                attempt.revision = revisions.advance();
+            }
         }
     }
 }

@@ -19,11 +19,13 @@
 //! | `load`, `gpus` | the amounts by which agents are indexed, and the entries for models of GPUs |
 //! | `task_counts` | the number of a job's tasks in each rack, zone or other group of agents |
 //! | `obstacles` | the reasons with which other parts reject an agent |
+//! | `readiness` | the effect of a silent host on the reported states of its tasks |
 
 mod bookings;
 mod gpus;
 mod load;
 mod obstacles;
+mod readiness;
 mod standing;
 mod task_counts;
 #[cfg(test)]

@@ -12,7 +12,7 @@ use protocol::{ExecutorId, TaskState};
 use crate::admission::Requester;
 use crate::answers::Refusal;
 use crate::limits::{RETRY_INTERVAL, TASKS_PER_TURN};
-use crate::store::{JobVersion, LimitDelivery, Mandate};
+use crate::store::Mandate;
 use crate::{Jobs, Output};
 
 impl Jobs {
@@ -70,20 +70,6 @@ impl Jobs {
         job.queued_at = Some(self.clock.now());
         self.record_event(name, "released".to_owned());
         Ok(())
-    }
-
-    /// Records that the running tasks of a job need the time limit of its new version.
-    pub(super) fn start_limit_delivery(&mut self, version: &JobVersion, old: &JobVersion) {
-        let name = &version.spec.name;
-        if let Some(limit) = version.spec.time_limit()
-            && old.spec.time_limit() != Some(limit)
-            && let Some((last, _)) = self.tables.tasks.of(name).next_back()
-        {
-            let repeat_at = self.clock.now();
-            let delivery =
-                LimitDelivery { version: version.number, limit, last_task: last.serial, repeat_at };
-            self.tables.jobs.edit(name).limit_delivery = Some(Box::new(delivery));
-        }
     }
 
     /// Sends the time limit of a job to the tasks that have not confirmed it.

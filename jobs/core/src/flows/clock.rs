@@ -7,7 +7,7 @@ use api::job_file::{JobId, Schedule};
 use libactor::Time;
 
 use crate::Jobs;
-use crate::limits::{CLOCK_CHECK_INTERVAL, CLOCK_PROBATION, CLOCK_TOLERANCE, MAX_EARLY_RUN};
+use crate::limits::{CLOCK_PROBATION, CLOCK_TOLERANCE, MAX_EARLY_RUN};
 use crate::time::{format_time, next_run};
 
 /// Returns whether the next time of a schedule was computed by a clock that was ahead of `now` by more than
@@ -44,12 +44,6 @@ impl Jobs {
         for name in self.tables.jobs.keys_where(|job| job.ended_at.is_none()) {
             self.review_in_portion(name);
         }
-    }
-
-    /// Returns the reading of the clock at which the machine must handle an alarm, or notice that the clock
-    /// was set.
-    pub(crate) fn wake_time(&self, alarm: Time) -> Time {
-        self.clock.reading().locate(alarm).min(self.clock.reading() + CLOCK_CHECK_INTERVAL)
     }
 
     /// Corrects the times that a clock has recorded which was ahead. A schedule that is ahead by at most

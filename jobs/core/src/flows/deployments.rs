@@ -6,7 +6,7 @@ use api::job_file::JobId;
 use libactor::Time;
 use protocol::{TeamName, Uuid};
 
-use crate::store::{AppGroup, Deployment, JobRecord};
+use crate::store::{AppGroup, Deployment};
 use crate::{JobEvent, Jobs, Output};
 
 /// The moments of a deployment that subscribers learn of.
@@ -39,12 +39,11 @@ impl Jobs {
             if let Some(other) = self.deployment_of(name) {
                 self.cancel_deployment(other.clone());
             }
-            self.deployment_ids.insert(name.clone(), id.clone());
         }
         let at = jobs.keys().map(|name| self.current(name).at).fold(self.clock.now(), Time::max);
         let deployment = Deployment { at, jobs };
         self.tables.deployments.insert(id.clone(), deployment.clone());
-        self.changed_deployments.insert(id.clone());
+        self.deployments.add(&id, &deployment);
         let stage = DeploymentStage::Started;
         self.held.push(Output::Notify(JobEvent::Deployment { id: id.clone(), deployment, stage }));
         id
@@ -52,14 +51,7 @@ impl Jobs {
 
     /// Returns the ID of the unfinished deployment that changes a service.
     pub fn deployment_of(&self, name: &JobId) -> Option<&JobId> {
-        self.deployment_ids.get(name)
-    }
-
-    pub(crate) fn index_deployments(&mut self) {
-        for (id, deployment) in self.tables.deployments.iter() {
-            self.deployment_ids.extend(deployment.jobs.keys().map(|name| (name.clone(), id.clone())));
-            self.changed_deployments.insert(id.clone());
-        }
+        self.deployments.of(name)
     }
 
     /// Stops tracking a deployment. Its services continue as they are.
@@ -69,40 +61,15 @@ impl Jobs {
 
     fn end_deployment(&mut self, id: JobId, stage: DeploymentStage) {
         if let Some(deployment) = self.tables.deployments.remove(&id) {
-            for name in deployment.jobs.keys() {
-                self.deployment_ids.remove(name);
-            }
+            self.deployments.remove(&deployment);
             self.held.push(Output::Notify(JobEvent::Deployment { id, deployment, stage }));
         }
     }
 
-    /// Notes that the deployment of a service may have finished.
-    pub(crate) fn touch_deployment(&mut self, name: &JobId) {
-        self.changed_deployments.extend(self.deployment_ids.get(name).cloned());
-    }
-
-    /// Reports whether the services of a deployment are ready or stopped. A failed deployment stays listed, because
-    /// clients take its absence for success.
-    fn has_finished(&self, deployment: &Deployment) -> bool {
-        let is_settled = |job: &JobRecord| job.rollout.is_none() && !job.is_stopping();
-        deployment.jobs.keys().filter_map(|name| self.tables.jobs.get(name)).map(Box::as_ref).all(is_settled)
-    }
-
     /// Ends the deployments that have finished.
     pub(crate) fn finish_deployments(&mut self) {
-        for id in std::mem::take(&mut self.changed_deployments) {
-            if self.tables.deployments.get(&id).is_some_and(|deployment| self.has_finished(deployment)) {
-                self.end_deployment(id, DeploymentStage::Succeeded);
-            }
-        }
-    }
-
-    /// Checks that no finished deployment is overlooked.
-    pub(crate) fn check_deployments(&self) {
-        for (id, deployment) in self.tables.deployments.iter() {
-            let is_due = self.changed_deployments.contains(id)
-                || deployment.jobs.keys().any(|name| self.awaits_review(name));
-            assert!(is_due || !self.has_finished(deployment), "the deployment {id} must end");
+        for id in self.deployments.take_finished(&self.tables) {
+            self.end_deployment(id, DeploymentStage::Succeeded);
         }
     }
 }

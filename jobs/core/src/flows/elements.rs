@@ -5,7 +5,7 @@
 
 use api::job_file::{JobId, JobKind};
 use api::jobs::exit_status::SIGNALED;
-use api::jobs::{JobRow, RowState, WaitReason};
+use api::jobs::{RowState, WaitReason};
 use protocol::Ranges;
 
 use crate::Jobs;
@@ -60,7 +60,7 @@ impl Jobs {
             if notes.is_completed() {
                 self.tables.jobs.edit(&key.job).tally.add_late_ranks(&notes.late);
             }
-            self.archive_rows(&key.job, self.job(&key.job).ended_row(task, notes));
+            self.tables.archive_rows(&key.job, self.job(&key.job).ended_row(task, notes), self.clock.now());
             self.stale.extend(self.reviews.take_task_followers(&key.job));
         }
     }
@@ -77,7 +77,7 @@ impl Jobs {
         let spec = &version.spec;
         let mut waiting = elements.clone();
         waiting.subtract(&elements_of(spec, self.tasks(name)));
-        self.archive_rows(name, self.job(name).unstarted_rows(&waiting, result));
+        self.tables.archive_rows(name, self.job(name).unstarted_rows(&waiting, result), self.clock.now());
         let is_ended = |task: &Attempt| elements.contains(&only(spec.element(task.position)));
         for key in self.tables.tasks.keys_of_where(name, is_ended) {
             let mut own = result.clone();
@@ -210,17 +210,5 @@ impl Jobs {
             self.record_event(name, event);
         }
         Ok(())
-    }
-
-    fn archive_rows(&mut self, name: &JobId, rows: impl IntoIterator<Item = JobRow>) {
-        // The leader that can read a frozen job sees the ends of its tasks again.
-        if self.current(name).job_number != 0 && !self.tables.is_frozen(name) {
-            for mut row in rows {
-                if let Some(steps) = &mut row.steps {
-                    self.tables.step_budget.charge(self.clock.now(), name.team(), steps);
-                }
-                self.tables.ended_rows.push(row);
-            }
-        }
     }
 }

@@ -1,7 +1,5 @@
 //! Turns the changes of jobs and agents into events.
 
-use std::collections::BTreeMap;
-
 use api::events::EventKind;
 use api::job_file::{JobId, JobKind};
 use api::notifications::NotifyRule;
@@ -9,7 +7,6 @@ use protocol::{AgentId, Owner, TeamName};
 
 use crate::Jobs;
 use crate::answers::Refusal;
-use crate::events::TeamActivity;
 use crate::limits::{MAX_EVENTS, MAX_LOGGED_BATCH_FAILURES, MAX_MESSAGE_CHARS};
 use crate::store::{Attempt, EventId, JobVersion, RecordedEvent, responsible_team};
 
@@ -30,10 +27,6 @@ impl Jobs {
         // Most jobs have only one or two events.
         events.reserve_exact(1);
         events.push_back(RecordedEvent { at: self.clock.now(), message });
-    }
-
-    pub(crate) fn activity(&self) -> &BTreeMap<TeamName, TeamActivity> {
-        self.events.activity()
     }
 
     /// Logs an event of an existing job, and notifies those who have asked for it.

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use api::events::EventKind;
 use protocol::task::ExecutorReport;
-use protocol::{FrameworkId, Owner, Role, TaskState};
+use protocol::{FrameworkId, TaskState};
 use scheduler_driver::core::Callback;
 
 use crate::alarms::Alarm;
-use crate::framework::{RoleNeed, RoleUse, Subscription, new_framework_id};
+use crate::framework::{Subscription, new_framework_id};
 use crate::limits::RETRY_INTERVAL;
 use crate::store::{FrameworkRecord, JobResult};
 use crate::{Jobs, Output};
@@ -31,7 +31,7 @@ impl Jobs {
     /// Reports whether any record needs the framework. The master shows ended tasks, and thus their logs, only as long
     /// as their framework exists.
     fn needs_framework(&self) -> bool {
-        !self.tables.jobs.is_empty() || self.has_storage()
+        !self.tables.jobs.is_empty() || self.volumes.has_storage(&self.tables)
     }
 
     /// Subscribes as the stored framework, or as a new one if that is needed. The scheduler chooses the ID itself, so
@@ -182,25 +182,6 @@ impl Jobs {
         self.reconcile();
     }
 
-    /// Adds the uses of roles for storage to other uses, and returns the permitted ones.
-    fn with_storage_uses(&self, mut uses: BTreeSet<RoleUse>) -> Vec<RoleUse> {
-        let new = |role: &Role, owner| self.subscription.role_use(role, owner, RoleNeed::Storage);
-        for (_, claim) in self.tables.released_volumes() {
-            let owner = Owner { submitter: claim.reserver.principal.clone(), ..Owner::default() };
-            uses.insert(new(&claim.reserver.role, owner));
-        }
-        for volume in self.volumes.ordered() {
-            let team = self.policy.directory.team_of_role(&volume.role);
-            uses.insert(new(&volume.role, Owner { team, submitter: None }));
-        }
-        for key in self.volumes.disks.deferred_tasks() {
-            let Some(task) = self.tables.tasks.get(key) else { continue };
-            let version = self.tables.version(&key.job, task.version);
-            uses.insert(new(&version.spec.role(), version.owner()));
-        }
-        uses.into_iter().filter(|one| self.queue_view().is_permitted(&one.role)).collect()
-    }
-
     /// Sends the description of the framework, if the master lacks the present one. It precedes the held outputs from
     /// `position` on, which may need its roles.
     pub(crate) fn update_roles(&mut self, position: usize) {
@@ -225,31 +206,23 @@ impl Jobs {
         }
     }
 
-    /// Returns the roles that the last pass has used, as far as the master still accepts them.
-    fn required_roles(&self) -> BTreeSet<Role> {
-        self.queue
-            .required_roles()
-            .iter()
-            .filter(|role| self.queue_view().is_permitted(role))
-            .cloned()
-            .collect()
-    }
-
     /// Changes the roles of the framework if they are outdated. Returns whether they have changed.
     fn revise_roles(&mut self) -> bool {
         if self.subscription.has_stale_roles() {
             return self.choose_roles();
         }
         self.subscription.lacks_room_for(self.queue.required_roles())
-            && self
-                .subscription
-                .exchange_roles(&self.required_roles(), &self.with_storage_uses(BTreeSet::new()))
+            && self.subscription.exchange_roles(
+                &self.queue_view().required_roles(),
+                &self.queue_view().with_storage_uses(BTreeSet::new(), &self.volumes),
+            )
     }
 
     /// Chooses the roles of the framework. Returns whether they have changed.
     fn choose_roles(&mut self) -> bool {
-        let uses = self.with_storage_uses(self.queue.role_uses(&self.subscription));
+        let uses =
+            self.queue_view().with_storage_uses(self.queue.role_uses(&self.subscription), &self.volumes);
         self.fleet.count_steps(uses.len());
-        self.subscription.choose_roles(&self.required_roles(), uses)
+        self.subscription.choose_roles(&self.queue_view().required_roles(), uses)
     }
 }

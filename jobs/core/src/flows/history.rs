@@ -25,7 +25,7 @@ impl Jobs {
         self.tables.jobs.remove(name);
         self.revisions.note_change(name);
         self.indexes.history.note_removal(name.team());
-        self.touch_deployment(name);
+        self.deployments.touch(name);
         self.indexes.catalog.remove(name);
         self.indexes.claims.release(name);
         self.routing.ingress.access_logs.remove(name);

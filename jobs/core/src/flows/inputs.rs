@@ -83,17 +83,6 @@ impl Jobs {
         self.record_event(name, format!("scaled from {previous} to {size}: {reason}"));
     }
 
-    pub(crate) fn check_autoscalers(&self) {
-        for (name, job) in
-            self.tables.jobs.iter().filter(|(name, job)| job.is_active() && !self.tables.is_unreadable(name))
-        {
-            let Some(rules) = self.current(name).spec.autoscale() else { continue };
-            let is_bounded = job.scaled_to.is_some_and(|size| (rules.min..=rules.max).contains(&size));
-            assert!(is_bounded, "{name} must stay within its bounds");
-            assert!(self.inputs.autoscalers.contains_key(name), "{name} must be observed");
-        }
-    }
-
     /// Returns the state of the autoscaler, unless the job is no active service with one.
     pub(crate) fn scaling_status(&self, name: &JobId) -> Option<ScalingStatus> {
         let size = self.tables.scaled_size(name)?;
@@ -266,11 +255,6 @@ impl Jobs {
             job.inputs.get_or_insert_default().has_failed_rewrite = false;
             job.update_failure = None;
         }
-    }
-
-    /// Reports whether the tasks of an owner get a stored secret for a name.
-    pub fn has_secret(&self, owner: &protocol::Owner, name: &str) -> bool {
-        self.inputs.configuration.has_secret(owner, name)
     }
 
     /// Replaces the list of secrets. The next tick updates the services whose secrets have new values.

@@ -1,16 +1,15 @@
 //! Direct launches, and the conflicts with which the master refuses them.
 
 use api::allocation::AllocatedNode;
-use api::job_file::{ALL_AGENTS, JobId, JobKind};
+use api::job_file::{ALL_AGENTS, JobId};
 use protocol::messages::Call;
 use protocol::planning::{DirectOffer, LaunchConflict};
-use protocol::recovery::{TaskGrants, TaskOrigin, Work};
 use protocol::{Filters, Operation, Resources, TaskState};
 
 use crate::fleet::{BookingKey, Standing, ip_of};
 use crate::focus::PanicSite;
 use crate::inputs::address_bytes;
-use crate::launch::{TaskContext, stable_hash, whole_units};
+use crate::launch::TaskContext;
 use crate::placement::{Fit, Placement};
 use crate::store::{
     Attempt, ClusterFault, JobVersion, Reserver, StopCause, TaskKey, VolumeClaim, VolumeKey, retry_key,
@@ -19,21 +18,6 @@ use crate::volumes::named_keys;
 use crate::{Jobs, Output};
 
 impl Jobs {
-    /// Describes a member of a gang for the other members.
-    fn allocated_node(&self, version: &JobVersion, member: &Placement) -> AllocatedNode {
-        let agent = &self.fleet.visit(&member.agent_id).capacity;
-        let ports = &member.fit.ports[version.spec.task.ports.len()..];
-        AllocatedNode {
-            host: agent.info.hostname.clone(),
-            ip: ip_of(&agent.address),
-            port: ports[0],
-            server_port: ports.get(1).copied().unwrap_or_default(),
-            cpus: whole_units(member.fit.parts[0].cpus()),
-            gpus: whole_units(member.fit.parts[0].gpus()),
-            mem_mb: whole_units(member.fit.parts[0].mem()),
-        }
-    }
-
     /// Records one task or all members of a gang, and sends them to the master in one call. Returns the size of the
     /// addresses for their templates in bytes, which `Tables::launch_bytes` omits.
     pub(super) fn launch(&mut self, version: &JobVersion, placements: Vec<Placement>) -> u64 {
@@ -41,7 +25,7 @@ impl Jobs {
         let peers: Option<Vec<AllocatedNode>> = version
             .spec
             .gang()
-            .map(|_| placements.iter().map(|member| self.allocated_node(version, member)).collect());
+            .map(|_| placements.iter().map(|member| self.sites().allocated_node(version, member)).collect());
         self.note_retry(&version.spec.name, &placements);
         let mut offer_ids = Vec::new();
         let mut operations = Vec::new();
@@ -145,7 +129,7 @@ impl Jobs {
         let retry = self.tables.jobs[name].retries.get(&retry_key(&version.spec, task.position));
         let attempt = retry.map_or(0, |retry| retry.failures);
         let restarts = self.job(name).restart_count(task.position);
-        let origin = Some(self.origin(version, key, task));
+        let origin = Some(self.origins.describe(&self.tables, &self.recovery, version, key, task));
         let inherited = self.tables.environment_of(version);
         let files = self.templates().files_on(version, &task.agent_id);
         let bound_peers = self.volume_view().bound_peers(name);
@@ -167,34 +151,6 @@ impl Jobs {
             files,
         }
         .operation(parts)
-    }
-
-    fn origin(&mut self, version: &JobVersion, key: &TaskKey, task: &Attempt) -> TaskOrigin {
-        let job = &self.tables.jobs[&key.job];
-        let mut work = Work {
-            job: key.job.to_string(),
-            tag: job.tag.clone(),
-            version: version.number,
-            template: version.template,
-            fingerprint: self.last_work.fingerprint,
-            submitted_at: protocol::UnixTime(job.submitted_at.as_nanos()),
-            is_service: version.spec.kind() == JobKind::Service,
-            epoch: self.recovery.epoch(),
-            last_number: version.last_number(),
-        };
-        if work != self.last_work {
-            work.fingerprint = self.tables.submitted_fingerprint(&version.spec);
-            self.last_work = work.clone();
-        }
-        let claims =
-            named_keys(&version.spec).into_iter().filter_map(|volume| self.tables.volumes.get(&volume));
-        let secrets = job.inputs.iter().flat_map(|inputs| &inputs.secrets);
-        let grants = TaskGrants {
-            claims: claims.map(|claim| stable_hash(&claim.id)).collect(),
-            secrets: secrets.map(|(name, stamp)| (stable_hash(name), *stamp)).collect(),
-            ..TaskGrants::default()
-        };
-        TaskOrigin { work, position: task.position, serial: key.serial, ports: task.ports.clone(), grants }
     }
 
     /// Returns a task to the queue after the master has refused it. That is no failure, and only an attached job

@@ -218,13 +218,6 @@ impl Jobs {
         result.ok()
     }
 
-    /// Returns the result of code that only reads the machine, unless it panics. No job is marked for that.
-    pub fn try_view<T>(&self, view: impl FnOnce() -> T) -> Option<T> {
-        let result = contain(view);
-        self.focus.take_interrupted();
-        result.ok()
-    }
-
     pub(crate) fn panic_if_planted(&self, name: &JobId, site: PanicSite) {
         self.focus.panic_if_planted(&self.tables, name, site);
     }

@@ -43,11 +43,6 @@ impl Jobs {
         self.fleet.agent(id)
     }
 
-    /// Returns the active tasks on an agent, which need not be registered.
-    pub fn tasks_on(&self, id: &AgentId) -> impl Iterator<Item = &TaskKey> + use<'_> {
-        self.fleet.tasks_on(id)
-    }
-
     /// Completes the size of a batch job that was submitted before its first suitable agent.
     pub(super) fn settle_size(&mut self, name: &JobId) {
         let current = self.current(name);
@@ -155,7 +150,9 @@ impl Jobs {
         if self.pacing.is_queue_incomplete() {
             return;
         }
-        if self.clock.now() < self.pacing.pass_waits_until() && !self.outdated_for_pass().is_empty() {
+        if self.clock.now() < self.pacing.pass_waits_until()
+            && !self.snapshot().outdated_for_pass(&self.pacing).is_empty()
+        {
             self.timers.set(Alarm::Pass, self.pacing.pass_waits_until());
             return;
         }
@@ -249,7 +246,7 @@ impl Jobs {
         let Some(address) = self.agent(id).map(|agent| agent.address.clone()) else { return };
         let is_outdated =
             |key: &&TaskKey| self.tables.tasks.get(*key).is_some_and(|task| task.agent_address != address);
-        let outdated: Vec<TaskKey> = self.tasks_on(id).filter(is_outdated).cloned().collect();
+        let outdated: Vec<TaskKey> = self.fleet.tasks_on(id).filter(is_outdated).cloned().collect();
         for key in outdated {
             let task = self.tables.tasks.edit(&key);
             task.ip = ip_of(&address);

@@ -39,7 +39,7 @@ impl Jobs {
         for (id, capacity) in &mut update.agents {
             if let Some((capacity, inventory)) = capacity.as_mut().zip(found.inventories.remove(id)) {
                 named.extend(inventory.tasks.iter().map(|task| task.origin.work.job.as_str().into()));
-                named.extend(self.tasks_on(id).map(|key| key.job.clone()));
+                named.extend(self.fleet.tasks_on(id).map(|key| key.job.clone()));
                 if !self.recovery.has_reported(id) {
                     arrived.push(id.clone());
                 }

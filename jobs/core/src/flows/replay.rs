@@ -29,7 +29,7 @@ impl Jobs {
         for task in &mut launch.ended {
             if let Some(attempt) = task.attempt.take() {
                 task.key = self.recovery().free_key(task.key.clone());
-                self.note_earlier_start(name, attempt.launched_at);
+                self.tables.note_earlier_start(name, attempt.launched_at);
                 self.tables.add_task(task.key.clone(), *attempt);
             }
         }
@@ -89,18 +89,6 @@ impl Jobs {
             self.book_task(&key);
         } else {
             self.end_task(&key);
-        }
-    }
-
-    /// Records that the current version of a job has had a task, so that it had met its conditions.
-    pub(super) fn note_earlier_start(&mut self, name: &JobId, launched_at: Time) {
-        let is_batch = self.current(name).spec.kind() == JobKind::Batch;
-        let job = self.tables.jobs.edit(name);
-        job.released = true;
-        if is_batch {
-            job.tally.has_started = true;
-            // Attempts from before the submission belong to an earlier job, so neither their files nor their late results count.
-            job.submitted_at = job.submitted_at.min(launched_at);
         }
     }
 }

@@ -2,33 +2,16 @@
 
 use std::time::Duration;
 
-use api::job_file::{JobId, JobKind};
+use api::job_file::JobId;
 
 use crate::Jobs;
 use crate::admission::JobPart;
 use crate::limits::RANK_PATIENCE;
 use crate::store::{
-    Attempt, AttemptEnd, EndEffect, JobResult, MemberEnd, Outcome, StopCause, TaskKey, only, positions_of,
+    Attempt, EndEffect, JobResult, MemberEnd, Outcome, StopCause, TaskKey, only, positions_of,
 };
 
 impl Jobs {
-    /// Returns the active members of a task's gang, unless they have received a change that always goes to all of them.
-    /// Only the first and the last member are tested, because each member's end asks again. A member that a recovery has added
-    /// between them gets the change when it has become one of the two. `has_change` returns nothing for a member
-    /// that cannot get the change.
-    fn members_without(
-        &self,
-        key: &TaskKey,
-        position: u32,
-        has_change: impl Fn(&Attempt) -> Option<bool>,
-    ) -> Vec<TaskKey> {
-        let mut tests = self.tables.members(key, position).filter_map(|(_, member)| has_change(member));
-        if ![tests.next(), tests.next_back()].contains(&Some(false)) {
-            return Vec::new();
-        }
-        self.tables.members(key, position).map(|(member, _)| member.clone()).collect()
-    }
-
     /// Decides the result of a job that needs no further task. This cannot wait for the next review, because a stop
     /// could arrive first.
     pub(super) fn conclude_if_complete(&mut self, name: &JobId) {
@@ -77,7 +60,7 @@ impl Jobs {
         let needs_proof = spec.placement.queue.no_requeue && !may_have_run && !deciding.end.is_failure();
         let must_wait = (succeeds || needs_proof || (deciding.end.is_failure() && has_run)) && has_others;
         let pending = must_wait.then_some(&deciding);
-        let others = self.members_without(key, task.position, |member| {
+        let others = self.tables.members_without(key, task.position, |member| {
             Some(member.element.pending_end.as_ref() == pending)
         });
         let is_killed =
@@ -94,29 +77,6 @@ impl Jobs {
         }
         if !must_wait {
             self.judge_gang(key, task, deciding);
-        }
-    }
-
-    /// Marks the attempts that were launched together, if the last of them has ended and they have produced no result.
-    /// Their order cannot show that: an earlier attempt can succeed late, and failures stay longer in the history.
-    pub(super) fn void_run_without_result(&mut self, key: &TaskKey, last: &Attempt, end: AttemptEnd) {
-        let version = self.current(&key.job).clone();
-        let spec = &version.spec;
-        let has_other_succeeded =
-            spec.members() == 1 && last.element.is_completed() && end.effect() != EndEffect::Success;
-        let counts = last.element.result.is_some() && !has_other_succeeded;
-        if counts || spec.kind() != JobKind::Batch || self.tables.members(key, last.position).next().is_some()
-        {
-            return;
-        }
-        let first = key.serial.saturating_sub(spec.rank(last.position).into());
-        for serial in first..first + u64::from(spec.members()) {
-            let member = TaskKey { job: key.job.clone(), serial };
-            if self.tables.ended.contains_key(&member) {
-                let attempt = self.tables.ended.edit(&member);
-                attempt.is_void = true;
-                attempt.revision = self.revisions.advance();
-            }
         }
     }
 
@@ -180,7 +140,7 @@ impl Jobs {
             matches!(stop.cause, StopCause::OtherRank | StopCause::Preemption | StopCause::Requeue { .. })
                 .then_some(true)
         };
-        for member in self.members_without(key, position, stops_with_all) {
+        for member in self.tables.members_without(key, position, stops_with_all) {
             self.stop_task(&member, StopCause::OtherRank);
         }
     }

@@ -1,7 +1,5 @@
 //! The review of a job: requests its plans from the reconciler, and carries them out.
 
-use std::collections::BTreeSet;
-
 use api::events::EventKind;
 use api::job_file::{JobId, JobKind, Workload};
 use protocol::AgentId;
@@ -77,24 +75,12 @@ impl Jobs {
         }
     }
 
-    /// Returns the postponed jobs for which a pass could launch too much, or whose released resources it could give away.
-    pub(super) fn outdated_for_pass(&self) -> Vec<JobId> {
-        let concerns_pass = |name: &&JobId| {
-            self.queue.waits_for_resources(name)
-                || self.queue.is_returning(name)
-                || self.queue.has_unkept_places(name)
-                || (self.is_active(name)
-                    && (self.current(name).is_finite() || self.rosters.contains_key(*name)))
-        };
-        self.pacing.postponed().filter(concerns_pass).cloned().collect()
-    }
-
     /// Brings the demands and the subnets up to date, despite their pauses.
     pub(super) fn review_before_pass(&mut self) {
         loop {
             self.routing.network.admit_applicants(|name| self.queue.waits_for_resources(name));
             self.advance_network();
-            let outdated = self.outdated_for_pass();
+            let outdated = self.snapshot().outdated_for_pass(&self.pacing);
             if outdated.is_empty() {
                 break;
             }
@@ -111,13 +97,13 @@ impl Jobs {
         self.tables.visits() + self.fleet.steps()
     }
 
-    pub(super) fn awaits_review(&self, name: &JobId) -> bool {
+    pub(crate) fn awaits_review(&self, name: &JobId) -> bool {
         self.stale.contains(name) || self.tables.is_unreviewed(name) || self.pacing.is_postponed(name)
     }
 
     fn review_job(&mut self, name: &JobId) {
         self.queue.forget_unkept_places(name);
-        self.touch_deployment(name);
+        self.deployments.touch(name);
         if !self.tables.jobs.contains_key(name) {
             return;
         }
@@ -273,18 +259,6 @@ impl Jobs {
     pub(super) fn note_post(&mut self, name: &JobId, id: &AgentId) {
         if let Some(roster) = self.rosters.get_mut(name) {
             roster.note_change(id);
-        }
-    }
-
-    pub(crate) fn check_posts(&self) {
-        for name in self.rosters.keys() {
-            if !self.awaits_review(name) && !self.tables.is_marked(name) {
-                self.job(name).check_roster();
-            }
-            let mut agents = BTreeSet::new();
-            for task in self.tasks(name).filter(|task| !task.is_stopping() && !self.awaits_review(name)) {
-                assert!(agents.insert(&task.agent_id), "{name} must have one task on {}", task.agent_id);
-            }
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Passes jobs and agents to the network and to the ingress, and their messages back.
 
-use api::ingress::{IngressReport, RouteAddress};
+use api::ingress::IngressReport;
 use api::job_file::JobId;
 use api::jobs::ServiceReach;
 
@@ -47,18 +47,13 @@ impl Jobs {
         Ok(())
     }
 
-    /// Returns the addresses of an existing job at the ingress, without those whose state cannot be known.
-    pub fn addresses(&self, job: &JobId) -> Vec<RouteAddress> {
-        self.ingress_view().addresses_of(job)
-    }
-
     /// Returns the certificates for all routes.
     pub fn certificate_needs(&self) -> CertificateNeeds {
         let mut needs = self.ingress_view().needs_without_names();
         for name in
             self.catalog().services_after(None).filter(|name| self.tables.jobs[*name].ended_at.is_none())
         {
-            self.try_view(|| needs.add(self.current(name)));
+            self.focus.try_view(|| needs.add(self.current(name)));
         }
         needs
     }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use api::application::{MemberChange, MemberEffect};
 use api::job_file::{CommandLine, JobId, JobKind, JobSpec, Workload};
 use libactor::Time;
 
@@ -116,7 +115,7 @@ impl Jobs {
             timetable.consecutive_failures += 1;
         }
         let mut skipped = 0;
-        for child in self.children(name) {
+        for child in self.admission(requester).children(name) {
             let version = self.current(&child).clone();
             let Some(schedule) = version.spec.schedule().filter(|schedule| !schedule.paused) else {
                 continue;
@@ -160,44 +159,5 @@ impl Jobs {
         let cost = Duration::from_millis(60_000 / MAX_TEAM_RUNS_PER_MINUTE);
         let now = self.clock.reading().since(Time::default());
         team.is_default() || self.dependent_runs.admit(&team, cost, DEPENDENT_RUNS_BURST, now)
-    }
-
-    /// Checks that the removal of a job leaves no schedule waiting for it.
-    ///
-    /// # Errors
-    /// An active job names it as a parent.
-    pub fn require_no_children(&self, name: &JobId) -> Result<(), Refusal> {
-        let Some(child) = self.children(name).into_iter().next() else { return Ok(()) };
-        Err(Refusal::Conflict(format!(
-            "'{}' runs after '{}', and would never run again; first remove that job, or change its parents",
-            child.base(),
-            name.base()
-        )))
-    }
-
-    /// Returns a warning for each stopped or removed job of an application that a schedule still waits for.
-    pub fn stranded_children(&self, changes: &[MemberChange]) -> Vec<String> {
-        let ended = changes
-            .iter()
-            .filter(|change| matches!(change.effect, MemberEffect::Stopped | MemberEffect::Removed));
-        let warnings = ended.filter_map(|change| {
-            let child = self.children(&change.name).into_iter().next()?;
-            Some(format!(
-                "{child} runs after {}, so it will not run until that job is started again",
-                change.name
-            ))
-        });
-        warnings.collect()
-    }
-
-    /// Returns the active jobs whose schedule names this one as a parent.
-    pub(crate) fn children(&self, name: &JobId) -> Vec<JobId> {
-        let followers = self.indexes.history.followers(name);
-        let active = followers.filter(|other| self.is_active(other) && !self.recovery.is_unsettled(other));
-        let children = active.filter(|other| {
-            let schedule = self.current(other).spec.schedule();
-            schedule.is_some_and(|schedule| schedule.parents.iter().any(|parent| parent.job == *name))
-        });
-        children.cloned().collect()
     }
 }

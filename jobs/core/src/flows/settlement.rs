@@ -264,7 +264,7 @@ impl Jobs {
         let AdoptedTask { key, attempt, has_lost_token } = self.recovery().record_for(name, stray);
         let id = attempt.id.clone();
         if attempt.template == self.current(name).template {
-            self.note_earlier_start(name, attempt.launched_at);
+            self.tables.note_earlier_start(name, attempt.launched_at);
         }
         self.tables.add_task(key.clone(), attempt);
         if has_lost_token {
@@ -307,7 +307,7 @@ impl Jobs {
             task.confirmed = false;
             self.timers.set(Alarm::Reconcile, self.clock.now());
             identified += 1;
-            self.note_earlier_start(name, self.tables.tasks[&key].launched_at);
+            self.tables.note_earlier_start(name, self.tables.tasks[&key].launched_at);
             self.book_task(&key);
             self.touch_task(&key);
         }

@@ -19,7 +19,7 @@ impl Jobs {
             return;
         }
         let wanted = self.job(name).unfinished_size() as usize;
-        let ready = self.count_possibly_ready(name);
+        let ready = self.job(name).count_possibly_ready();
         let job = &self.tables.jobs[name];
         if !job.is_active() {
             self.end_shortage(name, "is stopped, and needs no instances");

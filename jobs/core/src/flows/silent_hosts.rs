@@ -7,11 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::cluster::Silence;
 use api::events::EventKind;
-use api::job_file::{JobId, JobKind, JobSpec};
-use protocol::{AgentId, Reason, Source, TaskState, TaskStatus};
+use api::job_file::{JobKind, JobSpec};
+use protocol::{AgentId, Source, TaskState, TaskStatus};
 
-use crate::attempts::has_ended;
-use crate::store::{Attempt, TaskCondition, TaskKey};
+use crate::store::TaskKey;
 use crate::{Jobs, Output};
 
 /// Returns the stage at which a task counts as unreachable. A needless replacement is cheap only for a plain service.
@@ -26,32 +25,6 @@ fn tolerated_silence(spec: &JobSpec) -> Silence {
 }
 
 impl Jobs {
-    /// Reports whether users see a task as ready. Routes retain a task on a silent host until it is unreachable.
-    pub fn is_ready(&self, task: &Attempt) -> bool {
-        // A new leader needs some seconds to suspect a host, even if that host has long been dead.
-        let has_responded = task.confirmed || self.fleet.agent(&task.agent_id).is_some();
-        has_responded && self.may_be_ready(task)
-    }
-
-    /// Returns the number of a job's tasks that users see as ready.
-    pub(crate) fn count_ready(&self, name: &JobId) -> usize {
-        let unconfirmed = self.tables.tasks_with(name, TaskCondition::Unconfirmed);
-        let absent = unconfirmed.filter(|task| self.may_be_ready(task) && !self.is_ready(task));
-        self.count_possibly_ready(name) - absent.count()
-    }
-
-    /// Returns the number of a job's tasks for which [`Self::may_be_ready`] holds.
-    pub(super) fn count_possibly_ready(&self, name: &JobId) -> usize {
-        let endangered = self.job(name).endangered_attempts();
-        let silent = endangered.filter(|task| task.is_serving() && !self.may_be_ready(task));
-        self.tables.count_serving(name) - silent.count()
-    }
-
-    /// Reports whether a task was ready at its last report, and its host is not suspected.
-    pub(crate) fn may_be_ready(&self, task: &Attempt) -> bool {
-        task.is_serving() && self.fleet.silence(&task.agent_id).is_none()
-    }
-
     pub(crate) fn follow_silences(&mut self, silences: BTreeMap<AgentId, Silence>, out: &mut Vec<Output>) {
         for id in self.fleet.replace_silences(silences) {
             let silence = self.fleet.silence(&id);
@@ -88,14 +61,6 @@ impl Jobs {
         for id in self.tables.tasks[key].live_ids() {
             self.status_update(TaskStatus::new(id, TaskState::Unreachable, Source::Master), out);
         }
-    }
-
-    /// Reports whether the master merely repeats the state that an unreachable task had before its host fell silent.
-    pub(super) fn is_outdated(&self, task: &Attempt, status: &TaskStatus) -> bool {
-        task.unreachable_since.is_some()
-            && self.fleet.silence(&task.agent_id).is_some()
-            && status.reason == Some(Reason::Reconciliation)
-            && !has_ended(status.state)
     }
 
     /// Asks for the states of the unreachable tasks on agents that have returned. The master reports by itself only

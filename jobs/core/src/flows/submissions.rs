@@ -116,7 +116,7 @@ impl Jobs {
             self.note_history(name);
         }
         match &running {
-            Some(old) => self.start_limit_delivery(&version, old),
+            Some(old) => self.tables.start_limit_delivery(&version, old, self.clock.now()),
             None => self.grant_lease(name),
         }
         self.tables.jobs.edit(name).reset_timetable(self.clock.now(), &version, running.as_deref());

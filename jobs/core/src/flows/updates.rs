@@ -27,7 +27,7 @@ impl Jobs {
         if key.is_none() && self.tables.is_task_of_frozen_job(&main) {
             return;
         }
-        if key.as_ref().is_some_and(|key| self.is_outdated(&self.tables.tasks[key], &status)) {
+        if key.as_ref().is_some_and(|key| self.fleet.is_outdated(&self.tables.tasks[key], &status)) {
             return;
         }
         // A new master forwards the updates of tasks whose agents it does not know yet.
@@ -194,7 +194,7 @@ impl Jobs {
         self.work_on(name, |jobs| jobs.tables.archive(jobs.clock.now(), key, task.clone()));
         if !self.tables.is_marked(name) {
             self.count_end(key, &mut task, end);
-            self.void_run_without_result(key, &task, end);
+            self.tables.void_run_without_result(key, &task, end, &mut self.revisions);
         }
         self.work_on(name, |jobs| jobs.retire_member(key, &task));
         self.held.push(Output::Notify(JobEvent::Task(version, task)));

@@ -30,6 +30,8 @@ use std::collections::BTreeMap;
 
 use api::job_file::JobId;
 
+use crate::store::Tables;
+
 pub(super) use autoscaler::{Resize, ScalingView, is_used};
 pub use configuration::SecretIndex;
 pub(super) use configuration::{RewriteAnswer, TemplateView, address_bytes, first_change};
@@ -41,4 +43,22 @@ pub struct InputMemory {
     pub(super) autoscalers: BTreeMap<JobId, autoscaler::Autoscaler>,
     pub(super) configuration: configuration::ConfigurationMemory,
     pub issuer: credentials::CredentialIssuer,
+}
+
+impl InputMemory {
+    pub(crate) fn check_autoscalers(&self, tables: &Tables) {
+        for (name, job) in
+            tables.jobs.iter().filter(|(name, job)| job.is_active() && !tables.is_unreadable(name))
+        {
+            let Some(rules) = tables.current(name).spec.autoscale() else { continue };
+            let is_bounded = job.scaled_to.is_some_and(|size| (rules.min..=rules.max).contains(&size));
+            assert!(is_bounded, "{name} must stay within its bounds");
+            assert!(self.autoscalers.contains_key(name), "{name} must be observed");
+        }
+    }
+
+    /// Reports whether the tasks of an owner get a stored secret for a name.
+    pub fn has_secret(&self, owner: &protocol::Owner, name: &str) -> bool {
+        self.configuration.has_secret(owner, name)
+    }
 }

@@ -21,6 +21,7 @@
 //! | `fair_size` | the CPUs and the memory of jobs that name none |
 //! | `partitions` | the partitions that a job asks for, and those whose limits it exceeds |
 //! | `features` | warnings about features that all agents lack |
+//! | `volume_moves` | the agent for volumes that are moved or restored |
 
 mod fair_size;
 mod features;
@@ -30,9 +31,11 @@ mod placer;
 mod roster;
 #[cfg(test)]
 mod tests;
+mod volume_moves;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::allocation::AllocatedNode;
 use api::job_file::{JobId, JobSpec};
 use protocol::AgentId;
 
@@ -42,10 +45,11 @@ pub(super) use placer::{Fit, Placement, Placer, counts_recorded_tasks, counts_ta
 pub(super) use roster::{AgentPost, Roster, RosterChange};
 
 use super::attempts::LaunchFaults;
-use super::fleet::Fleet;
+use super::fleet::{Fleet, ip_of};
 use super::routing::ClusterNetwork;
-use super::store::Tables;
+use super::store::{JobVersion, Tables};
 use super::volumes::VolumeView;
+use crate::launch::whole_units;
 
 /// The facts that decide on which agents a task can run.
 #[derive(Clone, Copy)]
@@ -91,5 +95,20 @@ impl<'v> Sites<'v> {
     pub(super) fn vacant_post(&self, name: &JobId, position: u32) -> Option<&'v AgentId> {
         let post = self.rosters.get(name)?.posts().get(&position)?;
         post.task.is_none().then_some(&post.agent_id)
+    }
+
+    /// Describes a member of a gang for the other members.
+    pub(crate) fn allocated_node(&self, version: &JobVersion, member: &Placement) -> AllocatedNode {
+        let agent = &self.fleet.visit(&member.agent_id).capacity;
+        let ports = &member.fit.ports[version.spec.task.ports.len()..];
+        AllocatedNode {
+            host: agent.info.hostname.clone(),
+            ip: ip_of(&agent.address),
+            port: ports[0],
+            server_port: ports.get(1).copied().unwrap_or_default(),
+            cpus: whole_units(member.fit.parts[0].cpus()),
+            gpus: whole_units(member.fit.parts[0].gpus()),
+            mem_mb: whole_units(member.fit.parts[0].mem()),
+        }
     }
 }

@@ -72,7 +72,7 @@ use api::cluster::AgentCapacity;
 use api::job_file::JobId;
 use libactor::Time;
 use protocol::planning::RolePolicy;
-use protocol::{AgentId, Resources, Role};
+use protocol::{AgentId, Owner, Resources, Role};
 
 pub(super) use bookings::BookingTerms;
 pub use causes::UnfitAgent;
@@ -86,6 +86,7 @@ use super::fleet::{Booking, BookingKey, Standing};
 use super::framework::{RoleNeed, RoleUse, Subscription};
 use super::placement::{Placer, has_same_hardware};
 use super::store::{ShareKey, TaskKey};
+use super::volumes::VolumeMemory;
 use crate::limits::RESERVATION_RECOVERY;
 use conflicts::ConflictPause;
 use waiting::{Demand, GroupKey, WaitingGroup};
@@ -272,6 +273,34 @@ impl QueueView<'_> {
                 Placer::check_indexes(&self.sites, version);
             }
         }
+    }
+
+    /// Returns the roles that the last pass has used, as far as the master still accepts them.
+    pub(crate) fn required_roles(&self) -> BTreeSet<Role> {
+        self.queue.required_roles().iter().filter(|role| self.is_permitted(role)).cloned().collect()
+    }
+
+    /// Adds the uses of roles for storage to other uses, and returns the permitted ones.
+    pub(crate) fn with_storage_uses(
+        &self,
+        mut uses: BTreeSet<RoleUse>,
+        volumes: &VolumeMemory,
+    ) -> Vec<RoleUse> {
+        let new = |role: &Role, owner| self.subscription.role_use(role, owner, RoleNeed::Storage);
+        for (_, claim) in self.tables.released_volumes() {
+            let owner = Owner { submitter: claim.reserver.principal.clone(), ..Owner::default() };
+            uses.insert(new(&claim.reserver.role, owner));
+        }
+        for volume in volumes.ordered() {
+            let team = self.policy.directory.team_of_role(&volume.role);
+            uses.insert(new(&volume.role, Owner { team, submitter: None }));
+        }
+        for key in volumes.disks.deferred_tasks() {
+            let Some(task) = self.tables.tasks.get(key) else { continue };
+            let version = self.tables.version(&key.job, task.version);
+            uses.insert(new(&version.spec.role(), version.owner()));
+        }
+        uses.into_iter().filter(|one| self.is_permitted(&one.role)).collect()
     }
 }
 

@@ -32,6 +32,7 @@ mod lost_tasks;
 mod memory;
 mod pacing;
 mod plan;
+mod readiness;
 mod restarts;
 mod rollout;
 mod rows;
@@ -41,6 +42,7 @@ mod service;
 mod tests;
 mod timing;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::job_file::{JobId, JobSpec};
@@ -84,6 +86,33 @@ impl<'v> StateSnapshot<'v> {
             shuns_agents: !record.retries.is_empty() && self.queue.shuns_agents(name),
             awaits_agents: self.queue.awaits_agents(self.now),
             now: self.now,
+        }
+    }
+
+    /// Returns the postponed jobs for which a pass could launch too much, or whose released resources it could give away.
+    pub(crate) fn outdated_for_pass(&self, pacing: &ReviewPacing) -> Vec<JobId> {
+        let concerns_pass = |name: &&JobId| {
+            self.queue.waits_for_resources(name)
+                || self.queue.is_returning(name)
+                || self.queue.has_unkept_places(name)
+                || (self.sites.tables.is_active(name)
+                    && (self.sites.tables.current(name).is_finite()
+                        || self.sites.rosters.contains_key(*name)))
+        };
+        pacing.postponed().filter(concerns_pass).cloned().collect()
+    }
+
+    pub(crate) fn check_posts(&self, awaits_review: impl Fn(&JobId) -> bool) {
+        for name in self.sites.rosters.keys() {
+            if !awaits_review(name) && !self.sites.tables.is_marked(name) {
+                self.job(name).check_roster();
+            }
+            let mut agents = BTreeSet::new();
+            for task in
+                self.sites.tables.tasks(name).filter(|task| !task.is_stopping() && !awaits_review(name))
+            {
+                assert!(agents.insert(&task.agent_id), "{name} must have one task on {}", task.agent_id);
+            }
         }
     }
 }

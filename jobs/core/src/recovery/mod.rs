@@ -13,12 +13,14 @@
 //! | `grants` | the disks, secrets and files that tasks have got since the restored state |
 //! | `found_volumes` | volumes without a record |
 //! | `report` | the sentences for operators and users |
+//! | `origins` | the facts that each task carries for a later recovery |
 
 mod adoption;
 mod evidence;
 mod findings;
 mod found_volumes;
 mod grants;
+mod origins;
 mod past_launches;
 mod report;
 #[cfg(test)]
@@ -34,6 +36,7 @@ use protocol::recovery::RecoveryHold;
 pub(super) use adoption::{AdoptedTask, UNKNOWN_TEMPLATE};
 pub(super) use evidence::{RecoveryMemory, Stray};
 pub(super) use findings::{JobFate, JobFindings, LostRun, submitted_at};
+pub(super) use origins::TaskOrigins;
 pub(super) use past_launches::{PastLaunch, PastTask};
 
 use super::answers::Refusal;

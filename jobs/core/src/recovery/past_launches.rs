@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::job_file::{JobId, JobSpec};
+use api::job_file::{JobId, JobKind, JobSpec};
 use libactor::Time;
 use protocol::TaskState;
 use protocol::recovery::LedgerEntry;
@@ -11,7 +11,7 @@ use protocol::recovery::LedgerEntry;
 use super::RecoveryView;
 use super::evidence::{ReportedEnd, suffix_of};
 use super::findings::JobFindings;
-use crate::store::{Attempt, TaskKey};
+use crate::store::{Attempt, Tables, TaskKey};
 
 /// Time by which the kill of a rank may seem to precede its cause, because the clocks of agents differ.
 const CLOCK_TOLERANCE_NANOS: u64 = 1_000_000_000;
@@ -241,5 +241,19 @@ impl RecoveryView<'_> {
         attempt.launched_at =
             Time::from_nanos(started_at.unwrap_or(at).max(end.work.submitted_at).0).min(self.now);
         super::findings::is_storable(attempt.id.as_str()).then_some(attempt)
+    }
+}
+
+impl Tables {
+    /// Records that the current version of a job has had a task, so that it had met its conditions.
+    pub(crate) fn note_earlier_start(&mut self, name: &JobId, launched_at: Time) {
+        let is_batch = self.current(name).spec.kind() == JobKind::Batch;
+        let job = self.jobs.edit(name);
+        job.released = true;
+        if is_batch {
+            job.tally.has_started = true;
+            // Attempts from before the submission belong to an earlier job, so neither their files nor their late results count.
+            job.submitted_at = job.submitted_at.min(launched_at);
+        }
     }
 }

@@ -227,4 +227,21 @@ impl Tables {
     pub(crate) fn index_tasks(&mut self) {
         self.task_keys = self.tasks.iter().map(|(key, task)| (task.id.clone(), key.clone())).collect();
     }
+
+    /// Returns the active members of a task's gang, unless they have received a change that always goes to all of them.
+    /// Only the first and the last member are tested, because each member's end asks again. A member that a recovery has added
+    /// between them gets the change when it has become one of the two. `has_change` returns nothing for a member
+    /// that cannot get the change.
+    pub(crate) fn members_without(
+        &self,
+        key: &TaskKey,
+        position: u32,
+        has_change: impl Fn(&Attempt) -> Option<bool>,
+    ) -> Vec<TaskKey> {
+        let mut tests = self.members(key, position).filter_map(|(_, member)| has_change(member));
+        if ![tests.next(), tests.next_back()].contains(&Some(false)) {
+            return Vec::new();
+        }
+        self.members(key, position).map(|(member, _)| member.clone()).collect()
+    }
 }

@@ -8,9 +8,11 @@ use std::collections::BTreeSet;
 use api::job_file::JobId;
 use api::jobs::Revision;
 
+use super::{Attempt, Tables};
+
 /// The counter of changes.
 #[derive(Debug)]
-pub(crate) struct Revisions {
+pub struct Revisions {
     /// The time at which the term began, in nanoseconds.
     term: u64,
     last: u64,
@@ -25,7 +27,8 @@ impl Revisions {
         Self { term, last: 0, watched: BTreeSet::new(), changed: BTreeSet::new() }
     }
 
-    pub(crate) fn watch(&mut self, name: &JobId) {
+    /// Lets [`Self::take_changed`] report the next change of an existing job.
+    pub fn watch(&mut self, name: &JobId) {
         self.watched.insert(name.clone());
     }
 
@@ -34,7 +37,8 @@ impl Revisions {
         self.changed.extend(self.watched.take(name));
     }
 
-    pub(crate) fn take_changed(&mut self) -> BTreeSet<JobId> {
+    /// Returns the watched jobs that have changed since the last call.
+    pub fn take_changed(&mut self) -> BTreeSet<JobId> {
         std::mem::take(&mut self.changed)
     }
 
@@ -44,7 +48,7 @@ impl Revisions {
     }
 
     /// Returns the number of the last change that a client has seen in this term.
-    pub(crate) fn seen(&self, revision: Option<&Revision>) -> Option<u64> {
+    fn seen(&self, revision: Option<&Revision>) -> Option<u64> {
         let (term, number) = revision?.0.split_once('-')?;
         if u64::from_str_radix(term, 16) != Ok(self.term) {
             return None;
@@ -52,7 +56,28 @@ impl Revisions {
         number.parse().ok()
     }
 
-    pub(crate) fn present(&self) -> Revision {
+    /// Returns the revision of the present state.
+    pub fn present(&self) -> Revision {
         Revision(format!("{:x}-{}", self.term, self.last))
+    }
+
+    /// Reports whether a job or one of its tasks may have changed since a revision, or the job was removed.
+    pub fn has_changed_since(&self, tables: &Tables, name: &JobId, revision: Option<&Revision>) -> bool {
+        let seen = self.seen(revision);
+        tables.jobs.get(name).is_none_or(|job| Some(job.revision) > seen)
+    }
+
+    /// Returns the active and ended tasks of a job that have changed since a revision, the oldest first.
+    pub fn tasks_changed_since<'t>(
+        &self,
+        tables: &'t Tables,
+        name: &JobId,
+        revision: Option<&Revision>,
+    ) -> Vec<&'t Attempt> {
+        let seen = self.seen(revision);
+        let all = tables.ended.of(name).chain(tables.tasks.of(name));
+        let mut changed: Vec<_> = all.filter(|(_, task)| Some(task.revision) > seen).collect();
+        changed.sort_by_key(|(key, _)| key.serial);
+        changed.into_iter().map(|(_, task)| task).collect()
     }
 }

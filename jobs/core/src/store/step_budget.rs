@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use api::job_file::JobId;
+use api::jobs::JobRow;
 use libactor::Time;
 use protocol::TeamName;
 use protocol::step_history::StepHistory;
 
+use super::Tables;
 use crate::limits::{MAX_TEAM_STEP_RECORDS, STEP_BUDGET_PERIOD};
 
 /// The number of records that each team has added in the current period. It is not stored.
@@ -28,6 +31,20 @@ impl StepBudget {
             history.records = Vec::new();
         }
         *spent += history.records.len();
+    }
+}
+
+impl Tables {
+    pub(crate) fn archive_rows(&mut self, name: &JobId, rows: impl IntoIterator<Item = JobRow>, now: Time) {
+        // The leader that can read a frozen job sees the ends of its tasks again.
+        if self.current(name).job_number != 0 && !self.is_frozen(name) {
+            for mut row in rows {
+                if let Some(steps) = &mut row.steps {
+                    self.step_budget.charge(now, name.team(), steps);
+                }
+                self.ended_rows.push(row);
+            }
+        }
     }
 }
 

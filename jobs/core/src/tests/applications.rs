@@ -271,5 +271,5 @@ fn removal_warns_about_an_outside_schedule_that_loses_its_parent() {
     let request = DownRequest { name: id("shop"), volumes: false, only: None };
     let changes = cluster.jobs.at(cluster.now).remove_application(&request);
     let warning = "upload runs after shop/dump, so it will not run until that job is started again";
-    assert_eq!(cluster.jobs.stranded_children(&changes), [warning]);
+    assert_eq!(cluster.jobs.admission(Requester::SCHEDULER).stranded_children(&changes), [warning]);
 }

@@ -87,10 +87,14 @@ fn address_works_only_while_every_host_serves_it() {
         ),
     ] {
         cluster.jobs.at(cluster.now).ingress_reported(report).unwrap();
-        assert_eq!(cluster.jobs.addresses(&id("web"))[0].to_string(), expected);
+        assert_eq!(cluster.jobs.ingress_view().addresses_of(&id("web"))[0].to_string(), expected);
     }
     cluster.run(11);
-    assert!(cluster.jobs.at(cluster.now).addresses(&id("web"))[0].message.contains("no ingress runs"));
+    assert!(
+        cluster.jobs.at(cluster.now).ingress_view().addresses_of(&id("web"))[0]
+            .message
+            .contains("no ingress runs")
+    );
 }
 
 #[test]
@@ -172,12 +176,12 @@ fn automatic_service_ports_of_teams_are_in_the_range_of_the_operator() {
 fn address_at_a_load_balancer_without_reports_is_not_called_broken() {
     let cluster = &mut ModelCluster::new(1);
     cluster.submit("old", "service", "command='x';ports=[{}];labels.HAPROXY_0_VHOST='b.example'", 1);
-    assert_eq!(cluster.jobs.addresses(&id("old")), []);
+    assert_eq!(cluster.jobs.ingress_view().addresses_of(&id("old")), []);
     cluster.submit("web", "service", &routed("x", "certificate='none'"), 1);
     cluster.jobs.at(cluster.now).ingress_report_refused();
-    assert_eq!(cluster.jobs.addresses(&id("web")), []);
+    assert_eq!(cluster.jobs.ingress_view().addresses_of(&id("web")), []);
     cluster.run(11);
-    assert_eq!(cluster.jobs.at(cluster.now).addresses(&id("web")).len(), 1);
+    assert_eq!(cluster.jobs.at(cluster.now).ingress_view().addresses_of(&id("web")).len(), 1);
 }
 
 #[test]

@@ -189,7 +189,7 @@ fn task_whose_booking_panics_is_still_found_on_its_agent() {
     let cluster = cluster_with_faulty_service("book").cluster;
     assert!(cluster.jobs.tables.is_marked(&id("bad")));
     let agent_id = cluster.agents.keys().next().unwrap();
-    assert_eq!(cluster.jobs.tasks_on(agent_id).count(), 1);
+    assert_eq!(cluster.jobs.fleet.tasks_on(agent_id).count(), 1);
 }
 
 #[test]

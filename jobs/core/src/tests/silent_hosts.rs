@@ -12,7 +12,7 @@ impl ModelCluster {
     }
 
     fn shown_ready(&self) -> usize {
-        self.jobs.tasks(&id("a")).filter(|task| self.jobs.is_ready(task)).count()
+        self.jobs.tasks(&id("a")).filter(|task| self.jobs.fleet.is_ready(task)).count()
     }
 }
 

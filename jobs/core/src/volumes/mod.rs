@@ -120,3 +120,10 @@ impl VolumeEditor<'_> {
         self.effects.push(VolumeEffect::Send(call));
     }
 }
+
+impl VolumeMemory {
+    /// Reports whether any volume or network disk exists or has been ordered.
+    pub(crate) fn has_storage(&self, tables: &Tables) -> bool {
+        !(tables.volumes.is_empty() && self.ordered().count() == 0 && tables.disks.is_empty())
+    }
+}

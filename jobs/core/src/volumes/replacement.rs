@@ -290,6 +290,11 @@ impl<'v> VolumeView<'v> {
         };
         VolumeReplacement { volumes: pairs.clone(), jobs: bundle.jobs.iter().cloned().collect(), stage }
     }
+
+    /// Returns the jobs that mount a volume.
+    pub fn jobs_of_volume(&self, volume: &VolumeSummary) -> Result<Vec<JobId>, Refusal> {
+        Ok(self.bundle_of(volume, false)?.jobs.into_iter().collect())
+    }
 }
 
 /// The claims that one instance of a job mounts.

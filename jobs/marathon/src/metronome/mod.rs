@@ -151,7 +151,7 @@ impl ApiCall<'_> {
 
     fn delete_job(&mut self, name: &JobId) -> Answered {
         self.caller.may_stop(name)?;
-        self.caller.jobs.require_no_children(name)?;
+        self.caller.jobs.admission(&self.caller.requester).require_no_children(name)?;
         if !self.switch("stopCurrentJobRuns", false)
             && !self.caller.jobs.tables().active_runs(name).is_empty()
         {

@@ -75,8 +75,9 @@ impl ApiCall<'_> {
 
     fn pod_status(&self, name: &JobId) -> Value {
         let version = self.caller.jobs.current(name);
-        let is_stable = self.caller.jobs.tasks(name).filter(|task| self.caller.jobs.is_ready(task)).count()
-            == version.spec.size() as usize;
+        let is_stable =
+            self.caller.jobs.tasks(name).filter(|task| self.caller.jobs.job(name).is_ready(task)).count()
+                == version.spec.size() as usize;
         let ended = self.caller.jobs.tables().ended.of(name).rev().take(TERMINATIONS).map(|(_, task)| {
             json!({
                 "instanceID": task.id,
@@ -131,7 +132,7 @@ impl ApiCall<'_> {
         });
         let status = match task.started_at {
             None => "STAGING",
-            Some(_) if self.caller.jobs.is_ready(task) => "STABLE",
+            Some(_) if self.caller.jobs.job(name).is_ready(task) => "STABLE",
             Some(_) => "DEGRADED",
         };
         json!({

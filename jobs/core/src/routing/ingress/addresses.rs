@@ -38,7 +38,7 @@ impl Entrance<'_> {
 
 impl IngressView<'_> {
     /// Returns the addresses of an existing job at the ingress, without those whose state cannot be known.
-    pub(crate) fn addresses_of(&self, job: &JobId) -> Vec<RouteAddress> {
+    pub fn addresses_of(&self, job: &JobId) -> Vec<RouteAddress> {
         let version = self.tables.current(job);
         let mut all = Vec::new();
         if !self.tables.is_active(job) || version.spec.kind() != JobKind::Service {
