@@ -141,18 +141,19 @@ pub(crate) const DOMINANT_PART: u128 = 3;
 pub(crate) const NEWCOMER_PART: u128 = 100;
 /// Number of an owner's waiting jobs above which they are a flood.
 pub(crate) const FLOOD_JOBS: usize = 16;
-/// Length of a series of large jobs, as a multiple of the time in which their agents were emptied. The agents are about
-/// half idle in that time, so a whole series loses 7 % of their capacity.
-pub(crate) const SERIES_PER_DRAIN: u32 = 6;
-/// Longest time after which a series accepts no further job.
-pub(crate) const MAX_SERIES: Duration = Duration::from_secs(2 * 86_400);
-/// Number of groups of a family that find no room, after which a quick pass skips the others.
-pub(crate) const FAMILY_DEPTH: usize = MAX_OWN_RESERVATIONS;
+/// Length of a handover period of large jobs, as a multiple of the time in which their agents were emptied.
+/// The agents are about
+/// half idle in that time, so a whole handover period loses 7 % of their capacity.
+pub(crate) const HANDOVER_PER_DRAIN: u32 = 6;
+/// Longest time after which a handover period accepts no further job.
+pub(crate) const MAX_HANDOVER_PERIOD: Duration = Duration::from_secs(2 * 86_400);
+/// Number of groups of an equivalence class that find no room, after which a quick pass skips the others.
+pub(crate) const EQUIVALENCE_DEPTH: usize = MAX_OWN_RESERVATIONS;
 /// Number of members with waiting jobs up to which each pass tries the jobs of all of them.
 pub(crate) const MAX_UNRANKED_MEMBERS: usize = 256;
-/// Number of families of a crowd that find no room, after which a quick pass skips the others. The pass also
+/// Number of equivalence classes of a ranking that find no room, after which a quick pass skips the others. The pass also
 /// tries as many teams.
-pub(crate) const CROWD_DEPTH: usize = MAX_RESERVATIONS;
+pub(crate) const RANKING_DEPTH: usize = MAX_RESERVATIONS;
 /// Time after the end of a promoted task in which fair share can give its resources to the next job.
 pub(crate) const PROMOTION_PAUSE: Duration = Duration::from_secs(10);
 /// Default of `--service_ports`. It ends below the ports of PyTorch, those that agents offer, and the ephemeral ones.

@@ -113,7 +113,7 @@ fn large_jobs_share_one_emptying_of_the_cluster() {
 }
 
 #[test]
-fn series_of_large_jobs_ends_for_the_small_ones() {
+fn handover_between_large_jobs_ends_for_the_small_ones() {
     let report = replay(&cluster(6), small_and_large_jobs(150));
     assert!(longest_wait(&report, "small0") < 60.0 * 3600.0, "{:?}", report.teams);
 }
@@ -142,7 +142,7 @@ fn weights_hold_among_several_old_floods() {
 }
 
 #[test]
-fn series_do_not_favor_the_team_with_the_largest_jobs() {
+fn handovers_do_not_favor_the_team_with_the_largest_jobs() {
     let large = |team, nodes| vec![RecordedJob { nodes, ..job(team, 0, 2) }; 100];
     let report = replay(&cluster(8), [large("a", 7), large("b", 6)].concat());
     let share = report.periods[..18].iter().filter_map(|period| period.shares.get("a")).sum::<f64>() / 18.0;
@@ -159,7 +159,7 @@ fn new_member_starts_soon_beside_the_floods_of_the_own_and_other_teams() {
 }
 
 #[test]
-fn series_skips_a_job_that_waits_for_a_task_without_a_time_limit() {
+fn handover_skips_a_job_that_waits_for_a_task_without_a_time_limit() {
     let endless = RecordedJob { time_limit: None, ..job("small", 0, 500) };
     let large = |team, submitted, nodes| RecordedJob { nodes, ..job(team, submitted, 1) };
     let small = [job("small", 2, 9), job("small", 2, 9)];

@@ -4,8 +4,8 @@
 
 mod agent_drill;
 mod comparison;
+mod other_frameworks;
 mod planted_faults;
-mod rivals;
 mod scenarios;
 mod scheduler_drill;
 mod simulation;

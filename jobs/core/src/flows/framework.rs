@@ -63,7 +63,7 @@ impl Jobs {
         match callback {
             Callback::Registered { .. } | Callback::Reregistered { .. } => {
                 self.subscription.connect();
-                self.queue.reset_rivalry();
+                self.queue.reset_competition();
                 self.reconcile_all();
             }
             Callback::AgentLost(agent_id) => {

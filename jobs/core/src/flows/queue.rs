@@ -117,7 +117,7 @@ impl Jobs {
             }
         }
         self.reconcile_returned(&returned);
-        self.queue.note_rivals(update.used_by_others, update.has_rivals);
+        self.queue.note_other_frameworks(update.used_by_others, update.has_rivals);
         match update.roles.and_then(|roles| self.queue_editor().replace_roles(roles)) {
             Some(RoleChange::All) => {
                 self.subscription.reconsider_roles();

@@ -18,16 +18,16 @@ use libactor::Time;
 
 use super::JobQueue;
 use super::bookings::Tenure;
-use super::families::FamilyCursors;
+use super::equivalence_classes::CandidateCursors;
 use super::handles::QueueView;
-use super::lineup::{Lineup, QueueTurn};
+use super::order::{QueueOrder, QueueTurn};
 use super::promotions::Contenders;
 use super::quotas::{Allowance, Counted, LimitKey, ONE_JOB};
 use super::search::HostSearch;
 use super::waiting::{Demand, GroupKey, Rank, Shape};
 use crate::fleet::{EarlyHosts, Host, Load, NEVER, UNKNOWN};
 use crate::limits::{
-    FAMILY_DEPTH, FORECAST_AGE_PER_STEP, FORECAST_AGENTS, FORECAST_JOBS, FORECAST_LARGE_GANG,
+    EQUIVALENCE_DEPTH, FORECAST_AGE_PER_STEP, FORECAST_AGENTS, FORECAST_JOBS, FORECAST_LARGE_GANG,
     FORECAST_SHAPES, FREE_STEPS, LISTED_FORECAST_JOBS, MAX_FORECAST_AGE, MAX_FORECAST_STEPS,
 };
 use crate::placement::Placer;
@@ -344,10 +344,10 @@ impl Forecast {
             groups: BTreeMap::new(),
         };
         let mut forecast = Self::default();
-        let mut cursors = FamilyCursors::default();
-        let mut lineup = view.line_up_forecast(&mut cursors, horizon, further);
+        let mut cursors = CandidateCursors::default();
+        let mut order = view.select_for_forecast(&mut cursors, horizon, further);
         let mut started: BTreeMap<&JobId, u64> = BTreeMap::new();
-        while let Some(turn) = lineup.next_turn(view) {
+        while let Some(turn) = order.next_turn(view) {
             let Some(demand) = queue.demands.get(&turn.rank.job).or(further) else { continue };
             if turn.is_backfill
                 || (forecast.starts.contains_key(demand.name()) && !started.contains_key(demand.name()))
@@ -367,25 +367,25 @@ impl Forecast {
             let start = needs.map_or(NEVER, |needs| forecaster.start(demand, &needs, count, before == 0));
             if before == 0 {
                 forecast.push(&turn, forecaster.within_horizon(start, until), reason);
-                cursors.advance_family(view, &mut lineup, &demand.group);
-                cursors.advance_crowd(view, &mut lineup, &demand.group);
+                cursors.advance_class(view, &mut order, &demand.group);
+                cursors.advance_ranking(view, &mut order, &demand.group);
             }
             if !queue.demands.contains_key(demand.name()) {
                 break;
             }
             if start < NEVER && turn.is_promoted() {
-                lineup.use_promotion();
+                order.use_promotion();
             }
             // Each charge sorts the members of a team again. Far back in a huge queue, that is not worth its time.
             if start < NEVER && view.fleet.steps() - first_step < MAX_FORECAST_STEPS {
-                lineup.expect_use(demand.standing(), queue.expected_use(demand, count));
+                order.expect_use(demand.standing(), queue.expected_use(demand, count));
             }
             let mut later = queue.groups[&demand.group].by_rank.range((Excluded(&demand.rank), Unbounded));
             if start < NEVER && before + count < all {
                 started.insert(demand.name(), before + count);
-                lineup.follow_with(QueueTurn::of_rank(&demand.rank, false));
+                order.follow_with(QueueTurn::of_rank(&demand.rank, false));
             } else if let Some(next) = later.next() {
-                lineup.follow_with(view.turn_of(&queue.demands[&next.job]));
+                order.follow_with(view.turn_of(&queue.demands[&next.job]));
             }
         }
         // The cursors of a long queue may leave out jobs.
@@ -412,7 +412,7 @@ impl JobQueue {
     pub(crate) fn set_incomplete(&mut self, is_incomplete: bool) {
         if std::mem::replace(&mut self.is_incomplete, is_incomplete) != is_incomplete {
             self.forecasts = Forecasts::default();
-            self.families.unrank_all();
+            self.equivalence_classes.unrank_all();
         }
     }
 
@@ -430,21 +430,21 @@ impl JobQueue {
 }
 
 impl QueueView<'_> {
-    fn line_up_forecast(
+    fn select_for_forecast(
         &self,
-        cursors: &mut FamilyCursors,
+        cursors: &mut CandidateCursors,
         horizon: Horizon,
         further: Option<&Demand>,
-    ) -> Lineup {
+    ) -> QueueOrder {
         if self.queue.groups.len() <= horizon.max_jobs() {
             let heads = self.queue.heads().chain(further);
-            return Lineup::new(self, Contenders::new(self, heads.clone()).into(), heads);
+            return QueueOrder::new(self, Contenders::new(self, heads.clone()).into(), heads);
         }
-        let mut lineup = cursors.line_up(self, &self.queue.plan, FAMILY_DEPTH);
+        let mut order = cursors.select_candidates(self, &self.queue.plan, EQUIVALENCE_DEPTH);
         if let Some(demand) = further {
-            lineup.insert(self, demand, self.turn_of(demand));
+            order.insert(self, demand, self.turn_of(demand));
         }
-        lineup
+        order
     }
 
     /// Returns the forecast for a question about one job. That is the far one only if a list has needed it.

@@ -21,7 +21,7 @@ impl GroupKey {
 
 /// The effect that the start of a task has on the GPUs for which another job waits.
 #[derive(PartialEq)]
-pub(super) enum GpuRivalry {
+pub(super) enum GpuContention {
     /// The task gets models that the job does not accept.
     Unrelated,
     /// The sums of GPUs decide.
@@ -44,35 +44,35 @@ impl HostSearch<'_> {
     }
 
     /// Compares `copies` of the task, which start now, with `reserved` tasks of a group that will have `future` resources.
-    pub(super) fn gpu_rivalry(
+    pub(super) fn gpu_contention(
         self,
         host: &Host,
         copies: u64,
         group: &GroupKey,
         reserved: u64,
         future: &Resources,
-    ) -> GpuRivalry {
+    ) -> GpuContention {
         let own = self.demand.group.gpu_need();
         let other = group.gpu_need();
         if own.amount.min(other.amount) == Scalar::ZERO || (own.is_simple_on(host) && !is_part(other.amount))
         {
-            return GpuRivalry::BySum;
+            return GpuContention::BySum;
         }
         let mut rest = host.free.clone();
         let mut is_related = false;
         for _ in 0..copies {
             let free = rest.clone();
-            let Ok(plan) = own.take(host, &free, &mut rest, 0) else { return GpuRivalry::Delays };
+            let Ok(plan) = own.take(host, &free, &mut rest, 0) else { return GpuContention::Delays };
             is_related |=
                 plan.is_none_or(|plan| plan.models.iter().any(|one| other.filter.accepts(&one.model)));
             rest -= &free.find(&Resource::scalar("gpus", own.amount).into(), own.role).unwrap_or_default();
         }
         if !is_related {
-            GpuRivalry::Unrelated
+            GpuContention::Unrelated
         } else if other.copies(host, &(future.clone() - host.free.clone() + rest)) < reserved {
-            GpuRivalry::Delays
+            GpuContention::Delays
         } else {
-            GpuRivalry::BySum
+            GpuContention::BySum
         }
     }
 }

@@ -25,39 +25,39 @@
 //! | module | content |
 //! |---|---|
 //! | `handles` | `QueueView` and `QueueEditor` |
-//! | `waiting`, `families`, `crowds` | demands, and their indexes |
-//! | `lineup`, `shares`, `promotions`, `series` | the order: fair share, and its exceptions for old and for large jobs |
+//! | `waiting`, `equivalence_classes`, `owner_rankings` | demands, and their indexes |
+//! | `order`, `shares`, `promotions`, `handover` | the order: fair share, and its exceptions for old and for large jobs |
 //! | `pass`, `search`, `bookings` | the tasks that start now, their agents, and their resources |
-//! | `reservations`, `preemption` | agents and victims for jobs that must wait |
-//! | `quotas`, `pledges` | limits, and the parts of them that are reserved for waiting jobs |
+//! | `agent_reservations`, `preemption` | agents and victims for jobs that must wait |
+//! | `quotas`, `limit_reservations` | limits, and the parts of them that are reserved for waiting jobs |
 //! | `role_changes` | the jobs that a new weight or quota concerns |
 //! | `gpus`, `partitions`, `whole_agents`, `fitting` | jobs that depend on the kinds and sizes of agents |
-//! | `conflicts`, `rivals` | refused launches, and the turns of other frameworks |
+//! | `conflicts`, `other_frameworks` | refused launches, and the turns of other frameworks |
 //! | `causes`, `forecast`, `plan`, `timeline`, `agent_demand` | explanations and estimates for users |
 
 mod agent_demand;
+mod agent_reservations;
 mod bookings;
 mod causes;
 mod conflicts;
-mod crowds;
-mod families;
+mod equivalence_classes;
 mod fitting;
 mod forecast;
 mod gpus;
 mod handles;
-mod lineup;
+mod handover;
+mod limit_reservations;
+mod order;
+mod other_frameworks;
+mod owner_rankings;
 mod partitions;
 mod pass;
 mod plan;
-mod pledges;
 mod preemption;
 mod promotions;
 mod quotas;
-mod reservations;
-mod rivals;
 mod role_changes;
 mod search;
-mod series;
 mod shares;
 #[cfg(test)]
 mod tests;
@@ -107,22 +107,22 @@ pub struct JobQueue {
     standings: BTreeSet<Arc<Standing>>,
     demands: BTreeMap<JobId, Demand>,
     groups: BTreeMap<Arc<GroupKey>, WaitingGroup>,
-    families: families::Families,
+    equivalence_classes: equivalence_classes::EquivalenceClasses,
     /// Number of waiting jobs of each member.
     backlogs: BTreeMap<ShareKey, usize>,
     promotions: promotions::Promotions,
-    /// The jobs with a firm reservation, each with its series if it has inherited the reservation.
-    firm_jobs: BTreeMap<JobId, Option<series::Series>>,
+    /// The jobs with a firm reservation, each with its handover period if it has inherited the reservation.
+    firm_jobs: BTreeMap<JobId, Option<handover::HandoverPeriod>>,
     /// Number of instances of each service that have released their resources since the last pass.
     returning: BTreeMap<JobId, usize>,
     /// Services that keep a place on an agent which is not registered.
     unkept: BTreeSet<JobId>,
     /// Batch jobs whose size stays open until a suitable agent registers.
     open_sizes: BTreeSet<JobId>,
-    plan: reservations::QueuePlan,
+    plan: agent_reservations::QueuePlan,
     paused_agents: BTreeMap<AgentId, ConflictPause>,
     paused_groups: BTreeMap<Arc<GroupKey>, ConflictPause>,
-    rivalry: rivals::Rivalry,
+    competition: other_frameworks::FrameworkCompetition,
     /// Whether anything has changed since the last pass that could start a job or move a reservation.
     needs_pass: bool,
     /// Whether a pass has tried all groups since the last sweep.
@@ -246,7 +246,7 @@ impl JobQueue {
         self.open_sizes.retain(|name| self.demands.contains_key(name));
         self.standings.retain(|standing| Arc::strong_count(standing) > 1);
         self.has_tried_all = false;
-        self.families.unrank_all();
+        self.equivalence_classes.unrank_all();
         self.needs_pass |= !self.demands.is_empty();
     }
 }
@@ -259,7 +259,7 @@ impl QueueView<'_> {
         let grouped: usize = queue.groups.values().map(|group| group.by_rank.len()).sum();
         assert_eq!(grouped, queue.demands.len(), "each demand must be in one group");
         assert_eq!(grouped, queue.backlogs.values().sum::<usize>(), "each demand must be in one backlog");
-        queue.families.check(queue.groups.len());
+        queue.equivalence_classes.check(queue.groups.len());
         let booked = queue
             .bookings
             .keys()
@@ -348,7 +348,7 @@ impl QueueEditor<'_> {
             affected.insert(key.job().clone());
         }
         self.clear_rates();
-        self.queue.families.unrank_all();
+        self.queue.equivalence_classes.unrank_all();
 
         affected.extend(self.queue.demands.keys().cloned());
         self.queue.forecasts = forecast::Forecasts::default();

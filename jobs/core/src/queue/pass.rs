@@ -1,4 +1,4 @@
-//! A pass through the queue. In the order of the [`Lineup`], each job starts if it can, and otherwise may get a
+//! A pass through the queue. In the order of the [`QueueOrder`], each job starts if it can, and otherwise may get a
 //! reservation that binds the jobs behind it.
 
 use std::collections::BTreeMap;
@@ -7,19 +7,19 @@ use std::sync::Arc;
 use api::job_file::JobId;
 use libactor::Time;
 
+use super::agent_reservations::{AgentReservation, QueuePlan};
 use super::conflicts::ConflictPause;
-use super::families::FamilyCursors;
+use super::equivalence_classes::CandidateCursors;
 use super::handles::{QueueEditor, QueueView};
-use super::lineup::{Lineup, QueueTurn};
-use super::pledges::LimitOpening;
+use super::limit_reservations::LimitOpening;
+use super::order::{QueueOrder, QueueTurn};
 use super::preemption::Victim;
 use super::quotas::Allowance;
-use super::reservations::{AgentReservation, QueuePlan};
 use super::search::{HostSearch, Shortlist};
 use super::waiting::Demand;
 use crate::fleet::{BookingKey, NEVER, Standing, Tier, UNKNOWN};
 use crate::limits::{
-    FAMILY_DEPTH, FREE_STEPS, FULL_TURN_PAUSE, LAUNCH_BYTES_PER_TURN, MAX_FAILED_RESERVATIONS,
+    EQUIVALENCE_DEPTH, FREE_STEPS, FULL_TURN_PAUSE, LAUNCH_BYTES_PER_TURN, MAX_FAILED_RESERVATIONS,
     MAX_OWN_RESERVATIONS, MAX_PASS_PAUSE, MAX_PASS_ROLES, MAX_PASS_STEPS, PAUSE_PER_STEP, TASKS_PER_TURN,
 };
 use crate::placement::{Placement, Placer, counts_tasks};
@@ -32,7 +32,7 @@ struct QueuePass {
     /// The placers of the jobs that this pass has tried to start.
     placers: BTreeMap<JobId, Placer>,
     shortlists: BTreeMap<JobId, Shortlist>,
-    cursors: FamilyCursors,
+    cursors: CandidateCursors,
     first_step: u64,
     launched: usize,
     /// The size of the descriptions of the launched tasks.
@@ -98,11 +98,11 @@ impl<'a> Waiter<'a> {
 }
 
 impl QueueView<'_> {
-    fn continue_after_start(&self, lineup: &mut Lineup, turn: &QueueTurn, started: &Demand) {
+    fn continue_after_start(&self, order: &mut QueueOrder, turn: &QueueTurn, started: &Demand) {
         // An array changes its group with its first task.
         if let Some(rest) = self.queue.demands.get(started.name()).filter(|rest| rest.group != started.group)
         {
-            lineup.follow_with(QueueTurn::of_rank(&rest.rank, turn.is_backfill));
+            order.follow_with(QueueTurn::of_rank(&rest.rank, turn.is_backfill));
         }
         let Some(group) = self.queue.groups.get(&started.group) else { return };
         let next = if turn.is_backfill {
@@ -111,7 +111,7 @@ impl QueueView<'_> {
             group.by_rank.first().map(|rank| self.turn_of(&self.queue.demands[&rank.job]))
         };
         if let Some(next) = next {
-            lineup.follow_with(next);
+            order.follow_with(next);
         }
     }
 
@@ -190,7 +190,7 @@ pub(crate) fn run_pass(host: &mut impl PassHost) {
         previous: std::mem::take(&mut host.editor().queue.plan),
         placers: BTreeMap::new(),
         shortlists: BTreeMap::new(),
-        cursors: FamilyCursors::default(),
+        cursors: CandidateCursors::default(),
         first_step: host.view().fleet.steps(),
         launched: 0,
         bytes: 0,
@@ -200,7 +200,7 @@ pub(crate) fn run_pass(host: &mut impl PassHost) {
         due: host.editor().queue.end_of_next_pause(now).unwrap_or(NEVER),
     };
     pass.serve_returning(host);
-    pass.serve_lineup(host);
+    pass.serve_in_order(host);
     // An expensive pass delays the next one, so that no queue can occupy the thread.
     let steps = (host.view().fleet.steps() - pass.first_step).saturating_sub(FREE_STEPS);
     let mut pause = PAUSE_PER_STEP.saturating_mul(steps.try_into().unwrap_or(u32::MAX)).min(MAX_PASS_PAUSE);
@@ -211,7 +211,7 @@ pub(crate) fn run_pass(host: &mut impl PassHost) {
         pass.repeat_at(now + pause);
     } else {
         host.editor().queue.has_tried_all = true;
-        host.editor().queue.families.crowds.note_complete_pass();
+        host.editor().queue.equivalence_classes.rankings.note_complete_pass();
     }
 
     pass.cursors.rank(&mut host.editor());
@@ -252,32 +252,32 @@ impl QueuePass {
         }
     }
 
-    fn line_up(&mut self, host: &mut impl PassHost) -> Lineup {
+    fn select_candidates(&mut self, host: &mut impl PassHost) -> QueueOrder {
         let QueueEditor { queue, fleet, .. } = host.editor();
-        if queue.is_crowded() {
-            queue.families.crowds.follow_reservers(fleet);
-            // The families that this pass leaves out still compete with other frameworks.
-            if queue.families.crowds.has_ranked() {
+        if queue.uses_rankings() {
+            queue.equivalence_classes.rankings.follow_reservers(fleet);
+            // The equivalence classes that this pass leaves out still compete with other frameworks.
+            if queue.equivalence_classes.rankings.has_ranked() {
                 queue.plan.hungry_roles = std::mem::take(&mut self.previous.hungry_roles);
             }
         } else {
-            queue.families.unrank_all();
+            queue.equivalence_classes.unrank_all();
         }
-        let depth = if queue.has_tried_all { FAMILY_DEPTH } else { usize::MAX };
-        self.cursors.line_up(&host.view(), &self.previous, depth)
+        let depth = if queue.has_tried_all { EQUIVALENCE_DEPTH } else { usize::MAX };
+        self.cursors.select_candidates(&host.view(), &self.previous, depth)
     }
 
-    /// Lines up another owner beside a job that waits for something other than room.
-    fn pass_over(&mut self, host: &mut impl PassHost, lineup: &mut Lineup, demand: &Demand) {
+    /// Selects another owner beside a job that waits for something other than room.
+    fn pass_over(&mut self, host: &mut impl PassHost, order: &mut QueueOrder, demand: &Demand) {
         self.cursors.note_hindrance(host.editor().queue, &demand.group);
-        self.cursors.pass_over(&host.view(), lineup, &demand.group);
+        self.cursors.pass_over(&host.view(), order, &demand.group);
     }
 
-    /// Lines up the jobs that may fit although the first job of a group has not started.
+    /// Selects the jobs that may fit although the first job of a group has not started.
     fn continue_after_wait(
         &mut self,
         host: &mut impl PassHost,
-        lineup: &mut Lineup,
+        order: &mut QueueOrder,
         turn: &QueueTurn,
         demand: &Demand,
         is_within_limits: bool,
@@ -285,51 +285,51 @@ impl QueuePass {
         let view = host.view();
         let never_fits = view.known_outlook(demand) == Some(false);
         if never_fits {
-            self.cursors.advance_family(&view, lineup, &demand.group);
+            self.cursors.advance_class(&view, order, &demand.group);
         }
         let shortest = view.queue.groups[&demand.group].shortest();
         if let Some(rank) = shortest.filter(|rank| view.queue.demands[&rank.job].tenure < demand.tenure) {
-            lineup.follow_with(QueueTurn::of_rank(rank, true));
+            order.follow_with(QueueTurn::of_rank(rank, true));
         }
         if never_fits
             || !is_within_limits
             || view.pause_of(demand).is_some()
             || view.queue.plan.is_preempting(&demand.group)
         {
-            self.pass_over(host, lineup, demand);
+            self.pass_over(host, order, demand);
         } else {
-            self.cursors.note_lack_of_room(&view, lineup, &demand.group, turn);
+            self.cursors.note_lack_of_room(&view, order, &demand.group, turn);
         }
     }
 
-    fn serve_lineup(&mut self, host: &mut impl PassHost) {
-        let mut lineup = self.line_up(host);
+    fn serve_in_order(&mut self, host: &mut impl PassHost) {
+        let mut order = self.select_candidates(host);
         while !self.is_full(&host.view())
-            && let Some(turn) = lineup.next_turn(&host.view())
+            && let Some(turn) = order.next_turn(&host.view())
         {
             let Some(demand) = host.view().queue.demands.get(&turn.rank.job).cloned() else { continue };
             let _focus = host.view().focus.on(demand.name());
             if !host.view().takes_turn(&demand) {
                 if !turn.is_backfill {
-                    self.cursors.advance_family(&host.view(), &mut lineup, &demand.group);
-                    self.pass_over(host, &mut lineup, &demand);
+                    self.cursors.advance_class(&host.view(), &mut order, &demand.group);
+                    self.pass_over(host, &mut order, &demand);
                 }
                 continue;
             }
-            let series = host.view().series_of(&demand);
+            let period = host.view().handover_period(&demand);
             if self.start(host, &demand) {
                 if turn.is_promoted() {
                     host.editor().start_promotion(&demand);
-                    lineup.use_promotion();
+                    order.use_promotion();
                 }
-                host.view().continue_after_start(&mut lineup, &turn, &demand);
-                self.cursors.advance_family(&host.view(), &mut lineup, &demand.group);
-                self.cursors.advance_crowd(&host.view(), &mut lineup, &demand.group);
+                host.view().continue_after_start(&mut order, &turn, &demand);
+                self.cursors.advance_class(&host.view(), &mut order, &demand.group);
+                self.cursors.advance_ranking(&host.view(), &mut order, &demand.group);
                 for rank in self.cursors.extremes(host.view().queue, &demand.group) {
-                    lineup.follow_with(QueueTurn::of_rank(rank, true));
+                    order.follow_with(QueueTurn::of_rank(rank, true));
                 }
-                if let Some(next) = series.and_then(|one| host.editor().continue_series(&demand, one)) {
-                    lineup.insert(&host.view(), &next, host.view().turn_of(&next));
+                if let Some(next) = period.and_then(|one| host.editor().hand_over(&demand, one)) {
+                    order.insert(&host.view(), &next, host.view().turn_of(&next));
                 }
             } else if !turn.is_backfill {
                 let is_within_limits = self.plan_start(host, &turn, &demand);
@@ -342,7 +342,7 @@ impl QueuePass {
                     self.repeat_at(host.view().queue.recovers_until);
                     return;
                 }
-                self.continue_after_wait(host, &mut lineup, &turn, &demand, is_within_limits);
+                self.continue_after_wait(host, &mut order, &turn, &demand, is_within_limits);
             }
         }
     }
@@ -443,7 +443,7 @@ impl QueuePass {
             // The limit with the narrowest scope suffices: a user at their own limit must not idle that of the team.
             let narrowest = reached.iter().map(|allowance| &allowance.key.scope).max();
             for allowance in reached.iter().filter(|allowance| Some(&allowance.key.scope) == narrowest) {
-                host.editor().pledge(demand, allowance, 1, opening.at);
+                host.editor().reserve_limit(demand, allowance, 1, opening.at);
             }
         }
         is_within_limits
@@ -499,7 +499,7 @@ impl QueuePass {
         for allowance in waiter.allowances {
             let victims = host.view().limit_victims(waiter.demand, allowance, starts, start);
             self.preempt_when_due(host, waiter.demand, victims);
-            host.editor().pledge(waiter.demand, allowance, starts, start);
+            host.editor().reserve_limit(waiter.demand, allowance, starts, start);
         }
     }
 

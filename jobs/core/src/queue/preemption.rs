@@ -7,7 +7,7 @@ use std::sync::Arc;
 use libactor::Time;
 use protocol::AgentId;
 
-use super::reservations::AgentReservation;
+use super::agent_reservations::AgentReservation;
 use super::search::HostSearch;
 use crate::fleet::{Booking, BookingKey, Host, HostOrder, Load, UNKNOWN};
 use crate::limits::MAX_PREEMPTED_AGENTS;

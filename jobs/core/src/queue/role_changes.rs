@@ -42,7 +42,7 @@ impl QueueEditor<'_> {
         self.queue.needs_pass = true;
         self.queue.forecasts = Forecasts::default();
         if old.weights != self.queue.roles.weights {
-            self.queue.families.unrank_all();
+            self.queue.equivalence_classes.unrank_all();
         }
         let queue = &*self.queue;
         let RolePolicy { listed, weights, limits, guarantees, priorities, preemptible, preemption_notice } =
@@ -60,7 +60,7 @@ impl QueueEditor<'_> {
         let limited = limits.keys().filter(|role| old.limits.get(*role) != limits.get(*role)).collect();
 
         // Under a lower limit, the update of a service may have to stop an old instance first.
-        let heads = queue.families.heads_where(|common| {
+        let heads = queue.equivalence_classes.heads_where(|common| {
             is_in_any(&common.standing, &reclassified)
                 || (!common.starts_job && is_in_any(&common.standing, &limited))
         });

@@ -7,9 +7,9 @@ use api::job_file::{Constraint, Rule, Written};
 use libactor::Time;
 use protocol::{AgentId, Resources};
 
+use super::agent_reservations::AgentReservation;
 use super::bookings::Tenure;
 use super::handles::QueueView;
-use super::reservations::AgentReservation;
 use super::waiting::Demand;
 use crate::fleet::{Fleet, Host, HostOrder, NEVER, UNKNOWN};
 use crate::limits::{COMPARED_AGENTS, MAX_SORTED_AGENTS, SHORTLIST_STARTS};

@@ -190,7 +190,7 @@ impl<'v> QueueView<'v> {
 impl QueueEditor<'_> {
     /// Changes the cost of the active tasks of an account.
     pub(super) fn change_rate(&mut self, account: &ShareAccount, change: impl Fn(u64) -> u64) {
-        self.queue.families.crowds.note_charge(account);
+        self.queue.equivalence_classes.rankings.note_charge(account);
         self.settle_share(&account.team, &change);
         self.settle_share(&account.member, &change);
     }

@@ -12,7 +12,7 @@ use protocol::{AgentId, JobClass, Owner, QosName, Resources, Role, TeamName};
 
 use super::JobQueue;
 use super::bookings::Tenure;
-use super::families::FamilyKey;
+use super::equivalence_classes::EquivalenceKey;
 use super::handles::{QueueEditor, QueueView};
 use super::search::HostSearch;
 use crate::fleet::{LimitScope, Load, ShareAccount, Standing, Tier};
@@ -113,7 +113,7 @@ pub(super) struct Outlook {
 /// The waiting jobs with one [`GroupKey`].
 #[derive(Debug)]
 pub(super) struct WaitingGroup {
-    pub(super) family: FamilyKey,
+    pub(super) equivalence_class: EquivalenceKey,
     pub(super) by_rank: BTreeSet<Rank>,
     pub(super) by_tenure: BTreeSet<(Tenure, Rank)>,
     /// Number of waiting tasks.
@@ -122,9 +122,9 @@ pub(super) struct WaitingGroup {
 }
 
 impl WaitingGroup {
-    fn new(family: FamilyKey) -> Self {
+    fn new(equivalence_class: EquivalenceKey) -> Self {
         Self {
-            family,
+            equivalence_class,
             by_rank: BTreeSet::new(),
             by_tenure: BTreeSet::new(),
             tasks: 0,
@@ -358,9 +358,9 @@ impl QueueEditor<'_> {
         }
         queue.standings.insert(demand.group.standing.clone());
         *queue.backlogs.entry(demand.standing().account.member.clone()).or_default() += 1;
-        let new_group = || WaitingGroup::new(queue.families.key_of(&demand.group));
+        let new_group = || WaitingGroup::new(queue.equivalence_classes.key_of(&demand.group));
         let group = queue.groups.entry(demand.group.clone()).or_insert_with(new_group);
-        queue.families.edit(&demand.group, group, |group| {
+        queue.equivalence_classes.edit(&demand.group, group, |group| {
             group.by_rank.insert(demand.rank.clone());
             group.by_tenure.insert((demand.tenure, demand.rank.clone()));
         });
@@ -376,7 +376,7 @@ impl QueueEditor<'_> {
         let group = queue.groups.get_mut(&demand.group).expect("each demand must be in a group");
         queue.needs_pass |= group.is_tried(&demand.rank);
         queue.has_stale_forecast = true;
-        queue.families.edit(&demand.group, group, |group| {
+        queue.equivalence_classes.edit(&demand.group, group, |group| {
             group.by_rank.remove(&demand.rank);
             group.by_tenure.remove(&(demand.tenure, demand.rank.clone()));
         });

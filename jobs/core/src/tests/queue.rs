@@ -479,7 +479,7 @@ fn submit_for_users(cluster: &mut ModelCluster, users: std::ops::Range<usize>, l
 }
 
 #[test]
-fn crowd_fills_all_free_resources_in_the_order_of_fair_share() {
+fn many_owners_fill_all_free_resources_in_the_order_of_fair_share() {
     let cluster = &mut ModelCluster::new(1);
     let lines = "resources={cpus=0.05,mem=32}";
     submit(cluster, "first", "user='u0003';resources.cpus=4");
@@ -491,7 +491,7 @@ fn crowd_fills_all_free_resources_in_the_order_of_fair_share() {
 }
 
 #[test]
-fn small_and_short_jobs_at_the_back_of_a_crowd_are_backfilled() {
+fn small_and_short_jobs_at_the_back_of_a_ranking_are_backfilled() {
     for lines in ["resources={cpus=1,mem=100};time_limit='1h'", "resources={cpus=1,mem=2000};time_limit='1m'"]
     {
         let cluster = &mut ModelCluster::new(1);
@@ -506,7 +506,7 @@ fn small_and_short_jobs_at_the_back_of_a_crowd_are_backfilled() {
 }
 
 #[test]
-fn owners_at_a_limit_do_not_block_their_crowd() {
+fn owners_at_a_limit_do_not_block_their_ranking() {
     let cluster = &mut ModelCluster::new(1);
     cluster.roles.limits.insert("lab".into(), [("cpus".to_owned(), Scalar::from_units(2))].into());
     submit(cluster, "first", "resources.cpus=4");
@@ -558,7 +558,7 @@ fn change_of_a_quota_or_a_weight_concerns_only_the_jobs_of_its_role() {
 }
 
 #[test]
-fn next_job_of_a_series_keeps_its_agents_after_a_failover() {
+fn next_job_of_a_handover_keeps_its_agents_after_a_failover() {
     let cluster = &mut reserved_cluster();
     submit(cluster, "next", "user='ann';nodes=2;resources.cpus=4;time_limit='1h'");
     submit(cluster, "small", "user='bob';resources.cpus=1;time_limit='2h'");
@@ -581,7 +581,7 @@ fn count_running(cluster: &ModelCluster, users: std::ops::Range<usize>) -> usize
 }
 
 #[test]
-fn large_teams_in_a_crowd_divide_free_resources_by_their_weights() {
+fn large_teams_in_a_ranking_divide_free_resources_by_their_weights() {
     let cluster = &mut ModelCluster::new(1);
     cluster.roles.weights.extend([("a".into(), 1000), ("b".into(), 3000)]);
     submit(cluster, "first", "resources.cpus=4");
@@ -592,7 +592,7 @@ fn large_teams_in_a_crowd_divide_free_resources_by_their_weights() {
 }
 
 #[test]
-fn second_job_does_not_move_its_owner_to_the_back_of_a_crowd() {
+fn second_job_does_not_move_its_owner_to_the_back_of_a_ranking() {
     let cluster = &mut ModelCluster::new(1);
     submit(cluster, "first", "resources.cpus=4");
     submit_for_users(cluster, 0..60, SMALL);
@@ -603,7 +603,7 @@ fn second_job_does_not_move_its_owner_to_the_back_of_a_crowd() {
 }
 
 #[test]
-fn resources_of_a_role_do_not_idle_behind_a_crowd() {
+fn resources_of_a_role_do_not_idle_behind_many_owners() {
     let cluster = &mut ModelCluster::with_agent("cpus:1;cpus(lab):1;mem:8192;disk:1000;ports:[31000-31099]");
     submit(cluster, "first", "resources.cpus=1;time_limit='1h'");
     let lines = "resources.cpus=1;time_limit='1m'";
@@ -614,7 +614,7 @@ fn resources_of_a_role_do_not_idle_behind_a_crowd() {
 }
 
 #[test]
-fn array_behind_a_crowd_continues_its_backfill_after_each_end() {
+fn array_behind_many_owners_continues_its_backfill_after_each_end() {
     let cluster = &mut ModelCluster::new(1);
     submit(cluster, "first", "resources={cpus=2,mem=4000};time_limit='10m'");
     submit(cluster, "whole", "resources.cpus=4;time_limit='1h'");
@@ -628,7 +628,7 @@ fn array_behind_a_crowd_continues_its_backfill_after_each_end() {
 }
 
 #[test]
-fn roles_behind_the_front_of_a_crowd_keep_competing_with_other_frameworks() {
+fn roles_behind_the_front_of_a_ranking_keep_competing_with_other_frameworks() {
     let cluster = &mut ModelCluster::new(1);
     cluster.used_by_others.insert("a0".into(), "cpus:4".parse().unwrap());
     submit_for_users(cluster, 0..300, SMALL);
@@ -638,7 +638,7 @@ fn roles_behind_the_front_of_a_crowd_keep_competing_with_other_frameworks() {
 }
 
 #[test]
-fn crowds_start_the_same_jobs_as_passes_that_try_all_groups() {
+fn rankings_start_the_same_jobs_as_passes_that_try_all_groups() {
     let starts = |teams: u64, tries_all: bool| {
         let cluster = &mut ModelCluster::new(1);
         let mut random = libactor::Random::new(teams);
@@ -673,7 +673,7 @@ fn crowds_start_the_same_jobs_as_passes_that_try_all_groups() {
 }
 
 #[test]
-fn new_weight_moves_a_team_to_the_front_of_a_crowd() {
+fn new_weight_moves_a_team_to_the_front_of_a_ranking() {
     let cluster = &mut ModelCluster::new(1);
     for team in 0..50 {
         cluster.roles.weights.insert(format!("t{team}").into(), 1000);

@@ -1,23 +1,23 @@
-//! Large jobs run in a *series*. Emptying the agents for one such job leaves them half idle for hours, so the next large
-//! job gets the agents before small jobs fill them again. The longer the emptying has taken, the longer a series may last.
+//! Large jobs run in a *handover period*. Emptying the agents for one such job leaves them half idle for hours, so the next large
+//! job gets the agents before small jobs fill them again. The longer the emptying has taken, the longer a handover period may last.
 
 use std::cmp::Reverse;
 
 use libactor::Time;
 
+use super::agent_reservations::AgentKind;
 use super::bookings::Tenure;
 use super::handles::{QueueEditor, QueueView};
-use super::lineup::Lineup;
+use super::order::QueueOrder;
 use super::promotions::Contenders;
-use super::reservations::AgentKind;
 use super::search::HostSearch;
 use super::waiting::Demand;
-use crate::limits::{MAX_SERIES, SERIES_PER_DRAIN};
+use crate::limits::{HANDOVER_PER_DRAIN, MAX_HANDOVER_PERIOD};
 use crate::placement::Placer;
 
 /// The period in which large jobs pass their agents on.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Series {
+pub(super) struct HandoverPeriod {
     pub(super) since: Time,
     pub(super) until: Time,
 }
@@ -36,13 +36,13 @@ impl QueueView<'_> {
         is_scarce && demand.version().spec.batch().is_some()
     }
 
-    /// Returns the series that a job with a firm reservation would open or continue if it started now.
-    pub(super) fn series_of(&self, demand: &Demand) -> Option<Series> {
+    /// Returns the handover period that a job with a firm reservation would open or continue if it started now.
+    pub(super) fn handover_period(&self, demand: &Demand) -> Option<HandoverPeriod> {
         let drain = self.now.since(self.tables.jobs[demand.name()].reserved_since?);
-        let length = drain.saturating_mul(SERIES_PER_DRAIN).min(MAX_SERIES);
+        let length = drain.saturating_mul(HANDOVER_PER_DRAIN).min(MAX_HANDOVER_PERIOD);
         let inherited = self.queue.firm_jobs.get(demand.name()).copied().flatten();
-        let series = inherited.unwrap_or(Series { since: self.now, until: self.now + length });
-        (self.now < series.until && demand.tenure < Tenure::Unknown).then_some(series)
+        let period = inherited.unwrap_or(HandoverPeriod { since: self.now, until: self.now + length });
+        (self.now < period.until && demand.tenure < Tenure::Unknown).then_some(period)
     }
 
     /// Reports whether a job can start by a time.
@@ -57,23 +57,23 @@ impl QueueView<'_> {
     }
 
     /// Returns the large job that uses the agents of a large job after it.
-    fn successor_of(&self, started: &Demand, series: Series) -> Option<&Demand> {
+    fn successor_of(&self, started: &Demand, period: HandoverPeriod) -> Option<&Demand> {
         if !self.is_large(started) {
             return None;
         }
         let kind = AgentKind::of(started);
         let contenders = Contenders::new(self, self.queue.heads());
-        let mut lineup = Lineup::new(self, contenders.into(), self.queue.heads());
+        let mut order = QueueOrder::new(self, contenders.into(), self.queue.heads());
         let mut candidates = Vec::new();
-        while let Some(turn) = lineup.next_turn(self) {
+        while let Some(turn) = order.next_turn(self) {
             let next = &self.queue.demands[&turn.rank.job];
-            // A flood that fair share holds back must not take over the series of others.
-            if lineup.may_promote() || next.standing().account == started.standing().account {
+            // A flood that fair share holds back must not take over the handover period of others.
+            if order.may_promote() || next.standing().account == started.standing().account {
                 candidates.push(next);
             }
         }
         // Small jobs fill the agents that a large job leaves free, so a still larger one would have to empty those again.
-        candidates.sort_by_key(|next| (next.rank.queued_at > series.since, Reverse(next.shape().members)));
+        candidates.sort_by_key(|next| (next.rank.queued_at > period.since, Reverse(next.shape().members)));
         candidates.into_iter().find(|next| {
             let _focus = self.focus.on(next.name());
             AgentKind::of(next) == kind
@@ -81,17 +81,17 @@ impl QueueView<'_> {
                 && next.tenure < Tenure::Unknown
                 && self.known_outlook(next) != Some(false)
                 && self.is_large(next)
-                && self.is_ready_at(next, started.tenure.end(self.now).max(series.until))
+                && self.is_ready_at(next, started.tenure.end(self.now).max(period.until))
         })
     }
 }
 
 impl QueueEditor<'_> {
-    /// Passes the firm reservation of a job that has started to the next job of its series, and returns that job.
-    pub(super) fn continue_series(&mut self, started: &Demand, series: Series) -> Option<Demand> {
-        let next = self.view().successor_of(started, series)?.clone();
+    /// Passes the firm reservation of a job that has started to the next job of its handover period, and returns that job.
+    pub(super) fn hand_over(&mut self, started: &Demand, period: HandoverPeriod) -> Option<Demand> {
+        let next = self.view().successor_of(started, period)?.clone();
         self.make_firm(next.name());
-        self.queue.firm_jobs.insert(next.name().clone(), Some(series));
+        self.queue.firm_jobs.insert(next.name().clone(), Some(period));
         Some(next)
     }
 }

@@ -1,4 +1,4 @@
-//! The order of the queue. A pass and a forecast both draw their jobs from a [`Lineup`], so that they agree.
+//! The order of the queue. A pass and a forecast both draw their jobs from a [`QueueOrder`], so that they agree.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,7 +72,7 @@ struct OwnerLane {
     standing: Arc<Standing>,
     turns: BTreeSet<QueueTurn>,
     budget: PromotionBudget,
-    /// The entry in [`Lineup::order`].
+    /// The entry in [`QueueOrder::order`].
     listed: Option<Precedence>,
 }
 
@@ -101,7 +101,7 @@ impl LaneKey {
 
 /// Yields turns in the order of the queue, which changes with each start.
 #[derive(Default)]
-pub(super) struct Lineup {
+pub(super) struct QueueOrder {
     contenders: Arc<Contenders>,
     lanes: Vec<OwnerLane>,
     /// The position of each lane in `lanes`.
@@ -114,22 +114,22 @@ pub(super) struct Lineup {
     expected: BTreeMap<ShareKey, u128>,
 }
 
-impl Lineup {
-    /// Lines up jobs that are the first of their groups.
+impl QueueOrder {
+    /// Selects jobs that are the first of their groups.
     pub(super) fn new<'a>(
         view: &QueueView<'_>,
         contenders: Arc<Contenders>,
         heads: impl Iterator<Item = &'a Demand>,
     ) -> Self {
-        let mut lineup = Self { contenders, ..Self::default() };
+        let mut order = Self { contenders, ..Self::default() };
         for demand in heads {
-            let lane = lineup.lane_of(view, demand);
-            lineup.lanes[lane].add(view.turn_of(demand));
+            let lane = order.lane_of(view, demand);
+            order.lanes[lane].add(view.turn_of(demand));
         }
-        for lane in 0..lineup.lanes.len() {
-            lineup.list(view, lane);
+        for lane in 0..order.lanes.len() {
+            order.list(view, lane);
         }
-        lineup
+        order
     }
 
     /// Returns the position of a job's lane, and adds that lane if it is missing.

@@ -11,9 +11,9 @@ use api::job_file::{GpuFilter, JobId, Rule};
 use libactor::Time;
 use protocol::{AgentId, Resource, Resources, Role};
 
-use super::gpus::GpuRivalry;
+use super::gpus::GpuContention;
 use super::handles::{QueueEditor, QueueView};
-use super::pledges::Pledge;
+use super::limit_reservations::LimitReservation;
 use super::quotas::LimitKey;
 use super::search::HostSearch;
 use super::waiting::{Demand, GroupKey, Outlook};
@@ -86,7 +86,7 @@ pub(super) struct QueuePlan {
     by_agent: BTreeMap<AgentId, usize>,
     /// The kinds of agents that have a reservation with a known start.
     served: BTreeSet<AgentKind>,
-    pub(super) pledges: BTreeMap<LimitKey, Pledge>,
+    pub(super) limit_reservations: BTreeMap<LimitKey, LimitReservation>,
     /// The agents of the jobs that have no reservation, and wait only for their victims.
     pub(super) borrowed: BTreeMap<AgentId, Arc<GroupKey>>,
     /// The roles with jobs that lack only resources.
@@ -340,15 +340,16 @@ impl<'a> HostSearch<'a> {
         }
         let ending = host.bookings.iter().filter(|booking| is_in_time(booking.end_for(standing, now)));
         let free: Resources = ending.map(|booking| &booking.resources).chain([&host.free]).sum();
-        let rivalry = self.gpu_rivalry(host, copies, &reservation.group, reservation.agents[&host.id], &free);
-        if rivalry == GpuRivalry::Delays {
+        let contention =
+            self.gpu_contention(host, copies, &reservation.group, reservation.agents[&host.id], &free);
+        if contention == GpuContention::Delays {
             return true;
         }
         let is_usable = |one: &Resource| one.allocatable_to(&standing.role) && is_ordinary(one);
         let free = if host.is_plain { free } else { free.filtered(is_usable) };
         let own = self.demand.group.size_on(host);
         let needed = reservation.group.size_on(host);
-        let is_contested = |one: &&Resource| rivalry == GpuRivalry::BySum || &*one.name != "gpus";
+        let is_contested = |one: &&Resource| contention == GpuContention::BySum || &*one.name != "gpus";
         needed.iter().filter(is_contested).any(|Resource { name, .. }| {
             let taken = own.scalar(name).millis().saturating_mul(copies);
             let reserved = needed.scalar(name).millis().saturating_mul(reservation.agents[&host.id]);

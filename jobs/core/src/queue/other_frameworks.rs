@@ -13,9 +13,9 @@ use crate::launch::port_resources;
 
 /// The state of the scheduler's competition with other frameworks.
 #[derive(Debug, Default)]
-pub(super) struct Rivalry {
+pub(super) struct FrameworkCompetition {
     /// Whether any other framework is connected.
-    pub(super) has_rivals: bool,
+    pub(super) has_other_frameworks: bool,
     /// Offers whose resources may be missing in the picture of the cluster.
     new_offers: Vec<OfferId>,
     /// Offers that are declined after the next pass.
@@ -26,14 +26,18 @@ pub(super) struct Rivalry {
 
 impl JobQueue {
     pub(crate) fn is_waiting(&self) -> bool {
-        !self.demands.is_empty() || !self.rivalry.new_offers.is_empty()
+        !self.demands.is_empty() || !self.competition.new_offers.is_empty()
     }
 
-    pub(crate) fn note_rivals(&mut self, used_by_others: BTreeMap<Role, Resources>, has_rivals: bool) {
+    pub(crate) fn note_other_frameworks(
+        &mut self,
+        used_by_others: BTreeMap<Role, Resources>,
+        has_other_frameworks: bool,
+    ) {
         self.needs_pass |= self.used_by_others != used_by_others;
         self.used_by_others = used_by_others;
-        self.rivalry.has_rivals = has_rivals;
-        self.rivalry.seen_offers.append(&mut self.rivalry.new_offers);
+        self.competition.has_other_frameworks = has_other_frameworks;
+        self.competition.seen_offers.append(&mut self.competition.new_offers);
     }
 
     pub(crate) fn receive_offers(&mut self, now: Time, offers: Vec<Offer>) {
@@ -41,30 +45,33 @@ impl JobQueue {
             if let Some(pause) = self.paused_agents.get_mut(&offer.agent_id) {
                 pause.until = pause.until.min(now + crate::limits::MIN_CONFLICT_PAUSE);
             }
-            self.rivalry.new_offers.push(offer.id);
+            self.competition.new_offers.push(offer.id);
         }
         self.needs_pass = true;
     }
 
     /// Returns the offers that a pass has had the chance to use. The master ignores those that a launch has used up.
     pub(crate) fn decline_offers(&mut self) -> Option<Call> {
-        if self.needs_pass || self.rivalry.seen_offers.is_empty() {
+        if self.needs_pass || self.competition.seen_offers.is_empty() {
             return None;
         }
-        let offer_ids = std::mem::take(&mut self.rivalry.seen_offers);
+        let offer_ids = std::mem::take(&mut self.competition.seen_offers);
         Some(Call::Decline { offer_ids, filters: Filters::default() })
     }
 
     /// Forgets the offers and reservations at the master, which drops them with each subscription.
-    pub(crate) fn reset_rivalry(&mut self) {
-        self.rivalry = Rivalry { has_rivals: self.rivalry.has_rivals, ..Rivalry::default() };
+    pub(crate) fn reset_competition(&mut self) {
+        self.competition = FrameworkCompetition {
+            has_other_frameworks: self.competition.has_other_frameworks,
+            ..FrameworkCompetition::default()
+        };
         self.needs_pass = true;
     }
 
     /// Returns the roles that need turns.
     pub(crate) fn contested_roles(&self) -> &BTreeSet<Role> {
         static NONE: BTreeSet<Role> = BTreeSet::new();
-        if self.rivalry.has_rivals { &self.plan.hungry_roles } else { &NONE }
+        if self.competition.has_other_frameworks { &self.plan.hungry_roles } else { &NONE }
     }
 }
 
@@ -80,7 +87,7 @@ impl QueueEditor<'_> {
             // A full cluster makes no offers, so a job that may preempt other frameworks cannot wait for one.
             let may_preempt =
                 queue.roles.preemption_notice.is_some() && standing.tier.role_priority > lowest_priority;
-            let is_alone = !queue.rivalry.has_rivals && reservation.has_idle_resources;
+            let is_alone = !queue.competition.has_other_frameworks && reservation.has_idle_resources;
             reservation.is_published |= is_alone || may_preempt || offered_at >= Some(reservation.made_at);
             if !reservation.is_published || reservation.yields_to_guarantees {
                 continue;
@@ -97,10 +104,10 @@ impl QueueEditor<'_> {
                 });
             }
         }
-        if requests == queue.rivalry.published {
+        if requests == queue.competition.published {
             return None;
         }
-        queue.rivalry.published.clone_from(&requests);
+        queue.competition.published.clone_from(&requests);
         Some(Call::Request { requests })
     }
 }

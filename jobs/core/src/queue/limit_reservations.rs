@@ -1,4 +1,4 @@
-//! A pledge is to a limit what a reservation is to agents: it keeps the need of the first job that waits within the
+//! A limit reservation is to a limit what a reservation is to agents: it keeps the need of the first job that waits within the
 //! limit. Later jobs backfill by the same rules, and the job preempts lower classes that count against the limit.
 
 use std::cmp::Reverse;
@@ -16,7 +16,7 @@ use crate::fleet::{Booking, BookingKey, LimitScope, NEVER, Standing, UNKNOWN};
 
 /// The part of a limit that is kept for a waiting job.
 #[derive(Debug)]
-pub(super) struct Pledge {
+pub(super) struct LimitReservation {
     job: JobId,
     standing: Arc<Standing>,
     start: Time,
@@ -41,8 +41,8 @@ pub(super) struct LimitOpening {
 }
 
 impl QueueView<'_> {
-    fn pledge_against(&self, demand: &Demand, key: &LimitKey) -> Option<&Pledge> {
-        self.queue.plan.pledges.get(key).filter(|pledge| pledge.job != *demand.name())
+    fn limit_reservation_against(&self, demand: &Demand, key: &LimitKey) -> Option<&LimitReservation> {
+        self.queue.plan.limit_reservations.get(key).filter(|reservation| reservation.job != *demand.name())
     }
 
     /// Returns how often a job can start now within a limit.
@@ -50,9 +50,11 @@ impl QueueView<'_> {
         // An array counts as running for longer than the time limit of one task.
         let may_backfill = allowance.key.counted != Counted::RunningJobs;
         let kept = self
-            .pledge_against(demand, &allowance.key)
-            .filter(|pledge| !(may_backfill && self.makes_way(demand, &pledge.standing, pledge.start)))
-            .map_or(0, |pledge| pledge.amount);
+            .limit_reservation_against(demand, &allowance.key)
+            .filter(|reservation| {
+                !(may_backfill && self.makes_way(demand, &reservation.standing, reservation.start))
+            })
+            .map_or(0, |reservation| reservation.amount);
         allowance.available().saturating_sub(kept).max(allowance.assured) / allowance.needed
     }
 
@@ -127,7 +129,7 @@ impl QueueView<'_> {
             if allowance.exceeds_max() {
                 return without_preemption(NEVER);
             }
-            let is_second = self.pledge_against(demand, &allowance.key).is_some();
+            let is_second = self.limit_reservation_against(demand, &allowance.key).is_some();
             if is_second || allowance.key.counted == Counted::RunningJobs {
                 return without_preemption(UNKNOWN);
             }
@@ -147,7 +149,7 @@ impl QueueView<'_> {
     /// Returns how many of `wanted` starts a limit allows at a time, if the job preempts all that it may.
     pub(super) fn starts_at(&self, demand: &Demand, allowance: &Allowance, wanted: u64, start: Time) -> u64 {
         let at_once = self.starts_within(demand, allowance);
-        if self.pledge_against(demand, &allowance.key).is_some() {
+        if self.limit_reservation_against(demand, &allowance.key).is_some() {
             return at_once;
         }
         let releases = self.limit_releases(demand.standing(), &allowance.key, allowance.missing_for(wanted));
@@ -187,8 +189,8 @@ impl QueueView<'_> {
 
 impl QueueEditor<'_> {
     /// Keeps the need of a job's next starts within a limit from a time on, unless an earlier job waits for the same limit.
-    pub(super) fn pledge(&mut self, demand: &Demand, allowance: &Allowance, starts: u64, start: Time) {
-        if self.queue.plan.pledges.contains_key(&allowance.key) {
+    pub(super) fn reserve_limit(&mut self, demand: &Demand, allowance: &Allowance, starts: u64, start: Time) {
+        if self.queue.plan.limit_reservations.contains_key(&allowance.key) {
             return;
         }
         let needed = allowance.needed.saturating_mul(starts);
@@ -198,12 +200,12 @@ impl QueueEditor<'_> {
         let ending =
             releases.iter().filter(|release| release.booking.end <= start && release.booking.end < UNKNOWN);
         let released: u64 = ending.map(|release| release.amount).sum();
-        let pledge = Pledge {
+        let reservation = LimitReservation {
             job: demand.name().clone(),
             standing: demand.group.standing.clone(),
             start,
             amount: needed.saturating_sub(released),
         };
-        self.queue.plan.pledges.insert(allowance.key.clone(), pledge);
+        self.queue.plan.limit_reservations.insert(allowance.key.clone(), reservation);
     }
 }
