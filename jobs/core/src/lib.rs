@@ -8,6 +8,8 @@
 //!   changed records ──► Output::Persist ──► Input::Persisted ──► launches, kills, acknowledgements, responses
 //! ```
 //!
+//! Start with `flows/decision.rs`, which follows one decision and explains the order of its steps.
+//!
 //! A review depends only on the records, so a new leader continues every update and schedule by reviewing all
 //! jobs. No effect leaves the machine before its records are durable: a task is recorded before it is
 //! launched, and its end before it is acknowledged.
@@ -477,27 +479,7 @@ impl Machine for Jobs {
                 Alarm::Sweep => self.sweep(),
             }
         }
-        self.stale.extend(self.pacing.take_portion());
-        self.review_stale();
-        self.queue.set_incomplete(self.pacing.is_queue_incomplete());
-        self.ensure_framework();
-        self.advance_network();
-        let first_launch = self.held.outputs().len();
-        self.run_queue();
-        self.update_roles(first_launch);
-        self.held.extend(self.queue.decline_offers().map(Output::Call));
-        self.review_stale();
-        self.advance_network();
-        self.advance_disks();
-        let requests = self.subscription.request_offers(self.queue.contested_roles());
-        self.held.extend(requests.into_iter().map(Output::Call));
-        self.finish_deployments();
-        self.trim_grown_teams();
-        let notifications = self.event_writer().start_deliveries();
-        self.held.extend(notifications.into_iter().map(Output::Deliver));
-        self.queue.expire_forecast(self.clock.now());
-        let write = self.held.flush(&mut self.tables, out);
-        out.extend(write.map(Output::Persist));
+        self.make_decisions(out);
     }
 
     fn check(&self) {

@@ -2,6 +2,7 @@
 //!
 //! | trigger | modules |
 //! |---|---|
+//! | each tick | `decision`, which explains the order of all steps |
 //! | a request of a user | `submissions`, `changes`, `adjustments`, `elements`, `leases`, `deployments`, `teams`, `volume_copies` |
 //! | a job needs a review | `review`, then `rollouts`, `runs`, `stops`, `lost_tasks`, `shortages` |
 //! | a pass of the queue | `queue`, `launches`, `volumes` |
@@ -14,6 +15,7 @@
 mod adjustments;
 mod changes;
 mod clock;
+mod decision;
 mod deployments;
 mod elements;
 mod events;

@@ -10,14 +10,13 @@ use api::scaling::AgentDemand;
 use libactor::Time;
 use protocol::AgentId;
 
-use crate::alarms::Alarm;
+use crate::Jobs;
 use crate::fleet::{Standing, ip_of};
 use crate::focus::PanicSite;
 use crate::limits::{AGENTS_INTERVAL, WAITING_AGENTS_INTERVAL};
 use crate::placement::Placement;
-use crate::queue::{BookingTerms, PassHost, QueueEditor, QueueView, RoleChange, ShareSettings, run_pass};
+use crate::queue::{BookingTerms, PassHost, QueueEditor, QueueView, RoleChange, ShareSettings};
 use crate::store::{JobVersion, TaskKey, VersionKey, Wanted};
-use crate::{Jobs, Output};
 
 impl PassHost for Jobs {
     fn view(&self) -> QueueView<'_> {
@@ -138,38 +137,6 @@ impl Jobs {
     pub(super) fn rebook_job(&mut self, name: &JobId) {
         for key in self.tables.tasks.keys_of(name) {
             self.book_task(&key);
-        }
-    }
-
-    /// Runs a pass if anything has changed that could start a job. While a write is pending, launches could not leave
-    /// anyway, so the changes of that time share one pass.
-    pub(crate) fn run_queue(&mut self) {
-        if !self.subscription.is_connected() || self.held.is_writing() || !self.queue.needs_pass() {
-            return;
-        }
-        if self.pacing.is_queue_incomplete() {
-            return;
-        }
-        if self.clock.now() < self.pacing.pass_waits_until()
-            && !self.snapshot().outdated_for_pass(&self.pacing).is_empty()
-        {
-            self.timers.set(Alarm::Pass, self.pacing.pass_waits_until());
-            return;
-        }
-        if !self.queue.postpone_pass(self.clock.now()) {
-            self.review_before_pass();
-            self.queue.set_salt(self.random.next_u64());
-            run_pass(self);
-            for role in self.queue.required_roles() {
-                self.subscription.expect_role(role);
-            }
-            let request = self.queue_editor().publish_reservations();
-            self.held.extend(request.map(Output::Call));
-        }
-        if let Some(time) = self.queue.pass_due() {
-            self.timers.set(Alarm::Pass, time);
-        } else {
-            self.timers.cancel(&Alarm::Pass);
         }
     }
 

@@ -1,8 +1,10 @@
-//! A *equivalence class* has the groups that differ only in their memory and disk space. Workflow tools derive these amounts from the
-//! input of each job, so that each job is a group of its own.
+//! An *equivalence class* has the groups that are equal except for their memory and disk space. Workflow tools derive these
+//! amounts from the input of each job, so each of their jobs is a group of its own, and a pass would have to try them all.
 //!
-//! A pass tries the groups of an equivalence class in their order until a few have found no room, and then only the smallest job and
-//! the shortest one. After each sweep, one pass tries all groups. Source: the queue depth of Slurm's quick scheduler.
+//! A pass tries the groups of an equivalence class in order until a few have found no room. It then tries only the smallest job
+//! and the shortest job. After each sweep, one pass tries all groups. Source: the queue depth of Slurm's quick scheduler.
+//!
+//! In this module and in `owner_rankings`, `class` means an equivalence class, and never a job's class such as `urgent`.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};

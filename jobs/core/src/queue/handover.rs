@@ -1,5 +1,6 @@
-//! Large jobs run in a *handover period*. Emptying the agents for one such job leaves them half idle for hours, so the next large
-//! job gets the agents before small jobs fill them again. The longer the emptying has taken, the longer a handover period may last.
+//! Large jobs hand their agents over to each other. Emptying the agents for one such job leaves them half idle for hours, so
+//! the next large job gets the agents before small jobs fill them again. The longer the emptying has taken, the longer this
+//! *handover period* lasts.
 
 use std::cmp::Reverse;
 

@@ -1,5 +1,5 @@
-//! A limit reservation is to a limit what a reservation is to agents: it keeps the need of the first job that waits within the
-//! limit. Later jobs backfill by the same rules, and the job preempts lower classes that count against the limit.
+//! Reserves a part of a limit, such as a team's GPUs, for the first job that waits at that limit. Otherwise smaller jobs would
+//! keep the limit full. Backfill and preemption follow the same rules as for a reservation of agents.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

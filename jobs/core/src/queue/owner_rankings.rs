@@ -1,13 +1,14 @@
-//! A *ranking* has the equivalence classes that differ only in their owners, and have found no room. If the first ones of them still
-//! find none, the others fit only if they are smaller or shorter.
+//! Lets a pass skip most owners when very many of them wait for the same kind of resources.
 //!
-//! A ranking has the two levels of fair share: it orders its teams, and the equivalence classes of each team, by their levels at their
-//! last turns. The order compares the present levels, so it needs only the next equivalence class of each team that has had a turn, and
-//! the next teams. The start or the end of a task selects its owner and its team wherever they are. A stored level therefore
-//! lacks only the decay and the use by running tasks since the last sweep.
-//! Source: Slurm's periodic calculation of priorities.
+//! An *owner ranking* sorts by fair share the equivalence classes that differ only in their owners, and have found no room. If
+//! the first classes of a ranking still find no room, the later ones can fit only if their jobs are smaller or shorter.
 //!
-//! Each pass also tries all *unranked* equivalence classes: those that have changed, and those that wait for something other than room.
+//! A ranking sorts its teams, and the classes within each team, by the fair-share levels that they had at their last turns.
+//! A pass selects the first few as candidates, and the `QueueOrder` compares those by their present levels. When a task starts
+//! or ends, its owner and its team become candidates wherever they are in the ranking. A stored level therefore lacks only the
+//! decay and the use by running tasks since the last sweep. Source: Slurm's periodic calculation of priorities.
+//!
+//! Each pass also tries all *unranked* classes: those that have changed, and those that wait for something other than room.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,5 +1,5 @@
-//! A pass through the queue. In the order of the [`QueueOrder`], each job starts if it can, and otherwise may get a
-//! reservation that binds the jobs behind it.
+//! A pass through the queue. It visits the jobs in the [`QueueOrder`]. Each job starts if it can, and otherwise may get a
+//! reservation that the jobs behind it must respect. `flows/decision.rs` explains the order of these steps.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
