@@ -211,10 +211,8 @@ impl ChargedRecord for Time {}
 impl ChargedRecord for ReceiverRecord {}
 impl ChargedRecord for FrameworkRecord {}
 impl ChargedRecord for api::jobs::SubmitterEnvironment {}
-impl ChargedRecord for Box<JobRecord> {}
 impl ChargedRecord for VolumeClaim {}
 impl ChargedRecord for UnownedVolume {}
-impl ChargedRecord for Attempt {}
 impl ChargedRecord for Deployment {}
 impl ChargedRecord for AppGroup {}
 impl ChargedRecord for Shortage {}
@@ -228,9 +226,19 @@ impl ChargedRecord for std::net::Ipv4Addr {}
 impl ChargedRecord for PanicMark {}
 
 impl ChargedRecord for JobVersion {
+    const IS_NUMEROUS: bool = true;
+
     fn memory_charge(&self) -> u64 {
         let constraints = self.spec.placement.constraints.iter().chain(&self.spec.placement.prefer);
         let bytes: usize = constraints.map(|constraint| constraint.pattern_bytes()).sum();
         bytes as u64 / PATTERN_BYTES_PER_STORED_BYTE
     }
+}
+
+impl ChargedRecord for Box<JobRecord> {
+    const IS_NUMEROUS: bool = true;
+}
+
+impl ChargedRecord for Attempt {
+    const IS_NUMEROUS: bool = true;
 }

@@ -27,6 +27,10 @@ fn stored_bytes(key: &str, json_bytes: usize) -> u64 {
 
 /// A record whose size counts towards the limit of its team.
 pub trait ChargedRecord: Serialize {
+    /// Whether a cluster can have millions of such records. Only their tables are loaded in bulk, which compiles two sorts
+    /// and a further kind of map for each table.
+    const IS_NUMEROUS: bool = false;
+
     /// Returns the further charge for memory that is out of proportion to the stored form, in stored bytes.
     fn memory_charge(&self) -> u64 {
         0
@@ -34,6 +38,8 @@ pub trait ChargedRecord: Serialize {
 }
 
 impl<T: ChargedRecord> ChargedRecord for Arc<T> {
+    const IS_NUMEROUS: bool = T::IS_NUMEROUS;
+
     fn memory_charge(&self) -> u64 {
         T::memory_charge(self)
     }
@@ -381,9 +387,22 @@ impl<K: RecordKey, V: ChargedRecord, I: RecordIndex<K, V>> Table<K, V, I> {
         true
     }
 
-    /// Adds the collected records. A map that is built at once needs no searches, and has full nodes.
+    /// Adds the collected records.
     pub(super) fn finish_restore(&mut self) {
         let restored = std::mem::take(&mut self.restored);
+        if V::IS_NUMEROUS {
+            self.load_in_bulk(restored);
+        } else {
+            for RestoredRecord { key, value, bytes } in restored {
+                self.replace_size(&key, Some(bytes));
+                self.entries.insert(key, value);
+            }
+        }
+        *self.unindexed.get_mut() = Some(Unindexed::All);
+    }
+
+    /// Builds each map at once, which needs no searches and gives full nodes.
+    fn load_in_bulk(&mut self, restored: Vec<RestoredRecord<K, V>>) {
         let mut by_team: BTreeMap<TeamName, Vec<_>> = BTreeMap::new();
         for record in &restored {
             by_team.entry(record.key.team()).or_default().push((record.key.clone(), record.bytes));
@@ -395,7 +414,6 @@ impl<K: RecordKey, V: ChargedRecord, I: RecordIndex<K, V>> Table<K, V, I> {
         }
         self.total_bytes = self.teams.values().map(|own| own.bytes).sum();
         self.entries.append(&mut restored.into_iter().map(|record| (record.key, record.value)).collect());
-        *self.unindexed.get_mut() = Some(Unindexed::All);
     }
 
     /// Adds a record without writing it.
