@@ -70,10 +70,14 @@ pub(super) fn without_tests(sources: &[Source]) -> Vec<Source> {
 
 /// Returns the numbered lines of code before the tests of a file.
 pub(super) fn code(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let lines = text.lines().enumerate().map(|(index, line)| (index + 1, line));
-    lines
-        .take_while(|(_, line)| !line.starts_with("#[cfg(test)]"))
-        .filter(|(_, line)| !line.trim_start().starts_with("//"))
+    // The attribute also marks single items and modules in other files, and further code can follow those.
+    let starts_inline_module = |start: &usize| {
+        let item = text[start + 1..].lines().find(|line| !line.starts_with('#'));
+        item.is_some_and(|line| line.contains("mod ") && line.contains(" {"))
+    };
+    let end = text.match_indices("\n#[cfg(test)]").map(|(start, _)| start).find(starts_inline_module);
+    let lines = text[..end.unwrap_or(text.len())].lines().enumerate().map(|(index, line)| (index + 1, line));
+    lines.filter(|(_, line)| !line.trim_start().starts_with("//"))
 }
 
 /// Whether a line contains a name that is not part of a longer word.
@@ -146,7 +150,7 @@ fn no_code_is_unfinished() {
 
 #[test]
 fn impure_cores_are_found() {
-    let text = "use std::collections::HashMap;\n// HashMap\nlet a = MyHashMap::new();\n#[cfg(test)]\nmod tests;\nuse std::fs;\n";
+    let text = "use std::collections::HashMap;\n// HashMap\nlet a = MyHashMap::new();\n#[cfg(test)]\nmod tests;\n#[cfg(test)]\nmod inline {\nuse std::fs;\n";
     let sources =
         ["a/src/core/b.rs", "a/src/core/b/tests.rs", "a/src/edge/b.rs"].map(|path| Source::new(path, text));
     assert_eq!(impure_cores(&sources), ["a/src/core/b.rs:1: a core must not use 'HashMap'"]);
@@ -166,4 +170,10 @@ fn restricted_crate_uses_are_found() {
 fn unfinished_code_is_found() {
     let text = format!("// {} later\nlet a = 1;\n", UNFINISHED_MARKS[2]);
     assert_eq!(unfinished_code(&[Source::new("a.rs", &text)]).len(), 1);
+}
+
+#[test]
+fn code_continues_after_a_module_of_tests_in_another_file() {
+    let text = "a();\n#[cfg(test)]\nmod golden;\nb();\n#[cfg(test)]\nmod tests {\n    c();\n}\n";
+    assert_eq!(code(text).last(), Some((4, "b();")));
 }
