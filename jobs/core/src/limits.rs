@@ -142,8 +142,7 @@ pub(crate) const NEWCOMER_PART: u128 = 100;
 /// Number of an owner's waiting jobs above which they are a flood.
 pub(crate) const FLOOD_JOBS: usize = 16;
 /// Length of a handover period of large jobs, as a multiple of the time in which their agents were emptied.
-/// The agents are about
-/// half idle in that time, so a whole handover period loses 7 % of their capacity.
+/// The agents are about half idle in that time, so a whole handover period loses 7 % of their capacity.
 pub(crate) const HANDOVER_PER_DRAIN: u32 = 6;
 /// Longest time after which a handover period accepts no further job.
 pub(crate) const MAX_HANDOVER_PERIOD: Duration = Duration::from_secs(2 * 86_400);

@@ -113,5 +113,5 @@ fn derived_and_manual_implementations_are_found() {
     let found = types_in("master/src/core/mod.rs", text);
     assert_eq!(Vec::from_iter(found.iter().map(|one| &one.name)), ["Derived", "Sent", "Manual"]);
     assert!(found[0].has_path("master::core::Derived") && !found[0].has_path("agent::core::Derived"));
-    assert!(found[0].is_exempted_by("jobs/") && !found[1].is_exempted_by("jobs/"));
+    assert!(found[0].is_exempted_by("master/") && !found[1].is_exempted_by("master/"));
 }

@@ -53,6 +53,9 @@ fn upward_imports(sources: &[Source]) -> Vec<String> {
             if !TOP.contains(&part) && !SHARED.contains(&part) {
                 problems.push(format!("{} is in no layer", source.path));
             }
+            if SHARED.contains(&part) && source.text.contains("crate::Jobs") {
+                problems.push(format!("{} imports Jobs", source.path));
+            }
             continue;
         };
         let is_top = matches!(file, ".rs" | "/mod.rs");

@@ -1,27 +1,30 @@
 //! The story of a scheduling decision, from a changed record to a launch. Read this file first.
 //!
-//! Requests and status updates only change records. The scheduler decides in the next *tick*, so a burst of changes
+//! Requests and status updates change records, but start no task. The scheduler decides in the next *tick*, so a burst of changes
 //! shares one round of decisions and one write. Suppose that a user has just submitted a batch job with one task.
 //!
 //! 1. **The review decides what should run** (`review.rs`). The new record has marked the job for review. The review finds
 //!    that the job lacks a task, and gives the queue a *demand* for it. A review chooses no agent, because it sees only one
 //!    job, and another job may have a better claim to that agent.
-//! 2. **The pass decides when and where** (`queue/pass.rs`). It visits the demands of all teams in the order of class
-//!    and fair share. If our task fits on an agent, the scheduler records it and books its resources (`launches.rs`).
-//! 3. **A second review follows the effects of the pass.** It sends the kills for preempted tasks, for example.
+//! 2. **The pass decides when and where** (`queue/pass.rs`). It visits the demands of all teams in the order of their *tiers*,
+//!    which are levels of priority, and then by fair share.
+//!    If our task fits on an agent, the scheduler records it and books its resources (`launches.rs`).
+//! 3. **A second review handles the jobs that the pass has changed.** It sends the kills for preempted tasks, for example.
 //! 4. **The write makes the decisions durable** (`store/gate.rs`). Only then does the launch leave the scheduler. In the
 //!    opposite order, a new leader could lack the record of a running task, and would start that task again.
+//!    Until the write has completed, the launch waits in `held`.
 //!
 //! # Why a pass has its order
 //! 1. Services replace the instances that have just ended. Otherwise a waiting job would take the released resources
-//!    in the middle of a rolling update.
+//!    in the middle of a rolling update. Services that run on every agent are next, because they cannot use another agent.
 //! 2. The first job of the queue starts if it is within its limits and fits on an agent. The limits are tested first, because
 //!    that needs no search for agents. The start is booked at once: it leaves less room, and it can change which job is next.
 //! 3. If that job does not fit, it reserves the agents that will have room first. It must do so before any later job is tried,
 //!    or small jobs would take each CPU that becomes free, and a large job would never start.
-//! 4. The job preempts tasks of lower tiers. This follows the reservation, because only the reserved agents and the reserved
+//! 4. The job preempts tasks, if it may. This follows the reservation, because only the reserved agents and the reserved
 //!    time show which tasks are in the way.
-//! 5. The later jobs repeat steps 2 to 4, but must not delay an earlier reservation. Such a start is called *backfill*.
+//! 5. The later jobs repeat steps 2 to 4, but must not delay an earlier reservation. Only a few of them reserve agents too.
+//!    Starting ahead of a waiting job in this way is called *backfill*.
 //!
 //! `docs/internals/queue.md` has an example, and explains how a pass avoids trying every job.
 
@@ -42,7 +45,7 @@ impl Jobs {
         self.advance_network();
 
         // The master accepts launches only in the framework's roles. Only the pass shows which roles are needed, so
-        // the call that adds them is inserted in front of the launches afterwards.
+        // we remember this position, and insert the call that adds them here after the pass.
         let first_launch = self.held.outputs().len();
         self.run_queue();
         self.update_roles(first_launch);

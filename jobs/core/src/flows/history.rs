@@ -51,7 +51,6 @@ impl Jobs {
                 self.work_on(name, |jobs| jobs.tables.settlement(&follower, name)).flatten()
             {
                 self.tables.jobs.edit(&follower).settled.insert(name.clone(), settled);
-                self.stale.insert(follower);
             }
         }
     }

@@ -141,9 +141,10 @@ impl Jobs {
         let are_resubmitted = self.recovery().hold().is_some_and(|hold| hold.cause == HoldCause::NoState);
         for name in self.tables.jobs.keys_where(|_| true) {
             if are_resubmitted && self.tables.jobs[&name].recovery.is_none() {
-                let own = self.edit_recovery(&name);
-                own.is_submitted = true;
-                own.is_fresh = true;
+                let epoch = self.recovery.epoch();
+                let own = JobRecovery { epoch, is_submitted: true, is_fresh: true, ..JobRecovery::default() };
+                // A mark would cause the reviews of all jobs in one turn.
+                **self.tables.jobs.edit_without_review(&name).recovery.get_or_insert_default() = own;
             }
             self.review_in_portion(name);
         }

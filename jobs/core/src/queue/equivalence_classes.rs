@@ -16,7 +16,7 @@ use super::agent_reservations::QueuePlan;
 use super::bookings::Tenure;
 use super::handles::{QueueEditor, QueueView};
 use super::order::{QueueOrder, QueueTurn};
-use super::owner_rankings::{LeastNeed, OwnerRankings, RankingCursors, Ticket};
+use super::owner_rankings::{LeastNeed, OwnerRankings, RankingCursors, RankingEntry};
 use super::promotions::Contenders;
 use super::waiting::{Demand, GroupKey, Rank, WaitingGroup};
 use crate::fleet::{Load, ShareAccount};
@@ -273,8 +273,8 @@ impl CandidateCursors {
             else {
                 continue;
             };
-            let ticket = Ticket::new(&editor.view(), key, turn, need);
-            editor.queue.equivalence_classes.rankings.rank(ticket);
+            let ranking_entry = RankingEntry::new(&editor.view(), key, turn, need);
+            editor.queue.equivalence_classes.rankings.rank(ranking_entry);
         }
     }
 

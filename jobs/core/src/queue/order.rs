@@ -115,7 +115,7 @@ pub(super) struct QueueOrder {
 }
 
 impl QueueOrder {
-    /// Selects jobs that are the first of their groups.
+    /// Orders the first jobs of some groups.
     pub(super) fn new<'a>(
         view: &QueueView<'_>,
         contenders: Arc<Contenders>,

@@ -75,13 +75,13 @@ struct PromotedPlace {
 
 /// The state of an equivalence class after the last pass in which it has had a turn.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Ticket {
+pub(super) struct RankingEntry {
     place: TeamPlace,
     promoted: Option<PromotedPlace>,
     need: LeastNeed,
 }
 
-impl Ticket {
+impl RankingEntry {
     pub(super) fn new(
         view: &QueueView<'_>,
         class: &EquivalenceKey,
@@ -110,12 +110,12 @@ struct NeedIndex {
 }
 
 impl NeedIndex {
-    fn insert(&mut self, Ticket { place, need, .. }: &Ticket) {
+    fn insert(&mut self, RankingEntry { place, need, .. }: &RankingEntry) {
         self.by_load.insert((need.load, place.member.clone()));
         self.by_tenure.insert((need.tenure, place.member.clone()));
     }
 
-    fn remove(&mut self, Ticket { place, need, .. }: &Ticket) {
+    fn remove(&mut self, RankingEntry { place, need, .. }: &RankingEntry) {
         self.by_load.remove(&(need.load, place.member.clone()));
         self.by_tenure.remove(&(need.tenure, place.member.clone()));
     }
@@ -130,7 +130,7 @@ impl NeedIndex {
 /// The equivalence classes of one team in one ranking.
 #[derive(Debug, Default, PartialEq)]
 struct RankedTeam {
-    /// The team's level in its newest ticket.
+    /// The team's level in its newest ranking entry.
     level: u128,
     members: BTreeSet<Arc<MemberPlace>>,
     needs: NeedIndex,
@@ -175,7 +175,7 @@ fn remove_from<V: Ord>(sets: &mut BTreeMap<ShareKey, BTreeSet<V>>, key: &ShareKe
 #[derive(Debug, Default)]
 pub(super) struct OwnerRankings {
     rankings: BTreeMap<Arc<RankingKey>, OwnerRanking>,
-    tickets: BTreeMap<EquivalenceKey, Ticket>,
+    ranking_entries: BTreeMap<EquivalenceKey, RankingEntry>,
     by_team: BTreeMap<ShareKey, BTreeSet<Arc<RankingKey>>>,
     /// The ranked equivalence classes of each member.
     by_member: BTreeMap<ShareKey, BTreeSet<EquivalenceKey>>,
@@ -200,37 +200,37 @@ impl OwnerRankings {
         self.rankings.get_key_value(&key).map_or_else(|| Arc::new(key), |(known, _)| known.clone())
     }
 
-    pub(super) fn rank(&mut self, ticket: Ticket) {
-        let class = ticket.place.member.class.clone();
+    pub(super) fn rank(&mut self, ranking_entry: RankingEntry) {
+        let class = ranking_entry.place.member.class.clone();
         self.remove(&class);
         let account = class.account();
         let key = self.key_of(&class);
         let ranking = self.rankings.entry(key.clone()).or_default();
-        ranking.needs.insert(&ticket);
-        ranking.promoted.extend(ticket.promoted.clone());
+        ranking.needs.insert(&ranking_entry);
+        ranking.promoted.extend(ranking_entry.promoted.clone());
         ranking.edit_team(&account.team, |team| {
-            team.level = ticket.place.level;
-            team.members.insert(ticket.place.member.clone());
-            team.needs.insert(&ticket);
+            team.level = ranking_entry.place.level;
+            team.members.insert(ranking_entry.place.member.clone());
+            team.needs.insert(&ranking_entry);
         });
         self.by_team.entry(account.team.clone()).or_default().insert(key);
         self.by_member.entry(account.member.clone()).or_default().insert(class.clone());
-        self.tickets.insert(class, ticket);
+        self.ranking_entries.insert(class, ranking_entry);
     }
 
     pub(super) fn remove(&mut self, class: &EquivalenceKey) {
         self.unranked.remove(class);
-        let Some(ticket) = self.tickets.remove(class) else { return };
+        let Some(ranking_entry) = self.ranking_entries.remove(class) else { return };
         let account = class.account();
         let key = self.key_of(class);
-        let ranking = self.rankings.get_mut(&key).expect("each ticket must be of a ranking");
-        ranking.needs.remove(&ticket);
-        if let Some(place) = &ticket.promoted {
+        let ranking = self.rankings.get_mut(&key).expect("each ranking entry must be of a ranking");
+        ranking.needs.remove(&ranking_entry);
+        if let Some(place) = &ranking_entry.promoted {
             ranking.promoted.remove(place);
         }
         ranking.edit_team(&account.team, |team| {
-            team.members.remove(&ticket.place.member);
-            team.needs.remove(&ticket);
+            team.members.remove(&ranking_entry.place.member);
+            team.needs.remove(&ranking_entry);
         });
         remove_from(&mut self.by_member, &account.member, class);
         if !ranking.teams.contains_key(&account.team) {
@@ -250,11 +250,11 @@ impl OwnerRankings {
     }
 
     pub(super) fn is_ranked(&self, class: &EquivalenceKey) -> bool {
-        self.tickets.contains_key(class)
+        self.ranking_entries.contains_key(class)
     }
 
     pub(super) fn has_ranked(&self) -> bool {
-        !self.tickets.is_empty()
+        !self.ranking_entries.is_empty()
     }
 
     pub(super) fn unrank_all(&mut self) {
@@ -262,7 +262,7 @@ impl OwnerRankings {
         self.by_team.clear();
         self.by_member.clear();
         self.charged.clear();
-        self.unranked.extend(std::mem::take(&mut self.tickets).into_keys());
+        self.unranked.extend(std::mem::take(&mut self.ranking_entries).into_keys());
     }
 
     /// Divides the rankings again if other roles have reserved resources now.
@@ -290,17 +290,17 @@ impl OwnerRankings {
     ) {
         assert_eq!(
             classes.len(),
-            self.tickets.len() + self.unranked.len(),
+            self.ranking_entries.len() + self.unranked.len(),
             "each equivalence class must be indexed once"
         );
         let mut expected = Self { reservers: self.reservers.clone(), ..Self::default() };
         for (class, need) in classes.filter(|(class, _)| !self.unranked.contains(class)) {
-            let mut ticket = self.tickets[class].clone();
-            assert_eq!(Some(ticket.need), need, "a ticket must be current");
-            ticket.place.level = self.rankings[&self.key_of(class)].teams[&class.account().team].level;
-            expected.rank(ticket);
+            let mut ranking_entry = self.ranking_entries[class].clone();
+            assert_eq!(Some(ranking_entry.need), need, "a ranking entry must be current");
+            ranking_entry.place.level = self.rankings[&self.key_of(class)].teams[&class.account().team].level;
+            expected.rank(ranking_entry);
         }
-        assert_eq!(self.rankings, expected.rankings, "the rankings must match the tickets");
+        assert_eq!(self.rankings, expected.rankings, "the rankings must match the ranking entries");
         assert_eq!(self.by_team, expected.by_team, "the rankings of each team must be indexed");
         assert_eq!(
             self.by_member, expected.by_member,
@@ -326,7 +326,7 @@ fn seek<'a, T: Ord + Clone>(
 #[derive(Default)]
 struct DrawnClasses {
     all: BTreeSet<EquivalenceKey>,
-    /// The equivalence classes that the order still lacks.
+    /// The equivalence classes that are not yet in the `QueueOrder`.
     new: Vec<EquivalenceKey>,
 }
 
@@ -460,7 +460,7 @@ impl RankingCursors {
         let Some((ranking, cursor)) = rankings.rankings.get(&key).zip(self.cursors.get_mut(&key)) else {
             return;
         };
-        cursor.failures += usize::from(rankings.tickets.contains_key(class));
+        cursor.failures += usize::from(rankings.ranking_entries.contains_key(class));
         if cursor.failures < RANKING_DEPTH {
             cursor.draw_member(ranking, &class.account().team, &mut self.drawn);
         }

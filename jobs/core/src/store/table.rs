@@ -348,7 +348,7 @@ impl<K: RecordKey, V: ChargedRecord, I: RecordIndex<K, V>> Table<K, V, I> {
         self.edit_in_memory(key)
     }
 
-    /// As [`Self::edit`], for a field on which no review depends.
+    /// As [`Self::edit`], for a field on which no review depends, or if the caller plans the review.
     pub(crate) fn edit_without_review(&mut self, key: &K) -> &mut V {
         self.changed.insert(key.clone());
         self.edit_in_memory(key)

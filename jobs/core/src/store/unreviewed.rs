@@ -1,7 +1,8 @@
 //! The jobs that need a review because their records have changed.
 //!
 //! Every stored change of a job, of its versions or of its active tasks marks that job. Code that edits such a record
-//! therefore cannot forget the review, and leave the job waiting.
+//! therefore cannot forget the review, and leave the job waiting. The exception is a review's edit of its own job, which
+//! repeats the review only if it changes the `PlanPremises`.
 
 use std::collections::BTreeSet;
 

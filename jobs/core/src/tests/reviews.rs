@@ -28,7 +28,7 @@ fn edit_of_a_task_takes_effect_without_a_request_for_a_review() {
 }
 
 #[test]
-fn only_stored_changes_mark_a_job_and_a_review_does_not_repeat_itself() {
+fn only_stored_changes_mark_a_job_and_the_end_of_a_review_keeps_marks_of_versions() {
     let mut cluster = ModelCluster::new(1);
     cluster.submit("sim", "batch", "command='x'", 2);
     cluster.submit("other", "batch", "command='x'", 2);
