@@ -89,11 +89,11 @@ fn waiting_can_end_when_the_new_master_is_a_member() {
     let masters = FakeMaster::start_cluster(1);
     {
         let mut state = masters[0].state.lock().unwrap();
-        state.status.masters.push(member(2, "b:5050", MemberRole::Learner));
-        state.status.change = Some("adding master 2 at b:5050".into());
+        state.status.masters.push(member(2, "b..invalid:5050", MemberRole::Learner));
+        state.status.change = Some("adding master 2 at b..invalid:5050".into());
     }
     let client = client(&[&masters[0].address], LONG);
-    let add = Change::Add { id: MemberId(2), address: "b:5050".into() };
+    let add = Change::Add { id: MemberId(2), address: "b..invalid:5050".into() };
     client.change_members(&add, LONG, Until::Started, |_| {}).unwrap();
 }
 
