@@ -83,7 +83,17 @@ impl Agent {
         }
     }
 
+    /// Returns the next call after the subscription. An executor repeats its subscription if the reply is slow.
     async fn call(&mut self) -> (Pid, ExecutorCallKind) {
+        loop {
+            let (from, call) = self.any_call().await;
+            if !matches!(call, ExecutorCallKind::Subscribe { .. }) {
+                return (from, call);
+            }
+        }
+    }
+
+    async fn any_call(&mut self) -> (Pid, ExecutorCallKind) {
         let (from, call) = self.calls.recv().await.expect("the executor must make a call");
         assert_eq!(call.container_id, self.container_id());
         (from, call.call)
@@ -100,7 +110,7 @@ impl Agent {
     }
 
     async fn launch_task(&mut self, task: TaskInfo) -> Pid {
-        let (from, call) = self.call().await;
+        let (from, call) = self.any_call().await;
         assert!(matches!(call, ExecutorCallKind::Subscribe { .. }), "{call:?}");
         self.tell(
             &from,
@@ -174,6 +184,25 @@ fn a_custom_executor_runs_from_subscription_to_shutdown() {
         );
         agent.tell(&pid, ExecutorEvent::Message(Bytes::from_static(b"hello")));
         assert_eq!(agent.call().await.1, ExecutorCallKind::Message(Bytes::from_static(b"hello")));
+        agent.tell(&pid, ExecutorEvent::Shutdown);
+        assert_eq!(agent.update().await.state, TaskState::Killed);
+        assert_eq!(driver.ended().await, Status::Aborted);
+        agent.node.shutdown().await;
+    });
+}
+
+#[test]
+fn executor_accepts_a_late_reply_to_its_subscription() {
+    run(async {
+        let mut agent = Agent::start().await;
+        let config = SessionConfig { shutdown_grace: Duration::from_secs(3600), ..agent.session() };
+        let driver = ExecutorDriver::with_config(Echo, config);
+        driver.start();
+        while agent.calls.len() < 2 {
+            tokio::task::yield_now().await;
+        }
+        let pid = agent.launch("").await;
+        assert_eq!(agent.update().await.state, TaskState::Running);
         agent.tell(&pid, ExecutorEvent::Shutdown);
         assert_eq!(agent.update().await.state, TaskState::Killed);
         assert_eq!(driver.ended().await, Status::Aborted);
