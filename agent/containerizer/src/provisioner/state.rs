@@ -102,8 +102,8 @@ pub(super) fn recorded_host_id(
     Ok(recorded.unwrap_or_else(|| container_id.clone()))
 }
 
-/// Returns a path of an open file for other processes, which is valid while this process runs.
-pub(super) fn path_for_launcher(file: &File) -> PathBuf {
+/// Returns a path of an open file that is valid while this process runs. Only root of the host can rely on it.
+fn path_for_launcher(file: &File) -> PathBuf {
     format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()).into()
 }
 

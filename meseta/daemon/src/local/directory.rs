@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agent::containerizer::host::rootless;
+use agent::containerizer::network::cluster::RootlessHub;
 use agent::containerizer::{ProcessConfig, await_containers, kill_containers};
 use anyhow::{Result, anyhow};
 use client::contexts::LOCAL_ADDRESS_FILE;
@@ -179,7 +180,7 @@ impl Drop for ClusterDirectory {
 impl Drop for TemporaryDirectory {
     fn drop(&mut self) {
         let path = &self.0;
-        if let Err(error) = fs::remove_dir_all(path) {
+        if let Err(error) = RootlessHub::unmount().and(fs::remove_dir_all(path)) {
             tracing::warn!(path = %path.display(), %error, "cannot remove the temporary directory of the cluster");
         }
     }

@@ -6,14 +6,16 @@
 #![expect(clippy::disallowed_methods, reason = "the kernel and the agent control these paths")]
 
 use std::collections::BTreeSet;
-use std::fs::File;
+use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use libactor::sync::lock;
 use linux::netlink::route;
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 use protocol::directory::PortTransport;
 use protocol::wire::v1::NetworkInfo;
@@ -24,16 +26,17 @@ use super::state::HostNetwork;
 use crate::host::context::{During, StepError};
 use crate::host::namespace::{in_namespace, on_own_thread};
 use crate::network::slirp::{self, ForwardedPort, Slirp};
-use crate::provisioner::state::path_for_launcher;
 
-/// The hub of this process, with the descriptor that keeps its namespace.
-static SHARED: Mutex<Option<(RootlessHub, File)>> = Mutex::new(None);
+/// The hub of this process.
+static SHARED: Mutex<Option<RootlessHub>> = Mutex::new(None);
 /// Runs from the first container on.
 static UPLINK: Mutex<Option<Slirp>> = Mutex::new(None);
 
 /// The namespace that replaces the host's network for agents without root. Their child processes can use it too.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RootlessHub {
+    /// The file at which the namespace is mounted. A path in `/proc` would not do: other processes lose access to it as
+    /// soon as any thread of this process acts as another user.
     namespace: PathBuf,
     /// Contains the socket of slirp4netns.
     directory: PathBuf,
@@ -43,17 +46,33 @@ impl RootlessHub {
     /// Returns the hub of this process. The first call creates it, and chooses the directory for its files.
     pub fn shared(directory: &Path) -> io::Result<Self> {
         let mut shared = lock(&SHARED);
-        if let Some((hub, _)) = &*shared {
+        if let Some(hub) = &*shared {
             return Ok(hub.clone());
         }
-        let namespace = on_own_thread(|| {
+        let mounts = directory.join("hub");
+        linux::if_present(fs::remove_dir_all(&mounts))?;
+        DirBuilder::new().recursive(true).mode(0o700).create(&mounts)?;
+        // A network process of the previous cluster may still run, and must not mistake this hub for its own.
+        let namespace = mounts.join(std::process::id().to_string());
+        File::create(&namespace)?;
+        on_own_thread(|| {
             unshare(CloneFlags::CLONE_NEWNET)?;
             route::set_up("lo")?;
-            File::open("/proc/thread-self/ns/net")
+            Ok(mount(
+                Some("/proc/thread-self/ns/net"),
+                &namespace,
+                None::<&str>,
+                MsFlags::MS_BIND,
+                None::<&str>,
+            )?)
         })?;
-        let hub = Self { namespace: path_for_launcher(&namespace), directory: directory.to_owned() };
-        *shared = Some((hub.clone(), namespace));
-        Ok(hub)
+        Ok(shared.insert(Self { namespace, directory: directory.to_owned() }).clone())
+    }
+
+    /// Unmounts the hub of this process, if it has one, so that its directory can be removed.
+    pub fn unmount() -> io::Result<()> {
+        let Some(hub) = lock(&SHARED).take() else { return Ok(()) };
+        Ok(umount2(&hub.namespace, MntFlags::MNT_DETACH)?)
     }
 
     /// Runs work that would otherwise change the network of the host.
