@@ -61,7 +61,7 @@ test_rpm() {
 }
 
 test_deb() {
-    debootstrap --variant=minbase --include=python3 bullseye "$work/deb"
+    debootstrap --variant=minbase --include=python3,slirp4netns bullseye "$work/deb"
     inside "$work/deb" 'apt-get install --yes ./*.deb'
     follow_readme "$work/deb"
 }

@@ -204,6 +204,17 @@ impl ServiceMembership {
     }
 }
 
+/// Returns the default host name of the container with an address, such as `ip-10-203-17-84`. Every host can resolve such
+/// a name without news from the container's host.
+pub fn container_host_name(address: Ipv4Addr) -> String {
+    format!("ip-{address}").replace('.', "-")
+}
+
+/// Returns the address in a [`container_host_name`].
+pub fn address_in_host_name(name: &str) -> Option<Ipv4Addr> {
+    name.strip_prefix("ip-")?.replace('-', ".").parse().ok()
+}
+
 /// The differences between two directories.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DirectoryUpdate {

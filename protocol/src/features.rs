@@ -22,6 +22,12 @@ pub enum HostFeature {
     HostPaths = 5,
     /// Ports below [`FIRST_UNPRIVILEGED_PORT`] for an image in the host's network.
     LowPorts = 6,
+    /// The program slirp4netns. Only an agent in a user namespace can lack it.
+    Slirp = 7,
+    /// Access to `/dev/net/tun`. Only an agent in a user namespace can lack it.
+    TunDevice = 8,
+    /// Network namespaces with nftables. Only an agent that is root of its host or of a user namespace can lack them.
+    Nftables = 9,
 }
 
 /// Lowest port on which Linux lets every process listen by default.

@@ -169,8 +169,7 @@ function versions(job) {
 
 function overview(page, { name, kind }) {
   const query = statusOf(name);
-  const anyTask = { view: 'task', job: name };
-  const addresses = kind === 'service' ? [endpoint(`/${API}/jobs/endpoints`, { name: exact(name) }), anyTask] : [];
+  const addresses = kind === 'service' ? [endpoint(`/${API}/jobs/endpoints`, { name: exact(name) })] : [];
   return [
     live(page, [query], jobNotices),
     live(page, [query, ...addresses], jobFigures),

@@ -3,7 +3,7 @@
 import { now } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { count, duration, number, sentence } from '../lib/format.js';
-import { dnsName, hasEnded } from '../lib/jobs.js';
+import { hasEnded } from '../lib/jobs.js';
 import { badge, code, link, notice, quiet, tags, time, withTimes } from './basics.js';
 import { figure, segments } from './charts.js';
 import { estimatedStart } from './why.js';
@@ -58,43 +58,46 @@ function instances(job) {
   return figure('Instances', number(job.healthy), `healthy, ${number(hasEnded(job) ? 0 : job.desired)} desired`, segments(parts));
 }
 
-function dnsLine(job, task) {
-  const name = !hasEnded(job) && task.definition && dnsName(job, task.definition.discovery);
-  const title = "This name resolves through 'meseta cluster dns', if that server runs with its default zone.";
-  return name && h('div.dns', { title }, code(name), quiet(' in DNS'));
-}
-
 function route({ url, state, message }) {
   const verdict = { works: 'Works', pending: 'Does not work yet', broken: 'Does not work' }[state];
   const link = url.includes('*') ? code(url) : h('a', { href: url, target: '_blank', rel: 'noreferrer' }, url);
   return h('div.addresses', link, quiet(message ? `${verdict}: ${message}` : verdict));
 }
 
+const portLink = (target, isTcp) =>
+  isTcp ? h('a', { href: `http://${target}/`, target: '_blank', rel: 'noreferrer' }, target) : h('span', target);
+
 /** The addresses of a service in the network 'cluster', which needs no declared ports. */
-function clusterAddresses({ addresses, network, spec }) {
-  const published = (spec.ports ?? []).filter((port) => port.service_port);
-  const line = (port) => h('div.dns', quiet(`Port ${port.service_port} on ${port.loopback ? '127.0.0.1 of ' : ''}every agent`));
-  const name = h('div.dns', { title: network.names.join(', ') }, code(network.names.at(-1)), quiet(' for containers'));
-  return panel('Address', addresses?.map(route), name, published.map(line));
+function clusterAddresses({ addresses, network, spec, tasks }) {
+  const ready = tasks.filter(({ healthy }) => healthy);
+  const line = ({ service_port, loopback, protocol }, index) => {
+    const one = (host, port) => portLink(`${host}:${port}`, protocol !== 'udp');
+    if (service_port) return h('div.addresses', one(loopback ? '127.0.0.1' : ready[0].host, service_port), quiet('on every host'));
+    const mapped = ready.filter(({ ports, outdated }) => !outdated && ports?.[index]).slice(0, MAX_ADDRESSES);
+    const links = mapped.map(({ host, ports }) => one(host, ports[index]));
+    return links.length > 0 && h('div.addresses', links);
+  };
+  const name = h('div.dns', { title: network.names.join(', ') }, code(network.names.at(-1)), quiet(' for other jobs'));
+  const ports = ready.length ? spec.ports?.map(line) : quiet('No instance is ready for requests.');
+  return panel('Address', addresses?.map(route), ports, name);
 }
 
-function addresses(job, endpoints, task) {
+function addresses(job, endpoints) {
   if (job.network?.virtual_address && !hasEnded(job)) return clusterAddresses(job);
   if (!job.spec.ports?.length)
     return panel('Address', quiet('This service has no ports. To give it an address, add ', code('ports'), ' to its file.'));
   const port = ({ name, addresses, tcp, explicit, service_port }, index, all) => {
-    const one = (target) =>
-      tcp ? h('a', { href: `http://${target}/`, target: '_blank', rel: 'noreferrer' }, target) : h('span', target);
+    const one = (target) => portLink(target, tcp);
     return h(
       'div.addresses',
       all.length > 1 && quiet(name ?? `Port ${index}`),
       addresses.length ? addresses.slice(0, MAX_ADDRESSES).map(one) : quiet('No instance is ready for requests.'),
       addresses.length > MAX_ADDRESSES && quiet(`and ${number(addresses.length - MAX_ADDRESSES)} more`),
-      explicit && quiet('Load balancer: ', `port ${service_port}`),
+      explicit && quiet(`Port ${service_port} answers only where a load balancer runs.`),
     );
   };
   const ports = endpoints[0]?.ports.map(port) ?? quiet(hasEnded(job) ? 'The service is stopped.' : endpoints.error);
-  return panel('Address', job.addresses?.map(route), dnsLine(job, task), ports);
+  return panel('Address', job.addresses?.map(route), ports);
 }
 
 function deployment(job) {
@@ -153,7 +156,7 @@ function scheduleFigures({ spec, runs }) {
   ];
 }
 
-export function jobFigures(job, endpoints, task) {
-  if (job.kind === 'service') return h('div.figures.status', instances(job), addresses(job, endpoints, task), deployment(job));
+export function jobFigures(job, endpoints) {
+  if (job.kind === 'service') return h('div.figures.status', instances(job), addresses(job, endpoints), deployment(job));
   return h('div.figures.status', job.kind === 'batch' ? batchFigures(job) : scheduleFigures(job));
 }

@@ -31,7 +31,10 @@ pub struct Explainer<'v> {
 impl Explainer<'_> {
     /// Returns the reason why a job that was just accepted will not start.
     pub fn submission_warning(&self, name: &JobId) -> Option<String> {
-        self.recovery.notice(name).or_else(|| self.queue.why_impossible(name))
+        self.recovery
+            .notice(name)
+            .or_else(|| self.queue.why_impossible(name))
+            .or_else(|| self.queue.sites.explain_unserved_port(&self.tables.current(name).spec))
     }
 
     /// Explains why a job does not have all its tasks, or why it has failed. Empty if there is nothing to

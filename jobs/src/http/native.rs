@@ -170,6 +170,9 @@ impl Caller<'_> {
             submission = self.jobs.admission(&self.requester).choose_nodes(&submission, spread)?;
         }
         submission.lease = request.lease_ms.map(Duration::from_millis);
+        if request.job.network.is_none() {
+            self.jobs.admission(&self.requester).choose_network(&mut submission);
+        }
         if request.require_fit {
             self.jobs.admission(&self.requester).require_fit(&submission)?;
         }

@@ -24,7 +24,7 @@ pub const BECOME_HAPROXY: &str = "become-haproxy";
 /// Port of a resolver that names none.
 const DNS_PORT: u16 = 53;
 
-/// Run a DNS server for tasks, such as web.jobs.mesos.
+/// Replace Mesos-DNS: serve names such as web.jobs.mesos.
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case", next_help_heading = "DNS")]
 pub struct NameServerFlags {
@@ -87,7 +87,7 @@ fn resolver(text: &str) -> Result<SocketAddr> {
     address.ok().context("expected IP addresses")
 }
 
-/// Run one copy of the ingress in the foreground.
+/// Replace marathon-lb: run a load balancer in the foreground.
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case", next_help_heading = "Load balancer")]
 pub struct BalancerFlags {

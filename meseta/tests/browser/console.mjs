@@ -55,8 +55,8 @@ describe('the console', () => {
     await page.keyboard.insertText('instances');
     await shows(page, '.plan', /Starts the job shop\/api.*2 tasks.*node-1/);
     await click(page, 'button', 'Submit');
-    await shows(page, '.status', /2 healthy.*127\.0\.0\.1:\d+.*port 8080.*Version 1 complete/);
-    await shows(page, '.dns', 'shop-api.jobs.mesos');
+    await shows(page, '.status', /2 healthy.*:8080.*on every host.*Version 1 complete/);
+    await shows(page, '.dns', 'api.shop.default.meseta.internal');
 
     await click(page, 'link', 'Edit');
     await shows(page, '.plan', 'No changes');
@@ -81,13 +81,11 @@ describe('the console', () => {
     await shows(page, 'tr', /Task failed.*status 7/);
   });
 
-  it('shows the DNS names of Marathon apps and of teams', async (test) => {
-    await cluster.post('/v2/apps', { id: '/shop/cart', cmd: 'sleep 1000', cpus: 0.1, mem: 32 });
+  it('shows the instances of a Marathon app, and no name that needs another server', async (test) => {
+    await cluster.post('/v2/apps', { id: '/shop/cart', cmd: 'sleep 1000', cpus: 0.1, mem: 32, portDefinitions: [{ port: 0 }] });
     const page = await open(test, '#/jobs/shop/cart');
-    await shows(page, '.dns', 'cart-shop.marathon.mesos');
-    const nameOf = (job) => page.evaluate(async (job) => (await import('/ui/lib/jobs.js')).dnsName(job), job);
-    assert.equal(await nameOf({ name: 'Shop/my_api@ml', team: 'ml' }), 'shop-my-api.jobs.ml.teams.mesos');
-    assert.equal(await nameOf({ name: 'api@ann@example.org', team: 'ann@example.org' }), null);
+    await shows(page, '.addresses', /127\.0\.0\.1:\d+/);
+    assert.equal(await page.locator('.dns').count(), 0);
   });
 
   it('merges both streams of all tasks, including those that start later', async (test) => {

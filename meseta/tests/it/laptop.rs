@@ -343,16 +343,17 @@ fn services_have_names_and_service_ports_without_root() {
     let laptop = Laptop::without_root(NamespaceSupport::SubordinateIds);
     let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     laptop.start(&[]);
-    let job = format!(
-        "name='web'\ntype='service'\nimage='app'\nnetwork='cluster'\ncommand='exec httpd -f -h /srv'\n\
-         ports=[{{container_port=80,service_port={}}}]\nreadiness={{http='/',interval='200ms'}}",
-        address.port()
-    );
-    fs::write(laptop.home.path().join("web.toml"), job).unwrap();
-    laptop.output(&["submit", "web.toml", "--wait"]);
+    // A pull from a registry acts as another user, which closes the cluster's entries in /proc. It need not succeed.
+    laptop.error(&["run", &format!("--image=localhost:{}/none", address.port()), "--", "true"]);
+    let publish = format!("--publish={}", address.port());
+    let server = "--command=busybox hostname >/srv/name; httpd -h /srv; exec httpd -f -h /srv -p $PORT";
+    let output = laptop.output(&["submit", "--name=web", "--image=app", &publish, server, "--wait"]);
+    assert!(output.contains(&format!(":{} ", address.port())) && output.contains("names: web"), "{output}");
     wait_until("the service port must open", || TcpStream::connect(address).is_ok());
     assert!(get(&address.to_string(), "/").ends_with("welcome\n"));
-    assert_eq!(laptop.in_image(&["--network=cluster"], "busybox wget -qO- web"), "welcome");
+    assert_eq!(laptop.in_image(&[], "busybox wget -qO- $(busybox wget -qO- web/name)"), "welcome");
+    assert_eq!(laptop.output(&["run", "--", "busybox", "wget", "-qO-", "http://web/"]), "welcome");
+    assert!(laptop.error(&["run", "--command=echo bad address; false"]).contains("--network=cluster"));
     laptop.output(&["local", "stop"]);
     wait_until("the service port must close", || TcpStream::connect(address).is_err());
 }

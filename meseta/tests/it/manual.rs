@@ -22,7 +22,7 @@ fn readme_works_as_written() {
 }
 
 #[test]
-#[ignore = "system test: needs root for its sandbox, Python, curl and HAProxy"]
+#[ignore = "system test: needs root for its sandbox, Python, curl and slirp4netns"]
 fn developer_tutorial_works_as_written() {
     follow("docs/tutorials/developer.md");
 }

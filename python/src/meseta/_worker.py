@@ -77,7 +77,9 @@ class Worker:
 
     def __init__(self, template: WorkerTemplate, spec: JobSpec, observer: Observer) -> None:
         self._name = f"{spec.name}-{secrets.token_hex(4)}"
-        self._request = template.client._submission(spec.model_copy(update={"name": self._name}))
+        # The command is not the user's, so its words must not select the network of a service.
+        changes = {"name": self._name, "network": spec.network or "host"}
+        self._request = template.client._submission(spec.model_copy(update=changes))
         self._request.lease_ms = round(template.lease_secs * 1000)
         self._lease_secs = template.lease_secs
         self._transport = template.client._transport

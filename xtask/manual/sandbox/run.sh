@@ -33,6 +33,9 @@ cd images
 
 mount --rbind "$scratch" /tmp
 mount -t tmpfs -o mode=1777 shm /dev/shm
+# Distributions open this device to all users, but a test machine may not.
+mount -t tmpfs net /dev/net
+mknod -m 666 /dev/net/tun c 10 200
 cd /tmp/home
 set -- env -i HOME=/tmp/home "USER=$user" LANG=C.UTF-8 PATH=/tmp/bin:/usr/bin:/bin MESOS_DOCKER_REGISTRY=/tmp/images
 if [ -n "${MESETA_SANDBOX_SYSTEM:-}" ]; then

@@ -4,6 +4,7 @@ use protocol::features::{FIRST_UNPRIVILEGED_PORT, HostFeature, MissingFeatures};
 
 use super::state::Provisioner;
 use crate::host::{os, rootless};
+use crate::network::cluster::is_supported_by_kernel;
 
 #[expect(clippy::disallowed_methods, reason = "the test for existence opens nothing")]
 fn has_slirp() -> bool {
@@ -17,6 +18,11 @@ fn protects_low_ports() -> bool {
         .is_ok_and(|first| first.trim().parse().is_ok_and(|first: u16| first >= FIRST_UNPRIVILEGED_PORT))
 }
 
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
+fn has_tun_device() -> bool {
+    std::fs::File::options().read(true).write(true).open("/dev/net/tun").is_ok()
+}
+
 impl Provisioner {
     /// Returns the features that containers cannot get with these enabled isolators. May block.
     pub(crate) fn missing_features(&self, isolators: &[&str]) -> MissingFeatures {
@@ -26,7 +32,13 @@ impl Provisioner {
         let features = [
             (HostFeature::Images, os::is_root() && settings.provides_images),
             (HostFeature::DockerDaemon, is_root_of_host && self.daemon.is_some()),
-            (HostFeature::Bridge, is_root_of_host || (rootless::is_active() && has_slirp())),
+            (
+                HostFeature::Bridge,
+                is_root_of_host || (rootless::is_active() && has_slirp() && has_tun_device()),
+            ),
+            (HostFeature::Slirp, !rootless::is_active() || has_slirp()),
+            (HostFeature::TunDevice, !rootless::is_active() || has_tun_device()),
+            (HostFeature::Nftables, settings.networks.cluster.is_none() || is_supported_by_kernel()),
             (HostFeature::CpuLimit, isolators.contains(&"cgroups/cpu")),
             (HostFeature::MemoryLimit, isolators.contains(&"cgroups/mem")),
             (HostFeature::HostPaths, isolators.contains(&"filesystem/linux")),

@@ -24,7 +24,7 @@ use super::image::store::catalog::ImageLease;
 use super::image::store::directory::EMPTY_LAYER;
 use super::image::upload::UploadedImage;
 use super::image::users;
-use super::network::container::{ContainerNetwork, NetworkIdentity};
+use super::network::container::{ContainerHostName, ContainerNetwork, NAME_SOURCES, NetworkIdentity};
 use super::network::request::is_requested;
 use super::options::edit_name_files;
 use super::state::{DISK_FILE, DOCKER_FILE, HOST_ID_FILE, Holdings, Provisioner};
@@ -406,7 +406,11 @@ impl Provisioner {
         let pod = pod.filter(|directory| directory.join("hostname").exists());
         let pod = pod.as_deref().map(|directory| ContainerNetwork { container_id: host_id, directory });
         if is_requested(info) {
-            let hostname = plan.hostname.get_or_insert_with(|| format!("{:.63}", container_id.as_str()));
+            let short_id = format!("{:.63}", container_id.as_str());
+            let hostname = info
+                .hostname
+                .as_deref()
+                .map_or(ContainerHostName::Fallback(&short_id), ContainerHostName::Requested);
             let identity = NetworkIdentity { team: &spec.team, membership: &spec.needs.membership };
             if rootless::is_active() {
                 let slirp = own.create_without_root(
@@ -420,6 +424,7 @@ impl Provisioner {
                 own.create(&self.settings().networks, identity, &info.network_infos, hostname)?;
                 own.apply_resources(&self.settings().networks, &spec.resources)?;
             }
+            plan.hostname = Some(own.hostname()?);
             plan.network = Some(own.namespace());
             let networks = own.status()?;
             let address =
@@ -454,7 +459,9 @@ fn mount_name_files(plan: &mut LaunchPlan, directory: &Path) {
     if plan.hostname.is_none() {
         return;
     }
-    for (source, target) in NAME_FILES.map(|name| (directory.join(name), Path::new("/etc").join(name))) {
+    for name in NAME_FILES.into_iter().chain(plan.root.is_none().then_some(NAME_SOURCES)) {
+        let source = directory.join(name);
+        let target = Path::new("/etc").join(name);
         if source.exists() && (plan.root.is_some() || target.exists()) {
             plan.mounts
                 .insert(0, Mount { source: Some(source), target, read_only: true, ..Mount::default() });

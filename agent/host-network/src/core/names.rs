@@ -5,6 +5,7 @@
 //! | `db`, an alias, or the full name | the virtual address; an instance gets its own address for its own short names |
 //! | `db-0`, from any of these names | the address of that instance, also while it is not ready |
 //! | `tasks.db`, from any of these names | the addresses of the ready instances. Source: Docker Swarm |
+//! | `ip-10-203-17-84`, the host name of a container | that address |
 //! | the name in a `VIP_n` label | its virtual address |
 //! | the reverse name of an instance | the instance's full name |
 
@@ -12,7 +13,7 @@ use std::net::Ipv4Addr;
 
 use dns_server::{DnsQuery, DnsReply, DnsTransport, authority};
 use libactor::Random;
-use protocol::directory::{ListedService, SERVICE_DOMAIN, VIP_DOMAIN, instance_name};
+use protocol::directory::{ListedService, SERVICE_DOMAIN, VIP_DOMAIN, address_in_host_name, instance_name};
 use simple_dns::rdata::{PTR, RData};
 use simple_dns::{CLASS, Name, PacketFlag, QTYPE, RCODE, ResourceRecord};
 
@@ -124,6 +125,11 @@ impl NetworkView {
         }
         if let Some(service) = name.strip_prefix("tasks.").and_then(|name| self.catalog.find(asker, name)) {
             return Some(self.backends(service));
+        }
+        if let Some(address) =
+            address_in_host_name(name).filter(|own| self.catalog.directory.range.contains(own))
+        {
+            return Some(vec![address]);
         }
         let InstanceName { service, index } = InstanceName::parse(name)?;
         let service = self.catalog.find(asker, &service)?;

@@ -14,6 +14,7 @@
 //! | `allowances`, `qos`, `room`, `teams` | the classes, times and space that a team may use |
 //! | `claims`, `routes`, `listings` | host names, ports and names in DNS |
 //! | `environments`, `numbers` | the submitter's variables, and the number of a job |
+//! | `networks` | the network of a job that names none |
 //! | `requester` | the caller of a change |
 //! | `previews` | the effect that a submission would have |
 //! | `catalog`, `history` | the lists of jobs, and the records that may be removed |
@@ -28,6 +29,7 @@ mod claims;
 mod environments;
 mod history;
 mod listings;
+mod networks;
 mod numbers;
 mod previews;
 mod qos;

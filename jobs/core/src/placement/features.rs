@@ -22,6 +22,8 @@ fn needed_features(spec: &JobSpec) -> Vec<HostFeature> {
     let needs = [
         (HostFeature::DockerDaemon, requires_daemon(spec)),
         (HostFeature::Images, spec.task.images().next().is_some()),
+        (HostFeature::Slirp, network == BRIDGE_NETWORK),
+        (HostFeature::TunDevice, network == BRIDGE_NETWORK),
         (HostFeature::Bridge, network == BRIDGE_NETWORK),
         (HostFeature::CpuLimit, limits().any(|limits| limits.cpus.is_some())),
         (HostFeature::MemoryLimit, limits().any(|limits| limits.mem.is_some())),
@@ -49,7 +51,18 @@ fn remedy(feature: HostFeature) -> &'static str {
         }
         HostFeature::Bridge => {
             "the network 'bridge' and container ports need an agent that runs as root, \
-             or slirp4netns when 'meseta local' starts; otherwise, let the task listen on $PORT"
+             or user namespaces and slirp4netns for a local cluster; otherwise, let the task listen on $PORT"
+        }
+        HostFeature::Slirp => {
+            "without root, networks need the program slirp4netns; install it, and restart the local cluster"
+        }
+        HostFeature::TunDevice => {
+            "without root, networks need access to /dev/net/tun; run 'sudo modprobe tun' and \
+             'sudo chmod 666 /dev/net/tun', and restart the local cluster"
+        }
+        HostFeature::Nftables => {
+            "the network 'cluster' needs network namespaces and nftables; run 'sudo modprobe nf_tables', or make the \
+             agent's own container privileged, and restart the agent"
         }
         HostFeature::CpuLimit => {
             "a limit of CPUs needs the isolator 'cgroups/cpu', which needs root; otherwise, remove the limit"
@@ -65,6 +78,40 @@ fn remedy(feature: HostFeature) -> &'static str {
 }
 
 impl Sites<'_> {
+    /// Reports whether any agent can join the network `cluster`.
+    pub(crate) fn has_cluster_network(&self) -> bool {
+        self.fleet
+            .all()
+            .any(|host| self.network.check_network_on(self.tables, &host.id, &host.capacity).is_ok())
+    }
+
+    /// Explains why agents cannot join the network `cluster`, and what would change that.
+    pub(crate) fn explain_missing_network(&self) -> String {
+        let mut remedies = Vec::new();
+        for feature in [HostFeature::Slirp, HostFeature::TunDevice, HostFeature::Nftables] {
+            if self.fleet.all().any(|host| host.capacity.missing_features.contains(feature)) {
+                remedies.push(remedy(feature));
+            }
+        }
+        if remedies.is_empty() {
+            remedies.push(
+                "the network 'cluster' needs an agent of Meseta with an IPv4 address and root; for a local cluster \
+                 without root, allow user namespaces as docs/start/laptop.md describes",
+            );
+        }
+        remedies.join("; also, ")
+    }
+
+    /// Returns a warning about a service with a published port, if the agents lack the network that would serve it.
+    pub(crate) fn explain_unserved_port(&self, spec: &JobSpec) -> Option<String> {
+        let port = spec.task.ports.iter().find_map(|port| port.service_port)?;
+        let is_unserved = self.volumes.policy.separates_teams()
+            && self.fleet.usable_agents() > 0
+            && !self.has_cluster_network();
+        is_unserved
+            .then(|| format!("the hosts cannot publish port {port}: {}", self.explain_missing_network()))
+    }
+
     /// Returns the rest of a sentence about a job, if each usable agent lacks a feature that the job needs.
     pub(crate) fn explain_missing_feature(&self, spec: &JobSpec) -> Option<String> {
         let needed = needed_features(spec);

@@ -54,11 +54,7 @@ impl<'a> HostSearch<'a> {
             Obstacle::Member => "each member of a gang needs a host of its own".to_owned(),
             Obstacle::MesosAgent => "the job needs an agent of Meseta, not of Apache Mesos".to_owned(),
             Obstacle::OlderRelease => "the job needs a newer release of the agent".to_owned(),
-            Obstacle::NoClusterNetwork => {
-                "the network 'cluster' needs an agent of Meseta that runs as root with nftables, or \
-                 'meseta local' on a host that allows user namespaces; otherwise, choose another network"
-                    .to_owned()
-            }
+            Obstacle::NoClusterNetwork => self.view.sites.explain_missing_network(),
             Obstacle::InClusterRange => "the host's address is in the range of --cluster_network".to_owned(),
             Obstacle::NoSubnet => {
                 "all subnets of --cluster_network are used; choose another network, or ask an administrator \

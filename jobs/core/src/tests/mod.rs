@@ -11,6 +11,7 @@ mod clocks;
 mod configuration;
 mod costs;
 mod credentials;
+mod default_network;
 mod digests;
 mod disks;
 mod elements;

@@ -96,7 +96,7 @@ pub(super) fn submit(
 ) -> anyhow::Result<ExitCode> {
     let has_results = !request.job.results.is_empty();
     let pulls = request.job.force_pull && request.job.kind() == api::job_file::JobKind::Service;
-    let task = request.job.draft().task;
+    let is_service = request.job.kind() == api::job_file::JobKind::Service;
     let receipt = client.submit_job(request)?;
     match format.structured(&receipt) {
         // Scripts expect one document, which is then the result.
@@ -116,11 +116,6 @@ pub(super) fn submit(
     if let Some(warning) = &receipt.warning {
         print_progress("submit", warning);
     }
-    if receipt.changed && format.is_table() && !task.joins_cluster_network() {
-        for number in task.ports.iter().filter_map(|port| port.service_port).filter(|number| *number > 0) {
-            print_progress("submit", &format!("port {number} {}", job::NEEDS_BALANCER));
-        }
-    }
     if !wait {
         if has_results {
             print_progress(
@@ -135,6 +130,16 @@ pub(super) fn submit(
     }
     let awaited = job::AwaitedJob { name: receipt.name.exact(), version: Some(receipt.version) };
     let status = job::wait_for_all(client, &[awaited], format)?;
+    // The result stands even if the job has been removed since.
+    if is_service
+        && status == ExitCode::SUCCESS
+        && format.is_table()
+        && let Ok(details) = client.without_retries().job(&receipt.name.exact())
+    {
+        for line in job::reach_lines(&details) {
+            print(&(line + "\n"));
+        }
+    }
     let lacks_results = has_results && !fetch_results(client, &receipt.name.exact());
     Ok(if lacks_results && status == ExitCode::SUCCESS { RESULTS_INCOMPLETE.into() } else { status })
 }

@@ -437,7 +437,9 @@ pub fn start(
     let ProcessInfo { flags, log_file } = process;
     let version = program.version.clone();
     let missing_features = containerizer.missing_features();
-    let can_join = node.address().is_ipv4() && !missing_features.contains(HostFeature::Bridge);
+    let can_join = node.address().is_ipv4()
+        && !missing_features.contains(HostFeature::Bridge)
+        && !missing_features.contains(HostFeature::Nftables);
     let identity = network.as_deref().filter(|_| can_join).map(NetworkKeeper::identity);
     let options = AgentOptions {
         config: AgentConfig {

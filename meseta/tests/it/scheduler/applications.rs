@@ -29,7 +29,7 @@ fn up_says_that_a_service_port_needs_the_load_balancer() {
     let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
     let path = directory.path().join("site.toml");
     let site = "name = 'site'\n[jobs.web]\ncommand = 'exec sleep 600'\nreadiness = { command = 'true' }\n\
-                ports = [{ service_port = 8080 }]\nupdate.min_healthy_time = 0";
+                network = 'host'\nports = [{ service_port = 8080 }]\nupdate.min_healthy_time = 0";
     std::fs::write(&path, site).unwrap();
 
     JobsUser::of(&address).expect(&["up", path.to_str().unwrap()], 0, "port 8080 answers only where");

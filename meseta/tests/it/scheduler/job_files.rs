@@ -65,10 +65,10 @@ fn feature_that_no_agent_has_is_reported_at_the_submission() {
 }
 
 #[test]
-fn published_port_names_the_command_that_serves_it() {
+fn port_in_the_network_of_the_host_names_the_network_that_would_publish_it() {
     let directory = tempfile::tempdir().unwrap();
     let (_master, address) = start_master(directory.path());
     let user = JobsUser::of(&address);
-    user.expect(&["submit", "--name=web", "--publish=8080", "--command=true"], 0, "'meseta cluster lb'");
-    user.expect(&["status", "web"], 0, "'meseta cluster lb'");
+    user.expect(&["submit", "--name=web", "--publish=8080", "--network=host", "--command=true"], 0, "web");
+    user.expect(&["status", "web"], 0, "--network=cluster");
 }

@@ -65,6 +65,7 @@ fn ready(job: &Value, version: u64) -> Vec<&Value> {
 fn file(version: u64, port: u16) -> String {
     json!({
         "name": "web", "type": "service", "instances": INSTANCES, "command": ["perl", "-e", SERVER], "env": { "VERSION": version.to_string() },
+        "network": "host",
         "shutdown_delay": "3s", "ports": [{ "service_port": port }], "health": { "http": "/", "interval": "1s", "timeout": "20s" },
         "update": { "min_healthy": MIN_HEALTHY, "max_surge": 20, "min_healthy_time": "500ms", "deadline": if version == 2 { "15s" } else { "5m" } },
     })

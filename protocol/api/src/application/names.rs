@@ -2,14 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use protocol::container::{CLUSTER_NETWORK, HOST_NETWORK};
+use protocol::container::CLUSTER_NETWORK;
 
 use super::{Application, ApplicationError, MAX_APPLICATION_JOBS};
 use crate::job_file::limits::MAX_NAME_BYTES;
-use crate::job_file::{CertificateSource, JobFile, JobId, JobKind, SpecError, ValueError};
-
-/// The number inside the container for a job's first port, if the port has no number at all.
-const FIRST_CONTAINER_PORT: u16 = 8080;
+use crate::job_file::{
+    CertificateSource, JobFile, JobId, JobKind, SpecError, ValueError, number_container_ports,
+};
 
 /// Checks that a text can be the first part of the names of jobs.
 ///
@@ -42,21 +41,14 @@ pub fn start_order(jobs: &[JobFile]) -> Result<Vec<Vec<&JobFile>>, ApplicationEr
     Ok(stages)
 }
 
-fn choose_network(job: &mut JobFile) {
-    let stays_on_host = job.network.take_if(|name| name.as_str() == HOST_NETWORK).is_some();
+/// The containers of an application cannot work without their names, so they get no other network as a substitute.
+fn require_network(job: &mut JobFile) {
     let can_join = job.image.is_some() && job.docker.is_none() && job.nodes.is_none();
-    if stays_on_host || job.network.is_some() || !can_join {
+    if job.network.is_some() || !can_join {
         return;
     }
     job.network = Some(CLUSTER_NETWORK.to_owned());
-    for port in &mut job.ports {
-        port.container_port = port.container_port.or(port.host_port).or(port.service_port);
-    }
-    let used: BTreeSet<u16> = job.ports.iter().filter_map(|port| port.container_port).collect();
-    let mut free = (FIRST_CONTAINER_PORT..u16::MAX).filter(|number| !used.contains(number));
-    for port in &mut job.ports {
-        port.container_port = port.container_port.or_else(|| free.next());
-    }
+    number_container_ports(&mut job.ports);
 }
 
 /// Reports whether a template has `var.NAME`, and not merely a longer name.
@@ -96,7 +88,7 @@ impl Application {
         job.name = self.whole_name(&job.name).into();
         job.application = Some(self.name.clone());
         job.kind.get_or_insert(if job.schedule.is_some() { JobKind::Scheduled } else { JobKind::Service });
-        choose_network(&mut job);
+        require_network(&mut job);
         self.qualify_siblings(&mut job).map_err(invalid)?;
         self.qualify_secrets(&mut job).map_err(invalid)?;
         self.share_variables(&mut job);

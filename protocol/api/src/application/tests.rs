@@ -31,7 +31,7 @@ fn read(texts: &[&str], tag: Option<&str>) -> Result<Application, ApplicationErr
 fn jobs_get_whole_names_variables_and_the_network() {
     let jobs = read(&[SHOP], Some("1.10")).unwrap().qualified_jobs().unwrap();
     assert_eq!(jobs[0].name, "shop/db");
-    assert_eq!(jobs[0].network, None);
+    assert_eq!(jobs[0].network.as_deref(), Some("host"));
     let api = &jobs[1];
     assert_eq!(api.kind(), JobKind::Service);
     assert_eq!(api.image.as_deref(), Some("api:1.10"));

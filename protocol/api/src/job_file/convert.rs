@@ -36,7 +36,8 @@ impl JobFile {
     pub fn convert(&self) -> Result<JobSpec, SpecError> {
         let groups = FieldGroups::from(self.clone());
         let fit = groups.check_kind();
-        let job = groups.into_spec();
+        let mut job = groups.into_spec();
+        job.settle_network();
         job.validate_name()?;
         fit?;
         job.validate_values()?;

@@ -59,7 +59,7 @@ impl JobFile {
             let (key, _) = parameter.split_once('=').unwrap_or((parameter, ""));
             let (field, is_set) = match key {
                 "entrypoint" => ("command", self.command.is_some()),
-                "net" | "network" => ("network", self.network.is_some()),
+                "net" | "network" => ("network", job.task.network.is_some()),
                 "user" => ("user", !["", "root"].contains(&self.user.as_str())),
                 "hostname" => ("hostname", self.hostname.is_some()),
                 "workdir" => ("cwd", self.cwd.is_some()),

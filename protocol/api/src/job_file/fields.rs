@@ -161,8 +161,9 @@ job_fields! {
         #[serde(skip_serializing_if = "is_default")]
         #[cfg_attr(test, schemars(with = "RuntimeSpec"))]
         runtime: Sparse<RuntimeSpec>,
-        /// Network to join: "cluster" (which spans all agents, and has names for services), "bridge", or a CNI
-        /// network. Default: the host network.
+        /// Network to join: "cluster" (which spans all agents, and has names for services), "host", "bridge", "none",
+        /// or a CNI network. Default: "cluster" for a service and for a job that names one, and otherwise "host". An
+        /// update keeps the job's network.
         network: Option<String>,
         /// In the network "cluster": the other containers of the team with which the job can communicate.
         #[serde(skip_serializing_if = "is_default")]

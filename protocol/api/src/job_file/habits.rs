@@ -111,9 +111,7 @@ pub(super) const FIELD_HABITS: &[FieldHabit] = &[
     habit("gpu gres device nvidia.com/gpu", "gpus = 1").within("resources"),
     habit("storage ephemeral_storage", r#"disk = "1GB""#).within("resources"),
     habit("target target_port to", "container_port = 80").within("ports"),
-    habit("published port", "service_port = 8080")
-        .within("ports")
-        .note("'meseta cluster lb' listens on that port"),
+    habit("published port", "service_port = 8080").within("ports").note("every host serves that port"),
     habit("static node_port", "host_port = 31080").within("ports"),
     habit("target destination mount_path container_path", r#"path = "/data""#).within("volumes"),
     habit("source", r#"host_path = "/srv/data""#)

@@ -76,6 +76,7 @@ pub use id::JobId;
 pub use lifecycle::{BeforeUpdate, RestartCondition};
 pub use policies::{CheckSpec, ImageCheckSetting, Missed, Overlap, RestartPolicy, Schedule, UpdatePolicy};
 pub use queue::{ALL_AGENTS, FEATURES_ATTRIBUTE, PARTITION_ATTRIBUTE, QueueOptions};
+pub(crate) use reach::number_container_ports;
 pub use reach::{ALL_TEAMS, DEFAULT_SEGMENT, DiscoverySpec, NetworkAccess, VipHost, VipLabel};
 pub use route::{AcmeSpec, CertificateSource, IngressSpec, RouteSpec, canonical_host};
 pub use runtime::{RuntimeSpec, UlimitBounds, ulimit_type};
@@ -242,10 +243,10 @@ pub struct PortSpec {
     pub name: Option<String>,
     /// A fixed port on the agent. Default: any available port.
     pub host_port: Option<u16>,
-    /// The port inside the container, if the job sets `network`. Default: the same as the host port.
+    /// The port inside the container, unless the job is in the host's network. Default: the number in $PORT.
     pub container_port: Option<u16>,
-    /// The port that load balancers expose the service on. In the network "cluster", every agent serves a
-    /// port that you set here. Default: a free port from 10000 to 20000.
+    /// The port to publish. Every agent serves it, or only load balancers if the service is outside of the network
+    /// "cluster". Default: a free port from 10000 to 20000, for load balancers only.
     pub service_port: Option<u16>,
     /// In the network "cluster": serve the `service_port` only on 127.0.0.1 of each agent.
     #[serde(skip_serializing_if = "is_default")]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use protocol::TeamName;
-use protocol::container::CLUSTER_NETWORK;
+use protocol::container::{BRIDGE_NETWORK, CLUSTER_NETWORK, HOST_NETWORK};
 use protocol::directory::{COMMON_SEGMENT, MAX_SEGMENTS, VIP_DOMAIN};
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +18,8 @@ pub const ALL_TEAMS: &str = "*";
 pub const DEFAULT_SEGMENT: &str = "default";
 /// Maximum length of one part of a name in DNS, in bytes.
 const MAX_LABEL_BYTES: usize = 63;
+/// The number inside the container for a job's first port, if the port has no number at all.
+const FIRST_CONTAINER_PORT: u16 = 8080;
 
 /// The names of a service in the network "cluster", and the teams that may reach it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -109,7 +111,32 @@ impl PortSpec {
     }
 }
 
+/// Gives each port a number inside the container: one that the port has outside, or else an unused one.
+pub(crate) fn number_container_ports(ports: &mut [PortSpec]) {
+    for port in ports.iter_mut() {
+        port.container_port = port.inner_number().or(port.service_port);
+    }
+    let used: BTreeSet<u16> = ports.iter().filter_map(|port| port.container_port).collect();
+    let mut free = (FIRST_CONTAINER_PORT..u16::MAX).filter(|number| !used.contains(number));
+    for port in ports {
+        port.container_port = port.container_port.or_else(|| free.next());
+    }
+}
+
 impl TaskTemplate {
+    /// Moves the job into the network `cluster`. A port without a number for the program is also mapped to a free port
+    /// of the host, where clients would find it in the host's network.
+    pub fn join_cluster_network(&mut self) {
+        self.network = Some(CLUSTER_NETWORK.to_owned());
+        if self.ports.iter().all(|port| port.inner_number().is_some()) {
+            return;
+        }
+        for port in &mut self.ports {
+            port.on_host |= port.inner_number().is_none() && !port.loopback;
+        }
+        number_container_ports(&mut self.ports);
+    }
+
     /// Reports whether the job's containers are in the network `cluster`.
     pub fn joins_cluster_network(&self) -> bool {
         self.network.as_deref() == Some(CLUSTER_NETWORK)
@@ -168,6 +195,23 @@ impl DiscoverySpec {
 }
 
 impl JobSpec {
+    /// Replaces the network of a file by the simplest one in which its fields work. An absent network is then the host's.
+    /// If the file names none, the scheduler may still choose the network `cluster`.
+    pub(super) fn settle_network(&mut self) {
+        let ports = &self.task.ports;
+        let needs_cluster = self.service().is_some_and(|service| !is_default(&service.discovery))
+            || !is_default(&self.task.network_access)
+            || ports.iter().any(|port| port.loopback || port.on_host);
+        let maps_ports = self.service().is_some() && ports.iter().any(|port| port.container_port.is_some());
+        match self.task.network.as_deref() {
+            Some(HOST_NETWORK) => self.task.network = None,
+            Some(CLUSTER_NETWORK) => self.task.join_cluster_network(),
+            None if needs_cluster => self.task.join_cluster_network(),
+            None if maps_ports => self.task.network = Some(BRIDGE_NETWORK.to_owned()),
+            Some(_) | None => {}
+        }
+    }
+
     /// Returns the whole names of the job's segments in the network `cluster`, such as `shop/back`.
     pub fn segments(&self) -> BTreeSet<String> {
         let application = self.name.base().split_once('/').map_or("", |(first, _)| first);

@@ -14,7 +14,7 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::statfs::{NSFS_MAGIC, fstatfs};
 use protocol::container::{BRIDGE_NETWORK, CLUSTER_NETWORK, NO_NETWORK};
-use protocol::directory::ServiceMembership;
+use protocol::directory::{ServiceMembership, container_host_name};
 use protocol::wire::v1::NetworkInfo;
 use protocol::{Carried, ContainerId, Resources, TeamName};
 use serde::{Deserialize, Serialize};
@@ -32,6 +32,8 @@ use crate::host::context::{During, StepError};
 use crate::host::{files, namespace, rootless};
 use crate::plan::layout::NAME_FILES;
 
+/// The file in `/etc` that a task without an image gets if that of its host would bypass the container's name server.
+pub(crate) const NAME_SOURCES: &str = "nsswitch.conf";
 const RECORD: &str = "networks.json";
 /// The file with the resources of a container whose ports are all mapped.
 const RESOURCES: &str = "resources.json";
@@ -59,6 +61,24 @@ pub(crate) struct ContainerNetwork<'a> {
 pub(crate) struct NetworkIdentity<'a> {
     pub(crate) team: &'a TeamName,
     pub(crate) membership: &'a ServiceMembership,
+}
+
+/// The host name of a container with a network of its own.
+#[derive(Clone, Copy)]
+pub(crate) enum ContainerHostName<'a> {
+    /// The name that the task has requested.
+    Requested(&'a str),
+    /// The name to use outside of the network `cluster`. In that network, the name follows from the address.
+    Fallback(&'a str),
+}
+
+impl ContainerHostName<'_> {
+    fn choose(self, cluster_address: Option<Ipv4Addr>) -> String {
+        match self {
+            Self::Requested(name) => name.to_owned(),
+            Self::Fallback(name) => cluster_address.map_or_else(|| name.to_owned(), container_host_name),
+        }
+    }
 }
 
 /// Returns the gateway in a line of `/proc/net/route`, if that line is a default route.
@@ -119,7 +139,7 @@ impl ContainerNetwork<'_> {
         settings: &NetworkSettings,
         identity: NetworkIdentity<'_>,
         requests: &[NetworkInfo],
-        hostname: &str,
+        hostname: ContainerHostName<'_>,
     ) -> Result<(), StepError> {
         let namespace = self.create_namespace().during("cannot create a network namespace")?;
         let mut attachments = Vec::new();
@@ -135,12 +155,17 @@ impl ContainerNetwork<'_> {
         let address = attachments
             .iter()
             .find_map(|one| one.status.as_ref()?.read().ip_addresses.first()?.ip_address.clone());
+        let is_in_cluster = requests.iter().any(|request| request.name() == CLUSTER_NETWORK);
+        let hostname =
+            hostname.choose(address.as_ref().filter(|_| is_in_cluster).and_then(|text| text.parse().ok()));
         let hosts = format!(
             "127.0.0.1 localhost\n::1 localhost\n{} {hostname}\n",
             address.as_deref().unwrap_or("127.0.1.1")
         );
-        let is_in_cluster = requests.iter().any(|request| request.name() == CLUSTER_NETWORK);
         let resolver = if is_in_cluster {
+            if let Some(sources) = dns::sources_without_resolved() {
+                self.write_name_file(NAME_SOURCES, &sources)?;
+            }
             dns::of_cluster(resolver)
         } else {
             resolver.map_or_else(dns::of_host, |resolver| resolver.to_file())
@@ -234,7 +259,7 @@ impl ContainerNetwork<'_> {
         settings: &NetworkSettings,
         identity: NetworkIdentity<'_>,
         requests: &[NetworkInfo],
-        hostname: &str,
+        hostname: ContainerHostName<'_>,
     ) -> Result<Option<Slirp>, StepError> {
         if let Some(hub) = &settings.hub
             && let [request] = requests
@@ -248,6 +273,7 @@ impl ContainerNetwork<'_> {
             return hub.forward(request).map(|()| None);
         }
         self.create_namespace().during("cannot create a network namespace")?;
+        let hostname = hostname.choose(None);
         let hosts = format!("127.0.0.1 localhost\n::1 localhost\n127.0.1.1 {hostname}\n");
         self.write_name_files([hosts, format!("{hostname}\n"), slirp::RESOLVER.to_owned()])?;
         let names_address =
@@ -286,14 +312,23 @@ impl ContainerNetwork<'_> {
         Ok(hostname.trim_end().to_owned())
     }
 
+    /// Returns the host name that the container got with its network.
     #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
+    pub(crate) fn hostname(&self) -> Result<String, StepError> {
+        let line = fs::read_to_string(self.directory.join("hostname")).during("cannot read /etc/hostname")?;
+        Ok(line.trim_end().to_owned())
+    }
+
     fn write_name_files(&self, contents: [String; 3]) -> Result<(), StepError> {
-        NAME_FILES.iter().zip(contents).try_for_each(|(name, content)| {
-            let path = self.directory.join(name);
-            fs::write(&path, content)
-                .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(0o644)))
-                .during(format_args!("cannot write /etc/{name}"))
-        })
+        NAME_FILES.iter().zip(contents).try_for_each(|(name, content)| self.write_name_file(name, &content))
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
+    fn write_name_file(&self, name: &str, content: &str) -> Result<(), StepError> {
+        let path = self.directory.join(name);
+        fs::write(&path, content)
+            .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(0o644)))
+            .during(format_args!("cannot write /etc/{name}"))
     }
 
     fn add(

@@ -99,3 +99,11 @@ pub(super) fn of_cluster(configured: Option<Resolver>) -> String {
     resolver.options.push("ndots:0".to_owned());
     resolver.to_file()
 }
+
+/// Returns a replacement for the host's `nsswitch.conf`, if that sends lookups to the socket of systemd-resolved.
+#[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
+pub(super) fn sources_without_resolved() -> Option<String> {
+    let text = std::fs::read_to_string("/etc/nsswitch.conf").ok()?;
+    let line = text.lines().find(|line| line.starts_with("hosts:") && line.contains("resolve"))?;
+    Some(text.replace(line, "hosts: files dns"))
+}

@@ -39,6 +39,8 @@ fn names_resolve_within_the_application() {
         ("db-0.shop.alice.meseta.internal", Addresses(vec![address(1, 0)])),
         ("db-2.shop.alice.meseta.internal", Missing),
         ("2.1.193.10.in-addr.arpa", Pointer("db-0.shop.alice.meseta.internal".into())),
+        ("ip-10-193-1-2", Addresses(vec![address(1, 0)])),
+        ("ip-192-0-2-1", Foreign),
         ("db-01", Foreign),
         ("example.com", Foreign),
     ] {

@@ -58,7 +58,10 @@ fn published_ports(spec: &JobSpec) -> Vec<AgentServicePort> {
 fn short_names(spec: &JobSpec) -> Vec<String> {
     let own = spec.name.base().rsplit('/').take(1).filter(|_| spec.task.joins_cluster_network());
     let aliases = spec.service().into_iter().flat_map(|service| &service.discovery.aliases);
-    own.chain(aliases.map(String::as_str)).map(str::to_ascii_lowercase).collect()
+    let mut names: Vec<_> = own.chain(aliases.map(String::as_str)).map(str::to_ascii_lowercase).collect();
+    let of_host = spec.task.hostname.as_deref().map(str::to_ascii_lowercase);
+    names.extend(of_host.filter(|name| spec.task.joins_cluster_network() && !names.contains(name)));
+    names
 }
 
 /// Returns the number of instances that a VIP of this version may list, and for which its team is charged. It leaves

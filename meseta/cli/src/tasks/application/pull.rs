@@ -12,7 +12,7 @@ use api::job_file::{ALL_AGENTS, CommandLine, JobFile, JobId, JobKind};
 use api::jobs::{JobAction, SubmitRequest};
 use clap::ValueEnum;
 use client::{Client, if_found};
-use protocol::container::NO_NETWORK;
+use protocol::container::{HOST_NETWORK, NO_NETWORK};
 use protocol::{Reason, TeamName};
 
 use crate::output::{print_progress, single_line};
@@ -66,7 +66,7 @@ fn lookup_job(job: &JobFile, image: &str, team: &TeamName) -> JobFile {
         pull_secret: job.pull_secret.clone(),
         docker: job.docker.as_ref().map(|_| Default::default()),
         // The image must not reach more than it does in its own job.
-        network: job.network.as_ref().map(|_| NO_NETWORK.to_owned()),
+        network: job.network.as_ref().filter(|name| *name != HOST_NETWORK).map(|_| NO_NETWORK.to_owned()),
         user: job.user.clone(),
         role: job.role.clone(),
         constraints: job.constraints.clone(),

@@ -147,7 +147,8 @@ pub(super) struct TaskFlags {
     /// Mount a named volume that keeps its data, an absolute path of the host, or 'tmpfs'; may be repeated
     #[arg(short, long, value_name = "SOURCE:PATH[:ro]", value_parser = values::parse_volume, help_heading = CONTAINER)]
     volume: Vec<VolumeSpec>,
-    /// Networks to join: host, bridge, none, or CNI networks (default: host, or bridge if you map a container port)
+    /// Networks to join: cluster (where services have names), host, bridge, none, or CNI networks (default: cluster for a
+    /// service, and for a job whose command or --env names one; otherwise host, or bridge if you map a container port)
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', help_heading = CONTAINER)]
     network: Vec<String>,
     /// Fixed ports to use on the host, each optionally mapped to a container port
@@ -200,11 +201,10 @@ pub(super) struct LifetimeFlags {
     #[arg(long, value_name = "ZONE", help_heading = SCHEDULE)]
     time_zone: Option<Written<Zone>>,
 
-    /// Keep this many tasks running
+    /// Keep this many tasks running, as a service that your other jobs reach by its name
     #[arg(long, value_name = "N", help_heading = SERVICE)]
     instances: Option<u32>,
-    /// Ports to publish on the load balancer, 'meseta cluster lb'. Each task listens on $PORT, or on the container port if
-    /// you give one
+    /// Ports to publish on every host. Each task listens on $PORT of 0.0.0.0, or on the container port if you give one
     #[arg(short, long, value_name = "PORT[:CONTAINER_PORT],...", value_delimiter = ',', help_heading = SERVICE)]
     publish: Vec<PortRoute>,
     /// HTTP path of the health check (default with --publish: a TCP check)
@@ -227,7 +227,7 @@ fn set_optional<T: Clone>(field: &mut Option<T>, flag: &Option<T>) {
 }
 
 fn add_port(spec: &mut JobFile, port: PortSpec) {
-    if port.container_port.is_some() {
+    if port.container_port.is_some() && spec.kind() != JobKind::Service {
         spec.network.get_or_insert_with(|| BRIDGE_NETWORK.to_owned());
     }
     spec.ports.push(port);
@@ -431,7 +431,7 @@ impl TaskFlags {
                     "'host' excludes other networks",
                 ));
             }
-            spec.network = (first != "host").then(|| first.clone());
+            spec.network = Some(first.clone());
             spec.extra_networks = further.to_vec();
         }
         Ok(())

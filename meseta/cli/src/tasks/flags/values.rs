@@ -22,7 +22,9 @@ pub(crate) enum FlagValueError {
         "the job may run on another host; give an absolute path of that host, copy the files to the sandbox with --file, or mount a copy with 'local' in a job file"
     )]
     RelativeSource,
-    #[error("a port takes no address here; choose the address with 'meseta cluster lb --bind'")]
+    #[error(
+        "a port takes no address here; to publish it only on 127.0.0.1, give it 'loopback = true' in a job file"
+    )]
     PortAddress,
     #[error("expected PORT or PORT:CONTAINER_PORT, which may be followed by /udp")]
     Port,

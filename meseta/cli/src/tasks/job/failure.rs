@@ -19,6 +19,18 @@ const SHOWN_LINES: usize = 10;
 const SHOWN_CHARS: usize = 300;
 /// Time to wait for the output, so that a frozen host does not hold up a status.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
+/// The words with which glibc, musl, BusyBox, curl, Go, Node.js and Java report an unknown host name.
+const LOOKUP_ERRORS: [&str; 9] = [
+    "Name or service not known",
+    "failure in name resolution",
+    "No address associated with hostname",
+    "Name does not resolve",
+    "bad address",
+    "not resolve host",
+    "no such host",
+    "getaddrinfo",
+    "UnknownHostException",
+];
 
 /// Returns the task that best explains the present problem of a job, or else its failed update.
 pub(in crate::tasks) fn culprit(client: &Client, job: &JobDetails) -> Option<TaskReport> {
@@ -75,6 +87,17 @@ pub(in crate::tasks) fn rerun_advice(job: &JobDetails) -> Option<String> {
         && job.spec.array().is_some();
     let indices = Some(summary.failed_indices.as_str()).filter(|indices| indices.len() <= SHOWN_CHARS);
     is_partial.then(|| array_rerun_advice(indices))
+}
+
+/// Names the network of the services, if the last output of a job outside of that network reports an unknown host.
+pub(in crate::tasks) fn network_advice(
+    job: &JobDetails,
+    output: impl FnOnce() -> Vec<String>,
+) -> Option<String> {
+    let could_join = !job.spec.task.joins_cluster_network() && job.spec.gang().is_none();
+    let is_lookup_error = |line: &String| LOOKUP_ERRORS.iter().any(|words| line.contains(words));
+    (could_join && output().iter().any(is_lookup_error))
+        .then(|| "to reach a service by its name, start this job with --network=cluster".to_owned())
 }
 
 /// Explains how to leave a failing version of a service, if an earlier version still has a ready instance.

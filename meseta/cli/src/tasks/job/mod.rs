@@ -1,5 +1,6 @@
 //! `meseta job`: shows and changes services, batch jobs and scheduled jobs. `meseta submit` creates them.
 
+mod addresses;
 mod failure;
 mod init;
 mod queue;
@@ -15,11 +16,13 @@ use client::Client;
 use protocol::JobClass;
 use protocol::notation::Span;
 
+pub(super) use self::addresses::{addresses_of, reach_lines};
 pub(super) use self::failure::{
-    culprit, culprit_of_version, last_output, output_in, print_last_output, rerun_advice, rollback_advice,
+    culprit, culprit_of_version, last_output, network_advice, output_in, print_last_output, rerun_advice,
+    rollback_advice,
 };
 pub(crate) use self::show::job_listing;
-pub(super) use self::show::{NEEDS_BALANCER, headline, jobs_table, plan_text};
+pub(super) use self::show::{headline, jobs_table, plan_text};
 pub(super) use self::wait::wait_until_stopped;
 pub(super) use self::wait::{AwaitedJob, exit_status, replacement_of, wait_for_all, wait_for_status};
 use super::application::{application_in_file, application_listing};

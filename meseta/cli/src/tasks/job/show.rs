@@ -14,9 +14,6 @@ use crate::tasks::lookup::short_state;
 const ACTIVE_TASKS: usize = 20;
 /// Number of ended tasks, runs and events in such a status.
 const RECENT: usize = 5;
-/// The rest of a sentence about a service port outside of the network `cluster`.
-pub(in crate::tasks) const NEEDS_BALANCER: &str =
-    "answers only where you run the load balancer, 'meseta cluster lb'";
 
 fn counts(job: &JobSummary) -> String {
     if job.kind == JobKind::Service && job.state == JobState::Succeeded {
@@ -185,7 +182,9 @@ pub(super) fn status(client: &Client, name: &JobId, list: &ListArgs) -> anyhow::
     if list.format().is_table()
         && let Some(task) = super::culprit(client, &job)
     {
-        notes.extend(super::last_output(client, &task));
+        let output = super::last_output(client, &task);
+        let advice = super::network_advice(&job, || output.clone());
+        notes.extend(output.into_iter().chain(advice));
     }
     notes.push(headline(&job.summary));
     Ok(table.within(&job, "tasks"))
@@ -193,21 +192,9 @@ pub(super) fn status(client: &Client, name: &JobId, list: &ListArgs) -> anyhow::
 
 /// Returns the ports, names and virtual addresses of a service.
 fn network_lines(job: &api::jobs::JobDetails) -> Vec<String> {
-    let mut lines = Vec::new();
-    for (port, number) in job.spec.task.ports.iter().zip(&job.service_ports) {
-        let is_member = job.spec.task.joins_cluster_network();
-        if !is_member && (port.route.is_none() || port.service_port.is_some()) {
-            lines.push(format!("service port: {number}, which {NEEDS_BALANCER}"));
-        } else if port.service_port.is_some() {
-            let place = if port.loopback { "127.0.0.1 of every host" } else { "every host" };
-            lines.push(format!("service port: {number} on {place}"));
-        }
-    }
+    let mut lines = super::reach_lines(job);
     if let Some(reach) = &job.network {
-        if let Some(address) = &reach.virtual_address {
-            lines.push(format!("names: {}", reach.names.join(", ")));
-            lines.push(format!("virtual address: {address}"));
-        }
+        lines.extend(reach.virtual_address.iter().map(|address| format!("virtual address: {address}")));
         lines.extend(reach.vips.iter().map(|vip| format!("VIP: {vip}")));
     }
     lines

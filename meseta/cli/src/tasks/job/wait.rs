@@ -8,7 +8,9 @@ use api::job_file::JobKind;
 use api::jobs::{JobId, JobState, JobSummary, TaskReport, VersionReport};
 use client::Client;
 
-use super::failure::{culprit, has_recovered, print_last_output, rerun_advice, rollback_advice};
+use super::failure::{
+    culprit, has_recovered, last_output, network_advice, print_last_output, rerun_advice, rollback_advice,
+};
 use super::show::headline;
 use crate::exit::{self, usage};
 use crate::output::{Format, Progress, REFRESH_INTERVAL, print, print_note, print_progress, single_line};
@@ -139,7 +141,8 @@ pub(in crate::tasks) fn wait_for_all(
             if !failures.has_shown(&task) {
                 print_last_output("wait", client, &task);
             }
-            if let Some(advice) = rerun_advice(&details) {
+            let of_network = network_advice(&details, || last_output(client, &task));
+            for advice in of_network.into_iter().chain(rerun_advice(&details)) {
                 print_progress("wait", &advice);
             }
         }

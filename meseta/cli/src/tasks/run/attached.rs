@@ -23,6 +23,7 @@ use crate::exit::ExitError;
 use crate::output::streams::for_stderr;
 use crate::output::{Progress, REFRESH_INTERVAL, print_note, printable};
 use crate::tasks::follower::{CopyOptions, OutputFollower, Reader, TaskEnd};
+use crate::tasks::job::{culprit, last_output, network_advice};
 use crate::tasks::project::fetch_in_background;
 
 /// Exit status if the tasks have succeeded, but some of their output could not be delivered.
@@ -88,10 +89,32 @@ pub(super) async fn run_attached(
     let status = job.wait(&mut signals).await?;
     let status = job.finish_connection(status, &mut signals).await;
     let mut status = job.finish_output(status, &mut signals).await;
+    let has_failed = status != 0 && status != LOST && job.abort.is_none();
+    if let Some(name) = job.ended.clone().filter(|_| has_failed && spec.gang().is_none()) {
+        tokio::select! {
+            number = signals.next_interrupt() => status = SIGNALED + number,
+            advice = find_advice(client.without_retries(), name) => if let Some(advice) = advice {
+                print_note(&advice);
+            },
+            () = job.clock.sleep(OUTPUT_TIMEOUT) => {}
+        }
+    }
     if let Some(name) = job.ended.take().filter(|_| has_results) {
         status = finish_results(client, name, status, &mut signals).await?;
     }
     Ok(u8::try_from(status).unwrap_or(1).into())
+}
+
+/// Returns the [`network_advice`] for a failed job. Its requests run on a thread that does not delay the exit.
+async fn find_advice(client: Client, name: JobId) -> Option<String> {
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    let search = move || {
+        let job = client.job(&name).ok()?;
+        let task = culprit(&client, &job)?;
+        sender.send(network_advice(&job, || last_output(&client, &task))?).ok()
+    };
+    std::thread::Builder::new().name("advice".into()).spawn(search).ok()?;
+    receiver.await.ok()
 }
 
 /// Copies the results of an ended job, and returns the exit status of the command.

@@ -123,7 +123,7 @@ impl RejectedFlags {
         }
         if let Some(ports) = &self.publish {
             return Err(usage(format!(
-                "'--publish' puts a service behind 'meseta cluster lb', which needs 'meseta submit'; \
+                "'--publish' opens a port of a service on every host, which needs 'meseta submit'; \
                  use --host_port={ports} for a port of the host"
             )));
         }

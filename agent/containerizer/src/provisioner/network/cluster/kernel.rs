@@ -14,6 +14,7 @@ use std::sync::Arc;
 use linux::netlink::route;
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
+use nix::sched::{CloneFlags, unshare};
 
 use super::conflict::NetworkConflict;
 use super::diagnosis::{PROBLEMS, RECORD, recorded_problems};
@@ -27,6 +28,7 @@ use super::tunnels::TunnelPlan;
 use super::{filter, firewall, layout, mapped, translation};
 use crate::host::context::{During, StepError};
 use crate::host::files;
+use crate::host::namespace::on_own_thread;
 use crate::network::nftables::{Chain, IpVersion, has_rules, replace_table};
 use crate::network::ruleset::Ruleset;
 use crate::network::slirp::{ForwardedPort, HOST_LOOPBACK};
@@ -293,6 +295,17 @@ impl ClaimedSubnet {
         self.renewed = self.connected.range(later).next().or(self.connected.first()).copied();
         self.renewed.map_or(Ok(()), |peer| self.plan.add_peer(&peer))
     }
+}
+
+/// Reports whether this process can set up the network. Root in an ordinary container cannot, for example.
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
+pub(crate) fn is_supported_by_kernel() -> bool {
+    let trial = on_own_thread(|| {
+        unshare(CloneFlags::CLONE_NEWNET)?;
+        fs::write("/proc/sys/net/ipv4/ip_forward", "1")?;
+        has_rules(IpVersion::V4, "meseta", Chain::RAW)
+    });
+    trial.inspect_err(|error| tracing::info!(%error, "the network 'cluster' is not available")).is_ok()
 }
 
 fn dismantle(plan: &TunnelPlan) -> io::Result<()> {

@@ -41,6 +41,7 @@ pub use conflict::NetworkConflict;
 pub use diagnosis::recorded_problems;
 pub use hub::RootlessHub;
 pub use kernel::ClusterKernel;
+pub(crate) use kernel::is_supported_by_kernel;
 pub(super) use kernel::remove_subnet_locks;
 pub use linux::netlink::wireguard::is_supported as supports_wireguard;
 pub use probes::{PROBE_REPLY, PROBE_REQUEST, probe_own_containers, probe_peers};

@@ -17,7 +17,7 @@ use protocol::wire::v1::NetworkInfo;
 use super::hosts::{PORT, ROUTER, TestNetwork, TestSwitch, VIRTUAL, host_address};
 use crate::host::namespace::unshare_mounts;
 use crate::network::cluster::{Audience, ClusterHost, SegmentTag, attachment, filter, layout};
-use crate::network::container::{ContainerNetwork, NetworkIdentity};
+use crate::network::container::{ContainerHostName, ContainerNetwork, NetworkIdentity};
 use crate::network::{NetworkSettings, Subnet};
 
 #[test]
@@ -281,7 +281,7 @@ fn container_that_deletes_its_link_keeps_its_address_until_it_ends() {
     let requests = [NetworkInfo { name: Some(CLUSTER_NETWORK.into()), ..NetworkInfo::default() }];
     let join = |container: &ContainerNetwork<'_>| {
         let identity = NetworkIdentity { team: &TeamName::default(), membership: &Default::default() };
-        container.create(&settings, identity, &requests, "name")
+        container.create(&settings, identity, &requests, ContainerHostName::Requested("name"))
     };
     TestNetwork::new().run(|| {
         unshare_mounts().unwrap();
@@ -303,8 +303,12 @@ fn team_leaves_addresses_for_other_teams() {
     let join = |team: &str| {
         let directory = &tempfile::tempdir_in(parent.path()).unwrap().keep();
         let identity = NetworkIdentity { team: &team.parse().unwrap(), membership: &Default::default() };
-        ContainerNetwork { container_id: &"container".into(), directory }
-            .create(&settings, identity, &requests, "name")
+        ContainerNetwork { container_id: &"container".into(), directory }.create(
+            &settings,
+            identity,
+            &requests,
+            ContainerHostName::Requested("name"),
+        )
     };
     TestNetwork::new().run(|| {
         unshare_mounts().unwrap();

@@ -1,0 +1,113 @@
+//! The network of a job that names none.
+//!
+//! A service joins the network `cluster`, and so does a job that names such a service. All other jobs stay in the network
+//! of their host, where they start faster. The choice is stored in the job, and its updates retain it.
+
+use api::job_file::{CommandLine, JobId, JobKind, JobSpec, TaskTemplate};
+use protocol::directory::SERVICE_DOMAIN;
+
+use super::{Admission, Submission};
+use crate::routing::group_of;
+
+/// The names that would no longer lead to the host in another network.
+const LOOPBACK_NAMES: [&str; 2] = ["localhost", "127.0.0.1"];
+
+/// Returns the words of a task's description that could be host names, such as `db` in `postgres://app@db:5432/shop`.
+fn possible_hosts(task: &TaskTemplate) -> impl Iterator<Item = &str> {
+    let command = match &task.command {
+        Some(CommandLine::Shell(line)) => std::slice::from_ref(line),
+        Some(CommandLine::Words(words)) => words.as_slice(),
+        None => &[],
+    };
+    let texts = command.iter().chain(&task.args).chain(task.env.values()).chain(task.scripts.values());
+    let is_separator = |letter: char| !letter.is_alphanumeric() && !"-_./".contains(letter);
+    let words = texts.flat_map(move |text| text.split(is_separator));
+    words.filter_map(|word| word.trim_start_matches("//").split('/').next())
+}
+
+/// Reports whether a job's description relies on the ports or the addresses of its host.
+fn relies_on_host(submission: &Submission) -> bool {
+    let spec = &submission.spec;
+    let ports = &spec.task.ports;
+    if spec.kind() != JobKind::Service {
+        return spec.gang().is_some() || !ports.is_empty();
+    }
+    let is_pool = submission.lease.is_some();
+    let counts_requests = spec.autoscale().is_some_and(|rules| rules.needs_traffic());
+    let has_port_of_host = ports.iter().enumerate().any(|(index, port)| {
+        if port.service_port.is_some() {
+            // The agents would pass the connections on without the load balancer that has to see them.
+            counts_requests || spec.task.is_routed(index)
+        } else {
+            port.host_port.is_some() && port.container_port.is_none()
+        }
+    });
+    let serves_host = spec.is_on_every_agent() && ports.iter().all(|port| port.service_port.is_none());
+    is_pool || serves_host || has_port_of_host
+}
+
+impl Admission<'_> {
+    /// Chooses the network for a job whose file names none.
+    pub fn choose_network(&self, submission: &mut Submission) {
+        let spec = &submission.spec;
+        let previous = self.continued_spec(&spec.name).map(|old| &old.task);
+        if previous.is_some_and(|old| old.network == spec.task.network) {
+            return;
+        }
+        let is_member = previous.is_some_and(TaskTemplate::joins_cluster_network);
+        if !is_member && !self.needs_names(submission) {
+            return;
+        }
+        let mut joined = submission.clone();
+        joined.spec.task.join_cluster_network();
+        if joined.spec.validate().is_ok() && (is_member || self.has_agents_for(&joined, submission)) {
+            *submission = joined;
+        }
+    }
+
+    /// Returns the job that a submission would update. An ended batch job outside of applications only lends its name.
+    fn continued_spec(&self, name: &JobId) -> Option<&JobSpec> {
+        let old = &self.tables.find_current(name).filter(|_| !self.tables.is_unreadable(name))?.spec;
+        let is_continued =
+            old.kind() != JobKind::Batch || old.application.is_some() || self.tables.is_active(name);
+        is_continued.then_some(old)
+    }
+
+    fn needs_names(&self, submission: &Submission) -> bool {
+        let spec = &submission.spec;
+        self.policy.separates_teams()
+            && !relies_on_host(submission)
+            && (spec.kind() == JobKind::Service || spec.application.is_some() || self.names_service(spec))
+    }
+
+    fn names_service(&self, spec: &JobSpec) -> bool {
+        let team = spec.name.team();
+        let group = group_of(&spec.name);
+        let is_service = |word: &str| {
+            let name = if group.is_empty() { word.to_owned() } else { format!("{group}/{word}") };
+            let other = self.tables.active_spec(&JobId::from(name).in_team(&team));
+            other.is_some_and(|other| other.kind() == JobKind::Service && other.task.joins_cluster_network())
+        };
+        let is_instance = |word: &str| {
+            word.rsplit_once('-')
+                .is_some_and(|(name, index)| index.parse::<u32>().is_ok() && is_service(name))
+        };
+        let has_services = self.catalog.services_in(&team, "").next().is_some();
+        let is_name = |word: &str| {
+            word.ends_with(SERVICE_DOMAIN) || (has_services && (is_service(word) || is_instance(word)))
+        };
+        possible_hosts(&spec.task).any(is_name)
+            && !possible_hosts(&spec.task).any(|word| LOOPBACK_NAMES.contains(&word))
+    }
+
+    /// Reports whether agents provide the network, so that it would not be the reason why a job waits.
+    fn has_agents_for(&self, joined: &Submission, original: &Submission) -> bool {
+        let sites = &self.queue.sites;
+        if sites.fleet.all().len() == 0 {
+            // The agents have not yet registered with a new leader.
+            return !self.tables.subnets.is_empty();
+        }
+        sites.has_cluster_network()
+            && (self.require_fit(joined).is_ok() || self.require_fit(original).is_err())
+    }
+}

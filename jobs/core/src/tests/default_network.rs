@@ -1,0 +1,80 @@
+//! The network of a job that names none.
+
+use api::cluster::{AgentCapacity, ClusterUpdate};
+use libactor::Machine;
+use protocol::features::HostFeature;
+
+use super::*;
+
+fn chosen(cluster: &ModelCluster, mut job: Submission) -> String {
+    cluster.jobs.admission(Requester::SCHEDULER).choose_network(&mut job);
+    job.spec.task.network.unwrap_or_else(|| "host".to_owned())
+}
+
+/// Removes the network from the first agent.
+fn remove_feature(cluster: &mut ModelCluster, feature: HostFeature) {
+    let id = cluster.agents.keys().next().unwrap().clone();
+    let missing_features = [feature].into_iter().collect();
+    let limited = AgentCapacity { missing_features, network: None, ..cluster.capacity(&id) };
+    let update =
+        ClusterUpdate { agents: [(id, Some(limited))].into_iter().collect(), ..ClusterUpdate::default() };
+    cluster.jobs.handle(cluster.now, Input::Cluster(update), &mut Vec::new());
+}
+
+#[test]
+fn services_and_their_clients_join_the_cluster_network() {
+    let mut cluster = ModelCluster::new(2);
+    cluster.submit("db", "service", "command='x';network='cluster'", 1);
+    for (kind, lines, network) in [
+        ("service", "command='x'", "cluster"),
+        ("service", "command='x';ports=[{service_port=8080},{}]", "cluster"),
+        ("service", "image='i';ports=[{host_port=31000,container_port=80}]", "cluster"),
+        ("service", "command='x';ports=[{host_port=31000}]", "host"),
+        ("service", "command='x';ports=[{service_port=8080,route.hosts=['a.example']}]", "host"),
+        ("service", "command='x';every_agent=true", "host"),
+        ("service", "image='i';docker={};ports=[{container_port=80}]", "bridge"),
+        ("batch", "command=['psql','-h','db']", "cluster"),
+        ("batch", "image='i';env.URL='postgres://app@db-0:5432/shop'", "cluster"),
+        ("batch", "command='curl http://api.ml.meseta.internal/'", "cluster"),
+        ("batch", "command='cat data/db db.txt'", "host"),
+        ("batch", "command='psql -h localhost db'", "host"),
+        ("batch", "command='psql -h db';nodes=1", "host"),
+    ] {
+        assert_eq!(chosen(&cluster, submission("new", kind, lines)), network, "{lines}");
+    }
+    let pool =
+        Submission { lease: Some(api::jobs::MIN_LEASE), ..submission("new", "service", "command='x'") };
+    assert_eq!(chosen(&cluster, pool), "host");
+}
+
+#[test]
+fn update_keeps_the_network() {
+    for (network, ports) in
+        [("host", "[]"), ("bridge", "[{container_port=80}]"), ("cluster", "[{host_port=31000}]")]
+    {
+        let mut cluster = ModelCluster::new(1);
+        cluster.submit("web", "service", &format!("command='x';network='{network}';ports={ports}"), 1);
+        assert_eq!(
+            chosen(&cluster, submission("web", "service", &format!("command='y';ports={ports}"))),
+            network
+        );
+    }
+}
+
+#[test]
+fn service_runs_without_the_network_and_names_what_is_missing() {
+    let lines = "command='x';ports=[{service_port=8080}]";
+    for (feature, remedy) in [
+        (HostFeature::Slirp, "slirp4netns"),
+        (HostFeature::TunDevice, "/dev/net/tun"),
+        (HostFeature::Nftables, "nf_tables"),
+        (HostFeature::Bridge, "user namespaces"),
+    ] {
+        let mut cluster = ModelCluster::new(1);
+        remove_feature(&mut cluster, feature);
+        assert_eq!(chosen(&cluster, submission("web", "service", lines)), "host");
+        cluster.try_submit("web", "service", lines).unwrap();
+        let warning = cluster.jobs.explainer().submission_warning(&"web".into()).unwrap();
+        assert!(warning.contains(remedy), "{warning}");
+    }
+}
