@@ -42,6 +42,7 @@ fn routes_and_labels_that_cannot_be_served_are_invalid() {
         ("ports=[{}];labels.HAPROXY_0_BACKEND_HEAD='x'", "not supported"),
         ("ports=[{}];labels.HAPROXY_1_VHOST='a'", "names no TCP port"),
         ("ports=[{}];labels.HAPROXY_0_REDIRECT_TO_HTTPS='true'", "needs a host name"),
+        (&format!("ports=[{{}}];labels.HAPROXY_GROUP='{}'", "a ".repeat(100_000)), "at most 512 bytes"),
     ] {
         let file = format!("name='a';type='service';command='x';{lines}").replace(';', "\n");
         let error = JobSpec::parse(&file).unwrap_err().to_string();
@@ -53,6 +54,16 @@ fn routes_and_labels_that_cannot_be_served_are_invalid() {
         "command='x';ports=[{}];labels={HAPROXY_0_AUTH='x',MESETA_INGRESS='false'}",
     );
     assert!(!left_out.spec.task.is_routed(0));
+}
+
+#[test]
+fn labels_count_with_each_word_and_each_port_that_reads_them() {
+    let size =
+        |lines: String| submission("a", "service", &format!("command='x';{lines}")).spec.balancer_bytes();
+    let hosts = size(format!("ports=[{{}}];labels.HAPROXY_0_VHOST='{}'", "a,".repeat(30_000)));
+    assert!(hosts > crate::limits::MAX_TEAM_ROUTE_BYTES, "{hosts}");
+    let groups = size(format!("ports=[{}];labels.HAPROXY_GROUP='{}'", "{},".repeat(64), "a,".repeat(250)));
+    assert!(groups > crate::limits::MAX_TEAM_ROUTE_BYTES / 2, "{groups}");
 }
 
 #[test]

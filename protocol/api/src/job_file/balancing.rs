@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use super::limits::MAX_BALANCER_GROUP_BYTES;
 use super::validate::{Validity, require};
 use super::{JobKind, JobSpec, RouteSpec, SpecError};
 
@@ -16,6 +17,8 @@ const OF_PORT: [&str; 5] = ["GROUP", "PORT", "MODE", "BALANCE", "STICKY"];
 /// Labels that restrict access. A stored job with such an unsupported label is not served rather than served to everyone.
 const PROTECTIVE: [&str; 5] = ["AUTH", "ACL", "SSL", "HTTPS", "BIND"];
 const ALGORITHMS: [&str; 6] = ["roundrobin", "leastconn", "source", "first", "random", "static-rr"];
+/// The memory that a parsed word takes besides its letters, in bytes.
+const WORD_OVERHEAD_BYTES: usize = 48;
 const UNSUPPORTED: &str = "is not supported by the ingress: remove it, or add the label MESETA_INGRESS=false if \
                            another load balancer serves this job";
 
@@ -48,8 +51,8 @@ struct PortLabels<'a> {
     values: BTreeMap<&'a str, &'a str>,
 }
 
-fn words(list: &str) -> Vec<String> {
-    list.split([',', ' ']).filter(|word| !word.is_empty()).map(str::to_owned).collect()
+fn words(list: &str) -> impl Iterator<Item = &str> {
+    list.split([',', ' ']).filter(|word| !word.is_empty())
 }
 
 fn is_supported(name: &str) -> bool {
@@ -81,7 +84,16 @@ impl<'a> PortLabels<'a> {
     }
 
     fn list(&self, name: &str) -> Vec<String> {
-        self.values.get(name).map_or_else(Vec::new, |list| words(list))
+        self.values.get(name).map_or_else(Vec::new, |list| words(list).map(str::to_owned).collect())
+    }
+
+    /// Every port reads the label of the whole job, so a stored job must obey the limit too.
+    fn groups(&self) -> Result<Vec<String>, SpecError> {
+        if self.values.get("GROUP").is_some_and(|text| text.len() > MAX_BALANCER_GROUP_BYTES) {
+            let problem = format!("and HAPROXY_GROUP can have at most {MAX_BALANCER_GROUP_BYTES} bytes each");
+            return Err(self.invalid("GROUP", &problem));
+        }
+        Ok(self.list("GROUP"))
     }
 
     fn flag(&self, name: &str) -> Result<Option<bool>, SpecError> {
@@ -177,7 +189,7 @@ impl PortBalancing {
             index,
             is_labeled: own.is_none() && !labels.values.is_empty(),
             is_enabled: labels.flag("ENABLED")?.unwrap_or(own.is_some() || !opts_out(of_job)),
-            groups: labels.list("GROUP"),
+            groups: labels.groups()?,
             port: labels.port()?,
             is_http: labels.is_http(is_sticky || route.hsts || !route.hosts.is_empty())?,
             is_sticky,
@@ -215,11 +227,17 @@ impl JobSpec {
         })
     }
 
-    /// Returns the size of the labels, host names and paths that load balancers read, in bytes.
+    /// Returns the size of the labels, host names and paths once a load balancer has parsed them, in bytes.
     pub fn balancer_bytes(&self) -> usize {
+        let parsed_size = |text: &String| text.len() + words(text).count() * WORD_OVERHEAD_BYTES;
         let routes = self.task.ports.iter().filter_map(|port| port.route.as_deref());
-        let words = routes.flat_map(|route| route.hosts.iter().chain(&route.paths));
-        words.chain(self.balancer_labels().flat_map(|(name, value)| [name, value])).map(String::len).sum()
+        let mut bytes =
+            routes.flat_map(|route| route.hosts.iter().chain(&route.paths)).map(parsed_size).sum();
+        for (name, value) in self.balancer_labels() {
+            let copies = if name == "HAPROXY_GROUP" { self.task.ports.len() } else { 1 };
+            bytes += name.len() + copies * parsed_size(value);
+        }
+        bytes
     }
 
     /// Checks that the ingress applies every label that starts with `HAPROXY_`. Stored jobs may break this rule.

@@ -41,6 +41,8 @@ pub const MAX_LABELS: usize = 1000;
 pub const MAX_HOST_BYTES: usize = 253;
 /// Maximum number of paths of a route. The ingress may compare each request with all of them.
 pub const MAX_ROUTE_PATHS: usize = 16;
+/// Maximum length of a label with the groups of load balancers, in bytes.
+pub const MAX_BALANCER_GROUP_BYTES: usize = 512;
 /// Maximum time for which open streams can delay the end of an instance.
 pub const MAX_DRAIN_TIMEOUT: Duration = Duration::from_secs(86_400);
 /// Maximum number of preferences of a job. Each one can cause a further search for an agent.

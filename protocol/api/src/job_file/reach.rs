@@ -150,7 +150,7 @@ impl TaskTemplate {
             || port.host_port.is_some()
             || port.on_host
             || port.metrics_path().is_some()
-            || self.balanced_ports().any(|port| port.index == index && port.is_labeled)
+            || self.balanced_port(index).is_some_and(|port| port.is_labeled)
     }
 }
 

@@ -185,15 +185,19 @@ impl RouteSpec {
 impl TaskTemplate {
     /// Returns the ports that have a route or valid labels of marathon-lb.
     pub fn balanced_ports(&self) -> impl Iterator<Item = PortBalancing> {
-        let ports = self.ports.iter().enumerate().filter(|(_, port)| port.has_tcp());
-        let read = ports
-            .filter_map(|(index, port)| PortBalancing::read(&self.labels, index, port.route.as_deref()).ok());
+        (0..self.ports.len()).filter_map(|index| self.balanced_port(index))
+    }
+
+    /// Returns the port at a position, if it has a route or valid labels of marathon-lb.
+    pub(super) fn balanced_port(&self, index: usize) -> Option<PortBalancing> {
+        let port = self.ports.get(index).filter(|port| port.has_tcp())?;
+        let read = PortBalancing::read(&self.labels, index, port.route.as_deref()).ok();
         read.filter(|port| port.is_enabled && port.is_requested())
     }
 
     /// Reports whether the port at a position has a route or labels of marathon-lb.
     pub fn is_routed(&self, index: usize) -> bool {
-        self.balanced_ports().any(|port| port.index == index)
+        self.balanced_port(index).is_some()
     }
 
     /// Returns the names of the secrets with the certificates of the job's routes.
