@@ -7,10 +7,14 @@ use std::io;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Component, Path, PathBuf};
 
+use crate::plan::layout;
+
 /// Access mode of a sandbox. Mesos lets the group read it, but on many hosts all people have the same group.
 const SANDBOX_MODE: u32 = 0o700;
 /// Access mode of the directories above sandboxes. Source: Mesos, with the usual umask.
 const PARENT_MODE: u32 = 0o755;
+/// Access mode of a framework's directory `executors`. Its entries have the names of the tasks of all teams.
+const UNLISTED_MODE: u32 = 0o711;
 
 /// Reason why a sandbox cannot be created.
 #[derive(Debug, thiserror::Error)]
@@ -66,6 +70,16 @@ pub(crate) fn close(sandbox: &Path) -> io::Result<()> {
     sandbox.parent().map_or(Ok(()), |runs| fs::set_permissions(runs, fs::Permissions::from_mode(0o700)))
 }
 
+/// Hides the names of tasks in the directories that release 0.2.0 has created for everyone to read.
+pub(crate) fn hide_task_names(work_dir: &Path) {
+    for directory in layout::executor_lists(work_dir).filter(|directory| directory.exists()) {
+        // An agent must also start on a disk that has become read-only, to report that.
+        if let Err(error) = fs::set_permissions(&directory, fs::Permissions::from_mode(UNLISTED_MODE)) {
+            tracing::warn!(?directory, %error, "cannot hide the names of tasks from other users");
+        }
+    }
+}
+
 /// Creates the directories above a sandbox. Users of tasks can pass them, whatever the agent's umask is, because
 /// tasks use the absolute path of their sandbox. Returns whether the lowest one is new.
 fn create_parents(work_dir: &Path, relative: &Path) -> io::Result<bool> {
@@ -82,7 +96,8 @@ fn create_parents(work_dir: &Path, relative: &Path) -> io::Result<bool> {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
         created => {
             created?;
-            fs::set_permissions(&directory, fs::Permissions::from_mode(PARENT_MODE)).map(|()| true)
+            let mode = if parent.ends_with("executors") { UNLISTED_MODE } else { PARENT_MODE };
+            fs::set_permissions(&directory, fs::Permissions::from_mode(mode)).map(|()| true)
         }
     }
 }
@@ -115,8 +130,20 @@ mod tests {
         let path = create(directory.path(), Path::new("executors/e/runs/one")).unwrap();
         for parent in path.ancestors().skip(1).take_while(|parent| *parent != directory.path()) {
             let mode = fs::metadata(parent).unwrap().permissions().mode() & 0o777;
-            assert_eq!(mode, 0o755, "{}", parent.display());
+            assert_eq!(mode & 0o733, 0o711, "{}", parent.display());
         }
+    }
+
+    #[test]
+    fn other_users_cannot_list_the_tasks_in_new_or_old_directories() {
+        let directory = tempfile::tempdir().unwrap();
+        create(directory.path(), Path::new("slaves/s/frameworks/f/executors/e/runs/one")).unwrap();
+        let executors = directory.path().join("slaves/s/frameworks/f/executors");
+        let mode = || fs::metadata(&executors).unwrap().permissions().mode() & 0o777;
+        assert_eq!(mode(), 0o711);
+        fs::set_permissions(&executors, fs::Permissions::from_mode(0o755)).unwrap();
+        hide_task_names(directory.path());
+        assert_eq!(mode(), 0o711);
     }
 
     #[test]

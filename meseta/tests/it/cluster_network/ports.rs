@@ -62,6 +62,57 @@ fn task_of_a_team_cannot_bind_the_ports_of_daemons_and_services() {
 }
 
 #[test]
+#[ignore = "system test: needs root, ip and Python"]
+fn port_and_name_of_a_task_belong_to_that_task() {
+    let mut site = ThreeHosts::start();
+    site.router.shell("meseta team create guests --accounts=nobody");
+    let job = format!(
+        r#"
+        name = "owner"
+        type = "service"
+        user = "nobody"
+        network = "host"
+        constraints = ["hostname == n0"]
+        command = "exec sleep 600"
+        ports = [{{ host_port = 31001 }}]
+        [[sidecars]]
+        name = "proxy"
+        command = """test "$(python3 -c '{BIND}' 31000 31001)" = 31001 && echo has bound; exec sleep 600"""
+        "#
+    );
+    site.submit("--team=guests --wait", &job);
+    wait_until("a sidecar must get the port of its task", || {
+        site.router.shell("meseta logs --team=guests owner+proxy").contains("has bound")
+    });
+    let run = format!("meseta run -q --network=host --constraint='hostname == n0' {AS_GUEST}");
+    let probe = format!("-- python3 -c '{BIND}' 31000 31001 8888");
+    let check_ports = |site: &ThreeHosts| {
+        assert_eq!(site.router.shell(&format!("{run} {probe}")), "8888");
+        assert_eq!(site.router.shell(&format!("meseta exec owner@guests {probe}")), "31001 8888");
+    };
+    check_ports(&site);
+    site.agents[0] = None;
+    site.start_agent(0).wait_for("registered agent_id=");
+    check_ports(&site);
+
+    let names = site.router.shell(&format!("{run} --command='ls $MESOS_SANDBOX/../../.. 2>&1; true'"));
+    assert!(names.contains("Permission denied"), "{names}");
+
+    // Nothing keeps an administrator's task from taking a port.
+    let intruder = r#"
+        name = "intruder"
+        type = "service"
+        network = "host"
+        constraints = ["hostname == n0"]
+        command = "exec python3 -c \"import socket, time; s = socket.create_server(('', 31002)); open('up', 'w'); time.sleep(600)\""
+        readiness = { command = "test -e up", interval = "200ms" }
+    "#;
+    site.submit("--wait", intruder);
+    let refusal = site.router.shell(&format!("! {run} --host_port=31002 -- true 2>&1"));
+    assert!(refusal.contains("listens on the task's port 31002"), "{refusal}");
+}
+
+#[test]
 #[ignore = "system test: needs root, BusyBox, curl, HAProxy, ip and nft"]
 fn routed_port_is_reachable_only_by_its_paths() {
     let site = ThreeHosts::start();

@@ -1,19 +1,23 @@
-//! `network/reserved_ports`: keeps the tasks of teams from binding the ports of daemons and services on their host.
+//! `network/reserved_ports`: keeps the tasks of teams from binding the ports of daemons, services and other tasks.
 //!
 //! An eBPF program on the cgroup of each container decides about `bind`, for all protocols. It stays attached while no
 //! agent runs. Landlock cannot replace it: its rules omit UDP and MPTCP, and cannot change while a task runs.
+//!
+//! The program reads two tables, which have a [`PortClass`] for each port. The host's table has the class of the port, and
+//! the container's table has the highest class with which that container may bind the port.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use libactor::sync::lock;
 use nix::libc;
 use protocol::directory::{DNS_PORTS, NODE_PORTS, VXLAN_PORT, wireguard_port};
-use protocol::{ContainerId, Ranges};
+use protocol::{ContainerId, Ranges, Resources};
 use serde_json::Value;
 
 use super::bpf::{self, Hook, Instruction, SharedBytes};
@@ -23,12 +27,39 @@ use crate::isolation::error::{IsolationError, UnsupportedError};
 use crate::isolation::isolator::{
     Isolator, IsolatorContext, NewContainer, Prepared, RecoveredContainer, encode_state,
 };
+use crate::isolation::ports::sockets::{self, Table};
 use crate::plan::LaunchPlan;
 
 /// Number of ports, each of which has a byte in the kernel's table.
 const PORT_COUNT: usize = 1 << 16;
 /// The file in the runtime directory with the last ports from the leader, which apply until a new agent receives others.
 const RECORD: &str = "reserved_ports.json";
+/// The processes of a port's previous task may still be ending, so a launch looks this often whether the port is free.
+const RELEASE_CHECKS: usize = 20;
+/// The time between two such checks. The kernel has no event for the release of a port.
+const RELEASE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Determines which tasks of teams can bind a port.
+#[derive(Clone, Copy)]
+enum PortClass {
+    /// Every task can bind the port.
+    Open = 0,
+    /// The agent gives the port to tasks. Only the task that has the port can bind it.
+    OfTasks = 1,
+    /// No task can bind the port.
+    OfCluster = 2,
+}
+
+/// A table of the kernel, with a [`PortClass`] for each port.
+type PortClasses = SharedBytes<PORT_COUNT>;
+
+/// Gives some ports the class [`PortClass::OfTasks`].
+fn mark_task_ports(classes: &mut [u8; PORT_COUNT], ports: &Ranges) {
+    let valid = Ranges::from_iter([(1, u64::from(u16::MAX))]);
+    for (first, last) in ports.intersection(&valid).iter() {
+        classes[first as usize..=last as usize].fill(PortClass::OfTasks as u8);
+    }
+}
 
 /// The reserved ports of a host. The agent and the isolator share the value.
 #[derive(Clone, Debug, Default)]
@@ -45,7 +76,7 @@ struct PortTable {
 
 #[derive(Debug)]
 struct KernelTable {
-    bytes: SharedBytes<PORT_COUNT>,
+    bytes: Arc<PortClasses>,
     /// The ports that the operator has assigned to tasks.
     offered: Ranges,
     record: PathBuf,
@@ -80,22 +111,27 @@ impl ReservedPorts {
 
 impl PortTable {
     fn write_to(&self, kernel: &KernelTable) -> io::Result<()> {
-        let mut bytes = [0; PORT_COUNT];
+        let mut bytes = [PortClass::Open as u8; PORT_COUNT];
         for port in self.of_leader.iter().chain(&NODE_PORTS).chain(&DNS_PORTS) {
-            let own = Ranges::from_iter([(u64::from(*port), u64::from(*port))]);
-            bytes[usize::from(*port)] = u8::from(!kernel.offered.contains(&own));
+            bytes[usize::from(*port)] = PortClass::OfCluster as u8;
         }
+        mark_task_ports(&mut bytes, &kernel.offered);
         for port in &self.of_nodes {
-            bytes[usize::from(*port)] = 1;
+            bytes[usize::from(*port)] = PortClass::OfCluster as u8;
         }
         // This number stands for any free port.
-        bytes[0] = 0;
+        bytes[0] = PortClass::Open as u8;
         kernel.bytes.write(&bytes)
     }
 }
 
-/// Returns a program that denies the marked ports in one network namespace, optionally with a chosen error.
-fn program(network_cookie: u64, table: &SharedBytes<PORT_COUNT>, error: Option<i32>) -> Vec<Instruction> {
+/// Returns a program that denies the ports of others in one network namespace, optionally with a chosen error.
+fn program(
+    network_cookie: u64,
+    of_host: &PortClasses,
+    own: &PortClasses,
+    error: Option<i32>,
+) -> Vec<Instruction> {
     // Source: `linux/bpf.h`.
     const GET_NETNS_COOKIE: i32 = 122;
     const SET_RETVAL: i32 = 187;
@@ -116,13 +152,18 @@ fn program(network_cookie: u64, table: &SharedBytes<PORT_COUNT>, error: Option<i
         // r6 = the port in the byte order of the host
         step(0xdc, 6, 0, 0, 16),
         step(0x57, 6, 0, 0, 0xffff),
-        // r1 = table[r6]
-        step(0x18, 1, MAP_VALUE, 0, table.handle()),
+        // r1 = of_host[r6]
+        step(0x18, 1, MAP_VALUE, 0, of_host.handle()),
         step(0, 0, 0, 0, 0),
         step(0x0f, 1, 6, 0, 0),
         step(0x71, 1, 1, 0, 0),
-        // Permit if r1 == 0.
-        step(0x15, 1, 0, deny.len() as i16, 0),
+        // r2 = own[r6]
+        step(0x18, 2, MAP_VALUE, 0, own.handle()),
+        step(0, 0, 0, 0, 0),
+        step(0x0f, 2, 6, 0, 0),
+        step(0x71, 2, 2, 0, 0),
+        // Permit if r2 >= r1.
+        step(0x3d, 2, 1, deny.len() as i16, 0),
     ];
     check_port.extend(deny);
     let mut all = vec![
@@ -140,10 +181,47 @@ fn program(network_cookie: u64, table: &SharedBytes<PORT_COUNT>, error: Option<i
     all
 }
 
+/// The loaded programs for containers that have the same ports.
+struct BindPrograms(Vec<(Hook, OwnedFd)>);
+
+impl BindPrograms {
+    fn load(network_cookie: u64, of_host: &PortClasses, own_ports: &Ranges) -> io::Result<Self> {
+        let mut classes = [PortClass::Open as u8; PORT_COUNT];
+        mark_task_ports(&mut classes, own_ports);
+        let own = PortClasses::new()?;
+        own.write(&classes)?;
+        let mut programs = Vec::new();
+        for hook in [Hook::BindIpv4, Hook::BindIpv6] {
+            let load = |error| bpf::load(hook, &program(network_cookie, of_host, &own, error));
+            // After this error, programs such as Jupyter try the next port. Older kernels can only report `EPERM`.
+            let loaded = load(Some(libc::EADDRINUSE)).or_else(|_| load(None))?;
+            programs.push((hook, loaded));
+        }
+        Ok(Self(programs))
+    }
+
+    fn attach(&self, cgroup: &Path) -> io::Result<()> {
+        let cgroup = File::open(cgroup)?;
+        self.0.iter().try_for_each(|(hook, program)| bpf::replace(cgroup.as_fd(), *hook, program.as_fd()))
+    }
+}
+
+/// An outermost container and the containers in it. They share their ports, so that a sidecar can listen for its task.
+#[derive(Default)]
+struct PortOwner {
+    ports: Ranges,
+    containers: BTreeSet<ContainerId>,
+}
+
 /// Attaches the programs to the containers of all teams but that of the administrators.
 pub struct ReservedPortsIsolator {
     cgroups: PathBuf,
-    programs: Vec<(Hook, OwnedFd)>,
+    network_cookie: u64,
+    of_host: Arc<PortClasses>,
+    /// Most batch tasks have no port, and share these programs.
+    without_ports: BindPrograms,
+    /// The key is the outermost container.
+    owners: Mutex<BTreeMap<ContainerId, PortOwner>>,
 }
 
 impl ReservedPortsIsolator {
@@ -153,24 +231,89 @@ impl ReservedPortsIsolator {
     /// The containers have no cgroups of version 2, or the kernel rejects the programs.
     pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         let cgroups = context.process_cgroups.clone().ok_or(UnsupportedError::NoProcessCgroups)?;
-        let settings = &context.settings.ports;
-        let programs = load(&settings.reserved, &settings.offered, &context.runtime_dir)
-            .during("the kernel rejects eBPF programs for ports")?;
-        Ok(Arc::new(Self { cgroups, programs }))
+        let isolator = Self::load(cgroups, context).during("the kernel rejects eBPF programs for ports")?;
+        Ok(Arc::new(isolator))
     }
 
-    fn attach(&self, container_id: &ContainerId) -> Result<(), IsolationError> {
-        let attach = |cgroup: File| {
-            self.programs
-                .iter()
-                .try_for_each(|(hook, program)| bpf::replace(cgroup.as_fd(), *hook, program.as_fd()))
-        };
-        let attached = File::open(self.cgroups.join(container_id.as_str())).and_then(attach);
-        Ok(attached.during("cannot reserve the ports of the cluster")?)
+    fn load(cgroups: PathBuf, context: &IsolatorContext) -> io::Result<Self> {
+        let settings = &context.settings.ports;
+        let of_host = load_host_table(&settings.reserved, &settings.offered, &context.runtime_dir)?;
+        let network_cookie = bpf::network_cookie()?;
+        let without_ports = BindPrograms::load(network_cookie, &of_host, &Ranges::default())?;
+        Ok(Self { cgroups, network_cookie, of_host, without_ports, owners: Mutex::default() })
+    }
+
+    fn attach(&self, container_id: &ContainerId, ports: &Ranges) -> io::Result<()> {
+        let cgroup = self.cgroups.join(container_id.as_str());
+        if ports.is_empty() {
+            return self.without_ports.attach(&cgroup);
+        }
+        BindPrograms::load(self.network_cookie, &self.of_host, ports)?.attach(&cgroup)
+    }
+
+    fn add(&self, container_id: &ContainerId, resources: &Resources) -> Result<(), IsolationError> {
+        let mut owners = lock(&self.owners);
+        let owner = owners.entry(container_id.root()).or_default();
+        if container_id.parent().is_none() {
+            self.assign(owner, resources)?;
+        }
+        owner.containers.insert(container_id.clone());
+        Ok(self.attach(container_id, &owner.ports).during("cannot reserve the ports of the cluster")?)
+    }
+
+    fn assign(&self, owner: &mut PortOwner, resources: &Resources) -> Result<(), IsolationError> {
+        let ports = resources.ranges("ports");
+        if owner.ports == ports {
+            return Ok(());
+        }
+        owner.ports = ports;
+        for container_id in &owner.containers {
+            match self.attach(container_id, &owner.ports) {
+                // That container has just ended.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                attached => attached.during("cannot change the ports of the container")?,
+            }
+        }
+        Ok(())
     }
 }
 
-fn load(ports: &ReservedPorts, offered: &Ranges, runtime_dir: &Path) -> io::Result<Vec<(Hook, OwnedFd)>> {
+/// Returns one of these ports on which a process of the host listens.
+fn find_taken_port(ports: &Ranges) -> io::Result<Option<u64>> {
+    for table in Table::ALL {
+        for address in sockets::listening(table)?.addresses.into_values() {
+            let port = u64::from(address.port());
+            if ports.contains(&Ranges::from_iter([(port, port)])) {
+                return Ok(Some(port));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Fails if another process would answer on a port of a new task. The programs stop neither people who are logged in
+/// to the host, nor a socket that an earlier task has passed on.
+#[expect(clippy::disallowed_methods, reason = "isolators may block, and there is no event to wait for")]
+fn await_free_ports(ports: &Ranges) -> Result<(), IsolationError> {
+    let mut checks = 1;
+    while let Some(port) = find_taken_port(ports).during("cannot check that the task's ports are free")? {
+        if checks == RELEASE_CHECKS {
+            return Err(IsolationError(format!(
+                "another program on this host listens on the task's port {port}; an administrator can find it with \
+                 'ss -ltunp sport = {port}', or remove the port from the agent's --resources"
+            )));
+        }
+        checks += 1;
+        std::thread::sleep(RELEASE_CHECK_INTERVAL);
+    }
+    Ok(())
+}
+
+fn load_host_table(
+    ports: &ReservedPorts,
+    offered: &Ranges,
+    runtime_dir: &Path,
+) -> io::Result<Arc<PortClasses>> {
     let mut table = lock(&ports.0);
     // An agent that has recovered containers also creates the isolators of their `--isolation`.
     let kernel = if let Some(kernel) = table.kernel.take() {
@@ -183,32 +326,42 @@ fn load(ports: &ReservedPorts, offered: &Ranges, runtime_dir: &Path) -> io::Resu
             )
             .unwrap_or_default()
             .unwrap_or_default();
-        KernelTable { bytes: SharedBytes::new()?, offered: offered.clone(), record }
+        KernelTable { bytes: Arc::new(PortClasses::new()?), offered: offered.clone(), record }
     };
     table.write_to(&kernel)?;
-    let kernel = table.kernel.insert(kernel);
-    let cookie = bpf::network_cookie()?;
-    let mut programs = Vec::new();
-    for hook in [Hook::BindIpv4, Hook::BindIpv6] {
-        // After this error, programs such as Jupyter try the next port. Older kernels can only report `EPERM`.
-        let loaded = bpf::load(hook, &program(cookie, &kernel.bytes, Some(libc::EADDRINUSE)))
-            .or_else(|_| bpf::load(hook, &program(cookie, &kernel.bytes, None)))?;
-        programs.push((hook, loaded));
-    }
-    Ok(programs)
+    Ok(table.kernel.insert(kernel).bytes.clone())
 }
 
 impl Isolator for ReservedPortsIsolator {
     fn prepare(&self, container: &NewContainer<'_>, _plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
-        if container.spec.team.is_default() {
+        let spec = container.spec;
+        if spec.team.is_default() {
             return Ok(Value::Null);
         }
-        self.attach(&container.spec.container_id)?;
+        let ports = spec.resources.ranges("ports");
+        if spec.container_id.parent().is_none() && !ports.is_empty() {
+            await_free_ports(&ports)?;
+        }
+        self.add(&spec.container_id, &spec.resources)?;
         encode_state(&Prepared {})
     }
 
     /// The programs of the previous agent process read a table that no longer changes.
     fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
-        if container.state.is_null() { Ok(()) } else { self.attach(container.container_id) }
+        if container.state.is_null() { Ok(()) } else { self.add(container.container_id, container.resources) }
+    }
+
+    fn update(&self, container_id: &ContainerId, resources: &Resources) -> Result<(), IsolationError> {
+        lock(&self.owners).get_mut(container_id).map_or(Ok(()), |owner| self.assign(owner, resources))
+    }
+
+    fn cleanup(&self, container_id: &ContainerId) -> Result<(), IsolationError> {
+        let mut owners = lock(&self.owners);
+        let Some(owner) = owners.get_mut(&container_id.root()) else { return Ok(()) };
+        owner.containers.remove(container_id);
+        if owner.containers.is_empty() {
+            owners.remove(&container_id.root());
+        }
+        Ok(())
     }
 }

@@ -40,7 +40,7 @@ impl ListeningSockets {
 }
 
 impl Table {
-    pub(super) const ALL: [Self; 4] = [Tcp4, Tcp6, Udp4, Udp6];
+    pub(crate) const ALL: [Self; 4] = [Tcp4, Tcp6, Udp4, Udp6];
 
     pub(super) fn protocol_name(self) -> &'static str {
         match self {
