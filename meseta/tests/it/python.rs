@@ -36,8 +36,40 @@ fn package_passes_its_linters() {
 
 #[test]
 #[ignore = "system test: needs Python with pytest"]
-fn package_works_with_a_local_cluster() {
-    python(&["-m", "pytest", "--ignore=tests/test_faults.py"]);
+fn package_works_with_actors() {
+    python(&["-m", "pytest", "tests/test_actors.py"]);
+}
+
+#[test]
+#[ignore = "system test: needs Python with pytest"]
+fn package_works_with_functions() {
+    python(&["-m", "pytest", "tests/test_executor.py"]);
+}
+
+#[test]
+#[ignore = "system test: needs Python with pytest"]
+fn package_works_with_failing_workers() {
+    python(&["-m", "pytest", "tests/test_supervision.py"]);
+}
+
+#[test]
+#[ignore = "system test: needs Python with pytest"]
+fn package_works_as_its_guide_shows() {
+    python(&["-m", "pytest", "tests/test_guide.py"]);
+}
+
+#[test]
+#[ignore = "system test: needs Python with pytest"]
+fn package_works_in_all_other_files_of_tests() {
+    python(&[
+        "-m",
+        "pytest",
+        "--ignore=tests/test_actors.py",
+        "--ignore=tests/test_executor.py",
+        "--ignore=tests/test_supervision.py",
+        "--ignore=tests/test_guide.py",
+        "--ignore=tests/test_faults.py",
+    ]);
 }
 
 #[test]

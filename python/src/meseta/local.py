@@ -13,7 +13,9 @@ from meseta._login import find_program
 from meseta.client import Client
 from meseta.errors import MesetaError
 
-_TIMEOUT_SECS = 60
+_START_TIMEOUT_SECS = 60
+# The cluster deletes the sandboxes of all its tasks, which takes minutes on a busy disk.
+_STOP_TIMEOUT_SECS = 600
 _POLL_INTERVAL_SECS = 0.02
 _ADDRESS = re.compile(r"http://(127\.0\.0\.1:\d+)\D")
 # Ends the cluster when its input closes, which also happens if this process is killed.
@@ -76,7 +78,7 @@ class LocalCluster:
         self._cleanup.close()
 
     def _await_address(self) -> str:
-        deadline = time.monotonic() + _TIMEOUT_SECS
+        deadline = time.monotonic() + _START_TIMEOUT_SECS
         while self._process.poll() is None and time.monotonic() < deadline:
             if found := _ADDRESS.search(self._log.read_text(errors="replace")):
                 return found[1]
@@ -87,7 +89,7 @@ class LocalCluster:
         with self._process:
             self._process.terminate()
             try:
-                self._process.wait(_TIMEOUT_SECS)
+                self._process.wait(_STOP_TIMEOUT_SECS)
             except subprocess.TimeoutExpired:
                 self._process.kill()
                 raise MesetaError("the local cluster has not stopped in time; its tasks may remain") from None
