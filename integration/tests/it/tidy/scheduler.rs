@@ -44,6 +44,12 @@ fn methods_of_jobs(sources: &[Source]) -> usize {
     items.filter(|line| line.split(' ').any(|word| word == "fn")).count()
 }
 
+fn imports_jobs(text: &str) -> bool {
+    let groups = text.split("use crate::{").skip(1).filter_map(|rest| rest.split(';').next());
+    let mut names = groups.flat_map(|group| group.split([',', ' ', '\n', '}']));
+    text.contains("crate::Jobs") || names.any(|name| name == "Jobs")
+}
+
 fn upward_imports(sources: &[Source]) -> Vec<String> {
     let mut problems = Vec::new();
     for source in sources {
@@ -53,7 +59,7 @@ fn upward_imports(sources: &[Source]) -> Vec<String> {
             if !TOP.contains(&part) && !SHARED.contains(&part) {
                 problems.push(format!("{} is in no layer", source.path));
             }
-            if SHARED.contains(&part) && source.text.contains("crate::Jobs") {
+            if SHARED.contains(&part) && imports_jobs(&source.text) {
                 problems.push(format!("{} imports Jobs", source.path));
             }
             continue;
@@ -88,6 +94,7 @@ fn upward_import_is_found() {
     let text = "use crate::Jobs; use crate::store::Tables; use super::queue::JobQueue;";
     assert_eq!(upward_imports(&[Source::new("jobs/core/src/fleet/mod.rs", text)]).len(), 2);
     assert_eq!(upward_imports(&[Source::new("jobs/core/src/new/mod.rs", "")]).len(), 1);
+    assert_eq!(upward_imports(&[Source::new("jobs/core/src/time.rs", "use crate::{Input, Jobs};")]).len(), 1);
 }
 
 #[test]
