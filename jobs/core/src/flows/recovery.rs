@@ -144,7 +144,7 @@ impl Jobs {
                 let epoch = self.recovery.epoch();
                 let own = JobRecovery { epoch, is_submitted: true, is_fresh: true, ..JobRecovery::default() };
                 // A mark would cause the reviews of all jobs in one turn.
-                **self.tables.jobs.edit_without_review(&name).recovery.get_or_insert_default() = own;
+                self.tables.jobs.edit_without_review(&name).recovery = Some(Box::new(own));
             }
             self.review_in_portion(name);
         }

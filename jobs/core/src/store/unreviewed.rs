@@ -2,7 +2,7 @@
 //!
 //! Every stored change of a job, of its versions or of its active tasks marks that job. Code that edits such a record
 //! therefore cannot forget the review, and leave the job waiting. The exception is a review's edit of its own job, which
-//! repeats the review only if it changes the `PlanPremises`.
+//! repeats the review only if it changes the `PlanPremises`. Code that calls `edit_without_review` must arrange the review itself.
 
 use std::collections::BTreeSet;
 
