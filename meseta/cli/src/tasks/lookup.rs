@@ -381,7 +381,8 @@ impl NamedTasks {
         }
     }
 
-    /// Returns the only task on one node of a job. The default is the first node, unless the name selects a task.
+    /// Returns the task on one node of a job. The default is the first node of the first running instance, unless the
+    /// name selects a task.
     pub(super) fn of_rank(&self, rank: Option<u32>) -> anyhow::Result<&TaskEntry> {
         let mut tasks = self.active_or_last()?;
         tasks.retain(|entry| entry.history.map_or(0, |history| history.rank) == rank.unwrap_or(0));
@@ -390,7 +391,11 @@ impl NamedTasks {
             ([], Some(rank)) => {
                 Err(not_found(format!("'{}' has no running task with the rank {rank}", self.name)))
             }
-            _ => self.only(),
+            _ => {
+                let running = tasks.into_iter().filter(|entry| entry.task.state == TaskState::Running);
+                let of_job = running.filter_map(|entry| Some((entry.history?.index, entry)));
+                of_job.min_by_key(|(index, _)| *index).map_or_else(|| self.only(), |(_, first)| Ok(first))
+            }
         }
     }
 
