@@ -32,7 +32,7 @@ system)
     programs tmux zsh fish groff:groff-base dpkg-deb:dpkg systemctl:systemd shellcheck
     # Images and networks. The tests start the daemons themselves.
     programs skopeo umoci buildah podman runc docker-registry dockerd:docker.io getfattr:attr iptables nft:nftables openssl
-    programs newuidmap:uidmap slirp4netns runsc
+    programs newuidmap:uidmap slirp4netns runsc nginx ssh:openssh-client make script:bsdutils
     need busybox-static is_static /bin/busybox
     need containernetworking-plugins test -x /usr/lib/cni/bridge
     need golang-github-containers-common test -e /usr/share/containers/seccomp.json
@@ -98,10 +98,14 @@ apt update
 packages=()
 for package in "${missing[@]}"; do
     case $package in
-    # These two are only unpacked: one would start a server, and the other would change how this host boots.
+    # These are only unpacked: two would start a server, and the last would change how this host boots.
     prometheus)
         unpack prometheus
         cp usr/bin/promtool /usr/local/bin/
+        ;;
+    nginx)
+        unpack nginx
+        cp usr/sbin/nginx /usr/sbin/
         ;;
     linux-image-*)
         unpack "$(apt-cache depends "$package" | sed -n 's/.*Depends: \(linux-image-[^ ]*\)/\1/p' | tail -n 1)"

@@ -14,6 +14,7 @@ mod doctor;
 mod drivers;
 mod earlier_state;
 mod errors;
+mod first_hour;
 mod hosts;
 mod jobs;
 mod keys;

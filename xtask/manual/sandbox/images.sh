@@ -25,7 +25,12 @@ pack() {
         "$(uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')" "$2" "$(openssl sha256 -r layer.tar | cut -d ' ' -f 1)" >config.json
     printf '[{"Config":"config.json","RepoTags":["%s"],"Layers":["layer.tar"]}]' "$1" >manifest.json
     tar -cf "./$1.tar" manifest.json config.json layer.tar
-    rm -r root manifest.json config.json layer.tar
+    rm manifest.json config.json layer.tar
+}
+
+find_postgres() {
+    local installed=(/usr/lib/postgresql/*/bin/initdb)
+    prefix=${installed[0]%/bin/initdb}
 }
 
 for name; do
@@ -44,14 +49,33 @@ for name; do
         ;;
     postgres)
         add_system
-        installed=(/usr/lib/postgresql/*/bin/initdb)
-        prefix=${installed[0]%/bin/initdb}
-        add "$prefix"/bin/{initdb,postgres,pg_isready} "$prefix"/lib/{plpgsql,dict_snowball}.so /usr/share/zoneinfo/UTC
+        find_postgres
+        add "$prefix"/bin/{initdb,postgres,pg_isready,pg_dump,psql} "$prefix"/lib/{plpgsql,dict_snowball}.so /usr/share/zoneinfo/UTC
         cp -r --parents /usr/share/postgresql root
         install -d -o 999 -g 999 root/var/lib/postgresql/data root/var/run/postgresql
         cp "$here/postgres" root/usr/local/bin/entrypoint
-        pack postgres:15 '"Env":["PATH=/usr/local/bin:/bin:'"$prefix"'/bin","PGDATA=/var/lib/postgresql/data"],
-            "Entrypoint":["entrypoint"],"Cmd":["postgres"],"StopSignal":"SIGINT","Volumes":{"/var/lib/postgresql/data":{}}'
+        for tag in 15 15.1; do
+            pack postgres:$tag '"Env":["PATH=/usr/local/bin:/bin:'"$prefix"'/bin","PGDATA=/var/lib/postgresql/data","PG_VERSION='$tag'"],
+                "Entrypoint":["entrypoint"],"Cmd":["postgres"],"StopSignal":"SIGINT","Volumes":{"/var/lib/postgresql/data":{}}'
+        done
+        ;;
+    nginx)
+        add_system
+        add /usr/sbin/nginx
+        mkdir -p root/etc/nginx/conf.d root/var/{lib,log}/nginx
+        cp "$here/nginx.conf" root/etc/nginx/
+        echo 'server { listen 80; return 200 "Welcome to nginx!"; }' >root/etc/nginx/conf.d/default.conf
+        pack nginx:latest '"Env":["PATH=/usr/sbin:/bin"],"Cmd":["nginx","-g","daemon off;"],"StopSignal":"SIGQUIT"'
+        ;;
+    notes)
+        add_system
+        find_postgres
+        add "$prefix/bin/psql"
+        install -D "$here/notes" root/www/cgi-bin/index.cgi
+        for tag in 1 2; do
+            pack notes:$tag '"Env":["PATH=/bin:'"$prefix"'/bin","VERSION='$tag'"],
+                "Cmd":["busybox","httpd","-f","-p","8000","-h","/www"],"StopSignal":"SIGKILL"'
+        done
         ;;
     python)
         add_system
@@ -68,4 +92,5 @@ for name; do
         exit 1
         ;;
     esac
+    rm -r root
 done

@@ -1,5 +1,5 @@
 #!/bin/sh
-# run.sh PROGRAM SCRIPT nobody|root: runs the commands of a page as that user, with PROGRAM as meseta. Needs root.
+# run.sh PROGRAM SCRIPT newcomer|nobody|root: runs the commands of a page as that user, with PROGRAM as meseta. Needs root.
 # The commands get their own network and /tmp, so they can use the default ports. All their processes end with them.
 # If MESETA_SANDBOX_SYSTEM names the root directory of another system, the commands run there, with the meseta of that system.
 set -eu
@@ -14,20 +14,24 @@ scratch=$2
 program=$(realpath "$3")
 script=$4
 user=$5
+# Another system has no registry server.
+if [ -n "${MESETA_SANDBOX_SYSTEM:-}" ] && [ "$user" = newcomer ]; then
+    user=nobody
+fi
 here=$(realpath "$(dirname "$0")")
 
 ip link set lo up
 cd "$scratch"
 chmod 1777 .
 mkdir -p bin built home images
-chown "$user" home
+[ "$user" = newcomer ] || chown "$user" home
 cp "$here/cargo" bin/
 cp -r "$here/../../../examples" "$here" .
 # The user may not be allowed to enter the directory of the build.
 mount --bind "$(dirname "$program")" built
 ln -s "/tmp/built/$(basename "$program")" bin/meseta
 
-# A directory with the image busybox stands in for Docker Hub.
+# A newcomer pulls these images from a registry server. For the other users, the directory stands in for Docker Hub.
 cd images
 "$here/images.sh" busybox
 
@@ -47,6 +51,8 @@ if [ -n "${MESETA_SANDBOX_SYSTEM:-}" ]; then
     mount --move . /
     unshare --root=. --wd=/tmp/home --setuid="$(id -u "$user")" --setgid="$(id -g "$user")" \
         "$@" PATH=/tmp/bin:/usr/local/bin:/usr/bin:/bin bash -o pipefail -c "$script"
+elif [ "$user" = newcomer ]; then
+    "$@" /tmp/sandbox/laptop.sh "$script"
 elif [ "$user" = root ]; then
     "$@" /tmp/sandbox/root.sh "$script"
 else

@@ -59,7 +59,7 @@ impl Walkthrough {
         }
         ensure!(!steps.is_empty(), "{} has no commands", page.path.display());
         let is_root = page.blocks.iter().any(|block| block.directive == "as root");
-        Ok(Self { steps, user: if is_root { "root" } else { "nobody" } })
+        Ok(Self { steps, user: if is_root { "root" } else { "newcomer" } })
     }
 
     /// Adds a first command, for the preparations that the page describes only in words.

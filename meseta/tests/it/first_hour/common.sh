@@ -1,0 +1,64 @@
+set -eux
+
+# has PATTERN: fails unless a line of the input matches.
+has() {
+    local input
+    input=$(cat)
+    grep -q -- "$1" <<<"$input"
+}
+
+# eventually COMMAND: repeats a command until it succeeds.
+eventually() {
+    local deadline=$((SECONDS + 120))
+    # The trace shows only the last attempt.
+    set +x
+    until eval "$1" 2>/dev/null; do
+        if [ $SECONDS -ge $deadline ]; then
+            (set -x && eval "$1")
+            break
+        fi
+        sleep 0.3
+    done
+    set -x
+}
+
+# refused PATTERN COMMAND...: the command must fail, and explain why.
+refused() {
+    local output
+    if output=$("${@:2}" 2>&1); then
+        return 1
+    fi
+    has "$1" <<<"$output"
+}
+
+# meanwhile CONDITION COMMAND...: runs a command that does not end by itself, until the condition holds.
+# The condition can read the command's output in ~/output.
+meanwhile() {
+    : >~/output
+    "${@:2}" >>~/output 2>&1 &
+    eventually "$1"
+    kill $!
+    wait $! || true
+}
+
+# in_terminal COMMAND: the command must open a shell.
+in_terminal() {
+    mkfifo ~/keys
+    : >~/output
+    script --quiet --return --command "$1" /dev/null <~/keys >>~/output &
+    {
+        eventually 'has "[#$] " <~/output'
+        echo 'echo $((6 * 7))th; exit'
+        wait $!
+    } >~/keys
+    rm ~/keys
+    has 42th <~/output
+}
+
+# responds TEXT [QUERY]: the published port must give this response.
+responds() {
+    eventually "curl -sS --max-time 20 'http://localhost:8080/?${2:-}' | has '^$1\$'"
+}
+
+mkdir project
+cd project

@@ -1,0 +1,20 @@
+meseta local start
+meseta submit --name=db --instances=1 --image=postgres:15 --mem=512MB --env=POSTGRES_PASSWORD=secret --volume=pgdata:/var/lib/postgresql/data --wait
+meseta submit --name=web --instances=2 --image=notes:1 --env=PGPASSWORD=secret --publish=8080:8000 --wait
+responds 'version 1: milk' milk
+
+meseta submit --name=db --image=postgres:15.1 --wait 2>&1 | has postgres:15.1
+meseta submit --name=web --image=notes:2 --wait
+responds 'version 2: milk'
+meseta exec db -- sh -c 'echo $PG_VERSION' | has 15.1
+meseta run --image=postgres:15 --env=PGPASSWORD=secret -- psql -h db -U postgres -c 'create database shop template postgres'
+meseta exec db -- pg_dump -U postgres shop | has milk
+
+meseta local stop
+meseta local start
+responds 'version 2: milk'
+
+meseta stop db --wait
+meseta job rm db
+meseta volume rm pgdata
+eventually '! meseta volume list | has pgdata'
