@@ -243,6 +243,7 @@ impl Containerizer for ProcessContainerizer {
     }
 
     fn update(&mut self, container_id: &ContainerId, resources: &Resources) {
+        self.parts.isolators.announce(container_id, resources);
         self.parts.actor.tell(ContainerMessage::Update {
             container_id: container_id.clone(),
             resources: resources.clone(),

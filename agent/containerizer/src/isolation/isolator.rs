@@ -156,6 +156,10 @@ pub trait Isolator: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Receives the new resources of a container before its executor gets a further task. [`Isolator::update`] follows,
+    /// but may come after the start of that task. Must not wait for a disk or for another process.
+    fn announce(&self, _container_id: &ContainerId, _resources: &Resources) {}
+
     /// Changes the resources of a running container.
     ///
     /// # Errors

@@ -331,6 +331,11 @@ impl Isolators {
         outcome
     }
 
+    /// See [`Isolator::announce`].
+    pub(crate) fn announce(&self, container_id: &ContainerId, resources: &Resources) {
+        self.of(container_id).for_each(|named| named.isolator.announce(container_id, resources));
+    }
+
     /// See [`Isolator::update`].
     ///
     /// # Errors

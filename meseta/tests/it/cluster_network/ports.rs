@@ -32,7 +32,7 @@ fn task_of_a_team_cannot_bind_the_ports_of_daemons_and_services() {
     let directory = shared.path().display();
     site.router.shell(&format!(
         "chmod 777 {directory}; cat >{directory}/bind.py <<'END'{BIND}END
-        meseta submit --wait --name=prober --instances=1 {on_first} {AS_GUEST} --command='cd {directory}
+        meseta submit --wait --name=prober --network=host --instances=1 {on_first} {AS_GUEST} --command='cd {directory}
             while :; do python3 bind.py 5051 9000 9001 >new; mv new free; sleep 0.1; done'"
     ));
     let await_free = |expected: &str| {
@@ -43,7 +43,7 @@ fn task_of_a_team_cannot_bind_the_ports_of_daemons_and_services() {
     };
     let publish = |site: &ThreeHosts, port: u16| {
         let job = format!(
-            "name='web'\ntype='service'\ninstances=0\ncommand='true'\nports=[{{service_port={port}}}]"
+            "name='web'\ntype='service'\ninstances=0\nnetwork='host'\ncommand='true'\nports=[{{service_port={port}}}]"
         );
         site.submit("", &job);
     };
@@ -109,7 +109,7 @@ fn port_and_name_of_a_task_belong_to_that_task() {
     "#;
     site.submit("--wait", intruder);
     let refusal = site.router.shell(&format!("! {run} --host_port=31002 -- true 2>&1"));
-    assert!(refusal.contains("listens on the task's port 31002"), "{refusal}");
+    assert!(refusal.contains("uses the task's port 31002"), "{refusal}");
 }
 
 #[test]

@@ -35,7 +35,7 @@ const PORT_COUNT: usize = 1 << 16;
 /// The file in the runtime directory with the last ports from the leader, which apply until a new agent receives others.
 const RECORD: &str = "reserved_ports.json";
 /// The processes of a port's previous task may still be ending, so a launch looks this often whether the port is free.
-const RELEASE_CHECKS: usize = 20;
+const RELEASE_CHECKS: usize = 10;
 /// The time between two such checks. The kernel has no event for the release of a port.
 const RELEASE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -209,7 +209,10 @@ impl BindPrograms {
 /// An outermost container and the containers in it. They share their ports, so that a sidecar can listen for its task.
 #[derive(Default)]
 struct PortOwner {
+    /// The ports that the attached programs permit.
     ports: Ranges,
+    /// The latest announced ports, which an update that was queued earlier must not undo.
+    announced: Option<Ranges>,
     containers: BTreeSet<ContainerId>,
 }
 
@@ -262,26 +265,26 @@ impl ReservedPortsIsolator {
     }
 
     fn assign(&self, owner: &mut PortOwner, resources: &Resources) -> Result<(), IsolationError> {
-        let ports = resources.ranges("ports");
+        let ports = owner.announced.clone().unwrap_or_else(|| resources.ranges("ports"));
         if owner.ports == ports {
             return Ok(());
         }
-        owner.ports = ports;
         for container_id in &owner.containers {
-            match self.attach(container_id, &owner.ports) {
+            match self.attach(container_id, &ports) {
                 // That container has just ended.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 attached => attached.during("cannot change the ports of the container")?,
             }
         }
+        owner.ports = ports;
         Ok(())
     }
 }
 
-/// Returns one of these ports on which a process of the host listens.
+/// Returns one of these ports that a process of the host has bound.
 fn find_taken_port(ports: &Ranges) -> io::Result<Option<u64>> {
     for table in Table::ALL {
-        for address in sockets::listening(table)?.addresses.into_values() {
+        for address in sockets::bound(table)?.addresses.into_values() {
             let port = u64::from(address.port());
             if ports.contains(&Ranges::from_iter([(port, port)])) {
                 return Ok(Some(port));
@@ -299,8 +302,8 @@ fn await_free_ports(ports: &Ranges) -> Result<(), IsolationError> {
     while let Some(port) = find_taken_port(ports).during("cannot check that the task's ports are free")? {
         if checks == RELEASE_CHECKS {
             return Err(IsolationError(format!(
-                "another program on this host listens on the task's port {port}; an administrator can find it with \
-                 'ss -ltunp sport = {port}', or remove the port from the agent's --resources"
+                "another program on this host uses the task's port {port}; an administrator can find it with \
+                 'ss -atunp sport = {port}', or remove the port from the agent's --resources"
             )));
         }
         checks += 1;
@@ -335,12 +338,14 @@ fn load_host_table(
 impl Isolator for ReservedPortsIsolator {
     fn prepare(&self, container: &NewContainer<'_>, _plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         let spec = container.spec;
+        let ports = spec.resources.ranges("ports");
+        // Without teams, a framework can hold the ports of a program outside its containers, as with Mesos.
+        let has_teams = !spec.team.is_default() || !lock(&self.owners).is_empty();
+        if has_teams && spec.container_id.parent().is_none() && !ports.is_empty() {
+            await_free_ports(&ports)?;
+        }
         if spec.team.is_default() {
             return Ok(Value::Null);
-        }
-        let ports = spec.resources.ranges("ports");
-        if spec.container_id.parent().is_none() && !ports.is_empty() {
-            await_free_ports(&ports)?;
         }
         self.add(&spec.container_id, &spec.resources)?;
         encode_state(&Prepared {})
@@ -349,6 +354,15 @@ impl Isolator for ReservedPortsIsolator {
     /// The programs of the previous agent process read a table that no longer changes.
     fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
         if container.state.is_null() { Ok(()) } else { self.add(container.container_id, container.resources) }
+    }
+
+    fn announce(&self, container_id: &ContainerId, resources: &Resources) {
+        let mut owners = lock(&self.owners);
+        let Some(owner) = owners.get_mut(container_id) else { return };
+        owner.announced = Some(resources.ranges("ports"));
+        if let Err(error) = self.assign(owner, resources) {
+            tracing::warn!(%container_id, %error, "the update of the container will try again");
+        }
     }
 
     fn update(&self, container_id: &ContainerId, resources: &Resources) -> Result<(), IsolationError> {

@@ -16,7 +16,6 @@ const REQUEST_BYTES: usize = 56;
 const SOCKET_BYTES: usize = 72;
 /// Offsets of the fields of an `inet_diag_msg`.
 const FAMILY: usize = 0;
-const STATE: usize = 1;
 const PORT: usize = 4;
 const ADDRESS: usize = 8;
 const INODE: usize = 68;
@@ -26,8 +25,21 @@ const INODE: usize = 68;
 /// # Errors
 /// The kernel does not support netlink for this table, or its reply is invalid.
 pub(super) fn listening(table: Table) -> io::Result<ListeningSockets> {
+    list(table, 1 << table.state())
+}
+
+/// Returns the sockets of a table in all states. Linux 6.8 and later include TCP sockets that are only bound.
+///
+/// # Errors
+/// As for [`listening`].
+pub(super) fn bound(table: Table) -> io::Result<ListeningSockets> {
+    list(table, u32::MAX)
+}
+
+/// `states` has a bit for each wanted state.
+fn list(table: Table, states: u32) -> io::Result<ListeningSockets> {
     let mut selector = vec![table.family(), table.protocol(), 0, 0];
-    selector.extend((1_u32 << table.state()).to_ne_bytes());
+    selector.extend(states.to_ne_bytes());
     // Zeros select all sockets.
     selector.resize(REQUEST_BYTES, 0);
     let request = netlink::message(SOCK_DIAG_BY_FAMILY, DUMP, &[selector]);
@@ -39,18 +51,18 @@ pub(super) fn listening(table: Table) -> io::Result<ListeningSockets> {
     Ok(found)
 }
 
-/// Parses a socket. Returns its inode and address if it is listening.
+/// Parses a socket. Returns its inode and address unless its process has closed it.
 fn parse_socket(body: &[u8], table: Table) -> io::Result<Option<(u64, SocketAddr)>> {
     let socket: &[u8; SOCKET_BYTES] =
         body.first_chunk().ok_or_else(|| netlink::invalid("a truncated socket"))?;
     let port = u16::from_be_bytes([socket[PORT], socket[PORT + 1]]);
     let inode = u32::from_ne_bytes([socket[INODE], socket[INODE + 1], socket[INODE + 2], socket[INODE + 3]]);
-    let is_listening = socket[FAMILY] == table.family() && socket[STATE] == table.state();
+    let is_open = socket[FAMILY] == table.family() && inode != 0;
     let ip = match table {
         Table::Tcp4 | Table::Udp4 => netlink::field::<4>(socket, ADDRESS).map(IpAddr::from),
         Table::Tcp6 | Table::Udp6 => netlink::field::<16>(socket, ADDRESS).map(IpAddr::from),
     };
-    Ok(ip.filter(|_| is_listening).map(|ip| (u64::from(inode), SocketAddr::new(ip, port))))
+    Ok(ip.filter(|_| is_open).map(|ip| (u64::from(inode), SocketAddr::new(ip, port))))
 }
 
 #[cfg(test)]
@@ -62,11 +74,10 @@ mod tests {
         let mut body = vec![0; SOCKET_BYTES];
         body[FAMILY] = Table::Tcp4.family();
         body[PORT..PORT + 2].copy_from_slice(&8080_u16.to_be_bytes());
-        body[INODE..].copy_from_slice(&2_u32.to_ne_bytes());
         // Attributes follow, which the parser skips.
         body.extend([8, 0, 1, 0, 9, 9, 9, 9]);
         assert_eq!(parse_socket(&body, Table::Tcp4).unwrap(), None);
-        body[STATE] = Table::Tcp4.state();
+        body[INODE..SOCKET_BYTES].copy_from_slice(&2_u32.to_ne_bytes());
         assert_eq!(parse_socket(&body, Table::Tcp4).unwrap(), Some((2, "0.0.0.0:8080".parse().unwrap())));
         assert!((0..SOCKET_BYTES).all(|length| parse_socket(&body[..length], Table::Tcp4).is_err()));
     }

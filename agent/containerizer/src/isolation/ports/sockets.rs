@@ -95,6 +95,14 @@ pub(crate) fn listening(table: Table) -> io::Result<ListeningSockets> {
     })
 }
 
+/// Returns the sockets that listen, and those that their process could turn into listeners without another `bind`.
+///
+/// # Errors
+/// As for [`listening`].
+pub(crate) fn bound(table: Table) -> io::Result<ListeningSockets> {
+    netlink::bound(table).or_else(|_| listening(table))
+}
+
 /// Reads the table in `/proc/net`, which also contains all connections.
 #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 pub(super) fn from_proc(table: Table) -> io::Result<ListeningSockets> {
@@ -151,6 +159,14 @@ mod tests {
         assert_eq!(parse_line(line, 0x07), None);
         assert_eq!(parse_line("", 0x0a), None);
         assert_eq!(parse_line("  sl  local_address rem_address   st tx_queue rx_queue", 0x0a), None);
+    }
+
+    #[test]
+    fn connected_socket_counts_as_bound() {
+        let server = TcpListener::bind("127.0.0.1:0").unwrap();
+        let client = TcpStream::connect(server.local_addr().unwrap()).unwrap();
+        let own = client.local_addr().unwrap();
+        assert!(bound(Tcp4).unwrap().addresses.values().any(|address| *address == own));
     }
 
     /// Each connection adds two lines to the table.
