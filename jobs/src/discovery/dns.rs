@@ -9,7 +9,7 @@ use api::job_file::JobId;
 use api::mesos::NumberOrText;
 use dns_server::{DnsQuery, DnsReply, DnsTransport, authority};
 use libactor::Random;
-use protocol::container::BRIDGE_NETWORK;
+use protocol::container::{BRIDGE_NETWORK, CLUSTER_NETWORK};
 use protocol::{Ranges, Resources, TaskId, TaskState, TeamName};
 use simple_dns::rdata::{RData, SRV};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
@@ -93,7 +93,11 @@ impl StateTask {
     /// Returns the addresses of the task's own networks. Those in a bridge are reachable only from their own
     /// host.
     fn routable_ips(&self) -> Vec<IpAddr> {
-        let is_bridge = |network: &StateNetwork| network.name.as_deref() == Some(BRIDGE_NETWORK);
+        let is_bridge = |network: &StateNetwork| match network.name.as_deref() {
+            // Clients outside of that network reach only the ports on the host.
+            Some(CLUSTER_NETWORK) => !self.host_ports().is_empty(),
+            name => name == Some(BRIDGE_NETWORK),
+        };
         let is_bridged = self.container.docker.network.as_deref() == Some("BRIDGE")
             || self.container.network_infos.first().is_some_and(is_bridge);
         let Some(status) = self.statuses.last().filter(|_| !is_bridged) else { return Vec::new() };

@@ -67,8 +67,12 @@ impl Caller<'_> {
         if !version.sets_image_user && spec.task.images().next().is_some() {
             spec.task.user.clear();
         }
-        let text = spec
-            .into_file()
+        let mut file = spec.into_file();
+        if file.kind() == JobKind::Service {
+            // As a new job, the service would otherwise join the network `cluster`.
+            file.network.get_or_insert_with(|| protocol::container::HOST_NETWORK.to_owned());
+        }
+        let text = file
             .to_toml()
             .map_err(|error| Refusal::Conflict(format!("cannot write the job '{name}' as TOML: {error}")))?;
         Ok(JobText { text })

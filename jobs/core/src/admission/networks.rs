@@ -1,6 +1,6 @@
 //! The network of a job that names none.
 //!
-//! A service joins the network `cluster`, and so does a job that names such a service. All other jobs stay in the network
+//! A service joins the network `cluster`, and so does a job that may be its client. All other jobs stay in the network
 //! of their host, where they start faster. The choice is stored in the job, and its updates retain it.
 
 use api::job_file::{CommandLine, JobId, JobKind, JobSpec, TaskTemplate};
@@ -55,10 +55,23 @@ impl Admission<'_> {
             return;
         }
         let is_member = previous.is_some_and(TaskTemplate::joins_cluster_network);
+        if let Some(old) = previous.filter(|_| !is_member) {
+            let mut kept = spec.clone();
+            kept.task.network.clone_from(&old.network);
+            kept.task.extra_networks.clone_from(&old.extra_networks);
+            if kept.validate().is_ok() {
+                submission.spec = kept;
+                return;
+            }
+        }
         if !is_member && !self.needs_names(submission) {
             return;
         }
         let mut joined = submission.clone();
+        for port in &mut joined.spec.task.ports {
+            // Clients expect such a port on its host. With a route, they could bypass the paths and TLS there.
+            port.on_host |= port.container_port.is_none() && port.host_port.is_none() && port.route.is_none();
+        }
         joined.spec.task.join_cluster_network();
         if joined.spec.validate().is_ok() && (is_member || self.has_agents_for(&joined, submission)) {
             *submission = joined;
@@ -77,10 +90,11 @@ impl Admission<'_> {
         let spec = &submission.spec;
         self.policy.separates_teams()
             && !relies_on_host(submission)
-            && (spec.kind() == JobKind::Service || spec.application.is_some() || self.names_service(spec))
+            && (spec.kind() == JobKind::Service || spec.application.is_some() || self.may_be_client(spec))
     }
 
-    fn names_service(&self, spec: &JobSpec) -> bool {
+    /// Reports whether a job names a service of its team, or has an image, whose code may contain the name.
+    fn may_be_client(&self, spec: &JobSpec) -> bool {
         let team = spec.name.team();
         let group = group_of(&spec.name);
         let is_service = |word: &str| {
@@ -96,7 +110,12 @@ impl Admission<'_> {
         let is_name = |word: &str| {
             word.ends_with(SERVICE_DOMAIN) || (has_services && (is_service(word) || is_instance(word)))
         };
-        possible_hosts(&spec.task).any(is_name)
+        let mut services =
+            self.catalog.services_in(&team, "").filter_map(|name| self.tables.active_spec(name));
+        let is_neighbor =
+            |other: &JobSpec| other.task.joins_cluster_network() && group_of(&other.name) == group;
+        let may_hide_name = spec.task.image.is_some() && services.any(is_neighbor);
+        (may_hide_name || possible_hosts(&spec.task).any(is_name))
             && !possible_hosts(&spec.task).any(|word| LOOPBACK_NAMES.contains(&word))
     }
 

@@ -108,8 +108,12 @@ impl Sites<'_> {
         let is_unserved = self.volumes.policy.separates_teams()
             && self.fleet.usable_agents() > 0
             && !self.has_cluster_network();
-        is_unserved
-            .then(|| format!("the hosts cannot publish port {port}: {}", self.explain_missing_network()))
+        is_unserved.then(|| {
+            format!(
+                "the hosts cannot publish port {port}: {}; then submit the job with --network=cluster",
+                self.explain_missing_network()
+            )
+        })
     }
 
     /// Returns the rest of a sentence about a job, if each usable agent lacks a feature that the job needs.

@@ -34,7 +34,8 @@ fn services_and_their_clients_join_the_cluster_network() {
         ("service", "command='x';every_agent=true", "host"),
         ("service", "image='i';docker={};ports=[{container_port=80}]", "bridge"),
         ("batch", "command=['psql','-h','db']", "cluster"),
-        ("batch", "image='i';env.URL='postgres://app@db-0:5432/shop'", "cluster"),
+        ("batch", "image='i'", "cluster"),
+        ("batch", "command='x';env.URL='postgres://app@db-0:5432/shop'", "cluster"),
         ("batch", "command='curl http://api.ml.meseta.internal/'", "cluster"),
         ("batch", "command='cat data/db db.txt'", "host"),
         ("batch", "command='psql -h localhost db'", "host"),
@@ -48,10 +49,28 @@ fn services_and_their_clients_join_the_cluster_network() {
 }
 
 #[test]
+fn routed_or_private_port_is_not_mapped_to_its_host() {
+    let cluster = ModelCluster::new(1);
+    for (lines, is_mapped) in [
+        ("ports=[{}]", true),
+        ("ports=[{route.hosts=['a.example']}]", false),
+        ("ports=[{}];network_access.segments=['back']", false),
+    ] {
+        let mut job = submission("web", "service", &format!("command='x';{lines}"));
+        cluster.jobs.admission(Requester::SCHEDULER).choose_network(&mut job);
+        assert_eq!(job.spec.task.needs_host_port(0), is_mapped, "{lines}");
+    }
+}
+
+#[test]
 fn update_keeps_the_network() {
-    for (network, ports) in
-        [("host", "[]"), ("bridge", "[{container_port=80}]"), ("cluster", "[{host_port=31000}]")]
-    {
+    for (network, ports) in [
+        ("host", "[]"),
+        ("none", "[]"),
+        ("bridge", "[]"),
+        ("bridge", "[{container_port=80}]"),
+        ("cluster", "[{host_port=31000}]"),
+    ] {
         let mut cluster = ModelCluster::new(1);
         cluster.submit("web", "service", &format!("command='x';network='{network}';ports={ports}"), 1);
         assert_eq!(

@@ -124,15 +124,11 @@ pub(crate) fn number_container_ports(ports: &mut [PortSpec]) {
 }
 
 impl TaskTemplate {
-    /// Moves the job into the network `cluster`. A port without a number for the program is also mapped to a free port
-    /// of the host, where clients would find it in the host's network.
+    /// Moves the job into the network `cluster`.
     pub fn join_cluster_network(&mut self) {
         self.network = Some(CLUSTER_NETWORK.to_owned());
         if self.ports.iter().all(|port| port.inner_number().is_some()) {
             return;
-        }
-        for port in &mut self.ports {
-            port.on_host |= port.inner_number().is_none() && !port.loopback;
         }
         number_container_ports(&mut self.ports);
     }
