@@ -22,7 +22,7 @@ shop() {
 }
 is_static() { [ -x "$1" ] && ! ldd "$1"; }
 
-programs ip:iproute2 python3
+programs ip:iproute2 pgrep:procps python3
 need python3-venv python3 -c 'import ensurepip, venv'
 case $1 in
 system)
@@ -58,6 +58,8 @@ chaos)
 nightly)
     # The comparison with Docker Compose.
     programs dockerd:docker.io iptables
+    # The account and the registry of the tutorials.
+    programs docker-registry skopeo newuidmap:uidmap slirp4netns
     # Interactive jobs.
     programs tmux ssh:openssh-client rsync
     programs javac:default-jdk-headless c++:g++ curl
@@ -67,7 +69,7 @@ nightly)
     shop
     programs runsc openssl
     # The ingress.
-    programs pebble pgrep:procps
+    programs pebble
     need python3-grpcio /usr/bin/python3 -c 'import grpc'
     need python3-websockets /usr/bin/python3 -c 'import websockets'
     programs mpirun.openmpi:openmpi-bin mpirun.mpich:mpich

@@ -39,7 +39,7 @@ fn operators_see_and_steer_a_cluster_in_a_browser() {
 }
 
 #[test]
-#[ignore = "system test: needs Chromium, Node.js and Playwright"]
+#[ignore = "system test: needs root, Chromium, Node.js and Playwright"]
 fn developers_submit_break_and_roll_back_a_service_in_a_browser() {
     run("console.mjs");
 }

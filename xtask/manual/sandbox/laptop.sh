@@ -2,7 +2,7 @@
 # laptop.sh SCRIPT: the last step of run.sh for a newcomer, who has a new account and pulls images from a registry server.
 set -eu
 
-# The account exists only in this mount namespace. Like every account of a laptop, it has spare IDs and can open /dev/net/tun.
+# The account exists only in this mount namespace. Like every account of a laptop, it has spare IDs.
 mkdir /tmp/etc
 mount -t tmpfs etc /tmp/etc
 mkdir /tmp/etc/changes /tmp/etc/work
@@ -10,8 +10,6 @@ mount -t overlay -o lowerdir=/etc,upperdir=/tmp/etc/changes,workdir=/tmp/etc/wor
 account=meseta-reader
 touch /etc/subuid /etc/subgid
 /usr/sbin/useradd --no-log-init --no-create-home --home-dir /tmp/home --shell /bin/bash $account
-mount -t tmpfs -o mode=755 devices /dev/net
-mknod -m 666 /dev/net/tun c 10 200
 chown -R $account: /tmp/home /tmp/examples
 
 registry=localhost:5000

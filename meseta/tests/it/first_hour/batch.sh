@@ -12,7 +12,7 @@ in_terminal 'meseta run -it --image=busybox -- sh'
 echo 'print("trained")' >train.py
 meanwhile 'has "never fit" <~/output' meseta run --gpus=1 --file=train.py --time_limit=2h python3 train.py
 { meseta job plan --nodes=4 --gpus=8 -- torchrun train.py || true; } 2>&1 | has 'never fit'
-refused '[Gg][Pp][Uu]' meseta run --steps -- meseta job step --tasks=1 --gpus_per_task=1 ./evaluate
+refused 'need more CPUs, GPUs' meseta run --steps -- meseta job step --tasks=1 --gpus_per_task=1 ./evaluate
 meseta run --steps -- meseta job step python3 train.py | has trained
 
 # The tasks wait until this script releases its lock.
@@ -23,7 +23,7 @@ flock $gate
 meseta submit --name=sweep --array=0-49%10 -- ./sim.sh
 eventually 'has "^3$" <started'
 meseta job why sweep | has sweep
-meseta job why sweep.3 | has running
+eventually 'meseta job why sweep.3 | has running'
 meseta job requeue sweep.3
 eventually '[ "$(grep -cx 3 started)" = 2 ]'
 meseta job hold sweep

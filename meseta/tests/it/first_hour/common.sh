@@ -7,6 +7,11 @@ has() {
     grep -q -- "$1" <<<"$input"
 }
 
+# lacks PATTERN: fails if a line of the input matches.
+lacks() {
+    ! has "$1"
+}
+
 # eventually COMMAND: repeats a command until it succeeds.
 eventually() {
     local deadline=$((SECONDS + 120))

@@ -30,6 +30,7 @@ meanwhile 'has "GET /?milk" <~/output && has "ready to accept" <~/output' meseta
 sed -i 's/notes:1/notes:2/; s/postgres:15/postgres:15.1/' compose.yaml
 meseta up
 responds 'version 2: milk'
+meseta exec db -- sh -c 'echo $PG_VERSION' | has 15.1
 
 sed -i '/"pgdata:/d' compose.yaml
 refused pgdata meseta up
@@ -49,4 +50,4 @@ meseta up shop.toml --name=staging --var=tag=1.4
 eventually 'meseta logs staging/api | has "release 1.4"'
 meseta volume list | has uploads
 meseta down staging --volumes
-eventually '! meseta volume list | has uploads'
+eventually 'meseta volume list | lacks uploads'

@@ -17,4 +17,4 @@ responds 'version 2: milk'
 meseta stop db --wait
 meseta job rm db
 meseta volume rm pgdata
-eventually '! meseta volume list | has pgdata'
+eventually 'meseta volume list | lacks pgdata'

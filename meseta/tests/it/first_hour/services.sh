@@ -4,7 +4,7 @@ meseta ui | has http://
 meseta version | has meseta
 
 meseta submit --name=web --instances=2 --image=nginx --publish=8080:80 --wait
-responds 'Welcome to nginx!'
+curl -sS --max-time 20 localhost:8080 | has 'Welcome to nginx!'
 meseta status | has 2/2
 meanwhile 'has 2/2 <~/output' meseta status web --watch
 in_terminal 'meseta exec -it web -- sh'
@@ -14,10 +14,10 @@ meseta scale web 2 --wait
 first_task() { meseta task list | grep -o '^web\.0[^ ]*'; }
 previous=$(first_task)
 meseta restart web --wait
-eventually '[ "$(first_task)" != "$previous" ]'
+eventually 'first_task | lacks "$previous"'
 previous=$(first_task)
 meseta task kill web.0
-eventually '! meseta task list | has "$previous"'
+eventually 'meseta task list | lacks "$previous"'
 meseta wait web
 
 meseta job file web > web.toml
@@ -38,7 +38,7 @@ meseta job promote web
 meseta wait web
 eventually 'color | has blue'
 meseta rollback web 3 --wait
-eventually 'color | has "none\|green"'
+eventually 'color | has green'
 
 meseta exec web.0 -- sh -c 'kill -9 $(cat /tmp/nginx.pid)' || true
 eventually 'meseta job events web --kind=task_failed --since=2h | has web'
@@ -58,7 +58,7 @@ meseta secret set db-password --team=web < password.txt
     export MESETA_TEAM=web
     meseta secret list | has db-password
     meseta secret rm db-password
-    test -z "$(meseta secret list | grep db-password)"
+    meseta secret list | lacks db-password
 )
 
 cat >db.toml <<'END'
@@ -87,7 +87,7 @@ eventually 'meseta volume show db | has 200'
 refused backup meseta volume restore db
 meseta stop db --wait
 meseta job rm db --volumes
-eventually '! meseta volume list | has db'
+eventually 'meseta volume list | lacks db'
 
 meseta local stop
 refused 'meseta local start' meseta status
