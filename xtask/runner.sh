@@ -20,7 +20,7 @@ fi
 
 umask 022
 settings='(MESOS|LIBPROCESS)_[A-Za-z0-9_]*|LIBACTOR_CLUSTER'
-settings="$settings|MESETA_(CONTEXT|TEAM|TOKEN|MASTERS)|[a-z]*_proxy|[A-Z]*_PROXY|NO_COLOR"
+settings="$settings|MESETA_(CONTEXT|TEAM|TOKEN|MASTERS?)|[a-z]*_proxy|[A-Z]*_PROXY|NO_COLOR"
 for name in $(env | sed -n -E "s/^($settings)=.*/\\1/p"); do
     unset "$name"
 done

@@ -98,6 +98,32 @@ pub enum SeedSource {
     Sandbox(String),
 }
 
+/// A directory that an image declares as a `VOLUME`, and at which its container mounts nothing. The agent reports it in a
+/// line at the start of the task's standard error. `meseta up` reads that line, also from older agents, so its words are fixed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UnmountedVolume<'a> {
+    /// The directory as the image names it.
+    pub path: &'a str,
+}
+
+impl<'a> UnmountedVolume<'a> {
+    const BEFORE: &'static str = "the image stores data in ";
+    const AFTER: &'static str =
+        ", which is lost at each restart: add that path to 'volumes' to retain the data";
+
+    /// Returns the sentence for the user.
+    pub fn to_notice(self) -> String {
+        let path = self.path.escape_debug().to_string();
+        format!("{}{path:.200}{}", Self::BEFORE, Self::AFTER)
+    }
+
+    /// Reads such a sentence, unless its path has escaped characters.
+    pub fn from_notice(notice: &'a str) -> Option<Self> {
+        let path = notice.strip_prefix(Self::BEFORE)?.strip_suffix(Self::AFTER)?;
+        (!path.contains('\\')).then_some(Self { path })
+    }
+}
+
 /// Returns the capabilities for a name such as `NET_ADMIN`, `cap_net_admin` or `ALL`; none for an unknown name.
 pub fn named_capabilities(name: &str) -> Vec<Capability> {
     let name = name.to_ascii_uppercase();

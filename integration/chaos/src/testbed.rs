@@ -83,7 +83,7 @@ impl RealTestbed {
         let jobs: BTreeSet<_> = self.runs().into_iter().map(|run| run.program.job).collect();
         for job in jobs {
             let action = JobAction::Remove { volumes: true };
-            let request = json!(ChangeRequest { name: job.as_str().into(), action, token: None });
+            let request = json!(ChangeRequest::new(job.as_str().into(), action));
             eventually(|| {
                 self.cluster.find_leader()?;
                 match self.cluster.send(Method::POST, api::jobs::CHANGE, &request.to_string()) {

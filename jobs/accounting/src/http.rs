@@ -182,7 +182,7 @@ impl Accounting {
             .with_state(self);
         install.route(
             "/v1/usage",
-            "the resources that ended tasks have used; see docs/openapi.json",
+            "the resources that ended tasks have used; see 'meseta help reference/api'",
             move |request| router::serve(routes.clone(), request),
         );
     }

@@ -34,6 +34,7 @@ pub fn list_entry(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
         name: name.clone(),
         number: version.job_number,
         title: None,
+        application: None,
         team: name.team(),
         submitter: version.principal.clone(),
         kind: version.spec.kind(),
@@ -81,6 +82,7 @@ pub fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
         name: name.clone(),
         number: version.job_number,
         title: spec.title.clone(),
+        application: spec.application.clone(),
         team: name.team(),
         submitter: version.principal.clone(),
         kind: spec.kind(),
@@ -283,4 +285,14 @@ impl From<&LoggedEvent> for ClusterEvent {
             message: event.message.clone(),
         }
     }
+}
+
+/// Returns the differences between the current version of a job and the previous one. A new batch job has none, even if
+/// an earlier job had its name.
+pub fn last_changes(jobs: &Jobs, name: &JobId) -> Vec<String> {
+    let current = jobs.current(name);
+    let previous = jobs.tables().find_version(name, current.number.saturating_sub(1));
+    let updated =
+        previous.filter(|old| old.spec.kind() != JobKind::Batch || old.job_number == current.job_number);
+    updated.map(|old| current.spec.changes_since(&old.spec)).unwrap_or_default()
 }

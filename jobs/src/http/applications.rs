@@ -179,6 +179,7 @@ impl Caller<'_> {
     }
 
     fn plan_application(&mut self, request: UpRequest) -> Result<SecretsToCheck<ApplicationPlan>, Refusal> {
+        self.requester.detached_volumes.clone_from(&request.detach_volumes);
         self.promised_secrets.clone_from(&request.own_secrets);
         let name = self.application_name(&request.name)?;
         let SecretsToCheck { response: submissions, secrets } = self.read_application(&name, request)?;
@@ -192,6 +193,7 @@ impl Caller<'_> {
         &mut self,
         request: UpRequest,
     ) -> Result<SecretsToCheck<ApplicationReceipt>, Refusal> {
+        self.requester.detached_volumes.clone_from(&request.detach_volumes);
         let name = self.application_name(&request.name)?;
         let mut warnings = Vec::from_iter(self.other_team_warning(&request.name));
         let SecretsToCheck { response: submissions, secrets } = self.read_application(&name, request)?;

@@ -398,9 +398,13 @@ impl<'a> Caller<'a> {
         if spec.placement.role.as_deref().is_none_or(|role| role == "*") {
             spec.placement.role = self.default_role(&spec.name).or(spec.placement.role);
         }
-        let running = self.jobs.is_active(&spec.name).then(|| &**self.jobs.current(&spec.name));
+        // An update by flags also builds on the description of a stopped job.
+        let has_base = origin == JobOrigin::Native && matches!(default_user, DefaultUser::Unchanged);
+        let stored = self.jobs.tables().find_current(&spec.name).map(|version| &**version);
+        let running = stored.filter(|_| has_base || self.jobs.is_active(&spec.name));
         // Clients of the other APIs write back what they have read, so such a description is mostly its previous author's.
-        let previous = running.filter(|_| origin != JobOrigin::Native && self.policy.separates_teams());
+        let previous =
+            running.filter(|_| (has_base || origin != JobOrigin::Native) && self.policy.separates_teams());
         if let Some(scaled) = previous.and_then(|previous| scaled_pod(&spec, &origin, previous)) {
             return Ok(scaled);
         }

@@ -8,7 +8,7 @@ use api::job_file::limits::MAX_NAME_BYTES;
 use api::job_file::{JobId, JobKind};
 use api::jobs::{
     ChangeRequest, EndpointsQuery, JobAction, JobDetails, JobPlan, JobReceipt, JobSummary, JobTasks,
-    JobTasksQuery, JobText, JobUpdate, RenewRequest, ServiceEndpoints, SignalScope, SubmitRequest,
+    JobTasksQuery, JobUpdate, RenewRequest, ServiceEndpoints, SignalScope, StoredJobText, SubmitRequest,
     SubmitterEnvironment, WatchQuery,
 };
 use protocol::TeamName;
@@ -41,8 +41,10 @@ impl Caller<'_> {
                 // `scancel` ignores unknown jobs, and would seem to have succeeded.
                 return Refusal::Forbidden(super::OWN_JOB_ONLY.to_owned());
             }
-            let advice =
-                self.application_advice(name).unwrap_or_else(|| "'meseta status' lists the jobs".to_owned());
+            let advice = self
+                .application_advice(name)
+                .or_else(|| Some(format!("did you mean '{}'?", self.similar_job(name)?)))
+                .unwrap_or_else(|| "'meseta status' lists the jobs".to_owned());
             Refusal::Unknown(format!("there is no job '{:.200}'; {advice}", name.canonical()))
         })
     }
@@ -57,7 +59,8 @@ impl Caller<'_> {
     }
 
     /// Returns a file whose submission leaves the job as it is. A run has the file of its scheduled job.
-    pub(super) fn file(&self, name: &JobId) -> Result<JobText, Refusal> {
+    pub(super) fn file(&self, name: &JobId) -> Result<StoredJobText, Refusal> {
+        let requested = name.or_team(&self.home_team());
         let name = self.resolve(name.parent().as_ref().unwrap_or(name))?;
         self.jobs.tables().check_readable(&name)?;
         let version = self.jobs.current(&name);
@@ -75,7 +78,11 @@ impl Caller<'_> {
         let text = file
             .to_toml()
             .map_err(|error| Refusal::Conflict(format!("cannot write the job '{name}' as TOML: {error}")))?;
-        Ok(JobText { text })
+        Ok(StoredJobText {
+            text,
+            version: Some(version.number),
+            in_other_team: name.team() != requested.team(),
+        })
     }
 
     pub(super) fn summary(&self, name: &JobId) -> Result<JobSummary, Refusal> {
@@ -131,6 +138,9 @@ impl Caller<'_> {
             });
             found.jobs.insert(name.clone(), tasks);
         }
+        if found.jobs.is_empty() {
+            found.similar = self.similar_job(&wanted);
+        }
         Ok(found)
     }
 
@@ -167,7 +177,10 @@ impl Caller<'_> {
             return Err(Refusal::Invalid("only a batch job can be held".to_owned()));
         }
         let spec = request.job.to_spec()?;
-        let default_user = DefaultUser::Submitter(request.default_user.as_deref());
+        let default_user = match request.base_version {
+            Some(_) => DefaultUser::Unchanged,
+            None => DefaultUser::Submitter(request.default_user.as_deref()),
+        };
         let mut submission = self.submission(spec, JobOrigin::Native, default_user)?;
         self.resolve_dependencies(&mut submission.spec)?;
         if let Some(spread) = request.spread {
@@ -183,6 +196,28 @@ impl Caller<'_> {
         let size = &submission.spec.task.resources;
         let is_size_open = request.job.takes_fair_size() && (size.cpus.is_default() || size.mem.is_default());
         Ok(Submission { is_size_open, ..submission })
+    }
+
+    /// Checks that a submission builds on the current version of its job, and lets it retain that version's environment.
+    fn build_on(&self, base_version: Option<u64>, submission: &mut Submission) -> Result<(), Refusal> {
+        let Some(number) = base_version else { return Ok(()) };
+        let name = &submission.spec.name;
+        let Some(base) = self.jobs.tables().find_current(name).filter(|base| base.number == number) else {
+            return Err(Refusal::Conflict(format!(
+                "the job '{name}' has changed since version {number}; repeat your update"
+            )));
+        };
+        submission.is_derived = true;
+        if submission.spec.task.is_shared() && submission.environment.is_none() && base.environment.is_some()
+        {
+            if submission.principal != base.principal || submission.spec.task.user != base.spec.task.user {
+                return Err(Refusal::Forbidden(format!(
+                    "the job '{name}' has the environment of its submitter; add --export=ALL to give it yours, or --export=NONE"
+                )));
+            }
+            submission.environment.clone_from(&base.environment);
+        }
+        Ok(())
     }
 
     /// Removes the environment from a request. A member without an account gets that of the team by default, and must
@@ -211,11 +246,14 @@ impl Caller<'_> {
         Some(format!("--qos={name} has no effect: this cluster has only normal, urgent and scavenger"))
     }
 
-    pub(super) fn plan(&self, mut request: SubmitRequest) -> Result<(JobPlan, NeededSecrets), Refusal> {
+    pub(super) fn plan(&mut self, mut request: SubmitRequest) -> Result<(JobPlan, NeededSecrets), Refusal> {
         self.drop_foreign_qos(&mut request);
+        let base_version = request.base_version;
+        self.requester.detached_volumes = std::mem::take(&mut request.detach_volumes);
         let environment = self.take_environment(&mut request)?;
         let mut submission = self.read_submission(request)?;
         submission.inherit(environment)?;
+        self.build_on(base_version, &mut submission)?;
         let secrets = NeededSecrets::of(&submission);
         Ok((self.jobs.admission(&self.requester).plan(submission)?, secrets))
     }
@@ -231,12 +269,15 @@ impl Caller<'_> {
         let token = request.token.clone();
         let is_held = request.hold;
         let of_qos = self.drop_foreign_qos(&mut request);
+        let base_version = request.base_version;
+        self.requester.detached_volumes = std::mem::take(&mut request.detach_volumes);
         let environment = self.take_environment(&mut request)?;
         let mut submission = self.read_submission(request)?;
         let parts = submission.inherit(environment)?;
         let name = submission.spec.name.clone();
         let secrets = NeededSecrets::of(&submission);
         let receipt = self.apply_once(&name, token, |caller| {
+            caller.build_on(base_version, &mut submission)?;
             caller.jobs.submit_with(submission, parts, &caller.requester)?;
             if is_held && caller.jobs.is_active(&name) {
                 caller.jobs.hold_job(&name, Mandate::Member)
@@ -246,11 +287,17 @@ impl Caller<'_> {
         })?;
         let warnings = of_qos.into_iter().chain(self.jobs.explainer().submission_warning(&name));
         let warning = warnings.reduce(|first, second| format!("{first}; {second}"));
-        Ok((JobReceipt { warning, ..receipt }, secrets))
+        let changes = if receipt.changed { views::last_changes(self.jobs, &name) } else { Vec::new() };
+        Ok((JobReceipt { warning, changes, ..receipt }, secrets))
     }
 
     pub(super) fn change(&mut self, request: ChangeRequest) -> Result<JobReceipt, Refusal> {
-        let ChangeRequest { name: given, action, token } = request;
+        let ChangeRequest { name: given, action, token, detach_volumes } = request;
+        let is_rollback = matches!(action, JobAction::Rollback { .. });
+        if !is_rollback && !detach_volumes.is_empty() {
+            return Err(Refusal::Invalid("'detach_volumes' is only for a rollback".to_owned()));
+        }
+        self.requester.detached_volumes = detach_volumes;
         self.check_token_action(action)?;
         let part = self.resolve_part(&given)?;
         let name = part.name.clone();
@@ -276,6 +323,9 @@ impl Caller<'_> {
             )));
         }
         let mut receipt = self.apply_once(&name, token, |caller| caller.act(&part, action))?;
+        if is_rollback {
+            receipt.changes = views::last_changes(self.jobs, &name);
+        }
         if action == JobAction::Trigger {
             receipt.name = name.run(self.jobs.tables().jobs[&name].launched);
             receipt.number = self.jobs.tables().find_current(&receipt.name).map_or(0, |run| run.job_number);
@@ -301,6 +351,7 @@ impl Caller<'_> {
             version: version.number,
             changed,
             warning: None,
+            changes: Vec::new(),
         }
     }
 

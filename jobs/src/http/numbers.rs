@@ -8,7 +8,25 @@ use super::Caller;
 use crate::core::{JobPart, Refusal};
 use crate::launch::stable_hash;
 
+/// Number of a team's services, and of its other jobs, that are compared with a mistyped name.
+const MAX_COMPARED_NAMES: usize = 200;
+
 impl Caller<'_> {
+    /// Returns the visible job that the client has most likely meant by an unknown name.
+    pub(super) fn similar_job(&self, typed: &JobId) -> Option<JobId> {
+        if JobSelector::of_id(typed).is_some() {
+            return None;
+        }
+        let team = typed.or_team(&self.home_team()).team();
+        let services = self.jobs.catalog().services_in(&team, "").take(MAX_COMPARED_NAMES);
+        let starting_with =
+            |start: &str| self.jobs.tables().jobs.names_in(&team, start).take(MAX_COMPARED_NAMES);
+        let candidates = services.chain(starting_with(typed.get(..2)?)).chain(starting_with(""));
+        let close = candidates.filter_map(|name| Some((name.typing_distance(typed.base())?, name)));
+        let (_, closest) = close.filter(|(_, name)| self.is_visible(name)).min()?;
+        Some(closest.clone())
+    }
+
     /// Returns the job or the array tasks that a name or a number stands for. A name has precedence only in the
     /// client's own or the named team, because anybody could otherwise divert the commands of others to a job named `42`.
     ///

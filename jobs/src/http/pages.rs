@@ -47,6 +47,9 @@ impl Caller<'_> {
         let mut counts = BTreeMap::new();
         let mut shelves = Vec::new();
         for (key, shelf) in self.shelves_for(query.team.as_ref()) {
+            if query.kind.is_some_and(|kind| key.kind != kind) {
+                continue;
+            }
             if !self.policy.separates_teams() || self.may_view_team(&key.audience).is_ok() {
                 *counts.entry(key.state).or_default() += shelf.len();
                 if query.state.is_none_or(|state| key.state == state) {

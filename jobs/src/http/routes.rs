@@ -11,7 +11,8 @@ use api::jobs::{
     self, AgentNotices, ChangeRequest, EndpointsQuery, JobDefaults, JobDetails, JobList, JobListQuery,
     JobPlan, JobQuery, JobReceipt, JobRowPage, JobSummary, JobTasks, JobTasksQuery, JobText, JobUpdate,
     LiftRequest, NodeList, NodeQuery, ParsedJob, QueuePage, QueueQuery, RenewRequest, RowFilter,
-    ServiceEndpoints, ShareList, SubmitRequest, TemplateQuery, TimelinePage, TimelineQuery, WatchQuery,
+    ServiceEndpoints, ShareList, StoredJobText, SubmitRequest, TemplateQuery, TimelinePage, TimelineQuery,
+    WatchQuery,
 };
 use api::notifications::{NotificationList, RuleChange, RuleReceipt};
 use api::recovery::{Confirmation, JOBS_CONFIRM, JOBS_STATUS, RecoveryReport};
@@ -270,8 +271,8 @@ async fn schema() -> Raw {
 
 /// Returns the current version of a job as a TOML job file.
 #[utoipa::path(get, path = jobs::FILE, tag = "jobs", operation_id = "read_job_file", params(JobQuery),
-    responses((status = OK, body = JobText), (status = "default", body = ApiError)))]
-async fn file(session: ClientSession, Query(query): Query<JobQuery>) -> JsonResult<JobText> {
+    responses((status = OK, body = StoredJobText), (status = "default", body = ApiError)))]
+async fn file(session: ClientSession, Query(query): Query<JobQuery>) -> JsonResult<StoredJobText> {
     session.ask(Timing::default(), move |caller| caller.file(&query.name)).await
 }
 

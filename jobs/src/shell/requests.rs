@@ -58,7 +58,7 @@ impl JobsService {
             further_routes(install);
             let serve = move |request| service.clone().serve_native(routes.clone(), request);
             install.route("/v1/targets/services", "targets for Prometheus", serve.clone());
-            install.route("/v1/jobs", "services and jobs; see docs/openapi.json", serve);
+            install.route("/v1/jobs", "services and jobs; see 'meseta help reference/api'", serve);
         };
         self.node.spawn_with(router::ACTOR, |_| Stateless, native)?;
         for (adapter, factory) in self.config.adapters.iter().enumerate() {

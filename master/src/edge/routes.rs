@@ -117,9 +117,12 @@ where
                 async move { endpoint.respond(&api, router, request).await }
             });
         }
-        self.serve(ServedBy::Any, api::PREFIX, "Meseta's own API: see docs/openapi.json", |api, request| {
-            std::future::ready(own_api::unknown_path(&api, &request))
-        });
+        self.serve(
+            ServedBy::Any,
+            api::PREFIX,
+            "Meseta's own API: see 'meseta help reference/api'",
+            |api, request| std::future::ready(own_api::unknown_path(&api, &request)),
+        );
     }
 
     fn web(&mut self) {

@@ -45,7 +45,7 @@ pub struct OfferExplanation {
 /// A reason why the master is not offering resources.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OfferObstacle {
-    /// A machine-readable code, such as `FILTERED`. See `docs/operations/resources.md` for the full list.
+    /// A machine-readable code, such as `FILTERED`. See `meseta help operations/resources` for the full list.
     pub cause: String,
     /// A human-readable explanation with a suggested fix.
     pub text: String,

@@ -24,7 +24,7 @@ pub enum ClientError {
     #[error("{0}")]
     LoginRejected(String),
     /// No address accepts a connection, or belongs to a master. The text has the reason for each.
-    #[error("{0}; {NAME_OTHERS}")]
+    #[error("{0}; {NAME_OTHERS}. For a cluster on this computer, run 'meseta local start'")]
     NoMaster(String),
     /// No master has led and served the request in time. The text has the last reason.
     #[error("{0}; {NAME_OTHERS}")]

@@ -71,7 +71,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Client::send`].
-    pub fn job_file(&self, name: &JobId) -> Result<jobs::JobText, ClientError> {
+    pub fn job_file(&self, name: &JobId) -> Result<jobs::StoredJobText, ClientError> {
         self.ask_scheduler(&Request::get(jobs::FILE).with_query(&JobQuery { name: self.qualified(name) }))
     }
 
@@ -230,7 +230,16 @@ impl Client {
     /// The code is `not_found` if there is no such job, and `conflict` if its state does not allow the
     /// action.
     pub fn change_job(&self, name: &JobId, action: JobAction) -> Result<JobReceipt, ClientError> {
-        let request = ChangeRequest { name: self.qualified(name), action, token: Some(new_token()) };
+        self.request_change(ChangeRequest::new(name.clone(), action))
+    }
+
+    /// Does the same as [`Self::change_job`] for a request with further fields.
+    ///
+    /// # Errors
+    /// As for that method.
+    pub fn request_change(&self, mut request: ChangeRequest) -> Result<JobReceipt, ClientError> {
+        request.name = self.qualified(&request.name);
+        request.token.get_or_insert_with(new_token);
         self.ask_scheduler(&Request::post(jobs::CHANGE, &request))
     }
 

@@ -65,7 +65,9 @@ for name; do
         mkdir -p root/etc/nginx/conf.d root/var/{lib,log}/nginx
         cp "$here/nginx.conf" root/etc/nginx/
         echo 'server { listen 80; return 200 "Welcome to nginx!"; }' >root/etc/nginx/conf.d/default.conf
-        pack nginx:latest '"Env":["PATH=/usr/sbin:/bin"],"Cmd":["nginx","-g","daemon off;"],"StopSignal":"SIGQUIT"'
+        for tag in latest alpine; do
+            pack nginx:$tag '"Env":["PATH=/usr/sbin:/bin"],"Cmd":["nginx","-g","daemon off;"],"StopSignal":"SIGQUIT"'
+        done
         ;;
     notes)
         add_system

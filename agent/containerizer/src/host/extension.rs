@@ -40,7 +40,7 @@ pub struct RunningPlugin {
 #[derive(Debug, thiserror::Error)]
 pub enum PluginError {
     #[error(
-        "the module '{path}' is not supported. Name a program by its absolute path: see docs/operations/plugins.md"
+        "the module '{path}' is not supported. Name a program by its absolute path: see 'meseta help operations/plugins'"
     )]
     NotAPath { path: String },
     #[error("{path} is not an executable file")]

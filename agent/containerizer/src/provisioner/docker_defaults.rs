@@ -7,6 +7,7 @@ use std::path::Path;
 
 use linux::if_present;
 use linux::task_dir::{Create, TaskDir};
+use protocol::container_options::UnmountedVolume;
 
 use super::admit::Provision;
 use super::seeds::tell_user;
@@ -16,7 +17,7 @@ use crate::plan::layout::NAME_FILES;
 use crate::plan::{LaunchPlan, LaunchSpec, Mount, Overlay};
 
 /// Maximum number of an image's volumes that are reported to the user.
-const MAX_REPORTED_VOLUMES: usize = 8;
+const MAX_REPORTED_VOLUMES: usize = 24;
 
 impl Provisioner {
     /// Completes the launch of a container with `docker_defaults`, whose plan has all mounts.
@@ -52,10 +53,7 @@ fn describe_unmounted<'a>(volumes: impl Iterator<Item = &'a str>, mounts: &[Moun
         |path: &str| mounts.iter().any(|mount| Path::new("/").join(path).starts_with(&mount.target));
     let mut notice = String::new();
     for path in volumes.filter(|path| !is_mounted(path)).take(MAX_REPORTED_VOLUMES) {
-        let path = path.escape_debug().to_string();
-        notice += &format!(
-            "meseta: the image stores data in {path:.200}, which is lost at each restart: add that path to 'volumes' to retain the data\n"
-        );
+        notice += &format!("meseta: {}\n", UnmountedVolume { path }.to_notice());
     }
     notice
 }
@@ -103,5 +101,7 @@ mod tests {
         let notice = describe_unmounted(["/data/", "data/db", "/database"].into_iter(), &mounts);
         assert_eq!(notice.lines().count(), 1);
         assert!(notice.contains("in /database, which is lost"));
+        let read = UnmountedVolume::from_notice(notice.trim_start_matches("meseta: ").trim_end());
+        assert_eq!(read, Some(UnmountedVolume { path: "/database" }));
     }
 }

@@ -34,7 +34,7 @@ impl Trial<'_> {
     }
 
     fn change(&mut self, job: &str, action: JobAction) -> Result<(), RequestFailure> {
-        self.cluster.post(jobs::CHANGE, json!(ChangeRequest { name: job.into(), action, token: None }))?;
+        self.cluster.post(jobs::CHANGE, json!(ChangeRequest::new(job.into(), action)))?;
         self.note(job, format!("user: {} {job}", action.name()));
         Ok(())
     }

@@ -100,7 +100,7 @@ impl JobsUser<'_> {
     fn alternate_extreme_job(&mut self, random: &mut Random) {
         if self.jobs.tables().find_current(&EXTREME_JOB.into()).is_some() {
             let action = JobAction::Remove { volumes: true };
-            let request = ChangeRequest { name: EXTREME_JOB.into(), action, token: None };
+            let request = ChangeRequest::new(EXTREME_JOB.into(), action);
             return self.post(CHANGE, serde_json::to_vec(&request));
         }
         let mut job = comparison::draw_extreme_job(random);
@@ -143,10 +143,7 @@ impl JobsUser<'_> {
                     random,
                     &[JobAction::Stop, JobAction::Restart, JobAction::Scale { instances: 0 }, remove],
                 );
-                self.post(
-                    CHANGE,
-                    serde_json::to_vec(&ChangeRequest { name: victim.into(), action, token: None }),
-                );
+                self.post(CHANGE, serde_json::to_vec(&ChangeRequest::new(victim.into(), action)));
             }
             // These attacks are requests to the master.
             Attack::ChangeResources | Attack::Kill | Attack::Teardown | Attack::TakeOver => {}

@@ -13,12 +13,15 @@ pub(crate) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// Returns the cluster in `MESOS_MASTER`, or else that of the current context or of this host.
+/// Returns the cluster in `MESETA_MASTER`, or else that of the current context or of this host.
 pub(crate) fn select_cluster() -> Result<Cluster, ContextError> {
     let addresses = |list: String| {
         list.split(',').map(|one| one.trim().trim_start_matches("master@").to_owned()).collect()
     };
-    Cluster::select(Selection { masters: variable("MESOS_MASTER").map(addresses), ..Selection::default() })
+    Cluster::select(Selection {
+        masters: client::contexts::masters_in_environment().map(addresses),
+        ..Selection::default()
+    })
 }
 
 fn client_of(cluster: Cluster) -> Client {

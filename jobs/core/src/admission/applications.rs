@@ -71,10 +71,12 @@ impl Admission<'_> {
                 version: self.tables.current(&name).number,
                 name,
                 effect: MemberEffect::Unchanged,
+                changes: Vec::new(),
             };
         }
         let effect = if self.tables.is_active(&name) { MemberEffect::Updated } else { MemberEffect::Started };
-        MemberChange { name, effect, version: version.number }
+        let changes = self.tables.find_current(&name).map(|old| version.spec.changes_since(&old.spec));
+        MemberChange { name, effect, version: version.number, changes: changes.unwrap_or_default() }
     }
 
     /// A job with volumes of its own remains as a stopped job, where a later submission finds them.
@@ -84,7 +86,12 @@ impl Admission<'_> {
         } else {
             MemberEffect::Removed
         };
-        MemberChange { name: name.clone(), effect, version: self.tables.current(name).number }
+        MemberChange {
+            name: name.clone(),
+            effect,
+            version: self.tables.current(name).number,
+            changes: Vec::new(),
+        }
     }
 
     /// Reports whether the account of a version can only have come from its submitter, and not from its file.

@@ -58,6 +58,8 @@ pub struct ShelfKey {
     pub audience: TeamName,
     /// The state that lists show.
     pub state: JobState,
+    /// The type of the jobs.
+    pub kind: JobKind,
 }
 
 /// Jobs in the order of lists.
@@ -285,6 +287,7 @@ impl JobCatalog {
         let key = ShelfKey {
             team: team.clone(),
             audience: responsible_team(name, entry.principal.as_deref()),
+            kind: entry.kind,
             state: entry.state,
         };
         let shelves = self.shelves.entry(team.clone()).or_default();

@@ -26,6 +26,7 @@ mod catalog;
 mod changes;
 mod children;
 mod claims;
+mod detachments;
 mod environments;
 mod history;
 mod listings;

@@ -9,15 +9,17 @@ pub struct Requester {
     pub(super) is_admin: bool,
     /// The principal who must be allowed to charge the job's account. Absent for operators and administrators.
     pub(super) member: Option<String>,
+    /// The volumes with data that the caller has agreed to detach, by their names or host paths.
+    pub detached_volumes: Vec<String>,
 }
 
 impl Requester {
     /// The scheduler itself, for example when it starts a scheduled run. All limits of the job's team apply.
-    pub const SCHEDULER: &Self = &Self { is_admin: false, member: None };
+    pub const SCHEDULER: &Self = &Self { is_admin: false, member: None, detached_volumes: Vec::new() };
 
     /// Returns the requester for a client of the API.
     pub fn of(subject: &Subject) -> Self {
         let member = subject.principal.clone().filter(|_| subject.level < Some(Level::Operator));
-        Self { is_admin: subject.is_admin(), member }
+        Self { is_admin: subject.is_admin(), member, detached_volumes: Vec::new() }
     }
 }

@@ -110,6 +110,7 @@ impl Admission<'_> {
             self.queue.sites.volumes.lent_numbers_among(spec, &specs)?;
             self.check_dependencies(spec, &specs)?;
         }
+        self.check_detachments(&submissions)?;
         self.check_cycles(&specs)?;
         self.tables.check_template_services(&specs, self.policy)?;
         let mut versions = Vec::new();

@@ -117,7 +117,11 @@ fn volume_remains_while_an_update_can_return_to_it() {
     let cluster = &mut ModelCluster::new(1);
     cluster.submit("shop/db", "service", &mounting(&["old"]), 10);
     cluster.pulls_hang = true;
-    cluster.submit("shop/db", "service", &mounting(&["new"]), 10);
+    let mut requester = Requester::SCHEDULER.clone();
+    requester.detached_volumes.push("old".to_owned());
+    let update = submission("shop/db", "service", &mounting(&["new"]));
+    cluster.jobs.at(cluster.now).submit(vec![update], &requester).unwrap();
+    cluster.run(10);
     let old = volumes(cluster).into_iter().find(|volume| volume.name == Some(id("shop/old"))).unwrap();
     assert!(cluster.jobs.change_volume(&old, VolumeAction::Remove { together_with: Vec::new() }).is_err());
 }

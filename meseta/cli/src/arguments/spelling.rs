@@ -2,7 +2,7 @@
 //!
 //! - `-` and `_` in a name are the same.
 //! - A switch is also `--NAME=false` or `--no-NAME`.
-//! - The variable `MESOS_NAME` sets a flag that the command line does not set.
+//! - The variable `MESOS_NAME` sets a flag that the command line does not set. `MESETA_MASTER` precedes `MESOS_MASTER`.
 //! - The value `file://PATH` stands for the content of that file.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +12,7 @@ use std::path::Path;
 
 use clap::builder::BoolishValueParser;
 use clap::{Arg, ArgAction, Command, ValueHint};
+use client::contexts::MASTER_VARIABLES;
 
 use super::scan::{FlagUse, ItemKind, canonical, find_flag, is_switch, needs_value, scan};
 use crate::exit::usage;
@@ -54,10 +55,12 @@ pub fn respell(
     }
 
     let mut respelled = Respelled::default();
-    for (variable, value) in environment {
+    let others = environment.iter().filter(|(variable, _)| !MASTER_VARIABLES.contains(&variable.as_str()));
+    let masters = MASTER_VARIABLES.iter().filter_map(|variable| environment.get_key_value(*variable));
+    for (variable, value) in others.chain(masters) {
         let Some(used) = flag_of_variable(command, variable, value) else { continue };
         let name = name_of(used.flag);
-        // `MESOS_CONTEXT` sorts before `MESOS_MASTER`, so `given` has the context from either source by now.
+        // The masters come last, so `given` has the context from either source by now.
         let yields_to_context = name == "master" && given.contains("context");
         if !yields_to_context && given.insert(name.clone()) {
             respelled.words.push(argument(used)?);
@@ -69,7 +72,11 @@ pub fn respell(
 }
 
 fn flag_of_variable<'a>(command: &'a Command, variable: &str, value: &str) -> Option<FlagUse<'a>> {
-    let name = variable.strip_prefix(VARIABLE_PREFIX).filter(|_| variable != SANDBOX_VARIABLE)?;
+    let name = if MASTER_VARIABLES.contains(&variable) {
+        "master"
+    } else {
+        variable.strip_prefix(VARIABLE_PREFIX).filter(|_| variable != SANDBOX_VARIABLE)?
+    };
     let used = find_flag(command, &name.to_lowercase())?;
     // Scripts set variables to the values of others, which may not exist.
     let is_empty = value.is_empty() && !is_switch(used.flag);

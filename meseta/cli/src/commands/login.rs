@@ -21,7 +21,7 @@ use crate::output::{print, print_error, printable};
 /// Seconds by which the pauses grow when the provider demands it. Source: RFC 8628.
 const SLOW_DOWN_SECS: u64 = 5;
 /// Variables that have precedence over the current context.
-const OVERRIDING_VARIABLES: [&str; 2] = ["MESETA_TOKEN", "MESOS_MASTER"];
+const OVERRIDING_VARIABLES: [&str; 3] = ["MESETA_TOKEN", "MESETA_MASTER", "MESOS_MASTER"];
 
 /// Arguments of `meseta auth login`.
 #[derive(Debug, Args)]

@@ -33,7 +33,7 @@ fn configured_masters() -> Option<ConfiguredCluster> {
 /// The flags of all commands that connect to a cluster.
 #[derive(Clone, Debug, Default, Args)]
 pub struct ConnectionArgs {
-    /// Addresses of the masters; one is enough [default: the context's masters, or the master on this host]
+    /// Addresses of the masters; one is enough [default: MESETA_MASTER, the context's masters, or the master on this host]
     #[arg(long, value_name = "HOST:PORT,...", help_heading = "Cluster")]
     pub master: Option<MasterList>,
     /// Cluster and login to use [default: MESETA_CONTEXT, or the current context]

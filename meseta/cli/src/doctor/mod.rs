@@ -18,7 +18,7 @@ mod findings;
 mod gpus;
 mod host;
 pub(crate) mod logs;
-mod redact;
+pub(crate) mod redact;
 mod rules;
 mod safeguards;
 

@@ -9,6 +9,7 @@ const MAX_EXAMPLES: usize = 3;
 
 pub(super) const ENVIRONMENT: &[(&str, &str)] = &[
     ("MESETA_CONTEXT", "Context to use in place of the current one"),
+    ("MESETA_MASTER", "Addresses of the masters, as with --master"),
     ("MESETA_TOKEN", "Token to use instead of the context's login"),
     ("MESOS_NAME", "Value of the flag --name, such as MESOS_MASTER"),
     ("NO_COLOR", "Turns colors off"),
@@ -58,7 +59,10 @@ impl Section {
 pub fn examples(path: &[String]) -> Vec<String> {
     let own =
         EXAMPLES.lines().filter(|line| line.split(' ').take(path.len()).eq(path.iter().map(String::as_str)));
-    own.take(MAX_EXAMPLES).map(|example| format!("meseta {example}")).collect()
+    // `submit` also needs an example of an update.
+    own.take(MAX_EXAMPLES + usize::from(path == ["submit"]))
+        .map(|example| format!("meseta {example}"))
+        .collect()
 }
 
 /// Returns the arguments that a shell passes to the program in an example.

@@ -69,7 +69,7 @@ impl EventsArgs {
 
     fn query(&self, client: &Client) -> EventQuery {
         let kinds: Vec<String> = self.kind.iter().map(ToString::to_string).collect();
-        let job = self.job.as_deref().map(api::jobs::JobId::from);
+        let job = self.job.as_deref().map(|name| super::application::member_or(client, &name.into()));
         let names_team = job.as_ref().is_some_and(|job| job.named_team().is_some());
         EventQuery {
             after: self.after,

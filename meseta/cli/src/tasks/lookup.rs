@@ -13,6 +13,7 @@ use clap::Args;
 use client::{Client, TaskSandbox};
 use protocol::{AgentId, FrameworkId, TaskId, TaskState};
 
+use super::application::find_member;
 use crate::exit::{not_found, usage};
 
 /// Number of IDs that a message lists as examples.
@@ -171,6 +172,8 @@ pub(super) struct NamedTasks {
     pub(super) name: String,
     /// The newest first. An attempt that counts for its job precedes those that it has superseded.
     pub(super) all: Vec<TaskEntry>,
+    /// A job with a similar name, if no job matches.
+    similar: Option<JobId>,
 }
 
 impl NamedTasks {
@@ -201,6 +204,11 @@ impl NamedTasks {
                 }
             }
         }
+        if framework.is_none()
+            && let Some(member) = find_member(client, &name.into())
+        {
+            return Self::find(client, &member, None);
+        }
         Self::with_history(client, name, search(client, &query)?, &query)
     }
 
@@ -212,7 +220,7 @@ impl NamedTasks {
         query: &TaskQuery,
     ) -> anyhow::Result<Self> {
         let all = found.into_iter().map(|task| TaskEntry { task, history: None }).collect();
-        let mut named = Self { name: name.to_owned(), all };
+        let mut named = Self { name: name.to_owned(), all, similar: None };
         if let Some(team) = client.selected_team().filter(|_| JobId::from(name).named_team().is_none()) {
             named.all.retain(|entry| entry.task.team == *team || entry.task.id.as_str() == name);
         }
@@ -268,7 +276,8 @@ impl NamedTasks {
         Ok(())
     }
 
-    fn add_history(&mut self, JobTasks { named, jobs }: JobTasks, framework: Option<&str>) {
+    fn add_history(&mut self, JobTasks { named, jobs, similar }: JobTasks, framework: Option<&str>) {
+        self.similar = similar;
         let of_job = named.as_ref().and_then(|job| jobs.get(job));
         if let Some(job) = &named
             && framework.is_none()
@@ -333,13 +342,20 @@ impl NamedTasks {
         self.all.iter().filter(|entry| entry.is_active() || counts_if_ended(entry)).collect()
     }
 
+    /// Returns a question about the job that the user may have meant.
+    pub(super) fn suggestion(&self) -> Option<String> {
+        self.similar.as_ref().map(|job| format!("did you mean '{job}'?"))
+    }
+
     /// Returns the error for a name without a current task.
     pub(super) fn missing(&self) -> anyhow::Error {
         let name = &self.name;
         if self.all.is_empty() {
-            return not_found(format!(
-                "unknown task '{name}'; 'meseta status' lists the jobs, and 'meseta task list --all' their tasks"
-            ));
+            let advice = self.suggestion();
+            let advice = advice
+                .as_deref()
+                .unwrap_or("'meseta status' lists the jobs, and 'meseta task list --all' their tasks");
+            return not_found(format!("unknown task '{name}'; {advice}"));
         }
         not_found(format!("'{name}' has only tasks of an earlier job; 'meseta logs --all' shows them"))
     }
@@ -462,7 +478,7 @@ pub(super) mod tests {
             };
             TaskEntry { task: serde_json::from_value(task).unwrap(), history: index.map(history) }
         };
-        NamedTasks { name: name.to_owned(), all: text.split(' ').map(parse).collect() }
+        NamedTasks { name: name.to_owned(), all: text.split(' ').map(parse).collect(), similar: None }
     }
 
     pub(in crate::tasks) fn ids(tasks: &[&TaskEntry]) -> String {

@@ -7,6 +7,7 @@
 //! | `workplace` | the directory and the environment for a job on a shared file system |
 //! | `project` | uploads and results, for a job without a shared file system |
 //! | `application` | `up` and `down`, for several jobs in one file |
+//! | `changes` | the difference that an update shows, and the consent to detach a volume |
 //! | `lookup` | which tasks a name stands for |
 //! | `follower` | copies the output of tasks, for `run` and `logs` |
 //! | `console` | connects a terminal to a container, for `exec` and `attach` |
@@ -14,6 +15,7 @@
 //! | all others | one command each |
 
 pub(crate) mod application;
+mod changes;
 mod console;
 mod container;
 mod cp;

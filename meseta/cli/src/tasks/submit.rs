@@ -3,15 +3,21 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use api::jobs::SubmitRequest;
+use api::ErrorCode;
+use api::job_file::{JobFile, JobKind, Workplace};
+use api::jobs::{JobReceipt, SubmitRequest};
 use clap::Args;
 use client::Client;
 
-use super::flags::{Attendance, LifetimeFlags, TaskFlags, UploadMode};
+use super::changes::difference;
+use super::flags::{Attendance, LifetimeFlags, TaskFlags, UpdateFlags, UploadMode};
 use super::job::{self, JobReportArgs};
 use super::project::{RESULTS_INCOMPLETE, fetch_results};
 use crate::exit;
-use crate::output::{Format, print, print_progress};
+use crate::output::{Format, print, print_note, print_progress};
+
+/// Number of times that an update by flags starts again because another update came between.
+const MAX_UPDATE_RETRIES: usize = 10;
 
 /// The arguments of `meseta job plan`, which `meseta submit` has too.
 #[derive(Debug, Args)]
@@ -29,9 +35,14 @@ pub struct PlanArgs {
     lifetime: LifetimeFlags,
     #[command(flatten)]
     report: JobReportArgs,
+    #[command(flatten)]
+    update: UpdateFlags,
 }
 
-const FILE_HELP: &str = r#"'meseta job init' writes a job file to start from. In a job file, 'files' gives
+const FILE_HELP: &str = r#"If --name names an existing service or scheduled job, the flags change only the
+settings that they name. A job file always describes the whole job.
+
+'meseta job init' writes a job file to start from. In a job file, 'files' gives
 each task a copy of a local text file, at a path in its sandbox or its image:
 
   files = [{ path = "/etc/nginx/nginx.conf", source = "nginx.conf" }]"#;
@@ -54,13 +65,41 @@ pub struct SubmitArgs {
 }
 
 impl PlanArgs {
-    /// Reads the job, and then connects, so that mistakes are reported without a cluster.
+    /// Returns the request for a new job, or for the stored job with the changes that the flags name. Mistakes in a new
+    /// job are also reported without a cluster.
+    fn describe(&self, task: &mut TaskFlags, program: &[String]) -> anyhow::Result<(Client, SubmitRequest)> {
+        let scheduler = &self.report.scheduler;
+        let new_job = || -> anyhow::Result<SubmitRequest> {
+            self.update.check_without_base()?;
+            Ok(scheduler.submission(task.job(&self.lifetime, program)?))
+        };
+        let Some(name) = task.updated_name(&self.update) else {
+            let request = new_job()?;
+            return Ok((scheduler.connect()?, request));
+        };
+        let client = scheduler.connect()?;
+        let found = task.find_base(&client, &name, &self.lifetime, program);
+        if found.as_ref().is_err_and(|error| exit::status_of(error) == exit::UNREACHABLE)
+            && task.can_create_job(program)
+        {
+            task.job(&self.lifetime, program)?;
+        }
+        let Some(base) = found? else { return Ok((client, new_job()?)) };
+        if let Some(application) = &base.file.application {
+            print_note(&format!(
+                "the next 'meseta up' of '{application}' undoes this update, unless you also edit its file"
+            ));
+        }
+        let job = task.updated_job(&base.file, &self.update, &self.lifetime, program)?;
+        Ok((client, SubmitRequest { base_version: Some(base.version), ..scheduler.submission(job) }))
+    }
+
     fn prepare(&self, attendance: Attendance) -> anyhow::Result<(Client, SubmitRequest)> {
         let mut task = self.task.clone();
         task.job_file.clone_from(&self.path);
         let program = task.read_script(&self.program)?;
-        let mut request = self.report.scheduler.submission(task.job(&self.lifetime, &program)?);
-        let client = self.report.connect()?;
+        let (client, mut request) = self.describe(&mut task, &program)?;
+        request.detach_volumes.clone_from(&self.update.detach.detach_volume);
         task.complete(&mut request, &client, &program, attendance)?;
         let mode = if attendance == Attendance::Preview { UploadMode::Preview } else { UploadMode::Verbose };
         task.upload(&mut request.job, &client, mode)?;
@@ -77,14 +116,32 @@ impl PlanArgs {
 
 impl SubmitArgs {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
-        let (client, request) = self.job.prepare(Attendance::Detached)?;
-        let request = SubmitRequest {
-            hold: request.hold || self.hold,
-            require_fit: request.require_fit || self.require_fit,
-            ..request
-        };
-        submit(&client, request, self.wait, self.job.report.format())
+        let mut retries = 0;
+        loop {
+            let (client, mut request) = self.job.prepare(Attendance::Detached)?;
+            request.hold |= self.hold;
+            request.require_fit |= self.require_fit;
+            match client.submit_job(request.clone()) {
+                Err(error)
+                    if error.code() == ErrorCode::Conflict
+                        && retries < MAX_UPDATE_RETRIES
+                        && is_outdated(&client, &request) =>
+                {
+                    retries += 1
+                }
+                result => {
+                    return report(&client, &request.job, &result?, self.wait, self.job.report.format());
+                }
+            }
+        }
     }
+}
+
+/// Reports whether a request builds on a version that its job no longer has.
+fn is_outdated(client: &Client, request: &SubmitRequest) -> bool {
+    request
+        .base_version
+        .is_some_and(|base| client.job_summary(&request.job.name).is_ok_and(|job| job.version != base))
 }
 
 /// Submits a job and prints its name. With `wait`, it returns the result of the job.
@@ -94,18 +151,37 @@ pub(super) fn submit(
     wait: bool,
     format: Format,
 ) -> anyhow::Result<ExitCode> {
-    let has_results = !request.job.results.is_empty();
-    let pulls = request.job.force_pull && request.job.kind() == api::job_file::JobKind::Service;
-    let is_service = request.job.kind() == api::job_file::JobKind::Service;
-    let receipt = client.submit_job(request)?;
+    let file = request.job.clone();
+    report(client, &file, &client.submit_job(request)?, wait, format)
+}
+
+fn report(
+    client: &Client,
+    file: &JobFile,
+    receipt: &JobReceipt,
+    wait: bool,
+    format: Format,
+) -> anyhow::Result<ExitCode> {
+    let has_results = !file.results.is_empty();
+    let is_service = file.kind() == JobKind::Service;
+    let pulls = file.force_pull && is_service;
     match format.structured(&receipt) {
         // Scripts expect one document, which is then the result.
         Some(_) if wait => {}
         Some(text) => print(&text),
         None => print(&format!("{}\n", receipt.name)),
     }
+    for line in difference(&receipt.changes).lines().filter(|_| format.is_table()) {
+        print_progress("submit", line.trim());
+    }
     if !receipt.changed {
         print_progress("submit", "the job is unchanged");
+        if is_service && file.workplace == Some(Workplace::Shared) {
+            print_progress(
+                "submit",
+                &format!("to run your edited code, use 'meseta restart {}'", receipt.name),
+            );
+        }
         if pulls {
             print_progress(
                 "submit",

@@ -39,7 +39,9 @@ pub struct WhyArgs {
 impl WhyArgs {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let client = self.scheduler.connect()?;
-        if let Some(job) = client.find_job(&self.about.as_str().into())? {
+        if let Some(job) =
+            client.find_job(&super::application::member_or(&client, &self.about.as_str().into()))?
+        {
             self.explain_job(&client, &job)?;
         } else {
             self.explain_other(&client)?;
@@ -79,7 +81,9 @@ impl WhyArgs {
         let of_task =
             || task.as_ref().map(|entry| OfferExplanations { explanations: vec![state_of(&entry.task)] });
         let Some(offers) = answer.or_else(of_task) else {
-            return Err(not_found(format!("nothing has the name '{about}'; 'meseta status' lists the jobs")));
+            let advice = NamedTasks::find(client, about, None)?.suggestion();
+            let advice = advice.as_deref().unwrap_or("'meseta status' lists the jobs");
+            return Err(not_found(format!("nothing has the name '{about}'; {advice}")));
         };
         let description = match task {
             Some(entry) if entry.task.job.is_some() && !self.output.json => task_text(client, &entry),

@@ -17,7 +17,7 @@ const SYSTEM_PATHS: [&str; 9] =
 /// The usual places of source code in a container.
 const CODE_PATHS: [&str; 4] = ["/app", "/code", "/src", "/usr/src"];
 /// The empty volume that ties services to the agent on which their host paths have data.
-const ANCHOR_VOLUME: &str = "host-paths";
+const ANCHOR_VOLUME: &str = VolumeSpec::HOST_PATHS_ANCHOR;
 
 /// The directories in which the services of a project store data.
 #[derive(Default)]

@@ -1,7 +1,7 @@
 //! Anonymous volumes for the official images of databases.
 //!
-//! Docker creates a volume for each `VOLUME` of an image. A job must name its volumes before any agent has pulled the
-//! image, so the most common ones are listed here. Agents report the others in the output of the task.
+//! `meseta up` finds the `VOLUME`s of all other images by asking an agent. These databases have a fixed mount, because
+//! release 0.2.0 has stored their data there, and because the `VOLUME` of PostgreSQL moves between its versions.
 
 use std::path::Path;
 

@@ -38,6 +38,21 @@ pub(super) fn container_path(text: &str) -> String {
     without_dots(&Path::new("/").join(text)).display().to_string()
 }
 
+/// Returns the name of the volume that stores all directories which only the image of a service declares.
+pub fn image_volume_name(service: &str) -> String {
+    format!("image.{service}")
+}
+
+/// Returns the mount for such a directory, unless its content must follow the image.
+pub fn image_volume(service: &str, directory: &str) -> Option<VolumeSpec> {
+    let path = container_path(directory);
+    if path == "/" || PACKAGE_DIRECTORIES.iter().any(|name| path.ends_with(name)) {
+        return None;
+    }
+    let subpath = Some(volume_word(&path));
+    Some(VolumeSpec { path, name: Some(image_volume_name(service)), subpath, ..VolumeSpec::default() })
+}
+
 fn bind(text: &str, key: &ComposeKey<'_>, project: &ComposeProject<'_>) -> ComposeMountSource {
     let path = key.file().resolve(text);
     if let Some(rest) = text.strip_prefix("~/").filter(|rest| !rest.is_empty() && !path.is_file()) {

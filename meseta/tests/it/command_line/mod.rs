@@ -7,6 +7,7 @@ mod packaging;
 mod run;
 mod tasks;
 mod terminal;
+mod updates;
 
 use std::process::Command;
 

@@ -9,7 +9,7 @@ mkdir -p shop/web shop/conf shop/data/seeded
 cd shop
 cp "$(command -v busybox)" web/
 echo one | tee web/built conf/file data/seeded/file
-printf 'FROM scratch\nCOPY busybox /\nCOPY built /www/\nENTRYPOINT ["/busybox"]\nCMD ["false"]\n' >web/Dockerfile
+printf 'FROM scratch\nCOPY busybox /\nCOPY built /www/\nVOLUME /state\nENTRYPOINT ["/busybox"]\nCMD ["false"]\n' >web/Dockerfile
 cat >compose.yaml <<'END'
 services:
   init:
@@ -43,6 +43,13 @@ test "$(pages)" = 'one one one run host secret'
 meseta job plan | grep 'shop/web.* is unchanged'
 meseta up | grep 'shop/web.* is unchanged'
 meseta logs shop/client | grep secret
+
+# The volume of the image outlives a task, and no update drops a volume by mistake.
+meseta exec web -- /busybox touch /state/row
+meseta restart web --wait
+meseta exec web -- /busybox test -e /state/row
+sed 's#\./data/seeded:#./other:#' compose.yaml >mistake.yaml
+meseta up mistake.yaml 2>&1 | grep -e --detach_volume=
 
 echo two | tee web/built conf/file data/seeded/file
 meseta down

@@ -2,6 +2,8 @@ meseta local start --agents=3
 meseta local status | has '3 agents'
 meseta ui | has http://
 meseta version | has meseta
+meseta help faq | has database
+meseta help --search=volume | has jobs/storage
 
 meseta submit --name=web --instances=2 --image=nginx --publish=8080:80 --wait
 curl -sS --max-time 20 localhost:8080 | has 'Welcome to nginx!'
@@ -39,6 +41,8 @@ meseta wait web
 eventually 'color | has blue'
 meseta rollback web 3 --wait
 eventually 'color | has green'
+meseta submit --name=web --image=nginx:alpine --wait 2>&1 | has 'image: .*alpine'
+responds 'Welcome to nginx!'
 
 meseta exec web.0 -- sh -c 'kill -9 $(cat /tmp/nginx.pid)' || true
 eventually 'meseta job events web --kind=task_failed --since=2h | has web'

@@ -43,6 +43,9 @@ pub struct UpRequest {
     /// The secrets that the client stores for the application. They are not reported as missing.
     #[serde(default)]
     pub own_secrets: BTreeSet<String>,
+    /// The volumes with data that the update may detach, by their names or host paths. The data is not destroyed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub detach_volumes: Vec<String>,
 }
 
 /// Stops at the first job above the limit, because a job needs far more memory than its text.
@@ -116,6 +119,9 @@ pub struct MemberChange {
     pub effect: MemberEffect,
     /// The version of the job after the request.
     pub version: u64,
+    /// The fields that differ from the previous version, with their old and new values.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<String>,
 }
 
 /// Confirms that a change of an application has been saved.

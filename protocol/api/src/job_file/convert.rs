@@ -64,7 +64,7 @@ impl FieldGroups {
             let problem = match field {
                 "discovery" => validate::ONLY_IN_CLUSTER_NETWORK,
                 "ingress" => validate::ONLY_FOR_INGRESS,
-                "streams" => validate::NO_WORKPLACE_FOR_SERVICES,
+                "streams" => "is not for services: remove it, and use 'meseta logs'",
                 "results" => "is not for services: use 'meseta task cp'",
                 _ if is_service => validate::NOT_FOR_SERVICES,
                 _ => validate::ONLY_FOR_SERVICES,

@@ -139,8 +139,8 @@ job_fields! {
         /// Working directory on the agent. Default: the image's working directory, or the task's sandbox.
         cwd: Option<String>,
         /// Where the job works: "shared" (your directory and environment, on a shared file system), "upload" (a
-        /// copy of your project) or "sandbox" (an empty directory). Default: the cluster's setting for batch jobs
-        /// from the command line, and otherwise "sandbox".
+        /// copy of your project) or "sandbox" (an empty directory). Default: the cluster's setting if the command line
+        /// submits a batch job, or a command that names a local file; otherwise "sandbox".
         #[serde(skip_serializing_if = "is_default")]
         workplace: Option<Workplace>,
         /// The hash of the uploaded project. The command line sets it; remove it to upload the current directory again.

@@ -258,7 +258,7 @@ pub(super) fn foreign_format(text: &str) -> Option<FileProblem> {
         let remedy = if sign == "services:" {
             "start it with 'meseta up FILE'"
         } else {
-            "'meseta job init' writes a file to start from, and docs/jobs/job-files.md translates the fields"
+            "'meseta job init' writes a file to start from, and 'meseta help jobs/job-files' translates the fields"
         };
         Some(FileProblem::new(text, Some(start..start + sign.len()), &message, Some(remedy.to_owned())))
     })

@@ -45,6 +45,16 @@ impl JobId {
         self.split([TEAM_SEPARATOR, RUN_SEPARATOR]).next().unwrap_or_default()
     }
 
+    /// Returns the number of typing errors in a text, if its author may have meant this name. The text may lack the groups.
+    pub fn typing_distance(&self, typed: &str) -> Option<usize> {
+        let allowed = (typed.len() / 3).min(3);
+        let forms = [self.base()].into_iter().chain(self.base().rsplit_once('/').map(|(_, last)| last));
+        let candidates = forms.filter(|form| form.len().abs_diff(typed.len()) <= allowed);
+        let distances =
+            candidates.map(|form| strsim::osa_distance(&form.to_lowercase(), &typed.to_lowercase()));
+        distances.min().filter(|distance| *distance <= allowed)
+    }
+
     fn run_suffix(&self) -> &str {
         self.find(RUN_SEPARATOR).map_or("", |start| &self[start..])
     }

@@ -1,6 +1,7 @@
 //! The sources of volumes, and the named volumes that the jobs of an application share.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use protocol::Scalar;
 use protocol::upload::{ChunkHash, MOUNT_PREFIX};
@@ -9,7 +10,23 @@ use super::limits::{MAX_NAME_BYTES, MAX_PATH_BYTES, MIN_BACKUP_INTERVAL};
 use super::validate::{Validity, is_word, require};
 use super::{JobId, JobKind, JobSpec, TaskTemplate, VolumeSpec};
 
+/// Directories of a host that contain its devices, sockets and settings, and not the data of a service.
+const SYSTEM_DIRECTORIES: [&str; 6] = ["/dev", "/etc", "/proc", "/run", "/sys", "/var/run"];
+
 impl VolumeSpec {
+    /// The name of the empty volume that ties the users of host paths in a Compose file to one agent.
+    pub const HOST_PATHS_ANCHOR: &str = "host-paths";
+
+    /// Returns the name or the host path of a volume in which tasks can leave data that outlives their job.
+    pub fn data_source(&self) -> Option<&str> {
+        let has_data = |path: &&str| {
+            path.starts_with('/')
+                && !SYSTEM_DIRECTORIES.iter().any(|system| Path::new(path).starts_with(system))
+        };
+        let name = self.name.as_deref().filter(|name| *name != Self::HOST_PATHS_ANCHOR);
+        name.or(self.host_path.as_deref().filter(has_data)).filter(|_| !self.read_only)
+    }
+
     /// Reports whether each instance gets a persistent volume or a network disk of its own.
     pub fn is_per_instance(&self) -> bool {
         self.size.is_some() && self.name.is_none() && !self.tmpfs
@@ -125,6 +142,12 @@ impl JobSpec {
         let group = self.name.base().trim_end_matches(|letter| letter != '/');
         let full = name.strip_prefix('/').map_or_else(|| format!("{group}{name}"), str::to_owned);
         Some(JobId::from(full).in_team(&self.name.team()))
+    }
+
+    /// Reports whether a user's text names the source of a mount, as the job file or as `meseta volume list` writes it.
+    pub fn is_source_of(&self, volume: &VolumeSpec, text: &str) -> bool {
+        volume.name.as_deref().or(volume.host_path.as_deref()) == Some(text)
+            || self.volume_name(volume).is_some_and(|full| full.as_str() == text || full.base() == text)
     }
 
     /// Returns the full names of the job's named volumes.

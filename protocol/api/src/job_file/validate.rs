@@ -22,8 +22,6 @@ pub(super) const NOT_ON_EVERY_AGENT: &str =
     "does not work with 'every_agent', which runs one task per agent: remove it";
 pub(super) const ONLY_IN_CLUSTER_NETWORK: &str = "is only for services with network = \"cluster\"";
 pub(super) const ONLY_FOR_INGRESS: &str = "is only for the job of 'meseta cluster ingress start': to publish a service, give one of its ports a 'route'";
-pub(super) const NO_WORKPLACE_FOR_SERVICES: &str =
-    "is not for services: remove it, and use 'cwd', 'env' and 'meseta logs'";
 pub(super) const NEEDS_SECOND_COPY: &str =
     "needs a second copy of a task, which 'single' and persistent volumes exclude: remove it";
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::validate::{NO_WORKPLACE_FOR_SERVICES, Validity, require};
+use super::validate::{Validity, require};
 use super::{FilePattern, JobFile, JobKind, JobSpec, TaskTemplate, ValueError, Written};
 
 /// The text in place of a script that the reader may not see. A job that is submitted with it fails.
@@ -125,11 +125,6 @@ impl JobSpec {
     }
 
     pub(super) fn validate_workplace(&self) -> Validity {
-        require(
-            !self.task.is_shared() || self.kind() != JobKind::Service,
-            "workplace",
-            NO_WORKPLACE_FOR_SERVICES,
-        )?;
         let has_both_modes = self.streams().is_some_and(|files| files.append && files.truncate);
         require(!has_both_modes, "streams.truncate", "contradicts streams.append: remove one of them")?;
         require(

@@ -24,7 +24,7 @@ impl JobKind {
 
 impl JobFile {
     /// Returns the job without any default, also within its lists and tables.
-    pub(crate) fn to_pruned_json(&self) -> Value {
+    pub fn to_pruned_json(&self) -> Value {
         let mut job = self.to_json();
         prune(&mut job, FieldShape::of_job());
         self.restore_written_size(&mut job);

@@ -13,6 +13,19 @@ pub struct JobText {
     pub text: String,
 }
 
+/// The file of an existing job.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct StoredJobText {
+    /// The file in TOML.
+    pub text: String,
+    /// The version that the file describes, for the `base_version` of a submission. Release 0.2.0 omits it.
+    #[serde(default)]
+    pub version: Option<u64>,
+    /// Whether the job was found in another team than the one to which a submission with the requested name would go.
+    #[serde(default)]
+    pub in_other_team: bool,
+}
+
 /// The result of parsing a job file: either the job or a list of errors.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ParsedJob {

@@ -18,7 +18,7 @@ pub use self::environment::{
     EnvironmentError, Export, ExportedVariables, MAX_ENVIRONMENT_BYTES, MAX_VARIABLE_BYTES,
     SubmitterEnvironment, is_cluster_variable,
 };
-pub use self::files::{JobText, ParsedJob, TemplateQuery};
+pub use self::files::{JobText, ParsedJob, StoredJobText, TemplateQuery};
 pub use self::nodes::{
     NodeList, NodeQuery, NodeReport, NodeState, PartitionReport, QosReport, ShareList, ShareReport,
 };
@@ -69,7 +69,7 @@ pub const WATCH: &str = "/meseta/v1/jobs/watch";
 pub const DEFAULTS: &str = "/meseta/v1/jobs/defaults";
 /// `GET` returns the JSON schema of job files.
 pub const SCHEMA: &str = "/meseta/v1/jobs/schema";
-/// `GET` with a [`JobQuery`] returns a [`JobText`].
+/// `GET` with a [`JobQuery`] returns a [`StoredJobText`].
 pub const FILE: &str = "/meseta/v1/jobs/file";
 /// `GET` with a [`TemplateQuery`] returns a [`JobText`].
 pub const TEMPLATE: &str = "/meseta/v1/jobs/template";
@@ -115,6 +115,8 @@ pub struct JobListQuery {
     pub state: Option<JobState>,
     /// List only jobs whose name or user contains this string (case-insensitive).
     pub search: Option<String>,
+    /// Return and count only the jobs of this type.
+    pub kind: Option<JobKind>,
 }
 
 /// Selects a page of the queue.
@@ -205,7 +207,7 @@ pub struct JobUpdate {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct JobDefaults {
-    /// The place in which a batch job works unless its submitter chooses another one.
+    /// The place in which a job works unless its submitter chooses another one.
     pub workplace: Workplace,
     /// Whether several people share the cluster. A job file then reads only the files of its project.
     pub has_teams: bool,
@@ -216,7 +218,7 @@ pub struct JobDefaults {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SubmitRequest {
-    /// The job file. `docs/job.schema.json` describes its fields.
+    /// The job file. `meseta job schema` describes its fields.
     #[serde(serialize_with = "JobFile::serialize_briefly", deserialize_with = "JobFile::deserialize_shared")]
     #[schema(value_type = Object)]
     pub job: JobFile,
@@ -247,6 +249,13 @@ pub struct SubmitRequest {
     /// Let the scheduler choose the job's `nodes`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spread: Option<TaskSpread>,
+    /// The version of the stored job from which the client has derived `job`. The request is refused if the job has another
+    /// version by now. The job retains its account and its inherited environment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub base_version: Option<u64>,
+    /// The volumes with data that the update may detach, by their names or host paths. The data is not destroyed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub detach_volumes: Vec<String>,
 }
 
 /// Processes to distribute evenly over as few agents as possible. The job's CPUs are those of one process, and the
@@ -290,6 +299,16 @@ pub struct ChangeRequest {
     /// A random idempotency key. If it matches the key of the job's last change, the request has no effect.
     #[serde(default)]
     pub token: Option<String>,
+    /// The volumes with data that a rollback may detach, by their names or host paths. The data is not destroyed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub detach_volumes: Vec<String>,
+}
+
+impl ChangeRequest {
+    /// Creates a request without a token.
+    pub fn new(name: JobId, action: JobAction) -> Self {
+        Self { name, action, token: None, detach_volumes: Vec::new() }
+    }
 }
 
 /// An action to apply to an existing job, such as `"stop"` or `{"scale": {"instances": 3}}`.
@@ -411,6 +430,9 @@ pub struct JobReceipt {
     /// Warns that the job could not start even on an idle cluster, or describes what the job takes over after
     /// a recovery.
     pub warning: Option<String>,
+    /// The fields that differ from the previous version, with their old and new values.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<String>,
 }
 
 /// The current state of a job.
@@ -650,6 +672,9 @@ pub struct JobSummary {
     pub held: bool,
     /// A human-readable explanation of why the job is waiting or has failed. Empty if there is none.
     pub message: String,
+    /// The application that the job belongs to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub application: Option<String>,
 }
 
 /// Explains how to rerun tasks of an array. Without `indices`, the advice has a placeholder.
@@ -695,6 +720,9 @@ pub struct JobTasks {
     /// The matching tasks, grouped by job or run name.
     #[schema(value_type = BTreeMap<String, Vec<TaskReport>>)]
     pub jobs: BTreeMap<JobId, Vec<TaskReport>>,
+    /// A job with a similar name, if nothing was found.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub similar: Option<JobId>,
 }
 
 /// A task that belongs to a job. If it has sidecars, these fields describe the main container.

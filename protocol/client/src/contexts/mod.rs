@@ -19,6 +19,14 @@ pub use local::{DEFAULT_PORT, LOCAL_ADDRESS_FILE, is_local_cluster, local_cluste
 /// Environment variable that selects a context for one shell.
 pub const VARIABLE: &str = "MESETA_CONTEXT";
 
+/// Environment variables that name the masters, in the order of their precedence.
+pub const MASTER_VARIABLES: [&str; 2] = ["MESETA_MASTER", "MESOS_MASTER"];
+
+/// Returns the masters that the environment names, as the user has written them.
+pub fn masters_in_environment() -> Option<String> {
+    MASTER_VARIABLES.iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+}
+
 /// Reason why no cluster can be selected, or the contexts cannot be changed.
 #[derive(Debug, thiserror::Error)]
 pub enum ContextError {

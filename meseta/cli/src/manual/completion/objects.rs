@@ -95,7 +95,7 @@ impl ObjectCompleter {
         let Ok(program) = crate::own_program() else { return String::new() };
         let mut command = Command::new(program);
         command.args(arguments).env("MESOS_MASTER_TIMEOUT", "1ms");
-        command.envs(self.master.iter().map(|master| ("MESOS_MASTER", master)));
+        command.envs(self.master.iter().map(|master| ("MESETA_MASTER", master)));
         command.envs(self.context.iter().map(|context| ("MESOS_CONTEXT", context)));
         let output = command.output().map(|output| output.stdout).unwrap_or_default();
         String::from_utf8_lossy(&output).into_owned()

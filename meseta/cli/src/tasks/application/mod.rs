@@ -3,6 +3,8 @@
 mod builder;
 mod compose_files;
 mod down;
+mod image_volumes;
+mod members;
 mod notices;
 mod pull;
 mod secrets;
@@ -13,6 +15,7 @@ mod wait;
 
 pub(super) use self::compose_files::ConvertArgs;
 pub(super) use self::down::DownArgs;
+pub(super) use self::members::{find_member, member_or};
 pub(super) use self::source::{ApplicationFlags, application_in_file};
 pub(crate) use self::source::{default_files, is_application_file};
 pub(super) use self::status::application_listing;

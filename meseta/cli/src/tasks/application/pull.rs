@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use api::application::{ApplicationPlan, MemberEffect};
 use api::job_file::{ALL_AGENTS, CommandLine, JobFile, JobId, JobKind};
-use api::jobs::{JobAction, SubmitRequest};
+use api::jobs::{JobAction, JobDetails, SubmitRequest};
 use clap::ValueEnum;
 use client::{Client, if_found};
 use protocol::container::{HOST_NETWORK, NO_NETWORK};
@@ -55,7 +55,7 @@ impl PullChoice {
 }
 
 /// Returns a job that pulls an image on one of the agents where another job can run.
-fn lookup_job(job: &JobFile, image: &str, team: &TeamName) -> JobFile {
+pub(super) fn lookup_job(job: &JobFile, image: &str, team: &TeamName) -> JobFile {
     let mut file = JobFile {
         title: Some("pull".to_owned()),
         team: Some(team.clone()),
@@ -81,6 +81,10 @@ fn lookup_job(job: &JobFile, image: &str, team: &TeamName) -> JobFile {
         file.queue.partitions.push(ALL_AGENTS.to_owned());
     }
     file
+}
+
+pub(super) fn lookup_request(file: JobFile) -> SubmitRequest {
+    SubmitRequest { default_user: Some(default_user()), ..SubmitRequest::new(file) }
 }
 
 /// Looks up each tag once, so that the jobs with one image get the same build.
@@ -120,31 +124,50 @@ impl<'a> TagLookup<'a> {
     }
 
     fn look_up(&self, job: &JobFile, image: &str) -> anyhow::Result<Option<String>> {
-        let file = lookup_job(job, image, &self.team);
-        let request = SubmitRequest { default_user: Some(default_user()), ..SubmitRequest::new(file) };
-        let name = self.client.submit_job(request.with_lease(LOOKUP_LEASE))?.name.exact();
-        let answer = self.await_answer(&name);
-        if_found(self.client.change_job(&name, JobAction::Remove { volumes: false }))?;
-        answer
+        let details = ImageLookup::start(self.client, lookup_job(job, image, &self.team))?.await_image()?;
+        let pinned = details.images.first().and_then(|image| image.rsplit_once('@'));
+        Ok(pinned.map(|(_, digest)| digest.to_owned()))
+    }
+}
+
+/// A submitted [`lookup_job`], which is removed together with this value.
+pub(super) struct ImageLookup<'a> {
+    client: &'a Client,
+    pub(super) name: JobId,
+}
+
+impl<'a> ImageLookup<'a> {
+    pub(super) fn start(client: &'a Client, file: JobFile) -> anyhow::Result<Self> {
+        let request = SubmitRequest { require_fit: true, ..lookup_request(file) };
+        let name = client.submit_job(request.with_lease(LOOKUP_LEASE))?.name.exact();
+        Ok(Self { client, name })
     }
 
     /// Waits for the whole download, so that no task is stopped for a build whose layers cannot be had.
-    fn await_answer(&self, name: &JobId) -> anyhow::Result<Option<String>> {
+    pub(super) fn await_image(&self) -> anyhow::Result<JobDetails> {
         let start = self.client.clock().now();
         loop {
-            let details = self.client.job(name)?;
+            let details = self.client.job(&self.name)?;
             if let Some(task) = details.tasks.iter().find(|task| task.started_at.or(task.ended_at).is_some())
             {
                 // The image need not contain the command.
                 let has_image =
                     task.started_at.is_some() || task.reason == Some(Reason::CommandExecutorFailed);
                 ensure!(has_image, "{}", single_line(&task.message));
-                let pinned = details.images.first().and_then(|image| image.rsplit_once('@'));
-                return Ok(pinned.map(|(_, digest)| digest.to_owned()));
+                return Ok(details);
             }
             let limit = if details.tasks.is_empty() { QUEUE_LIMIT } else { LOOKUP_LEASE };
             ensure!(self.client.clock().now().since(start) < limit, "{}", headline(&details.summary));
             self.client.pause();
+        }
+    }
+}
+
+impl Drop for ImageLookup<'_> {
+    fn drop(&mut self) {
+        if let Err(error) = if_found(self.client.change_job(&self.name, JobAction::Remove { volumes: false }))
+        {
+            print_progress("up", &format!("cannot remove the job {}: {error}", self.name));
         }
     }
 }

@@ -12,7 +12,7 @@ use protocol::TeamName;
 
 use crate::exit::{invalid_flag, usage};
 use crate::output::snippets::FaultyJobFile;
-use crate::tasks::flags::read_description;
+use crate::tasks::flags::{note_missing_units, read_description};
 use crate::tasks::project::ReadPermission;
 
 const APPLICATION: &str = "Application";
@@ -207,6 +207,7 @@ impl ApplicationFlags {
         let files = self.read_toml(paths)?;
         let read = if extent == ReadExtent::Identity { files.identity() } else { files.application() };
         let mut application = read.map_err(explain)?;
+        application.jobs.iter().for_each(note_missing_units);
         let directory = std::path::absolute(&paths[0])?.with_file_name("").canonicalize()?;
         if application.name.is_empty() {
             application.name = directory.file_name().unwrap_or_default().to_string_lossy().into_owned();

@@ -13,6 +13,7 @@ use clap::Args;
 use client::Client;
 use protocol::notation::ByteSize;
 
+use super::image_volumes;
 use super::pull::{PullChoice, TagLookup};
 use super::secrets::LocalSecrets;
 use super::source::{ApplicationFlags, LoadedApplication, ReadExtent, explain, request_name};
@@ -20,6 +21,7 @@ use super::wait::ApplicationWait;
 use crate::commands::common::time_limit;
 use crate::exit::{self, usage};
 use crate::output::{print, print_note, print_progress, single_line};
+use crate::tasks::changes::{DetachFlag, difference};
 use crate::tasks::file_sources::read_file_sources;
 use crate::tasks::flags::{UploadMode, Uploader};
 use crate::tasks::job::{JobReportArgs, plan_text};
@@ -72,6 +74,8 @@ pub struct UpArgs {
     #[arg(long, value_enum, value_name = "WHEN", default_value = "policy")]
     pull: PullChoice,
     #[command(flatten)]
+    detach: DetachFlag,
+    #[command(flatten)]
     reading: ReadFlags,
     #[command(flatten)]
     source: ApplicationFlags,
@@ -88,7 +92,7 @@ pub(super) fn change_line(change: &MemberChange) -> String {
         MemberEffect::Stopped => "is stopped, and keeps its volumes",
         MemberEffect::Removed => "is removed",
     };
-    format!("job {} {effect}\n", change.name)
+    format!("job {} {effect}\n{}", change.name, difference(&change.changes))
 }
 
 fn preview(plan: &ApplicationPlan, of_secrets: &[String]) -> String {
@@ -156,9 +160,11 @@ impl UpArgs {
             pulled: BTreeMap::new(),
             default_user: Some(default_user()),
             own_secrets: secrets.names().cloned().collect(),
+            detach_volumes: self.detach.detach_volume.clone(),
         };
         let present = client.find_application(&request.name)?.map(|status| status.jobs).unwrap_or_default();
         request.remove = self.choose_removals(&loaded, &present);
+        image_volumes::retain_mounts(&client, &mut request, &present)?;
         warn_of_shared_data(&client, &request, &present)?;
         // A new secret restarts services, so nothing is stored before the scheduler has checked all jobs.
         let plan = client.plan_application(&request).inspect_err(|refusal| {
@@ -188,7 +194,11 @@ impl UpArgs {
         for job in &pulling {
             request.pulled.insert(job.name.to_string(), lookup.digests(job)?);
         }
-        if !request.pulled.is_empty() {
+        let mut starting = image_volumes::starting_services(&request.jobs, &plan, &pulling);
+        secrets.take_logins(&starting).store(&client, &team)?;
+        starting.retain(|job| self.wait || image_volumes::can_look_up_now(&client, &team, job));
+        image_volumes::add_mounts(&client, &team, &starting, &mut request)?;
+        if !request.pulled.is_empty() || !starting.is_empty() {
             client.plan_application(&request)?;
         }
         secrets.store(&client, &team)?;

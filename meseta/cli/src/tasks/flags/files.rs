@@ -41,6 +41,33 @@ pub(in crate::tasks) fn read_description(path: &Path) -> io::Result<String> {
     }
 }
 
+/// Explains how to run a file whose name shows that it is source code.
+fn advice_for_source_code(path: &Path) -> Option<String> {
+    if ["Dockerfile", "Containerfile"].contains(&path.file_name()?.to_str()?) {
+        return Some("to build and run it, name its directory as 'build' in a Compose file: see 'meseta help services/compose'".to_owned());
+    }
+    let interpreter = match path.extension()?.to_str()? {
+        "py" => "python3",
+        "sh" | "bash" | "sbatch" | "slurm" => "bash",
+        "R" | "r" => "Rscript",
+        "jl" => "julia",
+        "js" | "mjs" | "ts" => "node",
+        "rb" => "ruby",
+        "pl" => "perl",
+        "php" => "php",
+        "lua" => "lua",
+        "m" => "octave",
+        "go" => "go run",
+        "java" => "java",
+        "ipynb" => "jupyter execute",
+        _ => return None,
+    };
+    Some(format!(
+        "to run it, put its command after --, as in 'meseta submit -- {interpreter} {}'",
+        path.display()
+    ))
+}
+
 /// The content of a job file, which flags may still complete.
 pub(super) struct JobSource<'a> {
     path: &'a Path,
@@ -64,7 +91,13 @@ impl<'a> JobSource<'a> {
         if text.starts_with("#!") {
             return Err(usage(format!("{shown} is a script, not a job file; put -- before it")));
         }
-        match JobFile::parse_incomplete(&text) {
+        let parsed = JobFile::parse_incomplete(&text);
+        if !parsed.as_ref().is_ok_and(|file| *file != JobFile::default())
+            && let Some(advice) = advice_for_source_code(path)
+        {
+            return Err(usage(format!("{shown} is not a job file; {advice}")));
+        }
+        match parsed {
             Ok(mut spec) => {
                 let mut reads = LocalReads::default();
                 read_file_sources(&mut spec, path.parent().unwrap_or(path), &mut reads)?;
@@ -130,18 +163,23 @@ pub(super) fn words_of(command: &CommandLine) -> Vec<&str> {
 
 /// Returns a word of a job's command that names a file or a program which this process finds, but a sandbox lacks.
 pub(super) fn missing_local_file(spec: &JobFile) -> Option<&str> {
-    let words = words_of(spec.command.as_ref().filter(|_| spec.image.is_none())?);
+    let words = words_of(spec.command.as_ref()?);
     let program = *words.first()?;
     let is_in = |search: &OsStr| std::env::split_paths(search).any(|path| path.join(program).is_file());
-    let is_searched = !program.contains('/') && !spec.env.contains_key("PATH");
+    let is_searched = spec.image.is_none() && !program.contains('/') && !spec.env.contains_key("PATH");
     if is_searched && is_in(&std::env::var_os("PATH")?) && !is_in(OsStr::new(SYSTEM_PATH)) {
         return Some(program);
     }
     if spec.cwd.is_some() || !spec.fetch.is_empty() {
         return None;
     }
-    let is_script = |word: &str| spec.scripts.contains_key(word.trim_start_matches("./"));
-    words.into_iter().find(|word| !word.starts_with('/') && Path::new(word).is_file() && !is_script(word))
+    let is_provided = |word: &str| {
+        let path = word.trim_start_matches("./");
+        let mut provided =
+            spec.files.iter().map(|file| &file.path).chain(spec.volumes.iter().map(|volume| &volume.path));
+        spec.scripts.contains_key(path) || provided.any(|own| Path::new(path).starts_with(own))
+    };
+    words.into_iter().find(|word| !word.starts_with('/') && Path::new(word).is_file() && !is_provided(word))
 }
 
 /// Returns advice for a job that has not started, if its program may be meant as an image or as a shell command.

@@ -1,15 +1,18 @@
 //! The flags that describe a job. `run`, `submit` and `plan` flatten [`TaskFlags`], so each flag has one
 //! meaning.
 //!
-//! A job starts empty, as a job file, or as an imported task group. The flags then override its fields.
+//! A job starts empty, as a job file, as an imported task group, or as the stored job that it updates. The flags then override its fields.
 
 mod files;
 mod queue;
 mod script;
+mod sizes;
 mod steps;
 mod task_group;
 #[cfg(test)]
 mod tests;
+mod unset;
+mod update;
 mod upload;
 mod values;
 mod workplace;
@@ -33,6 +36,8 @@ use protocol::{JobClass, Resources, Scalar};
 
 use self::files::JobSource;
 pub(super) use self::files::{program_advice, read_description};
+pub(super) use self::sizes::note_missing_units;
+pub(super) use self::update::UpdateFlags;
 use self::upload::UploadFlags;
 pub(super) use self::upload::{UploadMode, Uploader};
 pub(super) use self::values::{Assignments, parse_time_limit, parse_variables};
@@ -143,7 +148,7 @@ pub(super) struct TaskFlags {
     pull_secret: Option<String>,
     /// Make the image read-only, except /tmp and its volumes
     #[arg(long, help_heading = CONTAINER)]
-    read_only: bool,
+    read_only: Option<bool>,
     /// Mount a named volume that keeps its data, an absolute path of the host, or 'tmpfs'; may be repeated
     #[arg(short, long, value_name = "SOURCE:PATH[:ro]", value_parser = values::parse_volume, help_heading = CONTAINER)]
     volume: Vec<VolumeSpec>,
@@ -186,6 +191,9 @@ pub(super) struct TaskFlags {
     /// The local files that the job file has read.
     #[arg(skip)]
     reads: RefCell<LocalReads>,
+    /// Whether the flags change a stored job, which has received its defaults already.
+    #[arg(skip)]
+    is_update: bool,
 }
 
 /// The flags that make a job a service or a scheduled job. Such a job does not end, so `run` lacks them.
@@ -316,7 +324,8 @@ impl TaskFlags {
     fn set_default_cpus(&self, spec: &mut JobFile, client: &client::Client) {
         let mut resources = self.resources.iter().flat_map(|resources| resources.iter());
         let names_cpus = self.cpus.is_some() || resources.any(|resource| &*resource.name == "cpus");
-        let has_file = self.job_file.is_some() || self.script.is_some() || self.task_group.is_some();
+        let has_file =
+            self.is_update || self.job_file.is_some() || self.script.is_some() || self.task_group.is_some();
         let has_fair_cpus = spec.takes_fair_size() && !spec.resources.gpus.is_zero();
         let is_sized_for_steps = spec.steps.is_some() && !spec.resources.cpus.is_default();
         if names_cpus || is_sized_for_steps || has_fair_cpus || has_file || spec.kind() == JobKind::Service {
@@ -335,6 +344,7 @@ impl TaskFlags {
         }
         let Some(path) = &self.job_file else { return Ok(None) };
         let file = JobSource::read(path)?;
+        note_missing_units(&file.spec);
         self.reads.replace(file.reads.clone());
         Ok(Some(file))
     }
@@ -369,6 +379,7 @@ impl TaskFlags {
             let on = if spec.kind() == JobKind::Batch { ends.into() } else { [].into() };
             spec.notify.push(NotifyRule { to: to.clone(), on });
         }
+        self.check_units()?;
         self.apply_resources(spec)?;
         self.apply_steps(spec)?;
         self.place.apply(spec);
@@ -415,7 +426,7 @@ impl TaskFlags {
         set_optional(&mut spec.pull_secret, &self.pull_secret);
         set_optional(&mut spec.cwd, &self.cwd);
         set(&mut spec.force_pull, &self.pull.map(|when| when == PullOccasion::Always));
-        spec.read_only |= self.read_only;
+        set(&mut spec.read_only, &self.read_only);
         spec.volumes.extend_from_slice(&self.volume);
         for (path, secret) in Assignments::merge(&self.secret_volume) {
             spec.volumes.push(VolumeSpec { path, secret: Some(secret), ..VolumeSpec::default() });

@@ -12,6 +12,8 @@ struct Line {
     task: TaskFlags,
     #[command(flatten)]
     lifetime: LifetimeFlags,
+    #[command(flatten)]
+    update: UpdateFlags,
 }
 
 fn parse(words: &[&str]) -> Line {
@@ -64,6 +66,8 @@ fn flags_set_the_fields_of_the_file() {
 fn mistakes_are_rejected_with_advice() {
     for (flag, advice) in [
         ("--timeout=5secs", "--time_limit=5secs"),
+        ("--mem=4", "add a unit: 4GB"),
+        ("--gpu_mem=24", "add a unit: 24GB"),
         ("--resources=cpu:1", "unknown resource 'cpu'"),
         ("--resources=cpus(db):1", "use --role"),
         ("--class=service", "only for a service"),
@@ -110,4 +114,46 @@ fn local_file_that_a_sandbox_lacks_is_detected() {
     assert_eq!(files::missing_local_file(&spec), Some("Cargo.toml"));
     spec.cwd = Some("/project".to_owned());
     assert_eq!(files::missing_local_file(&spec), None);
+}
+
+const STORED: &str = "name = 'db'
+type = 'service'
+image = 'db:1'
+instances = 1
+network = 'bridge'
+read_only = true
+resources.mem = '1GB'
+env = { A = 'a', B = 'b' }
+constraints = ['rack == r1']
+health = {}
+ports = [{ name = 'sql', service_port = 15432, container_port = 5432 }]
+volumes = [{ path = '/data', name = 'orders', size = '5GB' }]";
+
+fn updated(flags: &[&str]) -> anyhow::Result<JobFile> {
+    let mut line = parse(flags);
+    line.task.updated_job(&JobFile::parse(STORED).unwrap(), &line.update, &line.lifetime, &[])
+}
+
+#[test]
+fn update_changes_only_what_its_flags_name() {
+    for (flags, old, new) in [
+        (&["--image=db:2"][..], "db:1", "db:2"),
+        (&["--volume=orders:/data", "--publish=15432:5432", "--constraint=rack == r1"], "", ""),
+        (&["--env=B=c"], "'b'", "'c'"),
+        (&["--secret_env=B=s"], ", B = 'b' }", "}\nsecrets.B = 's'"),
+        (&["--publish=6000:5432"], "15432", "6000"),
+        (&["--publish=81:80"], "5432 }", "5432 }, { service_port = 81, container_port = 80 }"),
+        (&["--volume=other:/data"], "'orders', size = '5GB'", "'other'"),
+        (&["--constraint=rack == r2"], "r1", "r2"),
+        (&["--read_only=false"], "true", "false"),
+        (&["--unset=env.A"], "A = 'a',", ""),
+        (&["--unset=mem"], "resources.mem", "#"),
+        (&["--unset=publish.15432"], "health = {}\nports", "#"),
+        (&["--detach_volume=orders"], "volumes", "#"),
+    ] {
+        assert_eq!(updated(flags).unwrap(), JobFile::parse(&STORED.replace(old, new)).unwrap(), "{flags:?}");
+    }
+    for flag in ["--unset=env.C", "--unset=type", "--unset=", "--detach_volume=ordres"] {
+        assert!(updated(&[flag]).unwrap_err().to_string().contains("has no such"), "{flag}");
+    }
 }

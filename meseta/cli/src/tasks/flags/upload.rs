@@ -84,7 +84,11 @@ impl TaskFlags {
             print_note("the job works in your directory, so its results need not be copied");
             spec.results.clear();
         }
-        if spec.project.is_some() {
+        if spec.project.is_some() && self.is_update {
+            print_note(
+                "the job keeps its uploaded code; add --workplace=upload to send the current directory",
+            );
+        } else if spec.project.is_some() {
             print_note(
                 "the job uses an earlier upload; remove 'project' from its file to upload your changes",
             );
@@ -191,7 +195,7 @@ impl<'a> Uploader<'a> {
             let tree = FileTree::scan(Path::new(path), TreeKind::Attachment, self.limit)?;
             let base = PathBuf::from(fetch.output_file.take().unwrap_or_else(|| ".".to_owned()));
             fetch.uri = self.send_tree(&format!("'{path}'"), &tree, &base)?.to_uri();
-            fetch.output_file = Some(".meseta-directory.tar".to_owned());
+            fetch.output_file = Some(directory_archive(&base.to_string_lossy()));
             return Ok(());
         }
         if metadata.len() > self.limit.bytes() {
@@ -235,6 +239,11 @@ impl<'a> Uploader<'a> {
             }
         }
     }
+}
+
+/// Returns the name of the archive of a directory. An update finds the earlier copy of that directory by this name.
+pub(super) fn directory_archive(name: &str) -> String {
+    format!(".meseta-directory-{:.16}.tar", ChunkHash::of(name.as_bytes()).to_string())
 }
 
 /// Makes results of the output files inside the project, which would otherwise stay on the agents.

@@ -9,6 +9,7 @@ use nix::unistd::{AccessFlags, access};
 use super::{TaskFlags, files, set_optional};
 use crate::exit::usage;
 use crate::output::print_note;
+use crate::tasks::project::FileTree;
 use crate::tasks::scheduler::{own_user, with_patience};
 use crate::tasks::workplace::{can_share_directory, share_workplace};
 
@@ -60,6 +61,10 @@ impl WorkplaceFlags {
         self.workplace.is_some() || self.export.is_some()
     }
 
+    pub(super) fn names_place(&self) -> bool {
+        self.workplace.is_some()
+    }
+
     pub(super) fn apply(&self, spec: &mut JobFile) {
         set_optional(&mut spec.workplace, &self.workplace);
         let mut streams = spec.streams.take().unwrap_or_default();
@@ -86,6 +91,9 @@ impl TaskFlags {
     ) -> anyhow::Result<()> {
         check_local_account(&request.job, client)?;
         warn_of_relative_host_paths(&request.job);
+        if self.retains_workplace(&request.job, program) {
+            return Ok(());
+        }
         self.set_default_cpus(&mut request.job, client);
         let in_place = files::with_program_in_place(&request.job, program);
         let workplace = match in_place.workplace {
@@ -150,7 +158,22 @@ impl TaskFlags {
         let has_scripts = self.job_file.is_some() && !spec.scripts.is_empty();
         let mut paths = spec.volumes.iter().map(|volume| &volume.path);
         let has_files = has_scripts || paths.any(|path| !path.starts_with('/'));
-        spec.kind() != JobKind::Batch || has_containers || has_files || has_other_account(spec)
+        self.is_self_contained(spec) || has_containers || has_files || has_other_account(spec)
+    }
+
+    /// Reports whether a service or a scheduled job has its code without the user's directory. People deploy files and
+    /// images from any directory, so these get the directory only if their command names something in it.
+    fn is_self_contained(&self, spec: &JobFile) -> bool {
+        // A server that is started in the home directory must not publish the keys there by default.
+        let is_plain_command = !is_outside_project()
+            && self.job_file.is_none()
+            && !self.is_update
+            && spec.image.is_none()
+            && spec.cwd.is_none();
+        // The image of a file may have been built from this directory.
+        let is_packaged = self.job_file.is_some() && spec.image.is_some();
+        let needs_directory = is_plain_command || (!is_packaged && files::missing_local_file(spec).is_some());
+        spec.kind() != JobKind::Batch && !needs_directory
     }
 }
 
@@ -189,6 +212,10 @@ fn warn_of_relative_host_paths(spec: &JobFile) {
     }
 }
 
+fn is_outside_project() -> bool {
+    std::env::current_dir().ok().is_none_or(|current| FileTree::exposes_home(&current))
+}
+
 /// Returns the default of the cluster, if the job can work there.
 fn default_workplace(spec: &JobFile, client: &Client, attendance: Attendance) -> anyhow::Result<Workplace> {
     let defaults = if attendance == Attendance::Attached {
@@ -201,6 +228,7 @@ fn default_workplace(spec: &JobFile, client: &Client, attendance: Attendance) ->
             print_note("a job with --cwd gets no copy of your project unless you add --workplace=upload");
             Workplace::Sandbox
         }
+        Workplace::Upload if spec.kind() != JobKind::Batch && is_outside_project() => Workplace::Sandbox,
         Workplace::Shared if spec.image.is_some() || !spec.fetch.is_empty() => Workplace::Sandbox,
         Workplace::Shared if !can_share_directory(spec) => Workplace::Sandbox,
         possible => possible,
@@ -210,10 +238,13 @@ fn default_workplace(spec: &JobFile, client: &Client, attendance: Attendance) ->
 /// Points to the other places if a job starts in an empty sandbox by default, but seems to need a local file.
 fn warn_of_local_file(spec: &JobFile) {
     if spec.workplace.is_none()
-        && spec.kind() == JobKind::Batch
         && let Some(file) = files::missing_local_file(spec)
     {
-        let remedy = "add --workplace=shared if the hosts share your file system, or else --workplace=upload";
+        let remedy = if spec.image.is_some() {
+            "unless the image has that file, add --workplace=upload"
+        } else {
+            "add --workplace=shared if the hosts share your file system, or else --workplace=upload"
+        };
         print_note(&format!(
             "the job gets neither your files nor your PATH, and may not find '{file}'; {remedy}"
         ));

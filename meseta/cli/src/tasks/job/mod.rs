@@ -10,7 +10,9 @@ mod wait;
 use std::process::ExitCode;
 
 use api::job_file::{JobKind, SCHEMA, Written};
-use api::jobs::{JobAction, JobAdjustment, JobId, JobReceipt, JobSelector, SignalScope, TaskSignal};
+use api::jobs::{
+    ChangeRequest, JobAction, JobAdjustment, JobId, JobReceipt, JobSelector, SignalScope, TaskSignal,
+};
 use clap::{Args, Subcommand, ValueEnum};
 use client::Client;
 use protocol::JobClass;
@@ -25,7 +27,8 @@ pub(crate) use self::show::job_listing;
 pub(super) use self::show::{headline, jobs_table, plan_text};
 pub(super) use self::wait::wait_until_stopped;
 pub(super) use self::wait::{AwaitedJob, exit_status, replacement_of, wait_for_all, wait_for_status};
-use super::application::{application_in_file, application_listing};
+use super::application::{application_in_file, application_listing, find_member, member_or};
+use super::changes::{DetachFlag, difference};
 use super::lookup::split_index;
 use super::scheduler::SchedulerArgs;
 use crate::exit::{self, not_found, usage};
@@ -90,6 +93,8 @@ pub enum DailyCommand {
         #[arg(value_name = "VERSION")]
         target: Option<u64>,
         #[command(flatten)]
+        detach: DetachFlag,
+        #[command(flatten)]
         change: JobChangeArgs,
     },
     /// Kill all of a job's tasks, but keep its history and volumes
@@ -108,8 +113,9 @@ impl DailyCommand {
             Self::Status { name: None, view } => view.show(job_listing),
             Self::Status { name: Some(name), view } => view.show_status(&name),
             Self::Wait { names, report } => {
-                let jobs = Vec::from_iter(names.into_iter().map(|name| AwaitedJob { name, version: None }));
-                wait_for_all(&report.connect()?, &jobs, report.format())
+                let client = report.connect()?;
+                let awaited = |name| AwaitedJob { name: member_or(&client, name), version: None };
+                wait_for_all(&client, &Vec::from_iter(names.iter().map(awaited)), report.format())
             }
             Self::Scale { name, count, change } => {
                 change.apply(&[name], JobAction::Scale { instances: count }, "is being scaled")
@@ -122,7 +128,8 @@ impl DailyCommand {
             Self::Restart { names, change, .. } => {
                 change.apply(&names, JobAction::Restart, "is being restarted")
             }
-            Self::Rollback { name, target, change } => {
+            Self::Rollback { name, target, detach, mut change } => {
+                change.detach = detach;
                 change.apply(&[name], JobAction::Rollback { version: target }, "is being rolled back")
             }
             Self::Stop { names, change } => change.stop(&names),
@@ -307,6 +314,9 @@ pub struct JobChangeArgs {
     wait: bool,
     #[command(flatten)]
     report: JobReportArgs,
+    /// Only a rollback has this flag.
+    #[arg(skip)]
+    detach: DetachFlag,
 }
 
 impl JobCommand {
@@ -314,7 +324,9 @@ impl JobCommand {
         match self {
             Self::List { view } => view.show(job_listing),
             Self::History { name: None, view } => view.show(show::ended_jobs),
-            Self::History { name: Some(name), view } => view.show(|client| show::versions(client, &name)),
+            Self::History { name: Some(name), view } => {
+                view.show(|client| show::versions(client, &member_or(client, &name)))
+            }
             Self::Set { names, priority, time_limit, class, qos, change } => {
                 let time_limit_ms = time_limit.map(|limit| limit.0.as_millis() as u64);
                 let adjustment = JobAdjustment { priority, time_limit_ms, class, qos };
@@ -338,7 +350,8 @@ impl JobCommand {
             }
             Self::Init(arguments) => arguments.run(),
             Self::File { name, scheduler } => {
-                print(&scheduler.connect()?.job_file(&name)?.text);
+                let client = scheduler.connect()?;
+                print(&client.job_file(&member_or(&client, &name))?.text);
                 Ok(ExitCode::SUCCESS)
             }
             Self::Schema => {
@@ -367,8 +380,10 @@ impl JobViewArgs {
                     result => return result,
                 },
             };
-            let status = client.find_application(of_file.as_ref().unwrap_or(name))?.ok_or(missing)?;
-            application_listing(client, &status)
+            match client.find_application(of_file.as_ref().unwrap_or(name))? {
+                Some(status) => application_listing(client, &status),
+                None => show::status(client, &find_member(client, name).ok_or(missing)?, &self.list),
+            }
         })
     }
 
@@ -400,18 +415,28 @@ impl JobChangeArgs {
         let format = self.report.format();
         let mut awaited = Vec::new();
         for name in names {
+            // A repeated removal must not continue with another job.
+            let is_removal = matches!(action, JobAction::Remove { .. });
+            let name = &if is_removal { name.clone() } else { member_or(&client, name) };
             super::volume::announce_loss_by(&client, name, action)?;
-            let (target, receipt) = request_change(&client, name, action)?;
+            let (target, receipt) = request_change(&client, name, action, &self.detach)?;
             if let Some(warning) = &receipt.warning {
                 print_note(warning);
             }
             if !self.wait {
                 let subject = selected_tasks(&target, &receipt.name, receipt.number)
                     .unwrap_or_else(|| format!("job {}", receipt.name));
-                print(&format.structured(&receipt).unwrap_or_else(|| format!("{subject} {effect}\n")));
-            } else if matches!(action, JobAction::Remove { .. }) {
+                print(
+                    &format
+                        .structured(&receipt)
+                        .unwrap_or_else(|| format!("{subject} {effect}\n{}", difference(&receipt.changes))),
+                );
+            } else if is_removal {
                 wait_until_stopped(&client, &receipt.name.exact())?;
             } else {
+                for line in difference(&receipt.changes).lines().filter(|_| format.is_table()) {
+                    print_note(line.trim());
+                }
                 let deploys =
                     matches!(action, JobAction::Rollback { .. } | JobAction::Restart | JobAction::Promote);
                 awaited.push(AwaitedJob {
@@ -426,7 +451,7 @@ impl JobChangeArgs {
     fn stop(&self, names: &[JobId]) -> anyhow::Result<ExitCode> {
         let client = self.report.connect()?;
         for name in names {
-            stop(&client, name, self.wait, self.report.format())?;
+            stop(&client, &member_or(&client, name), self.wait, self.report.format())?;
         }
         Ok(ExitCode::SUCCESS)
     }
@@ -434,8 +459,16 @@ impl JobChangeArgs {
 
 /// Changes a job, or else the array task that a name such as `sweep.3` stands for. Returns the name that the scheduler
 /// has accepted, and its receipt.
-fn request_change(client: &Client, name: &JobId, action: JobAction) -> anyhow::Result<(JobId, JobReceipt)> {
-    let unknown = match client.change_job(name, action) {
+fn request_change(
+    client: &Client,
+    name: &JobId,
+    action: JobAction,
+    detach: &DetachFlag,
+) -> anyhow::Result<(JobId, JobReceipt)> {
+    let detach_volumes = detach.detach_volume.clone();
+    let unknown = match client
+        .request_change(ChangeRequest { detach_volumes, ..ChangeRequest::new(name.clone(), action) })
+    {
         Err(error) if error.is_not_found() => error,
         result => return Ok((name.clone(), result?)),
     };
@@ -464,7 +497,7 @@ fn request_change(client: &Client, name: &JobId, action: JobAction) -> anyhow::R
 
 /// Stops a job and reports it. With `wait`, it returns when the tasks have ended.
 fn stop(client: &Client, name: &JobId, wait: bool, format: Format) -> anyhow::Result<()> {
-    let (target, receipt) = request_change(client, name, JobAction::Stop)?;
+    let (target, receipt) = request_change(client, name, JobAction::Stop, &DetachFlag::default())?;
     if let Some(warning) = &receipt.warning {
         print_note(warning);
     }

@@ -104,7 +104,7 @@ impl LogsArgs {
             } else if client.find_job(&id)?.is_none() && client.find_application(&id)?.is_some() {
                 self.applications.push(id);
             } else {
-                self.names.push(name);
+                self.names.push(super::application::member_or(client, &id).to_string());
             }
         }
         Ok(())

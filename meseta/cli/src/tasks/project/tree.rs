@@ -104,6 +104,14 @@ impl FileTree {
         }
     }
 
+    /// Reports whether the upload of a directory, given by its real path, would contain the user's whole home directory.
+    pub(in crate::tasks) fn exposes_home(root: &Path) -> bool {
+        let home = std::env::home_dir().and_then(|home| home.canonicalize().ok());
+        let is_home = root.parent().is_none() || home.is_some_and(|home| home.starts_with(root));
+        // The home of a task is its sandbox, and a job may submit its own project again.
+        is_home && !root.join(IGNORE_FILE).exists() && !root.join(STAMPS_FILE).exists()
+    }
+
     /// Lists a directory.
     ///
     /// # Errors
@@ -111,10 +119,7 @@ impl FileTree {
     pub(in crate::tasks) fn scan(directory: &Path, kind: TreeKind, limit: ByteSize) -> anyhow::Result<Self> {
         let root =
             directory.canonicalize().with_context(|| format!("cannot upload {}", directory.display()))?;
-        let home = std::env::home_dir().and_then(|home| home.canonicalize().ok());
-        let is_home = root.parent().is_none() || home.is_some_and(|home| home.starts_with(&root));
-        // The home of a task is its sandbox, and a job may submit its own project again.
-        if is_home && !root.join(IGNORE_FILE).exists() && !root.join(STAMPS_FILE).exists() {
+        if Self::exposes_home(&root) {
             return Err(usage(format!(
                 "not uploading {}, because that would include your whole home directory with its keys; change to \
                  your project's directory, or add --workplace=sandbox if the job needs no files",

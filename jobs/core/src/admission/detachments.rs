@@ -1,0 +1,91 @@
+//! Refuses an update after which a job would run without its data, unless the caller asks for exactly that.
+//!
+//! This concerns named volumes and host paths. The volumes and disks of single instances cannot be detached at all.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use api::job_file::limits::MAX_LIST_ITEMS;
+use api::job_file::{JobKind, JobSpec, VolumeSpec};
+
+use super::Admission;
+use super::submissions::Submission;
+use crate::answers::Refusal;
+use crate::store::JobOrigin;
+
+/// Maximum number of mounts that a refusal describes.
+const MAX_DESCRIBED_MOUNTS: usize = 10;
+
+/// Returns the mounted directory of the host, or of the named volume.
+fn mounted_directory(volume: &VolumeSpec) -> &Path {
+    Path::new(volume.host_path.as_deref().or(volume.subpath.as_deref()).unwrap_or_default())
+}
+
+/// Reports whether a new version still mounts the files of an earlier mount, at whichever path.
+fn retains(spec: &JobSpec, earlier: &VolumeSpec) -> bool {
+    let name = spec.volume_name(earlier);
+    spec.task.all_volumes().any(|volume| {
+        mounted_directory(earlier) == mounted_directory(volume) && spec.volume_name(volume) == name
+    })
+}
+
+impl Admission<'_> {
+    /// Returns the mounts with data that a job has, also if it is stopped, and that a submission lacks.
+    fn lost_mounts(&self, submission: &Submission) -> Vec<&VolumeSpec> {
+        let spec = &submission.spec;
+        let Some(old) = self.tables.find_current(&spec.name).map(|version| &version.spec) else {
+            return Vec::new();
+        };
+        let has_same_mounts = |other: &JobSpec| other.task.all_volumes().eq(spec.task.all_volumes());
+        // A batch job with a used name is another job. An unfinished update must always have a way back.
+        if spec.kind() == JobKind::Batch
+            || has_same_mounts(old)
+            || self.tables.fallback(&spec.name).is_some_and(|stable| has_same_mounts(&stable.spec))
+        {
+            return Vec::new();
+        }
+        // Marathon's clients could not give their consent, and a shared workplace is the user's own directory.
+        let guards_host_paths = submission.origin == JobOrigin::Native
+            && !old.task.is_shared()
+            && self.tables.jobs[&spec.name].stable.is_some();
+        let is_used = |volume: &VolumeSpec| match old.volume_name(volume) {
+            Some(name) => self.queue.sites.volumes.named_claim(&name).is_some_and(|claim| claim.created),
+            None => guards_host_paths,
+        };
+        old.task.all_volumes().filter(|volume| is_used(volume) && !retains(spec, volume)).collect()
+    }
+
+    /// Checks that the caller has named each volume with data that the submissions detach.
+    pub(super) fn check_detachments(&self, submissions: &[Submission]) -> Result<(), Refusal> {
+        let consent = &self.requester.detached_volumes;
+        if consent.len() > MAX_LIST_ITEMS {
+            return Err(Refusal::Invalid(format!("an update can detach at most {MAX_LIST_ITEMS} volumes")));
+        }
+        let mut mounts = Vec::new();
+        let mut flags = BTreeSet::new();
+        for submission in submissions {
+            let spec = &submission.spec;
+            for volume in self.lost_mounts(submission) {
+                if let Some(source) = volume.data_source()
+                    && mounts.len() < MAX_DESCRIBED_MOUNTS
+                    && !consent.iter().any(|text| spec.is_source_of(volume, text))
+                {
+                    mounts.push(format!(
+                        "the volume '{source}' from {} of the job '{}'",
+                        volume.path, spec.name
+                    ));
+                    flags.insert(format!("--detach_volume={source}"));
+                }
+            }
+        }
+        if mounts.is_empty() {
+            return Ok(());
+        }
+        Err(Refusal::Conflict(format!(
+            "nothing was changed, because the update would detach {}. Keep the mount, or add {} to run without that \
+             data, which is not destroyed",
+            mounts.join(" and "),
+            Vec::from_iter(flags).join(" ")
+        )))
+    }
+}
