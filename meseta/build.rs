@@ -2,14 +2,18 @@
 //! repository.
 //! `SOURCE_DATE_EPOCH` sets another time, for reproducible builds.
 //!
-//! Also lists the files of the web interface, which become a part of the program.
+//! Also lists the files of the web interface and converts the manual, which both become a part of the program.
+
+mod embedded_manual;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::UNIX_EPOCH;
 
 fn main() {
-    list_web_files().expect("the directory web must be readable");
+    let output = PathBuf::from(std::env::var_os("OUT_DIR").expect("cargo must set OUT_DIR"));
+    let of_manual = embedded_manual::convert(&output).expect("the directory docs must be readable");
+    list_web_files(&output, of_manual).expect("the directory web must be readable");
     let git = |arguments: &[&str]| {
         let output =
             Command::new("git").args(arguments).output().ok().filter(|output| output.status.success());
@@ -31,10 +35,9 @@ fn main() {
     println!("cargo::rustc-env=MESETA_GIT_BRANCH={}", git(&["rev-parse", "--symbolic-full-name", "HEAD"]));
 }
 
-/// Writes `web_files.rs`, an expression with all files of `web/` that browsers load.
-fn list_web_files() -> std::io::Result<()> {
+/// Writes `web_files.rs`, an expression with all files of `web/` that browsers load, and with further entries.
+fn list_web_files(output: &Path, mut entries: Vec<String>) -> std::io::Result<()> {
     println!("cargo::rerun-if-changed=../web");
-    let mut entries = Vec::new();
     let mut directories = vec![PathBuf::new()];
     while let Some(directory) = directories.pop() {
         for entry in std::fs::read_dir(Path::new("../web").join(&directory))? {
@@ -53,6 +56,5 @@ fn list_web_files() -> std::io::Result<()> {
         }
     }
     entries.sort();
-    let output = PathBuf::from(std::env::var_os("OUT_DIR").expect("cargo must set OUT_DIR"));
     std::fs::write(output.join("web_files.rs"), format!("&[\n{}]", entries.concat()))
 }

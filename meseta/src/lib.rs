@@ -1,10 +1,11 @@
 //! Meseta, a cluster manager: master, agent, local cluster and command line in one program.
 //!
 //! This crate joins the commands for users (`cli`) and the commands of the daemons (`daemon`), and adds what
-//! the build provides: the version and the files of the web interface. A program with allocators or sorters
+//! the build provides: the version, the manual and the files of the web interface. A program with allocators or sorters
 //! of its own passes them to [`main`].
 #![cfg(target_os = "linux")]
 
+mod topics;
 mod version;
 mod web;
 
@@ -37,7 +38,11 @@ pub fn main(plugins: Plugins) -> ExitCode {
     if let Some(status) = daemon::run(&line, &program) {
         return status;
     }
-    let installation = Installation { root: commands, configured_masters: daemon::configured_masters };
+    let installation = Installation {
+        root: commands,
+        configured_masters: daemon::configured_masters,
+        topics: topics::TOPICS,
+    };
     let result = line.parse::<UserCommand>().and_then(|command| command.run(&installation));
     result.unwrap_or_else(|error| cli::exit::report(line.typed_name(), &error))
 }

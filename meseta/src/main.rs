@@ -1,5 +1,8 @@
 //! The program `meseta`, without plug-ins.
 
+#[cfg(not(target_os = "linux"))]
+mod topics;
+
 #[cfg(target_os = "linux")]
 #[global_allocator]
 static ALLOCATOR: meseta::CrashSafeAllocator = meseta::CrashSafeAllocator;
@@ -11,5 +14,5 @@ fn main() -> std::process::ExitCode {
 
 #[cfg(not(target_os = "linux"))]
 fn main() -> std::process::ExitCode {
-    cli::client_only::main()
+    cli::client_only::main(topics::TOPICS)
 }

@@ -2,7 +2,7 @@
 
 use master::WebFile;
 
-/// The content of `web/`, as listed by `build.rs`.
+/// The content of `web/` and the manual, as listed by `build.rs`.
 pub(crate) const FILES: &[WebFile] = include!(concat!(env!("OUT_DIR"), "/web_files.rs"));
 
 #[cfg(test)]
@@ -11,8 +11,9 @@ mod tests {
 
     #[test]
     fn web_interface_is_small() {
-        assert!(FILES.iter().map(|file| file.content.len()).sum::<usize>() <= 300_000);
-        for file in FILES {
+        let own = FILES.iter().filter(|file| !file.path.starts_with("manual/"));
+        assert!(own.clone().map(|file| file.content.len()).sum::<usize>() <= 300_000);
+        for file in own {
             assert!(file.content.lines().count() <= 500, "split web/{}", file.path);
         }
     }

@@ -36,19 +36,24 @@ impl Backups {
             .route(backups::READ, get(read))
             .route(backups::KEY, post(key))
             .with_state(self);
-        install.route("/v1/backups", "the backups of this master; see docs/openapi.json", move |request| {
-            let routes = routes.clone();
-            async move {
-                // A backup and its key give control over the whole cluster, so no ACL can grant them to others.
-                if !access::Subject::new(request.identity.role(), request.identity.principal()).is_admin() {
-                    return router::error_response(&ApiError::new(
-                        ErrorCode::Forbidden,
-                        "only administrators can use backups",
-                    ));
+        install.route(
+            "/v1/backups",
+            "the backups of this master; see 'meseta help reference/api'",
+            move |request| {
+                let routes = routes.clone();
+                async move {
+                    // A backup and its key give control over the whole cluster, so no ACL can grant them to others.
+                    if !access::Subject::new(request.identity.role(), request.identity.principal()).is_admin()
+                    {
+                        return router::error_response(&ApiError::new(
+                            ErrorCode::Forbidden,
+                            "only administrators can use backups",
+                        ));
+                    }
+                    router::serve(routes, request).await
                 }
-                router::serve(routes, request).await
-            }
-        });
+            },
+        );
     }
 }
 

@@ -10,19 +10,19 @@ use crate::arguments::PROGRAM;
 use crate::doctor::DoctorArgs;
 use crate::exit::{report, usage};
 use crate::manual::pages::{SECTIONS, Section};
-use crate::{CommandLine, Installation, UserCommand};
+use crate::{CommandLine, Installation, ManualTopic, UserCommand};
 
 /// The description of a placeholder.
 const NEEDS_LINUX: &str = "Only available on Linux";
 
 /// Runs the command in the arguments of the process.
-pub fn main() -> ExitCode {
+pub fn main(topics: &'static [ManualTopic]) -> ExitCode {
     let arguments: Vec<_> = std::env::args_os().collect();
     if let Some(status) = crate::tasks::run_slurm_command(&arguments, || None) {
         return status;
     }
     match CommandLine::read(commands, arguments) {
-        Ok(line) => run(&line).unwrap_or_else(|error| report(line.typed_name(), &error)),
+        Ok(line) => run(&line, topics).unwrap_or_else(|error| report(line.typed_name(), &error)),
         Err(error) => report("", &error),
     }
 }
@@ -45,7 +45,7 @@ fn placeholder(name: &'static str) -> Command {
     Command::new(name).about(NEEDS_LINUX)
 }
 
-fn run(line: &CommandLine) -> Result<ExitCode> {
+fn run(line: &CommandLine, topics: &'static [ManualTopic]) -> Result<ExitCode> {
     if line.name() == "doctor" {
         return line.parse_arguments::<DoctorArgs>()?.run(|_| Vec::new());
     }
@@ -55,7 +55,7 @@ fn run(line: &CommandLine) -> Result<ExitCode> {
              cluster from here, see 'meseta help auth context'",
         ));
     }
-    line.parse::<UserCommand>()?.run(&Installation { root: commands, configured_masters: || None })
+    line.parse::<UserCommand>()?.run(&Installation { root: commands, configured_masters: || None, topics })
 }
 
 #[cfg(test)]
@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn commands_of_daemons_report_that_they_need_linux() {
         for line in ["meseta local --run true", "meseta agent --work_dir=/w", "meseta cluster init"] {
-            let error = run(&read(line)).unwrap_err();
+            let error = run(&read(line), &[]).unwrap_err();
             assert!(error.to_string().contains("needs Linux"), "{line}: {error}");
         }
     }
@@ -82,6 +82,6 @@ mod tests {
             assert!(UserCommand::has_subcommand(read(line).name()), "{line}");
             read(line).parse::<UserCommand>().unwrap();
         }
-        assert_eq!(run(&read("meseta version")).unwrap(), ExitCode::SUCCESS);
+        assert_eq!(run(&read("meseta version"), &[]).unwrap(), ExitCode::SUCCESS);
     }
 }

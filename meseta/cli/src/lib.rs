@@ -31,6 +31,7 @@ mod tui;
 
 pub use arguments::CommandLine;
 pub use commands::{Installation, UserCommand};
+pub use manual::ManualTopic;
 
 /// Runs a future on the current thread. The future may spawn local tasks.
 ///

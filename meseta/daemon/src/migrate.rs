@@ -156,6 +156,8 @@ fn replace_zookeeper(flags: &MasterFlags, values: &mut FlagValues, problems: &mu
 fn modules<'a>(flag: &str, names: impl Iterator<Item = &'a str>) -> Vec<String> {
     let modules = names.filter(|name| !name.starts_with('/'));
     modules
-        .map(|module| format!("replace '{module}' in --{flag} by a program: see docs/operations/plugins.md"))
+        .map(|module| {
+            format!("replace '{module}' in --{flag} by a program: see 'meseta help operations/plugins'")
+        })
         .collect()
 }

@@ -1,5 +1,6 @@
 //! Compares the manual with the real program: see `docs/internals/manual.md`.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
@@ -120,6 +121,47 @@ fn site_builds_without_warnings_or_broken_links() {
                 anchor.is_empty() || manual::read(target).unwrap().contains(&format!("id=\"{anchor}\""));
             assert!(has_anchor, "{page:?} links to {address}");
         }
+    }
+}
+
+/// Reports whether users can see a line of the program's sources. The comments of flags are checked in the reference.
+fn is_shown_to_users(path: &str, line: &str) -> bool {
+    let is_tool = ["bench/", "fuzz/", "integration/", "xtask/"].iter().any(|start| path.starts_with(start));
+    let is_program =
+        (path.contains("/src/") || path.starts_with("web/")) && !is_tool && !path.contains("tests");
+    let is_message = path.ends_with(".rs") || path.ends_with(".js") || path.ends_with(".toml");
+    let is_code = !line.trim_start().starts_with("//") && !line.contains("include_str!");
+    (is_program && is_message && is_code) || path == "docs/reference/commands.md"
+}
+
+#[test]
+fn messages_name_only_pages_that_the_program_can_show() {
+    let mut topics = BTreeSet::new();
+    for file in manual::files("").unwrap() {
+        let path = file.to_str().unwrap();
+        if ![".rs", ".js", ".md", ".toml"].iter().any(|end| path.ends_with(end)) {
+            continue;
+        }
+        let is_page = path.ends_with(".md") && !path.starts_with("docs/decisions/");
+        let text = manual::read(&file).unwrap();
+        for line in text.lines().filter(|line| line.contains("docs/") || line.contains("meseta help ")) {
+            let is_shown = is_shown_to_users(path, line);
+            let names_file = line.split("docs/").skip(1).any(|rest| rest.starts_with(char::is_alphabetic));
+            assert!(
+                !(is_shown && names_file),
+                "{path}: write 'meseta help PAGE', because users have no docs/: {line}"
+            );
+            for rest in line.split("meseta help ").skip(1).filter(|_| is_shown || is_page) {
+                let words = rest.split(['\'', '`']).next().unwrap().split(' ');
+                let topic = words.take_while(|word| word.starts_with(char::is_lowercase));
+                topics.insert(Vec::from_iter(topic.map(str::to_owned)));
+            }
+        }
+    }
+    assert!(topics.len() > 10, "{topics:?}");
+    for topic in topics {
+        let output = Command::new(PROGRAM).arg("help").args(&topic).current_dir("/").output().unwrap();
+        assert!(output.status.success() && !output.stdout.is_empty(), "{topic:?}: {output:?}");
     }
 }
 

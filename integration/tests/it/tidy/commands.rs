@@ -20,8 +20,12 @@ fn unknown_start(line: &str, known: &BTreeSet<&str>) -> Option<String> {
         word.starts_with(char::is_lowercase)
             && word.chars().all(|letter| letter.is_ascii_lowercase() || letter == '-')
     };
+    // `meseta/tests/it/manual.rs` checks these against the program, because they can also name pages of the manual.
+    if line.starts_with("help ") {
+        return None;
+    }
     let mut path = String::new();
-    for word in line.trim_start_matches("help ").split(' ').take_while(is_word) {
+    for word in line.split(' ').take_while(is_word) {
         path.push_str(word);
         if UNLISTED.contains(&path.as_str()) {
             return None;

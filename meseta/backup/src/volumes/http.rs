@@ -49,7 +49,7 @@ impl VolumeBackups {
             .with_state(self);
         install.route(
             "/v1/volume-backups",
-            "the backups of volumes; see docs/openapi.json",
+            "the backups of volumes; see 'meseta help reference/api'",
             move |request| router::serve(routes.clone(), request),
         );
     }

@@ -33,7 +33,7 @@ use clap::Subcommand;
 pub(crate) use self::agents::{AgentChange, AgentConnection, Inventory, InventoryScope, change_agent};
 pub(crate) use self::common::{await_leader, in_parallel};
 use crate::connection::{self, ConfiguredMasters};
-use crate::manual::{CandidatesArgs, CompletionArgs, HelpArgs, ManArgs};
+use crate::manual::{CandidatesArgs, CompletionArgs, HelpArgs, ManArgs, ManualTopic};
 use crate::output::print;
 use crate::tasks::TaskCommand;
 
@@ -43,6 +43,8 @@ pub struct Installation {
     /// Builds the tree of all commands, including those of the daemons.
     pub root: fn() -> clap::Command,
     pub configured_masters: ConfiguredMasters,
+    /// The pages of the manual.
+    pub topics: &'static [ManualTopic],
 }
 
 /// All commands that start no daemon.
@@ -73,7 +75,7 @@ pub enum UserCommand {
     Man(ManArgs),
     /// Print the version
     Version,
-    /// List the commands, or the flags of one command
+    /// List the commands, describe one, or show a page of the manual
     Help(HelpArgs),
     /// Print the address of the leading master
     #[command(hide = true)]
@@ -104,7 +106,7 @@ impl UserCommand {
                 print(concat!("meseta ", env!("CARGO_PKG_VERSION"), "\n"));
                 Ok(ExitCode::SUCCESS)
             }
-            Self::Help(arguments) => arguments.run(&(installation.root)()),
+            Self::Help(arguments) => arguments.run(&(installation.root)(), installation.topics),
             Self::Resolve(arguments) => arguments.run(),
             Self::Candidates(arguments) => Ok(arguments.run(&(installation.root)())),
         }

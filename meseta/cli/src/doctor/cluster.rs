@@ -194,7 +194,7 @@ fn check_quorum(status: &ClusterStatus, diagnosis: &mut Diagnosis) {
         diagnosis.about(Topic::Quorum, "").fail(
             reason,
             "Running tasks continue. Start the missing masters, and fix the other failures. Only if a majority of the \
-             masters is lost for good, use 'meseta cluster master recover': see docs/operations/recovery.md.",
+             masters is lost for good, use 'meseta cluster master recover': see 'meseta help operations/recovery'.",
         );
     }
     if let Some(change) = &newest.change {

@@ -46,12 +46,12 @@ pub fn check_daemons(daemons: &[ExaminedDaemon], diagnosis: &mut Diagnosis) {
         check_isolators(report, diagnosis.about(Topic::Cgroups, name));
         check_crashes(report, diagnosis.about(Topic::Crashes, name));
         for problem in &report.network_problems {
-            diagnosis.about(Topic::Network, name).warn(problem, "See docs/operations/networks.md.");
+            diagnosis.about(Topic::Network, name).warn(problem, "See 'meseta help operations/networks'.");
         }
         for traffic in &report.blocked_traffic {
             diagnosis.about(Topic::Network, name).warn(
                 traffic,
-                "Unless a host is down, a firewall blocks this traffic: on one of the hosts, or between them. See docs/operations/networks.md.",
+                "Unless a host is down, a firewall blocks this traffic: on one of the hosts, or between them. See 'meseta help operations/networks'.",
             );
         }
         if report.ephemeral_task_ports > 0 {
@@ -94,7 +94,7 @@ pub fn list_firewalls(daemons: &[ExaminedDaemon], diagnosis: &mut Diagnosis) {
         {
             if report.firewall_commands.iter().any(|command| command.starts_with(program)) {
                 advice += &format!(
-                    ". To keep the rules of {program} after a reboot, {remedy} (see docs/operations/networks.md)"
+                    ". To keep the rules of {program} after a reboot, {remedy} (see 'meseta help operations/networks')"
                 );
             }
         }
@@ -130,7 +130,7 @@ fn check_certificates(report: &DaemonReport, mut findings: FindingWriter<'_>) {
     if report.insecure {
         findings.warn(
             "runs with --insecure",
-            "Everyone who reaches the daemon can run commands. Remove the flag: see docs/operations/security.md.",
+            "Everyone who reaches the daemon can run commands. Remove the flag: see 'meseta help operations/security'.",
         );
     }
     if let Some(period) = report.certificate {
@@ -228,7 +228,7 @@ fn check_versions(daemons: &[ExaminedDaemon], diagnosis: &mut Diagnosis) {
         for name in others {
             diagnosis.about(Topic::Versions, name).warn(
                 format!("has version {version}, and {} of the daemons {usual}", users.len()),
-                "Finish the upgrade or roll it back: see docs/operations/upgrades.md.",
+                "Finish the upgrade or roll it back: see 'meseta help operations/upgrades'.",
             );
         }
     }

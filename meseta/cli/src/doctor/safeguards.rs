@@ -113,8 +113,7 @@ fn check_keys(keys: &KeyStatus, diagnosis: &mut Diagnosis) {
             "Store the value again with 'meseta secret set'.",
         );
     }
-    let advice =
-        "Replace the authority with 'meseta cluster keys rotate authority': see docs/operations/keys.md.";
+    let advice = "Replace the authority with 'meseta cluster keys rotate authority': see 'meseta help operations/keys'.";
     check_expiry("the certificate authority", keys.authority.expires - now(), advice, findings);
 }
 
@@ -123,7 +122,7 @@ fn check_records(client: &Client, diagnosis: &mut Diagnosis) -> Result<(), Clien
     for job in jobs.iter().filter(|job| job.waiting == Some(WaitReason::Unreadable)) {
         diagnosis.about(Topic::Versions, &format!("job {}", job.name)).fail(
             "the leader cannot read its records, or has set it aside after an internal error",
-            "'meseta status JOB' has the reason: see docs/operations/upgrades.md and docs/explanations/failures.md.",
+            "'meseta status JOB' has the reason: see 'meseta help operations/upgrades' and 'meseta help explanations/failures'.",
         );
     }
     Ok(())

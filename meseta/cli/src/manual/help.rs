@@ -1,13 +1,15 @@
-//! `meseta help`: lists the commands, or describes one.
+//! `meseta help`: lists the commands, describes one, or shows a page of the manual.
 
 use std::process::ExitCode;
 
 use clap::{Arg, Args, Command, Id};
 
 use super::pages::{self, GRAMMAR, SECTIONS};
+use super::topics::{self, ManualTopic};
 use crate::arguments::grammar::{descend, locate, manager_of, verbs};
 use crate::arguments::scan::{ItemKind, find_flag, scan};
 use crate::arguments::spelling::for_display;
+use crate::exit::usage;
 use crate::output::{print, wrap};
 
 /// Number of columns that the help fills.
@@ -17,24 +19,42 @@ const HEIGHT: usize = 23;
 /// Number of columns before the description of a command in the overview.
 const INDENT: usize = 14;
 
+const MANUAL_HINT: &str =
+    "'meseta help faq' answers frequent questions; 'meseta help manual' has the rest.\n";
+
 /// Arguments of `meseta help`.
 #[derive(Clone, Debug, Args)]
 pub struct HelpArgs {
-    /// A command, optionally with its verb
+    /// A command, optionally with its verb, or a page that 'meseta help manual' lists
     #[arg(value_name = "COMMAND")]
     topic: Vec<String>,
+    /// List the pages of the manual that contain this text
+    #[arg(long, value_name = "TEXT", conflicts_with = "topic")]
+    search: Option<String>,
     /// Print only one screen, as -h does
     #[arg(long, hide = true)]
     short: bool,
 }
 
 impl HelpArgs {
-    /// Prints the help of a command in the tree `root`.
+    /// Prints the help of a command in the tree `root`, or else a page of the manual.
     ///
     /// # Errors
-    /// The tree has no such command.
-    pub fn run(self, root: &Command) -> anyhow::Result<ExitCode> {
-        match locate(root, self.topic)? {
+    /// There is no such command or page.
+    pub fn run(self, root: &Command, manual: &[ManualTopic]) -> anyhow::Result<ExitCode> {
+        if let Some(text) = &self.search {
+            topics::show(&topics::search(manual, text)?);
+            return Ok(ExitCode::SUCCESS);
+        }
+        let located = locate(root, self.topic.clone());
+        if let Err(unknown) = &located {
+            let advice =
+                "'meseta help manual' lists the pages of the manual, and --search=TEXT searches them";
+            let topic = topics::find(manual, &self.topic.join("/"))?;
+            topics::show(topic.ok_or_else(|| usage(format!("{unknown}; {advice}")))?.text);
+            return Ok(ExitCode::SUCCESS);
+        }
+        match located? {
             Some(selection) if self.short => print(&short_page(root, &selection.path)),
             None if self.short => print(&short_overview()),
             Some(selection) => print(&page(root, &selection.path)),
@@ -55,7 +75,7 @@ fn short_overview() -> String {
     for section in SECTIONS {
         text.push_str(&format!("  {:22} {}\n", section.title, Vec::from_iter(section.names()).join(", ")));
     }
-    text + "\n'meseta help' describes all commands, and 'meseta COMMAND -h' shows examples.\n"
+    text + "\n'meseta help' describes all commands, and 'meseta COMMAND -h' shows examples.\n" + MANUAL_HINT
 }
 
 fn overview(root: &Command) -> String {
@@ -70,6 +90,7 @@ fn overview(root: &Command) -> String {
     }
     text.push_str(&format!("\n{GRAMMAR}\n"));
     text.push_str("\n'meseta COMMAND -h' shows examples, and 'meseta help COMMAND' shows all flags.\n");
+    text.push_str(MANUAL_HINT);
     if cfg!(target_os = "linux") {
         text.push_str("\nTo try it on this machine:\n");
         text.push_str("  meseta local --run 'echo hello'\n");

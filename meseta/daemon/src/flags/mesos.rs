@@ -1,8 +1,7 @@
 //! Flags of Mesos that have no function in Meseta.
 
 /// Advice for flags that load or select modules.
-pub const NO_MODULES: &str =
-    "Meseta loads no modules; remove the flag, and see docs/operations/plugins.md for what replaces them";
+pub const NO_MODULES: &str = "Meseta loads no modules; remove the flag, and see 'meseta help operations/plugins' for what replaces them";
 
 /// A flag of Mesos that Meseta does not need or does not support.
 #[derive(Clone, Copy, Debug)]

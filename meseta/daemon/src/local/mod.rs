@@ -113,7 +113,7 @@ fn gain_privileges(flags: &LocalFlags) -> Result<Option<String>> {
         Some(Err(error)) => format!(", and images cannot run ({error})"),
     };
     Ok(Some(format!(
-        "Without root, CPU and memory limits are not enforced{images}; see docs/start/laptop.md."
+        "Without root, CPU and memory limits are not enforced{images}; see 'meseta help start/laptop'."
     )))
 }
 

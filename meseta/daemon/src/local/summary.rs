@@ -70,10 +70,10 @@ impl LocalSummary {
         lines.extend(self.limits.clone());
         // Otherwise the next experiment would run on a real cluster. Commands report a damaged file themselves.
         let context = Contexts::load().ok().and_then(|contexts| contexts.selected());
-        let selected = std::env::var("MESOS_MASTER").ok().or(context);
+        let selected = client::contexts::masters_in_environment().or(context);
         if let Some(other) = selected.filter(|selected| *selected != self.address.to_string()) {
             lines.push(format!(
-                "Your commands go to '{other}'. To use this cluster: export MESOS_MASTER={}",
+                "Your commands go to '{other}'. To use this cluster: export MESETA_MASTER={}",
                 self.address
             ));
         }

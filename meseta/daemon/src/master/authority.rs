@@ -167,7 +167,7 @@ async fn obtain_authority(
     if !flags.new_authority {
         if has_lost_keys && token.is_some() {
             tracing::warn!(
-                "this master has lost its keys, and requests them from the others; see docs/operations/recovery.md"
+                "this master has lost its keys, and requests them from the others; see 'meseta help operations/recovery'"
             );
         }
         let may_give_up = token.is_none() && (membership.is_first() || has_lost_keys);

@@ -66,13 +66,13 @@ pub fn check(work_dir: &Path, membership: &Membership, doubts: FoundingDoubts) -
     if doubts.has_join_token {
         bail!(
             "{directory} has no registry, and this master has a --join_token but no other masters to join. To return \
-             to its cluster, see 'Replace a failed disk' in docs/operations/masters.md. To found a new one, remove the token"
+             to its cluster, see 'Replace a failed disk' in 'meseta help operations/masters'. To found a new one, remove the token"
         );
     }
     if doubts.requires_init {
         bail!(
             "{directory} has no registry, and this master founds no cluster by itself. If the host has belonged to a \
-             cluster, mount its disk, or see 'Replace a failed disk' in docs/operations/masters.md. To found a new cluster, run \
+             cluster, mount its disk, or see 'Replace a failed disk' in 'meseta help operations/masters'. To found a new cluster, run \
              'meseta cluster init', or create the file {directory}/{PERMIT}"
         );
     }

@@ -164,7 +164,7 @@ fn choose<T: Copy>(flag: &'static str, wanted: &str, choices: &[(&str, T)]) -> R
     Err(invalid(
         flag,
         format!(
-            "expected {}; docs/operations/resources.md explains how to add another one",
+            "expected {}; 'meseta help operations/resources' explains how to add another one",
             names.join(" or ")
         ),
     ))

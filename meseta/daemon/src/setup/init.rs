@@ -80,19 +80,19 @@ impl InitFlags {
         ensure!(
             !master.has_flag("join"),
             "the master of this host has joined a cluster; to return to it, see 'Replace a failed disk' in \
-             docs/operations/masters.md. To found a new one here, first remove 'join' from /etc/meseta/master.toml"
+             'meseta help operations/masters'. To found a new one here, first remove 'join' from /etc/meseta/master.toml"
         );
         if self.new_cluster {
             ensure!(
                 !self.host.agent || agent.authority()?.is_none(),
-                "the agent of this host trusts the lost cluster; add --no-agent, and see docs/operations/recovery.md"
+                "the agent of this host trusts the lost cluster; add --no-agent, and see 'meseta help operations/recovery'"
             );
             return Ok(());
         }
         ensure!(
             !master.was_set_up,
             "the master of this host has belonged to a cluster, but {} has no registry. If other masters are left, see \
-             'Replace a failed disk' in docs/operations/masters.md, and otherwise docs/operations/recovery.md. Only --new_cluster founds another",
+             'Replace a failed disk' in 'meseta help operations/masters', and otherwise 'meseta help operations/recovery'. Only --new_cluster founds another",
             master.work_dir().display()
         );
         if agent.authority()?.is_some() {

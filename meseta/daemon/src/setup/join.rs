@@ -127,7 +127,7 @@ impl JoinHostFlags {
             ensure!(
                 !self.host.agent,
                 "the agent of this host trusts another certificate authority; if the cluster has a new one, add --no-agent, \
-                 and see docs/operations/recovery.md"
+                 and see 'meseta help operations/recovery'"
             );
         }
         if let Some(id) = self.as_master {

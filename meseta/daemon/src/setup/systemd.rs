@@ -34,7 +34,7 @@ pub fn prepare() -> Result<()> {
     ensure!(
         Path::new("/run/systemd/system").is_dir(),
         "this host does not run systemd; start 'meseta master' and 'meseta agent' with its own service manager, \
-         as docs/operations/security.md shows"
+         as 'meseta help operations/security' shows"
     );
     umask(Mode::S_IWGRP | Mode::S_IWOTH);
     Ok(())
