@@ -8,7 +8,13 @@ export const exact = (name) => (name.includes('@') ? name : name.replace(/:|$/, 
 
 export const hasEnded = ({ state }) => ['succeeded', 'failed', 'stopping', 'stopped'].includes(state);
 export const statusOf = (name) => endpoint(`/${API}/jobs/status`, { name: exact(name) });
-export const changeJob = (name, action) => post(`${API}/jobs/change`, { name: exact(name), action });
+export const changeJob = (name, action, further) => post(`${API}/jobs/change`, { name: exact(name), action, ...further });
+
+/** Returns the query for the newest jobs of one type. */
+export const jobsOf = (kind, limit) => endpoint(`/${API}/jobs`, { kind, limit: String(limit) });
+
+/** Returns the name of a job's application, as the command line writes it. */
+export const applicationOf = ({ application, team }) => (team === 'default' ? application : `${application}@${team}`);
 
 /** Returns the query for the newest events of a job, or of all jobs. */
 export const eventsOf = (name, last) => endpoint(`/${API}/jobs/events`, { job: name && exact(name), last: String(last) });

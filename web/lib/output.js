@@ -61,7 +61,7 @@ class TaskOutput {
     }
     for (const { stream, length, time, missing } of part.pieces) {
       if (missing) {
-        this.remark(stream, `${bytes(length)} of the output are missing: the agent no longer has them.`);
+        this.remark(stream, `${bytes(length)} of the output are missing: the host no longer has them.`);
         continue;
       }
       this.append(

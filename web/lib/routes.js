@@ -8,7 +8,9 @@ import { queryString } from './api.js';
  */
 export const SECTIONS = [
   { name: 'overview', title: 'Overview', key: 'o' },
+  { name: 'help', title: 'Manual', key: 'h' },
   { name: 'jobs', title: 'Jobs', key: 'j', group: 'Work' },
+  { name: 'applications', title: 'Applications', key: 'l' },
   { name: 'editor', title: 'New job', key: 'n', parent: 'jobs' },
   { name: 'queue', title: 'Queue', key: 'q' },
   { name: 'tasks', title: 'Tasks', key: 't' },
@@ -17,7 +19,7 @@ export const SECTIONS = [
   { name: 'teams', title: 'Teams', key: 'p' },
   { name: 'secrets', title: 'Secrets', key: 'x' },
   { name: 'volumes', title: 'Volumes', key: 'v' },
-  { name: 'agents', title: 'Agents', key: 'a', group: 'Cluster' },
+  { name: 'agents', title: 'Hosts', key: 'a', group: 'Cluster' },
   { name: 'maintenance', title: 'Maintenance', key: 'w' },
   { name: 'masters', title: 'Masters', key: 'm' },
   { name: 'audit', title: 'Audit', key: 'u' },
@@ -46,7 +48,7 @@ export function parse(hash) {
 /** Translates the addresses of Mesos's interface, which frameworks put in their links. */
 function fromMesos(path, parameters) {
   if (path[0] === 'home') return [[], parameters];
-  if (!['agents', 'slaves'].includes(path[0])) return [path, parameters];
+  if (!['agents', 'hosts', 'slaves'].includes(path[0])) return [path, parameters];
   // agents/A/browse?path=SANDBOX, or agents/A/frameworks/F[/executors/E[/tasks/T][/browse]]
   const sandbox = parameters.path?.match(
     /\/frameworks\/([^/]+)\/executors\/([^/]+)(?:\/runs\/[^/]+(?:\/tasks\/([^/]+))?\/?(.*))?/,

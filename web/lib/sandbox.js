@@ -43,7 +43,7 @@ export function tail(file, length, signal, { restart, append, report }) {
       const chunk = await response.arrayBuffer();
       if (signal.aborted) return;
       const missing = Number(response.headers.get('X-File-Offset') ?? offset) - offset;
-      if (missing > 0) append(`\n\x1b[0;2;3m${missing} bytes of the output are missing: the agent no longer has them.\x1b[0m\n`);
+      if (missing > 0) append(`\n\x1b[0;2;3m${missing} bytes of the output are missing: the host no longer has them.\x1b[0m\n`);
       else if (!chunk.byteLength) return;
       offset += missing + chunk.byteLength;
       size = Math.max(size, offset);

@@ -45,7 +45,7 @@ export class Shell {
 
   /** Calls `print` with the output until the shell ends. */
   async run(window_size, print) {
-    if (!this.container_id.parent) throw new Error('The agent has not reported the container of this task.');
+    if (!this.container_id.parent) throw new Error('The host has not reported the container of this task.');
     const launch = call('LAUNCH_NESTED_CONTAINER_SESSION', {
       container_id: this.container_id,
       command: {

@@ -41,13 +41,13 @@ const NOTICES = endpoint('/meseta/v1/jobs/agents');
 const MAX_LINKS = 10;
 
 const STATES = {
-  unhealthy: 'This agent reports a problem, so it gets no new tasks. "meseta host list" shows the reason.',
-  draining: 'The services of this agent move away, and then its other tasks are killed. It gets no new ones.',
-  drained: 'This agent is empty and ready for maintenance. Reactivate it afterwards.',
-  deactivated: 'This agent gets no new tasks. Its running tasks continue.',
-  disconnected: 'The connection to this agent has ended. It becomes unreachable unless it returns soon.',
-  unreachable: 'This agent has stopped responding. Its tasks may still run.',
-  recovered: 'This agent has not registered with the new leading master yet.',
+  unhealthy: 'This host reports a problem, so it gets no new tasks. "meseta host list" shows the reason.',
+  draining: 'The services of this host move away, and then its other tasks are killed. It gets no new ones.',
+  drained: 'This host is empty and ready for maintenance. Reactivate it afterwards.',
+  deactivated: 'This host gets no new tasks. Its running tasks continue.',
+  disconnected: 'The connection to this host has ended. It becomes unreachable unless it returns soon.',
+  unreachable: 'This host has stopped responding. Its tasks may still run.',
+  recovered: 'This host has not registered with the new leading master yet.',
 };
 
 const change = (type, agent, fields) => post('api/v1', call(type, { agent_id: { value: agent.id }, ...fields }));
@@ -57,7 +57,7 @@ function drainAction(agent) {
     return null;
   return action('Drain', {
     title: `Drain ${agent.host}?`,
-    text: `This kills ${count(agent.tasks, 'task')}, which jobs and frameworks can start elsewhere. The agent gets no tasks until you reactivate it.`,
+    text: `This kills ${count(agent.tasks, 'task')}, which jobs and frameworks can start elsewhere. The host gets no tasks until you reactivate it.`,
     fields: () =>
       field(
         'Longest grace period, in seconds',
@@ -82,7 +82,7 @@ function simpleAction(agent, label, type, text, state, danger) {
 
 function reactivateAction(agent) {
   const isPossible = may('reactivate_agents') && agent.deactivated && agent.state !== 'draining';
-  return isPossible && simpleAction(agent, 'Reactivate', 'REACTIVATE_AGENT', 'The agent gets tasks again.', 'active');
+  return isPossible && simpleAction(agent, 'Reactivate', 'REACTIVATE_AGENT', 'The host gets tasks again.', 'active');
 }
 
 const quarantineOf = ({ quarantines = [] }, id) => quarantines.find(({ agent_id }) => agent_id === id);
@@ -91,21 +91,21 @@ function liftAction(agent) {
   if (!may('reactivate_agents')) return null;
   return action('End quarantine', {
     title: `End the quarantine of ${agent.host}?`,
-    text: 'The agent gets tasks of jobs again. If launches still fail there, it returns into quarantine.',
+    text: 'The host gets tasks of jobs again. If launches still fail there, it returns into quarantine.',
     done: `The quarantine of ${agent.host} has ended.`,
     run: () => post(`${API}/jobs/agents/lift`, { agent_id: agent.id }),
   });
 }
 
 function quarantineNotice({ reason, until }) {
-  return notice('warn', 'This agent is in quarantine, and gets no tasks of jobs until ', time(until), `: ${reason}`);
+  return notice('warn', 'This host is in quarantine, and gets no tasks of jobs until ', time(until), `: ${reason}`);
 }
 
 function quarantineSummary({ quarantines = [] }) {
   const links = quarantines
     .slice(0, MAX_LINKS)
     .map(({ agent_id: id }, index) => [index > 0 && ', ', link(['agents', id], id.split('-').at(-1))]);
-  return links.length > 0 && notice('warn', `${count(quarantines.length, 'agent')} in quarantine after failed launches: `, links);
+  return links.length > 0 && notice('warn', `${count(quarantines.length, 'host')} in quarantine after failed launches: `, links);
 }
 
 function actions(agent) {
@@ -114,7 +114,7 @@ function actions(agent) {
     agent,
     'Remove',
     'MARK_AGENT_GONE',
-    'The agent can never return with this ID, and its tasks and volumes are lost.',
+    'The host can never return with this ID, and its tasks and volumes are lost.',
     'gone',
     true,
   );
@@ -158,10 +158,10 @@ function map(rows) {
 export async function index(page) {
   const summary = h('div.live');
   watch(NOTICES, page.signal, (notices) => update(summary, quarantineSummary(notices)));
-  const none = ['No agents yet. To add a server, run ', code('sudo meseta host join TOKEN@HOST:PORT'), ' on it.'];
-  const common = { label: 'Agents', sort: 'host', states: ['active'], none };
+  const none = ['No hosts yet. To add a server, run ', code('sudo meseta host join TOKEN@HOST:PORT'), ' on it.'];
+  const common = { label: 'Hosts', sort: 'host', states: ['active'], none };
   const columns = [
-    column('Agent', 'host', ({ id, host, attributes }) =>
+    column('Host', 'host', ({ id, host, attributes }) =>
       twoLines(link(['agents', id], host), attributes.replaceAll(';', ' · ') || id),
     ),
     column('State', 'state', ({ state }) => badge(state)),
@@ -170,7 +170,7 @@ export async function index(page) {
     column('Actions', null, (agent) => reactivateAction(agent) || drainAction(agent), 'numeric minor'),
   ];
   return [
-    heading('Agents', { text: 'The hosts that run tasks, with their allocated resources.' }),
+    heading('Hosts', { text: 'The hosts that run tasks, with their allocated resources.' }),
     summary,
     await tabs(page, {
       list: () => list(page, { ...common, query: { view: 'agents' }, columns }),
@@ -200,7 +200,7 @@ export async function detail(page, id) {
     return [
       heading(agent.host, {
         state: badge(agent.state),
-        text: `Agent with ${count(agent.tasks, 'task')}`,
+        text: `Host with ${count(agent.tasks, 'task')}`,
         actions: [quarantine && liftAction(agent), actions(agent)],
       }),
       STATES[agent.state] && notice(tone(agent.state), STATES[agent.state]),

@@ -8,6 +8,7 @@ import { address } from '../lib/routes.js';
 import { button, card, code, facts, heading, link, live, notice, problem, withTimes } from '../parts/basics.js';
 import { form, toast } from '../parts/dialog.js';
 import { additions, diff } from '../parts/diff.js';
+import { detachField, detachments } from '../parts/job-actions.js';
 import { sourceEditor } from '../parts/source.js';
 import { estimatedStart } from '../parts/why.js';
 
@@ -20,12 +21,13 @@ const ask = async (verb, body) => (await post(`${API}/jobs/${verb}`, body)).json
 const effectsOf = ({ name, exists, changes }) => JSON.stringify([name, exists, changes]);
 
 /** Returns the job in a text with its plan, or else the problems of the text. */
-async function review(text) {
+async function review(text, consent) {
   try {
     const { job, problems } = await ask('parse', { text });
-    return { job, problems, plan: job && (await ask('plan', { job })) };
+    return { job, problems, plan: job && (await ask('plan', { job, ...consent })) };
   } catch (error) {
-    return { problems: [{ message: error.message, isTemporary: error.status < 400 || error.status >= 429 }] };
+    const isTemporary = error.status < 400 || error.status >= 429;
+    return { problems: [{ message: error.message, isTemporary }], isConflict: error.status === 409 };
   }
 }
 
@@ -48,7 +50,7 @@ function planView({ job, plan }, edited) {
       Starts: tasks(plan.start),
       Stops: tasks(plan.stop),
       Keeps: tasks(plan.keep),
-      Agents: hosts(plan.placements),
+      Hosts: hosts(plan.placements),
       'Estimated start': !plan.fits && plan.queue && estimatedStart(plan.queue),
     }),
     plan.message && notice(plan.fits ? 'info' : 'warn', withTimes(sentence(plan.message))),
@@ -76,6 +78,8 @@ function workbench(page, draftName, original) {
     sessionStorage.removeItem(draftKey);
     location.reload();
   });
+  const detachment = h('div');
+  const consent = () => detachments(detachment.querySelector('input')?.value);
   let shown;
   let token;
 
@@ -92,9 +96,10 @@ function workbench(page, draftName, original) {
     ]);
   async function check() {
     const { text } = draft;
-    const outcome = await review(text);
+    const outcome = await review(text, consent());
     if (text !== draft.text) return null;
     shown = outcome;
+    if (shown.isConflict && !detachment.firstChild) detachment.append(detachField());
     editor.mark(shown.problems.map(({ place }) => place?.line));
     update(result, shown.problems.map(problemView), shown.plan && planView(shown, original.name));
     result.ariaBusy = null;
@@ -106,12 +111,13 @@ function workbench(page, draftName, original) {
     const current = await check();
     if (!current?.plan) return;
     if (effectsOf(current.plan) !== approved) throw new Error('The job has changed in the meantime. Review the new plan.');
-    const { name, version, warning } = await ask('submit', { job: current.job, token });
+    const { name, version, warning } = await ask('submit', { job: current.job, token, ...consent() });
     sessionStorage.removeItem(draftKey);
     toast(`Version ${version} of ${name} is submitted. ${sentence(warning ?? '')}`);
     if (!page.signal.aborted) location.assign(address(['jobs', name]));
   }
   const checkSoon = debounce(check, TYPING_PAUSE_MS);
+  detachment.oninput = checkSoon;
   const editor = sourceEditor('Job file', (text) => {
     draft.text = text;
     // With the same token, a second attempt after a lost response does not run a batch job twice.
@@ -137,7 +143,7 @@ function workbench(page, draftName, original) {
     h(
       'div.workbench',
       card('Job file', editor.element, h('div.actions', resetButton, fileButton(editor))),
-      card('Plan', form(result, [cancel, submitButton], submit)),
+      card('Plan', form([result, detachment], [cancel, submitButton], submit)),
     ),
   ];
 }

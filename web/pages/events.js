@@ -15,7 +15,7 @@ function clusterEvents(page, scope) {
     none: 'No events yet.',
     columns: [
       column('Time', '-at', ({ at }) => time(at)),
-      column('Kind', null, ({ kind }) => words(kind), 'minor'),
+      column('Type', null, ({ kind }) => words(kind), 'minor'),
       column('Subject', 'name', (event) => twoLines(eventLink(event))),
       column('Event', 'state', ({ state }) => badge(state)),
       column('Message', null, ({ message }) => h('div.quiet.message', message), 'minor'),
@@ -27,7 +27,7 @@ export async function index(page) {
   const [scope, text] = scopeOf(page);
   if (text) return [heading('Events', { text }), clusterEvents(page, scope)];
   return [
-    heading('Events', { text: 'The latest events of jobs, and the changes of tasks and agents since this master was elected.' }),
+    heading('Events', { text: 'The latest events of jobs, and the changes of tasks and hosts since this master was elected.' }),
     await tabs(page, { jobs: () => jobEventList(page), cluster: () => clusterEvents(page, scope) }),
   ];
 }

@@ -2,8 +2,8 @@
 
 import { API, get, may, now } from '../lib/api.js';
 import { h } from '../lib/dom.js';
-import { count, duration, number, sentence, words } from '../lib/format.js';
-import { exact, statusOf } from '../lib/jobs.js';
+import { count, duration, number, sentence, sum, words } from '../lib/format.js';
+import { exact, jobsOf, statusOf } from '../lib/jobs.js';
 import { endpoint, first } from '../lib/live.js';
 import { address, taskAddress } from '../lib/routes.js';
 import {
@@ -24,10 +24,11 @@ import {
   tags,
   time,
 } from '../parts/basics.js';
-import { allocationFigures, meter } from '../parts/charts.js';
+import { allocationFigures } from '../parts/charts.js';
 import { diff } from '../parts/diff.js';
-import { jobActions, restoreAction, scaleAction } from '../parts/job-actions.js';
+import { jobActions, restoreAction } from '../parts/job-actions.js';
 import { jobEventList, recentJobEvents } from '../parts/job-events.js';
+import { JOB_COLUMNS, applicationLink } from '../parts/job-list.js';
 import { activeTasks, jobFigures, jobNotices, logParameters } from '../parts/job-status.js';
 import { column, list, table, twoLines } from '../parts/list.js';
 import { sourceView } from '../parts/source.js';
@@ -39,42 +40,46 @@ const OVERVIEW_TASKS = 8;
 
 const KINDS = { service: 'Service', batch: 'Batch job', scheduled: 'Scheduled job' };
 
-const owner = ({ team, submitter }) => `team ${team}, submitted by ${submitter ?? 'an administrator'}`;
+/** The tabs of the list. Each type has its own, so that many single runs cannot hide the services. */
+const TABS = { service: 'Services', batch: 'Batch jobs', scheduled: 'Scheduled jobs', all: 'All' };
 
-function progress({ kind, desired, running, succeeded }) {
-  if (kind === 'scheduled') return running ? `${number(running)} running` : quiet('–');
-  const [done, word] = kind === 'batch' ? [succeeded, 'done'] : [running, 'running'];
-  return h('div.gauge', h('div', number(done), quiet(` / ${number(desired)} ${word}`)), meter(done, desired));
+function typeTabs(page, selected) {
+  const queries = Object.keys(KINDS).map((kind) => jobsOf(kind, 1));
+  return live(page, queries, (...lists) => {
+    const tab = ([type, title], index) => {
+      const counts = lists[index]?.counts;
+      const attributes = { href: address(page.path, { type }), 'aria-current': type === selected && 'page' };
+      return h('a', attributes, title, counts && quiet(` ${number(sum(Object.values(counts)))}`));
+    };
+    return h('nav.tabs', { 'aria-label': 'Types' }, Object.entries(TABS).map(tab));
+  });
 }
 
 export async function index(page) {
-  const query = endpoint(`/${API}/jobs`, { limit: '50' });
-  if ((await first(query, page.signal)).status === 404)
-    return [heading('Jobs'), h('div.card', empty('This master runs with ', code('--no-jobs')))];
+  const services = await first(jobsOf('service', 1), page.signal);
+  if (services.status === 404) return [heading('Jobs'), h('div.card', empty('This master runs with ', code('--no-jobs')))];
+  const { type, state, search } = page.parameters;
+  const preferred = services.jobs?.length && !state && !search ? 'service' : 'all';
+  const selected = Object.hasOwn(TABS, type) ? type : preferred;
+  page.set({ type: selected });
   const jobs = list(page, {
     label: 'Jobs',
-    query,
+    query: jobsOf(selected === 'all' ? undefined : selected, 50),
     pageOf: ({ jobs }) => jobs,
     states: ['running', 'pending', 'failing', 'failed'],
     none: [
-      'No jobs yet. ',
+      selected === 'all' ? 'No jobs yet. ' : `No ${TABS[selected].toLowerCase()} yet. `,
       may('run_tasks') && [link(['editor'], 'Start from an example'), ', or run ', code('meseta submit FILE')],
     ],
-    columns: [
-      column('Job', null, ({ name, message }) => twoLines(link(['jobs', name], name), message)),
-      column('State', null, ({ state }) => badge(state)),
-      column('Kind', null, ({ kind }) => words(kind), 'minor'),
-      column('Tasks', null, progress, 'minor'),
-      column('User', null, (job) => h('span', { title: owner(job) }, job.user || quiet('–')), 'extra'),
-      column('Submitted', null, (job) => time(job.submitted_at), 'numeric minor'),
-      column('Actions', null, scaleAction, 'numeric extra'),
-    ],
+    columns: JOB_COLUMNS,
   });
-  return [heading('Jobs', { text: 'Services, batch jobs and scheduled jobs.', actions: newJobButton() }), jobs];
+  const text = 'Services, batch jobs and scheduled jobs.';
+  return [heading('Jobs', { text, actions: newJobButton() }), typeTabs(page, selected), jobs];
 }
 
 function details({ spec, ...job }) {
   return facts({
+    Application: applicationLink(job),
     Command: spec.command && code([spec.command].flat().join(' ')),
     Image: job.images.join(', ') || spec.image,
     Resources: tags(Object.entries(spec.resources ?? {}).map(([name, amount]) => `${name} = ${JSON.stringify(amount)}`)),
@@ -111,7 +116,7 @@ function taskColumns({ name, kind }) {
     column('State', 'status', ({ status }) => badge(status)),
     kind === 'service' && column('Health', 'healthy', health, 'minor'),
     column('Version', '-version', ({ version, outdated }) => [version, outdated && quiet(' (old)')]),
-    column('Agent', 'host', (task) => [agentLink(task), task.ports.length > 0 && quiet(`:${task.ports.join(', ')}`)], 'minor'),
+    column('Host', 'host', (task) => [agentLink(task), task.ports.length > 0 && quiet(`:${task.ports.join(', ')}`)], 'minor'),
     column('Started', '-started_at', ({ started_at }) => time(started_at), 'numeric minor'),
     column('Duration', null, runTime, 'numeric extra'),
     column('Actions', null, buttons, 'numeric extra'),

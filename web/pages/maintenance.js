@@ -23,7 +23,7 @@ async function findAgent(host, signal) {
   const { rows = [] } = await first({ view: 'agent_map', search: host, limit: 1000 }, signal);
   const [id] = rows.find(([, name]) => name.toLowerCase() === host.toLowerCase()) ?? [];
   const agent = id && (await first({ view: 'agent', agent: id }, signal));
-  if (!agent?.ip) throw new Error(`No registered agent has the host name '${host}'.`);
+  if (!agent?.ip) throw new Error(`No registered host has the name '${host}'.`);
   return agent;
 }
 
@@ -121,6 +121,6 @@ export async function index(page) {
     status = current;
     schedule.redraw();
   });
-  const text = ['Planned downtime of hosts. To free up a host right now, drain its ', link(['agents'], 'agent'), '.'];
+  const text = ['Planned downtime of hosts. To free up a host right now, drain it under ', link(['agents'], 'Hosts'), '.'];
   return [heading('Maintenance', { text, actions: scheduleAction() }), schedule];
 }

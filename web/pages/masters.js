@@ -14,7 +14,7 @@ function transferAction({ id, role, active }) {
   if (role !== 'follower' || !active || !may('manage_masters')) return null;
   return action('Make leader', {
     title: `Make master ${id} the leader?`,
-    text: 'Agents and frameworks reconnect, and tasks continue. This page moves to the new leader.',
+    text: 'Hosts and frameworks reconnect, and tasks continue. This page moves to the new leader.',
     done: `Master ${id} leads.`,
     run: () => post('masters/transfer', { to: id }),
   });

@@ -38,7 +38,7 @@ export function offerList(page, filter) {
     columns: [
       column('Offer', null, ({ id }) => link(['offers', id], id.split('-').at(-1))),
       column('Framework', 'framework', (offer) => twoLines(frameworkLink(offer), offer.state === 'held' && 'Held for a gang')),
-      column('Agent', 'host', agentLink),
+      column('Host', 'host', agentLink),
       column('Role', 'role', ({ role }) => link(['roles', role], role), 'extra'),
       ...amountColumns('cpus', 'mem', 'disk', 'gpus'),
       column('Since', 'made_at', ({ made_at }) => time(made_at), 'numeric minor'),

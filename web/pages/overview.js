@@ -3,6 +3,7 @@
 import { may } from '../lib/api.js';
 import { h, replace } from '../lib/dom.js';
 import { count, number, sum } from '../lib/format.js';
+import { hasEnded, jobsOf } from '../lib/jobs.js';
 import { endpoint, successiveSignals, watch } from '../lib/live.js';
 import { address, taskAddress } from '../lib/routes.js';
 import {
@@ -29,6 +30,8 @@ import { explain } from '../parts/why.js';
 const SUMMARY = { view: 'summary' };
 const JOBS = endpoint('/meseta/v1/jobs', { limit: '50' });
 const PENDING_JOBS = endpoint('/meseta/v1/jobs', { state: 'pending', limit: '5' });
+const SERVICES = jobsOf('service', 50);
+const MAX_SERVICES = 6;
 const WAITING = { view: 'frameworks', state: 'waiting', limit: 3 };
 const RUNNING = { view: 'tasks', state: 'running', sort: '-updated_at', limit: 5 };
 const STARTING = { view: 'tasks', state: 'starting', sort: 'started_at', limit: 3 };
@@ -51,7 +54,7 @@ function tiles({ tasks, agents, frameworks }, { counts }) {
     'div.figures',
     counts && tile('jobs', 'Jobs', 'running', counts),
     tile('tasks', 'Tasks', 'running', tasks),
-    tile('agents', 'Agents', 'active', agents),
+    tile('agents', 'Hosts', 'active', agents),
     // The scheduler of jobs is a framework too.
     sum(Object.values(frameworks)) > (counts ? 1 : 0) && tile('frameworks', 'Frameworks', 'active', frameworks),
   );
@@ -64,14 +67,25 @@ function welcome({ tasks }, { jobs }) {
     'section.card.welcome',
     h('h2', 'Run your first job'),
     h('p.quiet', 'Start from an example here, or run ', code('meseta run -- echo hello'), ' in a terminal.'),
+    h('p', link(['help', 'start', 'faq'], 'Frequent questions')),
     h('div.actions', example('service', 'A service'), example('batch', 'A batch job'), example('scheduled', 'A scheduled job')),
   );
+}
+
+/** Shows the services, those with a problem first. */
+function services({ jobs = [] }) {
+  const shown = jobs.filter((job) => !hasEnded(job) || job.state === 'failed');
+  shown.sort((one, other) => (one.state === 'running') - (other.state === 'running') || one.name.localeCompare(other.name));
+  const item = ({ name, healthy, desired, message, state }) =>
+    row([link(['jobs', name], name), quiet(` ${healthy}/${desired} ready`)], message, badge(state));
+  const all = link(['jobs'], 'All services', { type: 'service' });
+  return shown.length > 0 && card('Services', h('ul.rows', shown.slice(0, MAX_SERVICES).map(item)), all);
 }
 
 function waitingRows(frameworks, tasks, jobs, answers) {
   const reason = (answer) => {
     const cause = answer.explanations?.[0]?.causes[0];
-    return cause ? `${cause.agents ? `${count(cause.agents, 'agent')}: ` : ''}${cause.text}` : answer.error;
+    return cause ? `${cause.agents ? `${count(cause.agents, 'host')}: ` : ''}${cause.text}` : answer.error;
   };
   const waiting = jobs.filter((job) => job.state === 'pending' || (job.pending > 0 && job.message));
   const rows = [
@@ -87,7 +101,7 @@ function waitingRows(frameworks, tasks, jobs, answers) {
     ...frameworks.map(({ id, name }, index) =>
       row([link(['frameworks', id], name), quiet(' framework')], reason(answers[index]), badge('waiting')),
     ),
-    ...tasks.map((task) => row(taskLink(task), task.message || 'The agent prepares the container.', badge(task.state))),
+    ...tasks.map((task) => row(taskLink(task), task.message || 'The host prepares the container.', badge(task.state))),
   ];
   return rows.length ? h('ul.rows', rows) : empty('Nothing waits for resources.');
 }
@@ -148,12 +162,13 @@ export function index(page) {
       !sum(Object.values(agents)) &&
         notice(
           'info',
-          'No agent has registered yet. Start one with ',
+          'No host has registered yet. Start one with ',
           code(`meseta agent --master=${location.host} --work_dir=DIR`),
         ),
     ]),
     live(page, [SUMMARY, JOBS], welcome),
     live(page, [SUMMARY, JOBS], tiles),
+    live(page, [SUMMARY, SERVICES], (_, list) => services(list)),
     live(
       page,
       [SUMMARY, { view: 'history' }, { view: 'use' }],

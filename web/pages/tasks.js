@@ -31,13 +31,13 @@ import { lastLines, taskOutput } from '../parts/logs.js';
 import { killAction, ownerLink, taskList } from '../parts/task-list.js';
 
 const STATES = {
-  TASK_STAGING: 'The agent prepares the container: it fetches the files and the image, and starts the executor.',
+  TASK_STAGING: 'The host prepares the container: it fetches the files and the image, and starts the executor.',
   TASK_STARTING: 'The executor is starting the task.',
   TASK_KILLING: 'The task is being killed.',
   TASK_KILLED: 'The task was killed.',
   TASK_FAILED: 'The task has failed.',
   TASK_ERROR: 'The task was rejected.',
-  TASK_UNREACHABLE: 'The agent does not respond. The task may still run there.',
+  TASK_UNREACHABLE: 'The host does not respond. The task may still run there.',
 };
 
 export function index(page) {

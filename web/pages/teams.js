@@ -59,7 +59,7 @@ export function index(page) {
     none: 'No teams yet. You need teams only if several people share this cluster.',
     columns: [
       column('Team', 'name', ({ name }) => twoLines(link(['teams', name], name))),
-      column('Kind', 'kind', ({ kind }) => kind, 'minor'),
+      column('Type', 'kind', ({ kind }) => kind, 'minor'),
       column('Members', null, (team) =>
         isShared(team) ? twoLines(count(membersOf(team).length, 'member'), team.members) : quiet('–'),
       ),

@@ -79,7 +79,7 @@ export function index(page) {
       ),
       column('State', 'state', ({ state }) => badge(state)),
       column('Team', 'team', ({ team }) => team, 'extra'),
-      column('Agent', 'host', (volume) => (volume.profile ? volume.host : agentLink(volume)), 'minor'),
+      column('Host', 'host', (volume) => (volume.profile ? volume.host : agentLink(volume)), 'minor'),
       column('Size', '-size_bytes', ({ size_bytes }) => bytes(size_bytes), 'numeric'),
       column('Used', null, used, 'minor'),
       column('Actions', null, actions, 'numeric minor'),
@@ -88,7 +88,7 @@ export function index(page) {
   const further = ({ next }) =>
     next && notice('info', 'The cluster has more volumes. ', link(page.path, 'Show the next ones', { from: next }));
   return [
-    heading('Volumes', { text: 'Disk space on an agent whose files remain when tasks end.' }),
+    heading('Volumes', { text: 'Disk space on a host whose files remain when tasks end.' }),
     volumes,
     live(page, [query], further),
   ];

@@ -45,7 +45,7 @@ function bar(period, x) {
   const attributes = {
     class: `${kind}${isLater ? ' later' : ''}`,
     href: job && address(['jobs', job]),
-    title: `${KINDS[kind]}: ${name}, ${size} of the agent, ${from}, ${end ? `until ${localTime(end)} at the latest` : 'no time limit'}`,
+    title: `${KINDS[kind]}: ${name}, ${size} of the host, ${from}, ${end ? `until ${localTime(end)} at the latest` : 'no time limit'}`,
     style: { 'margin-left': `${left}%`, width: `${right - left}%` },
   };
   return h(job ? 'a.period' : 'div.period', attributes, h('b', name), ' ', isPlanned(period) ? from : size, isLater && ' →');
@@ -78,7 +78,7 @@ function lanes(agents, { length, step }) {
   return h(
     'div.lanes',
     { style: { '--now': `${100 * PAST}%` } },
-    h('div.lane', h('div.quiet', 'Agent'), h('div.marks', marks)),
+    h('div.lane', h('div.quiet', 'Host'), h('div.marks', marks)),
     agents.map((agent) => agentRow(agent, x)),
   );
 }
@@ -92,7 +92,7 @@ export function agentTimeline(page) {
     const range = Object.hasOwn(RANGES, page.parameters.range) ? page.parameters.range : '6 hours';
     const offset = Math.max(0, page.parameters.agents | 0);
     const render = ({ agents, total }) => {
-      if (!agents.length) return empty(total ? link(['queue'], 'Return to the first agents') : 'No agent has registered yet.');
+      if (!agents.length) return empty(total ? link(['queue'], 'Return to the first hosts') : 'No host has registered yet.');
       return [
         h(
           'div.toolbar',
@@ -110,5 +110,5 @@ export function agentTimeline(page) {
     replace(content, live({ signal: nextSignal() }, [query], render));
   }
   show({});
-  return card('Timeline of agents and reservations', content, choices);
+  return card('Timeline of hosts and reservations', content, choices);
 }

@@ -106,7 +106,7 @@ function useNote({ error, silent_agents, restricted }) {
   const notes = [
     error && `The real use is unknown: ${error}`,
     restricted && '"Used" counts only the tasks that you may see.',
-    silent_agents > 0 && `The last measurement lacks ${count(silent_agents, 'agent')} of the cluster.`,
+    silent_agents > 0 && `The last measurement lacks ${count(silent_agents, 'host')} of the cluster.`,
   ].filter(Boolean);
   return notes.length > 0 && h('p.quiet.footnote', notes.join(' '));
 }

@@ -7,6 +7,8 @@ const CIRCLE = 'M10 3a7 7 0 1 0 0 14a7 7 0 0 0 0-14';
 const PATHS = {
   overview: 'M3 3h6v8H3zM12 3h5v4h-5zM12 10h5v7h-5zM3 14h6v3H3z',
   jobs: 'M10 3l7 4-7 4-7-4zM3 10.5l7 4 7-4M3 14l7 4 7-4',
+  applications: 'M3 3h6v6H3zM11 3h6v6h-6zM3 11h6v6H3zM11 11h6v6h-6z',
+  help: 'M10 5C8 3.5 5 3.5 2 4v12c3-.5 6-.5 8 1c2-1.5 5-1.5 8-1V4c-3-.5-6-.5-8 1v12',
   queue: 'M3 5h.1M3 10h.1M3 15h.1M7 5h10M7 10h7M7 15h4',
   tasks: 'M10 2l7 4v8l-7 4-7-4V6zM3 6l7 4 7-4M10 10v8',
   frameworks: 'M3 3h14v14H3zM3 8h14M8 8v9',

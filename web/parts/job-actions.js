@@ -6,6 +6,22 @@ import { changeJob, hasEnded } from '../lib/jobs.js';
 import { address } from '../lib/routes.js';
 import { action, field } from './dialog.js';
 
+/** Returns the input with which a user agrees that an update leaves data behind. */
+export const detachField = () =>
+  field('Volumes to detach', { name: 'detach' }, 'As with --detach_volume: the job continues without the data of these volumes.');
+
+/** Returns the part of a request for the text in that input. */
+export const detachments = (text = '') => ({ detach_volumes: text.split(/[\s,]+/).filter(Boolean) });
+
+function rollbackSettings(job, version) {
+  const hasVolumes = [job.spec, ...(job.spec.sidecars ?? [])].some(({ volumes }) => volumes?.length);
+  return {
+    fields: () => hasVolumes && detachField(),
+    done: `${job.name} is rolling back.`,
+    run: ({ detach }) => changeJob(job.name, { rollback: { version } }, detachments(detach)),
+  };
+}
+
 export function scaleAction(job) {
   if (job.kind !== 'service' || hasEnded(job) || !may('run_tasks')) return null;
   if (job.spec?.autoscale || job.spec?.every_agent) return null;
@@ -24,8 +40,7 @@ export function restoreAction(job, version) {
     title: `Roll ${job.name} back to version ${version}?`,
     text: `The job gets a new version with the settings of version ${version}.`,
     verb: 'Roll back',
-    done: `${job.name} is rolling back.`,
-    run: () => changeJob(job.name, { rollback: { version } }),
+    ...rollbackSettings(job, version),
   });
 }
 
@@ -54,7 +69,11 @@ export function jobActions(job) {
       !job.held &&
       change('Hold', 'hold', 'The job starts no further tasks. Its running tasks continue.', 'is held'),
     job.versions.length > 1 &&
-      change('Roll back', { rollback: {} }, 'The job returns to its previous version.', 'is rolling back'),
+      action('Roll back', {
+        title: `Roll back ${name}?`,
+        text: 'The job returns to its previous version.',
+        ...rollbackSettings(job),
+      }),
     !hasEnded(job) &&
       change('Stop', 'stop', 'All tasks of the job are killed, and no others are started.', 'is stopping', { danger: true }),
   ];

@@ -11,7 +11,7 @@ const RECENT_EVENTS = 8;
 
 function subject({ job, agent_id, team }) {
   if (job) return link(['jobs', job], job);
-  return agent_id ? link(['agents', agent_id], 'Agent') : link(['teams', team], team);
+  return agent_id ? link(['agents', agent_id], 'Host') : link(['teams', team], team);
 }
 
 /** Lists the events of a job, or of all jobs. */

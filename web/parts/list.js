@@ -133,7 +133,7 @@ export function list(page, { label, query, columns, sort, states = [], limit = 5
     const { search, state, offset, after } = page.parameters;
     const settings = { search, state, sort: page.parameters.sort ?? sort, offset: Math.max(0, offset | 0), limit };
     content.setAttribute('aria-busy', 'true');
-    const selection = pageOf ? { parameters: { search, state, after, limit: String(limit) } } : settings;
+    const selection = pageOf ? { parameters: { ...query.parameters, search, state, after, limit: String(limit) } } : settings;
     watch(rowsOf ? query : { ...query, ...selection }, nextSignal(), (result) => {
       draw(rowsOf && !result.error ? select(rowsOf(result), settings) : result, settings);
     });

@@ -48,7 +48,7 @@ async function find(search, signal) {
 export function openSearch() {
   const list = h('div.hits', { id: 'hits', role: 'listbox', 'aria-label': 'Results' });
   const status = h('p.empty', { role: 'status' });
-  const label = 'Search for a job, task, agent, framework or role';
+  const label = 'Search for a job, task, host, framework or role';
   const input = h('input', {
     role: 'combobox',
     'aria-controls': 'hits',

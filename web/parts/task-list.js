@@ -27,7 +27,7 @@ export function taskList(page, filter) {
   const columns = [
     column('Task', 'name', name),
     column('State', 'state', taskBadge),
-    !filter.agent && column('Agent', 'host', agentLink, 'minor'),
+    !filter.agent && column('Host', 'host', agentLink, 'minor'),
     !filter.framework && !filter.job && column('Owner', 'framework', ownerLink, 'extra owner'),
     ...amountColumns('cpus', 'mem', 'gpus'),
     column('Updated', '-updated_at', (task) => time(task.updated_at), 'numeric minor'),

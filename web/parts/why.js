@@ -20,7 +20,7 @@ function explanation({ framework_id, framework_name, role, causes }) {
     h(
       'li',
       h('div', text),
-      agents > 0 && h('a.nowrap', { href: address(['agents', examples[0]]), title: 'Show one of them' }, count(agents, 'agent')),
+      agents > 0 && h('a.nowrap', { href: address(['agents', examples[0]]), title: 'Show one of them' }, count(agents, 'host')),
     );
   return h(
     'ul.rows',

@@ -44,7 +44,7 @@ describe('the web interface', () => {
   it('explains what waits, and shows changes without further requests', async (test) => {
     const page = await open(test);
     await shows(page, '.rows li', /huge.*can never fit here: cpus/);
-    await visit(page, '#/jobs');
+    await visit(page, '#/jobs?type=all');
     // The page is drawn before its stream is open. A first change proves that this request has been made.
     cluster.run('opener', 'true');
     await shows(page, 'tbody', 'opener');
@@ -141,7 +141,7 @@ describe('the web interface', () => {
     await submit('yearly', 'type = "scheduled"\ncommand = "echo counted"\nschedule = { cron = "0 0 1 1 *" }');
     const page = await open(test, '#/jobs');
     await act(page, 'Scale', { Instances: '2' });
-    await shows(page, 'tr', '2 / 2 running');
+    await shows(page, 'tr', '2 / 2 ready');
     await click(page, 'link', 'shop/api');
     await shows(page, '.status', '2 healthy');
     assert.deepEqual(await accessibilityProblems(page), []);
@@ -322,7 +322,7 @@ describe('the web interface', () => {
     await complete(page);
     await page.keyboard.type('ga');
     await shows(page, 'tbody', /node-7.*node-10/);
-    await page.getByRole('button', { name: 'Agent', exact: true }).press('Enter');
+    await page.getByRole('button', { name: 'Host', exact: true }).press('Enter');
     await page.reload();
     await shows(page, 'tbody', /node-10.*node-7/);
     await page.keyboard.type('/node 7');

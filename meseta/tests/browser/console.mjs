@@ -1,6 +1,7 @@
 // The daily work of a developer: jobs, their logs and their data.
 
 import assert from 'node:assert/strict';
+import { writeFileSync } from 'node:fs';
 import { after, before, describe, it } from 'node:test';
 import {
   Cluster,
@@ -113,6 +114,27 @@ describe('the console', () => {
     await shows(page, '[role=alert]', 'Review the new plan');
     await shows(page, '.diff', /theirs.*mine/);
     assert.equal((await cluster.get('/meseta/v1/jobs/summary?name=shared')).version, 2);
+  });
+
+  it('shows an application as a whole, and services apart from single runs', async (test) => {
+    const job = (name) => `[jobs.${name}]\ninstances = 0\ncommand = "true"\n`;
+    writeFileSync(`${cluster.directory}/blog.toml`, `name = "blog"\n${job('db')}${job('web')}`);
+    await cluster.command('submit', `${cluster.directory}/blog.toml`);
+    await cluster.command('submit', '--name=single-run', '--cpus=0.1', '--wait', '--command=true');
+    const page = await open(test, '#/jobs');
+    await shows(page, 'tbody', 'blog/web');
+    assert.equal(await page.locator('tr', { hasText: 'single-run' }).count(), 0);
+    await click(page, 'link', 'Applications');
+    await click(page, 'link', 'blog');
+    await shows(page, 'tbody', /blog\/db.*blog\/web/);
+  });
+
+  it('opens the manual, and follows its links', async (test) => {
+    const page = await open(test, '#/help');
+    await click(page, 'link', 'Frequent questions');
+    assert.deepEqual(await accessibilityProblems(page), []);
+    await click(page, 'link', 'Store data');
+    await shows(page, 'h1', 'Store data');
   });
 
   it('draws a reservation after the running job, and hides both names from other teams', async (test) => {

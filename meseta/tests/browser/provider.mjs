@@ -90,7 +90,7 @@ describe('a cluster with an identity provider', () => {
 
   it('binds a user to one person, until the user is removed', async (test) => {
     const page = await logIn(test, '2/bob');
-    await shows(page, 'h1', 'Agents');
+    await shows(page, 'h1', 'Hosts');
     assert.doesNotMatch(page.url(), /code=/);
     await shows(await logIn(test, '3/bob'), 'form', 'has this name already');
     await shows(await logIn(test, '3/daemon'), 'form', 'belongs to a program');

@@ -21,7 +21,7 @@ it('shows and ends the quarantine of an agent', async (test) => {
     const page = await openPage(test, browser, `http://${cluster.address}/#/agents?tab=map`);
     await shows(page, '.map .badge', 'Quarantined');
     await visit(page, '#/agents');
-    await shows(page, '.notice', '1 agent in quarantine');
+    await shows(page, '.notice', '1 host in quarantine');
     await shows(page, 'tbody .badge', 'Quarantined');
     await click(page, 'button', 'Active 1');
     await shows(page, 'tbody', /^(?!.*broken)sound/);
