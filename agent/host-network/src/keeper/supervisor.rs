@@ -134,6 +134,12 @@ impl ProcessSupervisor {
                 return connection.send(&NetworkOrder::Leave).await;
             };
             let previous = sent.replace(directory.directory.clone());
+            let own = directory.directory.hosts.get(&directory.agent_id);
+            if previous.as_ref().is_some_and(|previous| previous.hosts.get(&directory.agent_id) != own) {
+                // This is no fault: the agents of a local cluster can get other ports at each start.
+                tracing::info!("replacing the network process, because the host's entry has changed");
+                return kill_process(&mut connection).await;
+            }
             let order = if previous.is_some_and(|previous| Arc::ptr_eq(&previous, &directory.directory)) {
                 NetworkOrder::Refresh
             } else {
