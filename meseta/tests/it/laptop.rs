@@ -345,11 +345,15 @@ fn services_have_names_and_service_ports_without_root() {
     laptop.start(&[]);
     // A pull from a registry acts as another user, which closes the cluster's entries in /proc. It need not succeed.
     laptop.error(&["run", &format!("--image=localhost:{}/none", address.port()), "--", "true"]);
+    let other_program = TcpListener::bind(address).unwrap();
     let publish = format!("--publish={}", address.port());
     let server = "--command=busybox hostname >/srv/name; httpd -h /srv; exec httpd -f -h /srv -p $PORT";
     let output = laptop.output(&["submit", "--name=web", "--image=app", &publish, server, "--wait"]);
-    assert!(output.contains(&format!(":{} ", address.port())) && output.contains("names: web"), "{output}");
-    wait_until("the service port must open", || TcpStream::connect(address).is_ok());
+    assert!(output.contains("names: web"), "{output}");
+    let shows = |text: &str| wait_until(text, || laptop.output(&["status", "web"]).contains(text));
+    shows("belongs to another program");
+    drop(other_program);
+    shows(&format!(":{} (every host", address.port()));
     assert!(get(&address.to_string(), "/").ends_with("welcome\n"));
     assert_eq!(laptop.in_image(&[], "busybox wget -qO- $(busybox wget -qO- web/name)"), "welcome");
     assert_eq!(laptop.output(&["run", "--", "busybox", "wget", "-qO-", "http://web/"]), "welcome");
