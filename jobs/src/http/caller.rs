@@ -404,7 +404,7 @@ impl<'a> Caller<'a> {
         let running = stored.filter(|_| has_base || self.jobs.is_active(&spec.name));
         // Clients of the other APIs write back what they have read, so such a description is mostly its previous author's.
         let previous =
-            running.filter(|_| (has_base || origin != JobOrigin::Native) && self.policy.separates_teams());
+            running.filter(|_| has_base || (origin != JobOrigin::Native && self.policy.separates_teams()));
         if let Some(scaled) = previous.and_then(|previous| scaled_pod(&spec, &origin, previous)) {
             return Ok(scaled);
         }

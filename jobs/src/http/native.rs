@@ -7,9 +7,9 @@ use access::Level;
 use api::job_file::limits::MAX_NAME_BYTES;
 use api::job_file::{JobId, JobKind};
 use api::jobs::{
-    ChangeRequest, EndpointsQuery, JobAction, JobDetails, JobPlan, JobReceipt, JobSummary, JobTasks,
-    JobTasksQuery, JobUpdate, RenewRequest, ServiceEndpoints, SignalScope, StoredJobText, SubmitRequest,
-    SubmitterEnvironment, WatchQuery,
+    ChangeRequest, EndpointsQuery, JobAction, JobDetails, JobFileQuery, JobPlan, JobReceipt, JobSummary,
+    JobTasks, JobTasksQuery, JobUpdate, RenewRequest, ServiceEndpoints, SignalScope, StoredJobText,
+    SubmitRequest, SubmitterEnvironment, WatchQuery,
 };
 use protocol::TeamName;
 
@@ -59,7 +59,8 @@ impl Caller<'_> {
     }
 
     /// Returns a file whose submission leaves the job as it is. A run has the file of its scheduled job.
-    pub(super) fn file(&self, name: &JobId) -> Result<StoredJobText, Refusal> {
+    pub(super) fn file(&self, query: &JobFileQuery) -> Result<StoredJobText, Refusal> {
+        let name = &query.name;
         let requested = name.or_team(&self.home_team());
         let name = self.resolve(name.parent().as_ref().unwrap_or(name))?;
         self.jobs.tables().check_readable(&name)?;
@@ -80,8 +81,8 @@ impl Caller<'_> {
             .map_err(|error| Refusal::Conflict(format!("cannot write the job '{name}' as TOML: {error}")))?;
         Ok(StoredJobText {
             text,
-            version: Some(version.number),
-            in_other_team: name.team() != requested.team(),
+            version: query.for_update.then_some(version.number),
+            in_other_team: query.for_update && name.team() != requested.team(),
         })
     }
 

@@ -8,9 +8,9 @@ use api::events::{EventPage, EventQuery};
 use api::job_file::limits::MAX_SPEC_BYTES;
 use api::job_file::{JobFile, JobKind, SCHEMA, TEMPLATE_NAME};
 use api::jobs::{
-    self, AgentNotices, ChangeRequest, EndpointsQuery, JobDefaults, JobDetails, JobList, JobListQuery,
-    JobPlan, JobQuery, JobReceipt, JobRowPage, JobSummary, JobTasks, JobTasksQuery, JobText, JobUpdate,
-    LiftRequest, NodeList, NodeQuery, ParsedJob, QueuePage, QueueQuery, RenewRequest, RowFilter,
+    self, AgentNotices, ChangeRequest, EndpointsQuery, JobDefaults, JobDetails, JobFileQuery, JobList,
+    JobListQuery, JobPlan, JobQuery, JobReceipt, JobRowPage, JobSummary, JobTasks, JobTasksQuery, JobText,
+    JobUpdate, LiftRequest, NodeList, NodeQuery, ParsedJob, QueuePage, QueueQuery, RenewRequest, RowFilter,
     ServiceEndpoints, ShareList, StoredJobText, SubmitRequest, TemplateQuery, TimelinePage, TimelineQuery,
     WatchQuery,
 };
@@ -270,10 +270,10 @@ async fn schema() -> Raw {
 }
 
 /// Returns the current version of a job as a TOML job file.
-#[utoipa::path(get, path = jobs::FILE, tag = "jobs", operation_id = "read_job_file", params(JobQuery),
+#[utoipa::path(get, path = jobs::FILE, tag = "jobs", operation_id = "read_job_file", params(JobFileQuery),
     responses((status = OK, body = StoredJobText), (status = "default", body = ApiError)))]
-async fn file(session: ClientSession, Query(query): Query<JobQuery>) -> JsonResult<StoredJobText> {
-    session.ask(Timing::default(), move |caller| caller.file(&query.name)).await
+async fn file(session: ClientSession, Query(query): Query<JobFileQuery>) -> JsonResult<StoredJobText> {
+    session.ask(Timing::default(), move |caller| caller.file(&query)).await
 }
 
 /// Returns a commented job file to start from.

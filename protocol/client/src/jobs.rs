@@ -75,6 +75,15 @@ impl Client {
         self.ask_scheduler(&Request::get(jobs::FILE).with_query(&JobQuery { name: self.qualified(name) }))
     }
 
+    /// Returns that file together with its version.
+    ///
+    /// # Errors
+    /// As for [`Self::job_file`]. A master of release 0.2.0 rejects the request.
+    pub fn job_file_for_update(&self, name: &JobId) -> Result<jobs::StoredJobText, ClientError> {
+        let query = jobs::JobFileQuery { name: self.qualified(name), for_update: true };
+        self.ask_scheduler(&Request::get(jobs::FILE).with_query(&query))
+    }
+
     /// Returns the jobs that this client may see, from all pages, in the order of their names.
     ///
     /// # Errors

@@ -21,11 +21,13 @@ fn mounted_directory(volume: &VolumeSpec) -> &Path {
     Path::new(volume.host_path.as_deref().or(volume.subpath.as_deref()).unwrap_or_default())
 }
 
-/// Reports whether a new version still mounts the files of an earlier mount, at whichever path.
+/// Reports whether a new version still mounts the files of an earlier mount, where the program expects them.
 fn retains(spec: &JobSpec, earlier: &VolumeSpec) -> bool {
     let name = spec.volume_name(earlier);
     spec.task.all_volumes().any(|volume| {
-        mounted_directory(earlier) == mounted_directory(volume) && spec.volume_name(volume) == name
+        Path::new(&earlier.path) == Path::new(&volume.path)
+            && mounted_directory(earlier) == mounted_directory(volume)
+            && spec.volume_name(volume) == name
     })
 }
 
@@ -36,21 +38,23 @@ impl Admission<'_> {
         let Some(old) = self.tables.find_current(&spec.name).map(|version| &version.spec) else {
             return Vec::new();
         };
-        let has_same_mounts = |other: &JobSpec| other.task.all_volumes().eq(spec.task.all_volumes());
         // A batch job with a used name is another job. An unfinished update must always have a way back.
         if spec.kind() == JobKind::Batch
-            || has_same_mounts(old)
-            || self.tables.fallback(&spec.name).is_some_and(|stable| has_same_mounts(&stable.spec))
+            || old.task.all_volumes().eq(spec.task.all_volumes())
+            || self
+                .tables
+                .fallback(&spec.name)
+                .is_some_and(|stable| stable.spec.task_fields() == spec.task_fields())
         {
             return Vec::new();
         }
         // Marathon's clients could not give their consent, and a shared workplace is the user's own directory.
-        let guards_host_paths = submission.origin == JobOrigin::Native
-            && !old.task.is_shared()
-            && self.tables.jobs[&spec.name].stable.is_some();
+        let guards_host_paths =
+            submission.origin == JobOrigin::Native && self.tables.jobs[&spec.name].launched > 0;
+        let is_workplace = |volume: &VolumeSpec| old.task.is_shared() && volume.host_path == old.task.cwd;
         let is_used = |volume: &VolumeSpec| match old.volume_name(volume) {
             Some(name) => self.queue.sites.volumes.named_claim(&name).is_some_and(|claim| claim.created),
-            None => guards_host_paths,
+            None => guards_host_paths && !is_workplace(volume),
         };
         old.task.all_volumes().filter(|volume| is_used(volume) && !retains(spec, volume)).collect()
     }

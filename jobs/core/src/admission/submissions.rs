@@ -341,6 +341,8 @@ impl Admission<'_> {
             version.spec.task_fields() == fields
                 && version.origin.framework() == submission.origin.framework()
                 && version.sets_image_user == submission.sets_image_user
+                // Each submission of a file brings the variables of its shell, but other updates change them on purpose.
+                && (!submission.is_derived || version.environment == submission.environment)
                 // New files get the secrets and the rights of whoever has launched the task.
                 && (!spec.rewrites_files() || version.principal == submission.principal)
                 && (!spec.task.force_pull || is_resized || self.is_in_service(version))

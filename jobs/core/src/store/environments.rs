@@ -39,6 +39,10 @@ impl Tables {
     ) -> BTreeMap<EnvironmentKey, Option<Time>> {
         let mut past_uses: BTreeMap<EnvironmentKey, Vec<Time>> = BTreeMap::new();
         for (key, version) in past.into_iter().flat_map(|name| self.versions.of(name)) {
+            // A restart or a rollback can bring back any version of a service.
+            if version.spec.service().is_some() {
+                continue;
+            }
             let job = self.jobs.get(&key.job).filter(|job| job.version == key.number);
             let Some(used_until) = job.map_or(Some(version.at), |job| job.ended_at) else { continue };
             for part in version.environment_keys() {

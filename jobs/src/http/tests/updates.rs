@@ -19,6 +19,7 @@ fn cluster_with(lines: &str) -> ModelCluster {
 fn update_detaches_only_the_volumes_that_its_request_names() {
     for (before, after, source) in [
         (ORDERS, "", "orders"),
+        (ORDERS, "volumes=[{path='/dtaa',name='orders'}]", "orders"),
         (ORDERS, "volumes=[{path='/data',name='ordres'}]", "orders"),
         (ORDERS, "volumes=[{path='/data',name='orders',subpath='new'}]", "orders"),
         (ORDERS, "volumes=[{path='/data',tmpfs=true}]", "orders"),

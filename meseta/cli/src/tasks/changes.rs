@@ -8,7 +8,7 @@ use crate::output::single_line;
 /// Maximum number of characters of one change. A value can be a whole configuration file.
 const MAX_CHANGE_CHARS: usize = 400;
 /// Parts of the names of variables whose values must stay out of the logs of deployments.
-const SECRET_WORDS: [&str; 5] = ["CREDENTIAL", "KEY", "PASS", "SECRET", "TOKEN"];
+const SECRET_WORDS: [&str; 6] = ["CREDENTIAL", "KEY", "PASS", "PWD", "SECRET", "TOKEN"];
 
 /// The flag with which a user agrees that a job loses access to its data.
 #[derive(Clone, Debug, Default, Args)]

@@ -174,9 +174,13 @@ fn report(
     for line in difference(&receipt.changes).lines().filter(|_| format.is_table()) {
         print_progress("submit", line.trim());
     }
+    let is_shared_service = is_service && file.workplace == Some(Workplace::Shared);
+    if let Some(directory) = file.cwd.as_ref().filter(|_| is_shared_service && format.is_table()) {
+        print_progress("submit", &format!("the service works in {directory}"));
+    }
     if !receipt.changed {
         print_progress("submit", "the job is unchanged");
-        if is_service && file.workplace == Some(Workplace::Shared) {
+        if is_shared_service {
             print_progress(
                 "submit",
                 &format!("to run your edited code, use 'meseta restart {}'", receipt.name),

@@ -40,7 +40,7 @@ pub(super) fn container_path(text: &str) -> String {
 
 /// Returns the name of the volume that stores all directories which only the image of a service declares.
 pub fn image_volume_name(service: &str) -> String {
-    format!("image.{service}")
+    format!("{}{service}", VolumeSpec::IMAGE_VOLUME_PREFIX)
 }
 
 /// Returns the mount for such a directory, unless its content must follow the image.

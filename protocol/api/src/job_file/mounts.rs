@@ -16,6 +16,8 @@ const SYSTEM_DIRECTORIES: [&str; 6] = ["/dev", "/etc", "/proc", "/run", "/sys", 
 impl VolumeSpec {
     /// The name of the empty volume that ties the users of host paths in a Compose file to one agent.
     pub const HOST_PATHS_ANCHOR: &str = "host-paths";
+    /// The start of the name of the volume that a Compose service gets for the `VOLUME` of its image.
+    pub const IMAGE_VOLUME_PREFIX: &str = "image.";
 
     /// Returns the name or the host path of a volume in which tasks can leave data that outlives their job.
     pub fn data_source(&self) -> Option<&str> {
@@ -183,6 +185,14 @@ impl JobSpec {
             self.task.volumes.iter().all(|volume| !volume.is_per_instance() && volume.from.is_none()),
             "volumes.name",
             "cannot be combined with the volumes of single instances: give each persistent volume a name",
+        )?;
+        let mut names = self.task.volumes.iter().filter_map(|volume| volume.name.as_deref());
+        let has_image_volume = self.task.runtime.docker_defaults
+            && names.any(|name| name.starts_with(VolumeSpec::IMAGE_VOLUME_PREFIX));
+        require(
+            !has_image_volume || self.size() <= 1,
+            "instances",
+            "would share the data in the VOLUME of their image: set 'scale' in the Compose file, and run 'meseta up'",
         )?;
         let is_filled = |volume: &VolumeSpec| volume.name.is_some() && volume.local.is_some();
         let of_sidecars = self

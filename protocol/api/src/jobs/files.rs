@@ -13,16 +13,28 @@ pub struct JobText {
     pub text: String,
 }
 
+/// Selects the file of an existing job.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct JobFileQuery {
+    /// The name of the job, or of a run such as `backup:3`.
+    pub name: super::JobId,
+    /// Also return `version` and `in_other_team`, which the command line of release 0.2.0 cannot read.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub for_update: bool,
+}
+
 /// The file of an existing job.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct StoredJobText {
     /// The file in TOML.
     pub text: String,
-    /// The version that the file describes, for the `base_version` of a submission. Release 0.2.0 omits it.
-    #[serde(default)]
+    /// The version that the file describes, for the `base_version` of a submission.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
     /// Whether the job was found in another team than the one to which a submission with the requested name would go.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_other_team: bool,
 }
 

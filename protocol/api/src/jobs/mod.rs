@@ -18,7 +18,7 @@ pub use self::environment::{
     EnvironmentError, Export, ExportedVariables, MAX_ENVIRONMENT_BYTES, MAX_VARIABLE_BYTES,
     SubmitterEnvironment, is_cluster_variable,
 };
-pub use self::files::{JobText, ParsedJob, StoredJobText, TemplateQuery};
+pub use self::files::{JobFileQuery, JobText, ParsedJob, StoredJobText, TemplateQuery};
 pub use self::nodes::{
     NodeList, NodeQuery, NodeReport, NodeState, PartitionReport, QosReport, ShareList, ShareReport,
 };
@@ -69,7 +69,7 @@ pub const WATCH: &str = "/meseta/v1/jobs/watch";
 pub const DEFAULTS: &str = "/meseta/v1/jobs/defaults";
 /// `GET` returns the JSON schema of job files.
 pub const SCHEMA: &str = "/meseta/v1/jobs/schema";
-/// `GET` with a [`JobQuery`] returns a [`StoredJobText`].
+/// `GET` with a [`JobFileQuery`] returns a [`StoredJobText`].
 pub const FILE: &str = "/meseta/v1/jobs/file";
 /// `GET` with a [`TemplateQuery`] returns a [`JobText`].
 pub const TEMPLATE: &str = "/meseta/v1/jobs/template";

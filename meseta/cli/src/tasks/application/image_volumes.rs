@@ -69,15 +69,10 @@ pub(super) fn retain_mounts(
     Ok(())
 }
 
-/// Returns the services that get new tasks, or that are among those whose tags may have moved.
-pub(super) fn starting_services(
-    jobs: &[JobFile],
-    plan: &ApplicationPlan,
-    pulling: &[JobFile],
-) -> Vec<JobFile> {
+/// Returns the services that get new tasks.
+pub(super) fn starting_services(jobs: &[JobFile], plan: &ApplicationPlan) -> Vec<JobFile> {
     let may_start = |job: &JobFile| {
         plan.plans.iter().any(|planned| planned.name.base() == job.name.as_str() && planned.start > 0)
-            || pulling.iter().any(|other| other.name == job.name)
     };
     jobs.iter().filter(|job| gets_image_volume(job) && may_start(job)).cloned().collect()
 }
@@ -88,7 +83,7 @@ pub(super) fn can_look_up_now(client: &Client, team: &TeamName, job: &JobFile) -
     // The lookup itself reports a refusal.
     let Ok(plan) = client.plan_job(lookup_request(file)) else { return true };
     if !plan.fits {
-        let consequence = "so a VOLUME of that image gets no storage before the next update; to prevent that, let 'meseta up' wait";
+        let consequence = "so a new VOLUME of that image gets no storage before the next update; name its directory under 'volumes'";
         print_progress("up", &format!("no host can read the image of {} now, {consequence}", job.name));
     }
     plan.fits

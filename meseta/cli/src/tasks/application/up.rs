@@ -194,11 +194,16 @@ impl UpArgs {
         for job in &pulling {
             request.pulled.insert(job.name.to_string(), lookup.digests(job)?);
         }
-        let mut starting = image_volumes::starting_services(&request.jobs, &plan, &pulling);
+        let plan = if request.pulled.is_empty() { plan } else { client.plan_application(&request)? };
+        let mut starting = image_volumes::starting_services(&request.jobs, &plan);
         secrets.take_logins(&starting).store(&client, &team)?;
-        starting.retain(|job| self.wait || image_volumes::can_look_up_now(&client, &team, job));
+        // An update needs no further room, so it must not wait for any.
+        let is_new = |name: &str| present.iter().all(|old| old.name.base() != name);
+        starting.retain(|job| {
+            (self.wait && is_new(&job.name)) || image_volumes::can_look_up_now(&client, &team, job)
+        });
         image_volumes::add_mounts(&client, &team, &starting, &mut request)?;
-        if !request.pulled.is_empty() || !starting.is_empty() {
+        if !starting.is_empty() {
             client.plan_application(&request)?;
         }
         secrets.store(&client, &team)?;

@@ -6,7 +6,7 @@ use api::ErrorCode;
 use api::job_file::{FetchSpec, JobFile, JobId, JobKind, PortSpec, VolumeSpec, Workplace};
 use clap::Args;
 use client::{Client, ClientError};
-use protocol::container::{CLUSTER_NETWORK, IMAGE_USER_VARIABLE};
+use protocol::container::{CLUSTER_NETWORK, HOST_NETWORK, IMAGE_USER_VARIABLE};
 use protocol::upload::URI_PREFIX;
 
 use super::upload::directory_archive;
@@ -15,6 +15,8 @@ use crate::exit::{invalid_flag, not_found, usage};
 use crate::tasks::changes::DetachFlag;
 
 const UPDATE: &str = "Updates";
+const OLD_MASTERS: &str =
+    "the masters are too old to change single settings; repeat all flags, and add --replace";
 
 /// The flags that only concern a job that exists.
 #[derive(Clone, Debug, Default, Args)]
@@ -97,9 +99,14 @@ fn has_same_number(old: &PortSpec, new: &PortSpec) -> bool {
     is_same && old.protocols().eq(new.protocols())
 }
 
+/// Reports whether a port has a container port such as the network `cluster` chooses for a task that listens on `$PORT`.
+fn has_default_target(port: &PortSpec) -> bool {
+    port.on_host || port.container_port == port.service_port
+}
+
 fn has_same_target(old: &PortSpec, new: &PortSpec) -> bool {
-    // In the network `cluster`, the scheduler has chosen a container port for a task that listens on `$PORT`.
-    let is_same = old.container_port == new.container_port || (old.on_host && new.container_port.is_none());
+    let is_same =
+        old.container_port == new.container_port || (has_default_target(old) && new.container_port.is_none());
     is_same && old.protocols().eq(new.protocols())
 }
 
@@ -180,7 +187,11 @@ impl TaskFlags {
         if summary.kind == JobKind::Batch || ![JobKind::Batch, summary.kind].contains(&lifetime.kind()) {
             return Ok(None);
         }
-        let Some(stored) = if_stored(client.job_file(name))? else { return Ok(None) };
+        let stored = match client.job_file_for_update(name) {
+            Err(error) if error.code() == ErrorCode::InvalidRequest => return Err(usage(OLD_MASTERS)),
+            result => if_stored(result)?,
+        };
+        let Some(stored) = stored else { return Ok(None) };
         if stored.in_other_team {
             if lifetime.kind() != JobKind::Batch || self.names_command(program) {
                 return Ok(None);
@@ -190,11 +201,7 @@ impl TaskFlags {
                 summary.name.exact()
             )));
         }
-        let Some(version) = stored.version else {
-            return Err(usage(
-                "the masters are too old to change single settings; repeat all flags, and add --replace",
-            ));
-        };
+        let version = stored.version.ok_or_else(|| usage(OLD_MASTERS))?;
         let mut file = JobFile::parse_incomplete(&stored.text)?;
         file.name = name.clone();
         Ok(Some(UpdateBase { file, version }))
@@ -223,8 +230,13 @@ impl TaskFlags {
         ports.pair(has_same_number, update_port);
         ports.pair(has_same_target, update_port);
         let mut files = ListUpdate::new(&mut job.fetch, retained.fetch.len());
-        files.pair(|old, new| old.uri == new.uri, |_, _| ());
         files.pair(is_same_file, |old, new| *old = new);
+        files.pair(
+            |old, new| {
+                old.uri == new.uri && (new.output_file.is_none() || old.output_file == new.output_file)
+            },
+            |_, _| (),
+        );
         ListUpdate::new(&mut job.notify, retained.notify.len()).pair(|old, new| old.to == new.to, |_, _| ());
 
         job.validate_new()
@@ -246,11 +258,12 @@ impl TaskFlags {
         if self.names_command(program) {
             job.args.clear();
         }
-        if self.network.first().is_some_and(|name| name != CLUSTER_NETWORK) {
-            // The scheduler has completed these ports for the network `cluster`.
-            for port in job.ports.iter_mut().filter(|port| port.on_host) {
+        if let Some(network) = self.network.first().filter(|name| *name != CLUSTER_NETWORK) {
+            for port in &mut job.ports {
+                if network == HOST_NETWORK && has_default_target(port) {
+                    port.container_port = None;
+                }
                 port.on_host = false;
-                port.container_port = None;
             }
         }
         // These entries have no names, and a new one may contradict an old one.

@@ -111,9 +111,15 @@ impl TaskFlags {
             Workplace::Sandbox => warn_of_local_file(&request.job),
             Workplace::Shared => {
                 self.check_inheritance(&in_place, client)?;
+                let was_shared = self.is_update && !self.place.is_chosen() && in_place.workplace.is_some();
                 request.job = in_place;
                 let export = export.or_else(|| self.script.as_ref()?.export.clone());
                 share_workplace(request, &export.unwrap_or_default())?;
+                if was_shared {
+                    // Only the directory changes, so the job retains its stored environment.
+                    request.environment = None;
+                }
+                self.check_export_in_update(request)?;
                 if attendance != Attendance::Attached {
                     add_default_output(&mut request.job);
                 }
@@ -127,6 +133,19 @@ impl TaskFlags {
         let streams = request.job.streams.as_deref();
         if streams.is_some_and(|files| files.append && files.stdout.is_none() && files.stderr.is_none()) {
             return Err(usage("--append has no effect without an output file; add --stdout=FILE"));
+        }
+        Ok(())
+    }
+
+    /// Refuses to pass the user's variables to another account that only the stored job names.
+    fn check_export_in_update(&self, request: &SubmitRequest) -> anyhow::Result<()> {
+        let has_variables = request.environment.as_ref().is_some_and(|own| !own.variables.is_empty());
+        if self.is_update && has_variables && self.user.is_none() && has_other_account(&request.job) {
+            let account = &request.job.user;
+            return Err(usage(format!(
+                "everybody with the job's account '{account}' could read your environment; add --export=NONE, or accept \
+                 that with --user={account}"
+            )));
         }
         Ok(())
     }

@@ -225,7 +225,7 @@ pub(in crate::tasks) fn plan_text(plan: &JobPlan) -> String {
         "would change:"
     };
     let mut lines = vec![format!("job {name} {effect}")];
-    lines.extend(plan.changes.iter().map(|change| format!("  {change}")));
+    lines.extend(crate::tasks::changes::difference(&plan.changes).lines().map(str::to_owned));
     lines.push(format!("tasks: {start} to start, {stop} to stop, {keep} to keep"));
     lines.extend(
         plan.placements.iter().take(ACTIVE_TASKS).map(|(host, count)| format!("  {count} on {host}")),
