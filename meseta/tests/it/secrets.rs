@@ -60,6 +60,8 @@ fn traces(secret: &str) -> [String; 2] {
 fn files_with(directory: &Path, texts: &[&str]) -> String {
     let mut grep = Command::new("grep");
     grep.args(["--recursive", "--files-with-matches", "--text", "--fixed-strings", "--devices=skip"]);
+    // The file at which a network namespace is mounted cannot be read.
+    grep.arg("--exclude=network");
     grep.args(texts.iter().map(|text| format!("--regexp={text}"))).arg(directory);
     pipe(grep, "").1
 }
