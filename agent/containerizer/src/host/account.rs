@@ -168,6 +168,7 @@ impl Account {
                     syscalls::set_groups_of_thread(&user.numbers().groups)?;
                     unistd::setfsgid(user.gid);
                     unistd::setfsuid(user.uid);
+                    crate::host::rootless::stay_visible();
                     inspect()
                 })
             }

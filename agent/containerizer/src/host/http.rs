@@ -139,8 +139,10 @@ impl WebClient {
             headers.iter().fold(self.0.get(url), |request, (name, value)| request.header(*name, *value));
         // The URL may lead to a daemon of this host, which takes the owner of a socket for its administrator if that is root.
         let own = setfsuid(NOBODY.into());
+        crate::host::rootless::stay_visible();
         let response = request.call();
         setfsuid(own);
+        crate::host::rootless::stay_visible();
         response.map(Reply).map_err(ureq::Error::into_io)
     }
 }

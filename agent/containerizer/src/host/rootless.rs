@@ -8,6 +8,7 @@ use std::fs::{self, File};
 use std::io;
 use std::process::Command;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::wait::{WaitStatus, waitpid};
@@ -21,6 +22,8 @@ use super::{os, syscalls};
 pub const LAUNCHER_MODE: &str = "rootless";
 
 static CURRENT: OnceLock<Rootless> = OnceLock::new();
+/// Whether this process has called [`enter`], and is thus the cluster itself.
+static HAS_ENTERED: AtomicBool = AtomicBool::new(false);
 
 /// The user namespace in which an ordinary user is root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +73,18 @@ pub fn enter() -> Result<Rootless, StepError> {
         .or_else(|_| namespace::create_user_namespace_with(map_own_id))
         .and_then(|namespace| rehearse(&namespace).and_then(|()| join(&namespace)))
         .during("this host does not allow user namespaces")?;
+    HAS_ENTERED.store(true, Ordering::Relaxed);
     Ok(*CURRENT.get_or_init(|| Rootless { uid, gid, has_single_id }))
+}
+
+/// Reopens the cluster's entries in `/proc` to its own user, whose commands find its port there. The kernel closes them
+/// whenever a thread changes its IDs.
+pub(crate) fn stay_visible() {
+    if HAS_ENTERED.load(Ordering::Relaxed)
+        && let Err(error) = nix::sys::prctl::set_dumpable(true)
+    {
+        tracing::warn!(%error, "cannot reopen /proc; commands may need --master to find this cluster");
+    }
 }
 
 /// Records that the parent of this process has called [`enter`].

@@ -341,6 +341,7 @@ fn create_as(user: Option<&Account>, parent: &TaskDir, name: &OsStr) -> io::Resu
     let created = parent.create_directory(name, 0o755);
     setfsuid(own_uid);
     setfsgid(own_gid);
+    crate::host::rootless::stay_visible();
     created.map(drop)
 }
 

@@ -113,6 +113,9 @@ pub fn is_local_cluster(address: &str) -> bool {
     if !address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback()) {
         return false;
     }
+    if background_cluster().as_ref() == Some(&address) {
+        return true;
+    }
     let listeners = std::cell::LazyCell::new(listeners);
     let mut clusters = own_processes().into_iter().filter(|process| runs_command(process, &["local"]));
     clusters.any(|process| master_address(&process, &listeners).as_ref() == Some(&address))
