@@ -2350,7 +2350,8 @@ class PortSpec(ClosedModel):
     """A port allocated to a task."""
 
     container_port: int | None = None
-    """The port inside the container, if the job sets `network`. Default: the same as the host port."""
+    """The port inside the container, unless the job is in the host's network. Default: the number in
+    $PORT."""
 
     host_port: int | None = None
     """A fixed port on the agent. Default: any available port."""
@@ -2374,8 +2375,8 @@ class PortSpec(ClosedModel):
     """Services: the host names and paths under which the ingress serves this port over HTTPS."""
 
     service_port: int | None = None
-    """The port that load balancers expose the service on. In the network "cluster", every agent serves a port
-    that you set here. Default: a free port from 10000 to 20000."""
+    """The port to publish. Every agent serves it, or only load balancers if the service is outside of the
+    network "cluster". Default: a free port from 10000 to 20000, for load balancers only."""
 
 
 class QueueOptions(ClosedModel):
@@ -2856,8 +2857,9 @@ class JobSpec(ClosedModel):
     """The job's name (required). Use letters, digits, '-', '_' and '.', and separate groups with '/'."""
 
     network: str | None = None
-    """Network to join: "cluster" (which spans all agents, and has names for services), "bridge", or a CNI
-    network. Default: the host network."""
+    """Network to join: "cluster" (which spans all agents, and has names for services), "host", "bridge",
+    "none", or a CNI network. Default: "cluster" for a service and for a job that names one, and otherwise
+    "host". An update keeps the job's network."""
 
     network_access: NetworkAccess | None = None
     """In the network "cluster": the other containers of the team with which the job can communicate."""

@@ -6,6 +6,12 @@ use protocol::features::HostFeature;
 
 use super::*;
 
+fn with_teams(agents: usize) -> ModelCluster {
+    let mut cluster = ModelCluster::new(agents);
+    cluster.jobs.set_policy(&access::AccessPolicy::default());
+    cluster
+}
+
 fn chosen(cluster: &ModelCluster, mut job: Submission) -> String {
     cluster.jobs.admission(Requester::SCHEDULER).choose_network(&mut job);
     job.spec.task.network.unwrap_or_else(|| "host".to_owned())
@@ -23,7 +29,7 @@ fn remove_feature(cluster: &mut ModelCluster, feature: HostFeature) {
 
 #[test]
 fn services_and_their_clients_join_the_cluster_network() {
-    let mut cluster = ModelCluster::new(2);
+    let mut cluster = with_teams(2);
     cluster.submit("db", "service", "command='x';network='cluster'", 1);
     for (kind, lines, network) in [
         ("service", "command='x'", "cluster"),
@@ -50,7 +56,7 @@ fn services_and_their_clients_join_the_cluster_network() {
 
 #[test]
 fn routed_or_private_port_is_not_mapped_to_its_host() {
-    let cluster = ModelCluster::new(1);
+    let cluster = with_teams(1);
     for (lines, is_mapped) in [
         ("ports=[{}]", true),
         ("ports=[{route.hosts=['a.example']}]", false),
@@ -71,7 +77,7 @@ fn update_keeps_the_network() {
         ("bridge", "[{container_port=80}]"),
         ("cluster", "[{host_port=31000}]"),
     ] {
-        let mut cluster = ModelCluster::new(1);
+        let mut cluster = with_teams(1);
         cluster.submit("web", "service", &format!("command='x';network='{network}';ports={ports}"), 1);
         assert_eq!(
             chosen(&cluster, submission("web", "service", &format!("command='y';ports={ports}"))),
@@ -89,7 +95,7 @@ fn service_runs_without_the_network_and_names_what_is_missing() {
         (HostFeature::Nftables, "nf_tables"),
         (HostFeature::Bridge, "user namespaces"),
     ] {
-        let mut cluster = ModelCluster::new(1);
+        let mut cluster = with_teams(1);
         remove_feature(&mut cluster, feature);
         assert_eq!(chosen(&cluster, submission("web", "service", lines)), "host");
         cluster.try_submit("web", "service", lines).unwrap();

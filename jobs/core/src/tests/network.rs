@@ -87,7 +87,7 @@ fn instances_need_capable_agents_but_no_host_ports() {
     let cluster = &mut ModelCluster::new(2);
     cluster.without_network = cluster.agents.keys().cloned().collect();
     cluster.submit("shop/db", "service", &format!("{DB};instances=2"), 2);
-    cluster.assert_explains("shop/db", "runs as root");
+    cluster.assert_explains("shop/db", "and root");
     cluster.without_network.pop_last();
     cluster.run(2);
     assert_eq!(cluster.hosts(), "a1 a1");

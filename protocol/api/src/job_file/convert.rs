@@ -112,7 +112,9 @@ impl JobSpec {
     /// # Errors
     /// As for [`JobFile::parse`].
     pub fn parse(text: &str) -> Result<Self, JobFileError> {
-        JobFile::parse(text).map(JobFile::into_draft)
+        let mut job = JobFile::parse(text)?.into_draft();
+        job.settle_network();
+        Ok(job)
     }
 
     /// Returns the oldest protocol version that knows all fields that the job sets.
