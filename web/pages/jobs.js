@@ -96,7 +96,7 @@ function details({ spec, ...job }) {
 
 function health({ status, healthy }) {
   if (status !== 'TASK_RUNNING' || healthy === null) return quiet('–');
-  return badge(healthy ? 'healthy' : 'not_ready');
+  return badge(healthy ? 'ready' : 'not_ready');
 }
 
 /** Returns a task as a row, whose `state` is the filter that selects it. */

@@ -51,11 +51,11 @@ export function jobNotices(job) {
 
 function instances(job) {
   const parts = [
-    { title: 'Healthy', tone: 'good', amount: job.healthy },
+    { title: 'Ready', tone: 'good', amount: job.healthy },
     { title: 'Not ready', tone: 'warn', amount: Math.max(0, job.running - job.healthy) },
     { title: 'Waiting', tone: 'idle', amount: job.pending },
   ];
-  return figure('Instances', number(job.healthy), `healthy, ${number(hasEnded(job) ? 0 : job.desired)} desired`, segments(parts));
+  return figure('Instances', number(job.healthy), `ready, ${number(hasEnded(job) ? 0 : job.desired)} desired`, segments(parts));
 }
 
 function route({ url, state, message }) {

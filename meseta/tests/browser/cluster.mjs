@@ -143,7 +143,7 @@ describe('the web interface', () => {
     await act(page, 'Scale', { Instances: '2' });
     await shows(page, 'tr', '2 / 2 ready');
     await click(page, 'link', 'shop/api');
-    await shows(page, '.status', '2 healthy');
+    await shows(page, '.status', '2 ready,');
     assert.deepEqual(await accessibilityProblems(page), []);
     await act(page, 'Stop');
     await shows(page, '.title', 'Stopped');
@@ -160,7 +160,7 @@ describe('the web interface', () => {
       'type = "service"\ninstances = 2\ncommand = "mkdir out; echo index=$MESETA_INDEX | tee out/own; sleep 1000"',
     );
     const page = await open(test, '#/jobs/pair');
-    await shows(page, '.status', '2 healthy');
+    await shows(page, '.status', '2 ready,');
     await click(page, 'link', 'Terminal');
     await shows(page, 'footer', 'Start a shell');
     await click(page, 'link', 'Logs');

@@ -56,7 +56,7 @@ describe('the console', () => {
     await page.keyboard.insertText('instances');
     await shows(page, '.plan', /Starts the job shop\/api.*2 tasks.*node-1/);
     await click(page, 'button', 'Submit');
-    await shows(page, '.status', /2 healthy.*:8080.*on every host.*Version 1 complete/);
+    await shows(page, '.status', /2 ready,.*:8080.*on every host.*Version 1 complete/);
     await shows(page, '.dns', 'api.shop.default.meseta.internal');
 
     await click(page, 'link', 'Edit');
@@ -68,13 +68,13 @@ describe('the console', () => {
     await click(page, 'button', 'Submit');
     await shows(page, '.notice', /Tasks of version 2 are failing.*status 7/);
     await shows(page, '.status', /Version 2 with 0 of 2 ready.*Older version2/);
-    await shows(page, 'tr', /#0.*Running.*Healthy.*1 \(old\)/);
+    await shows(page, 'tr', /#0.*Running.*Ready.*1 \(old\)/);
     await click(page, 'link', 'Show the log of the failed task');
     await shows(page, '[role=log]', 'no database');
 
     await act(page, 'Roll back');
     await tab(page, 'Overview');
-    await shows(page, '.status', /2 healthy.*Version 3 complete/);
+    await shows(page, '.status', /2 ready,.*Version 3 complete/);
     assert.deepEqual(await page.locator('.notice.bad').allTextContents(), []);
     await tab(page, 'Versions');
     await shows(page, '.card', /Version 3.*Current.*exit 7.*sleep 1000/);

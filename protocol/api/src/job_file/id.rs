@@ -47,7 +47,7 @@ impl JobId {
 
     /// Returns the number of typing errors in a text, if its author may have meant this name. The text may lack the groups.
     pub fn typing_distance(&self, typed: &str) -> Option<usize> {
-        let allowed = (typed.len() / 3).min(3);
+        let allowed = ((typed.len() + 1) / 3).min(3);
         let forms = [self.base()].into_iter().chain(self.base().rsplit_once('/').map(|(_, last)| last));
         let candidates = forms.filter(|form| form.len().abs_diff(typed.len()) <= allowed);
         let distances =

@@ -12,6 +12,7 @@ use protocol::upload::URI_PREFIX;
 use super::upload::directory_archive;
 use super::{Assignments, LifetimeFlags, TaskFlags, unset};
 use crate::exit::{invalid_flag, not_found, usage};
+use crate::output::print_note;
 use crate::tasks::changes::DetachFlag;
 
 const UPDATE: &str = "Updates";
@@ -178,6 +179,17 @@ impl TaskFlags {
         let summary = match client.job_summary(name) {
             Err(error) if error.is_not_found() && !self.can_create_job(program) => {
                 return Err(not_found(format!("nothing to run, and nothing to update: {error}")));
+            }
+            // With a mistyped name, the flags for a new image describe a whole batch job.
+            Err(error)
+                if error.is_not_found()
+                    && !self.names_command(program)
+                    && lifetime.kind() == JobKind::Batch =>
+            {
+                print_note(&format!(
+                    "this starts a new batch job (--instances=1 makes a service), because {error}"
+                ));
+                None
             }
             // The token of a job does not reach unknown names.
             Err(error) if error.code() == ErrorCode::Forbidden => None,
