@@ -307,6 +307,9 @@ MemberEffect: TypeAlias = Annotated[Literal["started", "updated", "unchanged", "
 class MemberChange(Model):
     """A job of an application with the effect of a request."""
 
+    changes: Sequence[str] | None = None
+    """The fields that differ from the previous version, with their old and new values."""
+
     effect: MemberEffect
     """The effect on the job."""
 
@@ -414,6 +417,9 @@ WaitReason: TypeAlias = Annotated[Literal["unreachable_agent", "schedule", "depe
 class JobSummary(Model):
     """A summary of a job. For a scheduled job, the counts are numbers of runs. For any other job, they are
     numbers of tasks."""
+
+    application: str | None = None
+    """The application that the job belongs to."""
 
     attached: bool
     """Whether the job was submitted with a lease."""
@@ -831,6 +837,10 @@ class ChangeRequest(ClosedModel):
 
     action: JobAction
     """The change to make."""
+
+    detach_volumes: Sequence[str] | None = None
+    """The volumes with data that a rollback may detach, by their names or host paths. The data is not
+    destroyed."""
 
     name: JobId
     """The name of the job."""
@@ -1866,7 +1876,7 @@ class JobDefaults(Model):
     """Whether several people share the cluster. A job file then reads only the files of its project."""
 
     workplace: Workplace | None = None
-    """The place in which a batch job works unless its submitter chooses another one."""
+    """The place in which a job works unless its submitter chooses another one."""
 
 
 class ServiceReach(Model):
@@ -2125,6 +2135,9 @@ class JobReceipt(Model):
 
     changed: bool
     """Whether the request created a new version."""
+
+    changes: Sequence[str] | None = None
+    """The fields that differ from the previous version, with their old and new values."""
 
     name: JobId
     """The name of the job, or of the run that a trigger has started."""
@@ -2999,8 +3012,8 @@ class JobSpec(ClosedModel):
 
     workplace: Workplace | None = None
     """Where the job works: "shared" (your directory and environment, on a shared file system), "upload" (a
-    copy of your project) or "sandbox" (an empty directory). Default: the cluster's setting for batch jobs
-    from the command line, and otherwise "sandbox"."""
+    copy of your project) or "sandbox" (an empty directory). Default: the cluster's setting if the command
+    line submits a batch job, or a command that names a local file; otherwise "sandbox"."""
 
 
 class JobTasks(Model):
@@ -3010,6 +3023,8 @@ class JobTasks(Model):
     """The matching tasks, grouped by job or run name."""
 
     named: JobId | None = None
+
+    similar: JobId | None = None
 
 
 class JobText(ClosedModel):
@@ -3290,7 +3305,8 @@ class OfferObstacle(Model):
     """Number of agents affected. Zero if the cause is unrelated to agents."""
 
     cause: str
-    """A machine-readable code, such as `FILTERED`. See `docs/operations/resources.md` for the full list."""
+    """A machine-readable code, such as `FILTERED`. See `meseta help operations/resources` for the full
+    list."""
 
     examples: Sequence[str]
     """A sample of the affected agents."""
@@ -3768,6 +3784,20 @@ class ShareList(Model):
     """The teams, each followed by its members."""
 
 
+class StoredJobText(Model):
+    """The file of an existing job."""
+
+    in_other_team: bool | None = None
+    """Whether the job was found in another team than the one to which a submission with the requested name
+    would go."""
+
+    text: str
+    """The file in TOML."""
+
+    version: int | None = None
+    """The version that the file describes, for the `base_version` of a submission."""
+
+
 class SubmitterEnvironment(ClosedModel):
     """The environment variables and the umask that the tasks of a job inherit from its submitter."""
 
@@ -3803,10 +3833,18 @@ class SubmitRequest(ClosedModel):
     """A request to create or update a job. The plan endpoint accepts the same request, but only previews the
     changes."""
 
+    base_version: int | None = None
+    """The version of the stored job from which the client has derived `job`. The request is refused if the
+    job has another version by now. The job retains its account and its inherited environment."""
+
     default_user: str | None = None
     """The Unix account to use if neither the job nor its image sets a user. This applies only to
     administrators and to clusters with `--permissions=mesos`. In all other cases, the cluster already knows
     the submitter's account."""
+
+    detach_volumes: Sequence[str] | None = None
+    """The volumes with data that the update may detach, by their names or host paths. The data is not
+    destroyed."""
 
     environment: SubmitterEnvironment | None = None
 
@@ -3814,7 +3852,7 @@ class SubmitRequest(ClosedModel):
     """Hold a batch job, so that it starts no tasks until it is released."""
 
     job: Mapping[str, Any]
-    """The job file. `docs/job.schema.json` describes its fields."""
+    """The job file. `meseta job schema` describes its fields."""
 
     lease_ms: int | None = None
     """Lease duration in milliseconds. Setting it attaches a new batch job or service to the client that reads
@@ -3962,6 +4000,10 @@ class UpRequest(ClosedModel):
 
     default_user: str | None = None
     """The Unix account for the jobs that name none, as in the submission of one job."""
+
+    detach_volumes: Sequence[str] | None = None
+    """The volumes with data that the update may detach, by their names or host paths. The data is not
+    destroyed."""
 
     jobs: Sequence[Mapping[str, Any]]
     """The job files, with whole names such as `shop/db`."""

@@ -72,8 +72,10 @@ fn linked_packages(package: &str, options: &[&str]) -> BTreeSet<String> {
 
 /// Returns the dependencies of a package that the tests of the workspace compile with other features.
 fn compiled_again_for_tests(package: &str) -> Vec<String> {
-    let alone = cargo_tree(&["--format={p} {f}", "--package", package, "--edges=no-dev"]);
-    let for_tests = cargo_tree(&["--format={p} {f}", "--workspace"]);
+    // Without a target, the tree shows only one copy of a library that both a build script and a program use.
+    let target = format!("--target={}-unknown-linux-gnu", std::env::consts::ARCH);
+    let alone = cargo_tree(&["--format={p} {f}", &target, "--package", package, "--edges=no-dev"]);
+    let for_tests = cargo_tree(&["--format={p} {f}", &target, "--workspace"]);
     alone.difference(&for_tests).cloned().collect()
 }
 

@@ -96,7 +96,7 @@ impl Sites<'_> {
         if remedies.is_empty() {
             remedies.push(
                 "the network 'cluster' needs an agent of Meseta with an IPv4 address and root; for a local cluster \
-                 without root, allow user namespaces as docs/start/laptop.md describes",
+                 without root, allow user namespaces as 'meseta help start/laptop' describes",
             );
         }
         remedies.join("; also, ")
