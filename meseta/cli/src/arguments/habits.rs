@@ -256,7 +256,7 @@ mod tests {
             ("run -v /data a", "NAME:PATH"),
             ("submit -d", "in the background"),
             ("submit --restart=always", "--instances=1"),
-            ("submit -p 127.0.0.1:80:80", "--bind"),
+            ("submit -p 127.0.0.1:80:80", "loopback = true"),
             ("submit sleep 10", "put -- before"),
             ("logs --until=1h a", "--timestamps"),
             ("run --memory=1g a", "'--mem'"),

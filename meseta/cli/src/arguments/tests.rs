@@ -152,7 +152,7 @@ fn flags_have_the_spellings_of_mesos() {
 fn variables_set_the_flags_that_the_command_line_leaves_open() {
     let variables =
         [("MESOS_MASTER", "a:1"), ("MESOS_NO_HEADERS", ""), ("MESOS_OUTPUT", ""), ("MESOS_X", "1")];
-    assert_eq!(respelled("host", &variables), "--master=a:1 --headers=false");
+    assert_eq!(respelled("host", &variables), "--headers=false --master=a:1");
     assert_eq!(respelled("host --master=b:1 --headers", &variables), "--master=b:1 --headers=true");
     assert_eq!(respelled("host --context=prod", &variables[..1]), "--context=prod");
     assert_eq!(respelled("man", &[("MESOS_DIRECTORY", "/sandbox")]), "");

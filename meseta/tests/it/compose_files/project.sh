@@ -49,7 +49,7 @@ meseta exec web -- /busybox touch /state/row
 meseta restart web --wait
 meseta exec web -- /busybox test -e /state/row
 sed 's#\./data/seeded:#./other:#' compose.yaml >mistake.yaml
-meseta up mistake.yaml 2>&1 | grep -e --detach_volume=
+(! meseta up mistake.yaml 2>&1) | grep -e --detach_volume=
 
 echo two | tee web/built conf/file data/seeded/file
 meseta down
