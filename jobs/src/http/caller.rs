@@ -467,7 +467,7 @@ impl<'a> Caller<'a> {
     }
 
     /// Checks that the master will admit the tasks of a job with the rights of the client.
-    fn authorize(&self, spec: &JobSpec) -> Result<(), Refusal> {
+    pub(super) fn authorize(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let role = spec.role();
         let team = spec.name.team();
         self.require(ActionKind::RegisterFramework, Some(role.as_str()), &team)?;

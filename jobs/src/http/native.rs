@@ -72,7 +72,7 @@ impl Caller<'_> {
             spec.task.user.clear();
         }
         let mut file = spec.into_file();
-        if file.kind() == JobKind::Service {
+        if file.kind() == JobKind::Service && !query.for_update {
             // As a new job, the service would otherwise join the network `cluster`.
             file.network.get_or_insert_with(|| protocol::container::HOST_NETWORK.to_owned());
         }
@@ -190,6 +190,10 @@ impl Caller<'_> {
         submission.lease = request.lease_ms.map(Duration::from_millis);
         if request.job.network.is_none() {
             self.jobs.admission(&self.requester).choose_network(&mut submission);
+            if submission.spec.task.network.is_some() {
+                // An update retains a network that may need a grant.
+                self.authorize(&submission.spec)?;
+            }
         }
         if request.require_fit {
             self.jobs.admission(&self.requester).require_fit(&submission)?;

@@ -76,7 +76,7 @@ for name; do
         install -D "$here/notes" root/www/cgi-bin/index.cgi
         for tag in 1 2; do
             pack notes:$tag '"Env":["PATH=/bin:'"$prefix"'/bin","VERSION='$tag'"],
-                "Cmd":["busybox","httpd","-f","-p","8000","-h","/www"],"StopSignal":"SIGKILL"'
+                "Cmd":["busybox","httpd","-f","-p","8000","-h","/www"],"StopSignal":"SIGKILL","Volumes":{"/uploads":{}}'
         done
         ;;
     python)

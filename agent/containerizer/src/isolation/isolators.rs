@@ -331,7 +331,7 @@ impl Isolators {
         outcome
     }
 
-    /// See [`Isolator::announce`].
+    /// Passes the new resources of a container to [`Isolator::announce`].
     pub(crate) fn announce(&self, container_id: &ContainerId, resources: &Resources) {
         self.of(container_id).for_each(|named| named.isolator.announce(container_id, resources));
     }

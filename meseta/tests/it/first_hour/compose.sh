@@ -8,6 +8,7 @@ services:
     depends_on: [api]
   api:
     image: notes:1
+    restart: always
     environment: { PGPASSWORD: secret }
   db:
     image: postgres:15
@@ -26,6 +27,12 @@ refused project/db meseta status project/db
 meseta up
 responds 'version 1: milk' milk
 meanwhile 'has "GET /?milk" <~/output && has "ready to accept" <~/output' meseta logs -f web db
+
+# The file does not name this VOLUME of the image.
+meseta exec api -- busybox touch /uploads/photo
+meseta task kill api
+meseta wait api
+eventually 'meseta exec api -- busybox test -e /uploads/photo'
 
 sed -i 's/notes:1/notes:2/; s/postgres:15/postgres:15.1/' compose.yaml
 meseta up

@@ -15,6 +15,7 @@ meseta local start
 responds 'version 2: milk'
 
 meseta stop db --wait
-meseta job rm db
-meseta volume rm pgdata
+meseta job rm db --wait
+VOLUME_ID=$(meseta volume list | grep -o '^pgdata[^ ]*')
+meseta volume rm $VOLUME_ID
 eventually 'meseta volume list | lacks pgdata'

@@ -40,7 +40,8 @@ meseta job promote web
 meseta wait web
 eventually 'color | has blue'
 meseta rollback web 3 --wait
-eventually 'color | has green'
+eventually 'color | has none'
+meseta job history web | has 'version 3'
 meseta submit --name=web --image=nginx:alpine --wait 2>&1 | has 'image: .*alpine'
 responds 'Welcome to nginx!'
 

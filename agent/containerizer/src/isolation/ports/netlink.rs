@@ -28,12 +28,14 @@ pub(super) fn listening(table: Table) -> io::Result<ListeningSockets> {
     list(table, 1 << table.state())
 }
 
-/// Returns the sockets of a table in all states. Linux 6.8 and later include TCP sockets that are only bound.
+/// Returns all open sockets of a table. Linux 6.8 and later include TCP sockets that are only bound.
 ///
 /// # Errors
 /// As for [`listening`].
 pub(super) fn bound(table: Table) -> io::Result<ListeningSockets> {
-    list(table, u32::MAX)
+    /// No process has a socket in this state. Source: Linux `include/net/tcp_states.h`.
+    const TIME_WAIT: u8 = 6;
+    list(table, !(1 << TIME_WAIT))
 }
 
 /// `states` has a bit for each wanted state.

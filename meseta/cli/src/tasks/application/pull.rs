@@ -56,6 +56,8 @@ impl PullChoice {
 
 /// Returns a job that pulls an image on one of the agents where another job can run.
 pub(super) fn lookup_job(job: &JobFile, image: &str, team: &TeamName) -> JobFile {
+    let network =
+        if job.network.as_ref().is_none_or(|name| name == HOST_NETWORK) { HOST_NETWORK } else { NO_NETWORK };
     let mut file = JobFile {
         title: Some("pull".to_owned()),
         team: Some(team.clone()),
@@ -66,7 +68,7 @@ pub(super) fn lookup_job(job: &JobFile, image: &str, team: &TeamName) -> JobFile
         pull_secret: job.pull_secret.clone(),
         docker: job.docker.as_ref().map(|_| Default::default()),
         // The image must not reach more than it does in its own job.
-        network: job.network.as_ref().filter(|name| *name != HOST_NETWORK).map(|_| NO_NETWORK.to_owned()),
+        network: Some(network.to_owned()),
         user: job.user.clone(),
         role: job.role.clone(),
         constraints: job.constraints.clone(),

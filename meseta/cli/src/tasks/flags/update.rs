@@ -131,6 +131,13 @@ impl UpdateFlags {
     fn remove_settings(&self, mut job: JobFile) -> anyhow::Result<JobFile> {
         let stored = job.draft();
         for setting in &self.unset {
+            if setting == "network" {
+                return Err(invalid_flag(
+                    "unset",
+                    setting,
+                    "an update keeps the network; name another one with --network",
+                ));
+            }
             job = unset::without(&job, setting)?;
         }
         for source in &self.detach.detach_volume {
