@@ -24,5 +24,5 @@ mod tests;
 pub use build::{BuildRecipe, BuildSecret, ImageBuild};
 pub use project::ComposeApplication;
 pub use remarks::{ComposeError, ComposeRemark, LocalReads, RefusalHints};
-pub use service::{image_volume, image_volume_name, is_directory_volume};
+pub use service::{image_volume, image_volume_name, is_directory_volume, unmounted_database};
 pub use sources::{ComposeSources, default_files};

@@ -257,7 +257,9 @@ impl Admission<'_> {
                 let other =
                     requested.insert(port, name).or_else(|| self.claims.holders_of_port(port).find(has_port));
                 if let Some(other) = other {
-                    let problem = format!("the service port {port} belongs to '{other}'; choose another one");
+                    let problem = format!(
+                        "the service port {port} belongs to '{other}'; choose another one, or stop that job"
+                    );
                     return Err(Refusal::Invalid(problem));
                 }
             }

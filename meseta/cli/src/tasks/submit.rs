@@ -9,6 +9,7 @@ use api::jobs::{JobReceipt, SubmitRequest};
 use clap::Args;
 use client::Client;
 
+use super::application::mount_database;
 use super::changes::difference;
 use super::flags::{Attendance, LifetimeFlags, TaskFlags, UpdateFlags, UploadMode};
 use super::job::{self, JobReportArgs};
@@ -84,7 +85,11 @@ impl PlanArgs {
         {
             task.job(&self.lifetime, program)?;
         }
-        let Some(base) = found? else { return Ok((client, new_job()?)) };
+        let Some(base) = found? else {
+            let mut request = new_job()?;
+            mount_database(&mut request.job);
+            return Ok((client, request));
+        };
         if let Some(application) = &base.file.application {
             print_note(&format!(
                 "the next 'meseta up' of '{application}' undoes this update, unless you also edit its file"

@@ -27,27 +27,29 @@ const SERVERS: [&str; 4] = ["mariadbd", "mongod", "mysqld", "postgres"];
 /// Fields of `x-meseta` that provide the storage, or that exclude named volumes.
 const STORAGE_FIELDS: [&str; 3] = ["docker", "sidecars", "volumes"];
 
+/// Returns the directory with the data, if an image with these arguments runs a database server that has no volume there.
+pub fn unmounted_database(image: &str, arguments: &[String], volumes: &[VolumeSpec]) -> Option<&'static str> {
+    let image = image.trim_start_matches("docker.io/").trim_start_matches("library/");
+    let name = image.split([':', '@']).next()?;
+    let directory = DATABASES.iter().find(|database| database.name == name)?.directory;
+    let is_mounted = volumes.iter().any(|volume| {
+        Path::new(&volume.path).starts_with(directory) || Path::new(directory).starts_with(&volume.path)
+    });
+    let is_server =
+        arguments.first().is_none_or(|word| word.starts_with('-') || SERVERS.contains(&word.as_str()));
+    (is_server && !is_mounted).then_some(directory)
+}
+
 impl ComposeService<'_> {
     /// Returns a mount for the data of a single database server, unless its volumes have one.
     pub(super) fn database_mount(&self, volumes: &[VolumeSpec]) -> Option<ComposeMount<'_>> {
         let key = self.key.get("image");
-        let image = key.text()?.trim_start_matches("docker.io/").trim_start_matches("library/");
-        let name = image.split([':', '@']).next()?;
-        let directory = DATABASES.iter().find(|database| database.name == name)?.directory;
-        let is_mounted = volumes.iter().any(|volume| {
-            Path::new(&volume.path).starts_with(directory) || Path::new(directory).starts_with(&volume.path)
-        });
-        let has_storage = is_mounted || STORAGE_FIELDS.iter().any(|field| self.overrides(field));
-        if has_storage || self.is_replicated() || !self.runs_database_server() {
+        let directory = unmounted_database(key.text()?, &self.job.task.args, volumes)?;
+        let has_storage = STORAGE_FIELDS.iter().any(|field| self.overrides(field));
+        if has_storage || self.is_replicated() || !self.is_service() || self.key.get("entrypoint").is_used() {
             return None;
         }
         let volume = VolumeSpec { path: directory.to_owned(), ..VolumeSpec::default() };
         Some(ComposeMount { key, source: ComposeMountSource::Anonymous, volume })
-    }
-
-    fn runs_database_server(&self) -> bool {
-        let first = self.job.task.args.first();
-        let is_server = first.is_none_or(|word| word.starts_with('-') || SERVERS.contains(&word.as_str()));
-        is_server && self.is_service() && !self.key.get("entrypoint").is_used()
     }
 }

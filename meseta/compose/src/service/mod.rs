@@ -21,6 +21,7 @@ use api::job_file::{BatchSpec, JobFile, JobKind, JobSpec, ServiceSpec, Workload}
 pub(crate) use binds::WrittenPaths;
 pub use binds::is_directory_volume;
 pub(crate) use container::ulimits;
+pub use databases::unmounted_database;
 pub use mounts::{image_volume, image_volume_name};
 pub(crate) use network::{check_networks, extra_hosts};
 pub(crate) use process::passed_variables;

@@ -1,5 +1,5 @@
 meseta local start
-meseta submit --name=db --instances=1 --image=postgres:15 --mem=512MB --env=POSTGRES_PASSWORD=secret --volume=pgdata:/var/lib/postgresql/data --wait
+meseta submit --name=db --instances=1 --image=postgres:15 --mem=512MB --env=POSTGRES_PASSWORD=secret --wait
 meseta submit --name=web --instances=2 --image=notes:1 --env=PGPASSWORD=secret --publish=8080:8000 --wait
 responds 'version 1: milk' milk
 
@@ -9,6 +9,8 @@ responds 'version 2: milk'
 meseta exec db -- sh -c 'echo $PG_VERSION' | has 15.1
 meseta run --image=postgres:15 --env=PGPASSWORD=secret -- psql -h db -U postgres -c 'create database shop template postgres'
 meseta exec db -- pg_dump -U postgres shop | has milk
+refused image.db meseta submit --name=db --volume=pgdata:/var/lib/postgresql/data
+refused 'would share' meseta scale db 2
 
 meseta local stop
 meseta local start
@@ -16,6 +18,6 @@ responds 'version 2: milk'
 
 meseta stop db --wait
 meseta job rm db --wait
-VOLUME_ID=$(meseta volume list | grep -o '^pgdata[^ ]*')
+VOLUME_ID=$(meseta volume list | grep -o '^image[^ ]*')
 meseta volume rm $VOLUME_ID
-eventually 'meseta volume list | lacks pgdata'
+eventually 'meseta volume list | lacks image'

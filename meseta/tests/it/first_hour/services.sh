@@ -41,7 +41,7 @@ meseta wait web
 eventually 'color | has blue'
 meseta rollback web 3 --wait
 eventually 'color | has none'
-meseta job history web | has 'version 3'
+meseta job history web | has 'rolled back to version 3'
 meseta submit --name=web --image=nginx:alpine --wait 2>&1 | has 'image: .*alpine'
 responds 'Welcome to nginx!'
 

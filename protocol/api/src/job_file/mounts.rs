@@ -19,6 +19,12 @@ impl VolumeSpec {
     /// The start of the name of the volume that a Compose service gets for the `VOLUME` of its image.
     pub const IMAGE_VOLUME_PREFIX: &str = "image.";
 
+    /// Reports whether Meseta has added this mount for a directory in which the image stores data.
+    pub fn is_of_image(&self) -> bool {
+        self.subpath.is_some()
+            && self.name.as_ref().is_some_and(|name| name.starts_with(Self::IMAGE_VOLUME_PREFIX))
+    }
+
     /// Returns the name or the host path of a volume in which tasks can leave data that outlives their job.
     pub fn data_source(&self) -> Option<&str> {
         let has_data = |path: &&str| {
@@ -186,13 +192,11 @@ impl JobSpec {
             "volumes.name",
             "cannot be combined with the volumes of single instances: give each persistent volume a name",
         )?;
-        let mut names = self.task.volumes.iter().filter_map(|volume| volume.name.as_deref());
-        let has_image_volume = self.task.runtime.docker_defaults
-            && names.any(|name| name.starts_with(VolumeSpec::IMAGE_VOLUME_PREFIX));
         require(
-            !has_image_volume || self.size() <= 1,
+            self.size() <= 1 || !self.task.volumes.iter().any(VolumeSpec::is_of_image),
             "instances",
-            "would share the data in the VOLUME of their image: set 'scale' in the Compose file, and run 'meseta up'",
+            "would share the data in the VOLUME of their image: to run them without that data, add --detach_volume to \
+             'meseta submit' or 'meseta up'",
         )?;
         let is_filled = |volume: &VolumeSpec| volume.name.is_some() && volume.local.is_some();
         let of_sidecars = self

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use api::application::{ApplicationPlan, UpRequest};
-use api::job_file::{JobFile, JobKind, VolumeSpec};
+use api::job_file::{CommandLine, JobFile, JobKind, VolumeSpec};
 use api::jobs::JobSummary;
 use client::{Client, SandboxClient};
 use protocol::TeamName;
@@ -16,7 +16,7 @@ use protocol::container_options::UnmountedVolume;
 
 use super::notices::read_notices;
 use super::pull::{ImageLookup, lookup_job, lookup_request};
-use crate::output::print_progress;
+use crate::output::{print_note, print_progress};
 
 /// Number of images that are pulled at once.
 const PARALLEL_LOOKUPS: usize = 4;
@@ -47,6 +47,27 @@ fn mount(job: &mut JobFile, directory: &str) {
     job.volumes.insert(position, volume);
     if job.validate_new().is_err() {
         job.volumes.remove(position);
+    }
+}
+
+/// Gives a new database that flags describe a volume for its data, as a Compose file does. `meseta submit` does not wait for a
+/// pull, so it knows only the official images of databases.
+pub(in crate::tasks) fn mount_database(job: &mut JobFile) {
+    let arguments = match &job.command {
+        None => &job.args,
+        Some(CommandLine::Words(words)) => words,
+        Some(CommandLine::Shell(_)) => return,
+    };
+    let Some(image) = job.image.as_deref().filter(|_| job.kind() == JobKind::Service) else { return };
+    let Some(directory) = compose::unmounted_database(image, arguments, &job.volumes) else { return };
+    mount(job, directory);
+    if job.volumes.iter().any(|volume| is_image_volume(job, volume)) {
+        let name = compose::image_volume_name(service_name(job));
+        print_note(&format!("the volume '{name}' stores the data in {directory}"));
+    } else {
+        print_note(&format!(
+            "the data in {directory} is lost at each restart; see 'meseta help jobs/storage'"
+        ));
     }
 }
 
