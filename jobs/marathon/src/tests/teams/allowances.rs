@@ -78,7 +78,7 @@ fn waiting_jobs_are_limited_for_teams_and_users_also_after_a_failover() {
 #[test]
 fn labels_for_load_balancers_are_limited_for_each_team() {
     let mut client = cluster();
-    let labels = json!({ "HAPROXY_GROUP": "x".repeat(110_000), "HAPROXY_0_ENABLED": "false" });
+    let labels = json!({ "HAPROXY_0_VHOST": "x,".repeat(2200), "HAPROXY_0_ENABLED": "false" });
     let fields = json!({ "instances": 0, "ports": [{}], "labels": labels });
     for number in 0..9 {
         client.by("bob").submit(200, &format!("web{number}@ml"), fields.clone());
