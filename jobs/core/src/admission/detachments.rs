@@ -15,6 +15,8 @@ use crate::store::JobOrigin;
 
 /// Maximum number of mounts that a refusal describes.
 const MAX_DESCRIBED_MOUNTS: usize = 10;
+/// The start of the name of the volume that stores the anonymous volumes of a Compose service.
+const ANONYMOUS_PREFIX: &str = "anonymous.";
 
 /// Returns the mounted directory of the host, or of the named volume.
 fn mounted_directory(volume: &VolumeSpec) -> &Path {
@@ -29,6 +31,18 @@ fn retains(spec: &JobSpec, earlier: &VolumeSpec) -> bool {
             && mounted_directory(earlier) == mounted_directory(volume)
             && spec.volume_name(volume) == name
     })
+}
+
+/// Reports whether a new mount lies within a volume that Meseta has added. The user may not know that it covers data there.
+fn hides(spec: &JobSpec, old: &JobSpec, earlier: &VolumeSpec) -> bool {
+    let is_automatic =
+        earlier.is_of_image() || earlier.name.as_ref().is_some_and(|name| name.starts_with(ANONYMOUS_PREFIX));
+    let is_new = |volume: &&VolumeSpec| old.task.volumes.iter().all(|other| other.path != volume.path);
+    let mut added = spec.task.volumes.iter().filter(is_new);
+    is_automatic
+        && added.any(|volume| {
+            volume.data_source().is_some() && Path::new(&volume.path).starts_with(&earlier.path)
+        })
 }
 
 impl Admission<'_> {
@@ -56,7 +70,10 @@ impl Admission<'_> {
             Some(name) => self.queue.sites.volumes.named_claim(&name).is_some_and(|claim| claim.created),
             None => guards_host_paths && !is_workplace(volume),
         };
-        old.task.all_volumes().filter(|volume| is_used(volume) && !retains(spec, volume)).collect()
+        old.task
+            .all_volumes()
+            .filter(|volume| is_used(volume) && (!retains(spec, volume) || hides(spec, old, volume)))
+            .collect()
     }
 
     /// Checks that the caller has named each volume with data that the submissions detach.

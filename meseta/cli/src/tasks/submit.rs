@@ -9,7 +9,7 @@ use api::jobs::{JobReceipt, SubmitRequest};
 use clap::Args;
 use client::Client;
 
-use super::application::mount_database;
+use super::application::{mount_database, warn_of_unmounted_database};
 use super::changes::difference;
 use super::flags::{Attendance, LifetimeFlags, TaskFlags, UpdateFlags, UploadMode};
 use super::job::{self, JobReportArgs};
@@ -72,7 +72,12 @@ impl PlanArgs {
         let scheduler = &self.report.scheduler;
         let new_job = || -> anyhow::Result<SubmitRequest> {
             self.update.check_without_base()?;
-            Ok(scheduler.submission(task.job(&self.lifetime, program)?))
+            let mut job = task.job(&self.lifetime, program)?;
+            let is_named_by_flags = task.updated_name(&UpdateFlags::default()).is_some();
+            if is_named_by_flags && self.update.detach.detach_volume.is_empty() {
+                mount_database(&mut job);
+            }
+            Ok(scheduler.submission(job))
         };
         let Some(name) = task.updated_name(&self.update) else {
             let request = new_job()?;
@@ -85,11 +90,7 @@ impl PlanArgs {
         {
             task.job(&self.lifetime, program)?;
         }
-        let Some(base) = found? else {
-            let mut request = new_job()?;
-            mount_database(&mut request.job);
-            return Ok((client, request));
-        };
+        let Some(base) = found? else { return Ok((client, new_job()?)) };
         if let Some(application) = &base.file.application {
             print_note(&format!(
                 "the next 'meseta up' of '{application}' undoes this update, unless you also edit its file"
@@ -104,6 +105,7 @@ impl PlanArgs {
         task.job_file.clone_from(&self.path);
         let program = task.read_script(&self.program)?;
         let (client, mut request) = self.describe(&mut task, &program)?;
+        warn_of_unmounted_database(&request.job);
         request.detach_volumes.clone_from(&self.update.detach.detach_volume);
         task.complete(&mut request, &client, &program, attendance)?;
         let mode = if attendance == Attendance::Preview { UploadMode::Preview } else { UploadMode::Verbose };

@@ -22,7 +22,7 @@ use crate::output::{print_note, print_progress};
 const PARALLEL_LOOKUPS: usize = 4;
 
 fn service_name(job: &JobFile) -> &str {
-    job.name.rsplit('/').next().unwrap_or_default()
+    job.name.base().rsplit('/').next().unwrap_or_default()
 }
 
 /// Reports whether a job is a single service with Docker's rules. Replicas would share one volume, and damage its data.
@@ -50,21 +50,33 @@ fn mount(job: &mut JobFile, directory: &str) {
     }
 }
 
-/// Gives a new database that flags describe a volume for its data, as a Compose file does. `meseta submit` does not wait for a
-/// pull, so it knows only the official images of databases.
-pub(in crate::tasks) fn mount_database(job: &mut JobFile) {
+/// Returns the directory of a database server that has no storage. `meseta submit` does not wait for a pull, so it knows only
+/// the official images of databases.
+fn unmounted_database(job: &JobFile) -> Option<&'static str> {
     let arguments = match &job.command {
         None => &job.args,
         Some(CommandLine::Words(words)) => words,
-        Some(CommandLine::Shell(_)) => return,
+        Some(CommandLine::Shell(_)) => return None,
     };
-    let Some(image) = job.image.as_deref().filter(|_| job.kind() == JobKind::Service) else { return };
-    let Some(directory) = compose::unmounted_database(image, arguments, &job.volumes) else { return };
+    let image = job.image.as_deref().filter(|_| job.kind() == JobKind::Service)?;
+    let mut storage = job.volumes.clone();
+    storage.retain(|volume| !volume.read_only && volume.secret.is_none());
+    compose::unmounted_database(image, arguments, &storage)
+}
+
+/// Gives a database that flags describe a volume for its data, as a Compose file does.
+pub(in crate::tasks) fn mount_database(job: &mut JobFile) {
+    let Some(directory) = unmounted_database(job) else { return };
     mount(job, directory);
-    if job.volumes.iter().any(|volume| is_image_volume(job, volume)) {
+    if job.volumes.iter().any(VolumeSpec::is_of_image) {
         let name = compose::image_volume_name(service_name(job));
         print_note(&format!("the volume '{name}' stores the data in {directory}"));
-    } else {
+    }
+}
+
+/// Tells the user if a database still has no volume, for example because it has several instances.
+pub(in crate::tasks) fn warn_of_unmounted_database(job: &JobFile) {
+    if let Some(directory) = unmounted_database(job) {
         print_note(&format!(
             "the data in {directory} is lost at each restart; see 'meseta help jobs/storage'"
         ));

@@ -2,8 +2,6 @@
 //!
 //! The request names the version that it has started from, so the scheduler refuses it if another update came between.
 
-use std::path::Path;
-
 use api::ErrorCode;
 use api::job_file::{FetchSpec, JobFile, JobId, JobKind, PortSpec, VolumeSpec, Workplace};
 use clap::Args;
@@ -247,14 +245,6 @@ impl TaskFlags {
         let mut volumes = ListUpdate::new(&mut job.volumes, retained.volumes.len());
         volumes
             .pair(|old, new| old.path.trim_end_matches('/') == new.path.trim_end_matches('/'), update_volume);
-        // A new mount within the volume of an image would hide the data, so the scheduler must see a detachment.
-        let added = job.volumes[retained.volumes.len()..].to_vec();
-        job.volumes.retain(|old| {
-            let hides = |new: &VolumeSpec| {
-                new != old && !new.read_only && Path::new(&new.path).starts_with(&old.path)
-            };
-            !old.is_of_image() || !added.iter().any(hides)
-        });
         let mut ports = ListUpdate::new(&mut job.ports, retained.ports.len());
         ports.pair(has_same_number, update_port);
         ports.pair(has_same_target, update_port);
