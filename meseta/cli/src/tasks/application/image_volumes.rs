@@ -16,7 +16,7 @@ use protocol::container_options::UnmountedVolume;
 
 use super::notices::read_notices;
 use super::pull::{ImageLookup, lookup_job, lookup_request};
-use crate::output::{print_note, print_progress};
+use crate::output::{print_note, print_progress, single_line};
 
 /// Number of images that are pulled at once.
 const PARALLEL_LOOKUPS: usize = 4;
@@ -108,6 +108,15 @@ pub(super) fn starting_services(jobs: &[JobFile], plan: &ApplicationPlan) -> Vec
         plan.plans.iter().any(|planned| planned.name.base() == job.name.as_str() && planned.start > 0)
     };
     jobs.iter().filter(|job| gets_image_volume(job) && may_start(job)).cloned().collect()
+}
+
+/// Tells the user why new services could not start, before the pulls take minutes or fail.
+pub(super) fn report_obstacles(services: &[JobFile], plan: &ApplicationPlan) {
+    for planned in plan.plans.iter().filter(|planned| !planned.exists && !planned.fits) {
+        if services.iter().any(|job| job.name.as_str() == planned.name.base() && job.after.is_empty()) {
+            print_progress("up", &single_line(&format!("{} {}", planned.name, planned.message)));
+        }
+    }
 }
 
 /// Reports whether a host has room for the lookup of a service now. Otherwise, it tells the user the consequence.

@@ -196,6 +196,7 @@ impl UpArgs {
         }
         let plan = if request.pulled.is_empty() { plan } else { client.plan_application(&request)? };
         let mut starting = image_volumes::starting_services(&request.jobs, &plan);
+        image_volumes::report_obstacles(&starting, &plan);
         secrets.take_logins(&starting).store(&client, &team)?;
         // An update needs no further room, so it must not wait for any.
         let is_new = |name: &str| present.iter().all(|old| old.name.base() != name);
