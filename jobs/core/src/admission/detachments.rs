@@ -41,7 +41,8 @@ fn hides(spec: &JobSpec, old: &JobSpec, earlier: &VolumeSpec) -> bool {
     let mut added = spec.task.volumes.iter().filter(is_new);
     is_automatic
         && added.any(|volume| {
-            volume.data_source().is_some() && Path::new(&volume.path).starts_with(&earlier.path)
+            (volume.tmpfs || volume.data_source().is_some())
+                && Path::new(&volume.path).starts_with(&earlier.path)
         })
 }
 
@@ -91,6 +92,14 @@ impl Admission<'_> {
                     && mounts.len() < MAX_DESCRIBED_MOUNTS
                     && !consent.iter().any(|text| spec.is_source_of(volume, text))
                 {
+                    if retains(spec, volume) {
+                        return Err(Refusal::Conflict(format!(
+                            "nothing was changed, because a new mount within {} would hide data in the volume '{source}' of \
+                             the job '{}'. Choose a path outside of it, or dump the data and add --detach_volume={source} \
+                             to start without it",
+                            volume.path, spec.name
+                        )));
+                    }
                     mounts.push(format!(
                         "the volume '{source}' from {} of the job '{}'",
                         volume.path, spec.name

@@ -9,7 +9,7 @@ responds 'version 2: milk'
 meseta exec db -- sh -c 'echo $PG_VERSION' | has 15.1
 meseta run --image=postgres:15 --env=PGPASSWORD=secret -- psql -h db -U postgres -c 'create database shop template postgres'
 meseta exec db -- pg_dump -U postgres shop | has milk
-refused image.db meseta submit --name=db --volume=pgdata:/var/lib/postgresql/data
+refused 'would hide data' meseta submit --name=db --volume=pgdata:/var/lib/postgresql/data
 meseta job plan --name=db --instances=1 --image=postgres:15.1 --replace 2>&1 | has "volume 'image.db' stores"
 refused 'would share' meseta scale db 2
 

@@ -78,13 +78,15 @@ fn waiting_jobs_are_limited_for_teams_and_users_also_after_a_failover() {
 #[test]
 fn labels_for_load_balancers_are_limited_for_each_team() {
     let mut client = cluster();
-    let labels = json!({ "HAPROXY_0_VHOST": "x,".repeat(2200), "HAPROXY_0_ENABLED": "false" });
-    let fields = json!({ "instances": 0, "ports": [{}], "labels": labels });
+    let fields = |host: &str| {
+        let labels = json!({ "HAPROXY_0_VHOST": vec![host; 2200].join(","), "HAPROXY_0_ENABLED": "false" });
+        json!({ "instances": 0, "ports": [{}], "labels": labels })
+    };
     for number in 0..9 {
-        client.by("bob").submit(200, &format!("web{number}@ml"), fields.clone());
+        client.by("bob").submit(200, &format!("web{number}@ml"), fields("x"));
     }
-    assert!(client.submit(409, "last@ml", fields.clone()).to_string().contains("at most 1 MB"));
-    client.by("eve").submit(200, "web@eve", fields);
+    assert!(client.submit(409, "last@ml", fields("x")).to_string().contains("at most 1 MB"));
+    client.by("eve").submit(200, "web@eve", fields("y"));
 }
 
 #[test]
