@@ -96,7 +96,7 @@ impl Admission<'_> {
                         return Err(Refusal::Conflict(format!(
                             "nothing was changed, because a new mount within {} would hide data in the volume '{source}' of \
                              the job '{}'. Choose a path outside of it, or dump the data and add --detach_volume={source} \
-                             to start without it",
+                             together with a named volume for all of that data",
                             volume.path, spec.name
                         )));
                     }
