@@ -1,8 +1,10 @@
 //! The conditions of a host: everything that is wrong with it, each with a reason and a time. Not in Mesos.
 
+use std::path::Path;
+
 use serde::{Deserialize, Serialize};
 
-use crate::UnixTime;
+use crate::{UnixTime, stable_hash};
 
 /// Maximum length of the reason of a condition, in characters.
 pub const MAX_REASON_CHARS: usize = 500;
@@ -91,4 +93,28 @@ pub enum LaunchFault {
     UserLookup,
     /// The host does not know the user. A mistyped name looks the same as many outages of a directory server.
     UnknownUser,
+    /// A mounted file system has reported that its server is gone.
+    FileServer,
+    /// A path of the task does not exist. That is harmless for a new output file, so the launch may have failed for another
+    /// reason. Only a path that has existed before points to an outage.
+    MissingPath(PathMark),
+}
+
+/// A hash that stands for a fact about the files of a host. The agent names a fact that is false, and the scheduler checks
+/// whether that fact was true for an earlier task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PathMark(pub u64);
+
+impl PathMark {
+    /// Returns the mark for "this path exists".
+    pub fn exists(path: &Path) -> Self {
+        let names = Vec::from_iter(path.iter().map(|name| name.to_string_lossy()));
+        Self(stable_hash(&names.join("/")))
+    }
+
+    /// Returns the mark for "this directory has entries". A mount point without its file system has none.
+    pub fn has_entries(directory: &Path) -> Self {
+        // No real name contains a null byte.
+        Self::exists(&directory.join("\0"))
+    }
 }

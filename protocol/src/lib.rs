@@ -48,6 +48,7 @@ pub mod executor;
 pub mod features;
 pub mod framework;
 pub mod gpus;
+mod hash;
 pub mod id;
 pub mod idle;
 pub mod interactive;
@@ -102,6 +103,7 @@ pub use constraints::{AttributeConstraint, OfferConstraints, Predicate, Selector
 pub use domain::FaultDomain;
 pub use executor::ExecutorInfo;
 pub use framework::{Capability, FrameworkInfo};
+pub use hash::stable_hash;
 pub use id::{
     AgentId, ContainerId, ExecutorId, FrameworkId, MasterId, OfferId, OperationId, Role, TaskId, Uuid,
 };

@@ -3,6 +3,7 @@
 
 use containerizer::plan::ContainerReport;
 use libactor::{Time, message_size};
+use protocol::conditions::LaunchFault;
 use protocol::messages::{AgentCall, ExecutorEvent};
 use protocol::task::StatusCause;
 use protocol::{
@@ -73,6 +74,10 @@ impl Agent {
         let ends_with_container =
             task.is_some_and(|task| ends_with_container(task, self.config.assigns_cpus));
         let changes_state = task.is_some_and(|task| task.state != status.state);
+        let is_starting =
+            task.is_some_and(|task| matches!(task.state, TaskState::Staging | TaskState::Starting));
+        let is_failed_launch = status.reason == Some(Reason::ContainerLaunchFailed)
+            || (is_starting && status.reason == Some(Reason::CommandExecutorFailed));
         let team = self.team_of_task(&framework_id, &status.task_id);
         self.shorten_update(&team, &mut status);
         status.source = Source::Executor;
@@ -82,8 +87,7 @@ impl Agent {
             add_container_status(&mut status, executor, address, ip6);
             // A task may control any executor but that of a pod, which passes on the causes that the agent has stated.
             status.cause.take_if(|_| !executor.info.is_default());
-            *status.launch_fault =
-                executor.launch_fault.filter(|_| status.reason == Some(Reason::ContainerLaunchFailed));
+            *status.launch_fault = executor.launch_fault.filter(|_| is_failed_launch);
         }
         if changes_state && status.state != TaskState::Starting {
             self.command_start_ended(now, container_id, out);
@@ -182,6 +186,11 @@ impl Agent {
                 while is_limited && message_size(&executor.images) > MAX_REPORTED_IMAGE_BYTES {
                     executor.images.pop();
                 }
+                return;
+            }
+            // This is only a suspicion, which must not hide the fault of another container of a pod.
+            ContainerReport::Fault(fault @ LaunchFault::MissingPath(_)) => {
+                executor.launch_fault.get_or_insert(fault);
                 return;
             }
             ContainerReport::Fault(fault) => {

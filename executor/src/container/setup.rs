@@ -34,8 +34,8 @@ pub(crate) enum SetupError {
     #[error("cannot write the script '{name}' into the sandbox: {source}")]
     Script { name: String, source: io::Error },
     #[error(
-        "cannot enter the directory '{}' on this agent: {source}; submit the job from a shared file system, or with \
-         --workplace=upload",
+        "cannot enter the directory '{}' on this agent: {source}; the hosts must have mounted its file system, or else the \
+         job needs --workplace=upload",
         path.display()
     )]
     Directory { path: PathBuf, source: io::Error },

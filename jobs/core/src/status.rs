@@ -68,7 +68,8 @@ impl Explainer<'_> {
         if let Some(schedule) = job.spec.schedule() {
             return Some(Wait::new(WaitReason::Schedule, job.explain_schedule(schedule)));
         }
-        job.explain_hold()
+        let wait = job
+            .explain_hold()
             .or_else(|| job.explain_dependencies(self.catalog.earlier_namesake(name)))
             .or_else(|| job.explain_pause())
             .or_else(|| self.explain_preparation(name))
@@ -79,7 +80,13 @@ impl Explainer<'_> {
             .or_else(|| job.explain_digest())
             .or_else(|| job.explain_backoff())
             .or_else(|| job.explain_array_limit())
-            .or_else(|| job.explain_start().filter(|_| job.awaits_readiness()))
+            .or_else(|| job.explain_start().filter(|_| job.awaits_readiness()));
+        match (wait, job.explain_slow_start()) {
+            (Some(wait), Some(slow)) if wait.reason != WaitReason::Starting => {
+                Some(Wait::new(wait.reason, format!("{}; {}", wait.message, slow.message)))
+            }
+            (wait, slow) => wait.or(slow),
+        }
     }
 
     fn explain_preparation(&self, name: &JobId) -> Option<Wait> {

@@ -2,11 +2,10 @@
 
 use api::job_file::{JobId, JobSpec};
 use api::jobs::{JobSelector, SubmitRequest};
-use protocol::Ranges;
+use protocol::{Ranges, stable_hash};
 
 use super::Caller;
 use crate::core::{JobPart, Refusal};
-use crate::launch::stable_hash;
 
 /// Number of a team's services, and of its other jobs, that are compared with a mistyped name.
 const MAX_COMPARED_NAMES: usize = 200;

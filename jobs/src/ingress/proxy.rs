@@ -10,7 +10,7 @@ use api::ingress::{HTTP_PORT, HTTPS_PORT, IngressInstructions, IngressReport, Se
 use api::job_file::JobId;
 use api::jobs::ServiceEndpoints;
 use libactor::Time;
-use protocol::TeamName;
+use protocol::{TeamName, stable_hash};
 
 use super::haproxy::{BoundPort, ProxyFrontends, ServerLines, configuration};
 use super::key_files::{KeyFiles, check_files};
@@ -23,7 +23,6 @@ use super::settings::BalancerSettings;
 use super::sockets::{PortUse, ProxySockets};
 use super::traffic::TrafficMeter;
 use super::waiting_room::WaitingRooms;
-use crate::launch::stable_hash;
 
 /// The ports after an attempt to open all of them.
 #[derive(Default)]

@@ -103,7 +103,7 @@ impl<'a> Routing<'a> {
         let name = format!(
             "{}:{:x}:{}",
             service.name.base().replace('/', ":"),
-            crate::launch::stable_hash(&service.name),
+            protocol::stable_hash(&service.name),
             rules.index
         );
         let own_port = rules.port.or(is_open.then_some(port.service_port));

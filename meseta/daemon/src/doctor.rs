@@ -129,7 +129,10 @@ fn examine(kind: DaemonKind, work_dir: &Path, planned: Option<RunRecord>) -> Res
         }
     }
     let mut report = record.measure(work_dir, &directory);
+    let mut broken_mounts = Vec::new();
     if kind == DaemonKind::Agent {
+        broken_mounts = crate::mount_check::broken_mounts()
+            .unwrap_or_else(|error| vec![format!("the mounts of this host cannot be checked: {error}")]);
         match read_certificate(&work_dir.join("security")) {
             Ok(certificate) => report.certificate = certificate.as_ref().map(period_of),
             Err(error) => report.problems.push(format!("certificate: {error}")),
@@ -140,6 +143,7 @@ fn examine(kind: DaemonKind, work_dir: &Path, planned: Option<RunRecord>) -> Res
         state,
         report,
         details: record.details(&directory)?,
+        broken_mounts,
         address: record.address,
         masters: record.known_masters(work_dir),
         read_log: Box::new(move |selection| directory.read(selection)),

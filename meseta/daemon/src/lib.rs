@@ -13,6 +13,7 @@
 //! | `master`, `agent` | `meseta master` and `meseta agent` |
 //! | `local` | a whole cluster in one process |
 //! | `config`, `migrate` | check a configuration; translate that of Mesos |
+//! | `mount_check` | asks the servers behind the mounts of this host |
 //! | `doctor` | finds and examines the daemons of this host |
 //! | `setup` | `meseta cluster init` and `meseta host join`, which configure and start the services of a server |
 //! | `helpers` | the processes that daemons start, such as `meseta launch` |
@@ -39,6 +40,7 @@ mod login;
 mod master;
 mod migrate;
 mod monitoring;
+mod mount_check;
 mod node;
 mod process;
 mod program;

@@ -90,6 +90,7 @@ impl StartError {
     pub(super) fn fault(&self) -> Option<LaunchFault> {
         match self {
             Self::Overdue { .. } => Some(LaunchFault::Overdue),
+            Self::FileServer { .. } => Some(LaunchFault::FileServer),
             Self::Account(error)
             | Self::Provision(ProvisionError::Account(error) | ProvisionError::ImageUserOnHost(error)) => {
                 match error {
@@ -110,7 +111,6 @@ impl StartError {
 impl From<StartError> for PreparationError {
     fn from(error: StartError) -> Self {
         let is_temporary = match &error {
-            StartError::FileServer { .. } => true,
             StartError::Fetch(error) => error.is_temporary(),
             StartError::Provision(ProvisionError::Pull { cause, .. }) => cause.is_temporary(),
             StartError::Provision(ProvisionError::Step(error)) => retry::is_temporary(error),

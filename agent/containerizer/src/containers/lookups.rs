@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use libactor::turns::Turns;
 use nix::errno::Errno;
 use nix::sys::statvfs::statvfs;
+use protocol::conditions::PathMark;
 use protocol::container::image_name;
 use protocol::{Carried, TeamName};
 
@@ -95,6 +96,29 @@ impl HostLookups<'_> {
         Ok(())
     }
 
+    /// Returns the mark of the missing path that is closest to the root. A framework can read that mark, so the search has
+    /// only the rights of the user, whom [`Self::pin_user`] has found.
+    pub(super) async fn find_missing_path(
+        &self,
+        pinned: Option<&PinnedAccount>,
+    ) -> Result<Option<PathMark>, StartError> {
+        let mut paths = Vec::from_iter(self.paths());
+        paths.sort_by_key(|path| path.components().count());
+        let has_rights = pinned.is_some() || self.spec.user.is_none();
+        let Some(deepest) = paths.last().filter(|_| has_rights) else { return Ok(None) };
+        let name = deepest.display().to_string();
+        let account = pinned.and_then(PinnedAccount::account);
+        let search = move || match account {
+            Some(account) => account.on_own_thread(|| Ok(mark_first_missing(&paths))),
+            None => Ok(mark_first_missing(&paths)),
+        };
+        let found = self.call(ContainerStep::InspectHostPaths, &name, search).await?;
+        Ok(found.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot search for missing paths with the rights of the user");
+            None
+        }))
+    }
+
     /// Returns the paths after their ancestors, so that all launches that need a hanging mount wait at its mount point.
     fn paths(&self) -> BTreeSet<PathBuf> {
         let info = self.spec.container.as_ref().map(Carried::read).unwrap_or_default();
@@ -135,6 +159,14 @@ impl HostLookups<'_> {
         };
         self.steps.run(&self.spec.container_id, step, object, self.control, work).await
     }
+}
+
+/// Returns the most general fact that the first missing path disproves. May block.
+#[expect(clippy::disallowed_methods, reason = "the caller has only the rights of the user")]
+fn mark_first_missing(paths: &[PathBuf]) -> Option<PathMark> {
+    let missing = paths.iter().find(|path| statvfs(*path).err() == Some(Errno::ENOENT))?;
+    let is_empty = |directory: &&Path| directory.read_dir().is_ok_and(|mut entries| entries.next().is_none());
+    Some(missing.parent().filter(is_empty).map_or_else(|| PathMark::exists(missing), PathMark::has_entries))
 }
 
 #[cfg(test)]
@@ -181,5 +213,28 @@ mod tests {
             places.push(lookups.turns.of_objects.acquire((spec.team.clone(), "/nfs".to_owned())).await);
         }
         assert_eq!(steps.overdue(), None);
+    }
+
+    #[tokio::test]
+    async fn missing_path_is_traced_to_its_first_missing_name_or_to_an_empty_mount_point() {
+        let mount_point = tempfile::tempdir().unwrap();
+        let home = mount_point.path().join("ann");
+        let mut spec = testing::spec("a", "cpus:1");
+        spec.user = None;
+        spec.command_paths = vec![home.join("run/out.txt"), home.join("run")];
+        let lookups = HostLookups {
+            turns: &LookupTurns::default(),
+            steps: &PendingSteps::new(STEP_TIMEOUT, Clock::manual(Time::default())),
+            spec: &spec,
+            control: &Control::default(),
+        };
+        assert_eq!(
+            lookups.find_missing_path(None).await.unwrap(),
+            Some(PathMark::has_entries(mount_point.path()))
+        );
+        std::fs::create_dir(mount_point.path().join("bob")).unwrap();
+        assert_eq!(lookups.find_missing_path(None).await.unwrap(), Some(PathMark::exists(&home)));
+        std::fs::create_dir_all(home.join("run/out.txt")).unwrap();
+        assert_eq!(lookups.find_missing_path(None).await.unwrap(), None);
     }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use libactor::pipe;
 use libactor::sync::lock;
 use protocol::ContainerId;
+use protocol::conditions::LaunchFault;
 use protocol::container::TaskRuntime;
 use protocol::interactive::SessionStart;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -84,6 +85,11 @@ async fn admit(
     let lookups = parts.lookups(spec, control);
     let account = lookups.pin_user().await?;
     lookups.inspect_paths().await?;
+    if parts.runs_tasks(spec)
+        && let Some(mark) = lookups.find_missing_path(account.as_ref()).await?
+    {
+        parts.report_fault(&spec.container_id, LaunchFault::MissingPath(mark)).await;
+    }
     parts.steps.enter(&spec.container_id, ContainerStep::Admit);
     if full_disk::is_low(&parts.config.work_dir) {
         let _preparation = parts.making_room.acquire(&spec.team, &spec.container_id, control).await?;

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use protocol::{Carried, Reason, Resources};
+use protocol::conditions::LaunchFault;
+use protocol::{Carried, ContainerId, Reason, Resources};
 
 use super::control::Control;
 use super::family::lifecycle;
@@ -19,6 +20,18 @@ use crate::host::process_tree::identity;
 use crate::isolation::error::IsolationError;
 use crate::plan::{ContainerReport, ContainerSpec, Limitation, PreparationError};
 
+impl ContainerParts {
+    /// Reports whether a container belongs to an executor or a task, and not to a check or a session.
+    pub(super) fn runs_tasks(&self, spec: &ContainerSpec) -> bool {
+        self.family.kind(&spec.container_id) == ContainerKind::Executor || spec.pod().is_some()
+    }
+
+    /// Passes evidence about the launch of such a container to the agent.
+    pub(super) async fn report_fault(&self, container_id: &ContainerId, fault: LaunchFault) {
+        self.report(ContainerEvent::Reported(container_id.root(), ContainerReport::Fault(fault))).await;
+    }
+}
+
 /// Launches a container and supervises it. Only the agent machine gets events, about its executors; clients wait for
 /// their containers through the family.
 pub(super) async fn launch(parts: Arc<ContainerParts>, spec: ContainerSpec, control: Arc<Control>) {
@@ -28,14 +41,12 @@ pub(super) async fn launch(parts: Arc<ContainerParts>, spec: ContainerSpec, cont
         let info = spec.container.as_ref().map(Carried::read).unwrap_or_default();
         lifecycle::share_isolation(&parts, &container_id, kind, &info);
     }
-    let runs_tasks = kind == ContainerKind::Executor || spec.pod().is_some();
+    let runs_tasks = parts.runs_tasks(&spec);
     let (process, pipe) = match start(&parts, spec, &control).await {
         Ok(started) => started,
         Err(error) => {
             if let Some(fault) = error.fault().filter(|_| runs_tasks) {
-                parts
-                    .report(ContainerEvent::Reported(container_id.root(), ContainerReport::Fault(fault)))
-                    .await;
+                parts.report_fault(&container_id, fault).await;
             }
             parts.actor.tell(ContainerMessage::Removed(container_id.clone()));
             let error = PreparationError::from(error);

@@ -240,16 +240,24 @@ impl Account {
     ) -> io::Result<T> {
         match (inspect(), user) {
             (Err(error), Some(user)) if error.kind() == io::ErrorKind::PermissionDenied => {
-                on_own_thread(|| {
-                    syscalls::set_groups_of_thread(&user.numbers().groups)?;
-                    unistd::setfsgid(user.gid);
-                    unistd::setfsuid(user.uid);
-                    crate::host::rootless::stay_visible();
-                    inspect()
-                })
+                user.on_own_thread(&inspect)
             }
             (result, _) => result,
         }
+    }
+
+    /// Accesses files with only the rights of the user, on a thread that ends afterwards.
+    pub(crate) fn on_own_thread<T: Send>(
+        &self,
+        access: impl FnOnce() -> io::Result<T> + Send,
+    ) -> io::Result<T> {
+        on_own_thread(|| {
+            syscalls::set_groups_of_thread(&self.numbers().groups)?;
+            unistd::setfsgid(self.gid);
+            unistd::setfsuid(self.uid);
+            crate::host::rootless::stay_visible();
+            access()
+        })
     }
 
     /// Changes the working directory, as the user if a file server denies that to root. See [`Self::with_access`].

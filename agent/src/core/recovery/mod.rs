@@ -197,6 +197,12 @@ impl Agent {
         let can_relaunch = reconnects && accepts_tasks && end == ContainerEnd::default();
         let Some(executor) = self.workloads.executor_mut(container_id) else { return };
         if executor.subscribed || end != ContainerEnd::default() {
+            // These executors wait for their agent, so they have died with it, or have given up on it.
+            let is_built_in = executor.command_executor || executor.info.is_default();
+            if is_built_in && end.status.is_none() && executor.kill_deadline.is_none() {
+                let message = "The container has vanished while the agent was not running".to_owned();
+                executor.termination_reason.get_or_insert((Reason::AgentRestarted, message));
+            }
             return self.container_exited(now, container_id, end, out);
         }
         let has_secrets = executor.info.check_secret_values().is_err()

@@ -148,7 +148,9 @@ impl LossCauses {
                 let launch = *self.executor_launches.get(&task.executor)?;
                 let ends_since = |time| history.faults.ends_since(task.agent().address(), time);
                 let is_interrupted = ends_since(arrival) > 0 && ends_since(launch.min(arrival)) > 1;
-                is_interrupted.then_some(Excuse::LaunchInterruptedTwice)
+                let excuse = is_interrupted.then_some(Excuse::LaunchInterruptedTwice);
+                // An executor that has vanished during a restart of its agent has this reason too.
+                excuse.or_else(|| self.cause_of_missing_executor(history, task))
             }
             Reason::Reconciliation | Reason::AgentDisconnected => Self::cause_of_absence(history, task),
             Reason::ContainerLaunchFailed

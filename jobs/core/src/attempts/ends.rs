@@ -6,6 +6,7 @@ use api::job_file::{JobKind, JobSpec, RestartCondition};
 use api::jobs::RowState;
 use api::usage::MeasuredUse;
 use libactor::Time;
+use protocol::conditions::{LaunchFault, PathMark};
 use protocol::task::StatusCause;
 use protocol::{Reason, Source, TaskState, TaskStatus};
 
@@ -243,9 +244,18 @@ impl Attempt {
         let has_started = self.started_at.is_some() || self.sidecars.iter().any(|sidecar| sidecar.started);
         self.was_never_delivered()
             || (!has_started && self.reason == Some(Reason::TaskKilledDuringLaunch))
+            || (!has_started && self.sidecars.is_empty() && self.missing_path().is_some())
             || (!has_started
                 && launches.contains(&ContainerLaunch::Failed)
                 && !launches.contains(&ContainerLaunch::Possible))
+    }
+
+    /// Returns the path that was missing during a failed launch.
+    pub(super) fn missing_path(&self) -> Option<PathMark> {
+        match self.final_report.as_ref()?.launch_fault? {
+            LaunchFault::MissingPath(mark) => Some(mark),
+            _ => None,
+        }
     }
 
     /// Reports whether an ended task is known not to have reached its agent.

@@ -106,9 +106,9 @@ impl LaunchFaults {
             return None;
         }
         let step = FailedStep::of(task);
-        let need = step.need(version);
         self.precedents.recall(tables);
         let name = &version.spec.name;
+        let need = self.precedents.unmet_need(version, task, &tables.jobs[name]);
         let is_proven = self.precedents.is_proven(need, &tables.jobs[name]);
         if is_proven {
             *tables.jobs.edit(name).proven_need = need.0;

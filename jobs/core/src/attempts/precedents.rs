@@ -2,16 +2,18 @@
 //! that has worked before is not mistyped.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use api::job_file::{CommandLine, JobId, StreamFiles};
 use libactor::Time;
-use protocol::TeamName;
-use protocol::conditions::LaunchFault;
+use protocol::conditions::{LaunchFault, PathMark};
+use protocol::{Reason, TeamName, stable_hash};
 
 use super::failed_launches::FailedLaunch;
-use crate::launch::stable_hash;
-use crate::limits::{DOUBTFUL_PATIENCE, MAX_RECALLED_JOBS, OUTAGE_PATIENCE, PROVEN_NEEDS, WITNESS_MEMORY};
+use crate::limits::{
+    DOUBTFUL_PATIENCE, MAX_PROVEN_DEPTH, MAX_RECALLED_JOBS, OUTAGE_PATIENCE, PROVEN_NEEDS, WITNESS_MEMORY,
+};
 use crate::store::{Attempt, ClusterFault, JobRecord, JobVersion, Tables};
 
 /// The part of a launch that has failed.
@@ -23,6 +25,8 @@ pub(crate) enum FailedStep {
     Account,
     /// A registry or another server has a temporary error.
     Download,
+    /// A mounted file system has lost its server.
+    Mount,
     /// Any step has exceeded its deadline.
     Deadline,
     /// The agent could not create the container.
@@ -42,11 +46,16 @@ impl FailedStep {
             Some(LaunchFault::UserLookup) => Self::Directory,
             Some(LaunchFault::UnknownUser) => Self::Account,
             Some(LaunchFault::Overdue) => Self::Deadline,
-            None if report.is_some_and(|report| report.fault == Some(ClusterFault::Download)) => {
-                Self::Download
+            Some(LaunchFault::FileServer) => Self::Mount,
+            Some(LaunchFault::MissingPath(_)) | None => {
+                if report.is_some_and(|report| report.fault == Some(ClusterFault::Download)) {
+                    Self::Download
+                } else if task.has_never_run() && task.reason != Some(Reason::CommandExecutorFailed) {
+                    Self::Container
+                } else {
+                    Self::Process
+                }
             }
-            None if task.has_never_run() => Self::Container,
-            None => Self::Process,
         }
     }
 
@@ -55,6 +64,7 @@ impl FailedStep {
         match self {
             Self::Directory | Self::Account => "hosts cannot look up users",
             Self::Download => "hosts cannot reach a registry or a file server",
+            Self::Mount => "a mounted file system does not work",
             Self::Deadline => "launches hang",
             Self::Container | Self::Process => "launches fail that have worked before",
         }
@@ -83,7 +93,9 @@ impl FailedStep {
                 }
                 format!("{team} {servers:?}")
             }
-            Self::Deadline | Self::Container | Self::Process => format!("{team} {}", describe_setup(version)),
+            Self::Mount | Self::Deadline | Self::Container | Self::Process => {
+                format!("{team} {}", describe_setup(version))
+            }
         }))
     }
 }
@@ -115,9 +127,36 @@ fn describe_setup(version: &JobVersion) -> String {
 
 /// Describes the standard streams without the names of new files, which differ between an array and a single job.
 fn describe_streams(streams: &StreamFiles) -> String {
-    let directories = [&streams.stdout, &streams.stderr]
-        .map(|file| Some(file.as_ref()?.to_string().rsplit_once('/')?.0.to_owned()));
-    format!("{:?} {directories:?}", streams.stdin)
+    format!("{:?} {:?}", streams.stdin, output_directories(streams))
+}
+
+/// Returns the directories of the standard output and the standard error, if their patterns name any.
+fn output_directories(streams: &StreamFiles) -> [Option<String>; 2] {
+    [&streams.stdout, &streams.stderr].map(|file| {
+        let pattern = file.as_ref()?.to_string();
+        let (directory, _) = pattern.rsplit_once('/')?;
+        Some(directory.to_owned())
+    })
+}
+
+/// Returns the facts about the files of a host that the start of a task proves.
+fn proven_paths(version: &JobVersion) -> Vec<PathMark> {
+    let task = &version.spec.task;
+    let mut paths =
+        Vec::from_iter(task.volumes.iter().flat_map(|volume| &volume.host_path).map(PathBuf::from));
+    // Without streams, a shell enters the directory only after the start of the task.
+    if task.is_shared() || (task.image.is_none() && version.spec.streams().is_some()) {
+        paths.extend(task.cwd.iter().map(PathBuf::from));
+        let directories = version.spec.streams().map(output_directories).unwrap_or_default();
+        paths.extend(directories.into_iter().flatten().map(PathBuf::from));
+    }
+    let mut marks = Vec::new();
+    for path in paths.iter().filter(|path| path.is_absolute()) {
+        let top = PathBuf::from_iter(path.components().take(MAX_PROVEN_DEPTH));
+        marks.extend(top.ancestors().map(PathMark::exists));
+        marks.extend(top.ancestors().filter_map(Path::parent).map(PathMark::has_entries));
+    }
+    marks
 }
 
 /// A recent failed launch of a sound job.
@@ -166,6 +205,7 @@ impl Precedents {
         }
         let steps = [FailedStep::Account, FailedStep::Download, FailedStep::Container];
         self.proven.extend(steps.map(|step| step.need(version)));
+        self.proven.extend(proven_paths(version).into_iter().map(|mark| LaunchNeed(mark.0)));
     }
 
     /// Adds a start that this leader has not seen. That of one member proves only the account of a gang.
@@ -209,6 +249,20 @@ impl Precedents {
         self.proven.contains(&need) || self.older.contains(&need) || *job.proven_need == need.0
     }
 
+    /// Returns the need that a failed launch has lacked. For a new task, that may be a directory that older ones have had.
+    pub(super) fn unmet_need(&self, version: &JobVersion, task: &Attempt, job: &JobRecord) -> LaunchNeed {
+        let step = FailedStep::of(task);
+        let need = step.need(version);
+        if let Some(mark) = task.missing_path()
+            && step.is_vague()
+            && !self.is_proven(need, job)
+            && self.is_proven(LaunchNeed(mark.0), job)
+        {
+            return LaunchNeed(mark.0);
+        }
+        need
+    }
+
     /// Records a failed launch. Returns the time for which such failures are free, if anything speaks for the job.
     pub(super) fn weigh(&mut self, failed: &FailedLaunch<'_>, is_waiting: bool) -> Option<Duration> {
         let FailedLaunch { version, step, need, is_proven, at: now, .. } = *failed;
@@ -230,7 +284,7 @@ impl Precedents {
         }
         let is_shared = witnesses.iter().filter(|witness| is_waiting || !witness.is_doubted).count() > 1;
         match step {
-            FailedStep::Directory | FailedStep::Deadline => Some(OUTAGE_PATIENCE),
+            FailedStep::Directory | FailedStep::Mount | FailedStep::Deadline => Some(OUTAGE_PATIENCE),
             FailedStep::Account | FailedStep::Download if is_proven => Some(OUTAGE_PATIENCE),
             // A person who waits at a terminal is better served by the error.
             _ if version.lease.is_some() => None,

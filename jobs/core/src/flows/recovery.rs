@@ -8,11 +8,10 @@ use api::job_file::{JobId, JobKind};
 use api::recovery::Confirmation;
 use protocol::messages::Call;
 use protocol::recovery::HoldCause;
-use protocol::{Reason, TaskState, TaskStatus};
+use protocol::{Reason, TaskState, TaskStatus, stable_hash};
 
 use crate::admission::Requester;
 use crate::answers::Refusal;
-use crate::launch::stable_hash;
 use crate::recovery::RecoveryMemory;
 use crate::store::{FrameworkRecord, JobRecovery, TaskKey};
 use crate::volumes::claim_of;

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use api::job_file::{JobId, JobKind};
 use api::recovery::Confirmation;
-use protocol::TaskStatus;
 use protocol::notation::counted;
 use protocol::recovery::HoldCause;
+use protocol::{TaskStatus, stable_hash};
 
 use crate::Jobs;
 use crate::admission::Requester;
 use crate::alarms::Alarm;
-use crate::launch::{fingerprint, stable_hash};
+use crate::launch::fingerprint;
 use crate::recovery::{AdoptedTask, JobFate, JobFindings, LostRun, Stray, UNKNOWN_TEMPLATE, submitted_at};
 use crate::store::{JobResult, Mandate, StopCause, VolumeClaim, VolumeKey};
 use crate::time::next_run;

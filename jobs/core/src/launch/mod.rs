@@ -26,6 +26,7 @@ use std::collections::BTreeMap;
 use api::allocation::AllocatedNode;
 use api::job_file::{JobFile, JobId, JobSpec, RuntimeSpec, Sidecar, SpecError, TaskLimits, VolumeSpec};
 use protocol::gpus::GpuPlan;
+use protocol::stable_hash;
 use protocol::validate::{self, Invalid};
 use protocol::volumes::BorrowedVolume;
 use protocol::wire::v1;
@@ -124,12 +125,6 @@ pub fn fingerprint(spec: &JobSpec) -> u64 {
         JobFile { name: Default::default(), kind: None, schedule: None, ..spec.task_fields().into_file() };
     fields.env.remove(SCHEDULED_AT);
     stable_hash(&fields.to_json().to_string())
-}
-
-/// Returns FNV-1a, which is the same in all releases.
-pub fn stable_hash(text: &str) -> u64 {
-    text.bytes()
-        .fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
 /// Returns the [`stable_hash`] of a value in JSON.

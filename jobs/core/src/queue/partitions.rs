@@ -33,6 +33,7 @@ impl Host {
 
     fn report(&self, tables: &Tables) -> NodeReport {
         let condition = tables.blocking_condition(&self.id);
+        let condition = condition.or_else(|| tables.overdue_condition(&self.id).filter(|_| self.is_usable));
         let plain_reason = if self.capacity.connected { "accepts no tasks" } else { "not responding" };
         let info = self.info();
         // The exact resources would show the reservations and volumes of other teams.
@@ -45,8 +46,7 @@ impl Host {
             host: info.hostname.clone(),
             state: self.state(),
             reason_since: condition.as_ref().map(|one| seconds(Time::from_nanos(one.since.0))),
-            reason: (!self.is_usable)
-                .then(|| condition.map_or_else(|| plain_reason.to_owned(), |one| one.reason)),
+            reason: condition.map(|one| one.reason).or((!self.is_usable).then(|| plain_reason.to_owned())),
             partitions: partitions.into_iter().collect(),
             features: attribute_words(info, FEATURES_ATTRIBUTE),
             gpu_model: self

@@ -6,8 +6,9 @@ use libactor::Time;
 
 use super::JobView;
 use crate::answers::Wait;
+use crate::limits::{MAX_INSPECTED_STARTS, SLOW_START};
 use crate::store::{Attempt, JobResult, Mandate, TaskCondition};
-use crate::time::format_time;
+use crate::time::{format_briefly, format_time};
 
 impl JobView<'_> {
     pub(crate) fn explain_hold(&self) -> Option<Wait> {
@@ -179,6 +180,28 @@ impl JobView<'_> {
         };
         let separator = if task.message.is_empty() { "" } else { ": " };
         Some(Wait::new(WaitReason::Starting, format!("{} {state}{separator}{}", task.id, task.message)))
+    }
+
+    /// Reports whether a task has been on its host for long, but has not started its command.
+    pub(super) fn starts_slowly(&self, task: &Attempt) -> bool {
+        task.started_at.is_none() && !task.is_stopping() && self.now.since(task.launched_at) >= SLOW_START
+    }
+
+    /// Explains a slow start of a batch task, with the step that hangs on its host.
+    pub(crate) fn explain_slow_start(&self) -> Option<Wait> {
+        self.spec.batch()?;
+        let starting = self.tables.tasks_with(self.name, TaskCondition::Starting);
+        let task = starting.take(MAX_INSPECTED_STARTS).find(|task| self.starts_slowly(task))?;
+        let since = format_briefly(task.launched_at);
+        let mut message = format!("{} has been starting on {} since {since}", task.id, task.host);
+        if let Some(condition) = self.tables.overdue_condition(&task.agent_id) {
+            message += &format!("; on that host, {}", condition.reason);
+        } else if !task.message.is_empty() {
+            message += &format!(": {}", task.message);
+        } else if let Some(failed) = self.tables.last_failure(self.name) {
+            message += &format!("; {} failed: {}", failed.id, failed.message);
+        }
+        Some(Wait::new(WaitReason::Starting, message))
     }
 
     /// Reports whether the job as a whole waits for its starting tasks.

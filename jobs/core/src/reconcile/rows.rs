@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api::job_file::limits::MAX_NOTE_BYTES;
 use api::job_file::{ALL_AGENTS, Dependency, DependencyScope, JobSpec};
-use api::jobs::{JobRow, JobSelector, RowState};
+use api::jobs::{JobRow, JobSelector, RowState, WaitReason};
 use protocol::user::user_of;
 use protocol::{Ranges, Resource, Resources, Scalar, TaskState};
 
@@ -151,6 +151,7 @@ impl JobView<'_> {
             let is_stopping = first.is_stopping() || first.state == TaskState::Killing;
             JobRow {
                 state: if is_stopping { RowState::Completing } else { RowState::Running },
+                waiting: members.iter().any(|task| self.starts_slowly(task)).then_some(WaitReason::Starting),
                 hosts: hosts.into_values().collect(),
                 restarts: first
                     .element

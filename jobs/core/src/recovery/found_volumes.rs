@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::job_file::JobId;
-use protocol::{AgentId, Resource};
+use protocol::{AgentId, Resource, stable_hash};
 
 use super::RecoveryView;
 use super::evidence::Stray;
 use super::findings::is_storable;
-use crate::launch::stable_hash;
 use crate::store::{RecordKey, Reserver, TaskKey, UnownedVolume, VolumeClaim, VolumeKey};
 use crate::volumes::{claim_of, named_keys};
 

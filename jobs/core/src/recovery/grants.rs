@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use api::job_file::{ChangeReaction, JobId, ServiceSpec};
 use api::recovery::{DifferenceKind, StateDifference};
 use protocol::recovery::{HoldCause, Work};
+use protocol::stable_hash;
 
 use super::RecoveryView;
 use super::evidence::Stray;
 use super::findings::submitted_at;
-use crate::launch::stable_hash;
 use crate::store::{Attempt, TaskKey, VolumeKey};
 use crate::volumes::ReportedDisk;
 

@@ -2,9 +2,10 @@
 
 use api::job_file::JobKind;
 use protocol::recovery::{TaskGrants, TaskOrigin, Work};
+use protocol::stable_hash;
 
 use super::RecoveryMemory;
-use crate::launch::{SCHEDULED_AT, stable_hash};
+use crate::launch::SCHEDULED_AT;
 use crate::store::{Attempt, JobVersion, Tables, TaskKey};
 use crate::time::parse_time;
 use crate::volumes::named_keys;

@@ -46,6 +46,11 @@ impl Tables {
         self.conditions_of(id).into_iter().find(|one| one.kind.blocks_tasks())
     }
 
+    /// Returns the condition of a host on which a step hangs.
+    pub(crate) fn overdue_condition(&self, id: &AgentId) -> Option<HostCondition> {
+        self.conditions_of(id).into_iter().find(|one| one.kind == ConditionKind::Overdue)
+    }
+
     /// Returns the rest of a sentence about a host that accepts no tasks.
     pub(crate) fn describe_closed_host(&self, id: &AgentId) -> String {
         let Some(HostCondition { kind, reason, since }) = self.blocking_condition(id) else {

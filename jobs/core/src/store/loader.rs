@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use api::job_file::{JobFile, JobId, JobKind};
 use libactor::panics::contain;
-use protocol::FrameworkId;
+use protocol::{FrameworkId, stable_hash};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -17,7 +17,6 @@ use super::keys::{RecordKey, TaskKey, VersionKey, VolumeKey};
 use super::records::Tables;
 use super::unreadable::{Impairment, UnreadableJob};
 use super::volumes::{DiskClaim, PluginVolume, Reserver, VolumeClaim};
-use crate::launch::stable_hash;
 use crate::limits::MAX_MESSAGE_CHARS;
 
 /// The key of a record that belongs to one job.

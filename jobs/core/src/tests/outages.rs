@@ -1,10 +1,11 @@
 //! Faults with a shared cause, and the inventory of hosts.
 
+use std::path::Path;
 use std::time::Duration;
 
 use api::cluster::{ClusterUpdate, ImpairedHost, ObservedCondition};
 use libactor::Machine;
-use protocol::conditions::{ConditionKind, LaunchFault};
+use protocol::conditions::{ConditionKind, LaunchFault, PathMark};
 use protocol::version::{BASELINE_PROTOCOL, PROTOCOL};
 use protocol::{AgentId, AgentInfo, Resources, TaskState};
 
@@ -78,6 +79,44 @@ fn array_waits_if_a_single_job_with_another_output_file_has_run() {
     cluster.launch_failure = None;
     cluster.run(80);
     assert_eq!(cluster.result("sweep"), Some(Succeeded));
+}
+
+#[test]
+fn job_in_a_new_directory_waits_only_if_a_known_directory_has_vanished() {
+    let path = Path::new;
+    for (mark, is_outage) in [
+        (PathMark::has_entries(path("/home")), true),
+        (PathMark::exists(path("/home")), true),
+        (PathMark::exists(path("/home/ann")), true),
+        (PathMark::exists(path("/home/ann/new")), false),
+        (PathMark::has_entries(path("/home/ann/old")), false),
+        (PathMark::has_entries(path("/mnt")), false),
+    ] {
+        let cluster = &mut ModelCluster::new(2);
+        cluster.submit_for("ann", "before", "cwd='/home/ann/old';streams.stdout='out'");
+        cluster.break_all(Some(LaunchFault::MissingPath(mark)));
+        let reason = Some(protocol::Reason::CommandExecutorFailed);
+        cluster.launch_failure = Some(crate::model::LaunchFailure { reason, ..NO_CONTAINER });
+        cluster.submit_for("bob", "new", "cwd='/home/ann/new';streams.stdout='out';queue.no_requeue=true");
+        cluster.run(60);
+        cluster.fail_over();
+        cluster.run(120);
+        cluster.launch_failure = None;
+        cluster.run(80);
+        assert_eq!(cluster.result("new"), Some(if is_outage { Succeeded } else { Failed }), "{mark:?}");
+    }
+}
+
+#[test]
+fn first_job_waits_for_a_mount_that_has_lost_its_server() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.break_all(Some(LaunchFault::FileServer));
+    cluster.submit_for("ann", "first", "");
+    cluster.run(900);
+    cluster.assert_explains("first", "a mounted file system does not work");
+    cluster.launch_failure = None;
+    cluster.run(80);
+    assert_eq!(cluster.result("first"), Some(Succeeded));
 }
 
 /// Returns a cluster after an outage, whose only agent is full with the first of two jobs that have waited.
@@ -271,6 +310,18 @@ fn host_with_an_overdue_step_is_used_last() {
         cluster.submit(name, "batch", "command='x';resources.cpus=4", 1);
         assert_eq!(cluster.hosts(), hosts);
     }
+}
+
+#[test]
+fn slow_start_is_explained_with_the_step_that_hangs_on_its_host() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.pulls_hang = true;
+    cluster.submit("slow", "batch", SHORT, 5);
+    assert_eq!(cluster.jobs.explainer().explain(&id("slow")), "");
+    cluster.run(20);
+    cluster.assert_explains("slow", "has been starting on a0 since");
+    cluster.impair("a0", ConditionKind::Overdue);
+    cluster.assert_explains("slow", "; on that host, a fault");
 }
 
 #[test]

@@ -6,13 +6,15 @@ use std::sync::Arc;
 use api::job_file::{JobId, JobSpec};
 use protocol::resources::{ClaimKind, Reservation, ReservationKind, VolumeTag};
 use protocol::volumes::BorrowedVolume;
-use protocol::{AgentId, AgentInfo, Operation, Resource, ResourceChange, Resources, Scalar, TeamName};
+use protocol::{
+    AgentId, AgentInfo, Operation, Resource, ResourceChange, Resources, Scalar, TeamName, stable_hash,
+};
 
 use super::persistent::{claim_of, new_claim_id, operation, volume_id, volume_on};
 use super::{VolumeEditor, VolumeView};
 use crate::answers::Refusal;
 use crate::fleet::Obstacle;
-use crate::launch::{named_path, stable_hash};
+use crate::launch::named_path;
 use crate::limits::{MAX_VOLUME_NEIGHBORS, UNLIMITED_VOLUME_MB};
 use crate::store::{JobUse, JobVersion, Reserver, Tables, VolumeClaim, VolumeKey};
 

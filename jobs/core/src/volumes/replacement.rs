@@ -14,7 +14,7 @@ use api::volumes::{
 use libactor::Time;
 use protocol::planning::DirectOffer;
 use protocol::resources::{ClaimKind, Reservation, ReservationKind, VolumeTag};
-use protocol::{AgentId, Resource, ResourceChange, Scalar};
+use protocol::{AgentId, Resource, ResourceChange, Scalar, stable_hash};
 
 use super::backups::unix_seconds;
 use super::inventory::address;
@@ -23,7 +23,7 @@ use super::persistent::{new_claim_id, operation, volume_id, volume_on};
 use super::{VolumeEditor, VolumeEffect, VolumeMemory, VolumeView};
 use crate::answers::Refusal;
 use crate::fleet::Host;
-use crate::launch::{sandbox_path, stable_hash};
+use crate::launch::sandbox_path;
 use crate::limits::{REPLACEMENT_LEASE, UNLIMITED_VOLUME_MB};
 use crate::store::{JobUse, TaskKey, VolumeClaim, VolumeKey};
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use libactor::Time;
 use pem::{EncodeConfig, LineEnding, Pem};
-use protocol::Owner;
+use protocol::{Owner, stable_hash};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
@@ -15,7 +15,6 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::time::ASN1Time;
 
 use crate::ingress::limits::{AUTHORITY_LIFETIME, SITE_LIFETIME};
-use crate::launch::stable_hash;
 use crate::secrets::{SecretReader, VaultFailure};
 use crate::time::format_briefly;
 

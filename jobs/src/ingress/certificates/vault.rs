@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use libactor::Time;
-use protocol::{Owner, TeamName};
+use protocol::{Owner, TeamName, stable_hash};
 
 use super::material::{SiteCertificate, SiteCertificateError, read_secret};
-use crate::launch::stable_hash;
 use crate::secrets::{SecretReader, SecretVault, VaultEntry, VaultFailure};
 
 /// The start of the names of certificates from ACME.

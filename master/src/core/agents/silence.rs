@@ -213,7 +213,8 @@ impl Master {
         if without_master().nth(1).is_some() {
             without_master().all(|(id, _)| self.silent_hosts.contains(id))
         } else {
-            remote().nth(1).is_some() && remote().all(|(id, _)| self.silent_hosts.contains(id))
+            let expected = || remote().filter(|(id, _)| self.is_expected(id));
+            expected().nth(1).is_some() && expected().all(|(id, _)| self.silent_hosts.contains(id))
         }
     }
 

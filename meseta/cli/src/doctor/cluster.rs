@@ -182,7 +182,8 @@ impl ExaminedCluster {
             diagnosis.about(Topic::Agents, "").warn(
                 format!("{silent} of {} hosts do not respond, which suggests a shared cause", agents.len()),
                 "Check their network. A group of hosts gets --agent_reregister_timeout to return before all its tasks are \
-                 replaced. If a host is lost for good, 'meseta host gone HOST' ends that wait.",
+                 replaced, or unlimited time if no other host remains. If a host is lost for good, 'meseta host gone HOST' ends \
+                 that wait.",
             );
         }
         for outage in outages {

@@ -31,6 +31,8 @@ pub struct HostDaemon {
     pub state: ProcessState,
     pub report: DaemonReport,
     pub details: DaemonDetails,
+    /// A description of each mount that tasks may need, and whose server hangs or is gone.
+    pub broken_mounts: Vec<String>,
     /// The address on which the daemon listens, or would listen.
     pub address: Option<SocketAddr>,
     /// The masters in its flags, each as `host:port`.
@@ -65,6 +67,12 @@ pub fn check(found: Vec<anyhow::Result<HostDaemon>>, diagnosis: &mut Diagnosis) 
             daemon.check_running(&name, diagnosis);
         } else {
             daemon.check_stopped(&name, diagnosis);
+        }
+        for problem in &daemon.broken_mounts {
+            diagnosis.about(Topic::Disks, &name).warn(
+                problem.clone(),
+                "Check its server and the network. Jobs that need it start on other hosts, or wait.",
+            );
         }
         daemon.masters.retain(|master| daemon.address.is_none_or(|own| own.to_string() != *master));
         daemon.check_masters(&name, diagnosis);

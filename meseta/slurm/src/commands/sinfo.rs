@@ -158,7 +158,7 @@ fn groups(list: &NodeList, options: &GivenOptions, format: &RowFormat<NodeGroup>
         let excluding = if node.state == NodeState::Down { OptionKey::Responding } else { OptionKey::Dead };
         (named.is_empty() || named.contains(&node.host))
             && (!options.has(OptionKey::States) || states.contains(&node.state))
-            && (!options.has(OptionKey::Reasons) || is_closed(node))
+            && (!options.has(OptionKey::Reasons) || node.reason.is_some())
             && !options.has(excluding)
     };
     let mut lines: BTreeMap<Vec<String>, NodeGroup> = BTreeMap::new();

@@ -111,6 +111,7 @@ fn hosts_or_reason(job: &ShownJob) -> String {
         RowState::Pending | RowState::Failed | RowState::Timeout | RowState::OutOfMemory => {
             format!("({})", job.reason())
         }
+        RowState::Running if job.row.waiting.is_some() => format!("({})", job.reason()),
         _ => job.hosts(),
     }
 }

@@ -60,6 +60,7 @@ pub(crate) fn reason(row: &JobRow) -> &'static str {
     match row.state {
         RowState::Pending => row.waiting.map_or("None", |waiting| reason_to_wait(row, waiting)),
         RowState::Cancelled if row.waiting == Some(WaitReason::Dependency) => "DependencyNeverSatisfied",
+        RowState::Running if row.waiting.is_some() => "Prolog",
         RowState::Failed | RowState::OutOfMemory => "NonZeroExitCode",
         RowState::Timeout => "TimeLimit",
         RowState::NodeFailure => "NodeDown",

@@ -81,7 +81,7 @@ pub struct NodeReport {
     pub host: String,
     /// Whether the agent accepts tasks, and how busy it is.
     pub state: NodeState,
-    /// Why the agent accepts no tasks.
+    /// Why the agent accepts no tasks, or which step hangs on an agent that still accepts them.
     pub reason: Option<String>,
     /// The time since which that reason has applied.
     pub reason_since: Option<f64>,

@@ -105,6 +105,7 @@ pub struct JobRow {
     /// The state of all tasks in the row.
     pub state: RowState,
     /// Why a pending row waits. In a cancelled row, `dependency` means that a dependency can never be met.
+    /// In a running row, `starting` means that a task has been on its host for long without starting its command.
     pub waiting: Option<WaitReason>,
     /// The place and the estimated start of a row that waits for resources. They can be absent in a long queue.
     pub queue: Option<QueuePlace>,

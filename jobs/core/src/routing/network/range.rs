@@ -8,8 +8,7 @@ use std::net::Ipv4Addr;
 use std::str::FromStr;
 
 use ipnet::Ipv4Net;
-
-use crate::launch::stable_hash;
+use protocol::stable_hash;
 
 /// Length of the prefix of an agent's subnet.
 const SUBNET_PREFIX: u8 = 24;

@@ -2,10 +2,9 @@
 
 use api::job_file::{DiskSpec, JobId};
 use protocol::recovery::{DiskOrigin, TaskOrigin};
-use protocol::{AgentId, TaskId};
+use protocol::{AgentId, TaskId, stable_hash};
 
 use crate::answers::Refusal;
-use crate::launch::stable_hash;
 use crate::store::{DiskClaim, VolumeKey};
 use crate::volumes::{VolumeEditor, VolumeEffect};
 

@@ -1,8 +1,8 @@
 //! Network disks in the list of volumes, and their removal.
 
 use api::volumes::{VolumeState, VolumeSummary};
+use protocol::stable_hash;
 
-use crate::launch::stable_hash;
 use crate::limits::MAX_DISK_RELEASES;
 use crate::store::{DiskClaim, Tables, VolumeKey};
 use crate::volumes::inventory::address;

@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use api::job_file::JobId;
 use protocol::recovery::DiskOrigin;
-use protocol::{OfferId, Operation, TaskState};
+use protocol::{OfferId, Operation, TaskState, stable_hash};
 use ring::digest::{SHA256, digest};
 
 use super::{DeferredLaunch, DiskCall, DiskMemory, DiskReply, DiskStep};
 use crate::alarms::Alarm;
-use crate::launch::stable_hash;
 use crate::limits::{
     DISK_ATTEMPTS, MAX_DISK_CALLS, MAX_DISK_PAUSE, MAX_MESSAGE_CHARS, MAX_TEAM_DISK_CALLS, RETRY_INTERVAL,
 };
