@@ -220,14 +220,62 @@ impl JobGenerator<'_> {
             }
         }
         fields["env"] = environment(&program);
+        merge(&mut fields, &self.batch_tuning());
         DrawnJob { program, features, size, fields, ..DrawnJob::default() }
+    }
+
+    /// Draws settings that change when a batch task starts or stops, but not its result.
+    fn batch_tuning(&mut self) -> Value {
+        self.some_of([
+            json!({ "priority": 5 }),
+            json!({ "kill_grace": "5s" }),
+            json!({ "resources": { "disk": "10MB" } }),
+            json!({ "restart": { "delay": "4s", "factor": 1, "max_delay": "4s" } }),
+            json!({ "labels": { "kind": "drawn" }, "queue": { "comment": "drawn" } }),
+        ])
+    }
+
+    /// Draws settings that change how the instances of a service follow each other.
+    fn service_tuning(&mut self, features: &BTreeSet<JobFeature>) -> Value {
+        let update = if features.contains(&Replicas) {
+            one_of(self.random, &[json!({ "min_healthy": 1, "max_surge": 0 }), json!({ "max_surge": 2 })])
+        } else {
+            json!({ "deadline": "20m", "min_healthy_time": "5s" })
+        };
+        let mut choices = vec![
+            json!({ "update": update }),
+            json!({ "shutdown_delay": one_of(self.random, &["0s", "5s"]) }),
+            json!({ "kill_grace": "6s" }),
+            json!({ "restart": { "delay": "2s", "factor": 1, "max_delay": "2s", "window": "1h" } }),
+        ];
+        if features.contains(&Checks) {
+            choices
+                .push(json!({ "health": { "delay": "1s", "failures": 5, "grace": "20s", "timeout": "9s" } }));
+            let readiness = json!({ "interval": "4s", "tolerated_failures": 1, "unready_interval": "1s" });
+            choices.push(json!({ "readiness": readiness }));
+        }
+        if features.contains(&Migration) {
+            choices.push(json!({ "before_update": { "retries": 1, "time_limit": "5m" } }));
+        }
+        self.some_of(choices)
+    }
+
+    fn some_of(&mut self, choices: impl IntoIterator<Item = Value>) -> Value {
+        let mut chosen = json!({});
+        for choice in choices {
+            if self.random.chance(FEATURE_THOUSANDTHS) {
+                merge(&mut chosen, &choice);
+            }
+        }
+        chosen
     }
 
     fn service_script(&mut self, name: &str, features: &BTreeSet<JobFeature>) -> Vec<UserAction> {
         use UserAction::{Await, Crash, SetSecret, Submit};
         let mut program = Program { work: None, ..self.program(name) };
         let mut text = u32::from(features.contains(&Template));
-        let mut job = self.service(&program, features, text);
+        let tuning = self.service_tuning(features);
+        let mut job = self.service(&program, features, text, &tuning);
         let has_secret = job.has(Secret) || job.has(Template);
         let set_secret = |value| SetSecret { service: name.to_owned(), value };
         let mut script = Vec::from_iter(has_secret.then(|| set_secret(1)));
@@ -246,7 +294,7 @@ impl JobGenerator<'_> {
             } else {
                 text += u32::from(change == Template);
                 program.release += u32::from(change == Update);
-                job = self.service(&program, features, text);
+                job = self.service(&program, features, text, &tuning);
                 script.push(Submit(job.clone()));
             }
             script.push(Await(job.clone()));
@@ -254,7 +302,13 @@ impl JobGenerator<'_> {
         script
     }
 
-    fn service(&self, program: &Program, features: &BTreeSet<JobFeature>, text: u32) -> Rc<DrawnJob> {
+    fn service(
+        &self,
+        program: &Program,
+        features: &BTreeSet<JobFeature>,
+        text: u32,
+        tuning: &Value,
+    ) -> Rc<DrawnJob> {
         let name = &program.job;
         let mut fields = plain_fields(program, "service");
         let mut size = 1;
@@ -304,9 +358,21 @@ impl JobGenerator<'_> {
                 _ => {}
             }
         }
+        merge(&mut fields, tuning);
         let program = program.clone();
         let features = features.clone();
         Rc::new(DrawnJob { program, features, is_service: true, size, text, after: Vec::new(), fields })
+    }
+}
+
+/// Adds fields to a table, and to the tables within it.
+fn merge(table: &mut Value, fields: &Value) {
+    for (name, value) in fields.as_object().into_iter().flatten() {
+        if value.is_object() {
+            merge(&mut table[name], value);
+        } else {
+            table[name] = value.clone();
+        }
     }
 }
 

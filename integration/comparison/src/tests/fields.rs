@@ -18,11 +18,8 @@ struct Omission {
 const OMISSIONS: &[Omission] = &[
     Omission {
         reason: "it tunes a feature, and the comparison tests the defaults",
-        fields: "kill_grace replace_after retry_on shutdown_delay signal update \
-                 BeforeUpdate.resources BeforeUpdate.retries BeforeUpdate.time_limit \
-                 CheckSpec.delay CheckSpec.failures CheckSpec.grace CheckSpec.interval CheckSpec.timeout \
-                 CheckSpec.tolerated_failures CheckSpec.unready_interval \
-                 RestartPolicy.delay RestartPolicy.factor RestartPolicy.max_delay RestartPolicy.on RestartPolicy.window \
+        fields: "replace_after retry_on signal BeforeUpdate.resources RestartPolicy.on \
+                 UpdatePolicy.auto_promote UpdatePolicy.auto_rollback UpdatePolicy.canaries \
                  Schedule.missed Schedule.paused Schedule.start_within \
                  Sidecar.main Sidecar.may_fail Sidecar.resources \
                  StepsSpec.cpus_per_task StepsSpec.gpus_per_task StepsSpec.signal_script StepsSpec.tasks \
@@ -46,13 +43,13 @@ const OMISSIONS: &[Omission] = &[
     },
     Omission {
         reason: "it only names or describes the job",
-        fields: "application discovery labels PortSpec.labels PortSpec.name \
-                 QueueOptions.comment QueueOptions.submit_dir QueueOptions.submit_host",
+        fields: "application discovery PortSpec.labels PortSpec.name \
+                 QueueOptions.submit_dir QueueOptions.submit_host",
     },
     Omission {
         reason: "it only chooses the time or the agent of a start",
-        fields: "priority role QueueOptions.account QueueOptions.begin QueueOptions.partitions \
-                 QueueOptions.qos TaskSize.custom TaskSize.disk",
+        fields: "role QueueOptions.account QueueOptions.begin QueueOptions.partitions \
+                 QueueOptions.qos TaskSize.custom",
     },
     Omission {
         reason: "a testbed has no registry, file server, uploads, Docker, CSI plugin or GPU",
@@ -87,7 +84,7 @@ impl FieldCensus {
     fn of(schema: &Value) -> Self {
         let mut census = Self::default();
         census.count(schema, None, &urgent_job(0, HostNumber(1)).fields);
-        for seed in 0..60 {
+        for seed in 0..200 {
             for job in Scenario::draw(seed).workload.jobs() {
                 let mut fields = job.fields.clone();
                 let after = job.file(|_| true).after;
