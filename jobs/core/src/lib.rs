@@ -240,6 +240,10 @@ pub struct CoreSettings {
     pub delivery_abilities: DeliveryAbilities,
     /// The settings that clients apply to their submissions.
     pub defaults: api::jobs::JobDefaults,
+    /// The role of a job that names none, if its team has none either.
+    pub default_role: Option<protocol::Role>,
+    /// The user of a job that names none, unless its submitter is limited to the accounts of a team.
+    pub default_user: Option<String>,
 }
 
 /// The scheduler of all jobs.

@@ -22,6 +22,8 @@
 //!     cluster_range: Default::default(),
 //!     defaults: Default::default(),
 //!     default_partition: None,
+//!     default_role: None,
+//!     default_user: None,
 //!     masters: "127.0.0.1:5050".to_owned(),
 //!     history: std::time::Duration::from_secs(3600),
 //!     shares: Default::default(),

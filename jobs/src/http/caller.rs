@@ -319,7 +319,10 @@ impl<'a> Caller<'a> {
         spec.task.user = match (default, running) {
             (DefaultUser::Submitter(_), _) | (_, None) if is_member => self.account_in(&spec.name.team())?,
             (DefaultUser::Submitter(Some(user)), _) => user.to_owned(),
-            (_, None) => self.principal().filter(|name| name != ANONYMOUS).unwrap_or_default(),
+            (_, None) => {
+                let of_login = self.principal().filter(|name| name != ANONYMOUS);
+                self.jobs.settings.default_user.clone().or(of_login).unwrap_or_default()
+            }
             (_, Some(running)) => {
                 let user = user_of(None, &running.spec.task.user);
                 if is_member && self.require(ActionKind::RunTask, Some(user), &spec.name.team()).is_err() {
@@ -336,12 +339,19 @@ impl<'a> Caller<'a> {
         Ok(false)
     }
 
-    /// Returns the role of a job that names none: the first one of its team, unless its volumes have another.
+    /// Returns the role of a job that names none: the first one of its team or else the cluster's default, unless its
+    /// volumes have another.
     fn default_role(&self, name: &JobId) -> Option<String> {
-        let first = self.policy.directory.roles(&name.team()).first()?.to_string();
         let with_data =
             self.jobs.tables().find_current(name).filter(|_| self.jobs.tables().volumes.has_any(name));
-        with_data.and_then(|version| version.spec.placement.role.clone()).or(Some(first))
+        let of_data = with_data.map(|version| version.spec.placement.role.clone());
+        match self.policy.directory.roles(&name.team()).first() {
+            Some(first) => of_data.flatten().or(Some(first.to_string())),
+            None => {
+                let of_cluster = self.jobs.settings.default_role.as_ref()?;
+                of_data.unwrap_or(Some(of_cluster.to_string()))
+            }
+        }
     }
 
     /// Reports whether the client may charge a team, but cannot have jobs in it.

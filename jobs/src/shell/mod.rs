@@ -56,6 +56,10 @@ pub struct JobsConfig {
     pub defaults: api::jobs::JobDefaults,
     /// The partition of the batch jobs that name none.
     pub default_partition: Option<String>,
+    /// The role of a job that names none, if its team has none either.
+    pub default_role: Option<protocol::Role>,
+    /// The user of a job that names none, unless its submitter is limited to the accounts of a team.
+    pub default_user: Option<String>,
     /// The addresses of the network `cluster`.
     pub cluster_range: crate::core::ClusterRange,
     /// The ports of services and of daemons.
@@ -80,6 +84,8 @@ impl JobsConfig {
             shares: Default::default(),
             defaults: Default::default(),
             default_partition: None,
+            default_role: None,
+            default_user: None,
             cluster_range: Default::default(),
             ports: Default::default(),
             adapters: Vec::new(),

@@ -76,6 +76,8 @@ impl JobsServer {
     ) -> Self {
         jobs.set_policy(&config.policy.current());
         jobs.settings.defaults = config.defaults;
+        jobs.settings.default_role.clone_from(&config.default_role);
+        jobs.settings.default_user.clone_from(&config.default_user);
         jobs.settings.delivery_abilities = config.courier.abilities();
         Self {
             holders: Arc::new(Mutex::new(HolderIndex::of(&jobs))),

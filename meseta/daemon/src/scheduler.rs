@@ -20,12 +20,12 @@ use jobs::uploads::UploadLimits;
 use libactor::{Install, Node, Stateless};
 use master::GroupHandle;
 use protocol::notation::ByteSize;
-use protocol::{Ranges, Scalar};
+use protocol::{Ranges, Role, Scalar};
 use registry::replication::Leadership;
 use tokio::sync::watch;
 
 use crate::disks::{self, DiskFlags};
-use crate::flags::parsers::{duration, port, port_ranges};
+use crate::flags::parsers::{duration, port, port_ranges, role};
 use crate::flags::{InvalidFlag, invalid};
 use crate::monitoring::{NotificationFlags, OwnMaster};
 use crate::node::policy::DaemonPolicy;
@@ -89,6 +89,13 @@ pub struct SchedulerFlags {
     /// Partition for the batch jobs that name none (default: all agents).
     #[arg(long, value_name = "NAME")]
     default_partition: Option<String>,
+    /// Role for jobs and Marathon apps that name none and whose team has none, like Marathon's --mesos_role (default: *).
+    #[arg(long, value_name = "ROLE", value_parser = role)]
+    jobs_default_role: Option<Role>,
+    /// Unix user for Marathon apps and other jobs that name none, like Marathon's --mesos_user; members of teams keep
+    /// their own accounts (default: the name of the submitter's login).
+    #[arg(long, value_name = "USER")]
+    jobs_default_user: Option<String>,
     /// Addresses for containers and services in the network 'cluster'; no host may use them (default: 10.192.0.0/12).
     #[arg(long, value_name = "CIDR")]
     cluster_network: Option<ClusterRange>,
@@ -122,6 +129,8 @@ impl SchedulerFlags {
         }
         for (flag, is_set, duty) in [
             ("default_partition", self.default_partition.is_some(), "places the jobs"),
+            ("jobs_default_role", self.jobs_default_role.is_some(), "admits the jobs"),
+            ("jobs_default_user", self.jobs_default_user.is_some(), "admits the jobs"),
             ("cluster_network", self.cluster_network.is_some(), "assigns the addresses"),
             ("service_ports", self.service_ports.is_some(), "assigns the ports"),
             ("daemon_ports", !self.daemon_ports.is_empty(), "assigns the ports"),
@@ -163,6 +172,8 @@ impl SchedulerFlags {
         JobsConfig {
             shares: self.shares.settings(),
             default_partition: self.default_partition.clone(),
+            default_role: self.jobs_default_role.clone(),
+            default_user: self.jobs_default_user.clone(),
             defaults: JobDefaults { workplace: self.workplace.unwrap_or_default(), ..JobDefaults::default() },
             history: self.jobs_history,
             courier,

@@ -56,6 +56,8 @@ pub(super) const OF_TERM: &[&str] = &[
     "filter_gpu_resources",
     "framework_sorter",
     "gang_hold_timeout",
+    "jobs_default_role",
+    "jobs_default_user",
     "jobs_history",
     "max_agent_ping_timeouts",
     "max_completed_frameworks",
