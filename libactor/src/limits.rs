@@ -48,6 +48,8 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub const MAX_HANDSHAKE_TURNS: usize = 8;
 /// Timeout for the preface of a connection, from its first byte.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Pause before a node tries its password again. An impostor can test one guess in each attempt.
+pub const PASSWORD_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Maximum length of the login in a preface, in bytes: enough for a JSON Web Token.
 pub const MAX_LOGIN_BYTES: usize = 4096;

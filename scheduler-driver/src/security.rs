@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use access::messages::{self, CLIENT};
 use libactor::detect::{Address, resolve};
-use libactor::login::{ParseTokenError, Token};
+use libactor::login::{ParseTokenError, Password, Token};
 use libactor::security::{NodeRole, Policy, Security};
 use tokio::time::timeout;
 
@@ -30,6 +30,8 @@ impl Policy for SchedulerPolicy {
 pub(crate) struct LoginSource {
     /// Takes precedence over the tokens of this user.
     pub(crate) token: Option<Token>,
+    /// Used if there is no token.
+    pub(crate) password: Option<Password>,
     pub(crate) ignores_contexts: bool,
 }
 
@@ -94,8 +96,10 @@ async fn share_a_master(saved: &[Address], masters: &[Address]) -> bool {
 /// Returns the protection of a scheduler that listens at an address.
 pub(crate) async fn of_scheduler(login: LoginSource, masters: &[Address], ip: IpAddr) -> Security {
     access::ADVICE.install();
+    let password = login.password.clone();
     let token = login.find(masters).await;
-    let role = NodeRole { role: CLIENT.to_owned(), token, names: vec![ip.to_string()], directory: None };
+    let role =
+        NodeRole { role: CLIENT.to_owned(), token, password, names: vec![ip.to_string()], directory: None };
     Security::closed(Arc::new(SchedulerPolicy), Some(role), None)
 }
 

@@ -53,13 +53,17 @@ impl StateStore {
     /// # Errors
     /// The addresses are invalid, or the node cannot listen.
     pub async fn connect(masters: &str, token: Option<Token>) -> Result<Self, StoreError> {
-        Self::on_own_thread(masters.to_owned(), LoginSource { token, ignores_contexts: false }).await
+        Self::on_own_thread(masters.to_owned(), LoginSource { token, ..LoginSource::default() }).await
     }
 
     /// Ignores the user's saved logins, as the Java bindings do.
     #[doc(hidden)]
     pub async fn connect_without_contexts(masters: &str) -> Result<Self, StoreError> {
-        Self::on_own_thread(masters.to_owned(), LoginSource { token: None, ignores_contexts: true }).await
+        Self::on_own_thread(
+            masters.to_owned(),
+            LoginSource { ignores_contexts: true, ..LoginSource::default() },
+        )
+        .await
     }
 
     async fn on_own_thread(masters: String, login: LoginSource) -> Result<Self, StoreError> {

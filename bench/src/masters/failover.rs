@@ -72,7 +72,13 @@ impl Policy for AgentPolicy {
 
 /// Returns the protection of a node with agents: it gets a certificate, because it runs on the host of the masters.
 fn security() -> Security {
-    let role = NodeRole { role: messages::AGENT.to_owned(), token: None, names: Vec::new(), directory: None };
+    let role = NodeRole {
+        role: messages::AGENT.to_owned(),
+        token: None,
+        password: None,
+        names: Vec::new(),
+        directory: None,
+    };
     Security::closed(Arc::new(AgentPolicy), Some(role), None)
 }
 

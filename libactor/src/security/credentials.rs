@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
@@ -18,7 +19,8 @@ use super::state::Inner;
 use super::tls::{HttpsCertificate, Tls};
 use super::{Authority, NodeCertificate, Policy, RemoteClient, Security, SecurityError, write_certificate};
 use crate::Time;
-use crate::login::Token;
+use crate::limits::PASSWORD_RETRY_DELAY;
+use crate::login::{Password, Token};
 use crate::net::host::is_local;
 use crate::sync::{read, write};
 
@@ -29,6 +31,8 @@ pub struct NodeRole {
     pub role: String,
     /// Token that an operator has given to the node. Not needed on the host of an authority.
     pub token: Option<Token>,
+    /// Login of a node that has no token. The node never sends it, and joins only a cluster that has the same one.
+    pub password: Option<Password>,
     /// Host names and IP addresses of the node.
     pub names: Vec<String>,
     /// Private directory in which the certificate is kept. Without one, each process requests its own.
@@ -44,6 +48,8 @@ pub(super) struct Credentials {
     tls: watch::Sender<Option<Arc<Tls>>>,
     /// Locked while a certificate is being requested.
     joining: tokio::sync::Mutex<()>,
+    /// Whether the last request with the password has brought no certificate.
+    has_password_failed: AtomicBool,
     office: RwLock<Option<Arc<Office>>>,
     /// Changes when a peer has inspected the certificate of this node.
     inspected: watch::Sender<()>,
@@ -109,7 +115,7 @@ impl Security {
             return Ok(());
         }
         // A wrong invitation must not block the other ways, but its error is the one that the operator expects.
-        self.join_with_token(address, role).await.map_err(|error| invited.err().unwrap_or(error))
+        self.join_with_login(address, role).await.map_err(|error| invited.err().unwrap_or(error))
     }
 
     /// Joins with the token that the operator has put into the node's directory. Returns whether there is one.
@@ -162,8 +168,11 @@ impl Security {
         own: &NodeCertificate,
     ) -> Result<(), SecurityError> {
         // The role of a person's node depends on its login, which is checked again.
-        if own.identity().role != role.role || own.identity().has_expired(crate::Clock::real().now()) {
-            return self.join_with_token(address, role).await;
+        // A retired authority cannot vouch for the principal of a password either.
+        let has_logged_in = own.identity().principal.is_some() && role.password.is_some();
+        let has_expired = own.identity().has_expired(crate::Clock::real().now());
+        if own.identity().role != role.role || has_logged_in || has_expired {
+            return self.join_with_login(address, role).await;
         }
         match join::replace(address, role, own).await {
             Ok(joined) => match self.adopt(joined.certificate.clone()) {
@@ -175,14 +184,17 @@ impl Security {
                 adopted => adopted,
             },
             Err(SecurityError::Rejected(reason)) => {
-                let joined = self.join_with_token(address, role).await;
+                let joined = self.join_with_login(address, role).await;
                 joined.map_err(|error| SecurityError::Rejected(format!("{reason} ({error})")))
             }
             Err(error) => Err(error),
         }
     }
 
-    async fn join_with_token(&self, address: SocketAddr, role: &NodeRole) -> Result<(), SecurityError> {
+    async fn join_with_login(&self, address: SocketAddr, role: &NodeRole) -> Result<(), SecurityError> {
+        if role.token.is_none() && role.password.is_some() {
+            return self.adopt(self.request_with_password(address, role).await?);
+        }
         let mut role = role.clone();
         // Otherwise, the token would lead this node to whoever has the retired key.
         if let Some(named) = role.token.as_ref().and_then(Token::fingerprint)
@@ -192,6 +204,30 @@ impl Security {
             role.token = role.token.map(|token| token.with_fingerprint(own.authority_fingerprint()));
         }
         self.adopt(join::request_for(address, &role, &self.key()?, None).await?.certificate)
+    }
+
+    async fn request_with_password(
+        &self,
+        address: SocketAddr,
+        role: &NodeRole,
+    ) -> Result<NodeCertificate, SecurityError> {
+        let has_failed = &self.0.credentials.has_password_failed;
+        if has_failed.swap(true, Ordering::Relaxed) {
+            tokio::time::sleep(PASSWORD_RETRY_DELAY).await;
+        }
+        let key = self.key()?;
+        let joined = match join::request_for(address, role, &key, None).await {
+            Err(SecurityError::Rejected(reason)) if super::local::is_trusted_listener(address) => {
+                let without = NodeRole { password: None, ..role.clone() };
+                let joined = join::request_for(address, &without, &key, None).await;
+                let joined = joined.map_err(|_| SecurityError::Rejected(reason.clone()))?;
+                tracing::warn!(reason, "password rejected; joining as a process of this host instead");
+                joined
+            }
+            result => result?,
+        };
+        has_failed.store(false, Ordering::Relaxed);
+        Ok(joined.certificate)
     }
 
     /// Returns the fingerprints of the authorities to which this node only returns by an invitation.
@@ -234,7 +270,7 @@ impl Security {
         }
         // No authority accepts an expired certificate.
         if own.identity().has_expired(now) {
-            return self.join_with_token(address, role).await;
+            return self.join_with_login(address, role).await;
         }
         self.adopt(join::replace(address, role, &own).await?.certificate)
     }

@@ -1,5 +1,7 @@
 //! Requests for certificates. A node connects to an authority by TLS, and both sides send one message in JSON, preceded by its
-//! length as `u32` in little-endian order.
+//! length as `u32` in little-endian order. A node with a password needs further messages, which `with_password` describes.
+
+mod with_password;
 
 use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
@@ -7,6 +9,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use libactor_codec::HintSince;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -15,6 +18,8 @@ use tokio::time::timeout;
 use tokio_rustls::TlsStream;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
+pub use self::with_password::PasswordAttempt;
+use self::with_password::PasswordStart;
 use super::ancestry::Ancestry;
 use super::authority::{Subject, fingerprint_of};
 use super::certificate::{NodeKey, names_host, verify_issuer};
@@ -23,7 +28,8 @@ use super::{
     tls,
 };
 use crate::limits::{CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT};
-use crate::login::{Fingerprint, KeyFingerprint};
+use crate::login::password::Side;
+use crate::login::{Fingerprint, KeyFingerprint, Password};
 use crate::net::PeerCertificate;
 use crate::net::host::{is_local, is_remote};
 use crate::{Advice, Time};
@@ -48,6 +54,9 @@ pub struct JoinRequest {
     pub names: Vec<String>,
     /// Public key of the node: a point of P-256 without compression.
     public_key: Vec<u8>,
+    /// Present if the node logs in with a password.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    password: HintSince<9, Option<PasswordStart>>,
 }
 
 impl JoinRequest {
@@ -129,6 +138,23 @@ pub trait Admission: Send + Sync + 'static {
         client: RemoteClient,
     ) -> Pin<Box<dyn Future<Output = Admitted> + Send>>;
 
+    /// Returns the password with which a principal can join. By default, none has one.
+    fn password_of(&self, principal: &str) -> Option<Password> {
+        let _ = principal;
+        None
+    }
+
+    /// Decides about a request with a password. It is also called for wrong passwords, so that it can limit guesses.
+    fn admit_with_password(
+        &self,
+        request: JoinRequest,
+        client: RemoteClient,
+        attempt: PasswordAttempt,
+    ) -> Pin<Box<dyn Future<Output = Admitted> + Send>> {
+        let _ = (request, client, attempt);
+        Box::pin(std::future::ready(Admitted::No("this cluster accepts no passwords".to_owned())))
+    }
+
     /// Decides whether a node keeps its identity although its authority is retired. By default, it must join again.
     fn readmit(&self, node: ReturningNode) -> Pin<Box<dyn Future<Output = Admitted> + Send>> {
         let reason = format!("the certificate of node {} is from a retired authority", node.identity.node);
@@ -158,6 +184,15 @@ pub(crate) enum JoinReply {
     Elsewhere(String),
     Rejected(String),
     Unavailable(String),
+    /// The second message of an exchange, only for a request with a password.
+    PasswordStep(Vec<u8>),
+}
+
+/// What a node has shown besides its request.
+enum Evidence<'a> {
+    /// The certificate with which it has connected, if any.
+    Certificate(Option<CertificateDer<'a>>),
+    Password(PasswordAttempt),
 }
 
 /// An authority that serves requests.
@@ -178,9 +213,33 @@ impl Office {
         own: Option<&NodeCertificate>,
         now: Time,
     ) -> Result<(), SecurityError> {
-        let request: JoinRequest = receive(&mut stream, MAX_REQUEST_BYTES).await?;
-        let reply = self.decide(request, client, certificate, own, now).await;
-        send(&mut stream, &reply).await
+        let mut request: JoinRequest = receive(&mut stream, MAX_REQUEST_BYTES).await?;
+        let Some(start) = request.password.take() else {
+            let reply = self.decide(request, client, Evidence::Certificate(certificate), own, now).await;
+            return send(&mut stream, &reply).await;
+        };
+        let (attempt, key) = self.check_password(&mut stream, start).await?;
+        let reply = self.decide(request, client, Evidence::Password(attempt), own, now).await;
+        send(&mut stream, &reply).await?;
+        // After a rejection, the proof would confirm a guess that the admission has refused to check.
+        if matches!(reply, JoinReply::Granted { .. }) {
+            send(&mut stream, &key.proof(Side::Authority)).await?;
+        }
+        Ok(())
+    }
+
+    async fn admit_new(
+        &self,
+        request: JoinRequest,
+        client: RemoteClient,
+        attempt: Option<PasswordAttempt>,
+    ) -> Admitted {
+        // The certificate may be from a retired authority.
+        let client = RemoteClient { certificate: None, ..client };
+        match attempt {
+            Some(attempt) => self.admission.admit_with_password(request, client, attempt).await,
+            None => self.admission.admit(request, client).await,
+        }
     }
 
     async fn admit_again(
@@ -203,10 +262,14 @@ impl Office {
         &self,
         request: JoinRequest,
         client: RemoteClient,
-        certificate: Option<CertificateDer<'_>>,
+        evidence: Evidence<'_>,
         own: Option<&NodeCertificate>,
         now: Time,
     ) -> JoinReply {
+        let (certificate, attempt) = match evidence {
+            Evidence::Certificate(certificate) => (certificate, None),
+            Evidence::Password(attempt) => (None, Some(attempt)),
+        };
         let source = client.address.ip().to_canonical();
         let requested = request.names.clone();
         let public_key = request.public_key.clone();
@@ -219,8 +282,7 @@ impl Office {
             Some((identity, certificate)) => {
                 self.admit_again(identity.clone(), certificate, client.address).await
             }
-            // The certificate may be from a retired authority.
-            None => self.admission.admit(request, RemoteClient { certificate: None, ..client }).await,
+            None => self.admit_new(request, client, attempt).await,
         };
         let (role, principal, login, is_authority) = match admitted {
             Admitted::Yes { role, principal, login, is_authority } => (role, principal, login, is_authority),
@@ -360,6 +422,7 @@ pub(super) async fn request_for(
             token: node.token.as_ref().filter(|_| own.is_none()).map(ToString::to_string),
             names: node.names.clone(),
             public_key: key.public(),
+            password: None.into(),
         };
         let exchange = exchange(address, node, own, &request);
         let within = CONNECT_TIMEOUT + HANDSHAKE_TIMEOUT;
@@ -380,6 +443,7 @@ pub(super) async fn request_for(
             }
             JoinReply::Rejected(reason) => return Err(SecurityError::Rejected(reason)),
             JoinReply::Unavailable(reason) => return Err(connection(address, &reason)),
+            JoinReply::PasswordStep(_) => return Err(connection(address, "sent an unexpected reply")),
         }
     }
     Err(connection(address, "too many referrals"))
@@ -446,6 +510,9 @@ async fn exchange(
     own: Option<&NodeCertificate>,
     request: &JoinRequest,
 ) -> Result<JoinReply, SecurityError> {
+    if let Some(password) = node.password.as_ref().filter(|_| own.is_none() && node.token.is_none()) {
+        return with_password::exchange(address, password, request).await;
+    }
     let failed = |error: std::io::Error| connection(address, &tls::describe(&error));
     let known = own.map(|own| conventions::fingerprint(own.authority()));
     let fingerprint = known.or_else(|| node.token.as_ref()?.fingerprint().map(ToString::to_string));

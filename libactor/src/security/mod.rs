@@ -12,8 +12,8 @@
 //!  a letter                         serves HTTP; the policy authenticates each request
 //! ```
 //!
-//! Nodes without a certificate request one when they first connect to a closed node ([`NodeRole`]). They need a token that an
-//! operator has given them, unless they run on the same host, as the same user or as root: the kernel reports the owner of a
+//! Nodes without a certificate request one when they first connect to a closed node ([`NodeRole`]). They need a token or a
+//! password, unless they run on the same host, as the same user or as root: the kernel reports the owner of a
 //! local connection.
 //!
 //! [`Security::of_cluster`] is the simplest way to close a node: all nodes with the same directory trust one another.

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use libactor::http::{HttpResponse, StatusCode};
-use libactor::login::{Fingerprint, Token};
-use libactor::security::join::{Admission, Admitted, JoinRequest};
+use libactor::login::{Fingerprint, Password, Token};
+use libactor::security::join::{self, Admission, Admitted, JoinRequest, PasswordAttempt};
 use libactor::security::{
     Authority, HttpHead, NodeRole, Policy, RemoteClient, Revocations, Security, read_authority,
     read_certificate, write_authority,
@@ -71,12 +71,28 @@ impl Admission for Door {
             }
         })
     }
+
+    fn password_of(&self, principal: &str) -> Option<Password> {
+        (principal == "ops").then(|| Password::new(principal, b"right"))
+    }
+
+    /// Also admits wrong passwords, as an impostor would.
+    fn admit_with_password(
+        &self,
+        request: JoinRequest,
+        _: RemoteClient,
+        attempt: PasswordAttempt,
+    ) -> Pin<Box<dyn Future<Output = Admitted> + Send>> {
+        let principal = attempt.is_right.then_some(attempt.principal);
+        Box::pin(async { Admitted::Yes { role: request.role, principal, login: None, is_authority: false } })
+    }
 }
 
 pub(crate) fn role(role: &str, token: Option<&Token>) -> NodeRole {
     NodeRole {
         role: role.to_owned(),
         token: token.cloned(),
+        password: None,
         names: vec!["127.0.0.1".to_owned()],
         directory: None,
     }
@@ -101,6 +117,23 @@ pub(crate) async fn master() -> (Node, Token) {
 
 pub(crate) async fn member(name: &str, token: Option<&Token>) -> Node {
     bind(Security::closed(Arc::new(Rules), Some(role(name, token)), None)).await
+}
+
+#[tokio::test]
+async fn node_with_a_password_joins_only_an_authority_that_has_it_too() {
+    local(async {
+        let (master, _) = master().await;
+        let request = async |principal, secret: &[u8]| {
+            let role = NodeRole { password: Some(Password::new(principal, secret)), ..role("agent", None) };
+            join::request(master.address(), &role).await
+        };
+        let joined = request("ops", b"right").await.unwrap();
+        assert_eq!(joined.certificate.identity().principal.as_deref(), Some("ops"));
+        for refused in [request("ops", b"other").await, request("unknown", b"right").await] {
+            assert!(refused.unwrap_err().to_string().contains("the peer does not have the password"));
+        }
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -352,7 +352,8 @@ async fn request_certificate(
     token: Option<Token>,
     servers: Vec<String>,
 ) -> Option<NodeCertificate> {
-    let role = NodeRole { role: CLIENT.to_owned(), token, names: Vec::new(), directory: None };
+    let role =
+        NodeRole { role: CLIENT.to_owned(), token, password: None, names: Vec::new(), directory: None };
     let certificate = match join::request(issuer, &role).await {
         Ok(joined) => joined.certificate,
         Err(error) => {

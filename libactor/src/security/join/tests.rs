@@ -48,6 +48,7 @@ impl Cluster {
             token: login.map(Into::into),
             names: names.iter().copied().map(Into::into).collect(),
             public_key: self.key.public(),
+            password: None.into(),
         };
         let client = RemoteClient {
             // No host has an address in 0.0.0.0/8 (RFC 1122).
@@ -58,7 +59,11 @@ impl Cluster {
             socket: None,
         };
         let now = Time::default() + DAY;
-        match self.office.decide(request, client, former.cloned(), Some(&self.own), now).await {
+        match self
+            .office
+            .decide(request, client, Evidence::Certificate(former.cloned()), Some(&self.own), now)
+            .await
+        {
             JoinReply::Granted { certificate, .. } => {
                 let certificate = CertificateDer::from(certificate);
                 let identity = CertifiedIdentity::of_certificate(&certificate).unwrap();
@@ -67,6 +72,7 @@ impl Cluster {
             JoinReply::Elsewhere(reason) | JoinReply::Rejected(reason) | JoinReply::Unavailable(reason) => {
                 panic!("{reason}")
             }
+            JoinReply::PasswordStep(_) => panic!("the request has no password"),
         }
     }
 }

@@ -26,6 +26,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use access::login::CramKey;
 use agent::checkpoint::OpenCheckpoint;
 use agent::containerizer::fetcher::UploadSource;
 use agent::containerizer::isolation::cgroups::reserved_ports::ReservedPorts;
@@ -152,7 +153,8 @@ pub fn configured_masters() -> Option<client::ConfiguredCluster> {
     };
     let logins: LoginFlags = values.parse().ok()?;
     let security: AgentSecurityFlags = values.parse().ok()?;
-    let is_closed = logins.closes_all_realms() && !security.accepts_mesos(logins.insecure);
+    // Other users cannot read the agent's state, so they must expect the less protected case.
+    let is_closed = logins.closes_all_realms() && !security.accepts_mesos(logins.insecure, true);
     // The work directory may be set elsewhere, such as on the agent's command line.
     if let Ok(flags) = values.parse::<AgentFlags>() {
         masters = known_masters::with_remembered(&flags.work_dir, masters);
@@ -265,7 +267,7 @@ async fn serve(
     let cache_dir = containers.fetcher.cache_dir.as_deref();
     let _cache_dir = cache_dir.map(|path| identity::lock_directory("fetcher_cache_dir", path)).transpose()?;
     let info = ProcessInfo::new(values, flags.log.served_file("agent"));
-    let masters = detect_masters(&node, &flags, source, masters, work_dir)?;
+    let masters = detect_masters(&node, &flags, source, masters, &checkpoint, work_dir)?;
     let access = security::keep_certificate(&node, policy, work_dir, masters.native)?;
     let cluster = FollowedCluster { master: masters.any, access: access.clone() };
     let containers = PreparedContainerizer::new(containers)?;
@@ -310,10 +312,12 @@ fn detect_masters(
     flags: &AgentFlags,
     source: MasterSource,
     masters: Vec<Address>,
+    checkpoint: &OpenCheckpoint,
     work_dir: &Path,
 ) -> Result<libprocess::detect::DetectedMasters> {
     let memory = known_masters::retain(work_dir, &source.presumed(), !flags.logins.insecure);
-    let accepts_mesos = flags.security.accepts_mesos(flags.logins.insecure);
+    let has_followed_mesos = !flags.logins.insecure && security::has_followed_mesos(checkpoint, work_dir)?;
+    let accepts_mesos = flags.security.accepts_mesos(flags.logins.insecure, has_followed_mesos);
     Ok(libprocess::detect::start(node, source, masters, accepts_mesos, memory)?)
 }
 
@@ -520,7 +524,7 @@ fn agent_config(flags: &AgentFlags, node: &Node, work_dir: &Path, gpus: &GpuSett
     config.acls = flags.permissions.acls(flags.logins.insecure)?;
     config.gpus = gpus.stocks();
     config.ip6 = flags.ip6;
-    config.credential = flags.security.credential()?;
+    config.credential = flags.security.credential()?.map(|own| CramKey::new(&own.principal, &own.secret));
     config.registration_backoff_factor = flags.registration_backoff_factor;
     flags.executors.apply(&mut config);
     flags.recovery.apply(&mut config);

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::audit::AuditLog;
-use access::credentials::read_credential;
-use access::login::CramKey;
+use access::credentials::{Credential, read_credential};
 use access::messages::AGENT;
+use agent::checkpoint::OpenCheckpoint;
+use agent::core::checkpoint::RecordKey;
 use anyhow::Result;
 use clap::Args;
 use libactor::detect::Leader;
-use libactor::login::Token;
+use libactor::login::{Password, Token};
 use libactor::security::{NodeRole, read_certificate};
 use libactor::{Node, Time};
 use tokio::sync::watch;
@@ -28,7 +29,7 @@ use crate::node::{RENEWAL_INTERVAL, security_directory};
 /// Minimum length of the secret in `--jwt_secret_key`.
 const MIN_SECRET_BYTES: usize = 16;
 
-/// Flags for the logins of executors, and for masters of Apache Mesos.
+/// Flags for the logins of the agent and of its executors, and for masters of Apache Mesos.
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case", next_help_heading = "Security")]
 pub struct AgentSecurityFlags {
@@ -38,29 +39,31 @@ pub struct AgentSecurityFlags {
     /// File with the secret that signs the tokens of executors (default: one in the work directory).
     #[arg(long, value_name = "FILE", alias = "executor_secret_key")]
     jwt_secret_key: Option<SecretFile>,
-    /// Also accept Apache Mesos masters, which are trusted by address alone (default: on with --credential or
-    /// --insecure).
+    /// Also accept Apache Mesos masters, which are trusted by address alone (default: on with --insecure, and with
+    /// --credential if the agent is already registered with such masters).
     #[arg(long)]
     mesos_masters: Option<bool>,
-    /// File of credentials for logging in to Apache Mesos masters.
+    /// File with a principal and its password from the masters' --credentials; an alternative to --join_token.
     #[arg(long, value_name = "FILE")]
     credential: Option<SecretFile>,
 }
 
 impl AgentSecurityFlags {
-    /// Returns whether the agent may follow masters of Apache Mesos on other hosts.
-    pub fn accepts_mesos(&self, is_insecure: bool) -> bool {
-        self.mesos_masters.unwrap_or(is_insecure || SecretFile::path(&self.credential).is_some())
+    /// Returns whether the agent may follow masters of Apache Mesos on other hosts. Anybody can pose as such a master, and
+    /// would get a digest of the password, so the password alone suffices only for an agent that `has_followed_mesos`.
+    pub fn accepts_mesos(&self, is_insecure: bool, has_followed_mesos: bool) -> bool {
+        let has_password = SecretFile::path(&self.credential).is_some();
+        self.mesos_masters.unwrap_or(is_insecure || (has_password && has_followed_mesos))
     }
 
-    /// Reads the login for masters of Apache Mesos.
+    /// Reads the principal and the password of the agent.
     ///
     /// # Errors
     /// The file is not valid.
-    pub fn credential(&self) -> Result<Option<CramKey>, InvalidFlag> {
+    pub fn credential(&self) -> Result<Option<Credential>, InvalidFlag> {
         let Some(path) = SecretFile::path(&self.credential) else { return Ok(None) };
         match read_credential(path).as_deref() {
-            Ok([only]) => Ok(Some(CramKey::new(&only.principal, &only.secret))),
+            Ok([only]) => Ok(Some(only.clone())),
             Ok(_) => Err(invalid("credential", "the file must contain exactly one principal")),
             Err(error) => Err(invalid("credential", error)),
         }
@@ -96,9 +99,20 @@ impl AgentSecurityFlags {
         policy.set_audit_log(Arc::new(AuditLog::open(&work_dir.join("audit.log"))?));
         let addresses = listen.advertise_ip.iter().chain([&listen.ip]).filter(|ip| !ip.is_unspecified());
         let names = [hostname].into_iter().chain(addresses.map(ToString::to_string)).collect();
-        listen.role = Some(NodeRole { role: AGENT.to_owned(), token, names, directory: Some(directory) });
+        let password = self.credential()?.map(|own| Password::new(&own.principal, own.secret.as_bytes()));
+        listen.role =
+            Some(NodeRole { role: AGENT.to_owned(), token, password, names, directory: Some(directory) });
         Ok(Some(keys))
     }
+}
+
+/// Reports whether an agent has registered without ever getting a certificate, as it does with masters of Apache Mesos.
+///
+/// # Errors
+/// The certificate cannot be read.
+pub fn has_followed_mesos(checkpoint: &OpenCheckpoint, work_dir: &Path) -> Result<bool> {
+    let has_registered = checkpoint.records.0.contains_key(&RecordKey::Agent);
+    Ok(has_registered && read_certificate(&security_directory(work_dir)?)?.is_none())
 }
 
 /// Age at which an agent renews its certificate. Its host can then be off for the rest of the certificate's lifetime.
@@ -175,6 +189,20 @@ fn supplied_secret(path: &str) -> Result<Vec<u8>, InvalidFlag> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn new_agent_gives_no_digest_of_its_password_to_an_unproven_master() {
+        let flags = |mesos_masters| AgentSecurityFlags {
+            authenticate_http_executors: false,
+            jwt_secret_key: None,
+            mesos_masters,
+            credential: Some("/password".parse().unwrap()),
+        };
+        assert!(!flags(None).accepts_mesos(false, false));
+        assert!(flags(None).accepts_mesos(false, true));
+        assert!(flags(Some(true)).accepts_mesos(false, false));
+        assert!(!flags(Some(false)).accepts_mesos(false, true));
+    }
 
     #[test]
     fn certificate_is_renewed_daily_but_never_mistaken_for_an_expired_one() {

@@ -7,14 +7,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use access::audit::AuditLog;
+use access::login::Accounts;
 use access::login::host::host_login;
 use access::master_keys::MasterKeys;
 use access::messages::{AGENT, CLIENT, MASTER};
-use access::{AccessToken, Level};
+use access::{AccessToken, Action, ActionKind, Level, Subject, decide};
 use libactor::Node;
-use libactor::login::{SecretHash, Token};
+use libactor::login::{Password, SecretHash, Token};
 use libactor::security::join::{
-    Admission, Admitted, JoinRequest, NameCheck, NameRequest, ReturningNode, key_of,
+    Admission, Admitted, JoinRequest, NameCheck, NameRequest, PasswordAttempt, ReturningNode, key_of,
 };
 use libactor::security::{CertifiedIdentity, RemoteClient};
 use master::GroupHandle;
@@ -32,7 +33,7 @@ use crate::node::policy::DaemonPolicy;
 /// Time to read the registry and to resolve the names of masters. The node waits for longer.
 const NAMES_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Admits nodes with a token, processes of the same user on the same host, and people whom a kernel has identified.
+/// Admits nodes with a token or a password, processes of the same user on the same host, and people whom a kernel has identified.
 #[derive(Clone)]
 pub struct TokenAdmission {
     keys: Arc<MasterKeys>,
@@ -137,6 +138,52 @@ impl TokenAdmission {
                  the valid ones"
                     .to_owned(),
             ),
+        }
+    }
+
+    /// Decides about an agent or a framework with a password of `--credentials`, by the rules for those of Apache Mesos.
+    fn decide_by_password(&self, role: &str, client: &RemoteClient, attempt: &PasswordAttempt) -> Admitted {
+        // Before that, the users that were removed and the ACLs are unknown.
+        let Some(master) = self.master.get().filter(|_| self.knows_tokens.load(Ordering::Acquire)) else {
+            return Admitted::Later("the master has not caught up with a leading master yet".to_owned());
+        };
+        let now = libactor::Clock::real().now();
+        let identity = match self.policy.accounts.log_in_node(attempt, client.address.ip(), now) {
+            Ok(identity) => identity,
+            Err(error) => {
+                return Admitted::No(format!(
+                    "cannot log in: {error}; compare the password with the masters' --credentials"
+                ));
+            }
+        };
+        let principal = attempt.principal.as_str();
+        if role == CLIENT {
+            return admit(identity.role(), Some(principal), Some(&Accounts::password_login(principal)));
+        }
+        if role != AGENT {
+            return Admitted::No(format!(
+                "a password does not allow a node to join as {role}; use a join token"
+            ));
+        }
+        // An agent receives the tasks of all teams.
+        if Subject::new(identity.role(), None).level < Some(Level::Operator) {
+            return Admitted::No(format!(
+                "'{principal}' cannot add an agent: give it \"role\": \"operator\" in --credentials"
+            ));
+        }
+        let agent = Subject::new(AGENT, Some(principal));
+        if !decide(&master.policy().current(), &agent, &Action::all(ActionKind::RegisterAgent)).allowed {
+            return Admitted::No(format!(
+                "the ACL 'register_agents' does not permit '{principal}' to register"
+            ));
+        }
+        admit(AGENT, Some(principal), None)
+    }
+
+    fn record(&self, role: &str, client: &RemoteClient, decision: &Admitted) {
+        self.audit.record_join(client.address, decision, libactor::Clock::real().now());
+        if let Admitted::No(reason) = decision {
+            tracing::warn!(client = %client.address, role, reason, "node rejected");
         }
     }
 
@@ -267,12 +314,24 @@ impl Admission for TokenAdmission {
         let admission = self.clone();
         Box::pin(async move {
             let decision = admission.decide(&request, &client).await;
-            admission.audit.record_join(client.address, &decision, libactor::Clock::real().now());
-            if let Admitted::No(reason) = &decision {
-                tracing::warn!(client = %client.address, role = request.role, reason, "node rejected");
-            }
+            admission.record(&request.role, &client, &decision);
             decision
         })
+    }
+
+    fn password_of(&self, principal: &str) -> Option<Password> {
+        self.policy.accounts.password_of(principal)
+    }
+
+    fn admit_with_password(
+        &self,
+        request: JoinRequest,
+        client: RemoteClient,
+        attempt: PasswordAttempt,
+    ) -> Pin<Box<dyn Future<Output = Admitted> + Send>> {
+        let decision = self.decide_by_password(&request.role, &client, &attempt);
+        self.record(&request.role, &client, &decision);
+        Box::pin(std::future::ready(decision))
     }
 
     fn readmit(&self, node: ReturningNode) -> Pin<Box<dyn Future<Output = Admitted> + Send>> {

@@ -195,7 +195,13 @@ async fn find_authority(
     if masters.is_empty() {
         return Ok(None);
     }
-    let role = NodeRole { role: MASTER.to_owned(), token, names: own_names(node, hostname), directory: None };
+    let role = NodeRole {
+        role: MASTER.to_owned(),
+        token,
+        password: None,
+        names: own_names(node, hostname),
+        directory: None,
+    };
     let request_timeout = if may_give_up { SEARCH_TIMEOUT } else { REQUEST_TIMEOUT };
     for attempt in 1.. {
         let problem = match request_authority(&masters, &role, request_timeout).await {

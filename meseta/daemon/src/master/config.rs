@@ -147,7 +147,7 @@ impl HistoryFlags {
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case", next_help_heading = "Security")]
 pub struct LoginRequirementFlags {
-    /// File of names and passwords for frameworks and HTTP clients, in Mesos's format.
+    /// File of names and passwords for agents, frameworks and HTTP clients, in Mesos's format.
     #[arg(long, value_name = "FILE")]
     credentials: Option<SecretFile>,
     /// Whether frameworks must log in to use the scheduler API (default: true).

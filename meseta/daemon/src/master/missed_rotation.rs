@@ -59,7 +59,8 @@ async fn fetch_successor(node: &Node, keys: &MasterKeys, master: &str, token: Op
     }
     // The token itself may name a retired authority.
     let token = token.map(|token| token.clone().with_fingerprint(known.fingerprint()));
-    let role = NodeRole { role: MASTER.to_owned(), token, names: Vec::new(), directory: None };
+    let role =
+        NodeRole { role: MASTER.to_owned(), token, password: None, names: Vec::new(), directory: None };
     let joined = match join::replace(address, &role, &own).await {
         Err(_) if role.token.is_some() => join::request(address, &role).await?,
         joined => joined?,

@@ -7,7 +7,8 @@ use std::sync::{Arc, Mutex};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
-use libactor::login::{LoginError, SecretHash, Token};
+use libactor::login::{LoginError, Password, SecretHash, Token};
+use libactor::security::join::PasswordAttempt;
 
 use super::cram::CramKey;
 use super::failures::{Attempt, Failures};
@@ -52,6 +53,7 @@ struct Inner {
 struct StoredPassword {
     hash: PasswordHash,
     cram: CramKey,
+    for_joining: Password,
     role: Option<Level>,
 }
 
@@ -75,7 +77,8 @@ impl Accounts {
         let stored = |account: Credential| {
             let hash = self.hasher.hash(&account.principal, &account.secret);
             let cram = CramKey::new(&account.principal, &account.secret);
-            (account.principal, StoredPassword { hash, cram, role: account.role })
+            let for_joining = Password::new(&account.principal, account.secret.as_bytes());
+            (account.principal, StoredPassword { hash, cram, for_joining, role: account.role })
         };
         let passwords = accounts.into_iter().map(stored).collect();
         lock(&self.inner).passwords = passwords;
@@ -84,6 +87,21 @@ impl Accounts {
     /// Reports whether a principal has a password.
     pub fn has_password(&self, principal: &str) -> bool {
         lock(&self.inner).passwords.contains_key(principal)
+    }
+
+    /// Returns the password against which the exchange of a joining node is checked.
+    pub fn password_of(&self, principal: &str) -> Option<Password> {
+        lock(&self.inner).passwords.get(principal).map(|stored| stored.for_joining.clone())
+    }
+
+    /// Returns the ID of the login in the certificate of a client that has joined with a principal's password.
+    pub fn password_login(principal: &str) -> String {
+        format!("password{}", Token::derive(b"password", principal).secret())
+    }
+
+    /// Returns those IDs for all principals. A certificate ends when its principal no longer has a password.
+    pub(crate) fn password_logins(&self) -> Vec<String> {
+        lock(&self.inner).passwords.keys().map(|principal| Self::password_login(principal)).collect()
     }
 
     /// Replaces the users and the rules.
@@ -173,16 +191,39 @@ impl Accounts {
     ) -> Result<Identity, LoginError> {
         let response = String::from_utf8_lossy(response);
         let (principal, _) = response.rsplit_once(' ').unwrap_or_default();
+        self.log_in_with_proof(principal, source, now, |stored| {
+            SecretHash::of(&response).matches(&stored.cram.respond(challenge))
+        })
+    }
+
+    /// Returns the identity of a node that joins with a password. Failures count as those of other logins.
+    ///
+    /// # Errors
+    /// The password is wrong, or its source has failed too often.
+    pub fn log_in_node(
+        &self,
+        attempt: &PasswordAttempt,
+        source: IpAddr,
+        now: Time,
+    ) -> Result<Identity, LoginError> {
+        self.log_in_with_proof(&attempt.principal, source, now, |_| attempt.is_right)
+    }
+
+    fn log_in_with_proof(
+        &self,
+        principal: &str,
+        source: IpAddr,
+        now: Time,
+        is_right: impl FnOnce(&StoredPassword) -> bool,
+    ) -> Result<Identity, LoginError> {
         let mut inner = lock(&self.inner);
         if let Some(retry_after) = inner.failures.delay(source, Attempt::Password(principal), now) {
             return Err(LoginError::TooManyFailures { retry_after });
         }
-        let is_right =
-            |stored: &&StoredPassword| SecretHash::of(&response).matches(&stored.cram.respond(challenge));
         let Some(identity) = inner
             .passwords
             .get(principal)
-            .filter(is_right)
+            .filter(|stored| is_right(stored))
             .and_then(|stored| inner.identity(principal, stored))
         else {
             inner.failures.record_failure(source, Attempt::Password(principal), now);
