@@ -253,12 +253,13 @@ impl Provisioner {
             container.set_user(user.as_ref());
         }
         let driver = info.docker.as_ref().and_then(|docker| docker.volume_driver.as_deref());
+        // Otherwise the agent must see a path of the host, to check that it has no links.
+        let may_use_any_path = spec.team.is_default() && !self.config.isolation.filesystem.rejects_links;
         for volume in std::mem::take(&mut info.volumes) {
-            if !container.add_volume(
-                &volume,
-                &resolve(&volume.container_path, &self.settings().sandbox_directory)?,
-                driver,
-            ) {
+            let target = resolve(&volume.container_path, &self.settings().sandbox_directory)?;
+            let is_taken = container.add_volume(&volume, &target, driver)
+                || (may_use_any_path && container.add_unseen_host_path(&volume, &target)?);
+            if !is_taken {
                 info.volumes.push(volume);
             }
         }

@@ -11,10 +11,19 @@ pub fn mountinfo() -> io::Result<String> {
     Ok(String::from_utf8_lossy(&fs::read("/proc/self/mountinfo")?).into_owned())
 }
 
+fn unescape(path: &str) -> PathBuf {
+    // The backslash comes last, because it could start another escape.
+    path.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n").replace("\\134", "\\").into()
+}
+
 /// A line of [`mountinfo`].
 #[derive(Clone, Copy, Debug)]
 pub struct MountEntry<'a> {
     pub id: u64,
+    /// The file system, as `MAJOR:MINOR`.
+    pub device: &'a str,
+    /// The directory of the file system that appears at the mount point, with escapes.
+    root: &'a str,
     /// The mount point, with the kernel's octal escapes.
     pub point: &'a str,
     /// Whether mounts below it propagate to its peers.
@@ -32,7 +41,9 @@ impl<'a> MountEntry<'a> {
         let mut source = source.split(' ');
         Some(Self {
             id: mount.next()?.parse().ok()?,
-            point: mount.nth(3)?,
+            device: mount.nth(1)?,
+            root: mount.next()?,
+            point: mount.next()?,
             is_shared: mount.any(|field| field.starts_with("shared:")),
             file_system: source.next()?,
             options: source.nth(1).unwrap_or_default(),
@@ -41,13 +52,12 @@ impl<'a> MountEntry<'a> {
 
     /// Returns the mount point without its escapes.
     pub fn path(&self) -> PathBuf {
-        // The backslash comes last, because it could start another escape.
-        self.point
-            .replace("\\040", " ")
-            .replace("\\011", "\t")
-            .replace("\\012", "\n")
-            .replace("\\134", "\\")
-            .into()
+        unescape(self.point)
+    }
+
+    /// Returns the directory of the file system that appears at the mount point. It is `/` except for bind mounts.
+    pub fn root(&self) -> PathBuf {
+        unescape(self.root)
     }
 
     /// Reports whether this is the hierarchy of cgroup v1 with a controller.

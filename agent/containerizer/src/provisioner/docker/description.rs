@@ -17,6 +17,7 @@ use super::api::{
     VolumeOptions,
 };
 use super::daemon::{AGENT_LABEL, DockerDaemon, address, container_name};
+use super::daemon_paths::DaemonPaths;
 use super::error::DockerError;
 use super::parameters::{self, apply};
 use super::{native, team_network};
@@ -24,6 +25,7 @@ use crate::host::account::Account;
 use crate::host::context::During;
 use crate::host::files;
 use crate::isolation::cgroups::pids::scaled_pids_limit;
+use crate::isolation::filesystem::requested_host_path;
 use crate::isolation::settings::CgroupSettings;
 use crate::plan::{ENUM_OFFSET, LaunchPlan, SeccompProfile};
 use crate::provisioner::network::dns::{DnsDefaults, NetworkMode};
@@ -165,6 +167,30 @@ impl DockerContainer {
         true
     }
 
+    /// Takes over a volume with a path of the host if the agent runs in a container, where it cannot check that path. Returns
+    /// false for other volumes.
+    pub(crate) fn add_unseen_host_path(
+        &mut self,
+        volume: &Volume,
+        target: &std::path::Path,
+    ) -> Result<bool, DockerError> {
+        let of_source = volume.source.as_ref().and_then(|source| source.host_path.as_ref());
+        let has_propagation = of_source.is_some_and(|source| source.mount_propagation.is_some());
+        let is_plain = |path: &&std::path::Path| path.is_absolute() && path.iter().all(|part| part != "..");
+        let Some(path) = requested_host_path(volume).filter(is_plain) else { return Ok(false) };
+        if has_propagation || !DaemonPaths::read(&self.daemon.client.socket)?.differ_at_root() {
+            return Ok(false);
+        }
+        self.body.host_config.mounts.get_or_insert_default().push(DockerMount {
+            kind: MountKind::Bind,
+            source: path.to_string_lossy().into_owned(),
+            target: target.to_string_lossy().into_owned(),
+            read_only: volume.mode() == Mode::Ro,
+            volume_options: None,
+        });
+        Ok(true)
+    }
+
     /// Replaces the user of the image: by an ordinary user of the host, or by root.
     pub(crate) fn set_user(&mut self, user: Option<&Account>) {
         self.body.user =
@@ -246,12 +272,15 @@ impl DockerContainer {
         if plan.mounts.iter().any(|mount| mount.subpath.is_some()) {
             return Err(DockerError::PartOfVolume);
         }
+        let paths = DaemonPaths::read(&self.daemon.client.socket)?;
         let host = &mut self.body.host_config;
         for mount in &plan.mounts {
             let target = mount.target.to_string_lossy().into_owned();
             if let Some(source) = &mount.source
                 && mount.kind.is_none()
             {
+                // A path that the framework has chosen is one of the host already. Source: Mesos.
+                let source = if mount.checks_access { source.clone() } else { paths.translate(source) };
                 host.mounts.get_or_insert_default().push(DockerMount {
                     kind: MountKind::Bind,
                     source: source.to_string_lossy().into_owned(),

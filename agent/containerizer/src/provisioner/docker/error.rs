@@ -14,6 +14,10 @@ pub(crate) enum DockerError {
         "this daemon cannot isolate teams on its bridge; use a container of type MESOS, or another network"
     )]
     SharedBridge,
+    #[error(
+        "the agent must run in the PID namespace of Docker's daemon; if the agent is in a container, start that with --pid=host"
+    )]
+    HiddenDaemon,
     #[error("the label {AGENT_LABEL} is reserved")]
     ReservedLabel,
     #[error("Docker cannot mount secrets or images as volumes; use a container of type MESOS")]

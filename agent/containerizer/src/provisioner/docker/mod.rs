@@ -6,6 +6,7 @@
 
 pub(crate) mod api;
 pub(crate) mod daemon;
+mod daemon_paths;
 pub(crate) mod description;
 pub(super) mod error;
 pub(super) mod native;
