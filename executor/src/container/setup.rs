@@ -7,6 +7,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use nix::unistd::getegid;
 use protocol::container::TaskRuntime;
 use protocol::setup::{SCRATCH_DIRECTORY, SCRIPT_PREFIX, TaskSetup};
 use protocol::{Command, CommandInfo, TaskInfo};
@@ -99,6 +100,9 @@ impl CommandPlace {
         if let Some(logger) = &context.logger {
             self.output.pass_error_file(logger);
         }
+        if let Some(group) = task.needs.primary_group.filter(|group| *group != getegid().as_raw()) {
+            self.report_lost_group(group, &context.output);
+        }
         if setup.has_client_input {
             let path = sandbox.join(protocol::interactive::INPUT_PIPE);
             let opened = super::client_input::open(path.clone());
@@ -109,6 +113,17 @@ impl CommandPlace {
             self.stdin = Some(opened.map_err(|source| SetupError::Input { path, source })?);
         }
         Ok(())
+    }
+
+    /// Tells the user that the job's files will not belong to the group that they have chosen.
+    fn report_lost_group(&self, group: u32, output: &TaskOutput) {
+        let line = format!(
+            "meseta: warning: the job does not run with your group {group}; that needs an agent that runs as root, an \
+             account that is a member on its host, and a job without an image\n"
+        );
+        if let Err(error) = self.output.add_notice(line.into_bytes(), output) {
+            tracing::warn!(group, %error, "cannot report that the job has another group than its submitter");
+        }
     }
 
     /// Gives the directory and the streams to a process that is about to start.

@@ -329,7 +329,7 @@ impl JobsHost {
                     .spec
                     .task
                     .is_shared()
-                    .then_some(api::jobs::SubmitterEnvironment { variables, umask: None });
+                    .then_some(api::jobs::SubmitterEnvironment { variables, ..Default::default() });
                 let parts = submission.inherit(environment).expect("the environment must be valid");
                 jobs.at(now)
                     .submit_with(submission, parts, Requester::SCHEDULER)

@@ -13,6 +13,7 @@ use crate::pod::MemberPolicy;
 use crate::recovery::TaskOrigin;
 use crate::setup::TaskSetup;
 use crate::time_limit::WarningSignal;
+use crate::version::HintSince;
 use crate::volumes::BorrowedVolume;
 
 /// The instructions that masters and agents need for as long as a container runs.
@@ -72,13 +73,20 @@ pub struct ContainerNeeds {
     pub has_results: bool,
     /// The directory and the umask of `meseta exec` and other sessions in the container.
     pub session_start: SessionStart,
+    /// The ID of the group that replaces the primary one of the container's user, if that user is a member.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    pub primary_group: HintSince<10, Option<u32>>,
 }
 
 impl ContainerNeeds {
     /// Reports whether the container needs nothing for which its task must have been authorized.
     pub fn grants_nothing(&self) -> bool {
-        Self { awaits_client: false, session_start: SessionStart::default(), ..self.clone() }
-            == Self::default()
+        Self {
+            awaits_client: false,
+            session_start: SessionStart::default(),
+            primary_group: None.into(),
+            ..self.clone()
+        } == Self::default()
     }
 
     /// Returns the needs of a container in a pod, without those that the pod itself fulfills.

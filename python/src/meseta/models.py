@@ -4064,7 +4064,12 @@ class StoredJobText(Model):
 
 
 class SubmitterEnvironment(ClosedModel):
-    """The environment variables and the umask that the tasks of a job inherit from its submitter."""
+    """The environment variables, the umask and the group that the tasks of a job inherit from its
+    submitter."""
+
+    group: int | None = None
+    """The ID of the Unix group that owns new files. The job's account must be a member. Default: its primary
+    group."""
 
     umask: int | None = None
     """The permission bits that new files do not get. Default: 18, which is 022 in octal."""

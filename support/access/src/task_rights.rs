@@ -88,6 +88,8 @@ impl<'a> TaskRights<'a> {
             shares_image_user: _,
             awaits_client: _,
             session_start: _,
+            // The agent accepts only a group that the task's user has anyway.
+            primary_group: _,
         } = &**needs;
         let Supervision {
             origin,

@@ -179,6 +179,14 @@ impl Account {
         }
     }
 
+    /// Makes one of the user's groups the primary one, as `newgrp` does. The executor reports any other choice.
+    pub(crate) fn with_primary_group(mut self, group: Option<u32>) -> Self {
+        if let Some(group) = group.map(Gid::from_raw).filter(|group| self.groups.contains(group)) {
+            self.gid = group;
+        }
+        self
+    }
+
     /// Adds supplementary groups.
     pub(crate) fn with_groups(mut self, groups: &[u32]) -> Self {
         self.groups.extend(groups.iter().copied().map(Gid::from_raw));

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use protocol::Command;
 use protocol::container::TaskRuntime;
 use protocol::interactive::SessionStart;
+use protocol::version::HintSince;
 use protocol::wire::v1::r_limit_info::r_limit;
 use serde::{Deserialize, Serialize};
 
@@ -59,6 +60,9 @@ pub struct LaunchPlan {
     /// Further groups of a user of the host, which the device files of its GPUs require.
     #[serde(default, skip_serializing_if = "is_default")]
     pub device_groups: Vec<u32>,
+    /// The group that replaces the primary one of a user of the host who is a member.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    pub primary_group: HintSince<13, Option<u32>>,
     /// The options of a container with an image.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tuning: KernelTuning,

@@ -40,7 +40,7 @@ impl Submission {
         let (long, short): (BTreeMap<_, _>, BTreeMap<_, _>) =
             environment.variables.into_iter().partition(|(_, value)| value.len() >= LONG_VALUE_BYTES);
         for variables in [long, short].into_iter().filter(|variables| !variables.is_empty()) {
-            let part = SubmitterEnvironment { variables, umask: None };
+            let part = SubmitterEnvironment { variables, ..SubmitterEnvironment::default() };
             let hash = digest(&SHA256, &part.to_json());
             parts.0.insert(
                 hash.as_ref()[..DIGEST_BYTES].iter().map(|byte| format!("{byte:02x}")).collect(),
@@ -48,7 +48,8 @@ impl Submission {
             );
         }
         let digests = parts.0.keys().cloned().collect();
-        self.environment = Some(Box::new(EnvironmentReference { digests, umask: environment.umask }));
+        let group = (*environment.group).into();
+        self.environment = Some(Box::new(EnvironmentReference { digests, umask: environment.umask, group }));
         Ok(parts)
     }
 }

@@ -120,6 +120,7 @@ impl TaskContext<'_> {
                 directory: directory_in_upload(spec).filter(|_| member.is_own),
                 umask: None,
             },
+            primary_group: None.into(),
         }
     }
 

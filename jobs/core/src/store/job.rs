@@ -477,6 +477,8 @@ pub struct ImageDigests {
 pub struct EnvironmentReference {
     pub(crate) digests: Vec<String>,
     pub(crate) umask: Option<u32>,
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    pub(crate) group: HintSince<12, Option<u32>>,
 }
 
 /// Sets a job aside until it gets a new version or is removed.

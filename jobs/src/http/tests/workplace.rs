@@ -11,7 +11,7 @@ const PASSWORD: &str = "hunter2";
 
 fn shared(lines: &str, variables: &[(&str, &str)]) -> SubmitRequest {
     let variables = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-    let environment = Some(SubmitterEnvironment { variables, umask: Some(0o027) });
+    let environment = Some(SubmitterEnvironment { variables, umask: Some(0o027), ..Default::default() });
     SubmitRequest {
         environment,
         ..job(&format!("type='batch';workplace='shared';user='ada';cwd='/p';{lines}"))

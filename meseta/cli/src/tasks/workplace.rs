@@ -7,12 +7,13 @@ use std::path::{Path, PathBuf};
 use api::job_file::{JobFile, VolumeSpec, Workplace};
 use api::jobs::{Export, SubmitRequest, SubmitterEnvironment};
 use nix::sys::stat::{Mode, umask};
+use nix::unistd::{User, getegid, geteuid};
 
 use crate::exit::usage;
 use crate::output::print_note;
 
-/// Makes a job start in the current directory, or in its `cwd`, with the umask and the selected variables of this
-/// process. Prints a warning for each variable that cannot be passed on.
+/// Makes a job start in the current directory, or in its `cwd`, with the umask, the group and the selected variables
+/// of this process. Prints a warning for each variable that cannot be passed on.
 ///
 /// A job with an image gets the directory as a volume. It inherits no variables by default, because the paths in
 /// them would hide the image's programs.
@@ -24,8 +25,11 @@ pub fn share_workplace(request: &mut SubmitRequest, export: &Export) -> anyhow::
     let directory = working_directory(spec).map_err(|error| {
         usage(format!("cannot start the job in the current directory: {error}; change to another one"))
     })?;
-    let mut environment =
-        SubmitterEnvironment { umask: Some(own_umask()), ..SubmitterEnvironment::default() };
+    let mut environment = SubmitterEnvironment {
+        umask: Some(own_umask()),
+        group: chosen_group().into(),
+        ..SubmitterEnvironment::default()
+    };
     if spec.image.is_none() || *export != Export::default() {
         let exported = export.select(std::env::vars_os());
         for warning in &exported.warnings {
@@ -72,6 +76,12 @@ fn current_directory() -> io::Result<PathBuf> {
             && path.metadata().is_ok_and(|named| named.dev() == own.dev() && named.ino() == own.ino())
     };
     Ok(std::env::var_os("PWD").map(PathBuf::from).filter(is_current).unwrap_or(physical))
+}
+
+/// Returns the group to which the user has switched with `newgrp` or `sg`. Without an account, no group is known to be chosen.
+fn chosen_group() -> Option<u32> {
+    let account = User::from_uid(geteuid()).ok()??;
+    (getegid() != account.gid).then(|| getegid().as_raw())
 }
 
 #[allow(clippy::useless_conversion, reason = "the type is smaller on macOS")]

@@ -99,6 +99,11 @@ impl Site {
         output_of(Meseta::start_with(&words, &[("MESOS_MASTER", &self.address)]), line)
     }
 
+    /// Gives Alice's further scripts another group, as `newgrp` does, and returns the previous one. Needs root.
+    pub(crate) fn switch_group(&mut self, group: u32) -> u32 {
+        std::mem::replace(&mut self.account.gid, group.into()).as_raw()
+    }
+
     /// Creates an executable file in Alice's home.
     pub(crate) fn write(&self, name: &str, text: &str) {
         let path = self.home.join(name);

@@ -63,3 +63,24 @@ fn environment_does_not_go_to_the_account_of_a_team_by_default() {
     let refusal = site.run(&format!("! MESETA_TOKEN={token} sbatch --export=NONE --wrap=true 2>&1"));
     assert!(refusal.contains("an administrator can set one"), "{refusal}");
 }
+
+#[test]
+#[ignore = "system test: needs root"]
+fn job_gets_a_chosen_group_only_if_its_account_is_a_member() {
+    // In this mount namespace, which the daemons inherit from this thread, the account has a further group.
+    nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS).unwrap();
+    let groups = tempfile::NamedTempFile::new().unwrap();
+    let script = r#"mount --make-rslave / && { cat /etc/group; echo project:x:62000:nobody; } >"$0" && chmod 644 "$0" &&
+        mount --bind "$0" /etc/group"#;
+    assert!(
+        std::process::Command::new("sh").args(["-c", script]).arg(groups.path()).status().unwrap().success()
+    );
+    let mut site = Site::start();
+    let submit = "sbatch -Q -W -N2 -o out --wrap='id -g; srun id -g'; stat -c %g out; cat out; rm out";
+    let own = site.switch_group(62_000);
+    assert_eq!(site.run(submit), ["62000"; 4].join("\n"));
+    site.switch_group(0);
+    let output = site.run(submit);
+    assert!(output.contains("does not run with your group 0"), "{output}");
+    assert_eq!(output.lines().filter(|line| *line == own.to_string()).count(), 4, "{output}");
+}

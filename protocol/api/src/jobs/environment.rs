@@ -6,6 +6,7 @@ use std::ffi::OsString;
 use std::fmt;
 use std::str::FromStr;
 
+use protocol::version::Since;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -61,7 +62,7 @@ pub enum EnvironmentError {
     Export,
 }
 
-/// The environment variables and the umask that the tasks of a job inherit from its submitter.
+/// The environment variables, the umask and the group that the tasks of a job inherit from its submitter.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SubmitterEnvironment {
@@ -69,6 +70,10 @@ pub struct SubmitterEnvironment {
     pub variables: BTreeMap<String, String>,
     /// The permission bits that new files do not get. Default: 18, which is 022 in octal.
     pub umask: Option<u32>,
+    /// The ID of the Unix group that owns new files. The job's account must be a member. Default: its primary group.
+    #[serde(default, skip_serializing_if = "Since::is_omitted")]
+    #[schema(value_type = Option<u32>)]
+    pub group: Since<11, Option<u32>>,
 }
 
 impl fmt::Debug for SubmitterEnvironment {

@@ -237,6 +237,7 @@ fn of_each_process(plan: &LaunchPlan) -> LaunchPlan {
         rlimits: plan.rlimits.clone(),
         runtime: plan.runtime.clone(),
         device_groups: plan.device_groups.clone(),
+        primary_group: (*plan.primary_group).into(),
         capabilities: plan.capabilities.clone(),
         no_new_privileges: plan.no_new_privileges,
         confinement: Confinement { user_namespace: None, ..plan.confinement.clone() },
