@@ -23,6 +23,7 @@
 mod client;
 mod core;
 mod error;
+mod given_sizes;
 mod limits;
 mod link;
 mod messages;
@@ -35,6 +36,7 @@ pub use self::client::run;
 pub use self::core::layout::LayoutError;
 pub use self::core::roster::MissingNodes;
 pub use self::error::StepError;
+pub use self::given_sizes::{GIVEN_SIZES_VARIABLE, GivenSizes};
 pub use self::link::{allocation, is_inside_job, own_history};
 #[cfg(target_os = "linux")]
 pub use self::node::{SUPERVISOR_COMMAND, serve, supervise};

@@ -19,6 +19,7 @@ mod invocation;
 mod job;
 mod limits;
 mod options;
+mod settings;
 mod site;
 mod step;
 mod tables;
@@ -36,6 +37,7 @@ use self::invocation::{ClosedOutput, Invocation, print, print_diagnostic, variab
 pub use self::job::{SlurmJob, drop_undeliverable_mail};
 pub use self::options::has_directives;
 use self::options::{GivenOptions, OptionError, OptionKey, help_text};
+pub use self::settings::NodesBusy;
 pub use self::site::convert_configuration;
 pub use self::values::duration::parse as parse_duration;
 
@@ -100,13 +102,21 @@ impl SlurmCommand {
                 print_diagnostic(&line);
             }
             self.report(format!("{error:#}"));
-            let is_conflict = matches!(error.downcast_ref(), Some(OptionError::SeveralMemorySizes));
-            if self.creates_jobs() && error.is::<OptionError>() && !is_conflict {
-                INVALID_OPTION.into()
-            } else {
-                ExitCode::FAILURE
-            }
+            self.status_after(&error).into()
         })
+    }
+
+    fn status_after(self, error: &anyhow::Error) -> u8 {
+        let is_conflict = matches!(error.downcast_ref(), Some(OptionError::SeveralMemorySizes));
+        if !self.creates_jobs() {
+            1
+        } else if error.is::<OptionError>() && !is_conflict {
+            INVALID_OPTION
+        } else if error.is::<NodesBusy>() || matches!(error.downcast_ref(), Some(steps::StepError::Busy)) {
+            NodesBusy::exit_status()
+        } else {
+            settings::error_status()
+        }
     }
 
     fn try_run(self, arguments: &[OsString], frontend: &dyn Frontend) -> Result<ExitCode> {
@@ -117,7 +127,11 @@ impl SlurmCommand {
             print(&if key == OptionKey::Help { help_text(self) } else { version_line() })?;
             return Ok(ExitCode::SUCCESS);
         }
-        let options = GivenOptions::from_variables(self, variable)?.overridden_by(given);
+        let mut options = GivenOptions::from_variables(self, variable)?.overridden_by(given);
+        options.settle_task_count()?;
+        if matches!(self, Self::Sbatch | Self::Srun) {
+            settings::apply_umask()?;
+        }
         let mut call = Invocation { command: self, options, frontend };
         call.warn_all(&call.options.warnings);
         call.options.warnings.clear();

@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 sys.path.append(os.path.dirname(sys.path[0]))
 
 import differences
+import manual
 import sites
 
 
@@ -71,6 +72,9 @@ def main():
     if not scenarios:
         parser.error("no scenario has such a name")
     differences.require_current_page("slurm")
+    texts = [*read_scenarios().values(), *(difference["text"] for difference in differences.read("slurm"))]
+    if missing := manual.uncovered("\n".join(texts)):
+        sys.exit(f"Slurm's manual has variables without a scenario or a known difference: {', '.join(missing)}")
     with ThreadPoolExecutor() as pool:
         of_slurm = pool.submit(sites.observe, scenarios)
         of_meseta = pool.submit(sites.observe, scenarios, arguments.program)

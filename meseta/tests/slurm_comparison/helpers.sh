@@ -40,3 +40,52 @@ accounted_steps() {
 keys() { tr ' ' '\n' | grep -E "^($1)="; }
 # Sorts an environment, and hides the values that change with every run.
 stable() { sed -E 's/^([A-Z_]*(_PID|_PORT|_IPADDR|_COMM_HOST))=.*/\1=.../' | sort; }
+# Prints a valid value for an option. An option without a value gets none.
+sample_of() {
+    case $1 in
+    --account) echo lab ;;
+    --qos) echo debug ;;
+    --partition) echo main ;;
+    --clusters) echo meseta ;;
+    --nodes | --ntasks | --ntasks-per-node | --cpus-per-task | --threads) echo 2 ;;
+    --core-spec | --thread-spec | --threads-per-core | --ntasks-per-* | --cpus-per-gpu | --gpus* | --array | --delay-boot) echo 1 ;;
+    --kill-on-bad-exit | --wait-all-nodes | --immediate) echo 1 ;;
+    --mem | --mem-per-*) echo 300 ;;
+    --time | --acctg-freq) echo 7 ;;
+    --job-name | --wckey | --reservation | --constraint | --batch | --network | --container | --bb | --bcast-exclude) echo other ;;
+    --output | --error) echo file ;;
+    --input) echo /dev/null ;;
+    --chdir) echo /usr ;;
+    --export) echo NONE ;;
+    --signal) echo USR1@30 ;;
+    --dependency) echo singleton ;;
+    --open-mode) echo append ;;
+    --distribution) echo cyclic ;;
+    --gres) echo gpu:1 ;;
+    --gres-flags) echo enforce-binding ;;
+    --hint) echo nomultithread ;;
+    --cpu-bind | --gpu-bind | --mpi) echo none ;;
+    --mem-bind) echo local ;;
+    --cpu-freq | --gpu-freq) echo low ;;
+    --power) echo level ;;
+    --profile) echo task ;;
+    --prolog | --epilog | --task-prolog | --task-epilog) echo /bin/true ;;
+    esac
+}
+# compare_variables COMMAND OBSERVER: prints for each variable in the command's manual page whether the function
+# OBSERVER shows the same with the variable as with its option.
+compare_variables() {
+    local name option value
+    while read -r name option; do
+        value=$(sample_of "$option")
+        case $1$option in
+        # The scenario step_enters_a_running_job has a job for it.
+        *--jobid) continue ;;
+        srun--wait) value=9 ;;
+        srun--slurmd-debug) value=1 ;;
+        esac
+        "$2" "$option${value:+=$value}" >with_option 2>&1 </dev/null
+        (export "$name=${value:-$([ "$option" = --verbose ] && echo 1)}" && "$2") >with_variable 2>&1 </dev/null
+        echo "$name $(cmp -s with_option with_variable && echo acts like || echo differs from) $option"
+    done <"/run/site/$1.variables"
+}

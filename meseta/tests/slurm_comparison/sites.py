@@ -12,6 +12,8 @@ import sys
 import time
 from pathlib import Path
 
+import manual
+
 HERE = Path(__file__).resolve().parent
 ROOT = Path("/run/site")
 NODES = ["n1", "n2", "n3"]
@@ -42,7 +44,7 @@ def wait_for(script):
 def start(host, command):
     with open(ROOT / f"{host}.log", "ab") as log:
         words = ["unshare", "--uts", "sh", "-c", f"hostname {host}; exec {command}"]
-        return subprocess.Popen(words, env=ENVIRONMENT, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        return subprocess.Popen(words, cwd=ROOT, env=ENVIRONMENT, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
 
 def prepare_host():
@@ -59,6 +61,7 @@ def prepare_host():
         (ROOT / name).write_text(lines + Path("/etc", name).read_text())
         run(f"mount --bind {ROOT}/{name} /etc/{name}")
     os.chown(ROOT / "home", USER_ID, USER_ID)
+    manual.write_tables(ROOT)
 
 
 class Site:

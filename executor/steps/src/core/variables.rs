@@ -10,7 +10,7 @@ use protocol::job_access::{PROGRAM_VARIABLE, path_with_program};
 
 use super::roster::Roster;
 use crate::messages::{Launch, NodeShare, TaskInput};
-use crate::{StepGpus, VariableMap};
+use crate::{GIVEN_SIZES_VARIABLE, GivenSizes, StepGpus, VariableMap};
 
 pub(crate) const SANDBOX_VARIABLE: &str = "MESOS_SANDBOX";
 pub(crate) const STEP_VARIABLE: &str = "SLURM_STEP_ID";
@@ -34,6 +34,15 @@ pub(crate) fn set_list(all: &mut VariableMap, names: &str, hosts: &HostList) {
     }
 }
 
+/// Adds the copy of the sizes to the variables of a process, which also inherits those in `inherited`.
+fn record_sizes(all: &mut VariableMap, inherited: &VariableMap) {
+    let record = GivenSizes::record(|name| {
+        let value = all.get(OsStr::new(name)).or_else(|| inherited.get(OsStr::new(name)))?;
+        Some(value.to_string_lossy().into_owned())
+    });
+    set(all, GIVEN_SIZES_VARIABLE, record);
+}
+
 /// Returns the variables of the job's script that only its node knows. `own` has those of the container.
 pub(crate) fn script_variables(roster: &Roster, own: &VariableMap) -> VariableMap {
     let mut all = roster.variables();
@@ -48,6 +57,7 @@ pub(crate) fn script_variables(roster: &Roster, own: &VariableMap) -> VariableMa
     set(&mut all, "HOSTNAME", &roster.node(0).host);
     set(&mut all, "TMPDIR", DEFAULT_TMPDIR);
     all.retain(|name, _| !own.contains_key(name));
+    record_sizes(&mut all, own);
     all
 }
 
@@ -157,6 +167,7 @@ impl NodeView<'_> {
                 set(&mut all, "PET_NPROC_PER_NODE", gpus);
             }
         }
+        record_sizes(&mut all, &VariableMap::new());
         all
     }
 

@@ -9,6 +9,7 @@ use api::host_list::format_counts;
 use api::job_file::CommandLine;
 use api::jobs::{JobSelector, SubmitRequest, WatchQuery};
 use client::Client;
+use steps::{GIVEN_SIZES_VARIABLE, GivenSizes};
 
 use super::selection::JobSelection;
 use crate::invocation::{Invocation, variable};
@@ -93,6 +94,12 @@ fn local_command(call: &Invocation<'_>, client: &Client, number: u64) -> Result<
     }
     // Inside another job, srun would otherwise start its steps there.
     command.env_remove(api::allocation::ALLOCATION_VARIABLE);
+    let given =
+        GivenSizes::record(|name| match name.strip_prefix("SLURM_").and_then(|rest| variables.get(rest)) {
+            Some(value) => Some(value.clone()).filter(|value| !value.is_empty()),
+            None => variable(name),
+        });
+    command.env(GIVEN_SIZES_VARIABLE, given);
     for (name, value) in variables {
         let name = format!("SLURM_{name}");
         if value.is_empty() {

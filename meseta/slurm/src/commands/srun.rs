@@ -19,6 +19,10 @@ use crate::step::{self, OF_STEP_ONLY, OF_STEP_OR_JOB};
 /// Starts `srun` in a container, whatever PATH the user has.
 const INNER_SRUN: &str = r#"PATH=${MESETA_PROGRAM%/*}:$PATH; exec "$MESETA_PROGRAM" srun "$@""#;
 
+/// Resets the options that a new job has taken over. Its step would read their variables again, although an option may have
+/// overridden those.
+const OF_NEW_JOB: [&str; 4] = ["--chdir=", "--cpus-per-task=", "--gres=", "--time="];
+
 fn is_of_step(key: OptionKey) -> bool {
     OF_STEP_ONLY.contains(&key) || OF_STEP_OR_JOB.contains(&key)
 }
@@ -55,6 +59,8 @@ fn run_in_new_job(call: &Invocation<'_>) -> Result<ExitCode> {
     let mut job = SlurmJob::of(options, options.operands.first().map_or("srun", String::as_str))?;
     let mut words = vec!["srun".to_owned()];
     words.extend(options.to_words(|key| OF_STEP_ONLY.contains(&key) || key == OptionKey::JobName));
+    words.extend(OF_NEW_JOB.map(str::to_owned));
+    words.extend(variable("SLURM_STEP_GRES").map(|resources| format!("--gres={resources}")));
     words.push("--".to_owned());
     words.extend_from_slice(&options.operands);
     job.spec.task.command = Some(CommandLine::Words(words));

@@ -80,6 +80,8 @@ pub(crate) struct GivenOptions {
     pub(crate) operands: Vec<String>,
     /// A sentence for each option that has no effect.
     pub(crate) warnings: Vec<String>,
+    /// Whether a script has removed the variables with its job's number of tasks.
+    has_lost_task_count: bool,
 }
 
 fn find_long(command: SlurmCommand, name: &str) -> Result<Definition, OptionError> {
@@ -196,11 +198,21 @@ impl GivenOptions {
 
     /// Adds the options of a source with a higher precedence.
     pub(crate) fn overridden_by(mut self, later: Self) -> Self {
-        self.occurrences.retain(|earlier| !later.has(earlier.key));
+        let sets_memory = MEMORY_KEYS.into_iter().any(|key| later.text(key).is_some());
+        let is_replaced = |key| later.has(key) || (sets_memory && MEMORY_KEYS.contains(&key));
+        self.occurrences.retain(|earlier| !is_replaced(earlier.key));
         self.occurrences.extend(later.occurrences);
         self.operands = later.operands;
         self.warnings.extend(later.warnings);
         self
+    }
+
+    /// Requests one task on each node, if a script has removed its job's number of tasks and no option replaces that.
+    pub(crate) fn settle_task_count(&mut self) -> Result<(), OptionError> {
+        if self.has_lost_task_count && self.last_of(&[OptionKey::Tasks, OptionKey::TasksPerNode]).is_none() {
+            self.add(find_long(SlurmCommand::Srun, "--ntasks-per-node")?, "1")?;
+        }
+        Ok(())
     }
 
     /// Returns a command line with the options of some keys.

@@ -77,7 +77,11 @@ fn options_are_unique_and_each_variable_names_one() {
         }
         let help = help_text(command);
         assert!(definitions(command).all(|option| help.contains(option.name())));
-        GivenOptions::from_variables(command, |name| (name != "SLURM_JOB_ID").then(String::new)).unwrap();
+        // These values turn off the options that are refused.
+        let has_optional_value =
+            |name: &str| ["SLURM_BCAST", "SLURM_COMPRESS", "SLURM_SEND_LIBS"].contains(&name);
+        let value = |name: &str| if has_optional_value(name) { "no" } else { "" }.to_owned();
+        GivenOptions::from_variables(command, |name| (name != "SLURM_JOB_ID").then(|| value(name))).unwrap();
     }
 }
 
@@ -86,5 +90,26 @@ fn second_component_of_a_step_is_not_taken_for_arguments() {
     assert!(matches!(read(Srun, "-n1 ocean : -n2 air"), Err(OptionError::SeveralPrograms)));
     for line in ["-- cut -d : -f1", "sh -c :"] {
         assert!(read(Srun, line).is_ok(), "{line}");
+    }
+}
+
+#[test]
+fn sizes_of_a_job_are_options_of_a_step_only_after_a_change() {
+    let given = "SLURM_NTASKS=4 SLURM_NPROCS=4 SLURM_JOB_NUM_NODES=2 SLURM_NNODES=2";
+    for (present, expected) in [
+        (given, ""),
+        ("SLURM_NTASKS=2 SLURM_NPROCS=4 SLURM_JOB_NUM_NODES=2", "--ntasks=2"),
+        ("SLURM_NTASKS=4 SLURM_NPROCS=2 SLURM_JOB_NUM_NODES=1 SLURM_ACCOUNT=lab", "--nodes=1"),
+        ("SLURM_NPROCS=2 SLURM_MEM_PER_NODE=9", "--mem=9 --ntasks=2"),
+        ("SLURM_JOB_NUM_NODES=2", "--ntasks-per-node=1"),
+    ] {
+        let variable = |name: &str| match name {
+            "SLURM_JOB_ID" => Some("1".to_owned()),
+            steps::GIVEN_SIZES_VARIABLE => Some(given.to_owned()),
+            _ => steps::GivenSizes::new(present.to_owned()).value(name).map(str::to_owned),
+        };
+        let mut options = GivenOptions::from_variables(Srun, variable).unwrap();
+        options.settle_task_count().unwrap();
+        assert_eq!(shown(&options), expected, "{present}");
     }
 }

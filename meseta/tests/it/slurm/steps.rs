@@ -160,3 +160,14 @@ fn export_of_sbatch_restricts_steps_and_sizes_of_memory_exclude_each_other() {
     );
     assert_eq!(output, "--mem=300 has no effect\n1\n2\nstatus 1");
 }
+
+#[test]
+fn step_follows_the_variables_that_its_script_has_changed() {
+    let output = Site::start().run(
+        "echo 'srun echo | wc -l; SLURM_NTASKS=1 srun echo | wc -l; env -u SLURM_NTASKS -u SLURM_NPROCS srun echo | wc -l' > count
+        sbatch -Q -W -N2 -n4 -o out --wrap='sh count'; cat out
+        salloc -Q -N2 -n4 sh count
+        SLURM_WORKING_DIR=/usr srun -Q -D /etc pwd",
+    );
+    assert_eq!(output, "4\n1\n2\n4\n1\n2\n/etc");
+}

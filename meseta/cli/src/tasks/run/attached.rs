@@ -15,7 +15,7 @@ use protocol::notation::Span;
 use protocol::output::Stream;
 
 use super::interactive::TaskConnection;
-use super::queue_wait::{NODES_BUSY, QueueWait};
+use super::queue_wait::QueueWait;
 use super::session::{JobSession, SessionEvent};
 use super::signals::{JobSignals, SignalEffect};
 use super::states::ContainerStates;
@@ -191,8 +191,8 @@ impl AttachedJob<'_> {
                 // to.
                 _ = self.output.ended() => bail!("the thread that copies the output has failed"),
                 Some(()) = self.queue.expired(&self.clock), if self.abort.is_none() => {
-                    print_note(NODES_BUSY);
-                    self.stop(crate::exit::FAILED.into());
+                    print_note(&slurm::NodesBusy.to_string());
+                    self.stop(slurm::NodesBusy::exit_status().into());
                 }
                 Some(ended) = self.connection.ended() => self.handle_disconnection(ended),
                 event = self.session.next() => {

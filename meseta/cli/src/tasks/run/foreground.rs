@@ -16,7 +16,7 @@ use slurm::ForegroundJob;
 use super::attached::{Attachment, run_attached};
 use super::default_lease;
 use super::interactive::{InteractiveFlags, SESSION_LEASE};
-use super::queue_wait::{NODES_BUSY, QueueWait};
+use super::queue_wait::QueueWait;
 use super::session::{JobSession, SessionEvent};
 use super::signals::{JobSignals, SignalEffect};
 use crate::exit;
@@ -80,7 +80,7 @@ impl HeldJob {
         let job = loop {
             let job = tokio::select! {
                 number = signals.next_interrupt() => return Ok(SIGNALED + number),
-                Some(()) = queue.expired(&clock) => bail!(NODES_BUSY),
+                Some(()) = queue.expired(&clock) => bail!(slurm::NodesBusy),
                 job = self.next_update() => job?,
             };
             if self.is_released {

@@ -9,8 +9,6 @@ use super::session::is_stalled;
 
 /// Time after which a job that has not started counts as queued.
 const NOTE_DELAY: Duration = Duration::from_millis(500);
-/// The message for a job that has waited for too long. Source: Slurm.
-pub(super) const NODES_BUSY: &str = "Unable to allocate resources: Requested nodes are busy";
 
 /// Announces that a job waits, and limits that time. The default does neither.
 #[derive(Default)]
