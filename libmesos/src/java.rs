@@ -16,7 +16,7 @@ use protocol::wire::{self, Format, WireMessage};
 
 /// Exports the native methods of a class. Names are mangled as JNI specifies; overloaded ones end with their signature.
 macro_rules! natives {
-    ($class:literal; $($name:literal($env:ident, $this:ident $(, $argument:ident: $type:ty)*) -> $result:ty $body:block)*) => {$(
+    ($class:expr; $($name:literal($env:ident, $this:ident $(, $argument:ident: $type:ty)*) -> $result:ty $body:block)*) => {$(
         const _: () = {
             // SAFETY: the name belongs to a class of Mesos, so that nothing else in the process defines it.
             #[allow(unsafe_code, clippy::too_many_arguments, reason = "the Java class dictates name and arguments")]
@@ -101,6 +101,11 @@ pub(crate) fn attached<T: Any + Send + Sync>(
     field: &str,
 ) -> Throws<Arc<T>> {
     let number = env.get_field(object, field, "J")?.j()?;
+    of_handle(number)
+}
+
+/// Returns the value of a handle.
+pub(crate) fn of_handle<T: Any + Send + Sync>(number: i64) -> Throws<Arc<T>> {
     let value = lock(&HANDLES).get(&number).cloned();
     value
         .and_then(|value| value.downcast().ok())
@@ -110,8 +115,13 @@ pub(crate) fn attached<T: Any + Send + Sync>(
 /// Drops the value that a field owns.
 pub(crate) fn release(env: &mut JNIEnv<'_>, object: &JObject<'_>, field: &str) -> Throws<()> {
     let number = env.get_field(object, field, "J")?.j()?;
-    let _dropped_without_the_lock = lock(&HANDLES).remove(&number);
+    release_handle(number);
     Ok(())
+}
+
+/// Drops the value of a handle.
+pub(crate) fn release_handle(number: i64) {
+    let _dropped_without_the_lock = lock(&HANDLES).remove(&number);
 }
 
 /// Reads a field whose class is in the package of Mesos.
@@ -122,6 +132,21 @@ pub(crate) fn field<'j>(
     class: &str,
 ) -> Throws<JObject<'j>> {
     Ok(env.get_field(object, name, format!("Lorg/apache/mesos/{class};"))?.l()?)
+}
+
+/// Reads a field that older jars lack.
+pub(crate) fn newer_field<'j>(
+    env: &mut JNIEnv<'j>,
+    object: &JObject<'_>,
+    name: &str,
+    signature: &str,
+) -> Throws<Option<JValueOwned<'j>>> {
+    let class = env.get_object_class(object)?;
+    if env.get_field_id(class, name, signature).is_err() {
+        env.exception_clear()?;
+        return Ok(None);
+    }
+    Ok(Some(env.get_field(object, name, signature)?))
 }
 
 pub(crate) fn text(env: &mut JNIEnv<'_>, string: &JObject<'_>) -> Throws<String> {

@@ -9,7 +9,7 @@
 //! | `state` | `state.ZooKeeperState`, `state.LogState`, `state.Variable` |
 //! | `log` | `Log` with its reader and writer |
 //!
-//! Messages cross the border as protobuf, so any version of the jar works, also with a shaded protobuf.
+//! Messages cross the border as protobuf, so the jar may have a shaded protobuf. A nightly test runs jars from 0.19 to 1.11.
 
 #[macro_use]
 mod java;

@@ -96,7 +96,7 @@ natives! { "MesosSchedulerDriver";
     ) -> JObject<'j> {
         update(env, this, &framework, &suppressed, OfferConstraints::default())
     }
-    "updateFramework__Lorg_apache_mesos_Protos_00024FrameworkInfo_2Ljava_util_Collection_2Lorg_apache_mesos_scheduler_Protos_00024OfferConstraints_2"(
+    "updateFrameworkWithConstraints"(
         env, this, framework: JObject<'j>, suppressed: JObject<'j>, constraints: JObject<'j>
     ) -> JObject<'j> {
         let constraints = convert::offer_constraints(message(env, &constraints)?).map_err(invalid)?;
@@ -112,13 +112,16 @@ fn initialize(env: &mut JNIEnv<'_>, this: &JObject<'_>) -> Throws<()> {
     let notify = move |notification| {
         callback(notification).is_none_or(|(method, arguments)| callbacks.call(method, &arguments))
     };
-    let mut builder = session::builder(env, this, "Protos$Credential", framework, notify)?
-        .implicit_acknowledgements(env.get_field(this, "implicitAcknowledgements", "Z")?.z()?);
-    match env.get_field(this, "suppressedRoles", "Ljava/util/Collection;").and_then(|value| value.l()) {
-        Ok(names) if names.is_null() => {}
-        Ok(names) => builder = builder.suppressed_roles(roles(env, &names)?),
-        // Jars before 1.9 lack the field.
-        Err(_) => env.exception_clear()?,
+    let mut builder = session::builder(env, this, "Protos$Credential", framework, notify)?;
+    // Jars before 0.22 have no explicit acknowledgements, and those before 1.9 no suppressed roles.
+    if let Some(is_implicit) = java::newer_field(env, this, "implicitAcknowledgements", "Z")? {
+        builder = builder.implicit_acknowledgements(is_implicit.z()?);
+    }
+    if let Some(names) = java::newer_field(env, this, "suppressedRoles", "Ljava/util/Collection;")? {
+        let names = names.l()?;
+        if !names.is_null() {
+            builder = builder.suppressed_roles(roles(env, &names)?);
+        }
     }
     java::attach(env, this, DRIVER, Arc::new(builder.build().map_err(invalid)?))
 }

@@ -40,15 +40,12 @@ pub(crate) fn builder(
     if credential.is_null() {
         return Ok(builder);
     }
-    let secret = env.call_method(credential, "getSecret", "()Ljava/lang/String;", &[])?.l()?;
-    Ok(match java::text(env, &secret)?.parse() {
+    // As a message, the credential is the same in all jars. The type of its secret is not.
+    let v1::Credential { principal, secret } = java::message(env, &credential)?;
+    let secret = secret.unwrap_or_default();
+    Ok(match secret.parse() {
         Ok(token) => builder.token(token),
-        Err(_) => {
-            tracing::warn!(
-                "the secret of the credential is not used: replace it with a token of 'meseta auth token create'"
-            );
-            builder
-        }
+        Err(_) => builder.password(&principal, secret.as_bytes()),
     })
 }
 
@@ -58,7 +55,7 @@ fn check_variables() -> Throws<()> {
     for name in ["MODULES", "MODULES_DIR", "AUTHENTICATEE", "HTTP_AUTHENTICATEE"] {
         if value(name).is_some_and(|value| value != "crammd5" && value != "basic") {
             return Err(java::invalid(format!(
-                "MESOS_{name} is not supported: unset it, and log in with MESETA_TOKEN"
+                "MESOS_{name} is not supported: unset it, and log in with a credential or with MESETA_TOKEN"
             )));
         }
     }

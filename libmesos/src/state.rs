@@ -92,10 +92,14 @@ macro_rules! futures {
             "isCancelled"(_env, _this) -> u8 { Ok(0) }
             "isDone"(env, this) -> u8 { Ok(java::attached::<Promise<StateValue>>(env, this, FUTURE)?.is_done().into()) }
             "finalize"(env, this) -> () { java::release(env, this, FUTURE) }
-            "get__"(env, this) -> JObject<'j> { get(env, this, Duration::MAX) }
+            "get__"(env, this) -> JObject<'j> {
+                let promise = java::attached::<Promise<StateValue>>(env, this, FUTURE)?;
+                get(env, &promise, Duration::MAX)
+            }
             "get__JLjava_util_concurrent_TimeUnit_2"(env, this, amount: i64, unit: JObject<'j>) -> JObject<'j> {
                 let timeout = java::duration(env, amount, &unit)?;
-                get(env, this, timeout)
+                let promise = java::attached::<Promise<StateValue>>(env, this, FUTURE)?;
+                get(env, &promise, timeout)
             }
         }
     )*};
@@ -107,6 +111,28 @@ futures!(
     "state_AbstractState_00024ExpungeFuture",
     "state_AbstractState_00024NamesFuture"
 );
+
+/// Exports the methods with which older jars use the future of an operation. They pass its handle.
+macro_rules! futures_by_handle {
+    ($($operation:literal),*) => {$(
+        natives! { concat!("state_AbstractState__1_1", $operation);
+            "1cancel"(_env, _this, _future: i64) -> u8 { Ok(0) }
+            "1is_1cancelled"(_env, _this, _future: i64) -> u8 { Ok(0) }
+            "1is_1done"(_env, _this, future: i64) -> u8 { Ok(java::of_handle::<Promise<StateValue>>(future)?.is_done().into()) }
+            "1finalize"(_env, _this, future: i64) -> () {
+                java::release_handle(future);
+                Ok(())
+            }
+            "1get"(env, _this, future: i64) -> JObject<'j> { get(env, &*java::of_handle(future)?, Duration::MAX) }
+            "1get_1timeout"(env, _this, future: i64, amount: i64, unit: JObject<'j>) -> JObject<'j> {
+                let timeout = java::duration(env, amount, &unit)?;
+                get(env, &*java::of_handle(future)?, timeout)
+            }
+        }
+    )*};
+}
+
+futures_by_handle!("fetch", "store", "expunge", "names");
 
 fn open(env: &mut JNIEnv<'_>, this: &JObject<'_>, servers: &JObject<'_>, znode: &JObject<'_>) -> Throws<()> {
     let folder = StoreFolder::of_znode(env, "state", servers, znode)?;
@@ -142,8 +168,7 @@ fn variable<'j>(env: &mut JNIEnv<'j>, entry: StoreEntry) -> Throws<JObject<'j>> 
     Ok(variable)
 }
 
-fn get<'j>(env: &mut JNIEnv<'j>, future: &JObject<'_>, timeout: Duration) -> Throws<JObject<'j>> {
-    let promise = java::attached::<Promise<StateValue>>(env, future, FUTURE)?;
+fn get<'j>(env: &mut JNIEnv<'j>, promise: &Promise<StateValue>, timeout: Duration) -> Throws<JObject<'j>> {
     match promise.wait(timeout, "java/util/concurrent/ExecutionException")? {
         StateValue::Variable(entry) => entry.map_or(Ok(JObject::null()), |entry| variable(env, entry)),
         StateValue::Expunged(expunged) => Ok(env

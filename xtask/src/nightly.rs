@@ -200,6 +200,8 @@ fn programs() -> Result<(), TaskError> {
     install::packages("nightly")?;
     install::clients(&[
         "spark",
+        "mesos-jars",
+        "java-frameworks",
         "apache-mesos",
         "seaweedfs",
         "monitoring",

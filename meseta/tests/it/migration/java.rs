@@ -7,15 +7,21 @@ use nix::sys::signal::Signal;
 
 use super::apache::{CLIENTS, output_of};
 use super::zookeeper::Ensemble;
-use crate::support::{Meseta, installed_client, start_agent_with, start_master, wait_until_gone};
+use crate::support::{
+    Meseta, installed_client, start_agent_with, start_master, start_master_with, wait_until_gone,
+};
 
 const MESOS_JAR: &str = "mesos-1.4.3-shaded-protobuf.jar";
 const AGENT_FLAGS: [&str; 2] = ["--resources=cpus:2;mem:2048", "--hostname=127.0.0.1"];
 
 /// Compiles a class with these jars of Spark, and returns the command that runs it.
 fn compile(directory: &Path, class: &str, jars: &str) -> Command {
-    let spark = installed_client("spark").join("pyspark");
-    let classes = format!("{}:{}/jars/{jars}", directory.display(), spark.display());
+    compile_with(directory, class, &installed_client("spark").join("pyspark/jars").join(jars))
+}
+
+/// Does the same with any jars.
+fn compile_with(directory: &Path, class: &str, jars: &Path) -> Command {
+    let classes = format!("{}:{}", directory.display(), jars.display());
     let sources = format!("{CLIENTS}/java");
     let source = format!("{sources}/{class}.java");
     let arguments = ["-proc:none", "-cp", &classes, "-sourcepath", &sources, &source, "-d"];
@@ -33,7 +39,7 @@ fn compile(directory: &Path, class: &str, jars: &str) -> Command {
 }
 
 /// Returns the path of the library, which Cargo builds beside this test.
-fn library() -> String {
+pub(super) fn library() -> String {
     std::env::current_exe().unwrap().with_file_name("libmesos.so").display().to_string()
 }
 
@@ -56,6 +62,28 @@ fn run(class: &str, jars: &str) {
 #[ignore = "nightly test: needs Java and Spark"]
 fn java_bindings_run_tasks_and_store_state() {
     run("Bindings", MESOS_JAR);
+}
+
+#[test]
+#[ignore = "nightly test: needs Java and the jars of Mesos"]
+fn old_and_new_jars_log_in_with_a_password_run_a_task_and_store_state() {
+    let directory = tempfile::tempdir().unwrap();
+    let credentials = directory.path().join("credentials");
+    std::fs::write(&credentials, "java s3cret").unwrap();
+    let credentials = format!("--credentials={}", credentials.display());
+    let acls = r#"--acls={"register_frameworks": [{"principals": {"type": "NONE"}, "roles": {"values": ["forbidden"]}}]}"#;
+    let (_master, address) =
+        start_master_with(directory.path(), &["--permissions=mesos", &credentials, acls]);
+    let _agent = start_agent_with(directory.path(), &address, &AGENT_FLAGS, &[]);
+    // The first two lack explicit acknowledgements and the classes for futures. In the first three, the secret is a `ByteString`.
+    for version in ["0.19.1", "0.21.1", "0.22.2", "0.28.2", "1.11.0"] {
+        let jar = installed_client("mesos-jars").join(format!("mesos-{version}-shaded-protobuf.jar"));
+        let mut java = compile_with(directory.path(), "AnyJar", &jar);
+        java.env("MESOS_NATIVE_JAVA_LIBRARY", library()).env("MESETA_MASTERS", &address);
+        let output = output_of(&mut java).unwrap_or_else(|output| panic!("{version}: {output}"));
+        assert!(output.contains("all done"), "{version}: {output}");
+    }
+    wait_until_gone(directory.path().to_str().unwrap());
 }
 
 #[test]

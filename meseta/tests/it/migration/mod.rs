@@ -3,6 +3,7 @@
 mod apache;
 mod configuration;
 mod dcos;
+mod frameworks;
 mod java;
 mod plugins;
 mod wire;
