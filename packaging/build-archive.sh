@@ -4,6 +4,10 @@ set -euo pipefail
 . "$(dirname "$0")/common.sh"
 
 stage_binary 755 "$program" "$root/$name/bin/meseta"
+# On macOS, Meseta is only a command line.
+if [ "$(uname)" = Linux ]; then
+    stage_libmesos "$root/$name/lib/meseta"
+fi
 stage_manuals "$root/$name/share" site-functions
 mkdir -p "$root/$name/share/doc/meseta"
 cp "$packaging/../LICENSE" "$root/$name/share/doc/meseta"

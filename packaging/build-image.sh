@@ -7,6 +7,9 @@ set -euo pipefail
 
 stage_system
 install -D -m 644 -t "$root/etc/meseta" "$packaging"/config/*.toml
+for command in master agent slave; do
+    ln -s meseta "$root/usr/bin/mesos-$command"
+done
 busybox=$(command -v busybox) || { echo "busybox is not installed" >&2; exit 1; }
 install -D "$busybox" "$root/bin/busybox"
 for name in $("$busybox" --list | grep -vx busybox); do

@@ -41,6 +41,12 @@ stage_binary() {
     chmod "$1" "$3"
 }
 
+# stage_libmesos DIRECTORY: adds the library for Java frameworks.
+stage_libmesos() {
+    [ -e "$libmesos" ] || fail "$libmesos does not exist; build it with 'cargo build --release -p meseta-libmesos'"
+    stage_binary 644 "$libmesos" "$1/libmesos.so"
+}
+
 # stage_manuals SHARE_DIRECTORY ZSH_DIRECTORY: adds manual pages and completion.
 stage_manuals() {
     mkdir -p "$1/bash-completion/completions" "$1/zsh/$2" "$1/fish/vendor_completions.d"
@@ -59,14 +65,14 @@ stage_system() {
 
 # stage_package UNIT_DIRECTORY ZSH_DIRECTORY: adds all files of a package.
 stage_package() {
-    [ -e "$libmesos" ] || fail "$libmesos does not exist; build it with 'cargo build --release -p meseta-libmesos'"
     stage_system
     stage_manuals "$root/usr/share" "$2"
     # The first installation copies these to /etc/meseta. The package does not own the copies, which 'meseta cluster init' changes.
     install -D -m 644 -t "$root/usr/share/meseta" "$packaging"/config/*.toml
     install -D -m 644 -t "$root/$1" "$packaging"/systemd/*.service
-    # Neither shells nor the dynamic linker search this directory, so an installed Apache Mesos is not affected.
-    stage_binary 644 "$libmesos" "$root/usr/lib/meseta/libmesos.so"
+    # Neither shells, systemd nor the dynamic linker search this directory, so an installed Apache Mesos is not affected.
+    stage_libmesos "$root/usr/lib/meseta"
+    install -D -m 644 -t "$root/usr/lib/meseta/systemd" "$packaging"/mesos/*.service
     mkdir "$root/usr/lib/meseta/bin"
     for command in master agent slave local execute resolve; do
         ln -s ../../../bin/meseta "$root/usr/lib/meseta/bin/mesos-$command"

@@ -10,7 +10,7 @@ usage() {
 Usage: sh install.sh [--from DIRECTORY|URL] [--prefix DIRECTORY]
 
   --from    Location of SHA256SUMS and the archives (default: ${published_at:-the directory of this script})
-  --prefix  Directory that receives bin/meseta and share/ (default: ~/.local, or /usr/local for root)
+  --prefix  Directory that receives bin/meseta, lib/meseta/ and share/ (default: ~/.local, or /usr/local for root)
 END
 }
 
@@ -98,6 +98,13 @@ install_files() {
         mkdir -p "$prefix/${file%/*}"
         cp "$work/files/$file" "$prefix/$file"
     done
+    library=lib/meseta/libmesos.so
+    if [ -f "$work/files/$library" ]; then
+        mkdir -p "$prefix/${library%/*}"
+        # A framework that has loaded the library would crash if it were overwritten.
+        cp "$work/files/$library" "$prefix/$library.new"
+        mv -f "$prefix/$library.new" "$prefix/$library"
+    fi
     mv -f "$staged" "$prefix/bin/meseta"
     echo "Installed $version as $prefix/bin/meseta"
 }

@@ -29,6 +29,7 @@ archive=release/${archive##*/}
 "$packaging/finish.sh" release
 sh release/install.sh --prefix "$prefix"
 [ -s "$prefix/share/man/man1/meseta.1.gz" ]
+nm --dynamic --defined-only "$prefix/lib/meseta/libmesos.so" | grep -w JNI_OnLoad
 ulimit -c 0
 start_master
 

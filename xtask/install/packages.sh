@@ -58,6 +58,8 @@ chaos)
 nightly)
     # The comparison with Docker Compose.
     programs dockerd:docker.io iptables
+    # The usual set-ups of Mesos.
+    programs nginx systemd-analyze:systemd strip:binutils
     # The account and the registry of the tutorials.
     programs docker-registry skopeo newuidmap:uidmap slirp4netns
     # Interactive jobs.

@@ -75,6 +75,27 @@ fn python_actors_tutorial_works_as_written() {
     follow_after("docs/tutorials/python-actors.md", format!("export {variables} PYTHONDONTWRITEBYTECODE=1"));
 }
 
+#[test]
+#[ignore = "nightly test: needs root, Docker, iptables, dpkg, systemd-analyze and nginx"]
+fn usual_setups_of_mesos_work_as_written() {
+    // The sandbox shows the program's directory as /tmp/built.
+    let packages = tempfile::tempdir_in(Path::new(PROGRAM).parent().unwrap()).unwrap();
+    for kind in ["deb", "image"] {
+        let mut build = Command::new(manual::root().join(format!("packaging/build-{kind}.sh")));
+        assert!(
+            build
+                .arg(packages.path())
+                .arg(PROGRAM)
+                .env("MESETA_COMPRESSION", "1")
+                .status()
+                .unwrap()
+                .success()
+        );
+    }
+    let name = packages.path().file_name().unwrap().display();
+    follow_after("docs/mesos/setups.md", format!(". /tmp/sandbox/docker_host.sh /tmp/built/{name}"));
+}
+
 /// Runs the commands of a page after further ones, which replace the reader's downloads.
 #[expect(clippy::print_stdout, reason = "the transcript helps to update the page")]
 fn follow_after(path: &str, preparation: String) {
