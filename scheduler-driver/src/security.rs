@@ -30,7 +30,7 @@ impl Policy for SchedulerPolicy {
 pub(crate) struct LoginSource {
     /// Takes precedence over the tokens of this user.
     pub(crate) token: Option<Token>,
-    /// Used if there is no token.
+    /// Takes precedence over the saved tokens of this user.
     pub(crate) password: Option<Password>,
     pub(crate) ignores_contexts: bool,
 }
@@ -41,6 +41,9 @@ impl LoginSource {
             return self.token;
         }
         let has_variable = std::env::var_os(TOKEN_VARIABLE).is_some_and(|token| !token.is_empty());
+        if !has_variable && self.password.is_some() {
+            return None;
+        }
         if !has_variable && !self.ignores_contexts {
             match saved_token(masters).await {
                 Ok(Some(token)) => return Some(token),

@@ -16,6 +16,8 @@ use super::Fingerprint;
 pub struct Password {
     principal: String,
     secret: digest::Digest,
+    /// The authority that the node has joined before. Others who have the password cannot take its place.
+    pub(crate) known_authority: Option<Fingerprint>,
 }
 
 /// The part of a node in an exchange.
@@ -38,7 +40,8 @@ pub(crate) struct SharedKey(hmac::Key);
 impl Password {
     /// Creates the login of a principal.
     pub fn new(principal: &str, secret: &[u8]) -> Self {
-        Self { principal: principal.to_owned(), secret: digest::digest(&digest::SHA256, secret) }
+        let secret = digest::digest(&digest::SHA256, secret);
+        Self { principal: principal.to_owned(), secret, known_authority: None }
     }
 
     /// Returns the name that logs in.

@@ -168,11 +168,21 @@ impl Security {
         own: &NodeCertificate,
     ) -> Result<(), SecurityError> {
         // The role of a person's node depends on its login, which is checked again.
-        // A retired authority cannot vouch for the principal of a password either.
-        let has_logged_in = own.identity().principal.is_some() && role.password.is_some();
         let has_expired = own.identity().has_expired(crate::Clock::real().now());
-        if own.identity().role != role.role || has_logged_in || has_expired {
+        if own.identity().role != role.role || has_expired {
             return self.join_with_login(address, role).await;
+        }
+        // A retired authority cannot vouch for the principal of a password either.
+        if own.identity().principal.is_some() && role.password.is_some() {
+            match self.join_with_login(address, role).await {
+                Err(SecurityError::Rejected(reason)) => {
+                    tracing::warn!(
+                        reason,
+                        "password rejected; requesting a certificate without its principal"
+                    );
+                }
+                outcome => return outcome,
+            }
         }
         match join::replace(address, role, own).await {
             Ok(joined) => match self.adopt(joined.certificate.clone()) {
@@ -215,17 +225,11 @@ impl Security {
         if has_failed.swap(true, Ordering::Relaxed) {
             tokio::time::sleep(PASSWORD_RETRY_DELAY).await;
         }
-        let key = self.key()?;
-        let joined = match join::request_for(address, role, &key, None).await {
-            Err(SecurityError::Rejected(reason)) if super::local::is_trusted_listener(address) => {
-                let without = NodeRole { password: None, ..role.clone() };
-                let joined = join::request_for(address, &without, &key, None).await;
-                let joined = joined.map_err(|_| SecurityError::Rejected(reason.clone()))?;
-                tracing::warn!(reason, "password rejected; joining as a process of this host instead");
-                joined
-            }
-            result => result?,
-        };
+        let mut role = role.clone();
+        if let Some(password) = &mut role.password {
+            password.known_authority = self.certificate().map(|own| own.authority_fingerprint());
+        }
+        let joined = join::request_for(address, &role, &self.key()?, None).await?;
         has_failed.store(false, Ordering::Relaxed);
         Ok(joined.certificate)
     }

@@ -137,6 +137,23 @@ async fn node_with_a_password_joins_only_an_authority_that_has_it_too() {
 }
 
 #[tokio::test]
+async fn node_that_has_joined_follows_no_other_authority_with_its_password() {
+    local(async {
+        let role = NodeRole { password: Some(Password::new("ops", b"right")), ..role("agent", None) };
+        let agent = bind(Security::closed(Arc::new(Rules), Some(role), None)).await;
+        let (real, _) = master().await;
+        let (receiver, _events) = witness(&real, "receiver");
+        assert_eq!(agent.ask(&receiver, Double(2), DAY).await.unwrap(), 4);
+        let joined = agent.security().certificate().unwrap();
+        let (impostor, _) = master().await;
+        let (receiver, _events) = witness(&impostor, "receiver");
+        assert!(agent.ask(&receiver, Double(2), DAY).await.is_err());
+        assert_eq!(agent.security().certificate().unwrap().authority(), joined.authority());
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn nodes_join_and_send_only_what_their_role_allows() {
     local(async {
         let (master, token) = master().await;

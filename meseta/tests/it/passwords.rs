@@ -36,14 +36,15 @@ fn start_master(directory: &Path, more: &[&str]) -> (Meseta, String) {
     start_master_with(directory, &[&[credentials.as_str(), ACLS], more].concat())
 }
 
-/// Starts an agent that must not get a certificate for its login, and returns the reason.
-fn rejection_of(directory: &Path, address: &str, login: &str) -> String {
+/// Starts an agent that must not get a certificate for its login.
+fn assert_rejected(directory: &Path, address: &str, login: &str, reason: &str) {
     let directory = directory.join(login);
     let credential = file_flag(&directory, "credential", login);
     let work_dir = format!("--work_dir={}", directory.join("agent").display());
     let master = format!("--master={address}");
     let mut agent = Meseta::start(&["agent", &work_dir, &master, &credential, "--ip=127.0.0.1", "--port=0"]);
-    line_with(&mut agent, "password rejected")
+    agent.wait_for(reason);
+    assert!(read_certificate(&directory.join("agent/security")).unwrap().is_none());
 }
 
 /// Waits for a line of a log, and returns all of it.
@@ -80,8 +81,7 @@ fn agent_needs_the_right_password_and_the_permission_to_register() {
         ("nobody first", "wrong secret"),
         ("spark secret", "'register_agents' does not permit 'spark'"),
     ] {
-        let reason = rejection_of(directory.path(), &address, login);
-        assert!(reason.contains(expected), "{login}: {reason}");
+        assert_rejected(directory.path(), &address, login, expected);
     }
 }
 
@@ -89,8 +89,7 @@ fn agent_needs_the_right_password_and_the_permission_to_register() {
 fn password_of_a_team_member_adds_no_agent() {
     let directory = tempfile::tempdir().unwrap();
     let (_master, address) = start_master(directory.path(), &[]);
-    let reason = rejection_of(directory.path(), &address, "node first");
-    assert!(reason.contains("cannot add an agent"), "{reason}");
+    assert_rejected(directory.path(), &address, "node first", "cannot add an agent");
 }
 
 #[test]

@@ -30,18 +30,13 @@ pub fn follow(
         let mut complete = std::pin::pin!(complete);
         let mut is_complete = false;
         let mut applied = AppliedAccess::default();
-        let mut password_logins = accounts.password_logins();
         loop {
             let state = access.borrow_and_update().clone();
             let now = clock.now();
             let time = UnixTime(now.time_of_day().as_nanos());
             let older = std::mem::replace(&mut applied, AppliedAccess::new(state, time));
             // Before the accounts, or a new token would be rejected as revoked.
-            security.update_revoked(|revoked| {
-                let rejects_more = applied.update_revocations(&older, revoked);
-                revoked.logins.get_or_insert_default().extend(password_logins.drain(..));
-                rejects_more
-            });
+            security.update_revoked(|revoked| applied.update_revocations(&older, revoked));
             applied.update_accounts(&older, &accounts);
             accounts.set_tokens_complete(is_complete);
             tokio::select! {

@@ -14,6 +14,7 @@ use libactor::sync::lock;
 use crate::AccessState;
 use crate::join_tokens::{self, JoinTokens};
 use crate::keyring::{KEYRING_FILE, KeyError, Keyring};
+use crate::login::Accounts;
 use crate::messages::MASTER;
 
 /// Lifetime of the certificates of nodes. Agents renew theirs daily, and masters after two thirds of it.
@@ -32,6 +33,8 @@ struct HeldKeys {
     keyring: Keyring,
     join_generation: u64,
     admission: Option<Arc<dyn Admission>>,
+    /// The passwords whose logins the master accepts in certificates.
+    accounts: Option<Arc<Accounts>>,
 }
 
 impl MasterKeys {
@@ -46,7 +49,7 @@ impl MasterKeys {
         keyring: Keyring,
     ) -> Result<Self, KeyError> {
         let join_generation = join_tokens::read_generation(&directory)?;
-        let held = Mutex::new(HeldKeys { keyring, join_generation, admission: None });
+        let held = Mutex::new(HeldKeys { keyring, join_generation, admission: None, accounts: None });
         let keys = Self { node, directory, names, held };
         keys.write(&keys.keyring(), join_generation)?;
         Ok(keys)
@@ -56,9 +59,10 @@ impl MasterKeys {
     ///
     /// # Errors
     /// A name is not valid.
-    pub fn serve(&self, admission: Arc<dyn Admission>) -> Result<(), KeyError> {
+    pub fn serve(&self, admission: Arc<dyn Admission>, accounts: Arc<Accounts>) -> Result<(), KeyError> {
         let mut held = lock(&self.held);
         held.admission = Some(admission);
+        held.accounts = Some(accounts);
         self.certify(&held)
     }
 
@@ -143,6 +147,12 @@ impl MasterKeys {
         let security = self.node.security();
         let authority = &held.keyring.authority;
         let now = self.node.clock().now();
+        for login in held.accounts.iter().flat_map(|accounts| accounts.password_logins(authority)) {
+            security.update_revoked(|revoked| {
+                revoked.logins.get_or_insert_default().insert(login);
+                false
+            });
+        }
         if let Some(admission) = &held.admission {
             security.serve_as_authority(authority.clone(), admission.clone(), CERTIFICATE_LIFETIME);
         }

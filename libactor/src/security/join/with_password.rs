@@ -5,7 +5,7 @@
 //!   authority:                          second message             certificate, proof
 //! ```
 //!
-//! The node accepts any authority for the TLS connection, and discards the certificate unless the last proof is right. The
+//! A new node accepts any authority for the TLS connection, and discards the certificate unless the last proof is right. The
 //! node's proof comes first, so that the authority sees each wrong guess and can delay the next one.
 
 use std::net::SocketAddr;
@@ -70,7 +70,8 @@ pub(super) async fn exchange(
     let failed = |error: std::io::Error| connection(address, &tls::describe(&error));
     let rejected = |problem: &str| SecurityError::Rejected(format!("{address}: {problem}"));
     let stream = TcpStream::connect(address).await.map_err(failed)?;
-    let stream = tls::connect_to_join(stream, tls::JOIN, tls::AUTHORITY_NAME, None, None).await;
+    let known = password.known_authority.as_ref().map(ToString::to_string);
+    let stream = tls::connect_to_join(stream, tls::JOIN, tls::AUTHORITY_NAME, known, None).await;
     let mut stream = stream.map_err(failed)?;
     let presented = stream.get_ref().1.peer_certificates().and_then(<[_]>::last);
     let presented = presented.ok_or_else(|| connection(address, "sent no certificate"))?;
@@ -84,6 +85,10 @@ pub(super) async fn exchange(
     let key = exchange.finish(&message).ok_or_else(|| rejected("the message of the login is malformed"))?;
     send(&mut stream, &key.proof(Side::Joining)).await?;
     let reply = receive(&mut stream, MAX_REPLY_BYTES).await?;
+    // Each referral would give an impostor a further guess.
+    if matches!(reply, JoinReply::Elsewhere(_)) {
+        return Err(connection(address, "sent an unexpected reply"));
+    }
     if matches!(reply, JoinReply::Granted { .. }) {
         let proof: Vec<u8> = receive(&mut stream, MAX_PROOF_BYTES).await?;
         if !key.accepts(Side::Authority, &proof) {

@@ -153,8 +153,7 @@ pub fn configured_masters() -> Option<client::ConfiguredCluster> {
     };
     let logins: LoginFlags = values.parse().ok()?;
     let security: AgentSecurityFlags = values.parse().ok()?;
-    // Other users cannot read the agent's state, so they must expect the less protected case.
-    let is_closed = logins.closes_all_realms() && !security.accepts_mesos(logins.insecure, true);
+    let is_closed = logins.closes_all_realms() && !security.accepts_mesos(logins.insecure);
     // The work directory may be set elsewhere, such as on the agent's command line.
     if let Ok(flags) = values.parse::<AgentFlags>() {
         masters = known_masters::with_remembered(&flags.work_dir, masters);
@@ -267,7 +266,7 @@ async fn serve(
     let cache_dir = containers.fetcher.cache_dir.as_deref();
     let _cache_dir = cache_dir.map(|path| identity::lock_directory("fetcher_cache_dir", path)).transpose()?;
     let info = ProcessInfo::new(values, flags.log.served_file("agent"));
-    let masters = detect_masters(&node, &flags, source, masters, &checkpoint, work_dir)?;
+    let masters = detect_masters(&node, &flags, source, masters, work_dir)?;
     let access = security::keep_certificate(&node, policy, work_dir, masters.native)?;
     let cluster = FollowedCluster { master: masters.any, access: access.clone() };
     let containers = PreparedContainerizer::new(containers)?;
@@ -312,12 +311,10 @@ fn detect_masters(
     flags: &AgentFlags,
     source: MasterSource,
     masters: Vec<Address>,
-    checkpoint: &OpenCheckpoint,
     work_dir: &Path,
 ) -> Result<libprocess::detect::DetectedMasters> {
     let memory = known_masters::retain(work_dir, &source.presumed(), !flags.logins.insecure);
-    let has_followed_mesos = !flags.logins.insecure && security::has_followed_mesos(checkpoint, work_dir)?;
-    let accepts_mesos = flags.security.accepts_mesos(flags.logins.insecure, has_followed_mesos);
+    let accepts_mesos = flags.security.accepts_mesos(flags.logins.insecure);
     Ok(libprocess::detect::start(node, source, masters, accepts_mesos, memory)?)
 }
 

@@ -8,8 +8,6 @@ use std::time::Duration;
 use access::audit::AuditLog;
 use access::credentials::{Credential, read_credential};
 use access::messages::AGENT;
-use agent::checkpoint::OpenCheckpoint;
-use agent::core::checkpoint::RecordKey;
 use anyhow::Result;
 use clap::Args;
 use libactor::detect::Leader;
@@ -39,8 +37,7 @@ pub struct AgentSecurityFlags {
     /// File with the secret that signs the tokens of executors (default: one in the work directory).
     #[arg(long, value_name = "FILE", alias = "executor_secret_key")]
     jwt_secret_key: Option<SecretFile>,
-    /// Also accept Apache Mesos masters, which are trusted by address alone (default: on with --insecure, and with
-    /// --credential if the agent is already registered with such masters).
+    /// Also accept Apache Mesos masters, which are trusted by address alone (default: on with --insecure).
     #[arg(long)]
     mesos_masters: Option<bool>,
     /// File with a principal and its password from the masters' --credentials; an alternative to --join_token.
@@ -50,10 +47,9 @@ pub struct AgentSecurityFlags {
 
 impl AgentSecurityFlags {
     /// Returns whether the agent may follow masters of Apache Mesos on other hosts. Anybody can pose as such a master, and
-    /// would get a digest of the password, so the password alone suffices only for an agent that `has_followed_mesos`.
-    pub fn accepts_mesos(&self, is_insecure: bool, has_followed_mesos: bool) -> bool {
-        let has_password = SecretFile::path(&self.credential).is_some();
-        self.mesos_masters.unwrap_or(is_insecure || (has_password && has_followed_mesos))
+    /// would get a digest of the password, so a password alone does not allow that.
+    pub fn accepts_mesos(&self, is_insecure: bool) -> bool {
+        self.mesos_masters.unwrap_or(is_insecure)
     }
 
     /// Reads the principal and the password of the agent.
@@ -104,15 +100,6 @@ impl AgentSecurityFlags {
             Some(NodeRole { role: AGENT.to_owned(), token, password, names, directory: Some(directory) });
         Ok(Some(keys))
     }
-}
-
-/// Reports whether an agent has registered without ever getting a certificate, as it does with masters of Apache Mesos.
-///
-/// # Errors
-/// The certificate cannot be read.
-pub fn has_followed_mesos(checkpoint: &OpenCheckpoint, work_dir: &Path) -> Result<bool> {
-    let has_registered = checkpoint.records.0.contains_key(&RecordKey::Agent);
-    Ok(has_registered && read_certificate(&security_directory(work_dir)?)?.is_none())
 }
 
 /// Age at which an agent renews its certificate. Its host can then be off for the rest of the certificate's lifetime.
@@ -191,17 +178,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn new_agent_gives_no_digest_of_its_password_to_an_unproven_master() {
+    fn agent_gives_no_digest_of_its_password_to_an_unproven_master() {
         let flags = |mesos_masters| AgentSecurityFlags {
             authenticate_http_executors: false,
             jwt_secret_key: None,
             mesos_masters,
             credential: Some("/password".parse().unwrap()),
         };
-        assert!(!flags(None).accepts_mesos(false, false));
-        assert!(flags(None).accepts_mesos(false, true));
-        assert!(flags(Some(true)).accepts_mesos(false, false));
-        assert!(!flags(Some(false)).accepts_mesos(false, true));
+        assert!(!flags(None).accepts_mesos(false));
+        assert!(flags(Some(true)).accepts_mesos(false));
     }
 
     #[test]

@@ -7,7 +7,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use access::audit::AuditLog;
-use access::login::Accounts;
 use access::login::host::host_login;
 use access::master_keys::MasterKeys;
 use access::messages::{AGENT, CLIENT, MASTER};
@@ -158,7 +157,8 @@ impl TokenAdmission {
         };
         let principal = attempt.principal.as_str();
         if role == CLIENT {
-            return admit(identity.role(), Some(principal), Some(&Accounts::password_login(principal)));
+            let login = self.policy.accounts.password_login(principal, &self.keys.keyring().authority);
+            return admit(identity.role(), Some(principal), login.as_deref());
         }
         if role != AGENT {
             return Admitted::No(format!(

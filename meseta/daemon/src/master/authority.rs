@@ -142,7 +142,7 @@ pub async fn protect(
     let audit = Arc::new(AuditLog::open(&audit_path)?);
     policy.set_audit_log(audit.clone());
     let admission = TokenAdmission::new(keys.clone(), audit, policy.clone());
-    keys.serve(Arc::new(admission.clone()))?;
+    keys.serve(Arc::new(admission.clone()), policy.accounts.clone())?;
     announce(node, &keys, &directory);
     Ok(Some(admission))
 }

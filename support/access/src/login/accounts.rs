@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
 use libactor::login::{LoginError, Password, SecretHash, Token};
+use libactor::security::Authority;
 use libactor::security::join::PasswordAttempt;
 
 use super::cram::CramKey;
@@ -57,6 +58,15 @@ struct StoredPassword {
     role: Option<Level>,
 }
 
+impl StoredPassword {
+    /// Returns an ID that changes with the secret and the role, which ends the certificates that have the old ID. Anybody can
+    /// read a certificate, so only the key of the authority must allow the test of a guess.
+    fn login_id(&self, authority: &Authority) -> String {
+        let purpose = format!("password {} {:?}", self.cram.respond(b""), self.role.map(Level::name));
+        format!("password{}", Token::derive(&authority.key(), &purpose).secret())
+    }
+}
+
 /// Login of a request.
 struct Login {
     /// Principal and password.
@@ -95,13 +105,13 @@ impl Accounts {
     }
 
     /// Returns the ID of the login in the certificate of a client that has joined with a principal's password.
-    pub fn password_login(principal: &str) -> String {
-        format!("password{}", Token::derive(b"password", principal).secret())
+    pub fn password_login(&self, principal: &str, authority: &Authority) -> Option<String> {
+        lock(&self.inner).passwords.get(principal).map(|stored| stored.login_id(authority))
     }
 
-    /// Returns those IDs for all principals. A certificate ends when its principal no longer has a password.
-    pub(crate) fn password_logins(&self) -> Vec<String> {
-        lock(&self.inner).passwords.keys().map(|principal| Self::password_login(principal)).collect()
+    /// Returns those IDs for all principals.
+    pub(crate) fn password_logins(&self, authority: &Authority) -> Vec<String> {
+        lock(&self.inner).passwords.values().map(|stored| stored.login_id(authority)).collect()
     }
 
     /// Replaces the users and the rules.

@@ -135,3 +135,20 @@ fn tokens_expire_by_the_time_of_day() {
         Err(LoginError::Expired { id: token.id().to_owned() })
     );
 }
+
+#[test]
+fn login_in_a_certificate_ends_with_the_secret_or_the_role_of_its_password() {
+    let authority = libactor::security::Authority::create(at(0)).unwrap();
+    let accounts = Accounts::default();
+    accounts.set_passwords(vec![password("spark", "old")]);
+    let issued = accounts.password_login("spark", &authority).unwrap();
+    for (current, is_valid) in [
+        (password("spark", "old"), true),
+        (password("spark", "new"), false),
+        (password("flink", "old"), false),
+        (Credential { role: Some(crate::Level::Operator), ..password("spark", "old") }, false),
+    ] {
+        accounts.set_passwords(vec![current]);
+        assert_eq!(accounts.password_logins(&authority).contains(&issued), is_valid);
+    }
+}
