@@ -146,6 +146,7 @@ impl Jobs {
             peers,
             inherited,
             bound_peers,
+            is_first_start: *self.tables.jobs[name].is_first_start,
             borrowed,
             origin,
             files,

@@ -30,6 +30,8 @@ impl Jobs {
 
     /// Records an event that the submitter of the job also learns at once.
     pub(super) fn record_adoption(&mut self, name: &JobId, event: String) {
+        // The job has existed before the recovery, so it may have data.
+        self.tables.end_first_start(name);
         self.recovery.note_adoption(name, event.clone());
         self.record_event(name, event);
     }
@@ -162,6 +164,7 @@ impl Jobs {
     fn adopt_disks(&mut self, name: &JobId, is_restored: bool) -> Option<String> {
         let mut problem = None;
         for disk in self.recovery().reported_disks(name, is_restored) {
+            self.tables.end_first_start(name);
             let holder = self.tasks(name).find(|task| task.position == disk.position && !task.awaits_disk);
             let holder = holder.filter(|task| task.agent_id == disk.agent_id).map(|task| task.id.clone());
             problem = problem.or(self.edit_volumes(|volumes| volumes.adopt_disk(name, &disk, holder)).err());

@@ -103,6 +103,7 @@ impl Jobs {
             let job = JobRecord { tag, owner: version.principal.clone(), ..JobRecord::default() };
             self.tables.jobs.insert(name.clone(), Box::new(job));
         }
+        self.tables.note_first_start(&version.spec);
         self.tables.versions.insert(VersionKey::new(name, version.number), version.clone());
         self.tables.jobs.edit(name).switch_to(&version, running.as_deref(), self.clock.now());
         self.tables.jobs.edit(name).scaled_to = scaled_to;

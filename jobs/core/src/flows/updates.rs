@@ -139,6 +139,9 @@ impl Jobs {
         let affects_decisions = version.spec.kind() == JobKind::Service
             || task.unreachable_since != old.unreachable_since
             || task.awaits_sidecars();
+        if task.ready_since.is_some() && version.spec.task.is_stateful() {
+            self.tables.end_first_start(&key.job);
+        }
         if affects_decisions {
             self.stale.insert(key.job.clone());
         }

@@ -51,6 +51,9 @@ impl TaskContext<'_> {
         all.set("MESETA_HOST_IP", &self.task.ip);
         self.add_ports(member, &mut all);
         self.add_bound_peers(&mut all);
+        if spec.service().is_some() && spec.task.is_stateful() {
+            all.set("MESETA_FIRST_START", self.is_first_start);
+        }
         if self.version.lease.is_some() {
             all.set(MODE_VARIABLE, ATTACHED);
         }

@@ -61,6 +61,8 @@ pub(crate) struct TaskContext<'a> {
     pub(crate) inherited: Vec<&'a api::jobs::SubmitterEnvironment>,
     /// The addresses of the instances of a service that volumes bind to their agents, by index.
     pub(crate) bound_peers: BTreeMap<u32, String>,
+    /// Whether no instance of the service has ever been ready with its volumes.
+    pub(crate) is_first_start: bool,
     /// The volumes of another job that the task mounts.
     pub(crate) borrowed: &'a [BorrowedVolume],
     /// Absent in an example.
@@ -172,6 +174,7 @@ pub(crate) fn example(spec: &JobSpec) -> Operation {
         peers: None,
         inherited: Vec::new(),
         bound_peers: BTreeMap::new(),
+        is_first_start: false,
         borrowed: &[],
         origin: None,
         files: None,

@@ -222,6 +222,10 @@ pub struct JobRecord {
     /// The hash of what the last failed launch has needed, if that had worked before. A new leader may lack that history.
     #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
     pub(crate) proven_need: HintSince<5, u64>,
+    /// Services with volumes of their own: set until an instance has been ready. A record without this hint counts as one of a
+    /// service that has data.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    pub(crate) is_first_start: HintSince<8, bool>,
     /// The results of the tasks or runs so far.
     #[serde(skip_serializing_if = "is_default")]
     pub tally: Sparse<Tally>,

@@ -54,6 +54,54 @@ fn instances_with_volumes_learn_the_addresses_of_their_peers() {
     assert_eq!(variable(&cluster.launched[3], "MESETA_PEER_2"), addresses[2]);
 }
 
+fn first_start(cluster: &ModelCluster) -> String {
+    cluster.census(|task| variable(task, "MESETA_FIRST_START"))
+}
+
+#[test]
+fn first_start_lasts_until_an_instance_has_been_ready() {
+    let cluster = &mut ModelCluster::new(1);
+    let healthy = format!("{DATABASE};ports=[{{}}];readiness={{}}");
+    let sick = healthy.replace("'db'", "'sick'");
+    cluster.submit("db", "service", &sick, 3);
+    cluster.report(&cluster.first_task(), TaskState::Failed, |_| {});
+    cluster.run(5);
+    assert_eq!(cluster.launched.len(), 2);
+    assert_eq!(first_start(cluster), "true");
+
+    cluster.fail_over();
+    cluster.submit("db", "service", &healthy, 10);
+    assert_eq!(cluster.census(command), "db");
+    assert_eq!(first_start(cluster), "true");
+
+    cluster.fail_over();
+    cluster.submit("db", "service", &sick, 10);
+    assert_eq!(cluster.census(command), "sick");
+    assert_eq!(first_start(cluster), "false");
+}
+
+#[test]
+fn replacement_of_a_lost_volume_is_no_first_start() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.submit("db", "service", DATABASE, 15);
+    let agent = cluster.launched[0].agent_id.clone();
+    cluster.report(&cluster.first_task(), TaskState::GoneByOperator, |_| {});
+    cluster.agents.remove(&agent);
+    cluster.fates.insert(agent, TaskState::GoneByOperator);
+    cluster.run(60);
+    cluster.jobs.replace_lost_volumes(&id("db"), Requester::SCHEDULER).unwrap();
+    cluster.run(5);
+    assert_eq!(first_start(cluster), "false");
+}
+
+#[test]
+fn service_has_its_first_start_when_it_gets_volumes() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("db", "service", "command='db'", 5);
+    cluster.submit("db", "service", DATABASE, 15);
+    assert_eq!(first_start(cluster), "true");
+}
+
 #[test]
 fn list_of_peers_is_limited() {
     let cluster = &mut ModelCluster::new(3);

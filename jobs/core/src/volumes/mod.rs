@@ -9,12 +9,14 @@
 //! | `named`, `borrowing` | volumes that several jobs mount |
 //! | `disks` | network disks, which follow their instances |
 //! | `inventory`, `orders` | the list of volumes, and their growth and removal by users |
+//! | `first_start` | whether a service may start with empty volumes |
 //! | `lost` | volumes on agents that have left |
 //! | `backups`, `replacement` | the schedule and the results of backups; new volumes for a move or a restore |
 
 mod backups;
 mod borrowing;
 mod disks;
+mod first_start;
 mod inventory;
 mod lost;
 mod named;
