@@ -62,7 +62,7 @@ nightly)
     programs docker-registry skopeo newuidmap:uidmap slirp4netns
     # Interactive jobs.
     programs tmux ssh:openssh-client rsync
-    programs javac:default-jdk-headless c++:g++ curl
+    programs javac:default-jdk-headless mvn:maven c++:g++ curl
     programs rpmbuild:rpm dpkg-deb:dpkg shellcheck systemctl:systemd linux.uml:user-mode-linux insmod:kmod
     programs mkfs.xfs:xfsprogs mkfs.ext4:e2fsprogs nft:nftables
     need busybox-static is_static /bin/busybox

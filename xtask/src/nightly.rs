@@ -207,6 +207,7 @@ fn programs() -> Result<(), TaskError> {
         "dcos",
         "compose",
         "recipes",
+        "java-recipes",
         "research",
         "actionlint",
         "macos-toolchain",

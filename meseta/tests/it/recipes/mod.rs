@@ -1,5 +1,6 @@
 //! The job files in `examples/recipes/`, with the real programs.
 
+mod java;
 mod site;
 
 use std::fs;
@@ -11,8 +12,9 @@ use serde_json::Value;
 use crate::support::{Meseta, installed_client, start_master};
 use site::{LOOPBACK_SUBNET, PRIVATE_SUBNET, RecipeSite};
 
-/// The recipes that have a test in this file.
-const TESTED: [&str; 5] = ["dask", "opensearch", "postgresql", "ray", "spark"];
+/// The recipes that have a nightly test.
+const TESTED: [&str; 9] =
+    ["cassandra", "dask", "hadoop", "kafka", "opensearch", "postgresql", "ray", "spark", "storm"];
 
 /// Runs a recipe's example. The first attempt then waits, so that the test can kill an agent in the middle of the job.
 const INTERRUPTED_PROGRAM: &str = r#"
@@ -28,7 +30,7 @@ fn recipes() -> PathBuf {
 }
 
 #[test]
-fn every_recipe_is_accepted_and_says_if_it_was_never_run() {
+fn every_recipe_is_accepted_and_has_a_nightly_test() {
     let directory = tempfile::tempdir().unwrap();
     let (_master, address) = start_master(directory.path());
     let run = |words: &[&str]| {
@@ -37,29 +39,32 @@ fn every_recipe_is_accepted_and_says_if_it_was_never_run() {
         stdout.join("\n")
     };
     let manual = fs::read_to_string(recipes().join("../../docs/services/recipes.md")).unwrap();
-    let paths: Vec<_> = fs::read_dir(recipes()).unwrap().map(|entry| entry.unwrap().path()).collect();
-    assert!(paths.len() >= TESTED.len());
-    for path in paths {
-        let name = path.file_stem().unwrap().to_str().unwrap();
-        let has_warning = fs::read_to_string(&path).unwrap().starts_with("# This recipe has never been run");
-        assert_ne!(has_warning, TESTED.contains(&name), "{name}");
+    let mut paths: Vec<_> = fs::read_dir(recipes()).unwrap().map(|entry| entry.unwrap().path()).collect();
+    paths.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
+    paths.sort();
+    let names: Vec<_> = paths.iter().map(|path| path.file_stem().unwrap().to_str().unwrap()).collect();
+    assert_eq!(names, TESTED);
+    for (name, path) in names.into_iter().zip(&paths) {
         assert!(manual.contains(&format!("recipes/{name}.toml")), "the manual does not list {name}");
+        if fs::read_to_string(path).unwrap().contains("\n[jobs.") {
+            run(&["up", "--no-wait", path.to_str().unwrap()]);
+            continue;
+        }
         assert_eq!(run(&["submit", path.to_str().unwrap()]), name);
 
         let job: Value = serde_json::from_str(&run(&["status", name, "-o", "json"])).unwrap();
-        let command = &job["spec"]["command"];
-        let script = command.as_str().or(command[2].as_str()).unwrap();
+        let script = job["spec"]["command"].as_str().unwrap();
         assert!(Command::new("sh").args(["-n", "-c", script]).status().unwrap().success(), "{name}");
     }
 }
 
 #[test]
-fn postgresql_does_not_start_empty_while_its_standby_is_unreachable() {
+fn postgresql_starts_empty_only_at_its_first_start() {
     let directory = tempfile::tempdir().unwrap();
     let recipe = fs::read_to_string(recipes().join("postgresql.toml")).unwrap();
     let script = recipe.split("'''").nth(1).unwrap();
     let stubs = "PREFIX=/none PORT_SQL=1 PGUSER=postgres MESETA_INDEX=0
-        pg_isready() { false; }
+        pg_basebackup() { false; }
         initdb() { echo created; false; }";
     let creates_database = |variables: &str| {
         let program = format!("{stubs}\n{variables}\n{script}");
@@ -67,9 +72,10 @@ fn postgresql_does_not_start_empty_while_its_standby_is_unreachable() {
             Command::new("sh").arg("-c").arg(program).current_dir(directory.path()).output().unwrap();
         output.stdout.starts_with(b"created")
     };
-    assert!(creates_database(""));
-    assert!(!creates_database("MESETA_PEER_1=standby"));
-    assert!(creates_database("MESETA_PEER_1=standby START_EMPTY=yes"));
+    assert!(creates_database("MESETA_FIRST_START=true"));
+    assert!(creates_database("MESETA_FIRST_START=true MESETA_PEER_1=standby"));
+    assert!(!creates_database("MESETA_FIRST_START=false"));
+    assert!(!creates_database("MESETA_FIRST_START=false MESETA_PEER_1=standby"));
 }
 
 /// Runs the example of a gang, kills the host of a rank, and expects a second run on the remaining hosts.

@@ -28,6 +28,8 @@ pub(super) struct RecipeSite {
     hosts: Vec<String>,
     daemons: BTreeMap<String, Meseta>,
     directory: TempDir,
+    /// The login with which commands run. Without one, they run as the administrator.
+    token: Option<String>,
     /// A lock that lets only one recipe run at a time, because each one fills a small machine.
     _turn: File,
 }
@@ -46,10 +48,14 @@ fn text_of(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).trim().to_owned()
 }
 
-fn kill_processes(host: &str) -> bool {
-    let script = r#"while pids=$(ip netns pids "$0") && [ -n "$pids" ]; do kill -9 $pids || true; done"#;
+/// Kills the processes of a host. A task with a network of its own is recognized by the work directory in its environment.
+fn kill_processes(host: &str, root: &Path) -> bool {
+    let script = r#"
+        list() { ip netns pids "$0"; grep -lsF "MESOS_SANDBOX=$1/" /proc/[0-9]*/environ | cut -d/ -f3; }
+        while pids=$(list "$1") && [ -n "$pids" ]; do kill -9 $pids || true; done"#;
     Command::new("sh")
         .args(["-c", script, &namespace(host)])
+        .arg(root.join(host))
         .output()
         .is_ok_and(|output| output.status.success())
 }
@@ -64,6 +70,7 @@ impl RecipeSite {
             hosts: Vec::new(),
             daemons: BTreeMap::new(),
             directory: tempfile::tempdir().unwrap(),
+            token: None,
             _turn: turn,
         };
         fs::set_permissions(site.path(), Permissions::from_mode(0o755)).unwrap();
@@ -111,9 +118,10 @@ impl RecipeSite {
         let words = if host == master {
             "master --agent_ping_timeout=5secs".to_owned()
         } else {
+            self.run(&format!("ip link set v{host} up"));
             format!(
                 "agent --master={master}:5050 --join_token={root}/{master}/security/agent_token \
-                 --resources=cpus:2;mem:4096;disk:20000 --gc_disk_headroom=0 --isolation=auto,-cgroups/cpuset"
+                 --resources=cpus:8;mem:16384;disk:40000 --gc_disk_headroom=0 --isolation=auto,-cgroups/cpuset"
             )
         };
         let mut command = command_on(host);
@@ -125,10 +133,21 @@ impl RecipeSite {
         self.daemons.insert(host.to_owned(), daemon);
     }
 
-    /// Kills an agent and all of its tasks with SIGKILL.
+    /// Cuts a host off, so that its connections get no answer, and kills its agent and all tasks with SIGKILL.
     pub(super) fn crash(&mut self, host: &str) {
+        self.run(&format!("ip link set v{host} down"));
         drop(self.daemons.remove(host).unwrap());
-        assert!(kill_processes(host));
+        assert!(kill_processes(host, self.path()));
+    }
+
+    /// Adds a user with the account `nobody`, and returns the token.
+    pub(super) fn add_user(&self, name: &str) -> String {
+        self.run(&format!("env -u MESETA_TOKEN meseta auth user add {name} --account=nobody"))
+    }
+
+    /// Runs all further commands as a new user, whose jobs belong to a personal team.
+    pub(super) fn log_in(&mut self, name: &str) {
+        self.token = Some(self.add_user(name));
     }
 
     fn shell(&self, script: &str) -> Output {
@@ -137,13 +156,16 @@ impl RecipeSite {
             .args(["timeout", &STEP_TIMEOUT.as_secs().to_string(), "sh", "-ec", script])
             .env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").unwrap()))
             .env("MESOS_MASTER", format!("{}:5050", self.master))
+            .envs(self.token.iter().map(|token| ("MESETA_TOKEN", token)))
             .current_dir(self.path())
             .output()
             .unwrap()
     }
 
     fn diagnosis(&self) -> String {
-        text_of(&self.shell(&format!("meseta status {0}; meseta logs --all -n 30 {0}", self.recipe)))
+        let script =
+            format!("set +e; meseta job list; meseta status {0}; meseta logs --all -n 30 {0}", self.recipe);
+        text_of(&self.shell(&script))
     }
 
     /// Runs a shell command on the master's host, and returns its standard output.
@@ -159,7 +181,7 @@ impl RecipeSite {
     pub(super) fn wait_until(&self, description: &str, condition: impl Fn() -> bool) {
         let start = Instant::now();
         while !condition() {
-            let has_hope = start.elapsed() < STEP_TIMEOUT && self.status()["state"] != "failed";
+            let has_hope = start.elapsed() < STEP_TIMEOUT && self.status_of(self.recipe)["state"] != "failed";
             assert!(has_hope, "{description}\n{}", self.diagnosis());
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -189,13 +211,13 @@ impl RecipeSite {
         ));
     }
 
-    fn status(&self) -> Value {
-        serde_json::from_str(&self.run(&format!("meseta status {} -o json", self.recipe))).unwrap()
+    pub(super) fn status_of(&self, job: &str) -> Value {
+        serde_json::from_str(&self.run(&format!("meseta status {job} -o json"))).unwrap()
     }
 
     /// Returns the task of an instance or a rank that has started last.
     pub(super) fn task_of(&self, index: u32) -> Value {
-        let status = self.status();
+        let status = self.status_of(self.recipe);
         let tasks = status["tasks"].as_array().unwrap().iter().filter(|task| task["index"] == index);
         tasks.max_by_key(|task| task["started_at"].as_f64().map(Duration::from_secs_f64)).unwrap().clone()
     }
@@ -220,7 +242,7 @@ impl Drop for RecipeSite {
         }
         self.daemons.clear();
         for host in &self.hosts {
-            kill_processes(host);
+            kill_processes(host, self.directory.path());
             Command::new("ip").args(["netns", "del", &namespace(host)]).status().ok();
         }
     }

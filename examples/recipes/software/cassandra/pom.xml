@@ -1,0 +1,20 @@
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <parent>
+    <groupId>meseta.recipes</groupId>
+    <artifactId>software</artifactId>
+    <version>1</version>
+  </parent>
+  <artifactId>cassandra</artifactId>
+  <packaging>pom</packaging>
+  <properties>
+    <cassandra.version>5.0.9</cassandra.version>
+  </properties>
+  <dependencies>
+    <dependency>
+      <groupId>org.apache.cassandra</groupId>
+      <artifactId>cassandra-all</artifactId>
+      <version>${cassandra.version}</version>
+    </dependency>
+  </dependencies>
+</project>
