@@ -209,6 +209,7 @@ fn programs() -> Result<(), TaskError> {
         "dcos",
         "compose",
         "recipes",
+        "java-recipes",
         "research",
         "actionlint",
         "macos-toolchain",
