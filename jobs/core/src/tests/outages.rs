@@ -316,7 +316,7 @@ fn host_with_an_overdue_step_is_used_last() {
 fn slow_start_is_explained_with_the_step_that_hangs_on_its_host() {
     let cluster = &mut ModelCluster::new(1);
     cluster.pulls_hang = true;
-    cluster.submit("slow", "batch", SHORT, 5);
+    cluster.submit("slow", "batch", "command='x'", 5);
     assert_eq!(cluster.jobs.explainer().explain(&id("slow")), "");
     cluster.run(20);
     cluster.assert_explains("slow", "has been starting on a0 since");
