@@ -144,9 +144,13 @@ fn shape(options: &GivenOptions) -> Result<StepShape> {
 
 /// Returns the memory of the step. Zero stands for all memory of the job, without occupying it.
 fn memory(options: &GivenOptions) -> Result<Option<StepMemory>> {
-    let per_node = options.read(OptionKey::Memory, parse_megabytes)?.filter(|megabytes| *megabytes > 0);
-    let per_cpu = options.read(OptionKey::MemoryPerCpu, parse_megabytes)?.filter(|megabytes| *megabytes > 0);
-    Ok(per_node.map(StepMemory::PerNode).or(per_cpu.map(StepMemory::PerCpu)))
+    let key = options.memory_key();
+    let megabytes = options.read(key, parse_megabytes)?.filter(|megabytes| *megabytes > 0);
+    Ok(match key {
+        OptionKey::Memory => megabytes.map(StepMemory::PerNode),
+        OptionKey::MemoryPerCpu => megabytes.map(StepMemory::PerCpu),
+        _ => None,
+    })
 }
 
 fn parse_route(text: &str) -> Result<StreamRoute> {

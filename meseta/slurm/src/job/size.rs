@@ -205,10 +205,9 @@ impl SlurmJob {
     }
 
     fn set_memory(&mut self, options: &GivenOptions, cpus: u32) -> Result<()> {
-        let given: Vec<OptionKey> =
-            MEMORY_KEYS.into_iter().filter(|key| options.text(*key).is_some()).collect();
-        let key = options.last_of(&given).unwrap_or(OptionKey::Memory);
-        for word in options.to_words(|other| other != key && given.contains(&other)) {
+        let key = options.memory_key();
+        let is_given = |other| MEMORY_KEYS.contains(&other) && options.text(other).is_some();
+        for word in options.to_words(|other| other != key && is_given(other)) {
             self.warnings.push(format!("{word} has no effect: another option for memory takes precedence"));
         }
         let Some(megabytes) = options.read(key, parse_megabytes)? else { return Ok(()) };

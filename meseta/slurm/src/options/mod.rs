@@ -198,13 +198,17 @@ impl GivenOptions {
 
     /// Adds the options of a source with a higher precedence.
     pub(crate) fn overridden_by(mut self, later: Self) -> Self {
-        let sets_memory = MEMORY_KEYS.into_iter().any(|key| later.text(key).is_some());
-        let is_replaced = |key| later.has(key) || (sets_memory && MEMORY_KEYS.contains(&key));
-        self.occurrences.retain(|earlier| !is_replaced(earlier.key));
+        self.occurrences.retain(|earlier| !later.has(earlier.key));
         self.occurrences.extend(later.occurrences);
         self.operands = later.operands;
         self.warnings.extend(later.warnings);
         self
+    }
+
+    /// Returns the option for memory that takes precedence.
+    pub(crate) fn memory_key(&self) -> OptionKey {
+        let given = Vec::from_iter(MEMORY_KEYS.into_iter().filter(|key| self.text(*key).is_some()));
+        self.last_of(&given).unwrap_or(OptionKey::Memory)
     }
 
     /// Requests one task on each node, if a script has removed its job's number of tasks and no option replaces that.

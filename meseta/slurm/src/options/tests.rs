@@ -113,3 +113,12 @@ fn sizes_of_a_job_are_options_of_a_step_only_after_a_change() {
         assert_eq!(shown(&options), expected, "{present}");
     }
 }
+
+#[test]
+fn scancel_asks_first_if_its_variable_is_any_positive_word() {
+    for (value, expected) in [("true", true), ("T", true), ("1", true), ("false", false), ("0", false)] {
+        let variable = |name: &str| (name == "SCANCEL_INTERACTIVE").then(|| value.to_owned());
+        let options = GivenOptions::from_variables(Scancel, variable).unwrap();
+        assert_eq!(shown(&options).contains("--interactive"), expected, "{value}");
+    }
+}

@@ -100,8 +100,12 @@ impl GivenOptions {
                 let Some((value, name)) = names.find_map(|name| Some((variable(&name)?, name))) else {
                     continue;
                 };
+                // Only the commands that create jobs are strict about the words that turn an option on.
+                let definition = find_long(command, &format!("--{option}"))?;
+                let is_lenient = !command.creates_jobs() && matches!(definition.argument(), Argument::None);
+                let value = if is_lenient && parse_switch(&value).is_none() { "1".to_owned() } else { value };
                 if !describes_job(&name, &value) {
-                    options.add_variable(find_long(command, &format!("--{option}"))?, &name, &value)?;
+                    options.add_variable(definition, &name, &value)?;
                 }
             }
         }
