@@ -95,6 +95,16 @@ fn replacement_of_a_lost_volume_is_no_first_start() {
 }
 
 #[test]
+fn service_that_is_submitted_during_its_removal_starts_over() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("db", "service", DATABASE, 15);
+    cluster.jobs.remove(&id("db"));
+    cluster.submit("db", "service", DATABASE, 60);
+    assert_eq!(cluster.launched.len(), 2);
+    assert_eq!(first_start(cluster), "true");
+}
+
+#[test]
 fn service_has_its_first_start_when_it_gets_volumes() {
     let cluster = &mut ModelCluster::new(1);
     cluster.submit("db", "service", "command='db'", 5);

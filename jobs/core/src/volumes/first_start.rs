@@ -12,10 +12,10 @@ impl Tables {
             return;
         }
         let name = &spec.name;
-        if self.volumes.keys_of(name).is_empty()
-            && self.disks.keys_of(name).is_empty()
-            && !self.versions.of(name).any(|(_, version)| version.spec.task.is_stateful())
-        {
+        // The versions of a job that is being removed remain until its tasks have stopped.
+        let had_volumes = !self.jobs[name].purge
+            && self.versions.of(name).any(|(_, version)| version.spec.task.is_stateful());
+        if self.volumes.keys_of(name).is_empty() && self.disks.keys_of(name).is_empty() && !had_volumes {
             *self.jobs.edit(name).is_first_start = true;
         }
     }
