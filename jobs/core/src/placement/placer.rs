@@ -304,7 +304,7 @@ impl Placer {
         if sites.fleet.is_absent(host) {
             return Ok(());
         }
-        let required = || *self.required_protocol.get_or_init(|| self.version.spec.required_protocol());
+        let required = || *self.required_protocol.get_or_init(|| self.version.required_protocol());
         if host.capacity.protocol < protocol::version::PROTOCOL && host.capacity.protocol < required() {
             return Err(Obstacle::OlderRelease);
         }

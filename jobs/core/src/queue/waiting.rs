@@ -50,7 +50,8 @@ pub(super) struct Shape {
 }
 
 impl Shape {
-    fn of(spec: &JobSpec, sites: &Sites<'_>) -> Self {
+    fn of(version: &JobVersion, sites: &Sites<'_>) -> Self {
+        let spec = &version.spec;
         let size = size_of_task(spec);
         let is_unique = spec.is_on_every_agent()
             || spec.task.is_bound()
@@ -75,7 +76,7 @@ impl Shape {
             closed_partitions: sites.closed_partitions(spec),
             is_whole_agent: spec.placement.queue.exclusive,
             shunned: Vec::new(),
-            protocol: spec.required_protocol(),
+            protocol: version.required_protocol(),
             needs_meseta_agent: spec.needs_meseta_agent(),
             network_team: spec.task.joins_cluster_network().then(|| spec.name.team()),
             job: is_unique.then(|| spec.name.clone()),
@@ -254,7 +255,7 @@ impl QueueView<'_> {
     fn demand_without(&self, shunned: Vec<AgentId>, wanted: Wanted, current: &JobSpec) -> Demand {
         let name = &current.name;
         let tenure = Tenure::of(current, wanted.version.is_pool());
-        let mut shape = Shape::of(&wanted.version.spec, &self.sites);
+        let mut shape = Shape::of(&wanted.version, &self.sites);
         shape.shunned = shunned;
         if !self.sites.faults.barred_agents(name).is_empty() {
             shape.job = Some(name.clone());

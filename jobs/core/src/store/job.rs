@@ -15,6 +15,9 @@ use serde::{Deserialize, Serialize};
 
 use super::causes::StopCause;
 
+/// The first protocol version whose agents apply the group that a submitter has chosen.
+const PRIMARY_GROUP_PROTOCOL: u32 = 13;
+
 /// The API through which a job was submitted, with the JSON that it shows for the job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JobOrigin {
@@ -100,6 +103,12 @@ pub struct JobVersion {
 }
 
 impl JobVersion {
+    /// Returns the oldest protocol version of an agent that runs the tasks of this version correctly.
+    pub(crate) fn required_protocol(&self) -> u32 {
+        let has_group = self.environment.as_ref().is_some_and(|environment| environment.group.is_some());
+        self.spec.required_protocol().max(if has_group { PRIMARY_GROUP_PROTOCOL } else { 0 })
+    }
+
     /// Returns the secrets and the services that the job's files name. Parses their templates only once.
     pub(crate) fn file_needs(&self) -> &Arc<TemplateNeeds> {
         self.parsed_needs.get_or_init(|| Arc::new(self.spec.task.file_needs()))
