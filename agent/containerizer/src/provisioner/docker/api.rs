@@ -137,6 +137,16 @@ pub(super) struct DockerMount {
     pub(super) target: String,
     pub(super) read_only: bool,
     pub(super) volume_options: Option<VolumeOptions>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) bind_options: Option<BindOptions>,
+}
+
+/// The options of a [`DockerMount`] with a path of the host.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct BindOptions {
+    /// Whether the daemon creates a missing source. Daemons before Docker 23 ignore this.
+    pub(super) create_mountpoint: bool,
 }
 
 /// The origin of the files of a [`DockerMount`].

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use protocol::container::{BRIDGE_NETWORK, is_privileged_parameter};
+use protocol::container::{BRIDGE_NETWORK, is_privileged_parameter, is_time_zone_volume};
 use protocol::gpus::NVIDIA_DEVICES;
 use protocol::wire::v1::capability_info::Capability;
 use protocol::wire::v1::linux_info::IpcMode;
@@ -13,8 +13,8 @@ use protocol::{Carried, ContainerId, Limit, ResourceLimits, Resources};
 use serde::{Deserialize, Serialize};
 
 use super::api::{
-    CreateRequest, DockerLimits, DockerMount, DriverConfig, Empty, HostConfig, MountKind, PortBinding,
-    VolumeOptions,
+    BindOptions, CreateRequest, DockerLimits, DockerMount, DriverConfig, Empty, HostConfig, MountKind,
+    PortBinding, VolumeOptions,
 };
 use super::daemon::{AGENT_LABEL, DockerDaemon, address, container_name};
 use super::daemon_paths::DaemonPaths;
@@ -163,6 +163,7 @@ impl DockerContainer {
             target: target.to_string_lossy().into_owned(),
             read_only: volume.mode() == Mode::Ro,
             volume_options: Some(VolumeOptions { driver_config }),
+            bind_options: None,
         });
         true
     }
@@ -178,7 +179,10 @@ impl DockerContainer {
         let has_propagation = of_source.is_some_and(|source| source.mount_propagation.is_some());
         let is_plain = |path: &&std::path::Path| path.is_absolute() && path.iter().all(|part| part != "..");
         let Some(path) = requested_host_path(volume).filter(is_plain) else { return Ok(false) };
-        if has_propagation || !DaemonPaths::read(&self.daemon.client.socket)?.differ_at_root() {
+        if has_propagation
+            || is_time_zone_volume(volume)
+            || !DaemonPaths::read(&self.daemon.client.socket)?.differ_at_root()
+        {
             return Ok(false);
         }
         self.body.host_config.mounts.get_or_insert_default().push(DockerMount {
@@ -187,6 +191,8 @@ impl DockerContainer {
             target: target.to_string_lossy().into_owned(),
             read_only: volume.mode() == Mode::Ro,
             volume_options: None,
+            // Source: Mesos, whose 'docker run -v' creates a missing directory.
+            bind_options: Some(BindOptions { create_mountpoint: true }),
         });
         Ok(true)
     }
@@ -287,6 +293,7 @@ impl DockerContainer {
                     target,
                     read_only: mount.read_only,
                     volume_options: None,
+                    bind_options: None,
                 });
             } else if target == "/dev/shm" {
                 host.shm_size =
