@@ -41,6 +41,20 @@ stage_binary() {
     chmod "$1" "$3"
 }
 
+# stage_mesos_units DIRECTORY: adds copies of the services that have the names of Mesos, and read its settings instead of
+# /etc/meseta. As in Mesos, their master founds a cluster at its first start.
+stage_mesos_units() {
+    local unit
+    install -d -m 755 "$1"
+    for unit in master:master agent:slave tasks:tasks; do
+        sed -E -e 's/meseta-(master|tasks)\.service/mesos-\1.service/g; s/meseta-agent\.service/mesos-slave.service/g' \
+            -e 's|/usr/bin/meseta master|/usr/lib/meseta/bin/mesos-master|; s|/usr/bin/meseta agent|/usr/lib/meseta/bin/mesos-slave|' \
+            -e '/MESOS_REQUIRE_INIT|^# A master that has lost its disk/d' \
+            -e 's|^\[Service\]$|&\nEnvironment=MESOS_CONFIG=/dev/null|' \
+            "$packaging/systemd/meseta-${unit%:*}.service" | install -m 644 /dev/stdin "$1/mesos-${unit#*:}.service"
+    done
+}
+
 # stage_libmesos DIRECTORY: adds the library for Java frameworks.
 stage_libmesos() {
     [ -e "$libmesos" ] || fail "$libmesos does not exist; build it with 'cargo build --release -p meseta-libmesos'"
@@ -72,7 +86,7 @@ stage_package() {
     install -D -m 644 -t "$root/$1" "$packaging"/systemd/*.service
     # Neither shells, systemd nor the dynamic linker search this directory, so an installed Apache Mesos is not affected.
     stage_libmesos "$root/usr/lib/meseta"
-    install -D -m 644 -t "$root/usr/lib/meseta/systemd" "$packaging"/mesos/*.service
+    stage_mesos_units "$root/usr/lib/meseta/systemd"
     mkdir "$root/usr/lib/meseta/bin"
     for command in master agent slave local execute resolve; do
         ln -s ../../../bin/meseta "$root/usr/lib/meseta/bin/mesos-$command"

@@ -31,6 +31,12 @@ fi
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload
     systemctl try-restart meseta-master.service meseta-agent.service
+    # The services of Apache Mesos have the same names.
+    for unit in mesos-master mesos-slave; do
+        if [ "$(readlink "/etc/systemd/system/$unit.service")" = "/usr/lib/meseta/systemd/$unit.service" ]; then
+            systemctl try-restart "$unit.service"
+        fi
+    done
 fi
 
 %preun
@@ -38,6 +44,13 @@ fi
 if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
     systemctl disable --now meseta-agent.service meseta-master.service
     systemctl stop meseta-tasks.service
+    # The services of Apache Mesos have the same names.
+    for unit in mesos-slave mesos-master mesos-tasks; do
+        if [ "$(readlink "/etc/systemd/system/$unit.service")" = "/usr/lib/meseta/systemd/$unit.service" ]; then
+            systemctl stop "$unit.service"
+            systemctl disable "$unit.service"
+        fi
+    done
 fi
 
 %files
