@@ -29,7 +29,8 @@ pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// | 11 | `SubmitterEnvironment::group` |
 /// | 12 | `EnvironmentReference::group` |
 /// | 13 | `LaunchPlan::primary_group` |
-pub const PROTOCOL: u32 = 13;
+/// | 14 | `JobRecord::is_first_start` |
+pub const PROTOCOL: u32 = 14;
 
 /// The protocol version of the oldest release that can be in one cluster with this program.
 pub const OLDEST_PROTOCOL: u32 = 1;
