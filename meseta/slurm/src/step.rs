@@ -146,7 +146,11 @@ fn shape(options: &GivenOptions) -> Result<StepShape> {
 fn memory(options: &GivenOptions) -> Result<Option<StepMemory>> {
     let per_node = options.read(OptionKey::Memory, parse_megabytes)?.filter(|megabytes| *megabytes > 0);
     let per_cpu = options.read(OptionKey::MemoryPerCpu, parse_megabytes)?.filter(|megabytes| *megabytes > 0);
-    Ok(per_node.map(StepMemory::PerNode).or(per_cpu.map(StepMemory::PerCpu)))
+    // An option overrides the variable for the other unit.
+    Ok(match options.last_of(&[OptionKey::Memory, OptionKey::MemoryPerCpu]) {
+        Some(OptionKey::MemoryPerCpu) => per_cpu.map(StepMemory::PerCpu),
+        _ => per_node.map(StepMemory::PerNode),
+    })
 }
 
 fn parse_route(text: &str) -> Result<StreamRoute> {

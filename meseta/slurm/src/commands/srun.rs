@@ -13,7 +13,7 @@ use super::selection::parse_job;
 use crate::ForegroundJob;
 use crate::invocation::{Invocation, print, variable};
 use crate::job::{SlurmJob, current_directory, propagated_limits};
-use crate::options::OptionKey;
+use crate::options::{MEMORY_KEYS, OptionKey};
 use crate::step::{self, OF_STEP_ONLY, OF_STEP_OR_JOB};
 
 /// Starts `srun` in a container, whatever PATH the user has.
@@ -84,7 +84,10 @@ fn enter(call: &Invocation<'_>, job: &JobSelector) -> Result<ExitCode> {
     // Otherwise, the paths of this host mean nothing in the container.
     let shares_files = details.spec.task.is_shared() && details.spec.task.image.is_none();
     let mut words = ["/bin/sh", "-c", INNER_SRUN, "srun"].map(str::to_owned).to_vec();
-    words.extend(options.to_words(is_of_step));
+    // One command line cannot have two sizes of memory, as a variable and an option can.
+    let memory = options.last_of(&MEMORY_KEYS);
+    let is_overridden = |key| MEMORY_KEYS.contains(&key) && Some(key) != memory;
+    words.extend(options.to_words(|key| is_of_step(key) && !is_overridden(key)));
     if shares_files {
         let directory = match options.text(OptionKey::Directory) {
             Some(given) => std::path::absolute(given)?.display().to_string(),

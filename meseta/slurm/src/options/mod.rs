@@ -198,9 +198,7 @@ impl GivenOptions {
 
     /// Adds the options of a source with a higher precedence.
     pub(crate) fn overridden_by(mut self, later: Self) -> Self {
-        let sets_memory = MEMORY_KEYS.into_iter().any(|key| later.text(key).is_some());
-        let is_replaced = |key| later.has(key) || (sets_memory && MEMORY_KEYS.contains(&key));
-        self.occurrences.retain(|earlier| !is_replaced(earlier.key));
+        self.occurrences.retain(|earlier| !later.has(earlier.key));
         self.occurrences.extend(later.occurrences);
         self.operands = later.operands;
         self.warnings.extend(later.warnings);
