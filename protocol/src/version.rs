@@ -24,7 +24,8 @@ pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// | 6 | `account` in the input of the fetcher |
 /// | 7 | `AccountEntry::home` |
 /// | 8 | `ClusterUpdate::impaired_hosts` |
-pub const PROTOCOL: u32 = 8;
+/// | 9 | `JobRecord::is_first_start` |
+pub const PROTOCOL: u32 = 9;
 
 /// The protocol version of the oldest release that can be in one cluster with this program.
 pub const OLDEST_PROTOCOL: u32 = 1;

@@ -225,7 +225,7 @@ pub struct JobRecord {
     /// Services with volumes of their own: set until an instance has been ready. A record without this hint counts as one of a
     /// service that has data.
     #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub(crate) is_first_start: HintSince<8, bool>,
+    pub(crate) is_first_start: HintSince<9, bool>,
     /// The results of the tasks or runs so far.
     #[serde(skip_serializing_if = "is_default")]
     pub tally: Sparse<Tally>,
