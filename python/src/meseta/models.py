@@ -3418,7 +3418,7 @@ class NodeReport(Model):
     """The agent's partitions, including `all`."""
 
     reason: str | None = None
-    """Why the agent accepts no tasks."""
+    """Why the agent accepts no tasks, or which step hangs on an agent that still accepts them."""
 
     reason_since: float | None = None
     """The time since which that reason has applied."""
