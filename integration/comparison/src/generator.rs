@@ -220,24 +220,27 @@ impl JobGenerator<'_> {
             }
         }
         fields["env"] = environment(&program);
-        merge(&mut fields, &self.batch_tuning());
+        merge(&mut fields, &self.batch_tuning(&features));
         DrawnJob { program, features, size, fields, ..DrawnJob::default() }
     }
 
     /// Draws settings that change when a batch task starts or stops, but not its result.
-    fn batch_tuning(&mut self) -> Value {
-        self.some_of([
+    fn batch_tuning(&mut self, features: &BTreeSet<JobFeature>) -> Value {
+        let mut choices = vec![
             json!({ "priority": 5 }),
             json!({ "kill_grace": "5s" }),
             json!({ "resources": { "disk": "10MB" } }),
-            json!({ "restart": { "delay": "4s", "factor": 1, "max_delay": "4s" } }),
             json!({ "labels": { "kind": "drawn" }, "queue": { "comment": "drawn" } }),
-        ])
+        ];
+        if features.contains(&Retries) {
+            choices.push(json!({ "restart": { "delay": "4s", "factor": 1, "max_delay": "4s" } }));
+        }
+        self.some_of(choices)
     }
 
     /// Draws settings that change how the instances of a service follow each other.
     fn service_tuning(&mut self, features: &BTreeSet<JobFeature>) -> Value {
-        let update = if features.contains(&Replicas) {
+        let update = if features.contains(&Replicas) && !features.contains(&Volume) {
             one_of(self.random, &[json!({ "min_healthy": 1, "max_surge": 0 }), json!({ "max_surge": 2 })])
         } else {
             json!({ "deadline": "20m", "min_healthy_time": "5s" })
@@ -246,8 +249,10 @@ impl JobGenerator<'_> {
             json!({ "update": update }),
             json!({ "shutdown_delay": one_of(self.random, &["0s", "5s"]) }),
             json!({ "kill_grace": "6s" }),
-            json!({ "restart": { "delay": "2s", "factor": 1, "max_delay": "2s", "window": "1h" } }),
         ];
+        if !features.contains(&NoRestarts) {
+            choices.push(json!({ "restart": { "delay": "2s", "factor": 1, "max_delay": "2s" } }));
+        }
         if features.contains(&Checks) {
             choices
                 .push(json!({ "health": { "delay": "1s", "failures": 5, "grace": "20s", "timeout": "9s" } }));

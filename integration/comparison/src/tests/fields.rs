@@ -18,7 +18,7 @@ struct Omission {
 const OMISSIONS: &[Omission] = &[
     Omission {
         reason: "it tunes a feature, and the comparison tests the defaults",
-        fields: "replace_after retry_on signal BeforeUpdate.resources RestartPolicy.on \
+        fields: "replace_after retry_on signal BeforeUpdate.resources RestartPolicy.on RestartPolicy.window \
                  UpdatePolicy.auto_promote UpdatePolicy.auto_rollback UpdatePolicy.canaries \
                  Schedule.missed Schedule.paused Schedule.start_within \
                  Sidecar.main Sidecar.may_fail Sidecar.resources \

@@ -12,7 +12,7 @@ use access::master_keys::MasterKeys;
 use access::messages::{AGENT, CLIENT, MASTER};
 use access::{AccessToken, Action, ActionKind, Level, Subject, decide};
 use libactor::Node;
-use libactor::login::{Password, SecretHash, Token};
+use libactor::login::{LoginError, Password, SecretHash, Token};
 use libactor::security::join::{
     Admission, Admitted, JoinRequest, NameCheck, NameRequest, PasswordAttempt, ReturningNode, key_of,
 };
@@ -149,6 +149,8 @@ impl TokenAdmission {
         let now = libactor::Clock::real().now();
         let identity = match self.policy.accounts.log_in_node(attempt, client.address.ip(), now) {
             Ok(identity) => identity,
+            // The password may be right, so the node must not give it up.
+            Err(error @ LoginError::TooManyFailures { .. }) => return Admitted::Later(error.to_string()),
             Err(error) => {
                 return Admitted::No(format!(
                     "cannot log in: {error}; compare the password with the masters' --credentials"

@@ -28,9 +28,10 @@ fn files_are_opened_with_the_rights_of_the_user_and_survive_a_restart() {
         meseta submit --name=a --array=2 --input=in-%a --stdout=%x/%3a --wait -- cat >&2
         meseta restart a >&2; meseta wait a >&2; cat a/002
         meseta run --stdout=closed/out true 2>&1 | grep -o 'Permission denied'
-        meseta run --cwd=/absent true 2>&1 | grep -o 'cannot enter the directory'",
+        # The first host may only lack a mount, so the job tries a second one.
+        meseta run --cwd=/absent true 2>&1 | grep -c 'cannot enter the directory'",
     );
-    assert_eq!(output, "data\ndata\nPermission denied\ncannot enter the directory");
+    assert_eq!(output, "data\ndata\nPermission denied\n2");
 }
 
 #[test]

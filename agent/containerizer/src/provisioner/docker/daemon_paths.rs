@@ -58,6 +58,10 @@ impl DaemonPaths {
     }
 
     /// Returns the daemon's path for one of the agent. Without a known difference, that is the same path.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the daemon would follow the same links when it mounts the path"
+    )]
     pub(super) fn translate(&self, path: &Path) -> PathBuf {
         let real = path.canonicalize().ok();
         real.and_then(|real| self.other_path(&real)).unwrap_or_else(|| path.to_owned())
