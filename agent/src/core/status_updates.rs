@@ -30,6 +30,13 @@ fn ends_with_container(task: &protocol::Task, assigns_cpus: bool) -> bool {
     task.command_executor && (task.has_disk || may_own_cpus || task.resources.gpus().millis() > 0)
 }
 
+/// Reports whether an update of an executor says that the command of a task in this state could not start.
+fn reports_failed_launch(status: &TaskStatus, state: TaskState) -> bool {
+    let is_starting = matches!(state, TaskState::Staging | TaskState::Starting);
+    status.reason == Some(Reason::ContainerLaunchFailed)
+        || (is_starting && status.reason == Some(Reason::CommandExecutorFailed))
+}
+
 impl Agent {
     /// Reports whether a drain concerns a task. Restored masters can end a drain during the grace period of a task.
     fn is_drained(&self, framework_id: &FrameworkId, task_id: &TaskId) -> bool {
@@ -74,10 +81,7 @@ impl Agent {
         let ends_with_container =
             task.is_some_and(|task| ends_with_container(task, self.config.assigns_cpus));
         let changes_state = task.is_some_and(|task| task.state != status.state);
-        let is_starting =
-            task.is_some_and(|task| matches!(task.state, TaskState::Staging | TaskState::Starting));
-        let is_failed_launch = status.reason == Some(Reason::ContainerLaunchFailed)
-            || (is_starting && status.reason == Some(Reason::CommandExecutorFailed));
+        let is_failed_launch = task.is_some_and(|task| reports_failed_launch(&status, task.state));
         let team = self.team_of_task(&framework_id, &status.task_id);
         self.shorten_update(&team, &mut status);
         status.source = Source::Executor;
