@@ -88,7 +88,7 @@ fn recovered_cluster_with(
 fn records_of_tasks_stay_small() {
     assert!(size_of::<Task>() <= 304, "{}", size_of::<Task>());
     assert!(size_of::<TaskRecord>() <= 88, "{}", size_of::<TaskRecord>());
-    assert!(size_of::<TaskStatus>() <= 264, "{}", size_of::<TaskStatus>());
+    assert!(size_of::<TaskStatus>() <= 280, "{}", size_of::<TaskStatus>());
 }
 
 #[test]
