@@ -1,6 +1,8 @@
 //! Kafka, Cassandra, Hadoop and Storm. In each test, the first start fails. A client from `clients/` then writes through a
 //! rolling update and the crash of a host, and finally checks that nothing is lost that was acknowledged.
 
+#![expect(clippy::print_stdout, reason = "these tests take minutes, and report their progress")]
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
