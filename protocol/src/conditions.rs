@@ -100,6 +100,10 @@ pub enum LaunchFault {
     MissingPath(PathMark),
 }
 
+/// Number of names at the start of a path among which its mount points are expected. Agents inspect each of these
+/// directories, and the scheduler remembers each as existing. Not in Mesos.
+pub const MAX_MOUNT_DEPTH: usize = 10;
+
 /// A hash that stands for a fact about the files of a host. The agent names a fact that is false, and the scheduler checks
 /// whether that fact was true for an earlier task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

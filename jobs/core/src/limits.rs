@@ -404,8 +404,6 @@ pub(crate) const ACTOR_SEARCH_LIFETIME: Duration = Duration::from_secs(15);
 /// Age from which a report about actors is marked as outdated.
 pub(crate) const STALE_ACTOR_REPORT: Duration = Duration::from_secs(30);
 
-/// Number of names at the start of a path that the scheduler remembers as existing. Mount points are near the root.
-pub(crate) const MAX_PROVEN_DEPTH: usize = 8;
 /// Time after which a batch task that has not started its command yet is the reason why its job waits.
 pub(crate) const SLOW_START: Duration = Duration::from_secs(20);
 /// Number of the oldest starting tasks of a job among which a slow one is searched.

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use libactor::turns::Turns;
 use nix::errno::Errno;
 use nix::sys::statvfs::statvfs;
-use protocol::conditions::PathMark;
+use protocol::conditions::{MAX_MOUNT_DEPTH, PathMark};
 use protocol::container::image_name;
 use protocol::{Carried, TeamName};
 
@@ -29,8 +29,6 @@ const MAX_THREADS_OF_TEAM: usize = 256;
 const SHARED_THREADS: usize = 1024;
 /// More than the number of containers, so that a call never waits for the place of another user or path.
 const OBJECT_PLACES: usize = 1 << 24;
-/// Number of names at the start of a path among which its mount points are expected. Not in Mesos.
-const MAX_INSPECTED_DEPTH: usize = 10;
 /// The errors of a mount whose server is gone.
 const SERVER_ERRORS: [Errno; 5] =
     [Errno::EIO, Errno::ESTALE, Errno::ENOTCONN, Errno::EHOSTDOWN, Errno::ETIMEDOUT];
@@ -82,8 +80,10 @@ impl HostLookups<'_> {
             || self.spec.container_id.parent().is_some()
     }
 
-    /// Waits until the file system of each path has answered. Later steps report the paths that are unusable.
-    pub(super) async fn inspect_paths(&self) -> Result<(), StartError> {
+    /// Waits until the file system of each path has answered. Returns whether the agent has found all paths. Later steps
+    /// report those that are unusable.
+    pub(super) async fn inspect_paths(&self) -> Result<bool, StartError> {
+        let mut has_found_all = true;
         for path in self.paths() {
             let name = path.display().to_string();
             // The client of a network file system caches the status of files, but not that of the file system.
@@ -92,8 +92,9 @@ impl HostLookups<'_> {
             if let Some(source) = error.filter(|error| SERVER_ERRORS.contains(error)) {
                 return Err(StartError::FileServer { path: name, source });
             }
+            has_found_all &= error.is_none();
         }
-        Ok(())
+        Ok(has_found_all)
     }
 
     /// Returns the mark of the missing path that is closest to the root. A framework can read that mark, so the search has
@@ -132,7 +133,7 @@ impl HostLookups<'_> {
         let mut all = BTreeSet::new();
         for path in paths.into_iter().filter(|path| path.is_absolute()) {
             all.insert(path.to_owned());
-            let top = PathBuf::from_iter(path.components().take(MAX_INSPECTED_DEPTH));
+            let top = PathBuf::from_iter(path.components().take(MAX_MOUNT_DEPTH));
             all.extend(top.ancestors().filter(|part| part.parent().is_some()).map(Path::to_owned));
         }
         all
@@ -234,7 +235,9 @@ mod tests {
         );
         std::fs::create_dir(mount_point.path().join("bob")).unwrap();
         assert_eq!(lookups.find_missing_path(None).await.unwrap(), Some(PathMark::exists(&home)));
+        assert!(!lookups.inspect_paths().await.unwrap());
         std::fs::create_dir_all(home.join("run/out.txt")).unwrap();
+        assert!(lookups.inspect_paths().await.unwrap());
         assert_eq!(lookups.find_missing_path(None).await.unwrap(), None);
     }
 }

@@ -99,7 +99,8 @@ async fn inspect_paths_again(
     spec: &ContainerSpec,
     control: &Control,
 ) -> Result<(), StartError> {
-    Box::pin(parts.lookups(spec, control).inspect_paths()).await
+    Box::pin(parts.lookups(spec, control).inspect_paths()).await?;
+    Ok(())
 }
 
 async fn report_progress(

@@ -84,8 +84,9 @@ async fn admit(
     }
     let lookups = parts.lookups(spec, control);
     let account = lookups.pin_user().await?;
-    lookups.inspect_paths().await?;
-    if parts.runs_tasks(spec)
+    let has_found_all = lookups.inspect_paths().await?;
+    if !has_found_all
+        && parts.runs_tasks(spec)
         && let Some(mark) = lookups.find_missing_path(account.as_ref()).await?
     {
         parts.report_fault(&spec.container_id, LaunchFault::MissingPath(mark)).await;

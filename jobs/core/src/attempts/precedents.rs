@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use api::job_file::{CommandLine, JobId, StreamFiles};
 use libactor::Time;
-use protocol::conditions::{LaunchFault, PathMark};
+use protocol::conditions::{LaunchFault, MAX_MOUNT_DEPTH, PathMark};
 use protocol::{Reason, TeamName, stable_hash};
 
 use super::failed_launches::FailedLaunch;
 use crate::limits::{
-    DOUBTFUL_PATIENCE, MAX_PROVEN_DEPTH, MAX_RECALLED_JOBS, OUTAGE_PATIENCE, PROVEN_NEEDS, WITNESS_MEMORY,
+    DOUBTFUL_PATIENCE, MAX_RECALLED_JOBS, OUTAGE_PATIENCE, PROVEN_NEEDS, WITNESS_MEMORY,
 };
 use crate::store::{Attempt, ClusterFault, JobRecord, JobVersion, Tables};
 
@@ -144,15 +144,14 @@ fn proven_paths(version: &JobVersion) -> Vec<PathMark> {
     let task = &version.spec.task;
     let mut paths =
         Vec::from_iter(task.volumes.iter().flat_map(|volume| &volume.host_path).map(PathBuf::from));
-    // Without streams, a shell enters the directory only after the start of the task.
-    if task.is_shared() || (task.image.is_none() && version.spec.streams().is_some()) {
-        paths.extend(task.cwd.iter().map(PathBuf::from));
+    paths.extend(crate::launch::host_directory(&version.spec).map(PathBuf::from));
+    if task.is_shared() || task.image.is_none() {
         let directories = version.spec.streams().map(output_directories).unwrap_or_default();
         paths.extend(directories.into_iter().flatten().map(PathBuf::from));
     }
     let mut marks = Vec::new();
     for path in paths.iter().filter(|path| path.is_absolute()) {
-        let top = PathBuf::from_iter(path.components().take(MAX_PROVEN_DEPTH));
+        let top = PathBuf::from_iter(path.components().take(MAX_MOUNT_DEPTH));
         marks.extend(top.ancestors().map(PathMark::exists));
         marks.extend(top.ancestors().filter_map(Path::parent).map(PathMark::has_entries));
     }

@@ -40,6 +40,7 @@ pub use api::jobs::JOB_LABEL;
 pub(crate) use disk::AttachedDisk;
 pub(crate) use gang::whole_units;
 pub(crate) use runtime::named_path;
+pub(crate) use workplace::host_directory;
 
 /// The variable with the time for which a run was scheduled.
 pub(crate) const SCHEDULED_AT: &str = "MESETA_SCHEDULED_AT";

@@ -15,6 +15,14 @@ pub(super) fn has_setup(spec: &JobSpec) -> bool {
     spec.task.is_shared() || spec.task.has_piped_input() || spec.streams().is_some() || spec.steps().is_some()
 }
 
+/// Returns the working directory on the host that the executor enters, so that a missing one fails the launch.
+pub(crate) fn host_directory(spec: &JobSpec) -> Option<&String> {
+    let task = &spec.task;
+    let is_plain = task.docker.is_none() && task.sidecars.is_empty();
+    let is_entered = task.is_shared() || (task.image.is_none() && (has_setup(spec) || is_plain));
+    task.cwd.as_ref().filter(|directory| is_entered && directory.starts_with('/'))
+}
+
 /// Reports whether several tasks of a job can get the same path from a pattern. Agents may share a host name.
 fn is_common(pattern: &FilePattern, spec: &JobSpec) -> bool {
     let has_any = |fields: &[PatternField]| fields.iter().any(|field| pattern.contains(*field));
@@ -37,7 +45,14 @@ impl TaskContext<'_> {
     /// Adds the setup and the submitter's variables to a task that has all its other variables.
     pub(super) fn add_workplace(&self, task: &mut TaskInfo) {
         let spec = &self.version.spec;
-        let Some(command) = task.command.as_mut().filter(|_| has_setup(spec)) else { return };
+        if !has_setup(spec) {
+            // The shell enters the directory too, because an agent of Mesos does not receive the setup.
+            task.execution.setup = host_directory(spec).map(|directory| {
+                Box::new(TaskSetup { directory: Some(directory.clone()), ..TaskSetup::default() })
+            });
+            return;
+        }
+        let Some(command) = task.command.as_mut() else { return };
         locate_scripts(&mut command.command, spec);
         if spec.task.is_shared() {
             self.inherit_variables(command);

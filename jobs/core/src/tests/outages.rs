@@ -108,6 +108,20 @@ fn job_in_a_new_directory_waits_only_if_a_known_directory_has_vanished() {
 }
 
 #[test]
+fn job_with_only_a_working_directory_proves_that_directory() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.submit_for("ann", "before", "cwd='/home/ann/old'");
+    cluster.break_all(Some(LaunchFault::MissingPath(PathMark::has_entries(Path::new("/home")))));
+    let reason = Some(protocol::Reason::CommandExecutorFailed);
+    cluster.launch_failure = Some(crate::model::LaunchFailure { reason, ..NO_CONTAINER });
+    cluster.submit_for("bob", "new", "cwd='/home/bob'");
+    cluster.run(180);
+    cluster.launch_failure = None;
+    cluster.run(80);
+    assert_eq!(cluster.result("new"), Some(Succeeded));
+}
+
+#[test]
 fn first_job_waits_for_a_mount_that_has_lost_its_server() {
     let cluster = &mut ModelCluster::new(2);
     cluster.break_all(Some(LaunchFault::FileServer));
