@@ -342,16 +342,18 @@ impl<'a> Caller<'a> {
     /// Returns the role of a job that names none: the first one of its team or else the cluster's default, unless its
     /// volumes have another.
     fn default_role(&self, name: &JobId) -> Option<String> {
-        let with_data =
-            self.jobs.tables().find_current(name).filter(|_| self.jobs.tables().volumes.has_any(name));
-        let of_data = with_data.map(|version| version.spec.placement.role.clone());
-        match self.policy.directory.roles(&name.team()).first() {
-            Some(first) => of_data.flatten().or(Some(first.to_string())),
-            None => {
-                let of_cluster = self.jobs.settings.default_role.as_ref()?;
-                of_data.unwrap_or(Some(of_cluster.to_string()))
-            }
+        let tables = self.jobs.tables();
+        let with_volumes = tables.find_current(name).filter(|_| tables.volumes.has_any(name));
+        let role_of_volumes = with_volumes.and_then(|version| version.spec.placement.role.clone());
+        if let Some(of_team) = self.policy.directory.roles(&name.team()).first() {
+            return role_of_volumes.or_else(|| Some(of_team.to_string()));
         }
+        let of_cluster = self.jobs.settings.default_role.as_ref()?;
+        // Volumes that were created without a role must stay reachable.
+        if with_volumes.is_some() {
+            return role_of_volumes;
+        }
+        Some(of_cluster.to_string())
     }
 
     /// Reports whether the client may charge a team, but cannot have jobs in it.

@@ -10,7 +10,7 @@ use api::jobs::{NodeList, NodeReport, NodeState};
 use crate::invocation::{Invocation, print};
 use crate::options::{GivenOptions, OptionKey};
 use crate::tables::format::{FormatField, RowFormat, field, sort};
-use crate::tables::nodes::{disk, gres, is_closed, state_names};
+use crate::tables::nodes::{disk, gres, state_names};
 use crate::tables::{natural_order, or_null};
 use crate::values::moment::LocalClock;
 use crate::values::size::whole;
@@ -115,8 +115,8 @@ impl NodeGroup {
     fn cpus_by_state(&self) -> String {
         let free = |node: &NodeReport| whole(node.total.cpus).saturating_sub(whole(node.allocated.cpus));
         let total: u64 = self.members.values().map(|node| whole(node.total.cpus)).sum();
-        let idle: u64 = self.members.values().filter(|node| !is_closed(node)).map(free).sum();
-        let other: u64 = self.members.values().filter(|node| is_closed(node)).map(free).sum();
+        let idle: u64 = self.members.values().filter(|node| !node.state.is_closed()).map(free).sum();
+        let other: u64 = self.members.values().filter(|node| node.state.is_closed()).map(free).sum();
         format!("{}/{idle}/{other}/{total}", total - idle - other)
     }
 }

@@ -19,11 +19,6 @@ pub(crate) fn state_names(state: NodeState) -> StateNames {
     }
 }
 
-/// Reports whether a node accepts no jobs.
-pub(crate) fn is_closed(node: &NodeReport) -> bool {
-    matches!(node.state, NodeState::Draining | NodeState::Drained | NodeState::Down)
-}
-
 /// Formats some of a node's GPUs as a generic resource, such as `gpu:a100:4`.
 pub(crate) fn gres(node: &NodeReport, gpus: f64) -> String {
     match &node.gpu_model {

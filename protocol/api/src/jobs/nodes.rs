@@ -116,6 +116,13 @@ pub enum NodeState {
     Down,
 }
 
+impl NodeState {
+    /// Reports whether the agent accepts no tasks.
+    pub fn is_closed(self) -> bool {
+        matches!(self, Self::Draining | Self::Drained | Self::Down)
+    }
+}
+
 /// The fair shares that the client may see.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ShareList {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use api::job_file::{ALL_AGENTS, CommandLine, JobFile, JobId, JobKind, Workplace};
-use api::jobs::{JobAction, NodeReport, NodeState, SubmitRequest, TaskReport};
+use api::jobs::{JobAction, NodeReport, SubmitRequest, TaskReport};
 use client::{Client, SandboxClient, TaskSandbox};
 use protocol::notation::counted;
 use protocol::{TaskId, TaskState};
@@ -53,8 +53,7 @@ struct AgentGpuTest<'a> {
 
 impl AgentGpuTest<'_> {
     fn run(&mut self) -> Result<()> {
-        let is_closed = matches!(self.node.state, NodeState::Draining | NodeState::Drained | NodeState::Down);
-        if let Some(reason) = self.node.reason.as_ref().filter(|_| is_closed) {
+        if let Some(reason) = self.node.reason.as_ref().filter(|_| self.node.state.is_closed()) {
             self.problems.insert(GpuProblem::Untested(format!("the agent accepts no tasks ({reason})")));
             return Ok(());
         }
