@@ -72,6 +72,7 @@ def main():
     if not scenarios:
         parser.error("no scenario has such a name")
     differences.require_current_page("slurm")
+    manual.require_current_record()
     texts = [*read_scenarios().values(), *(difference["text"] for difference in differences.read("slurm"))]
     if missing := manual.uncovered("\n".join(texts)):
         sys.exit(f"Slurm's manual has variables without a scenario or a known difference: {', '.join(missing)}")

@@ -1,8 +1,12 @@
 """Reads the input variables of Slurm's commands from the installed manual pages, so that the comparison misses none."""
 import gzip
 import re
+import sys
+from pathlib import Path
 
 COMMANDS = ["sbatch", "srun", "salloc"]
+# A unit test reads this file.
+RECORDED = Path(__file__).resolve().parents[2] / "slurm/src/options/variables_of_slurm.txt"
 
 
 def input_variables(command):
@@ -25,6 +29,13 @@ def write_tables(directory):
     for command in COMMANDS:
         lines = [f"{name} {option}\n" for name, option in input_variables(command).items() if option]
         (directory / f"{command}.variables").write_text("".join(lines))
+
+
+def require_current_record():
+    """Exits unless the recorded variables are those of the installed pages."""
+    lines = [f"{command} {name} {option}" for command in COMMANDS for name, option in input_variables(command).items() if option]
+    if changed := set(lines) ^ set(RECORDED.read_text().splitlines()):
+        sys.exit(f"{RECORDED} differs from Slurm's manual in these lines: {', '.join(sorted(changed))}")
 
 
 def uncovered(text):

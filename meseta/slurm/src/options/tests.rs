@@ -67,6 +67,30 @@ fn arguments_override_variables_which_override_directives() {
     assert_eq!(shown(&options), "--cpus-per-task=1 --time=2 --job-name=3");
 }
 
+/// Most of these options change nothing that the comparison with Slurm can observe. That comparison keeps the file current.
+#[test]
+fn each_variable_of_slurms_manual_is_read_like_its_option() {
+    let outcome = |options: Result<GivenOptions, OptionError>| {
+        options.map(|options| (shown(&options), options.warnings)).map_err(|error| error.to_string())
+    };
+    for line in include_str!("variables_of_slurm.txt").lines() {
+        let [command, name, option] = Vec::from_iter(line.split(' '))[..] else { panic!("{line}") };
+        // This variable selects the job, and is read before any option.
+        if name == "SLURM_JOB_ID" {
+            continue;
+        }
+        let command = SlurmCommand::ALL.into_iter().find(|one| one.to_string() == command).unwrap();
+        let is_bare = find_long(command, option).unwrap().argument() == Argument::None;
+        let value = if is_bare { "" } else { "7" };
+        let word = if is_bare { option.to_owned() } else { format!("{option}={value}") };
+        let is_in_job = name == "SLURM_STEP_GRES";
+        let variable =
+            |other: &str| (other == name || (is_in_job && other == "SLURM_JOB_ID")).then(|| value.to_owned());
+        let of_variable = GivenOptions::from_variables(command, variable);
+        assert_eq!(outcome(of_variable), outcome(read(command, &word)), "{line}");
+    }
+}
+
 #[test]
 fn options_are_unique_and_each_variable_names_one() {
     assert_eq!(SlurmCommand::ALL.map(|command| command.to_string()), protocol::job_access::SLURM_COMMANDS);
