@@ -68,6 +68,7 @@ impl Explainer<'_> {
         if let Some(schedule) = job.spec.schedule() {
             return Some(Wait::new(WaitReason::Schedule, job.explain_schedule(schedule)));
         }
+        let hung = job.explain_hung_launch();
         let wait = job
             .explain_hold()
             .or_else(|| job.explain_dependencies(self.catalog.earlier_namesake(name)))
@@ -80,8 +81,8 @@ impl Explainer<'_> {
             .or_else(|| job.explain_digest())
             .or_else(|| job.explain_backoff())
             .or_else(|| job.explain_array_limit())
-            .or_else(|| job.explain_start().filter(|_| job.awaits_readiness()));
-        match (wait, job.explain_slow_start()) {
+            .or_else(|| job.explain_start().filter(|_| job.awaits_readiness() && hung.is_none()));
+        match (wait, job.explain_slow_start().or(hung)) {
             (Some(wait), Some(slow)) if wait.reason != WaitReason::Starting => {
                 Some(Wait::new(wait.reason, format!("{}; {}", wait.message, slow.message)))
             }

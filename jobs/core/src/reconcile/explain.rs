@@ -204,6 +204,31 @@ impl JobView<'_> {
         Some(Wait::new(WaitReason::Starting, message))
     }
 
+    /// Explains the start of a task whose previous attempt has hung during its launch.
+    pub(crate) fn explain_hung_launch(&self) -> Option<Wait> {
+        // Most jobs have no failed launches, and need no search of their history.
+        self.sites.faults.troubled_agents(self.name).next()?;
+        let hung = self.tables.last_failure(self.name)?;
+        let length = hung.ended_at()?.since(hung.launched_at);
+        if hung.started_at.is_some() || length < SLOW_START {
+            return None;
+        }
+        let element = self.spec.element(hung.position);
+        let starting = self.tables.tasks_with(self.name, TaskCondition::Starting);
+        let task = starting
+            .take(MAX_INSPECTED_STARTS)
+            .find(|task| task.started_at.is_none() && self.spec.element(task.position) == element)?;
+        let message = format!(
+            "{} is starting on {}; the previous launch hung on {} for {} s: {}",
+            task.id,
+            task.host,
+            hung.host,
+            length.as_secs(),
+            hung.message
+        );
+        Some(Wait::new(WaitReason::Starting, message))
+    }
+
     /// Reports whether the job as a whole waits for its starting tasks.
     pub(crate) fn awaits_readiness(&self) -> bool {
         self.tables.tasks_with(self.name, TaskCondition::AwaitsDisk).next().is_some()

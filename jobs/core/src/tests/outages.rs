@@ -339,6 +339,25 @@ fn slow_start_is_explained_with_the_step_that_hangs_on_its_host() {
 }
 
 #[test]
+fn attempt_after_a_hanging_launch_names_its_host_and_its_step_at_once() {
+    for kind in ["batch", "service"] {
+        let cluster = &mut ModelCluster::new(2);
+        cluster.pulls_hang = true;
+        cluster.submit("slow", kind, "command='x'", 60);
+        let host = cluster.hosts();
+        cluster.report(&cluster.first_task(), TaskState::Failed, |status| {
+            status.reason = Some(protocol::Reason::ContainerLaunchFailed);
+            status.message = Some("/data does not answer".into());
+            *status.launch_fault = Some(LaunchFault::Overdue);
+        });
+        cluster.run(10);
+        assert_eq!(cluster.launched.len(), 2, "{kind}");
+        cluster.assert_explains("slow", &format!("the previous launch hung on {host} for"));
+        cluster.assert_explains("slow", "/data does not answer");
+    }
+}
+
+#[test]
 fn start_of_one_rank_does_not_speak_for_its_gang() {
     let cluster = &mut ModelCluster::new(2);
     cluster.launch_failure = Some(NO_CONTAINER);
