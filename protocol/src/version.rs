@@ -30,7 +30,8 @@ pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// | 12 | `EnvironmentReference::group` |
 /// | 13 | `LaunchPlan::primary_group` |
 /// | 14 | `JobRecord::is_first_start` |
-pub const PROTOCOL: u32 = 14;
+/// | 15 | `JobRow::awaits_outage` |
+pub const PROTOCOL: u32 = 15;
 
 /// The protocol version of the oldest release that can be in one cluster with this program.
 pub const OLDEST_PROTOCOL: u32 = 1;

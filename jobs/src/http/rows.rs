@@ -28,6 +28,7 @@ fn anonymous(row: JobRow) -> JobRow {
         partition: row.partition,
         state: row.state,
         waiting: row.waiting,
+        awaits_outage: row.awaits_outage,
         queue: row.queue,
         submitted_at: row.submitted_at,
         started_at: row.started_at,

@@ -260,6 +260,11 @@ impl LaunchFaults {
         Wanted { count, ..wanted }
     }
 
+    /// Describes the outage for whose end a job waits.
+    pub(crate) fn outage_symptom(&self, name: &JobId) -> Option<&'static str> {
+        Some(self.current_outage(name)?.step.symptom())
+    }
+
     pub(crate) fn explain_outage(&self, name: &JobId) -> Option<Wait> {
         let OutageWait { step, since, message, .. } = self.current_outage(name)?;
         let since = format_briefly(*since);

@@ -158,7 +158,9 @@ impl JobView<'_> {
     pub(crate) fn explain_backoff(&self) -> Option<Wait> {
         let seconds = self.next_retry()?.since(self.now).as_secs() + 1;
         let task = self.tables.last_failure(self.name)?;
-        let message = format!("starts again in {seconds} s; {} failed: {}", task.id, task.message);
+        let symptom = self.sites.faults.outage_symptom(self.name);
+        let outage = symptom.map(|symptom| format!(", because {symptom}")).unwrap_or_default();
+        let message = format!("starts again in {seconds} s{outage}; {} failed: {}", task.id, task.message);
         Some(Wait::new(WaitReason::Backoff, message))
     }
 

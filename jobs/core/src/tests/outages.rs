@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use api::cluster::{ClusterUpdate, ImpairedHost, ObservedCondition};
+use api::jobs::WaitReason;
 use libactor::Machine;
 use protocol::conditions::{ConditionKind, LaunchFault, PathMark};
 use protocol::version::{BASELINE_PROTOCOL, PROTOCOL};
@@ -131,6 +132,20 @@ fn first_job_waits_for_a_mount_that_has_lost_its_server() {
     cluster.launch_failure = None;
     cluster.run(80);
     assert_eq!(cluster.result("first"), Some(Succeeded));
+}
+
+#[test]
+fn row_of_a_batch_job_and_the_status_of_a_service_name_the_outage() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.break_all(Some(LaunchFault::UserLookup));
+    cluster.submit("sim", "batch", SHORT, 0);
+    cluster.submit("web", "service", "command='x'", 120);
+    let common = cluster.jobs.job(&id("sim")).common_row();
+    let rows = cluster.jobs.explainer().pending_rows(&id("sim"), &common, &crate::store::only(0));
+    assert_eq!(rows[0].waiting, Some(WaitReason::Backoff));
+    assert!(*rows[0].awaits_outage);
+    cluster.assert_explains("sim", "because hosts cannot look up users");
+    cluster.assert_explains("web", "because hosts cannot look up users");
 }
 
 /// Returns a cluster after an outage, whose only agent is full with the first of two jobs that have waited.

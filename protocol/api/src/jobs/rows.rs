@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use protocol::version::HintSince;
 use protocol::{JobClass, QosName, Ranges, TeamName};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -148,6 +149,10 @@ pub struct JobRow {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     pub steps: Option<Box<protocol::step_history::StepHistory>>,
+    /// Whether a pending row waits for the end of an outage, such as that of a directory server or a file server.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    #[schema(value_type = bool)]
+    pub awaits_outage: HintSince<15, bool>,
 }
 
 impl JobRow {
