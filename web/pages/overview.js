@@ -87,7 +87,7 @@ function waitingRows(frameworks, tasks, jobs, answers) {
     const cause = answer.explanations?.[0]?.causes[0];
     return cause ? `${cause.agents ? `${count(cause.agents, 'host')}: ` : ''}${cause.text}` : answer.error;
   };
-  const waiting = jobs.filter((job) => job.state === 'pending' || (job.pending > 0 && job.message));
+  const waiting = jobs.filter((job) => job.state === 'pending' || ((job.pending > 0 || job.unreachable > 0) && job.message));
   const rows = [
     ...waiting
       .slice(0, 5)

@@ -15,6 +15,7 @@ export const activeTasks = (job) => job.tasks.filter(({ ended_at }) => !ended_at
 export const logParameters = (task) => ({ tab: 'logs', task: task.id, framework: task.framework_id });
 
 const panel = (title, ...content) => h('section.card.figure', h('h2', title), content);
+const unreachablePart = ({ unreachable }) => (unreachable > 0 ? [{ title: 'Unreachable', tone: 'warn', amount: unreachable }] : []);
 const isStuck = (job) =>
   job.waiting === 'backoff' ||
   (['updating', 'paused'].includes(job.state) && !job.tasks.some(({ healthy, outdated }) => healthy && !outdated));
@@ -29,7 +30,7 @@ export function jobNotices(job) {
     !job.message.includes(failure.message) && `${sentence(failure.message)} `,
     link(['jobs', job.name], 'Show the log of the failed task', logParameters(failure)),
   ];
-  const isWaiting = job.pending > 0 && job.waiting !== 'array_limit';
+  const isWaiting = (job.pending > 0 || job.unreachable > 0) && job.waiting !== 'array_limit';
   return [
     job.update_failure && notice('warn', h('b', 'The last update has failed'), h('p', withTimes(sentence(job.update_failure)))),
     isBroken &&
@@ -53,6 +54,7 @@ export function instances(job, title = 'Instances') {
   const parts = [
     { title: 'Ready', tone: 'good', amount: job.healthy },
     { title: 'Not ready', tone: 'warn', amount: Math.max(0, job.running - job.healthy) },
+    ...unreachablePart(job),
     { title: 'Waiting', tone: 'idle', amount: job.pending },
   ];
   return figure(title, number(job.healthy), `ready, ${number(hasEnded(job) ? 0 : job.desired)} desired`, segments(parts));
@@ -126,6 +128,7 @@ function batchFigures(job) {
     { title: 'Succeeded', tone: 'good', amount: job.succeeded },
     { title: 'Failed', tone: 'bad', amount: job.failed },
     { title: 'Running', tone: 'info', amount: job.running },
+    ...unreachablePart(job),
     { title: 'Waiting', tone: 'idle', amount: job.pending },
   ];
   const place = job.queue?.position;

@@ -53,6 +53,7 @@ pub fn list_entry(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
         running: 0,
         healthy: 0,
         pending: 0,
+        unreachable: 0,
         succeeded: job.tally.succeeded,
         failed: job.tally.failed,
         failed_indices: String::new(),
@@ -81,6 +82,8 @@ pub fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
     let running =
         if spec.kind() == JobKind::Scheduled { jobs.tables().active_runs(name).len() } else { running_tasks }
             as u64;
+    let unreachable = view.count_unreachable() as u64;
+    let started = running + unreachable + job.tally.done.count();
     let wait = if depth == Depth::RecordsOnly && jobs.queue().waits_for_resources(name) {
         Some(Wait { reason: WaitReason::Resources, message: "waits for resources".to_owned() })
     } else {
@@ -102,7 +105,8 @@ pub fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
         desired,
         running,
         healthy: jobs.job(name).count_ready() as u64,
-        pending: if job.is_active() { desired.saturating_sub(running + job.tally.done.count()) } else { 0 },
+        pending: if job.is_active() { desired.saturating_sub(started) } else { 0 },
+        unreachable,
         succeeded: job.tally.succeeded,
         failed: job.tally.failed,
         failed_indices: Array::format(&job.tally.failed_indices),

@@ -4,7 +4,7 @@
 
 use api::job_file::JobKind;
 use libactor::Time;
-use protocol::Ranges;
+use protocol::{Ranges, TaskState};
 
 use super::JobView;
 use crate::limits::{NO_REQUEUE_PATIENCE, RETURN_PATIENCE};
@@ -39,6 +39,12 @@ impl JobView<'_> {
 
     pub(crate) fn is_lost(&self, task: &Attempt) -> bool {
         self.lost_at(task).is_some_and(|at| at <= self.now)
+    }
+
+    /// Returns the number of tasks that may still be running on unreachable agents.
+    pub(crate) fn count_unreachable(&self) -> usize {
+        let started = self.exceptional_attempts().filter(|task| task.started_at.is_some());
+        started.filter(|task| task.state == TaskState::Unreachable && !task.is_stopping()).count()
     }
 
     pub(super) fn is_live(&self, task: &Attempt) -> bool {

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use api::cluster::{ClusterUpdate, ImpairedHost, ObservedCondition};
+use api::cluster::{ClusterUpdate, ImpairedHost, ObservedCondition, Silence};
 use api::jobs::WaitReason;
 use libactor::Machine;
 use protocol::conditions::{ConditionKind, LaunchFault, PathMark};
@@ -417,10 +417,22 @@ fn outage_does_not_drive_a_retry_back_to_the_host_of_its_failure() {
 fn batch_job_on_silent_hosts_explains_the_wait() {
     let cluster = &mut ModelCluster::new(2);
     cluster.submit("sim", "batch", "command='x'", 2);
-    cluster.silent = cluster.agents.keys().map(|id| (id.clone(), api::cluster::Silence::Suspected)).collect();
+    cluster.silent = cluster.agents.keys().map(|id| (id.clone(), Silence::Suspected)).collect();
     cluster.run(1);
     let message = views::details(&cluster.jobs, &id("sim")).summary.message;
     assert!(message.contains("2 hosts are silent"), "{message}");
+}
+
+#[test]
+fn tasks_on_silent_hosts_are_not_counted_as_pending() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("sweep", "batch", "command='x';resources.cpus=2;array='1-3'", 2);
+    for (stage, expected) in [(Silence::Suspected, [2, 0, 1]), (Silence::Overdue, [0, 2, 1])] {
+        cluster.silent.insert("a0".into(), stage);
+        cluster.run(5);
+        let job = views::details(&cluster.jobs, &id("sweep")).summary;
+        assert_eq!([job.running, job.unreachable, job.pending], expected, "{stage:?}");
+    }
 }
 
 #[test]

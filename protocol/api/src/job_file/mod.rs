@@ -100,7 +100,7 @@ const BATCH_KILL_GRACE: Duration = Duration::from_secs(30);
 const SERVICE_KILL_GRACE: Duration = Duration::from_secs(3);
 
 /// Omits an unused field from the stored form of a job.
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 

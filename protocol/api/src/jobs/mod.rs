@@ -645,6 +645,9 @@ pub struct JobSummary {
     pub healthy: u64,
     /// Number of tasks that have yet to run.
     pub pending: u64,
+    /// Number of tasks that were running when their hosts became unreachable, and have no replacement yet.
+    #[serde(default, skip_serializing_if = "crate::job_file::is_default")]
+    pub unreachable: u64,
     /// Number of tasks that have succeeded.
     pub succeeded: u64,
     /// Number of tasks whose last attempt failed.

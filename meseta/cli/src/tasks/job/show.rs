@@ -28,6 +28,7 @@ fn counts(job: &JobSummary) -> String {
         (job.succeeded, "succeeded"),
         (job.failed, "failed"),
         (job.running, "running"),
+        (job.unreachable, "unreachable"),
         (job.pending, "pending"),
     ];
     let parts: Vec<_> =
