@@ -27,6 +27,8 @@ pub enum ConditionKind {
     Disconnected,
     /// The master has stopped waiting for the agent. The tasks of the host may still run.
     Unreachable,
+    /// An operator has started the maintenance of the host, which has ended its agent. The host returns with a new agent.
+    Maintenance,
 }
 
 impl std::fmt::Display for ConditionKind {
@@ -37,12 +39,13 @@ impl std::fmt::Display for ConditionKind {
 
 impl ConditionKind {
     /// All kinds, the most serious one last.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Overdue,
         Self::Quarantined,
         Self::Unhealthy,
         Self::Deactivated,
         Self::Draining,
+        Self::Maintenance,
         Self::Disconnected,
         Self::Unreachable,
     ];
@@ -60,7 +63,8 @@ impl ConditionKind {
             | Self::Deactivated
             | Self::Draining
             | Self::Disconnected
-            | Self::Unreachable => true,
+            | Self::Unreachable
+            | Self::Maintenance => true,
             Self::Overdue => false,
         }
     }

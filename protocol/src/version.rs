@@ -31,7 +31,8 @@ pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// | 13 | `LaunchPlan::primary_group` |
 /// | 14 | `JobRecord::is_first_start` |
 /// | 15 | `JobRow::awaits_outage` |
-pub const PROTOCOL: u32 = 15;
+/// | 16 | `ClusterUpdate::down_machines`, `ConditionKind::Maintenance` |
+pub const PROTOCOL: u32 = 16;
 
 /// The protocol version of the oldest release that can be in one cluster with this program.
 pub const OLDEST_PROTOCOL: u32 = 1;

@@ -215,6 +215,8 @@ pub(crate) const MIN_QUARANTINE: Duration = Duration::from_secs(5 * 60);
 pub(crate) const MAX_QUARANTINE: Duration = Duration::from_secs(3600);
 /// Time that an agent gets after its return to report its unreachable tasks.
 pub(crate) const RETURN_PATIENCE: Duration = Duration::from_secs(30);
+/// Time after the end of its maintenance for which a host without an agent stays in the inventory.
+pub(crate) const RETURN_FROM_MAINTENANCE: Duration = Duration::from_secs(3600);
 /// Time after which a kill is repeated.
 pub(crate) const KILL_INTERVAL: Duration = Duration::from_secs(5);
 /// Time after which an unanswered reconciliation or a rejected subscription is repeated.

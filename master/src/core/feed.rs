@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use access::Subject;
-use api::cluster::{AgentCapacity, ClusterQuery, ClusterUpdate, ImpairedHost};
+use api::cluster::{AgentCapacity, ClusterQuery, ClusterUpdate, DownMachine, ImpairedHost};
 use protocol::planning::RolePolicy;
 use protocol::resources::Value;
 use protocol::{AgentId, Amounts, Capability, FrameworkId, Quota, Resource, Resources, Role};
@@ -224,12 +224,14 @@ impl Master {
             .since(position)
             .is_none_or(|mut entries| entries.any(|entry| matches!(entry, FeedEntry::Roles)));
         let recovery = self.comparison().recovery_update(own, agents.keys());
+        let down_machines = if is_complete { self.down_machines() } else { Vec::new() };
         ClusterUpdate {
             cursor: format!("{view}{}", self.feed.end()),
             is_complete,
             recovery,
             agents,
             impaired_hosts: self.impaired_hosts(position).into(),
+            down_machines: down_machines.into(),
             silent_agents: self.silent_hosts.stages(),
             roles: has_new_roles.then(|| self.role_policy()),
             used_by_others: self.feed.quota_use_of_others(
@@ -241,6 +243,11 @@ impl Master {
             masters_protocol: Some(self.masters_protocol),
             has_rivals: self.frameworks().values().any(|other| other.pid.is_some() && Some(&other.id) != own),
         }
+    }
+
+    fn down_machines(&self) -> Vec<DownMachine> {
+        let machines = self.registry.maintenance.down.iter();
+        machines.map(|one| DownMachine { hostname: one.hostname.clone(), ip: one.ip.clone() }).collect()
     }
 
     /// Returns the hosts whose conditions may have changed since a position, or else all impaired hosts.

@@ -19,7 +19,7 @@ impl Follower {
         let update: ClusterUpdate = serde_json::from_slice(&json).expect("a page must be readable");
         self.cursor = Some(update.cursor.clone());
         if update.is_complete {
-            self.picture = ClusterUpdate::default();
+            self.picture = ClusterUpdate { down_machines: update.down_machines, ..ClusterUpdate::default() };
         }
         self.picture.agents.extend(update.agents);
         self.picture.agents.retain(|_, agent| agent.is_some());
@@ -32,6 +32,7 @@ impl Follower {
             self.picture.impaired_hosts, complete.impaired_hosts,
             "the feed must report each condition"
         );
+        assert_eq!(self.picture.down_machines, complete.down_machines, "the feed must report maintenance");
         assert_eq!(self.picture.roles, complete.roles, "the feed must report each change of a role");
     }
 }

@@ -62,9 +62,23 @@ pub struct ClusterUpdate {
     /// administrator.
     #[schema(value_type = Option<Object>)]
     pub recovery: Option<protocol::recovery::RecoveryUpdate>,
+    /// The machines that are down for maintenance. Empty unless the update is complete, which it is after each change of them.
+    /// Only Meseta's own scheduler reads them.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    #[schema(ignore, value_type = Vec<Object>)]
+    pub down_machines: HintSince<16, Vec<DownMachine>>,
 }
 
 impl Eq for ClusterUpdate {}
+
+/// A machine of Mesos's maintenance schedule that is down. An empty field matches any host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DownMachine {
+    /// The host name, in lower case.
+    pub hostname: String,
+    /// The IP address, as text.
+    pub ip: String,
+}
 
 /// A member of the cluster that has conditions, or whose agent is not registered.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

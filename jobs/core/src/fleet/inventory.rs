@@ -11,7 +11,7 @@ use super::{Fleet, Host};
 use crate::limits::{MAX_HOST_RECORD_BYTES, MAX_INVENTORY_BYTES};
 use crate::store::{HostRecord, Table, record_bytes};
 
-type HostTable = Table<AgentId, HostRecord>;
+pub(super) type HostTable = Table<AgentId, HostRecord>;
 
 /// The first protocol version whose masters can read the records of hosts.
 const HOST_RECORD_PROTOCOL: u32 = 3;
@@ -73,12 +73,19 @@ impl Fleet {
         }
         let mut reports = std::mem::take(&mut *update.impaired_hosts);
         if update.is_complete {
-            for id in records.keys().chain(self.absent.keys()) {
+            self.down_machines = std::mem::take(&mut *update.down_machines);
+            let removed = self.hosts.keys().filter(|id| !update.agents.contains_key(*id));
+            for id in records.keys().chain(self.absent.keys()).chain(removed) {
                 reports.entry(id.clone()).or_default();
             }
         }
-        for (id, report) in reports {
+        for (id, mut report) in reports {
             self.overdue.remove(&id);
+            self.in_maintenance.remove(&id);
+            if report.is_none() && update.agents.get(&id).is_none_or(Option::is_none) {
+                report = self.maintenance_report(records, &id);
+                self.in_maintenance.extend(report.is_some().then(|| id.clone()));
+            }
             let Some(report) = report else {
                 self.absent.remove(&id);
                 records.remove(&id);
@@ -102,6 +109,7 @@ impl Fleet {
                 self.absent.insert(id.clone(), Host::new(id, described, Vec::new()));
             }
         }
+        self.end_maintenance(records, update, now);
     }
 
     /// Describes the hardware of a host from the newest source that has it.

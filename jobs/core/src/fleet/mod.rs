@@ -19,6 +19,7 @@
 //! | `load`, `gpus` | the amounts by which agents are indexed, and the entries for models of GPUs |
 //! | `task_counts` | the number of a job's tasks in each rack, zone or other group of agents |
 //! | `inventory` | the conditions of hosts, and the hosts that are away |
+//! | `maintenance` | the hosts whose agents the master has removed for maintenance |
 //! | `obstacles` | the reasons with which other parts reject an agent |
 //! | `readiness` | the effect of a silent host on the reported states of its tasks |
 
@@ -26,6 +27,7 @@ mod bookings;
 mod gpus;
 mod inventory;
 mod load;
+mod maintenance;
 mod obstacles;
 mod readiness;
 mod standing;
@@ -38,7 +40,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
-use api::cluster::{AgentCapacity, Silence};
+use api::cluster::{AgentCapacity, DownMachine, Silence};
 use api::job_file::{Constraint, JobId, Rule};
 use libactor::Time;
 use protocol::{AgentId, AgentInfo, Ranges, Resources, Role};
@@ -270,6 +272,9 @@ pub(super) struct Fleet {
     closed: BTreeSet<AgentId>,
     /// The agents with the condition `Overdue`.
     overdue: BTreeSet<AgentId>,
+    /// The former agents of the hosts with the condition `Maintenance`.
+    in_maintenance: BTreeSet<AgentId>,
+    down_machines: Vec<DownMachine>,
     /// The master's opinion about the hosts that do not respond.
     silences: BTreeMap<AgentId, Silence>,
     /// The tasks on agents that are draining or silent.

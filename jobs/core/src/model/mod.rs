@@ -11,7 +11,7 @@ mod recovery;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use api::cluster::{AgentCapacity, ClusterUpdate, ImpairedHost};
+use api::cluster::{AgentCapacity, ClusterUpdate, DownMachine, ImpairedHost};
 use api::jobs::JobRow;
 use api::usage::{EndedTask, JOB_OUTBOX, OUTBOX};
 use libactor::{Machine, Time};
@@ -62,6 +62,7 @@ pub struct ModelCluster {
     /// The registered agents whose hosts do not respond.
     pub(crate) silent: BTreeMap<AgentId, api::cluster::Silence>,
     pub(crate) impaired: BTreeMap<AgentId, Option<ImpairedHost>>,
+    pub(crate) down_machines: Vec<DownMachine>,
     pub(crate) draining: BTreeSet<AgentId>,
     /// The agents on which `launch_failure` applies.
     pub(crate) broken: BTreeSet<AgentId>,
@@ -176,6 +177,7 @@ impl ModelCluster {
             running: BTreeMap::new(),
             silent: BTreeMap::new(),
             impaired: BTreeMap::new(),
+            down_machines: Vec::new(),
             draining: BTreeSet::new(),
             broken: ["a0".into()].into(),
             fates: BTreeMap::new(),
@@ -258,6 +260,7 @@ impl ModelCluster {
             is_complete: true,
             agents: self.agents.keys().map(|id| (id.clone(), Some(self.capacity(id)))).collect(),
             impaired_hosts: self.impaired.clone().into(),
+            down_machines: self.down_machines.clone().into(),
             silent_agents: self.silent.clone(),
             roles: Some(self.roles.clone()),
             used_by_others: BTreeMap::new(),

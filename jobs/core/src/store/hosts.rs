@@ -21,6 +21,12 @@ pub struct HostRecord {
     pub(crate) conditions: Vec<HostCondition>,
 }
 
+impl HostRecord {
+    pub(crate) fn condition(&self, kind: ConditionKind) -> Option<&HostCondition> {
+        self.conditions.iter().find(|one| one.kind == kind)
+    }
+}
+
 impl Tables {
     /// Returns the conditions of a host, the most serious one first.
     pub fn conditions_of(&self, id: &AgentId) -> Vec<HostCondition> {
@@ -59,6 +65,8 @@ impl Tables {
         let since = format_briefly(Time::from_nanos(since.0));
         if kind.is_reported_by_agent() {
             format!("has been {kind} since {since} ({reason})")
+        } else if kind == ConditionKind::Maintenance {
+            format!("has been down for maintenance since {since}")
         } else {
             format!("has been {kind} since {since}")
         }

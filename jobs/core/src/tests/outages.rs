@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use api::cluster::{ClusterUpdate, ImpairedHost, ObservedCondition, Silence};
+use api::cluster::{ClusterUpdate, DownMachine, ImpairedHost, ObservedCondition, Silence};
 use api::jobs::WaitReason;
 use libactor::Machine;
 use protocol::conditions::{ConditionKind, LaunchFault, PathMark};
@@ -13,7 +13,9 @@ use protocol::{AgentId, AgentInfo, Resources, TaskState};
 use super::JobResult::{Failed, Succeeded};
 use super::faults::NO_CONTAINER;
 use super::{ModelCluster, Submission, id, submission};
-use crate::limits::{DOUBTFUL_PATIENCE, MAX_LAUNCH_PAUSE, NO_REQUEUE_PATIENCE, RETRY_PATIENCE};
+use crate::limits::{
+    DOUBTFUL_PATIENCE, MAX_LAUNCH_PAUSE, NO_REQUEUE_PATIENCE, RETRY_PATIENCE, RETURN_FROM_MAINTENANCE,
+};
 use crate::store::JobVersion;
 use crate::{Input, Requester, views};
 
@@ -329,6 +331,32 @@ fn unreachable_host_counts_with_its_condition_until_it_is_removed() {
     cluster.run(1);
     assert!(cluster.jobs.queue_view().check_fit(version).is_err());
     assert!(cluster.jobs.tables.hosts.is_empty());
+}
+
+#[test]
+fn host_in_maintenance_counts_until_it_has_a_new_agent_or_does_not_return() {
+    for (hostname, ip, returns) in [("a0", "", true), ("", "10.0.0.0", false)] {
+        let cluster = &mut ModelCluster::new(2);
+        cluster.down_machines.push(DownMachine { hostname: hostname.to_owned(), ip: ip.to_owned() });
+        let (_, info) = cluster.agents.pop_first().unwrap();
+        cluster.submit("wide", "batch", "command='x';nodes=2", 2);
+        cluster.fail_over();
+        cluster.run(700);
+        cluster.advance(RETURN_FROM_MAINTENANCE);
+        cluster.assert_explains("wide", "waits for the host a0, which has been down for maintenance since");
+        let version = JobVersion::clone(cluster.jobs.current(&id("wide")));
+        cluster.down_machines.clear();
+        cluster.run(60);
+        assert!(cluster.jobs.queue_view().check_fit(version.clone()).is_ok());
+        if returns {
+            cluster.agents.insert("a9".into(), info);
+            cluster.run(2);
+        } else {
+            cluster.advance(RETURN_FROM_MAINTENANCE);
+        }
+        assert!(cluster.jobs.tables.hosts.is_empty());
+        assert_eq!(cluster.jobs.queue_view().check_fit(version).is_ok(), returns);
+    }
 }
 
 #[test]

@@ -206,7 +206,7 @@ impl ExaminedCluster {
                 );
             }
             let is_paused = agent.is_registered() && (agent.deactivated || agent.drain.is_some());
-            if agent.connection != AgentConnection::Active && !is_paused {
+            if agent.connection != AgentConnection::Active && !is_paused && !agent.is_in_maintenance() {
                 findings.warn(
                     format!("is {}", agent.state()),
                     "Run 'meseta doctor --host' on its host. If the host is lost for good, run 'meseta host gone HOST'.",

@@ -205,7 +205,7 @@ impl KnownAgent {
     fn of_notice(notice: &ConditionNotice) -> Option<Self> {
         let connection = match notice.kind {
             ConditionKind::Unreachable => AgentConnection::Unreachable,
-            ConditionKind::Disconnected => AgentConnection::Awaited,
+            ConditionKind::Disconnected | ConditionKind::Maintenance => AgentConnection::Awaited,
             _ => return None,
         };
         let agent = RegistryAgent {
@@ -271,6 +271,11 @@ impl KnownAgent {
         self.conditions.iter().find(|condition| condition.kind == kind)
     }
 
+    /// Reports whether an operator has started the maintenance of the host, and has not ended it.
+    pub fn is_in_maintenance(&self) -> bool {
+        self.conditions.first().is_some_and(|condition| condition.kind == ConditionKind::Maintenance)
+    }
+
     /// Explains the state of an agent that is not simply active.
     pub fn reason(&self) -> Option<String> {
         if let Some(condition) =
@@ -300,6 +305,7 @@ impl KnownAgent {
         let connection = match self.connection {
             AgentConnection::Active => return setting.unwrap_or("active").to_owned(),
             AgentConnection::Inactive => return setting.unwrap_or("disconnected").to_owned(),
+            AgentConnection::Awaited if self.is_in_maintenance() => "maintenance",
             AgentConnection::Awaited => "awaited",
             AgentConnection::Unreachable => "unreachable",
         };
@@ -417,5 +423,16 @@ pub mod tests {
         let agent = inventory.find("h7").unwrap();
         assert_eq!(agent.connection, AgentConnection::Unreachable);
         assert_eq!(agent.conditions.len(), 1);
+    }
+
+    #[test]
+    fn host_in_maintenance_is_listed_without_an_agent() {
+        let condition = json!({
+            "agent_id": "3f-S7", "hostname": "h7", "port": 5051, "kind": "maintenance", "reason": "down", "since": 1.0,
+        });
+        let conditions = vec![serde_json::from_value(condition).unwrap()];
+        let mut inventory = inventory();
+        inventory.add_notices(AgentNotices { conditions, ..AgentNotices::default() });
+        assert_eq!(inventory.find("h7").unwrap().state(), "maintenance");
     }
 }
