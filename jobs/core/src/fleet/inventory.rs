@@ -9,7 +9,7 @@ use protocol::{AgentId, UnixTime};
 
 use super::{Fleet, Host};
 use crate::limits::{MAX_HOST_RECORD_BYTES, MAX_INVENTORY_BYTES};
-use crate::store::{HostRecord, Table, record_bytes};
+use crate::store::{HostRecord, Table, Tables, record_bytes};
 
 pub(super) type HostTable = Table<AgentId, HostRecord>;
 
@@ -149,6 +149,21 @@ impl Fleet {
 
     pub(crate) fn is_absent(&self, host: &Host) -> bool {
         !host.capacity.connected && self.absent.contains_key(&host.id)
+    }
+
+    /// Returns a host as it will be after its return, if its agent still has the usual time to find a new leader.
+    pub(crate) fn expected_host(&self, host: &Host, tables: &Tables) -> Option<Host> {
+        use ConditionKind::{Disconnected, Maintenance, Unreachable};
+        let conditions = tables.conditions_of(&host.id);
+        let is_away =
+            conditions.iter().any(|one| matches!(one.kind, Disconnected | Unreachable | Maintenance));
+        if is_away || !self.is_absent(host) {
+            return None;
+        }
+        let capacity = AgentCapacity { connected: true, ..host.capacity.clone() };
+        let mut expected = Host::new(host.id.clone(), capacity, self.bookings_on(&host.id).to_vec());
+        expected.is_usable = !conditions.iter().any(|one| one.kind.blocks_tasks());
+        Some(expected)
     }
 
     /// Returns the agents on which a step hangs.

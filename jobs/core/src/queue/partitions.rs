@@ -125,10 +125,13 @@ impl QueueView<'_> {
     /// Returns a page of the agents, with a report for each partition.
     pub(crate) fn node_list(&self, offset: usize, report: impl Fn(String) -> PartitionReport) -> NodeList {
         let hosts = self.fleet.inventory();
-
+        let describe = |host: &Host| match self.fleet.expected_host(host, self.tables) {
+            Some(expected) => expected.report(self.tables),
+            None => host.report(self.tables),
+        };
         NodeList {
             next: Some(offset.saturating_add(MAX_PAGE)).filter(|next| *next < self.fleet.inventory().count()),
-            nodes: hosts.skip(offset).take(MAX_PAGE).map(|host| host.report(self.tables)).collect(),
+            nodes: hosts.skip(offset).take(MAX_PAGE).map(describe).collect(),
             partitions: self.sorted_partitions().into_iter().map(report).collect(),
             default_partition: self.queue.default_partition.as_deref().unwrap_or(ALL_AGENTS).to_owned(),
             qos: self.qos_reports(),

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use api::cluster::{ClusterUpdate, DownMachine, ImpairedHost, ObservedCondition, Silence};
-use api::jobs::WaitReason;
+use api::jobs::{NodeState, WaitReason};
 use libactor::Machine;
 use protocol::conditions::{ConditionKind, LaunchFault, PathMark};
 use protocol::version::{BASELINE_PROTOCOL, PROTOCOL};
@@ -331,6 +331,24 @@ fn unreachable_host_counts_with_its_condition_until_it_is_removed() {
     cluster.run(1);
     assert!(cluster.jobs.queue_view().check_fit(version).is_err());
     assert!(cluster.jobs.tables.hosts.is_empty());
+}
+
+#[test]
+fn host_is_not_down_while_it_has_the_usual_time_to_find_a_new_leader() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("db", "service", "command='x';single=true;resources.cpus=1", 2);
+    let (agent_id, info) = cluster.agents.pop_first().unwrap();
+    let awaited = ImpairedHost { info: info.into(), is_registered: false, conditions: Vec::new() };
+    cluster.impaired.insert(agent_id, Some(awaited));
+    cluster.fail_over();
+    cluster.run(1);
+    let node = |cluster: &ModelCluster| {
+        cluster.jobs.queue_view().node_list(0, |_| Default::default()).nodes.remove(0)
+    };
+    assert_eq!(node(cluster).state, NodeState::Mixed);
+    assert_eq!(node(cluster).reason, None);
+    cluster.impair("a0", ConditionKind::Disconnected);
+    assert_eq!(node(cluster).state, NodeState::Down);
 }
 
 #[test]
