@@ -95,12 +95,14 @@ pub(super) const OF_TERM: &[&str] = &[
     "workplace",
 ];
 
-/// Flags that should be equal on all masters, but depend on the programs, files or secrets of each host, or select the services that its process starts.
+/// Flags that should be equal on all masters, but depend on the programs, files or secrets of each host, or are read only when its process starts.
 pub(super) const COMPARED: &[&str] = &[
     "admission_hooks",
+    "authorizer_interval",
     "authorizers",
     "credentials",
     "disk_profiles",
+    "election_timeout",
     "firewall_rules",
     "hooks",
     "http_authenticators",

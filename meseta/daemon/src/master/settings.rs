@@ -279,6 +279,28 @@ mod tests {
     }
 
     #[test]
+    fn flags_that_need_a_restart_are_described_for_the_comparison_of_masters() {
+        let describe = |arguments: &[&str]| {
+            let own = Arc::new(crate::flags::from_arguments::<MasterFlags>(arguments).unwrap());
+            let mut master = MasterStart::new(MasterConfig::default());
+            let settings =
+                MasterSettings::install(&own, &own.parse().unwrap(), Plugins::default(), &mut master, None);
+            settings.unwrap().describe().host_flags
+        };
+        let usual = describe(&["--work_dir=/w"]);
+        let odd = describe(&[
+            "--work_dir=/v",
+            "--no-jobs",
+            "--zk_port=2181",
+            "--zk_path=/other",
+            "--election_timeout=1secs",
+        ]);
+        let changes = SettingChanges::between(&usual, &odd).changes;
+        let names: Vec<&str> = changes.iter().map(|change| change.name.as_str()).collect();
+        assert_eq!(names, ["election_timeout", "jobs", "zk_path"]);
+    }
+
+    #[test]
     fn master_without_flags_requires_the_logins_and_the_encryption_of_its_cluster() {
         let own = Arc::new(crate::flags::from_arguments::<MasterFlags>(&["--work_dir=/w"]).unwrap());
         let flags: MasterFlags = own.parse().unwrap();
