@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use api::jobs::JobDetails;
+use protocol::TaskId;
 
 use crate::workload::DrawnJob;
 use crate::{Encounter, HostNumber, Mishap, ProgramPart, ProgramRun, ResultFile};
@@ -118,6 +119,9 @@ pub struct Observation {
     pub(crate) diagnosed: BTreeMap<usize, Duration>,
     /// The times at which launches have met a stopped directory or a hanging host.
     pub(crate) hindered_launches: Vec<Duration>,
+    /// The failed launches on a broken agent, each with the time at which a user saw that the job had started elsewhere.
+    /// Only the first fault has them, because earlier faults would also have failed launches there.
+    pub(crate) proven_failures: BTreeMap<TaskId, Duration>,
     pub(crate) seen: Vec<SeenJob>,
     pub(crate) stale_tasks: Vec<StaleTask>,
     pub(crate) deeds: Vec<Deed>,

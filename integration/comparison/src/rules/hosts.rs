@@ -12,16 +12,31 @@ const REPLACEMENT_TIME: Duration = Duration::from_secs(45);
 const DETECTION_TIME: Duration = Duration::from_secs(30);
 /// Time after which a batch task is given up: Mesos's 75 seconds, one interval between pings, and an election.
 const BATCH_TIMEOUT: Duration = Duration::from_secs(105);
-/// Time within which the doctor names a silent host, or launches that keep failing.
+/// Time within which the doctor names a silent host or an outage.
 const DIAGNOSIS_TIME: Duration = Duration::from_secs(45);
 /// The same for a launch that hangs, which includes its deadline.
 const HANG_DIAGNOSIS_TIME: Duration = Duration::from_secs(75);
+/// Number of failed launches of sound jobs that prove an agent broken. Source: `docs/operations/agents.md`.
+const PROVING_FAILURES: usize = 3;
+/// Time within which the doctor names an agent after that proof.
+const QUARANTINE_TIME: Duration = Duration::from_secs(15);
 
 impl TrialFacts<'_> {
     /// Reports whether no other fault takes a host or the leader between the start of a fault and some time.
     fn is_alone(&self, fault: &InjectedFault, until: Duration) -> bool {
         let present = self.trial.faults.iter().filter(|other| other.affects(fault.span.from, until));
         present.filter(|other| other.mishap != Mishap::Preemption).count() == 1
+    }
+
+    /// Returns the time by which the doctor must name the broken agent of the first fault, if launches have proven that fault.
+    fn quarantine_due(&self, fault: &InjectedFault) -> Option<Duration> {
+        let mut proofs: Vec<Duration> = self.trial.proven_failures.values().copied().collect();
+        proofs.sort_unstable();
+        let due = *proofs.get(PROVING_FAILURES - 1)? + QUARANTINE_TIME;
+        // A successful launch discards the evidence against its agent.
+        let mut own = self.trial.runs.iter().filter(|run| Some(run.host) == fault.host);
+        let has_worked = own.any(|run| fault.span.from < run.started_at && run.started_at <= due);
+        (!has_worked).then_some(due)
     }
 
     /// Returns the tasks that are still shown as running some time after their host went silent.
@@ -113,6 +128,7 @@ pub(super) fn diagnosis(facts: &TrialFacts<'_>) -> Result<(), Breach> {
         let due = match fault.mishap {
             Mishap::DirectoryOutage => launches.next().map(|first| first + DIAGNOSIS_TIME),
             Mishap::HangingHost => launches.next().map(|first| first + HANG_DIAGNOSIS_TIME),
+            Mishap::BrokenAgent if number == 0 => facts.quarantine_due(fault),
             // Without a leader, the doctor names the lost quorum instead.
             Mishap::NetworkOutage => {
                 (!facts.has_masters_on_hosts).then_some(fault.span.from + DIAGNOSIS_TIME)

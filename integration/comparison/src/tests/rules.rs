@@ -3,13 +3,26 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use api::job_file::JobSpec;
+use serde_json::{Value, json};
+
 use crate::Ending::{Completed, Stopped, UnfitHost, Vanished};
-use crate::observation::{DeedKind, InjectedFault, StaleTask, TimeSpan};
+use crate::observation::{DeedKind, InjectedFault, SeenJob, StaleTask, TimeSpan};
 use crate::rules::RULES;
 use crate::workload::{DrawnJob, Prerequisite, UserAction};
 use crate::{Ending, HostNumber, JobFeature, Mishap, Observation, ProgramEnd, ProgramRun, Scenario, compare};
 
 const NONE: [&str; 0] = [];
+/// The status of a service with one ended task on the first host, without the fields `spec` and `cause`.
+const STATUS: &str = r#"{
+    "name": "job", "kind": "service", "state": "running", "user": "", "version": 1, "desired": 1, "running": 1, "healthy": 1,
+    "pending": 0, "succeeded": 0, "failed": 0, "failed_indices": "", "exit_status": 0, "overdue": false, "attached": false,
+    "submitted_at": 0.0, "message": "", "service_ports": [], "images": [], "runs": [], "versions": [], "events": [],
+    "tasks": [{
+        "id": "job.1", "index": 0, "version": 1, "state": "TASK_FAILED", "framework_id": "jobs", "agent_id": "S1",
+        "agent_address": "", "host": "h1", "ports": [], "failed": true, "earlier": false, "message": "", "sidecars": []
+    }]
+}"#;
 
 /// The history of one job, whose runs each last 100 seconds on the first host.
 struct MadeUp {
@@ -40,6 +53,19 @@ impl MadeUp {
             loads: Vec::new(),
         });
         self.trial.runs.last_mut().unwrap()
+    }
+
+    /// Lets the user see a task that has ended on the first host.
+    fn see_end(&mut self, cause: &str) {
+        let mut status: Value = serde_json::from_str(STATUS).unwrap();
+        status["spec"] = json!(JobSpec::parse("name = 'job'\ntype = 'service'\ncommand = 'x'").unwrap());
+        status["tasks"][0]["cause"] = json!(cause);
+        self.trial.seen.push(SeenJob {
+            job: Rc::new(self.job.clone()),
+            at: Duration::from_secs(200),
+            details: serde_json::from_value(status).unwrap(),
+            results: Vec::new(),
+        });
     }
 
     /// Returns the rules that object if a fault lasts from second 10 to 100.
@@ -213,4 +239,38 @@ fn outage_excuses_no_second_run_and_must_be_named() {
     history.trial.diagnosed.clear();
     let anomalies = compare(&Scenario::draw(0).without_faults(), &history.trial, &history.trial);
     assert!(anomalies.iter().any(|anomaly| anomaly.rule == "diagnosis"));
+}
+
+#[test]
+fn outage_must_neither_be_charged_to_a_job_nor_end_its_task() {
+    for (mishap, host, cause, is_breach) in [
+        (Mishap::DirectoryOutage, 1, "launch_fault", false),
+        (Mishap::DirectoryOutage, 1, "launch_error", true),
+        (Mishap::HangingHost, 1, "unexcused_fault", true),
+        (Mishap::NetworkOutage, 1, "agent_lost", true),
+        (Mishap::DeadHost, 1, "agent_lost", false),
+        (Mishap::BrokenAgent, 1, "launch_error", false),
+        (Mishap::BrokenAgent, 2, "launch_error", true),
+    ] {
+        let mut history = MadeUp::new(JobFeature::Replicas);
+        history.see_end(cause);
+        let expected = Vec::from_iter(is_breach.then_some("outages"));
+        assert_eq!(history.objections(mishap, host), expected, "{mishap:?} {cause}");
+    }
+}
+
+#[test]
+fn broken_agent_must_be_named_after_three_failed_launches_of_sound_jobs() {
+    for (failures, named_at, is_breach) in
+        [(2, None, false), (3, None, true), (3, Some(31), false), (3, Some(60), true)]
+    {
+        let mut history = MadeUp::new(JobFeature::Array);
+        assert_eq!(history.objections(Mishap::BrokenAgent, 1), NONE);
+        let trial = &mut history.trial;
+        trial.proven_failures =
+            (0..failures).map(|number: u32| (number.to_string().into(), Duration::from_secs(30))).collect();
+        trial.diagnosed = named_at.map(|at| (0, Duration::from_secs(at))).into_iter().collect();
+        let anomalies = compare(&Scenario::draw(0).without_faults(), &history.trial, &history.trial);
+        assert_eq!(anomalies.iter().any(|anomaly| anomaly.rule == "diagnosis"), is_breach, "{named_at:?}");
+    }
 }

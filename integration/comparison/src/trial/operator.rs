@@ -233,7 +233,9 @@ impl OpenFault {
     /// Records whether the doctor names this fault.
     fn consult_doctor(&self, trial: &mut Trial<'_>) {
         let fault = trial.record.faults[self.number];
-        let is_due = fault.span.from + AFTERMATH < trial.cluster.now()
+        // The evidence against a broken agent can be complete within seconds.
+        let delay = if fault.mishap == Mishap::BrokenAgent { Duration::ZERO } else { AFTERMATH };
+        let is_due = fault.span.from + delay < trial.cluster.now()
             && !trial.record.diagnosed.contains_key(&self.number);
         let Some(Ok(notices)) = is_due.then(|| trial.cluster.notices()) else { return };
         let count = |kind| notices.conditions.iter().filter(|condition| condition.kind == kind).count();
@@ -242,6 +244,11 @@ impl OpenFault {
             Mishap::DirectoryOutage => !notices.outages.is_empty(),
             Mishap::NetworkOutage => silent == HostNumber::ALL.len(),
             Mishap::HangingHost => count(ConditionKind::Overdue) > 0,
+            // A job that cannot leave the host waits as in an outage.
+            Mishap::BrokenAgent => {
+                count(ConditionKind::Quarantined) + count(ConditionKind::Unhealthy) + notices.outages.len()
+                    > 0
+            }
             _ => silent > 0,
         };
         trial.record.diagnosed.extend(is_named.then_some((self.number, trial.cluster.now())));

@@ -299,10 +299,29 @@ impl TrialUser {
     }
 }
 
+/// Records the failed launches on the host of the first fault after which a task of the same job has started elsewhere.
+fn note_proven_failures(trial: &mut Trial<'_>, job: &DrawnJob, details: &JobDetails) {
+    let first = trial.record.faults.first().filter(|fault| fault.mishap == Mishap::BrokenAgent);
+    let Some(broken) = first.and_then(|fault| fault.host).map(|host| host.to_string()) else { return };
+    // An update or another rank can be the reason why a launch of these jobs counts for nothing.
+    if job.is_service || job.has_ranks() {
+        return;
+    }
+    let now = trial.cluster.now();
+    let tasks = || details.tasks.iter().filter(|task| !task.earlier);
+    for failed in tasks().filter(|task| task.host == broken && task.cause.as_deref() == Some("launch_fault"))
+    {
+        if tasks().any(|other| other.host != broken && other.started_at > failed.ended_at) {
+            trial.record.proven_failures.entry(failed.id.clone()).or_insert(now);
+        }
+    }
+}
+
 /// Records the tasks that the status shows on silent hosts, releases incomplete gangs, and gives up lost volumes.
 fn watch(trial: &mut Trial<'_>, job: &Rc<DrawnJob>) -> Result<(), RequestFailure> {
     let at = trial.cluster.now();
     let details = trial.cluster.status(job.name())?;
+    note_proven_failures(trial, job, &details);
     let record = &mut trial.record;
     for fault in
         record.faults.iter().filter(|fault| fault.mishap.silences_host() && fault.span.touches(at, at))
