@@ -85,6 +85,23 @@ pub(crate) fn draw_workload(random: &mut Random, wanted: JobFeature) -> DrawnWor
     workload
 }
 
+/// Gives each scheduled job a child, and each service with volumes of its own a batch job that mounts one.
+pub(crate) fn add_linked_jobs(random: &mut Random, workload: &mut DrawnWorkload) {
+    use UserAction::{Await, Submit};
+    let mut generator = JobGenerator { random, spares_hosts: false };
+    for script in &mut workload.scripts {
+        let Some(Await(last)) = script.last().cloned() else { continue };
+        if last.has(Schedule) {
+            let child = generator.child(last);
+            script.insert(script.len() - 1, Submit(child.clone()));
+            script.push(Await(child));
+        } else if last.has(Volume) {
+            let borrower = generator.borrower(last);
+            script.extend([Submit(borrower.clone()), Await(borrower)]);
+        }
+    }
+}
+
 fn draw_features(random: &mut Random, first: JobFeature) -> BTreeSet<JobFeature> {
     let is_service = JobFeature::OF_SERVICES.contains(&first);
     let mut candidates =
@@ -162,9 +179,26 @@ impl JobGenerator<'_> {
         script
     }
 
-    fn follower(&mut self, name: &str, after: &[Prerequisite]) -> Rc<DrawnJob> {
+    fn short_job(&mut self, name: &str, features: BTreeSet<JobFeature>) -> DrawnJob {
         let program = Program { work: Some(Duration::from_secs(MIN_WORK_SECS)), ..self.program(name) };
-        let mut job = self.batch_job(program, [Dependency].into());
+        self.batch_job(program, features)
+    }
+
+    fn child(&mut self, parent: Rc<DrawnJob>) -> Rc<DrawnJob> {
+        let mut job = self.short_job(&format!("{}-child", parent.name()), [Schedule].into());
+        job.fields["schedule"] = json!({ "parents": [parent.name()], "overlap": "allow" });
+        Rc::new(DrawnJob { parent: Some(parent), ..job })
+    }
+
+    fn borrower(&mut self, lender: Rc<DrawnJob>) -> Rc<DrawnJob> {
+        let mut job = self.short_job(&format!("{}-borrower", lender.name()), BTreeSet::new());
+        let from = json!({ "job": lender.name(), "instance": 0, "path": "data" });
+        job.fields["volumes"] = json!([{ "path": "lent", "from": from }]);
+        Rc::new(DrawnJob { lender: Some(lender), ..job })
+    }
+
+    fn follower(&mut self, name: &str, after: &[Prerequisite]) -> Rc<DrawnJob> {
+        let mut job = self.short_job(name, [Dependency].into());
         if let Some(array) = after.iter().find(|one| one.is_by_element) {
             job.size = array.job.size;
             job.fields["array"] = json!(format!("0-{}%1", job.size - 1));
@@ -366,7 +400,7 @@ impl JobGenerator<'_> {
         merge(&mut fields, tuning);
         let program = program.clone();
         let features = features.clone();
-        Rc::new(DrawnJob { program, features, is_service: true, size, text, after: Vec::new(), fields })
+        Rc::new(DrawnJob { program, features, is_service: true, size, text, fields, ..DrawnJob::default() })
     }
 }
 

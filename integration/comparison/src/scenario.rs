@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use libactor::Random;
 
-use crate::generator::{MIN_WORK_SECS, draw_workload, one_of, seconds};
+use crate::generator::{MIN_WORK_SECS, add_linked_jobs, draw_workload, one_of, seconds};
 use crate::workload::{DrawnJob, DrawnWorkload};
 use crate::{HostNumber, JobFeature};
 
@@ -209,7 +209,7 @@ impl Scenario {
             RecoveryHabit::LateFiles,
             RecoveryHabit::FilesAndCrash,
         ];
-        Self {
+        let mut scenario = Self {
             aim,
             has_masters_on_hosts: faults.iter().any(needs_election) || random.chance(150),
             workload,
@@ -217,7 +217,12 @@ impl Scenario {
             faults,
             backup_interval: seconds(random, 15..60),
             habit: one_of(random, &habits),
+        };
+        // The rules cannot predict the runs of these jobs after a loss of records or volumes.
+        if !scenario.faults.iter().any(|fault| fault.mishap.destroys_records()) {
+            add_linked_jobs(random, &mut scenario.workload);
         }
+        scenario
     }
 
     /// Adds short faults in quick succession, for a testbed on which each trial takes minutes.

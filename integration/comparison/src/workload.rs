@@ -142,6 +142,10 @@ pub(crate) struct DrawnJob {
     /// The edition of the configuration file; 0 without one.
     pub(crate) text: u32,
     pub(crate) after: Vec<Prerequisite>,
+    /// The scheduled job whose successful runs start those of this job.
+    pub(crate) parent: Option<Rc<DrawnJob>>,
+    /// The service whose first instance has the volume that this job mounts.
+    pub(crate) lender: Option<Rc<DrawnJob>>,
     /// The job file as a user writes it, except for `after`.
     pub(crate) fields: Value,
 }

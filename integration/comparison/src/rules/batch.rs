@@ -56,7 +56,8 @@ impl<'t> TrialFacts<'t> {
                 fault.mishap != Mishap::Preemption && fault.affects(broken.span.from, broken.span.until)
             });
             let taken: BTreeSet<_> = present.filter_map(|fault| fault.host).collect();
-            taken.len() + needed > HostNumber::ALL.len()
+            // A borrowed volume leaves its job only one host.
+            job.lender.is_some() || taken.len() + needed > HostNumber::ALL.len()
         };
         let own = self.trial.seen.iter().filter(|seen| seen.job.program == job.program);
         let mut summaries = own.flat_map(|seen| seen.details.runs.iter().chain([&seen.details.summary]));
@@ -288,11 +289,42 @@ fn scheduled_times(facts: &TrialFacts<'_>, job: &DrawnJob) -> Result<(), Breach>
     Ok(())
 }
 
+/// Checks that each run of a child starts after another run of its parent has done its work.
+fn follows_parent(facts: &TrialFacts<'_>, job: &DrawnJob, parent: &DrawnJob) -> Result<(), Breach> {
+    let mut started = BTreeSet::new();
+    for run in facts.runs_of(job) {
+        started.insert(run.run_name.as_str());
+        let completed = facts.runs_of(parent).filter(|own| own.has_ended(Ending::Completed));
+        let earlier = completed.filter(|own| own.ended_at() <= run.started_at);
+        let finished: BTreeSet<&str> = earlier.map(|own| own.run_name.as_str()).collect();
+        require(started.len() <= finished.len(), job, || {
+            format!("{run} starts although only the runs {finished:?} of its parent have done their work")
+        })?;
+    }
+    Ok(())
+}
+
+/// Checks that a child has a run for each run of its parent that has succeeded since the child was submitted.
+fn misses_no_parent(facts: &TrialFacts<'_>, child: &SeenJob, parent: &DrawnJob) -> Result<(), Breach> {
+    let mut earlier = facts.trial.seen.iter().filter(|seen| seen.at <= child.at);
+    let Some(seen) = earlier.rfind(|seen| seen.job.program == parent.program) else { return Ok(()) };
+    let since = child.details.summary.submitted_at + DELIVERY_TIME.as_secs_f64();
+    let succeeded = seen.details.runs.iter().filter(|run| run.state == JobState::Succeeded);
+    let due = succeeded.filter(|run| run.ended_at > Some(since)).count();
+    let runs = child.details.runs.len();
+    require(due <= runs, &child.job, || {
+        format!("{} has had {runs} runs after {due} successes of its parent", child.job.name())
+    })
+}
+
 pub(super) fn schedule(facts: &TrialFacts<'_>) -> Result<(), Breach> {
     for job in
         facts.workload.jobs().filter(|job| job.has(JobFeature::Schedule) && facts.trial.unfinished.is_empty())
     {
-        scheduled_times(facts, job)?;
+        match &job.parent {
+            Some(parent) => follows_parent(facts, job, parent)?,
+            None => scheduled_times(facts, job)?,
+        }
         let Some(seen) = facts.trial.seen.iter().rfind(|seen| seen.job.program == job.program) else {
             continue;
         };
@@ -307,6 +339,10 @@ pub(super) fn schedule(facts: &TrialFacts<'_>) -> Result<(), Breach> {
             require(done.len() == job.size as usize, job, || {
                 format!("{} has succeeded, but only its elements {done:?} have finished their work", run.name)
             })?;
+        }
+        if let Some(parent) = &job.parent {
+            misses_no_parent(facts, seen, parent)?;
+            continue;
         }
         let mut names: BTreeSet<&str> = facts.runs_of(job).map(|run| run.run_name.as_str()).collect();
         // Such runs have passed the check above only if no agent could launch them.

@@ -46,6 +46,13 @@ pub(super) fn volumes(facts: &TrialFacts<'_>) -> Result<(), Breach> {
             format!("{run} finds {:?} of {written} rows in its volume", run.rows_found)
         })?;
     }
+    for JobRun { job, run } in facts.runs() {
+        let Some(lender) = &job.lender else { continue };
+        let is_beside = facts.instances_of(lender).any(|owner| owner.element == 0 && owner.host == run.host);
+        require(is_beside, job, || {
+            format!("{run} starts on a host without the volume of {}", lender.name())
+        })?;
+    }
     Ok(())
 }
 

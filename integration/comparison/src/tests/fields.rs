@@ -67,10 +67,6 @@ const OMISSIONS: &[Omission] = &[
         reason: "the invariants of the simulation check it under faults",
         fields: "autoscale notify team",
     },
-    Omission {
-        reason: "it links two jobs in a way for which no rule exists yet",
-        fields: "Schedule.parents VolumeSpec.from",
-    },
 ];
 
 /// The fields of the tables that the generator writes.

@@ -162,6 +162,32 @@ fn no_fault_excuses_two_runs_for_one_scheduled_time() {
 }
 
 #[test]
+fn each_run_of_a_child_needs_another_run_of_its_parent() {
+    let mut history = MadeUp::new(JobFeature::Schedule);
+    let mut parent = history.job.clone();
+    parent.program.job = "parent".to_owned();
+    history.run(0, Completed).program = parent.program.clone();
+    history.job.parent = Some(Rc::new(parent));
+    history.run(100, Completed);
+    assert_eq!(history.objections(Mishap::NewLeader, 1), NONE);
+    history.run(300, Completed).run_name = "second".to_owned();
+    assert_eq!(history.objections(Mishap::NewLeader, 1), ["schedule"]);
+}
+
+#[test]
+fn borrower_must_run_on_the_host_of_the_volume() {
+    let mut history = MadeUp::new(JobFeature::Array);
+    let mut lender = history.job.clone();
+    lender.program.job = "lender".to_owned();
+    history.run(0, Stopped).program = lender.program.clone();
+    history.job.lender = Some(Rc::new(lender));
+    history.run(10, Completed);
+    assert_eq!(history.objections(Mishap::NewLeader, 1), NONE);
+    history.trial.runs[1].host = HostNumber(2);
+    assert_eq!(history.objections(Mishap::NewLeader, 1), ["volumes"]);
+}
+
+#[test]
 fn empty_volume_needs_a_lost_host_and_the_request_of_the_team() {
     let mut history = MadeUp::new(JobFeature::Volume);
     history.run(0, Vanished);

@@ -193,6 +193,9 @@ impl TrialUser {
             details.summary.state == JobState::Running
                 && details.summary.healthy == u64::from(job.size)
                 && self.is_up_to_date(&trial.record.runs, job)
+        } else if job.parent.is_some() {
+            // The user has waited for the parent first.
+            details.runs.iter().all(|run| run.state.has_ended())
         } else if job.has(JobFeature::Schedule) {
             let first = trial.record.runs.iter().find(|run| job.owns(run));
             first.is_some_and(|run| run.started_at + SCHEDULE_INTERVAL * SCHEDULED_RUNS < at)

@@ -83,7 +83,9 @@ impl ProgramContainer {
         let is_main = self.program.part == ProgramPart::Main;
         let rank = self.number("RANK").or(self.number("SLURM_NODEID"));
         let borrowed = self.info.needs.borrowed_volumes.first().map(|volume| volume.id.clone());
-        let volume = volume_ids(&self.info.resources).pop_first().or(borrowed).filter(|_| is_main);
+        // A batch job only reads the volume that it borrows.
+        let is_writer = is_main && self.program.work.is_none();
+        let volume = volume_ids(&self.info.resources).pop_first().or(borrowed).filter(|_| is_writer);
         let run = ProgramRun {
             program: self.program.clone(),
             task: self.info.task_id.clone(),
