@@ -186,7 +186,12 @@ impl JobView<'_> {
 
     /// Reports whether a task has been on its host for long, but has not started its command.
     pub(super) fn starts_slowly(&self, task: &Attempt) -> bool {
-        task.started_at.is_none() && !task.is_stopping() && self.now.since(task.launched_at) >= SLOW_START
+        // A new leader does not know whether a batch task has started until its agent has reported it.
+        let is_known = task.confirmed && task.unreachable_since.is_none();
+        is_known
+            && task.started_at.is_none()
+            && !task.is_stopping()
+            && self.now.since(task.launched_at) >= SLOW_START
     }
 
     /// Explains a slow start of a batch task, with the step that hangs on its host.

@@ -41,10 +41,16 @@ impl JobView<'_> {
         self.lost_at(task).is_some_and(|at| at <= self.now)
     }
 
-    /// Returns the number of tasks that may still be running on unreachable agents.
+    /// Returns the number of tasks that may be running on hosts that do not respond, and are not reported as running.
     pub(crate) fn count_unreachable(&self) -> usize {
-        let started = self.exceptional_attempts().filter(|task| task.started_at.is_some());
-        started.filter(|task| task.state == TaskState::Unreachable && !task.is_stopping()).count()
+        let unreachable = self.exceptional_attempts().filter(|task| task.state == TaskState::Unreachable);
+        // The start of a batch task is not stored, so a new leader learns of it only from the agent.
+        let unknown = self.endangered_attempts().filter(|task| {
+            !task.confirmed
+                && !matches!(task.state, TaskState::Running | TaskState::Unreachable)
+                && self.sites.fleet.silence(&task.agent_id).is_some()
+        });
+        unreachable.chain(unknown).filter(|task| !task.is_stopping()).count()
     }
 
     pub(super) fn is_live(&self, task: &Attempt) -> bool {

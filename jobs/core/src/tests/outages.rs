@@ -482,6 +482,20 @@ fn tasks_on_silent_hosts_are_not_counted_as_pending() {
 }
 
 #[test]
+fn new_leader_shows_the_tasks_on_silent_hosts_neither_as_pending_nor_as_starting() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("sim", "batch", "command='x'", 30);
+    cluster.agents.clear();
+    cluster.running.clear();
+    cluster.silent.insert("a0".into(), Silence::Suspected);
+    cluster.fail_over();
+    cluster.run(5);
+    let job = views::details(&cluster.jobs, &id("sim")).summary;
+    assert_eq!([job.running, job.unreachable, job.pending], [0, 1, 0]);
+    assert!(job.message.contains("a0 does not respond"), "{}", job.message);
+}
+
+#[test]
 fn retry_returns_in_the_end_if_the_only_other_host_is_broken() {
     let cluster = &mut ModelCluster::new(2);
     cluster.launch_failure = Some(NO_CONTAINER);

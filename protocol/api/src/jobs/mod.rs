@@ -645,7 +645,7 @@ pub struct JobSummary {
     pub healthy: u64,
     /// Number of tasks that have yet to run.
     pub pending: u64,
-    /// Number of tasks that were running when their hosts became unreachable, and have no replacement yet.
+    /// Number of tasks whose state is unknown because their hosts do not respond, and that have no replacement yet.
     #[serde(default, skip_serializing_if = "crate::job_file::is_default")]
     pub unreachable: u64,
     /// Number of tasks that have succeeded.
