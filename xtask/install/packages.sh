@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# packages.sh system|nightly|chaos|servers|release: installs the packages of Debian that a level of tests needs, unless their programs exist.
+# packages.sh system|nightly|chaos|sharing|servers|release: installs the packages of Debian that a level of tests needs, unless their programs exist.
 set -euo pipefail
 
 missing=()
@@ -19,6 +19,10 @@ shop() {
     programs buildah haproxy
     need postgresql compgen -G '/usr/lib/postgresql/*/bin/initdb'
     need python3-psycopg2 /usr/bin/python3 -c 'import psycopg2'
+}
+open_mpi() {
+    programs mpirun.openmpi:openmpi-bin
+    need libopenmpi-dev compgen -G '/usr/lib/*/openmpi/include/mpi.h'
 }
 is_static() { [ -x "$1" ] && ! ldd "$1"; }
 
@@ -55,6 +59,10 @@ chaos)
     programs nft:nftables chattr:e2fsprogs
     need libfaketime compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1'
     ;;
+sharing)
+    programs javac:default-jdk-headless curl
+    open_mpi
+    ;;
 nightly)
     # The comparison with Docker Compose.
     programs dockerd:docker.io iptables
@@ -74,8 +82,8 @@ nightly)
     programs pebble
     need python3-grpcio /usr/bin/python3 -c 'import grpc'
     need python3-websockets /usr/bin/python3 -c 'import websockets'
-    programs mpirun.openmpi:openmpi-bin mpirun.mpich:mpich
-    need libopenmpi-dev compgen -G '/usr/lib/*/openmpi/include/mpi.h'
+    open_mpi
+    programs mpirun.mpich:mpich
     need libmpich-dev compgen -G '/usr/include/*/mpich/mpi.h'
     programs slurmctld slurmd slurmdbd sbatch:slurm-client munged:munge mariadbd:mariadb-server-core my_print_defaults:mariadb-client-core
     need libsasl2-modules compgen -G '/usr/lib/*/sasl2/libcrammd5.so'

@@ -11,6 +11,7 @@ mod nightly;
 mod process;
 mod runner;
 mod server_tests;
+mod sharing;
 mod system_tests;
 mod upgrades;
 
@@ -30,6 +31,8 @@ usage: cargo xtask COMMAND
                             that has recorded the newest release. With --program PATH, use that program as the earlier one.
   chaos [FLAG...]           Run the comparison with real processes, as root. Flags: --faults N, --seed N, --clusters N, --program FILE
                             Hosts change to the newest recorded release and back, or to --other_program PATH.
+  sharing [FLAG...]         Replay one workload on static partitions and on a shared cluster, as root, and draw the result in
+                            target/sharing. For debugging: --program FILE, --tenants NAME,..., --runs static|shared, --quick
   manual                    Build the manual as a site in target/manual. Needs mdbook, or micromamba to install it.
   record-formats            Record the messages and stored records of this release. --replace overwrites an earlier recording.
   dist [PART...]            Build the files of a release into target/dist, or into --output DIRECTORY. Parts: archive, deb, rpm, image,
@@ -63,6 +66,7 @@ fn run(arguments: &[&str]) -> Result<(), TaskError> {
         ["nightly", parts @ ..] => nightly::run(parts),
         ["upgrade-test", earlier @ ..] => upgrades::test(earlier),
         ["chaos", flags @ ..] => chaos::run(flags),
+        ["sharing", flags @ ..] => sharing::run(flags),
         ["manual"] => manual::build(),
         ["record-formats", options @ ..] => upgrades::record_formats(options),
         ["dist", arguments @ ..] => dist::run(arguments),

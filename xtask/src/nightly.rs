@@ -227,7 +227,8 @@ fn benchmarks() -> Result<(), TaskError> {
     let cluster = process::run(&mut cargo(&["build", "--release"]))
         .and_then(|()| process::run(&mut cargo(&["run", "--release", "--package", "meseta-bench"])));
     let actors = process::run(&mut cargo(&["bench", "--package", "libactor"]));
-    tests.and(cluster).and(actors)
+    let sharing = crate::sharing::run(&[]);
+    tests.and(cluster).and(actors).and(sharing)
 }
 
 #[cfg(test)]
