@@ -43,25 +43,18 @@ pub(super) fn library() -> String {
     std::env::current_exe().unwrap().with_file_name("libmesos.so").display().to_string()
 }
 
-/// Runs a class with a single master.
-fn run(class: &str, jars: &str) {
-    let directory = tempfile::tempdir().unwrap();
-    let (_master, address) = start_master(directory.path());
-    let _agent = start_agent_with(directory.path(), &address, &AGENT_FLAGS, &[]);
-    let mut java = compile(directory.path(), class, jars);
-    java.arg(installed_client("spark").join("pyspark"))
-        .env("MESOS_NATIVE_JAVA_LIBRARY", library())
-        .env("MESETA_MASTERS", address)
-        .env("SPARK_LOCAL_IP", "127.0.0.1");
-    let output = output_of(&mut java).unwrap_or_else(|output| panic!("{output}"));
-    assert!(output.contains("all done"), "{output}");
-    wait_until_gone(directory.path().to_str().unwrap());
-}
-
 #[test]
 #[ignore = "nightly test: needs Java and Spark"]
 fn java_bindings_run_tasks_and_store_state() {
-    run("Bindings", MESOS_JAR);
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let _agent = start_agent_with(directory.path(), &address, &AGENT_FLAGS, &[]);
+    let mut java = compile(directory.path(), "Bindings", MESOS_JAR);
+    // Without an argument, the class runs as the executor.
+    java.arg("scheduler").env("MESOS_NATIVE_JAVA_LIBRARY", library()).env("MESETA_MASTERS", address);
+    let output = output_of(&mut java).unwrap_or_else(|output| panic!("{output}"));
+    assert!(output.contains("all done"), "{output}");
+    wait_until_gone(directory.path().to_str().unwrap());
 }
 
 #[test]
@@ -88,8 +81,23 @@ fn old_and_new_jars_log_in_with_a_password_run_a_task_and_store_state() {
 
 #[test]
 #[ignore = "nightly test: needs Java and Spark"]
-fn spark_runs_a_job() {
-    run("SparkSum", "*");
+fn spark_gets_executors_from_two_leaders() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut java = compile(directory.path(), "SparkSum", "*");
+    java.arg(installed_client("spark").join("pyspark"));
+    let mut ensemble = Ensemble::start();
+    let _agent = start_agent_with(directory.path(), &ensemble.url(), &AGENT_FLAGS, &[]);
+    let library = library();
+    let environment = [("MESOS_NATIVE_JAVA_LIBRARY", library.as_str()), ("SPARK_LOCAL_IP", "127.0.0.1")];
+    let mut spark = Meseta::start_as(java, &[&ensemble.url()], &environment).slow();
+    spark.wait_for("waiting for a failover");
+    let leader = ensemble.masters.leader();
+    ensemble.masters.process(leader).signal(Signal::SIGKILL);
+    // Spark shows nothing of a new leader to its program.
+    std::fs::write(directory.path().join("failover"), "").unwrap();
+    spark.wait_for("all done");
+    assert!(spark.wait().0.success());
+    wait_until_gone(directory.path().to_str().unwrap());
 }
 
 #[test]
