@@ -192,19 +192,8 @@ impl JavaSystem {
         assert!(output.contains("lost [] of "), "{output}");
     }
 
-    /// Checks that the team's own jobs can connect to an instance, and those of another team cannot.
     fn assert_is_private(&self, instance: &str, port: u16) {
-        let own = format!("meseta run --quiet {}", self.client_flags("probe"));
-        let address = self.site.run(&format!("{own} -- getent hosts {instance} | cut -d' ' -f1"));
-        let probe = format!(
-            "-- bash -c 'timeout 10 bash -c \": </dev/tcp/{address}/{port}\" && echo open || echo closed'"
-        );
-        assert_eq!(self.site.run(&format!("{own} {probe}")), "open");
-        let token = self.site.add_user("mallory");
-        for network in ["cluster", "host"] {
-            let other = format!("MESETA_TOKEN={token} meseta run --quiet --network={network} {probe}");
-            assert_eq!(self.site.run(&other), "closed", "{network}");
-        }
+        self.site.assert_is_private(&self.client_flags("probe"), instance, port);
     }
 }
 

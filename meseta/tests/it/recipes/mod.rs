@@ -10,7 +10,7 @@ use std::process::Command;
 use serde_json::Value;
 
 use crate::support::{Meseta, installed_client, start_master};
-use site::{LOOPBACK_SUBNET, PRIVATE_SUBNET, RecipeSite};
+use site::RecipeSite;
 
 /// The recipes that have a nightly test.
 const TESTED: [&str; 9] =
@@ -148,34 +148,45 @@ fn postgresql_keeps_its_rows_through_a_crash_and_the_loss_of_the_primary() {
     site.until(&sum(&standby), "5052");
 }
 
-#[test]
-#[ignore = "nightly test: needs root and OpenSearch"]
-fn opensearch_serves_while_a_node_is_down_and_takes_it_back() {
-    let request = |host: &str, path: &str| {
-        format!("curl -sS --fail-with-body -H 'Content-Type: application/json' 'http://{host}:31200/{path}'")
-    };
-    let add_book = |host: &str, id: u32| {
-        request(host, &format!("books/_doc/{id}?refresh")) + r#" -d '{"title": "Don Quixote"}'"#
-    };
-    let health = "_cluster/health?wait_for_status=green&wait_for_nodes=3";
-    let mut site = RecipeSite::start("opensearch", 3);
-    // Unless its nodes use loopback addresses, OpenSearch demands limits that a test cannot raise on every machine.
-    let rewrite = format!("sed -i /host/s/{PRIVATE_SUBNET}/{LOOPBACK_SUBNET}/g config/opensearch.yml");
-    site.run(&format!("sed -i '/^exec /i {rewrite}' job.toml"));
+/// Changes the copy of the recipe, so that OpenSearch accepts a machine whose limits a test may not be able to raise.
+fn adapt_opensearch_to_test_machine(site: &RecipeSite) {
+    fs::write(site.path().join("open_files.c"), include_str!("open_files.c")).unwrap();
+    site.run(
+        r#"cc -shared -fPIC open_files.c -o open_files.so
+        sed -i "/^exec /i export LD_PRELOAD=$PWD/open_files.so" job.toml
+        sed -i '/^END$/i node.store.allow_mmap: false' job.toml"#,
+    );
     // OpenSearch would store nothing on a test machine whose disk is nearly full.
     site.run("sed -i '/^END$/i cluster.routing.allocation.disk.threshold_enabled: false' job.toml");
+}
+
+#[test]
+#[ignore = "nightly test: needs root and OpenSearch"]
+fn opensearch_serves_only_its_team_while_a_node_is_down_and_takes_it_back() {
+    let mut site = RecipeSite::start("opensearch", 3);
+    site.log_in("alice");
+    adapt_opensearch_to_test_machine(&site);
     let prefix = installed_client("recipes").join("opensearch");
     site.submit(&prefix, "--env=OPENSEARCH_JAVA_OPTS='-Xms256m -Xmx256m -XX:TieredStopAtLevel=1'");
     site.until("meseta status opensearch", "3/3 ready");
     let victim = site.host_of(0);
-    let survivor = site.host_of(1);
-    site.run(&(request(&victim, "books") + r#" -X PUT -d '{"settings": {"number_of_replicas": 2}}'"#));
-    site.until(&request(&victim, health), "green");
-    site.run(&add_book(&victim, 1));
+    let on_survivor = format!("--constraint='hostname == {}'", site.host_of(1));
+    let request = |name: &str, path: &str| {
+        let curl = "curl -sS --fail-with-body --max-time 90 -H 'Content-Type: application/json'";
+        format!("meseta run --quiet {on_survivor} -- {curl} 'http://{name}:9200/{path}'")
+    };
+    let add_book = |name: &str, id: u32| {
+        request(name, &format!("books/_doc/{id}?refresh")) + r#" -d '{"title": "Don Quixote"}'"#
+    };
+    let health = request("opensearch-0", "_cluster/health?wait_for_status=green&wait_for_nodes=3");
+    site.assert_is_private(&on_survivor, "opensearch-0", 9200);
+    site.run(&(request("opensearch", "books") + r#" -X PUT -d '{"settings": {"number_of_replicas": 2}}'"#));
+    site.until(&health, "green");
+    site.run(&add_book("opensearch-0", 1));
 
     site.crash(&victim);
-    site.until(&add_book(&survivor, 2), "result");
+    site.until(&add_book("opensearch", 2), "result");
     site.boot(&victim);
-    site.until(&request(&victim, health), "green");
-    site.until(&request(&victim, "books/_count?q=quixote&preference=_only_local"), r#""count":2"#);
+    site.until(&health, "green");
+    site.until(&request("opensearch-0", "books/_count?q=quixote&preference=_only_local"), r#""count":2"#);
 }

@@ -15,8 +15,6 @@ use crate::support::{Meseta, wait_until_gone};
 
 /// The first three bytes of the hosts' addresses.
 pub(super) const PRIVATE_SUBNET: &str = "10.79.0";
-/// The first three bytes of a second address of each host, which programs mistake for a local one.
-pub(super) const LOOPBACK_SUBNET: &str = "127.79.0";
 /// Time for one step, in which several Java programs may have to start on a loaded machine.
 const STEP_TIMEOUT: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -91,7 +89,6 @@ impl RecipeSite {
     /// Creates a host, and connects it to the bridge on the master's host.
     fn add_host(&mut self, host: &str) {
         let name = namespace(host);
-        let alias = host.replace(PRIVATE_SUBNET, LOOPBACK_SUBNET);
         assert!(Command::new("ip").args(["netns", "add", &name]).status().unwrap().success());
         self.hosts.push(host.to_owned());
         if host == self.master {
@@ -101,11 +98,8 @@ impl RecipeSite {
         }
         self.run(&format!(
             "ip netns exec {name} sh -ec '
-                echo 1 >/proc/sys/net/ipv4/conf/all/route_localnet
                 ip link set lo up
-                ip route del table local 127.0.0.0/8
                 ip address add {host}/24 dev eth0
-                ip address add {alias}/24 dev eth0 scope global
                 ip link set eth0 up
                 ip route add default dev eth0'"
         ));
@@ -141,7 +135,7 @@ impl RecipeSite {
     }
 
     /// Adds a user with the account `nobody`, and returns the token.
-    pub(super) fn add_user(&self, name: &str) -> String {
+    fn add_user(&self, name: &str) -> String {
         self.run(&format!("env -u MESETA_TOKEN meseta auth user add {name} --account=nobody"))
     }
 
@@ -224,6 +218,21 @@ impl RecipeSite {
 
     pub(super) fn host_of(&self, index: u32) -> String {
         self.task_of(index)["host"].as_str().unwrap().to_owned()
+    }
+
+    /// Checks that the team's own job with these flags can connect to an instance, and the jobs of another team cannot.
+    pub(super) fn assert_is_private(&self, client_flags: &str, instance: &str, port: u16) {
+        let own = format!("meseta run --quiet {client_flags}");
+        let address = self.run(&format!("{own} -- getent hosts {instance} | cut -d' ' -f1"));
+        let probe = format!(
+            "-- bash -c 'timeout 10 bash -c \": </dev/tcp/{address}/{port}\" && echo open || echo closed'"
+        );
+        assert_eq!(self.run(&format!("{own} {probe}")), "open");
+        let token = self.add_user("mallory");
+        for network in ["cluster", "host"] {
+            let other = format!("MESETA_TOKEN={token} meseta run --quiet --network={network} {probe}");
+            assert_eq!(self.run(&other), "closed", "{network}");
+        }
     }
 
     pub(super) fn assert_no_task_remains(&self) {
