@@ -11,9 +11,7 @@ use protocol::conditions::{LaunchFault, MAX_MOUNT_DEPTH, PathMark};
 use protocol::{Reason, TeamName, stable_hash};
 
 use super::failed_launches::FailedLaunch;
-use crate::limits::{
-    DOUBTFUL_PATIENCE, MAX_RECALLED_JOBS, OUTAGE_PATIENCE, PROVEN_NEEDS, WITNESS_MEMORY,
-};
+use crate::limits::{DOUBTFUL_PATIENCE, MAX_RECALLED_JOBS, OUTAGE_PATIENCE, PROVEN_NEEDS, WITNESS_MEMORY};
 use crate::store::{Attempt, ClusterFault, JobRecord, JobVersion, Tables};
 
 /// The part of a launch that has failed.
