@@ -7,14 +7,14 @@ use libactor::Time;
 use protocol::conditions::{ConditionKind, HostCondition};
 use protocol::{AgentId, UnixTime};
 
-use super::{Fleet, Host};
+use super::{Fleet, Host, ip_of};
 use crate::limits::{MAX_HOST_RECORD_BYTES, MAX_INVENTORY_BYTES};
 use crate::store::{HostRecord, Table, Tables, record_bytes};
 
 pub(super) type HostTable = Table<AgentId, HostRecord>;
 
-/// The first protocol version whose masters can read the records of hosts.
-const HOST_RECORD_PROTOCOL: u32 = 3;
+/// The first protocol version whose masters can read the records of hosts, with every kind of condition.
+const HOST_RECORD_PROTOCOL: u32 = 16;
 
 /// Replaces the record of a host, and persists it if all masters can read it.
 fn store_record(records: &mut HostTable, id: &AgentId, record: HostRecord, masters_protocol: u32) {
@@ -35,6 +35,7 @@ fn changed_record(
     records: &HostTable,
     id: &AgentId,
     described: &AgentCapacity,
+    ip: String,
     report: &ImpairedHost,
     now: UnixTime,
 ) -> Option<HostRecord> {
@@ -51,6 +52,7 @@ fn changed_record(
         info: described.info.clone(),
         gpus: described.gpus.clone(),
         conditions,
+        ip: ip.into(),
     })
 }
 
@@ -93,10 +95,11 @@ impl Fleet {
             };
             let current = update.agents.get(&id).cloned().flatten();
             let described = current.unwrap_or_else(|| self.last_description(records, &id, &report));
+            let ip = self.last_ip(records, &id);
             // A new leader knows nothing about the host yet, so the stored conditions remain.
             if !report.conditions.is_empty()
                 && let Some(record) =
-                    changed_record(records, &id, &described, &report, UnixTime(now.as_nanos()))
+                    changed_record(records, &id, &described, ip, &report, UnixTime(now.as_nanos()))
             {
                 store_record(records, &id, record, masters_protocol);
             }
@@ -124,6 +127,14 @@ impl Fleet {
             described.gpus.clone_from(&record.gpus);
         }
         described
+    }
+
+    /// Returns the IP address of a host from the newest source that has it, or else an empty string.
+    fn last_ip(&self, records: &HostTable, id: &AgentId) -> String {
+        match self.hosts.get(id) {
+            Some(host) => ip_of(&host.capacity.address),
+            None => records.get(id).map(|record| record.ip.as_str().to_owned()).unwrap_or_default(),
+        }
     }
 
     /// Returns the hosts that are away, without those that have returned as new agents.

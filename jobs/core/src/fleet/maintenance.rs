@@ -21,11 +21,11 @@ use crate::limits::RETURN_FROM_MAINTENANCE;
 use crate::store::HostRecord;
 
 impl Fleet {
-    /// Reports whether a host is on a machine that is down. An unknown address matches every machine.
-    fn is_down(&self, hostname: &str, ip: Option<&str>) -> bool {
+    /// Reports whether a host is on a machine that is down.
+    fn is_down(&self, hostname: &str, ip: &str) -> bool {
         self.down_machines.iter().any(|machine| {
             (machine.hostname.is_empty() || machine.hostname.eq_ignore_ascii_case(hostname))
-                && (machine.ip.is_empty() || ip.is_none_or(|ip| ip == machine.ip))
+                && (machine.ip.is_empty() || machine.ip == ip)
         })
     }
 
@@ -35,13 +35,13 @@ impl Fleet {
             |kind, reason: &str| ObservedCondition { kind, reason: reason.to_owned(), since: None };
         let mut conditions = vec![condition(ConditionKind::Maintenance, "down for maintenance")];
         if let Some(host) = self.hosts.get(id) {
-            let is_down = self.is_down(&host.info().hostname, Some(ip_of(&host.capacity.address).as_str()));
+            let is_down = self.is_down(&host.info().hostname, &ip_of(&host.capacity.address));
             let info = host.capacity.info.clone();
             return is_down.then_some(ImpairedHost { info, is_registered: false, conditions });
         }
         let record =
             records.get(id).filter(|record| record.condition(ConditionKind::Maintenance).is_some())?;
-        if !self.is_down(&record.info.hostname, None) {
+        if !self.is_down(&record.info.hostname, record.ip.as_str()) {
             conditions.push(condition(ConditionKind::Disconnected, "not started after its maintenance"));
         }
         Some(ImpairedHost { info: record.info.clone(), is_registered: false, conditions })

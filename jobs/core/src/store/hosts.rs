@@ -5,6 +5,7 @@ use std::sync::Arc;
 use libactor::Time;
 use protocol::conditions::{ConditionKind, HostCondition};
 use protocol::gpus::GpuStock;
+use protocol::version::HintSince;
 use protocol::{AgentId, AgentInfo, UnixTime};
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +20,9 @@ pub struct HostRecord {
     /// Empty if the host has no GPUs, or has failed together with the leader that knew their models.
     pub(crate) gpus: Vec<GpuStock>,
     pub(crate) conditions: Vec<HostCondition>,
+    /// The last IP address of the agent, by which a maintenance may name the host. Empty if it is unknown.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    pub(crate) ip: HintSince<16, String>,
 }
 
 impl HostRecord {

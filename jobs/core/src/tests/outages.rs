@@ -218,7 +218,7 @@ fn two_members_of_one_team_do_not_make_the_new_job_of_another_team_wait() {
 #[test]
 fn conditions_are_stored_only_when_all_masters_can_read_them() {
     let cluster = &mut ModelCluster::new(2);
-    for (version, stored) in [(BASELINE_PROTOCOL, 0), (PROTOCOL, 1)] {
+    for (version, stored) in [(BASELINE_PROTOCOL, 0), (15, 0), (PROTOCOL, 1)] {
         let update = ClusterUpdate { masters_protocol: Some(version), ..ClusterUpdate::default() };
         cluster.jobs.handle(cluster.now, Input::Cluster(update), &mut Vec::new());
         cluster.impair("a0", ConditionKind::Overdue);
@@ -375,6 +375,25 @@ fn host_in_maintenance_counts_until_it_has_a_new_agent_or_does_not_return() {
         assert!(cluster.jobs.tables.hosts.is_empty());
         assert_eq!(cluster.jobs.queue_view().check_fit(version).is_ok(), returns);
     }
+}
+
+#[test]
+fn machine_that_is_down_by_its_address_holds_no_other_host_in_maintenance() {
+    let cluster = &mut ModelCluster::new(3);
+    cluster.run(2);
+    for (hostname, ip) in [("", "10.0.0.0"), ("a1", "")] {
+        cluster.down_machines.push(DownMachine { hostname: hostname.to_owned(), ip: ip.to_owned() });
+        cluster.agents.pop_first();
+    }
+    cluster.run(2);
+    cluster.fail_over();
+    cluster.down_machines.pop();
+    cluster.run(2);
+    let kinds = |host: &str| -> Vec<ConditionKind> {
+        cluster.jobs.tables.conditions_of(&AgentId::from(host)).iter().map(|one| one.kind).collect()
+    };
+    assert_eq!(kinds("a0"), [ConditionKind::Maintenance]);
+    assert_eq!(kinds("a1"), [ConditionKind::Disconnected, ConditionKind::Maintenance]);
 }
 
 #[test]
