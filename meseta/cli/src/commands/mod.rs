@@ -30,7 +30,9 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 
-pub(crate) use self::agents::{AgentChange, AgentConnection, Inventory, InventoryScope, change_agent};
+pub(crate) use self::agents::{
+    AgentChange, AgentConnection, Inventory, InventoryScope, KnownAgent, change_agent,
+};
 pub(crate) use self::common::{await_leader, in_parallel};
 use crate::connection::{self, ConfiguredMasters};
 use crate::manual::{CandidatesArgs, CompletionArgs, HelpArgs, ManArgs, ManualTopic};

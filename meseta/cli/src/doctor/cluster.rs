@@ -11,7 +11,7 @@ use protocol::notation::counted;
 
 use super::findings::{Diagnosis, Topic};
 use super::rules::{self, ExaminedDaemon};
-use crate::commands::{AgentConnection, Inventory, InventoryScope, in_parallel};
+use crate::commands::{AgentConnection, Inventory, InventoryScope, KnownAgent, in_parallel};
 use crate::output::single_line;
 use crate::output::units::{date, now, short_agent_id};
 
@@ -167,63 +167,84 @@ impl ExaminedCluster {
             Err(error) => return diagnosis.unanswered(Topic::Agents, "the agents", format!("{error:#}")),
         };
         inventory.add_notices(checked_notices(self.client.agent_notices(), diagnosis));
-        let Inventory { agents, outages, .. } = inventory;
-        if agents.is_empty() {
-            diagnosis.about(Topic::Agents, "").warn(
-                "no agent is registered, so no task can run",
-                "Start an agent. If it runs already, run 'meseta doctor --host' on its host.",
+        check_inventory(inventory, diagnosis);
+    }
+}
+
+fn check_inventory(inventory: Inventory, diagnosis: &mut Diagnosis) {
+    let Inventory { agents, outages, .. } = inventory;
+    if agents.is_empty() {
+        diagnosis.about(Topic::Agents, "").warn(
+            "no agent is registered, so no task can run",
+            "Start an agent. If it runs already, run 'meseta doctor --host' on its host.",
+        );
+    }
+    let silent = agents
+        .values()
+        .filter(|agent| agent.drain.is_none() && agent.condition(ConditionKind::Disconnected).is_some())
+        .filter(|agent| agent.condition(ConditionKind::Maintenance).is_none())
+        .count();
+    if silent > 1 {
+        diagnosis.about(Topic::Agents, "").warn(
+            format!("{silent} of {} hosts do not respond, which suggests a shared cause", agents.len()),
+            "Check their network. A group of hosts gets --agent_reregister_timeout to return before all its tasks are \
+             replaced, or unlimited time if no other host remains. If a host is lost for good, 'meseta host gone HOST' ends \
+             that wait.",
+        );
+    }
+    for outage in outages {
+        diagnosis.about(Topic::Agents, "").warn(
+            format!(
+                "an outage has delayed {} since {}: {}",
+                counted(outage.jobs, "job"),
+                date(Some(outage.since)),
+                single_line(&outage.reason)
+            ),
+            "Check the directory server, the file servers and the registry. The jobs continue by themselves.",
+        );
+    }
+    for agent in agents.values() {
+        check_agent(agent, diagnosis);
+    }
+    diagnosis.pass(Topic::Agents, format!("{} registered", counted(agents.len(), "agent")));
+}
+
+fn check_agent(agent: &KnownAgent, diagnosis: &mut Diagnosis) {
+    let name = agent_name(agent.id.as_str(), agent.hostname.as_deref());
+    let mut findings = diagnosis.about(Topic::Agents, &name);
+    if let Some(condition) = agent.condition(ConditionKind::Overdue) {
+        findings.warn(
+            format!(
+                "has had an overdue step since {}: {}",
+                date(Some(condition.since)),
+                single_line(&condition.reason)
+            ),
+            "Check the mounts and the name service of its host. Meanwhile, jobs prefer other hosts.",
+        );
+    }
+    let is_paused = agent.is_registered() && (agent.deactivated || agent.drain.is_some());
+    if agent.condition(ConditionKind::Maintenance).is_some() {
+        if !agent.is_in_maintenance() {
+            findings.warn(
+                "has not been started after its maintenance",
+                "Start the agent on its host. Otherwise, the host leaves the cluster an hour after the end of its maintenance.",
             );
         }
-        let silent = agents
-            .values()
-            .filter(|agent| agent.drain.is_none() && agent.condition(ConditionKind::Disconnected).is_some())
-            .count();
-        if silent > 1 {
-            diagnosis.about(Topic::Agents, "").warn(
-                format!("{silent} of {} hosts do not respond, which suggests a shared cause", agents.len()),
-                "Check their network. A group of hosts gets --agent_reregister_timeout to return before all its tasks are \
-                 replaced, or unlimited time if no other host remains. If a host is lost for good, 'meseta host gone HOST' ends \
-                 that wait.",
-            );
-        }
-        for outage in outages {
-            diagnosis.about(Topic::Agents, "").warn(
-                format!("an outage has delayed {} since {}: {}", counted(outage.jobs, "job"), date(Some(outage.since)), single_line(&outage.reason)),
-                "Check the directory server, the file servers and the registry. The jobs continue by themselves.",
-            );
-        }
-        for agent in agents.values() {
-            let name = agent_name(agent.id.as_str(), agent.hostname.as_deref());
-            let mut findings = diagnosis.about(Topic::Agents, &name);
-            if let Some(condition) = agent.condition(ConditionKind::Overdue) {
-                findings.warn(
-                    format!(
-                        "has had an overdue step since {}: {}",
-                        date(Some(condition.since)),
-                        single_line(&condition.reason)
-                    ),
-                    "Check the mounts and the name service of its host. Meanwhile, jobs prefer other hosts.",
-                );
-            }
-            let is_paused = agent.is_registered() && (agent.deactivated || agent.drain.is_some());
-            if agent.connection != AgentConnection::Active && !is_paused && !agent.is_in_maintenance() {
-                findings.warn(
-                    format!("is {}", agent.state()),
-                    "Run 'meseta doctor --host' on its host. If the host is lost for good, run 'meseta host gone HOST'.",
-                );
-            } else if let Some(problem) = &agent.health_problem {
-                findings.warn(
-                    format!("is unhealthy: {problem}"),
-                    "The agent gets tasks again when this problem is solved.",
-                );
-            } else if let Some(notice) = &agent.quarantine {
-                findings.warn(
-                    format!("is in quarantine: {}", notice.reason),
-                    "Find the cause with 'meseta host logs HOST', and then run 'meseta host reactivate HOST'.",
-                );
-            }
-        }
-        diagnosis.pass(Topic::Agents, format!("{} registered", counted(agents.len(), "agent")));
+    } else if agent.connection != AgentConnection::Active && !is_paused {
+        findings.warn(
+            format!("is {}", agent.state()),
+            "Run 'meseta doctor --host' on its host. If the host is lost for good, run 'meseta host gone HOST'.",
+        );
+    } else if let Some(problem) = &agent.health_problem {
+        findings.warn(
+            format!("is unhealthy: {problem}"),
+            "The agent gets tasks again when this problem is solved.",
+        );
+    } else if let Some(notice) = &agent.quarantine {
+        findings.warn(
+            format!("is in quarantine: {}", notice.reason),
+            "Find the cause with 'meseta host logs HOST', and then run 'meseta host reactivate HOST'.",
+        );
     }
 }
 
@@ -297,6 +318,31 @@ mod tests {
     use api::{ApiError, ErrorCode};
 
     use super::*;
+
+    #[test]
+    fn hosts_that_await_their_agents_after_maintenance_are_no_outage() {
+        let diagnose = |kinds: &[&str]| {
+            let mut notices = AgentNotices::default();
+            for id in ["3f-S0", "3f-S1"] {
+                for kind in kinds {
+                    let notice =
+                        serde_json::json!({ "agent_id": id, "kind": kind, "reason": "", "since": 1.0 });
+                    notices.conditions.push(serde_json::from_value(notice).unwrap());
+                }
+            }
+            let mut inventory = Inventory::default();
+            inventory.add_notices(notices);
+            let mut diagnosis = Diagnosis::default();
+            check_inventory(inventory, &mut diagnosis);
+            diagnosis
+        };
+        assert!(!diagnose(&["maintenance"]).has_problem(Topic::Agents));
+        assert!(diagnose(&["disconnected"]).document().findings[0].message.contains("shared cause"));
+        let awaited = diagnose(&["disconnected", "maintenance"]);
+        let findings = awaited.document().findings;
+        assert_eq!(findings.len(), 2);
+        assert!(findings.iter().all(|finding| finding.advice.starts_with("Start the agent")));
+    }
 
     #[test]
     fn scheduler_that_does_not_answer_is_a_finding() {

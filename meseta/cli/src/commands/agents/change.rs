@@ -7,6 +7,7 @@ use api::ErrorCode;
 use api::mesos::DrainPhase;
 use api::tasks::TaskQuery;
 use client::{Client, ClientError};
+use protocol::conditions::ConditionKind;
 use protocol::notation::counted;
 
 use super::inventory::{Inventory, InventoryScope, KnownAgent};
@@ -34,8 +35,9 @@ pub enum AgentChange {
 /// Changes one agent. Returns a message that describes the effect.
 ///
 /// # Errors
-/// The master rejects the change, or no master leads.
+/// Maintenance has ended the agent, the master rejects the change, or no master leads.
 pub fn apply(client: &Client, agent: &KnownAgent, change: AgentChange) -> anyhow::Result<String> {
+    check_maintenance(agent)?;
     if change == AgentChange::Reactivate {
         if agent.quarantine.is_some() {
             client.lift_quarantine(&agent.id).map_err(|error| describe_rejection(agent, error))?;
@@ -82,6 +84,21 @@ pub fn apply(client: &Client, agent: &KnownAgent, change: AgentChange) -> anyhow
         }
         Err(error) => Err(describe_rejection(agent, error)),
     }
+}
+
+/// Rejects an agent that maintenance has ended. Its host is still listed, but the master no longer knows the agent.
+fn check_maintenance(agent: &KnownAgent) -> anyhow::Result<()> {
+    ensure!(
+        !agent.is_in_maintenance(),
+        "cannot change agent {agent}: its host is down for maintenance; run 'meseta host maintenance stop' for \
+         the host, and then start its agent. Without an agent, the host leaves the list an hour later"
+    );
+    ensure!(
+        agent.condition(ConditionKind::Maintenance).is_none(),
+        "cannot change agent {agent}: it has not been started after its maintenance; start it on its host. \
+         Otherwise, the host leaves the list by itself an hour after the end of the maintenance"
+    );
+    Ok(())
 }
 
 /// Returns an agent whose number of tasks omits those of services for every agent, which outlast a drain.
@@ -252,6 +269,22 @@ mod tests {
         assert_eq!(rejection(ErrorCode::Internal), "cannot change agent 3f-S0 on h1: tea");
         assert_eq!(drain_progress(busy), "2 tasks left");
         assert!(drain_progress(unreachable).contains("drains when it reregisters"));
+    }
+
+    #[test]
+    fn agent_that_maintenance_has_ended_cannot_be_changed() {
+        let rejection = |kinds: &[&str]| {
+            let mut agent = inventory().find("S10").unwrap().clone();
+            for kind in kinds {
+                let notice =
+                    serde_json::json!({ "agent_id": "3f-S10", "kind": kind, "reason": "", "since": 1.0 });
+                agent.conditions.push(serde_json::from_value(notice).unwrap());
+            }
+            check_maintenance(&agent).err().map(|error| error.to_string())
+        };
+        assert!(rejection(&["maintenance"]).unwrap().contains("'meseta host maintenance stop'"));
+        assert!(rejection(&["disconnected", "maintenance"]).unwrap().contains("leaves the list by itself"));
+        assert_eq!(rejection(&["disconnected"]), None);
     }
 
     #[test]
