@@ -119,12 +119,24 @@ function hostSummary(hosts, text) {
   return links.length > 0 && notice('warn', `${count(hosts.length, 'host')} ${text}: `, links);
 }
 
+/** The master has removed the agents of these hosts, so they have neither rows nor pages. */
+function maintenanceSummaries(conditions) {
+  const awaited = new Set(conditions.filter(({ kind }) => kind === 'disconnected').map(({ agent_id }) => agent_id));
+  const summary = (isAwaited, text) => {
+    const hosts = conditions.filter(({ kind, agent_id }) => kind === 'maintenance' && awaited.has(agent_id) === isAwaited);
+    const names = hosts.slice(0, MAX_LINKS).map(({ hostname, agent_id }) => hostname ?? agent_id);
+    return hosts.length > 0 && notice('warn', `${count(hosts.length, 'host')} ${text}: ${names.join(', ')}`);
+  };
+  return [summary(false, 'down for maintenance'), summary(true, 'not started after maintenance')];
+}
+
 function summaries(notices) {
   const { quarantines = [], conditions = [] } = notices;
   const overdue = conditions.filter(({ kind }) => kind === 'overdue');
   return [
     hostSummary(quarantines, 'in quarantine after failed launches'),
     hostSummary(overdue, 'on which a step hangs'),
+    maintenanceSummaries(conditions),
     outageNotices(notices),
   ];
 }

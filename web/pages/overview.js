@@ -82,6 +82,11 @@ function services({ jobs = [] }) {
   return shown.length > 0 && card('Services', h('ul.rows', shown.slice(0, MAX_SERVICES).map(item)), all);
 }
 
+function waitingLabel({ pending, unreachable }) {
+  if (!pending && unreachable > 0) return `${number(unreachable)} unreachable`;
+  return pending > 1 ? `${number(pending)} pending` : 'Pending';
+}
+
 function waitingRows(frameworks, tasks, jobs, answers) {
   const reason = (answer) => {
     const cause = answer.explanations?.[0]?.causes[0];
@@ -92,11 +97,7 @@ function waitingRows(frameworks, tasks, jobs, answers) {
     ...waiting
       .slice(0, 5)
       .map((job) =>
-        row(
-          [link(['jobs', job.name], job.name), quiet(' job')],
-          job.message,
-          h('span.badge.warn', job.pending > 1 ? `${number(job.pending)} pending` : 'Pending'),
-        ),
+        row([link(['jobs', job.name], job.name), quiet(' job')], job.message, h('span.badge.warn', waitingLabel(job))),
       ),
     ...frameworks.map(({ id, name }, index) =>
       row([link(['frameworks', id], name), quiet(' framework')], reason(answers[index]), badge('waiting')),
