@@ -3,6 +3,7 @@
 The kernel removes all processes, ports and temporary files of those namespaces when the run exits. So the run stops nothing
 itself, and any exception in any thread simply ends it.
 """
+import hashlib
 import json
 import os
 import shutil
@@ -110,7 +111,7 @@ class Replay:
         return {
             "workload": self.jobs,
             "seconds": round(self.now(), 1),
-            "load_average": round(os.getloadavg()[1], 2),
+            "program": hashlib.sha256((WORK / "bin/meseta").read_bytes()).hexdigest(),
             "jobs": self.outcomes,
             "samples": list(self.samples),
         }

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 import chart
-from workload import HOST_CPUS, HOSTS
+from workload import HOST_CPUS
 
 SUMMARY = "summary.json"
 PICTURE = "sharing.svg"
@@ -53,12 +53,7 @@ def compare(tenant, static, shared):
 
 
 def describe(run):
-    cpu_seconds = sum(seconds * sum(cpus.values()) for seconds, cpus in periods(run, 0, run["seconds"]))
-    return {
-        "last_job_ended_at": max(job["ended_at"] for job in run["jobs"]),
-        "allocated_percent": round(100 * cpu_seconds / (run["seconds"] * HOSTS * HOST_CPUS), 1),
-        "load_average": run["load_average"],
-    }
+    return {"last_job_ended_at": max(job["ended_at"] for job in run["jobs"])}
 
 
 def remove(directory):
@@ -69,8 +64,8 @@ def remove(directory):
 def write(directory):
     paths = [directory / layout / "measurements.json" for layout in ("static", "shared")]
     runs = [json.loads(path.read_text()) for path in paths if path.exists()]
-    if len(runs) < len(paths) or runs[0]["workload"] != runs[1]["workload"]:
-        print(f"no comparison: {directory} lacks the other run of this workload")
+    if len(runs) < len(paths) or any(runs[0][key] != runs[1][key] for key in ("workload", "program")):
+        print(f"no comparison: {directory} lacks the other run of this workload and program")
         return
     static, shared = runs
     tenants = {tenant: compare(tenant, static, shared) for tenant in static["workload"]}

@@ -52,7 +52,8 @@ def main():
     target = arguments.target.resolve()
     program = (arguments.program or target / "release/meseta").resolve(strict=True)
     library = find_library(program)
-    output = target / "sharing"
+    is_complete = not arguments.quick and len(arguments.tenants) == len(workload.TENANTS)
+    output = target / ("sharing" if is_complete else "sharing-debug")
     report.remove(output)
     for layout in arguments.runs:
         directory = output / layout
