@@ -69,6 +69,11 @@ impl CommandPlace {
         let Some(setup) = task.execution.setup.clone() else { return Ok(()) };
         let command = task.command.as_mut().ok_or(LaunchFailure::NoCommand)?;
         if !has_rights_of(command, context)? {
+            // If a job has only a directory, its shell enters that too.
+            let only_directory = TaskSetup { directory: setup.directory.clone(), ..TaskSetup::default() };
+            if *setup == only_directory && !task.execution.has_steps {
+                return Ok(());
+            }
             return Err(SetupError::OtherRights.into());
         }
         let sandbox = sandbox_of(context);
