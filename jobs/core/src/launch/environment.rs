@@ -51,6 +51,10 @@ impl TaskContext<'_> {
         all.set("MESETA_HOST_IP", &self.task.ip);
         self.add_ports(member, &mut all);
         self.add_bound_peers(&mut all);
+        if spec.service().is_some() && spec.task.joins_cluster_network() {
+            let name = spec.name.base();
+            all.set("MESETA_SERVICE_NAME", name.rsplit_once('/').map_or(name, |(_, last)| last));
+        }
         if spec.service().is_some() && spec.task.is_stateful() {
             all.set("MESETA_FIRST_START", self.is_first_start);
         }
