@@ -31,7 +31,7 @@ pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// | 13 | `LaunchPlan::primary_group` |
 /// | 14 | `JobRecord::is_first_start` |
 /// | 15 | `JobRow::awaits_outage` |
-/// | 16 | `ClusterUpdate::down_machines`, `ConditionKind::Maintenance` |
+/// | 16 | `ClusterUpdate::down_machines`, `HostRecord::ip`, `ConditionKind::Maintenance` |
 pub const PROTOCOL: u32 = 16;
 
 /// The protocol version of the oldest release that can be in one cluster with this program.
