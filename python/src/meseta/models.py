@@ -349,8 +349,8 @@ class ConditionNotice(Model):
     """The name of the agent's host. Absent if the only condition is a quarantine."""
 
     kind: str
-    """One of `unreachable`, `disconnected`, `draining`, `deactivated`, `unhealthy`, `quarantined` and
-    `overdue`."""
+    """One of `unreachable`, `disconnected`, `maintenance`, `draining`, `deactivated`, `unhealthy`,
+    `quarantined` and `overdue`."""
 
     port: int | None = None
     """The port of the agent. Absent together with `hostname`."""
@@ -682,6 +682,10 @@ class JobSummary(Model):
 
     title: str | None = None
     """The title of the job, if it has one."""
+
+    unreachable: int | None = None
+    """Number of tasks whose state is unknown because their hosts do not respond, and that have no replacement
+    yet."""
 
     update_failure: str | None = None
     """Why the service's last update failed. This remains set after an automatic rollback."""
@@ -2424,6 +2428,10 @@ class JobRow(Model):
 
     array_limit: int | None = None
     """Maximum number of array tasks that run at once."""
+
+    awaits_outage: bool | None = None
+    """Whether a pending row waits for the end of an outage, such as that of a directory server or a file
+    server."""
 
     begin_at: float | None = None
     """The earliest start that the job has requested."""
