@@ -161,7 +161,7 @@ def test_crash_fails_only_the_running_call_until_the_restarts_are_used_up(execut
 
 
 def test_preemption_uses_up_no_restart_and_no_retry(meseta_client: Client, gate: Gate) -> None:
-    with ClusterExecutor(job_fields={"class": "scavenger"}) as executor:
+    with ClusterExecutor(job_fields={"class": "scavenger", "kill_grace": "1s"}) as executor:
         future = executor.spawn(Journal, restarts=1, retries=1).run(gate.function())
         for number in range(2):
             connection = gate.await_call()

@@ -214,7 +214,7 @@ def test_large_values_travel_once_and_are_released(gate: Gate) -> None:
         assert copies == 1
         assert len({future.result() for future in futures}) == 1
         shared = executor.share(data)
-        assert len(set(executor.map(lambda own: id(own.value), [shared] * 20))) == 1
+        assert len(set(executor.map(lambda own: (len(own.value), *blobs()), [shared] * 20))) == 1
         assert executor.submit(lambda own: own, shared).result().value == data
         del shared
         eventually(lambda: not blobs() and not executor.submit(blobs).result())

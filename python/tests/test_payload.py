@@ -6,9 +6,11 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
+import numpy as np
 import pytest
 
-from meseta._payload import LARGE_BYTES, Shared, pack, pack_call
+from meseta._payload import LARGE_BYTES, Shared
+from meseta._pickling import pack, pack_call, share
 
 
 def test_large_arguments_keep_their_shared_objects() -> None:
@@ -64,3 +66,12 @@ def test_argument_with_many_objects_costs_no_more_than_its_pickle() -> None:
 
     words = list(map(str, range(50_000)))
     assert peak_bytes(lambda: pack_call(count, [words, 1], {})) < 1.2 * peak_bytes(lambda: pack(words))
+
+
+def test_small_arrays_of_a_shared_value_are_not_part_of_each_call() -> None:
+    arrays = [np.full(1001, number, np.uint8) for number in range(200)] + [np.ones(3)]
+    call = pack_call(print, [share(arrays)], {})
+    assert sum(len(part) for part in call.parts() if isinstance(part, bytes)) < 10_000
+    _, [shared], _ = call.unpack()
+    assert all(map(np.array_equal, shared.value, arrays))
+    assert shared.value[-1].flags.aligned

@@ -10,9 +10,11 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from meseta._actor import Actor
     from meseta._payload import Shared
+    from meseta._stream import Stream
     from meseta.client import Client
     from meseta.errors import (
         ActorDiedError,
+        ActorKilledError,
         CallAbortedError,
         CallError,
         IncompleteOutputWarning,
@@ -36,6 +38,7 @@ if TYPE_CHECKING:
 __all__ = [
     "Actor",
     "ActorDiedError",
+    "ActorKilledError",
     "CallAbortedError",
     "CallError",
     "Client",
@@ -53,6 +56,7 @@ __all__ = [
     "RemoteError",
     "RequestError",
     "Shared",
+    "Stream",
     "TaskSize",
     "UnavailableError",
     "WorkerLostError",
@@ -60,7 +64,18 @@ __all__ = [
 ]
 
 # Names are imported at their first use, because a worker may lack the libraries of `models` and what follows.
-_MODULES = ("errors", "_payload", "_actor", "executor", "models", "sandbox", "job", "client", "local")
+_MODULES = (
+    "errors",
+    "_payload",
+    "_actor",
+    "_stream",
+    "executor",
+    "models",
+    "sandbox",
+    "job",
+    "client",
+    "local",
+)
 
 if not TYPE_CHECKING:
 

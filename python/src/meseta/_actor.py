@@ -3,10 +3,12 @@
 import functools
 import inspect
 from collections.abc import Callable
+from concurrent.futures import Future
 from typing import Any, NamedTuple, Protocol
 
-from meseta._future import CallFuture, current_turn
-from meseta._payload import Handle, Payload, Reference, pack_call
+from meseta._future import CallFuture, Outcome, current_turn
+from meseta._payload import Handle, Payload, Reference
+from meseta._pickling import pack_call
 
 
 class Spawn(NamedTuple):
@@ -21,6 +23,7 @@ class Spawn(NamedTuple):
     retries: int
     replicas: int
     concurrency: int
+    is_async: bool
 
 
 class Find(NamedTuple):
@@ -33,8 +36,36 @@ class Kill(NamedTuple):
     """Ends the actor that is the target."""
 
 
-Command = Spawn | Find | Kill
+class Cancel(NamedTuple):
+    """Cancels the call that is the target, if it still waits or if it runs in an event loop."""
+
+
+class OpenStream(NamedTuple):
+    """Gives the sending call a stream as its result. The worker stays occupied until its reply."""
+
+
+class Put(NamedTuple):
+    """Adds the payload to the stream of the sending call. The response is sent when a reader takes it."""
+
+
+class Take(NamedTuple):
+    """Returns the next item of the stream that is the target."""
+
+
+class Close(NamedTuple):
+    """Ends the stream that is the target."""
+
+
+Command = Spawn | Find | Kill | Cancel | OpenStream | Put | Take | Close
 NO_PAYLOAD = Payload(b"")
+
+
+class ActorMode(NamedTuple):
+    """How a worker runs the methods of its actor."""
+
+    is_async: bool
+    exclusive_actor: int | None
+    """The number of the actor, if it runs only one call at a time."""
 
 
 def class_of(constructor: Callable[..., object]) -> Callable[..., object]:
@@ -44,17 +75,22 @@ def class_of(constructor: Callable[..., object]) -> Callable[..., object]:
 
 def has_async_methods(constructor: Callable[..., object]) -> bool:
     """Reports whether an actor runs in an event loop."""
-    return bool(inspect.getmembers(class_of(constructor), inspect.iscoroutinefunction))
+    methods = [method for _, method in inspect.getmembers(class_of(constructor), callable)]
+    return any(map(inspect.iscoroutinefunction, methods)) or any(map(inspect.isasyncgenfunction, methods))
 
 
-class Target(Protocol):
+class Recipient(Protocol):
+    """An object of the owner that accepts commands."""
+
+    def begin(self, command: Command, payload: Payload = NO_PAYLOAD) -> Future[Outcome]:
+        """Sends a command. The callbacks of the future must neither wait nor run the user's code."""
+
+
+class Target(Recipient, Protocol):
     """An actor, or the workers that run the functions of an executor."""
 
     def call(self, request: Payload, deadline: float | None = None) -> CallFuture[Any]:
         """Queues a call as soon as there is room, or raises `TimeoutError` at the deadline."""
-
-    def control(self, command: Command, payload: Payload = NO_PAYLOAD) -> Any:
-        """Returns the result of a command to the owner."""
 
 
 class Actor(Handle):

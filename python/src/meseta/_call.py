@@ -6,14 +6,16 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from meseta._future import CallFuture, Outcome
-from meseta._payload import Packed, Payload, pack
+from meseta._payload import Payload, packed, serials
+from meseta._pickling import pack
 
 if TYPE_CHECKING:
+    from meseta._items import ItemQueue
     from meseta._pool import Pool
     from meseta._slot import Slot
 
 # The pickle of a value that is nothing but a future.
-_FUTURE_ALONE = pack(Packed(None)).data
+_FUTURE_ALONE = pack(packed(None)).data
 # Payloads are traversed and unpickled by recursion.
 MAX_DEPTH = 100
 
@@ -48,6 +50,16 @@ class Call:
     retries_used: int = 0
     outcome: Outcome | None = None
     listeners: list[Callable[[Outcome], None]] = field(default_factory=list)
+    items: "ItemQueue | None" = None
+    """Present if this is the rest of a call whose result is a stream."""
+    is_repeatable: bool = True
+    """False once the call has written to a stream, or has read from one that it has not created."""
+    has_dependents: bool = False
+    serial: int = field(default_factory=serials.__next__)
+
+    def interrupt(self) -> None:
+        """Cancels the call if it still waits, or if it runs in an event loop. Any thread can call this."""
+        self.pool.scheduler.post(self.pool.interrupt, self)
 
 
 def when_resolved(value: Outcome, listener: Callable[[Outcome], None]) -> None:
@@ -66,6 +78,7 @@ def when_resolved(value: Outcome, listener: Callable[[Outcome], None]) -> None:
                 listener(outcome if outcome.has_failed else _resolve(value))
 
     for call in calls:
+        call.has_dependents = True
         if call.outcome is None:
             call.listeners.append(count)
         else:
@@ -91,4 +104,4 @@ def _substitute(part: Any) -> Any:
         return part
     references = tuple(map(_substitute, part.references))
     # A chain of calls that each return the next one's future would otherwise nest without a limit.
-    return references[0] if part.data == _FUTURE_ALONE else Payload(part.data, references)
+    return references[0] if part.data == _FUTURE_ALONE else part._replace(references=references)

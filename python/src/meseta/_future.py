@@ -5,13 +5,15 @@ import re
 import threading
 import time
 from collections import Counter
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 from concurrent.futures import Future
 from contextlib import suppress
 from contextvars import ContextVar
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple, Protocol, TypeVar
 
-from meseta._payload import Blob, Packed, Payload, pack
+from meseta import _unread
+from meseta._payload import Blob, Payload, packed
+from meseta._pickling import pack
 from meseta.errors import CallError, RemoteError
 
 T = TypeVar("T")
@@ -48,6 +50,12 @@ class Outcome(NamedTuple):
         """Returns a failure that does not come from the user's code."""
         return cls(pack(error), has_failed=True)
 
+    def value(self) -> Any:
+        """Returns the result, or raises the exception."""
+        if self.has_failed:
+            raise self.error()
+        return self.payload.unpack()
+
     def error(self) -> BaseException:
         """Returns the exception of a failure, with the remote traceback as its cause."""
         remote = RemoteError(FRAME_WITHOUT_SOURCE.sub(_add_source, self.traceback or ""))
@@ -67,6 +75,24 @@ class Outcome(NamedTuple):
         return error
 
 
+Reply = Callable[[Outcome], None]
+DONE = Outcome(pack(None))
+
+
+class Interruptible(Protocol):
+    """A call, or a worker's reference to one."""
+
+    def interrupt(self) -> None:
+        """Cancels the call if it still waits, or if it runs in an event loop."""
+
+
+def running_future() -> Future[Outcome]:
+    """Returns a future that cannot be cancelled."""
+    future = Future[Outcome]()
+    future.set_running_or_notify_cancel()
+    return future
+
+
 def _add_source(frame: re.Match[str]) -> str:
     """Completes a frame of a script or a notebook that the worker does not have."""
     line = linecache.getline(frame[1], int(frame[2])).strip()
@@ -76,8 +102,11 @@ def _add_source(frame: re.Match[str]) -> str:
 class CallFuture(Future[T]):
     """The future of a call. When it is passed to another call, it arrives there as its result."""
 
-    def __init__(self, call: object) -> None:
+    def __init__(self, call: Interruptible) -> None:
         super().__init__()
+        # Whether the outcome was read, or has become the business of another call.
+        self._is_observed = False
+        self._failure: BaseException | None = None
         self._call = call
         self._blocked_by: Turn | None = None
         # A worker can return a call, but the state of the base class cannot go back to pending.
@@ -99,19 +128,45 @@ class CallFuture(Future[T]):
         """Waits for the result. Raises `RuntimeError` if an actor would wait for itself forever."""
         if self._blocked_by is not None and self._blocked_by is current_turn.get():
             raise RuntimeError("an actor cannot wait for a call to its own handle; call the method on self")
-        return super().result(timeout)
+        self.exception(timeout)
+        return super().result()
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        """Waits for the call, and returns its exception, which is then not printed."""
+        error = super().exception(timeout)
+        self._is_observed = True
+        return error
 
     def running(self) -> bool:
         """Reports whether a worker has the call."""
         return self._is_claimed and not self.done()
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return Packed(self._call).__reduce__()
+        self._is_observed = True
+        return packed(self._call).__reduce__()
+
+    def __del__(self) -> None:
+        self._report_if_unread()
 
     def __await__(self) -> Generator[Any, None, T]:
         import asyncio
 
-        return asyncio.wrap_future(self).__await__()
+        try:
+            return (yield from asyncio.wrap_future(self).__await__())
+        except asyncio.CancelledError:
+            if not self.done():
+                self._call.interrupt()
+            raise
+
+    def _report_if_unread(self) -> None:
+        if self._failure is not None and not self._is_observed:
+            self._is_observed = True
+            _unread.report(self._failure)
+
+    def _fail(self, error: BaseException) -> None:
+        self._failure = error
+        _unread.holders.add(self)
+        self.set_exception(error)
 
     def _claim(self) -> bool:
         with self._claim_lock:
@@ -125,7 +180,7 @@ class CallFuture(Future[T]):
         if not self._claim():
             return
         if outcome.has_failed:
-            self.set_exception(outcome.error())
+            self._fail(outcome.error())
             return
         try:
             result = outcome.payload.unpack()
@@ -133,7 +188,7 @@ class CallFuture(Future[T]):
             # A frozen dataclass accepts no note.
             with suppress(AttributeError):
                 error.add_note("The call has succeeded, but its caller cannot unpickle the result.")
-            self.set_exception(error)
+            self._fail(error)
         else:
             self.set_result(result)
 

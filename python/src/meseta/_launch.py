@@ -35,6 +35,9 @@ FUNCTION_CPUS = 1
 ACTOR_CPUS = 0.1
 DEFAULT_MEM = "512MB"
 MAX_CLASS_NAME_CHARS = 20
+# Without these, numerical libraries start a thread for each core of the host. OpenBLAS, MKL, numexpr and
+# PyTorch all read the first.
+THREAD_VARIABLES = ("OMP_NUM_THREADS", "NUMBA_NUM_THREADS", "POLARS_MAX_THREADS", "RAYON_NUM_THREADS")
 
 
 class WorkerTemplate:
@@ -103,6 +106,8 @@ class WorkerTemplate:
             size.pop("gpu_mem", None)
         if not size.get("gpus"):
             size = {"cpus": default_cpus, "mem": DEFAULT_MEM} | size
+        if isinstance(cpus := size.get("cpus"), int | float):
+            fields["env"] = dict.fromkeys(THREAD_VARIABLES, str(max(int(cpus), 1))) | fields.get("env", {})
         return JobSpec.model_validate(fields | {"name": name, "resources": size})
 
 

@@ -10,9 +10,11 @@ from collections.abc import Hashable
 from concurrent.futures import CancelledError
 from typing import TYPE_CHECKING
 
-from meseta._actor import NO_PAYLOAD, Spawn
+from meseta._actor import NO_PAYLOAD, ActorMode, Spawn
 from meseta._call import Call, when_resolved
 from meseta._future import Outcome
+from meseta._items import ItemQueue
+from meseta._payload import Payload
 from meseta._slot import Slot, Stage
 from meseta._worker import Loss, LossCause
 from meseta.errors import ActorDiedError, CallAbortedError, CallError, WorkerLostError, WorkerStartError
@@ -27,11 +29,16 @@ logger = logging.getLogger("meseta.executor")
 START_BACKOFF_SECS = 30.0
 # Even without retries, this many starts in a row are repeated after the loss of their hosts.
 MIN_RETRIES_FOR_HOSTS = 2
+REPORT_STALL_SECS = 5.0
 CANCELLED = Outcome.of_error(CancelledError("a call that this one depends on was cancelled"))
 
 
 class Pool(ABC):
     """The behavior that functions and actors have in common."""
+
+    is_async = False
+    """Whether the calls are tasks of an event loop, which can be cancelled one by one."""
+    repeats_after_planned_end = False
 
     def __init__(self, scheduler: "Scheduler", spec: JobSpec, retries: int) -> None:
         self.scheduler = scheduler
@@ -43,6 +50,7 @@ class Pool(ABC):
         self._failed_starts = 0
         self._has_started = False
         self._has_reported_delay = False
+        self._has_reported_stall = False
         self._is_woken = False
         self._end: tuple[type[CallError], str] | None = None
 
@@ -92,6 +100,8 @@ class Pool(ABC):
 
     def abort(self, call: Call) -> None:
         """Cancels a waiting call, or aborts one that a worker has."""
+        if call.outcome is not None:
+            return
         if call.slot is not None:
             call.may_have_run = True
             call.slot.abort(call)
@@ -100,6 +110,40 @@ class Pool(ABC):
             self._fail(call, CallAbortedError, "the call was aborted")
         else:
             self.finish(call, CANCELLED)
+
+    def interrupt(self, call: Call) -> None:
+        """Aborts a call, unless that would end a worker."""
+        if call.slot is None and call.may_have_run:
+            return
+        if call.slot is None or self.is_async:
+            self.abort(call)
+
+    def open_stream(self, call: Call) -> Call:
+        """Ends a running call with a stream as its result, and returns the call that stands for the rest."""
+        items = ItemQueue(self.scheduler.notify)
+        rest = Call(self, NO_PAYLOAD, call.address, parent=call.parent, slot=call.slot, items=items)
+        rest.is_repeatable = False
+        rest.may_have_run = call.may_have_run = True
+        rest.listeners.append(items.finish)
+        self.unfinished[rest] = None
+        children = list(call.children or ())
+        call.slot = None
+        self.finish(call, self.scheduler.publish_stream(rest, items, call.submitter))
+        # The generator may wait for calls that were submitted before its start.
+        call.parent = rest
+        for child in children:
+            child.submitter = rest if child.submitter is call else child.submitter
+            self.scheduler.functions.offer_to_parent(child)
+        return rest
+
+    def can_advance(self) -> bool:
+        """Reports whether any call can end or start while nobody reads the streams."""
+        for slot in self.slots:
+            if slot.interrupted or (slot.calls and not slot.is_stalled()):
+                return True
+            if self._queue and not slot.calls and not slot.is_delayed:
+                return True
+        return self._is_woken
 
     def end(self, error: type[CallError], reason: str) -> None:
         """Ends the workers, and fails all present and future calls."""
@@ -124,15 +168,9 @@ class Pool(ABC):
         self._failed_starts = 0
         slot.stage = Stage.SERVING
 
+    @abstractmethod
     def confirm_construction(self, slot: Slot, outcome: Outcome) -> None:
-        """Handles the reply of a constructor."""
-        if outcome.has_failed:
-            self._retire(slot)
-            self._abandon(
-                slot, ActorDiedError, f"the constructor of the actor has failed\n{outcome.traceback}"
-            )
-        else:
-            slot.stage = Stage.SERVING
+        """Handles the reply of a constructor or an initializer."""
 
     def review(self, slot: Slot, delay: str | None) -> None:
         """Makes the decisions about a worker that depend on time."""
@@ -140,6 +178,13 @@ class Pool(ABC):
         if is_stuck and not self._has_reported_delay:
             self._has_reported_delay = True
             logger.warning("%s", delay)
+        is_stalled = slot.is_stalled() and time.monotonic() - slot.active_at >= REPORT_STALL_SECS
+        if is_stalled and self._queue and not self._has_reported_stall and not self.can_advance():
+            self._has_reported_stall = True
+            logger.warning(
+                "calls wait for worker %s, whose generator waits for a reader; read or close its stream",
+                slot.worker.origin,
+            )
         if self._queue:
             self.wake()
 
@@ -148,16 +193,22 @@ class Pool(ABC):
         if slot not in self.slots:
             return
         self.slots.remove(slot)
-        charged = [] if loss.cause is LossCause.EVICTION else slot.started_calls()
+        started = slot.started_calls()
         slot.is_lost = True
-        calls = slot.close()
+        calls = [*slot.interrupted, *slot.close()]
         self.scheduler.functions.cancel_descendants(calls)
         for call in reversed(calls):
-            if call.retries_used >= self._retries:
-                self._fail(call, WorkerLostError, loss.message)
+            # A call that has had the whole time limit would exceed it again.
+            is_planned = loss.cause is LossCause.EVICTION or (
+                loss.cause is LossCause.TIME_LIMIT and call.serial != slot.first_call_serial
+            )
+            may_repeat = call.retries_used < self._retries or (is_planned and self.repeats_after_planned_end)
+            if not (may_repeat and call.is_repeatable):
+                lost = Outcome.of_error(WorkerLostError(loss.message, call.may_have_run))
+                self.finish(call, slot.interrupted.get(call, lost))
                 continue
-            if call in charged and call.outcome is None:
-                call.retries_used += 1
+            if (call in started or call in slot.interrupted) and call.outcome is None:
+                call.retries_used += not is_planned
                 logger.warning("repeating a call, because %s", loss.message)
             self.requeue(call)
         if slot.stage is not Stage.STARTING:
@@ -244,8 +295,11 @@ class Pool(ABC):
 class FunctionPool(Pool):
     """The workers for functions, which come and go with demand."""
 
-    def __init__(self, scheduler: "Scheduler") -> None:
+    repeats_after_planned_end = True
+
+    def __init__(self, scheduler: "Scheduler", initializer: Payload | None) -> None:
         super().__init__(scheduler, scheduler.template.for_functions(), scheduler.limits.retries)
+        self._initializer = initializer
         self._limits = scheduler.limits
         self._max_calls = self._limits.max_calls_per_worker or math.inf
         self._grow_at = -math.inf
@@ -255,12 +309,12 @@ class FunctionPool(Pool):
     def requeue(self, call: Call) -> None:
         """Puts a call that a worker has had at the front of the queue."""
         super().requeue(call)
-        self._offer_to_parent(call)
+        self.offer_to_parent(call)
 
     def review(self, slot: Slot, delay: str | None) -> None:
         """Ends a worker that has been idle for too long, or whose resources an actor may need."""
         super().review(slot, delay)
-        if slot.calls or self._queue:
+        if slot.calls or slot.is_leaving or self._queue:
             return
         if time.monotonic() - slot.active_at >= self._limits.idle_secs or self.scheduler.may_delay_actor(
             slot
@@ -268,7 +322,21 @@ class FunctionPool(Pool):
             self._retire(slot)
 
     def welcome(self, slot: Slot) -> None:
-        """Starts to use a worker."""
+        """Starts to use a worker, after its initializer."""
+        if self._initializer is None:
+            self._start_serving(slot)
+        else:
+            slot.initialize(self._initializer)
+
+    def confirm_construction(self, slot: Slot, outcome: Outcome) -> None:
+        """Handles the reply of the initializer."""
+        if outcome.has_failed:
+            self._retire(slot)
+            self._abandon(slot, WorkerStartError, f"the initializer has failed\n{outcome.traceback}")
+        else:
+            self._start_serving(slot)
+
+    def _start_serving(self, slot: Slot) -> None:
         super().welcome(slot)
         self._grow_at = min(self._grow_at, time.monotonic() + START_BACKOFF_SECS)
 
@@ -289,9 +357,14 @@ class FunctionPool(Pool):
 
     def _enqueue(self, call: Call) -> None:
         self._queue[call] = None
-        self._offer_to_parent(call)
+        if call.parent is None:
+            # A generator occupies its worker, which may be the only one, until this call reads its items.
+            call.parent = self.scheduler.producer_for(call.request)
+            call.is_adopted = call.parent is not None
+        self.offer_to_parent(call)
 
-    def _offer_to_parent(self, call: Call) -> None:
+    def offer_to_parent(self, call: Call) -> None:
+        """Lets the worker of the nearest running ancestor take a call."""
         parent = call.parent
         # An actor, or a call that has returned the future of its child, leaves that child to its own parent.
         while parent is not None and (parent.slot is None or parent.pool is not self):
@@ -304,8 +377,9 @@ class FunctionPool(Pool):
             self._parents.add(parent)
 
     def _dispatch(self) -> None:
-        for slot in [slot for slot in self.slots if slot.replies >= self._max_calls and not slot.calls]:
-            self._retire(slot)
+        for slot in list(self.slots):
+            if slot.replies >= self._max_calls and not slot.calls and not slot.is_leaving:
+                self._retire(slot)
         self._deal(is_concurrent=False)
         self._start_deputies(is_last_resort=False)
         if self._queue and (not self.slots or time.monotonic() >= self._grow_at):
@@ -321,11 +395,11 @@ class FunctionPool(Pool):
         for parent in [parent for parent in self._parents if parent.slot is None]:
             self._parents.remove(parent)
             while parent.children:
-                self._offer_to_parent(parent.children.popitem(last=False)[0])
+                self.offer_to_parent(parent.children.popitem(last=False)[0])
         max_calls = math.inf if is_last_resort else self._max_calls
         for parent in self._parents:
             slot = parent.slot
-            if slot is not None and slot.is_available() and slot.replies + len(slot.calls) < max_calls:
+            if slot is not None and slot.is_reachable() and slot.replies + len(slot.calls) < max_calls:
                 while parent.children and (parent.deputy is None or parent.deputy.slot is not slot):
                     child = next(iter(parent.children))
                     if child.is_adopted and child in self._queue and not is_last_resort:
@@ -372,6 +446,7 @@ class ActorPool(Pool):
         super().__init__(scheduler, spec, options.retries)
         self.number = number
         self.options = options
+        self.is_async = options.is_async
         self._spawner = spawner
         self._constructor = NO_PAYLOAD
         # By the latest worker of each living replica.
@@ -417,7 +492,17 @@ class ActorPool(Pool):
         super().welcome(slot)
         slot.stage = Stage.CONSTRUCTING
         is_exclusive = self.options.replicas == self.options.concurrency == 1
-        slot.construct(self._constructor, self.number if is_exclusive else None)
+        slot.construct(self._constructor, ActorMode(self.is_async, self.number if is_exclusive else None))
+
+    def confirm_construction(self, slot: Slot, outcome: Outcome) -> None:
+        """Handles the reply of the constructor."""
+        if outcome.has_failed:
+            self._retire(slot)
+            self._abandon(
+                slot, ActorDiedError, f"the constructor of the actor has failed\n{outcome.traceback}"
+            )
+        else:
+            slot.stage = Stage.SERVING
 
     def _enqueue(self, call: Call) -> None:
         self._release_held(call.caller)
@@ -446,7 +531,10 @@ class ActorPool(Pool):
 
     def _handle_loss(self, slot: Slot, loss: Loss) -> None:
         # Without `restarts`, callers rely on the state, so it must not start afresh for any reason.
-        if loss.cause is not LossCause.EVICTION or not self.options.restarts:
+        is_planned = loss.cause is LossCause.EVICTION or (
+            loss.cause is LossCause.TIME_LIMIT and slot.stage is Stage.SERVING
+        )
+        if not is_planned or not self.options.restarts:
             self._restarts_left[slot] -= 1
         name = self.options.class_name
         if self._restarts_left[slot] < 0:

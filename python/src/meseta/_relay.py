@@ -27,6 +27,7 @@ from meseta._wire import (
     Frame,
     FrameDecoder,
     Kind,
+    exit_status,
 )
 
 # While further calls wait, replies are collected for this long, so that they share a segment.
@@ -35,7 +36,7 @@ COLLECT_SECS = 0.002
 EXIT_TIMEOUT_SECS = 3.0
 # The scheduler stops a worker whose lease has expired. A worker that is cut off exits this much later.
 LEASE_MARGIN_SECS = 15.0
-# The agent sends these to all processes of a task. The runner decides whether they end the worker.
+# The agent sends these to all processes of a task. The runner decides whether the others end the worker.
 TASK_SIGNALS = ("SIGTERM", "SIGINT", "SIGHUP", "SIGQUIT", "SIGUSR1", "SIGUSR2", "SIGALRM", "SIGXCPU")
 # Without input for this long, the relay sends nothing, so its heartbeats prove that both directions work.
 MUTE_AFTER_SECS = 5.0
@@ -110,6 +111,7 @@ class Relay:
         self._is_stopping = False
         self._is_terminated = False
         self._is_dismissed = False
+        self._is_discarded = False
         self._signals, wakeup = os.pipe()
         os.set_blocking(wakeup, False)
         signal.set_wakeup_fd(wakeup)
@@ -129,12 +131,15 @@ class Relay:
                 print("the worker has lost its owner for longer than the lease", file=sys.stderr)
                 self._kill_runner()
                 return os.EX_TEMPFAIL
+            if self._is_terminated and (self._is_discarded or now - self._received_at > MUTE_AFTER_SECS):
+                self._kill_runner()
             if self._waiting and now - self._waiting[0][0] >= MAX_WAIT_AHEAD_SECS:
                 self._return_calls()
             if self._session is not None:
                 self._session.write(self._next_segment)
             self._runner.write(self._to_runner.pop)
-        return self._runner_status or 0
+        # The scheduler would take the status 0 for the result of the job.
+        return exit_status(-signal.SIGTERM) if self._is_terminated else self._runner_status or 0
 
     def _read(self) -> None:
         connections = [one for one in (self._runner, self._session) if one is not None and one.is_open]
@@ -145,8 +150,8 @@ class Relay:
             COLLECT_SECS if self._waiting else HEARTBEAT_SECS / 2,
         )
         if self._signals in readable:
-            if signal.SIGTERM in os.read(self._signals, SEGMENT_BYTES):
-                self._is_terminated = True
+            if signal.SIGTERM in os.read(self._signals, SEGMENT_BYTES) and not self._is_terminated:
+                self._leave()
             self._reap()
         if self._runner.descriptor in readable:
             self._read_runner()
@@ -161,6 +166,15 @@ class Relay:
                 self._handle(frame)
         if self._listener.fileno() in readable:
             self._accept()
+
+    def _leave(self) -> None:
+        """Starts the grace period. The owner dismisses the worker when its running calls have ended."""
+        self._is_terminated = True
+        self._is_stopping = True
+        self._is_discarded |= self._is_dismissed
+        self._waiting = deque((at, frame) for at, frame in self._waiting if frame.kind != Kind.CALL)
+        self._advance()
+        self._channel.send(Frame(Kind.LEAVING, self._last_started))
 
     def _accept(self) -> None:
         peer, _ = self._listener.accept()
@@ -185,7 +199,7 @@ class Relay:
 
     def _handle(self, frame: Frame) -> None:
         match frame.kind:
-            case Kind.CALL if self._is_returning:
+            case Kind.CALL if self._is_returning or self._is_terminated:
                 pass
             # A blob must outlast the waiting calls that use it.
             case Kind.CALL | Kind.DROP_BLOB:
@@ -198,8 +212,10 @@ class Relay:
                 self._is_returning = False
             case Kind.ABORT if frame.number in self._running:
                 self._kill_runner()
-            case Kind.ABORT:
+            case Kind.ABORT | Kind.CANCEL if frame.number not in self._running:
                 self._return_calls()
+            case Kind.DISCARD:
+                self._is_discarded = True
             case Kind.EXIT:
                 self._is_dismissed = True
                 self._to_runner.add(frame)
@@ -246,7 +262,7 @@ class Relay:
             code = os.waitstatus_to_exitcode(status)
             if code < 0 and not (self._is_stopping or self._is_terminated):
                 print(f"signal {-code} has ended Python: {signal.strsignal(-code)}", file=sys.stderr)
-            self._runner_status = code if code >= 0 else 128 - code
+            self._runner_status = exit_status(code)
             self._is_stopping = True
             while self._read_runner():
                 pass

@@ -1,23 +1,43 @@
 """The process of a worker that runs the user's code."""
 
+import contextvars
 import faulthandler
+import functools
 import itertools
 import os
 import pickle
+import signal
 import socket
+import sys
 import threading
 import time
 import traceback
 from collections import deque
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
+from concurrent.futures import Future
 from queue import SimpleQueue
-from types import CoroutineType
+from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import TYPE_CHECKING, Any
 
-from meseta._actor import NO_PAYLOAD, Command, has_async_methods
-from meseta._future import MAX_PENDING_CALLS, Backlog, CallFuture, Outcome, Turn, current_turn, is_completing
-from meseta._payload import Codec, Payload, pack
-from meseta._wire import HEARTBEAT_SECS, SEGMENT_BYTES, ByteQueue, Frame, FrameDecoder, Kind
+from meseta import _script
+from meseta._actor import NO_PAYLOAD, ActorMode, Cancel, Command
+from meseta._future import (
+    MAX_PENDING_CALLS,
+    Backlog,
+    CallFuture,
+    Outcome,
+    Reply,
+    Turn,
+    current_turn,
+    is_completing,
+    running_future,
+)
+from meseta._helper import Helpers
+from meseta._link import Link, start_thread
+from meseta._payload import Payload, serials
+from meseta._pickling import pack
+from meseta._stream import Producer
+from meseta._wire import CONSTRUCTOR_NUMBER, HEARTBEAT_SECS, OWNER_NUMBER, Frame, Kind
 
 if TYPE_CHECKING:
     import asyncio
@@ -27,25 +47,37 @@ MISSING_MODULE_ADVICE = (
     "The worker lacks this module. Send your own code with ClusterExecutor(modules=[...]), "
     "and provide libraries with project= or image=."
 )
+# Tracebacks start below the frames of these modules.
+OWN_MODULES = (__name__, Producer.__module__)
 
 
 class Remote:
-    """A target or a call in the owner, which retains it for as long as this object exists."""
+    """A target, a stream or a call in the owner, which retains it for as long as this object exists."""
 
     def __init__(self, runner: "Runner", number: int) -> None:
         self._runner = runner
         self.number = number
+        self.serial = next(serials)
 
     def __del__(self) -> None:
         self._runner.released.append(self.number)
 
     def call(self, request: Payload, deadline: float | None = None) -> CallFuture[Any]:
         """Queues a call as soon as there is room, or raises `TimeoutError` at the deadline."""
-        return self._runner.request(self, None, request, deadline)
+        return self._runner.call(self, request, deadline)
 
-    def control(self, command: Command, payload: Payload = NO_PAYLOAD) -> Any:
-        """Returns the result of a command to the owner."""
-        return self._runner.request(self, command, payload).result()
+    def begin(self, command: Command, payload: Payload = NO_PAYLOAD) -> Future[Outcome]:
+        """Sends a command to the owner."""
+        runner = self._runner
+        response = running_future()
+        runner.send_request(
+            runner.new_request(), self, command, payload, runner.current_call(), response.set_result
+        )
+        return response
+
+    def interrupt(self) -> None:
+        """Cancels this call if it still waits, or if it runs in an event loop."""
+        self.begin(Cancel())
 
 
 class _Caller(threading.local):
@@ -60,78 +92,108 @@ class Runner:
 
     def __init__(self, relay: socket.socket) -> None:
         self.released: deque[int] = deque()
-        self._relay = relay
+        self.link = Link(relay, lambda remote: remote.number, lambda number: Remote(self, number))
+        self.owner = Remote(self, OWNER_NUMBER)
         self._pid = os.getpid()
-        self._lock = threading.RLock()
-        self._codec = Codec(self._write, lambda remote: remote.number, lambda number: Remote(self, number))
+        self._helpers = Helpers(self)
         self._calls: SimpleQueue[tuple[int, int, Payload]] = SimpleQueue()
         self._responses: SimpleQueue[tuple[CallFuture[Any], Outcome]] = SimpleQueue()
-        self._requests: dict[int, CallFuture[Any]] = {}
+        self._requests: dict[int, Reply] = {}
         # The owner gives positive numbers to its references.
         self._request_numbers = itertools.count(-1, -1)
         self._caller = _Caller()
-        self._main_call = 0
+        self._main_call = CONSTRUCTOR_NUMBER
+        self._failed_initialization: Outcome | None = None
         self._actor: object = None
-        self._is_async = False
-        self._exclusive_actor: int | None = None
+        self._mode: ActorMode | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
+        self._loop_lock = threading.Lock()
+        # Only the thread of the loop uses this.
+        self._tasks: dict[int, asyncio.Task[Outcome]] = {}
 
     def run(self) -> None:
         """Runs the calls of the main thread until the owner dismisses the worker."""
         faulthandler.enable(all_threads=False)
-        self._write(Frame(Kind.READY))
+        outlast_sigterm()
+        _script.become_worker()
+        self.link.write(Frame(Kind.READY))
         for duty in self._read, self._complete_futures, self._release_unused:
             start_thread(duty)
         while self._run_next():
             pass
         self._actor = None
+        self._helpers.end()
 
-    def request(
-        self, target: Remote, command: Command | None, payload: Payload, deadline: float | None = None
-    ) -> CallFuture[Any]:
-        """Sends a command to the owner, or else a call."""
-        if os.getpid() != self._pid:
-            raise RuntimeError("a forked process cannot use the actors or the executor of its parent")
-        number = next(self._request_numbers)
-        future: CallFuture[Any] = CallFuture(Remote(self, number))
+    def call(self, target: Remote, request: Payload, deadline: float | None) -> CallFuture[Any]:
+        """Sends a call to the owner."""
+        remote = self.new_request()
+        future: CallFuture[Any] = CallFuture(remote)
         future._claim()
-        self._caller.backlog.admit(payload, future, deadline)
-        self._requests[number] = future
-        turn = current_turn.get()
-        parent = self._main_call if turn is None else turn.call_number
-        with self._lock:
-            self._codec.send(Kind.REQUEST, number, payload, (target.number, command, parent))
+        self._caller.backlog.admit(request, future, deadline)
+        complete = functools.partial(self._complete_later, future)
+        self.send_request(remote, target, None, request, self.current_call(), complete)
         return future
 
-    def _write(self, frame: Frame) -> None:
-        output = ByteQueue()
-        output.add(frame)
-        while output:
-            self._relay.sendall(output.pop())
+    def new_request(self) -> Remote:
+        """Returns the reference to a request that is about to be sent."""
+        if os.getpid() != self._pid:
+            raise RuntimeError("a forked process cannot use the actors or the executor of its parent")
+        return Remote(self, next(self._request_numbers))
+
+    def current_call(self) -> int:
+        """Returns the number of the call to which this thread or task belongs."""
+        turn = current_turn.get()
+        return self._main_call if turn is None else turn.call_number
+
+    def send_request(
+        self,
+        request: Remote,
+        target: Remote,
+        command: Command | None,
+        payload: Payload,
+        parent: int,
+        reply: Reply,
+    ) -> None:
+        """Sends a command, or else a call. `reply` must not run the user's code."""
+        self._requests[request.number] = reply
+        self.link.send(Kind.REQUEST, request.number, payload, (target.number, command, parent))
 
     def _read(self) -> None:
-        decoder = FrameDecoder()
-        while data := self._relay.recv(SEGMENT_BYTES):
-            self._handle(decoder.feed(data))
+        self.link.read(self._handle)
         os._exit(os.EX_UNAVAILABLE)
 
-    def _handle(self, frames: list[Frame]) -> None:
-        for frame in frames:
-            match frame.kind:
-                case Kind.CONSTRUCT:
-                    payload, self._exclusive_actor = self._codec.decode(frame)
-                    self._calls.put((frame.kind, frame.number, payload))
-                case Kind.CALL:
-                    self._calls.put((frame.kind, frame.number, self._codec.decode(frame)[0]))
-                case Kind.CONCURRENT_CALL:
-                    start_thread(self._run_call, frame.kind, frame.number, self._codec.decode(frame)[0])
-                case Kind.RESPONSE:
-                    payload, details = self._codec.decode(frame)
-                    self._responses.put((self._requests.pop(frame.number), Outcome(payload, *details)))
-                case Kind.BLOB | Kind.DROP_BLOB:
-                    self._codec.update_blobs(frame)
-                case Kind.EXIT:
-                    self._calls.put((frame.kind, frame.number, NO_PAYLOAD))
+    def _handle(self, frame: Frame) -> None:
+        match frame.kind:
+            case Kind.CONSTRUCT:
+                payload, self._mode = self.link.decode(frame)
+                self._start(frame, payload)
+            case Kind.INITIALIZE:
+                self._helpers.initializer = self.link.decode(frame)[0]
+                self._start(frame, self._helpers.initializer)
+            case Kind.CALL | Kind.CONCURRENT_CALL:
+                self._start(frame, self.link.decode(frame)[0])
+            case Kind.CANCEL:
+                self._event_loop().call_soon_threadsafe(self._cancel_task, frame.number)
+            case Kind.RESPONSE:
+                payload, details = self.link.decode(frame)
+                self._requests.pop(frame.number)(Outcome(payload, *details))
+            case Kind.EXIT:
+                self._calls.put((frame.kind, frame.number, NO_PAYLOAD))
+
+    def _start(self, frame: Frame, request: Payload) -> None:
+        call = (frame.kind, frame.number, request)
+        if self._mode is not None and self._mode.is_async:
+            # The objects of asyncio are not thread-safe, so all methods and the constructor use the loop.
+            self._event_loop().call_soon_threadsafe(self._start_task, *call, context=contextvars.Context())
+        elif frame.kind != Kind.CONCURRENT_CALL:
+            self._calls.put(call)
+        elif self._mode is None:
+            self._helpers.run(frame.number, request)
+        else:
+            start_thread(self._run_call, *call)
+
+    def _complete_later(self, future: CallFuture[Any], outcome: Outcome) -> None:
+        self._responses.put((future, outcome))
 
     def _complete_futures(self) -> None:
         is_completing.set(True)
@@ -141,11 +203,10 @@ class Runner:
     def _release_unused(self) -> None:
         while True:
             time.sleep(HEARTBEAT_SECS)
-            with self._lock:
-                # Otherwise each end could retain a blob only because the other one does.
-                self._codec.drop_blobs(only_unused=False)
-                if numbers := [self.released.popleft() for _ in range(len(self.released))]:
-                    self._write(Frame(Kind.RELEASE, body=pickle.dumps(numbers)))
+            self.link.drop_blobs()
+            self._helpers.free_memory()
+            if numbers := [self.released.popleft() for _ in range(len(self.released))]:
+                self.link.write(Frame(Kind.RELEASE, body=pickle.dumps(numbers)))
 
     def _run_next(self) -> bool:
         kind, self._main_call, request = self._calls.get()
@@ -154,60 +215,121 @@ class Runner:
         return kind != Kind.EXIT
 
     def _run_call(self, kind: int, number: int, request: Payload) -> None:
-        current_turn.set(Turn(number, self._exclusive_actor))
         started_at = time.monotonic()
+        outcome = self._failed_initialization or self._evaluate(kind, number, request)
+        if kind == Kind.INITIALIZE and outcome.has_failed:
+            self._failed_initialization = outcome
+        self._reply(number, outcome, started_at)
+
+    def _evaluate(self, kind: int, number: int, request: Payload) -> Outcome:
         try:
-            outcome = Outcome(pack_result(self._evaluate(kind, request)))
+            result = self._invoke(number, request)
+            if isinstance(result, CoroutineType | AsyncGeneratorType):
+                return self._await_in_loop(kind, result)
+            if isinstance(result, GeneratorType) and number != CONSTRUCTOR_NUMBER:
+                Producer(self.owner).run(result)
+                result = None
+            return self._succeed(kind, result)
         except BaseException as error:
+            return describe_failure(error)
+
+    def _await_in_loop(self, kind: int, result: object) -> Outcome:
+        import asyncio
+
+        return asyncio.run_coroutine_threadsafe(
+            self._settle(kind, lambda: result), self._event_loop()
+        ).result()
+
+    def _start_task(self, kind: int, number: int, request: Payload) -> None:
+        settle = self._settle(kind, functools.partial(self._invoke, number, request))
+        self._tasks[number] = self._event_loop().create_task(settle)
+        self._tasks[number].add_done_callback(functools.partial(self._end_task, number, time.monotonic()))
+
+    def _cancel_task(self, number: int) -> None:
+        if task := self._tasks.get(number):
+            task.cancel()
+
+    def _end_task(self, number: int, started_at: float, task: "asyncio.Task[Outcome]") -> None:
+        del self._tasks[number]
+        try:
+            outcome = task.result()
+        except BaseException as error:
+            # The task was cancelled before its first step.
             outcome = describe_failure(error)
+        self._reply(number, outcome, started_at)
+
+    async def _settle(self, kind: int, start: Callable[[], object]) -> Outcome:
+        try:
+            result = start()
+            if isinstance(result, CoroutineType):
+                result = await result
+            is_call = kind in (Kind.CALL, Kind.CONCURRENT_CALL)
+            if is_call and isinstance(result, GeneratorType | AsyncGeneratorType):
+                await Producer(self.owner).run_async(result)
+                result = None
+            return self._succeed(kind, result)
+        except BaseException as error:
+            return describe_failure(error)
+
+    def _invoke(self, number: int, request: Payload) -> object:
+        current_turn.set(Turn(number, None if self._mode is None else self._mode.exclusive_actor))
+        function, args, kwargs = request.unpack()
+        if isinstance(function, str):
+            function = getattr(self._actor, function)
+        return function(*args, **kwargs)
+
+    def _succeed(self, kind: int, result: object) -> Outcome:
+        if kind == Kind.CONSTRUCT:
+            self._actor = result
+        return Outcome(pack_result(None if kind in (Kind.CONSTRUCT, Kind.INITIALIZE) else result))
+
+    def _reply(self, number: int, outcome: Outcome, started_at: float) -> None:
         if os.getpid() != self._pid:
             # The call has forked, and only its original may reply.
             os._exit(outcome.has_failed)
         details = (outcome.traceback, time.monotonic() - started_at)
-        with self._lock:
-            self._codec.send(Kind.REPLY, number, outcome.payload, details)
+        self.link.send(Kind.REPLY, number, outcome.payload, details)
 
-    def _evaluate(self, kind: int, request: Payload) -> object:
-        function, args, kwargs = request.unpack()
-        if kind == Kind.CONSTRUCT:
-            self._is_async = has_async_methods(function)
-            self._actor = self._invoke(lambda: function(*args, **kwargs))
-            return None
-        if isinstance(function, str):
-            function = getattr(self._actor, function)
-        return self._invoke(lambda: function(*args, **kwargs))
-
-    def _invoke(self, function: Callable[[], object]) -> object:
-        async def in_loop() -> object:
-            result = function()
-            return await result if isinstance(result, CoroutineType) else result
-
-        # The objects of asyncio are not thread-safe, so the constructor and plain methods use the loop too.
-        result = in_loop() if self._is_async else function()
-        return self._await(result) if isinstance(result, CoroutineType) else result
-
-    def _await(self, coroutine: Coroutine[Any, Any, object]) -> object:
+    def _event_loop(self) -> "asyncio.AbstractEventLoop":
         # The import would double the time in which a worker starts.
         import asyncio
 
-        with self._lock:
+        with self._loop_lock:
             if self._loop is None:
                 self._loop = asyncio.new_event_loop()
                 start_thread(self._loop.run_forever)
-        return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result()
+            return self._loop
 
 
-def start_thread(function: Callable[..., None], *args: object) -> None:
-    """Starts a thread whose failure ends the worker, because callers would otherwise wait forever."""
+def serve_as_helper() -> None:
+    """Runs the calls that the first runner of the worker passes on."""
+    descriptor = int(sys.argv[1])
+    del sys.argv[1:]
+    os.set_inheritable(descriptor, False)
+    Runner(socket.socket(fileno=descriptor)).run()
 
-    def run() -> None:
-        try:
-            function(*args)
-        except BaseException:
-            traceback.print_exc()
-            os._exit(os.EX_SOFTWARE)
 
-    threading.Thread(target=run, daemon=True).start()
+def outlast_sigterm() -> None:
+    """Lets a call continue in the grace period of its task. The relay decides when the process ends."""
+
+    def ignore(*_: object) -> None:
+        pass
+
+    def block() -> None:
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+
+    def unblock() -> None:
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+
+    def restore() -> None:
+        # `multiprocessing` ends its children with this signal, which can arrive before this function runs.
+        if signal.getsignal(signal.SIGTERM) is ignore:
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        unblock()
+
+    # Unlike `SIG_IGN`, a handler is not inherited by other programs.
+    signal.signal(signal.SIGTERM, ignore)
+    os.register_at_fork(before=block, after_in_parent=unblock, after_in_child=restore)
 
 
 def pack_result(result: object) -> Payload:
@@ -226,7 +348,7 @@ def describe_failure(error: BaseException) -> Outcome:
     if isinstance(error, ModuleNotFoundError):
         error.add_note(MISSING_MODULE_ADVICE)
     frames = error.__traceback__
-    while frames is not None and frames.tb_frame.f_globals is globals():
+    while frames is not None and frames.tb_frame.f_globals.get("__name__") in OWN_MODULES:
         frames = frames.tb_next
     text = "".join(traceback.format_exception(type(error), error, frames)).rstrip()
     try:

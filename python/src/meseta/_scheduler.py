@@ -13,21 +13,26 @@ import os
 import sys
 import threading
 import weakref
+from abc import ABC, abstractmethod
 from collections.abc import Callable
 from concurrent.futures import Future
 from queue import Empty, SimpleQueue
 from typing import Any, NamedTuple
 
-from meseta._actor import NO_PAYLOAD, Actor, Command, Find, Kill, Spawn
+from meseta._actor import NO_PAYLOAD, Actor, Command, Find, Kill, Spawn, Take
 from meseta._call import Call, when_resolved
-from meseta._future import Backlog, CallFuture, Outcome, is_completing
+from meseta._edits import EditWatch
+from meseta._future import DONE, Backlog, CallFuture, Outcome, Reply, is_completing, running_future
+from meseta._items import ItemQueue
 from meseta._launch import WorkerTemplate
-from meseta._payload import Payload, pack
+from meseta._payload import Payload, serials
+from meseta._pickling import pack
 from meseta._pool import ActorPool, FunctionPool, Pool
 from meseta._slot import Slot, Stage
+from meseta._stream import Stream
 from meseta._wire import Frame
 from meseta._worker import Loss, Worker
-from meseta.errors import ActorDiedError, CallAbortedError
+from meseta.errors import ActorDiedError, ActorKilledError, CallAbortedError
 
 logger = logging.getLogger("meseta.executor")
 
@@ -65,12 +70,54 @@ class PoolLimits(NamedTuple):
     idle_secs: float
 
 
-class Address:
+class Recipient(ABC):
+    """An object that accepts commands from the user's threads and from workers."""
+
+    def __init__(self, scheduler: "Scheduler") -> None:
+        self._scheduler = scheduler
+        self.serial = next(serials)
+
+    def begin(self, command: Command, payload: Payload = NO_PAYLOAD) -> Future[Outcome]:
+        """Sends a command to the scheduling thread."""
+        self._scheduler.check_process()
+        response = running_future()
+        self._scheduler.post(self.execute, command, payload, None, response.set_result)
+        return response
+
+    @abstractmethod
+    def execute(self, command: Command, payload: Payload, sender: Slot | None, reply: Reply) -> None:
+        """Carries out a command in the scheduling thread."""
+
+
+class StreamAddress(Recipient):
+    """The way to the items of a generator. The generator ends when nothing refers to its address."""
+
+    def __init__(self, call: Call, items: ItemQueue, creator: Call | None) -> None:
+        super().__init__(call.pool.scheduler)
+        self.call = call
+        self.creator_serial = None if creator is None else creator.serial
+        self._items = items
+
+    def execute(self, command: Command, payload: Payload, sender: Slot | None, reply: Reply) -> None:
+        """Carries out `Take` or `Close`."""
+        if isinstance(command, Take):
+            self._items.take(reply)
+        else:
+            _close_stream(self.call, self._items)
+            reply(DONE)
+
+
+def _close_stream(call: Call, items: ItemQueue) -> None:
+    items.close()
+    call.pool.interrupt(call)
+
+
+class Address(Recipient):
     """The way from the user's threads to a pool. An actor ends when nothing refers to its address."""
 
     def __init__(self, pool: Pool, workers: int) -> None:
+        super().__init__(pool.scheduler)
         self.pool = pool
-        self._scheduler = pool.scheduler
         self._backlog = Backlog(self._scheduler.limits.max_pending, min_calls=workers + 1)
 
     def call(self, request: Payload, deadline: float | None = None) -> CallFuture[Any]:
@@ -78,6 +125,7 @@ class Address:
         self._scheduler.check_process()
         if self._scheduler.is_shut_down:
             raise RuntimeError("cannot submit a call after the shutdown of the executor")
+        self._scheduler.edits.check()
         call = Call(self.pool, request, self)
         future = call.future = CallFuture[Any](call)
         self._backlog.admit(request, future, deadline)
@@ -85,15 +133,21 @@ class Address:
         self._scheduler.post(self.pool.add, call)
         return future
 
-    def control(self, command: Command, payload: Payload = NO_PAYLOAD) -> Any:
-        """Returns the result of a command."""
-        self._scheduler.check_process()
-        response: SimpleQueue[Outcome] = SimpleQueue()
-        self._scheduler.post(lambda: response.put(self._scheduler.execute(self.pool, command, payload)))
-        outcome = response.get()
-        if outcome.has_failed:
-            raise outcome.error()
-        return outcome.payload.unpack()
+    def execute(self, command: Command, payload: Payload, sender: Slot | None, reply: Reply) -> None:
+        """Carries out `Spawn`, `Find` or `Kill`."""
+        try:
+            match command:
+                case Spawn():
+                    outcome = Outcome(pack(self._scheduler.spawn(command, payload, sender)))
+                case Find(name):
+                    outcome = Outcome(pack(self._scheduler.find(name)))
+                case _:
+                    assert isinstance(command, Kill), "the other commands have other recipients"
+                    self.pool.end(ActorKilledError, "the actor was killed")
+                    outcome = DONE
+        except Exception as error:
+            outcome = Outcome.of_error(error)
+        reply(outcome)
 
 
 class ProjectHolder:
@@ -118,6 +172,11 @@ class ProjectHolder:
         self._scheduler.post(self._scheduler.forget, self)
 
 
+def _has_script_failed() -> bool:
+    """Reports whether an exception has ended the main thread. A prompt continues after one."""
+    return getattr(sys, "last_value", None) is not None and not hasattr(sys, "ps1")
+
+
 def check_size(workers: int) -> None:
     """Raises `ValueError` if an executor could use up the requests of its user."""
     if workers > MAX_WORKERS:
@@ -130,18 +189,20 @@ def check_size(workers: int) -> None:
 class Scheduler:
     """The pools of one executor, and their shutdown."""
 
-    def __init__(self, template: WorkerTemplate, limits: PoolLimits) -> None:
+    def __init__(self, template: WorkerTemplate, limits: PoolLimits, initializer: Payload | None) -> None:
         self.template = template
+        self.edits = EditWatch()
         self.limits = limits
         self.is_shut_down = False
         self.cancels_waiting_calls = False
-        self.functions = FunctionPool(self)
+        self.functions = FunctionPool(self, initializer)
         self._actors: set[ActorPool] = set()
         self._names: dict[str, Actor] = {}
         # Includes the workers that have left their pools, until their jobs have ended.
         self._slots: set[Slot | ProjectHolder] = set()
         self._actor_submitted: threading.Event | None = None
         self._is_draining = False
+        self._is_awaited = False
         self._is_dropped = False
         self._has_ended_pools = False
         self._is_closed = False
@@ -176,8 +237,11 @@ class Scheduler:
     def abort(self, future: Future[Any]) -> None:
         """Ends the call of a future."""
         if isinstance(future, CallFuture) and isinstance(call := future._call, Call):
-            if isinstance(call.pool, ActorPool) and future.running():
-                raise ValueError("cannot abort a call that an actor has received; use kill to end the actor")
+            if isinstance(call.pool, ActorPool) and not call.pool.is_async and future.running():
+                raise ValueError(
+                    "cannot abort a call that an actor without async methods has received; "
+                    "use kill to end the actor"
+                )
             self.post(call.pool.abort, call)
 
     def withdraw_if_cancelled(self, future: Future[Any]) -> None:
@@ -199,6 +263,7 @@ class Scheduler:
     def join(self) -> None:
         """Waits for the end of a shutdown, except in a callback or a forked process, which would hang."""
         if not is_completing.get() and os.getpid() == self._pid:
+            self.post(self._await_end)
             self._finished.wait()
 
     def _notify_user(self) -> None:
@@ -213,10 +278,11 @@ class Scheduler:
                 logger.exception("a callback of a future has failed")
             if not has_script_ended and not threading.main_thread().is_alive():
                 has_script_ended = True
-                if isinstance(getattr(sys, "last_value", None), KeyboardInterrupt):
+                if _has_script_failed():
                     self.terminate()
                 else:
                     self.shut_down(cancel_futures=False)
+                    self.post(self._await_end)
         atexit.unregister(self.terminate)
 
     # Only the scheduling thread calls the following methods.
@@ -229,23 +295,22 @@ class Scheduler:
         else:
             self._notifications.put(functools.partial(function, *args))
 
-    def execute(
-        self, target: Pool, command: Command, payload: Payload, sender: Slot | None = None
-    ) -> Outcome:
-        """Carries out a command of the owner or of a worker."""
-        try:
-            match command:
-                case Spawn():
-                    return Outcome(pack(self._spawn(command, payload, sender)))
-                case Find(name):
-                    if name not in self._names:
-                        raise LookupError(f"no living actor has the name '{name}'")
-                    return Outcome(pack(self._names[name]))
-                case Kill():
-                    target.end(ActorDiedError, "the actor was killed")
-                    return Outcome(pack(None))
-        except Exception as error:
-            return Outcome.of_error(error)
+    def find(self, name: str) -> Actor:
+        """Returns the living actor with a name."""
+        if name not in self._names:
+            raise LookupError(f"no living actor has the name '{name}'")
+        return self._names[name]
+
+    def producer_for(self, request: Payload) -> Call | None:
+        """Returns a running generator whose stream is among the arguments of a call."""
+        streams = (part for part in request.parts() if isinstance(part, StreamAddress))
+        return next((stream.call for stream in streams if stream.call.slot is not None), None)
+
+    def publish_stream(self, call: Call, items: ItemQueue, creator: Call | None) -> Outcome:
+        """Returns the stream with the items of a call. `creator` has submitted the generator."""
+        address = StreamAddress(call, items, creator)
+        weakref.finalize(address, self.post, _close_stream, call, items)
+        return Outcome(pack(Stream[Any](address)))
 
     def start_worker(self, pool: Pool, *, require_fit: bool) -> Slot:
         """Queues a job behind those of the earlier actors, which its calls may need."""
@@ -284,13 +349,30 @@ class Scheduler:
     def close_if_done(self) -> None:
         """Advances a shutdown."""
         is_ending = self._is_draining or (self._is_dropped and not self._actors)
-        if not is_ending or self._is_closed or any(pool.unfinished for pool in self._pools()):
+        if not is_ending or self._is_closed:
+            return
+        if any(pool.unfinished for pool in self._pools()):
+            if self._is_awaited:
+                self._cut_stalled_streams()
             return
         if not self._has_ended_pools:
             self._end_pools(SHUT_DOWN)
         elif not self._slots:
             self.notify(self._finished.set)
             self._is_closed = True
+
+    def _await_end(self) -> None:
+        self._is_awaited = True
+        self.close_if_done()
+
+    def _cut_stalled_streams(self) -> None:
+        """Ends the generators that only the program could read, which is waiting for them."""
+        if any(pool.can_advance() for pool in self._pools()):
+            return
+        error = Outcome.of_error(CallAbortedError(f"{SHUT_DOWN} before the end of the generator"))
+        for call in (call for pool in self._pools() for call in pool.unfinished):
+            if call.items is not None and call.items.is_stalled():
+                call.items.cut(error)
 
     def _pools(self) -> list[Pool]:
         return [self.functions, *self._actors]
@@ -304,7 +386,8 @@ class Scheduler:
             if not self._has_ended_pools:
                 self.post(self._end_pools, f"the executor has failed: {error!r}")
 
-    def _spawn(self, options: Spawn, constructor: Payload, spawner: Slot | None) -> Actor:
+    def spawn(self, options: Spawn, constructor: Payload, spawner: Slot | None) -> Actor:
+        """Starts an actor, and returns its handle."""
         if self._has_ended_pools:
             raise RuntimeError("cannot spawn an actor after the shutdown of the executor")
         if options.name in self._names:

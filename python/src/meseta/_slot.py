@@ -7,19 +7,21 @@ import time
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Any
 
+from meseta import _unread
+from meseta._actor import ActorMode, Cancel, OpenStream, Put, Take
 from meseta._call import Call, when_resolved
-from meseta._future import Outcome
+from meseta._future import DONE, Outcome
 from meseta._payload import Codec, Payload
-from meseta._wire import MAX_WAIT_AHEAD_SECS, Frame, Kind
+from meseta._wire import CONSTRUCTOR_NUMBER, MAX_WAIT_AHEAD_SECS, OWNER_NUMBER, Frame, Kind
 from meseta._worker import Loss, Worker
 
 if TYPE_CHECKING:
     from meseta._pool import Pool
+    from meseta._scheduler import Address
 
 MAX_CALLS_AHEAD = 256
 # The amount of work that is sent ahead.
 WORK_AHEAD_SECS = MAX_WAIT_AHEAD_SECS / 4
-CONSTRUCTOR_NUMBER = 0
 
 
 class Stage(Enum):
@@ -41,17 +43,23 @@ class Slot:
         # The unanswered calls by their numbers, in the order of sending.
         self.calls: dict[int, Call] = {}
         self.replies = 0
+        """The number of answered calls, without the constructor and the initializer."""
+        self.first_call_serial: int | None = None
+        self.interrupted: dict[Call, Outcome] = {}
+        """The calls that have failed in the grace period, whose signal ends their child processes."""
         self.created_at = self.active_at = time.monotonic()
         self.is_delayed = False
         self.is_lost = False
         self._is_actor = False
+        self.is_leaving = False
+        """Whether the task is in its grace period, in which it only finishes its running calls."""
         self.is_ending = False
         self._is_closed = False
         self._concurrent: set[int] = set()
         self._window = 1
         self._call_numbers = itertools.count(CONSTRUCTOR_NUMBER + 1)
         self._exports: dict[int, Any] = {}
-        self._next_export = 1
+        self._next_export = OWNER_NUMBER + 1
         self._codec = self._new_codec()
 
     def on_frames(self, frames: list[Frame]) -> None:
@@ -71,8 +79,17 @@ class Slot:
         self._scheduler.post(self._scheduler.forget, self)
 
     def is_available(self) -> bool:
+        """Reports whether the worker accepts new work now."""
+        return self.is_reachable() and not self.is_leaving
+
+    def is_reachable(self) -> bool:
         """Reports whether a call would reach the worker now."""
         return self.stage is Stage.SERVING and not self.is_ending and self.worker.stream.is_connected
+
+    def is_stalled(self) -> bool:
+        """Reports whether the worker runs only generators that wait for their readers."""
+        streams = [call.items for call in self.calls.values()]
+        return bool(streams) and all(items is not None and items.is_stalled() for items in streams)
 
     def is_unused(self) -> bool:
         """Reports whether the worker still awaits its first call."""
@@ -92,10 +109,14 @@ class Slot:
         first = next((number for number in self.calls if number not in self._concurrent), None)
         return [call for number, call in self.calls.items() if number == first or number in self._concurrent]
 
-    def construct(self, request: Payload, exclusive_actor: int | None) -> None:
-        """Creates the actor. `exclusive_actor` is its number, if it runs only one call at a time."""
+    def construct(self, request: Payload, mode: ActorMode) -> None:
+        """Creates the actor."""
         self._is_actor = True
-        self._codec.send(Kind.CONSTRUCT, CONSTRUCTOR_NUMBER, request, exclusive_actor)
+        self._codec.send(Kind.CONSTRUCT, CONSTRUCTOR_NUMBER, request, mode)
+
+    def initialize(self, request: Payload) -> None:
+        """Runs the initializer of the functions."""
+        self._codec.send(Kind.INITIALIZE, CONSTRUCTOR_NUMBER, request)
 
     def send(self, call: Call, *, is_concurrent: bool) -> None:
         """Hands a call to the worker, unless its future was just cancelled."""
@@ -103,6 +124,8 @@ class Slot:
             return
         if not self.calls:
             self.active_at = time.monotonic()
+        if self.first_call_serial is None:
+            self.first_call_serial = call.serial
         number = next(self._call_numbers)
         self.calls[number] = call
         if is_concurrent:
@@ -113,14 +136,14 @@ class Slot:
         call.slot = self
 
     def abort(self, call: Call) -> None:
-        """Makes the worker skip a call, or end if it is running the call."""
+        """Makes the worker skip a call, or else cancel its task, or else end."""
         number = next(number for number, other in self.calls.items() if other is call)
-        self.worker.stream.send(Frame(Kind.ABORT, number))
+        self.worker.stream.send(Frame(Kind.CANCEL if self.pool.is_async else Kind.ABORT, number))
 
     def close(self) -> list[Call]:
         """Ends the worker, and returns its unanswered calls."""
         calls = list(self.calls.values())
-        self.worker.close(is_idle=self.stage is Stage.SERVING and not calls)
+        self.worker.close(is_idle=self.stage is Stage.SERVING and not calls and not self.is_leaving)
         self._is_closed = True
         self.calls.clear()
         self._exports.clear()
@@ -151,6 +174,9 @@ class Slot:
                 self.worker.stream.send(Frame(Kind.EXIT))
             if not self._is_closed:
                 self._handle_frame(frame)
+        if self.is_leaving and not (self.calls or self.is_ending or self._is_closed):
+            self.is_ending = True
+            self.worker.stream.send(Frame(Kind.EXIT))
         self.pool.wake()
 
     def _handle_frame(self, frame: Frame) -> None:
@@ -172,10 +198,13 @@ class Slot:
                 self._window = 1
                 self._recall_after(frame.number)
                 self.worker.stream.send(Frame(Kind.RESUME))
+            case Kind.LEAVING:
+                self.is_leaving = True
+                self._recall_after(frame.number)
             case Kind.ENDED:
                 self.is_ending = True
                 # The arguments of a first call may have ended the worker, and would end each replacement.
-                if self.replies:
+                if self.replies or self._is_actor:
                     self._recall_after(frame.number)
 
     def _recall_after(self, last_started: int) -> None:
@@ -194,11 +223,11 @@ class Slot:
             outcome = Outcome(
                 payload, has_failed=True, traceback=f"in worker {self.worker.origin}:\n{traceback}"
             )
-        self.replies += 1
         self.active_at = time.monotonic()
         if frame.number == CONSTRUCTOR_NUMBER:
             self.pool.confirm_construction(self, outcome)
             return
+        self.replies += 1
         if seconds * self._window < WORK_AHEAD_SECS:
             self._window = min(self._window + 1, MAX_CALLS_AHEAD)
         else:
@@ -207,7 +236,12 @@ class Slot:
         call = self.calls.pop(frame.number)
         call.slot = None
         call.may_have_run = True
-        when_resolved(outcome, functools.partial(self._finish, call))
+        may_be_interrupted = outcome.has_failed and self.is_leaving and self.pool.repeats_after_planned_end
+        if may_be_interrupted and call.is_repeatable:
+            # Whether the call is repeated depends on the cause of the task's end.
+            self.interrupted[call] = outcome
+        else:
+            when_resolved(outcome, functools.partial(self._finish, call))
 
     def _finish(self, call: Call, outcome: Outcome) -> None:
         if outcome.has_failed and outcome.traceback is None:
@@ -217,17 +251,43 @@ class Slot:
 
     def _handle_request(self, frame: Frame) -> None:
         payload, (target, command, parent) = self._codec.decode(frame)
-        address = self._exports[target]
-        pool: Pool = address.pool
-        if command is not None:
-            self._respond(frame.number, pool.scheduler.execute(pool, command, payload, self))
-            return
+        reply = functools.partial(self._respond, frame.number)
+        match command:
+            case None:
+                self._add_call(frame.number, self._exports[target], payload, parent)
+            case Cancel():
+                self._exports[target].interrupt()
+                reply(DONE)
+            case OpenStream():
+                self.calls[parent] = self.pool.open_stream(self.calls[parent])
+                reply(DONE)
+            case Put():
+                items = self.calls[parent].items
+                assert items is not None, "a worker opens a stream before its first item"
+                self.active_at = time.monotonic()
+                items.put(payload, reply)
+            case Take():
+                stream = self._exports[target]
+                if (reader := self.calls.get(parent)) and reader.serial != stream.creator_serial:
+                    reader.is_repeatable = False
+                stream.execute(command, payload, self, reply)
+            case _:
+                self._exports[target].execute(command, payload, self, reply)
+
+    def _add_call(self, number: int, address: "Address", payload: Payload, parent: int) -> None:
+        pool = address.pool
         is_one_caller = self._is_actor and parent not in self._concurrent
         call = Call(pool, payload, address, caller=self if is_one_caller else (self, parent))
         call.submitter = call.parent = self.calls.get(parent)
-        call.listeners.append(functools.partial(self._respond, frame.number))
-        self._exports[frame.number] = call
+        call.listeners.append(functools.partial(self._deliver, number, call))
+        self._exports[number] = call
         pool.add(call)
+
+    def _deliver(self, number: int, call: Call, outcome: Outcome) -> None:
+        if outcome.has_failed and (self._is_closed or self.is_ending) and not call.has_dependents:
+            self._scheduler.notify(lambda: _unread.report(outcome.error()))
+        else:
+            self._respond(number, outcome)
 
     def _respond(self, number: int, outcome: Outcome) -> None:
         if not self._is_closed:

@@ -14,6 +14,10 @@ ACKNOWLEDGE_BYTES = 1 << 20
 # In the sandbox. Only the user of the task can enter it.
 PRIVATE_DIRECTORY = ".meseta-worker"
 SOCKET_PATH = f"{PRIVATE_DIRECTORY}/socket"
+# The number of the call that creates the actor, or that runs the initializer.
+CONSTRUCTOR_NUMBER = 0
+# The target of the commands that concern the sending call itself.
+OWNER_NUMBER = 0
 
 # Kind, number, length.
 FRAME_HEAD = struct.Struct("<BqQ")
@@ -31,11 +35,18 @@ class Kind(IntEnum):
     """A ZIP archive. It is the first frame."""
     CONSTRUCT = auto()
     """The call that creates the actor."""
+    INITIALIZE = auto()
+    """The call that each process for functions runs first."""
     CALL = auto()
     """A call that starts after the previous one has ended."""
     CONCURRENT_CALL = auto()
-    """A call that starts at once, in a thread."""
+    """A call that starts at once: a method in a thread or a task, and a function in another process."""
     ABORT = auto()
+    """Ends the runner if it has started the call."""
+    CANCEL = auto()
+    """Cancels the call's task in the event loop."""
+    DISCARD = auto()
+    """The owner wants no more replies, so the runner needs no grace period."""
     RESUME = auto()
     """Confirms `RETURNED`."""
     RESPONSE = auto()
@@ -46,6 +57,8 @@ class Kind(IntEnum):
     REPLY = auto()
     RETURNED = auto()
     """Until `RESUME`, the worker starts no `CALL` with a higher number than this frame."""
+    LEAVING = auto()
+    """The task's grace period has begun. The worker starts no `CALL` with a higher number than this frame."""
     ENDED = auto()
     """The runner has exited. It has started no `CALL` with a higher number than this frame."""
     REQUEST = auto()
@@ -64,6 +77,11 @@ class Frame(NamedTuple):
     kind: int
     number: int = 0
     body: Bytes = b""
+
+
+def exit_status(code: int) -> int:
+    """Converts the return code of a process, which is negative after a signal, as a shell does."""
+    return code if code >= 0 else 128 - code
 
 
 class ByteQueue:

@@ -46,6 +46,7 @@ class LossCause(Enum):
     REJECTION = auto()
     FAILURE = auto()
     EVICTION = auto()
+    TIME_LIMIT = auto()
     LOST_HOST = auto()
 
 
@@ -108,6 +109,8 @@ class Worker:
         if is_idle and self.stream.is_connected:
             self._is_exiting = True
             self.stream.send(Frame(Kind.EXIT))
+        else:
+            self.stream.send(Frame(Kind.DISCARD))
         self._is_closing = True
         self._woken.set()
 
@@ -192,6 +195,8 @@ class Worker:
                 return self._loss(LossCause.LOST_HOST, "is lost, because its agent is unreachable")
             if task.cause in EVICTIONS and (task.started_at is not None or task is update.tasks[-1]):
                 cause = LossCause.EVICTION
+            if task.cause == "time_limit":
+                cause = LossCause.TIME_LIMIT
             if task.started_at is None:
                 continue
             if self._output is None:

@@ -85,6 +85,10 @@ class ActorDiedError(CallError):
     """An actor has ended for good: it was killed, its constructor has failed, or it has no restarts left."""
 
 
+class ActorKilledError(ActorDiedError):
+    """An actor has ended on request."""
+
+
 class CallAbortedError(CallError):
     """A call was aborted on request."""
 

@@ -4,15 +4,18 @@ import functools
 import inspect
 import itertools
 import os
+import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
 from concurrent.futures import Executor, Future
+from contextlib import AbstractContextManager
 from types import ModuleType, TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from meseta._actor import Actor, Find, Kill, Spawn, Target, class_of, has_async_methods
 from meseta._future import MAX_PENDING_CALLS, CallFuture
-from meseta._payload import Blob, Handle, Piece, Reference, Shared, intern, pack, pack_call
+from meseta._payload import Handle, Payload, Reference, Shared
+from meseta._pickling import Function, pack_call, share
 
 if TYPE_CHECKING:
     from meseta._scheduler import Scheduler
@@ -32,6 +35,9 @@ class ClusterExecutor(Executor, Handle):
 
     Args:
         max_workers: Maximum number of workers for functions. Calls start as soon as one has room.
+        initializer: A function that each worker for functions runs first, for example to load a model into
+            a global variable. If it fails, calls raise `WorkerStartError`.
+        initargs: The arguments of the initializer.
         client: The cluster. Default: `Client()`.
         cpus: CPUs of each worker. Default: 1 (0.1 for an actor), or a part of the agent for each GPU.
         mem: Memory of each worker, such as `"2GB"`. Default: 512 MB, or a part of the agent for each GPU.
@@ -44,6 +50,7 @@ class ClusterExecutor(Executor, Handle):
         project: A directory that is copied to each worker, where uv installs its `uv.lock`.
         modules: Your own modules and packages, which are copied to each worker.
         retries: How often a function or a start is repeated after losing a worker, not after an exception.
+            A function that a drain or a preemption has interrupted is always repeated.
         max_pending: Number of unfinished calls of functions, or of one actor, at which a further call waits.
         max_tasks_per_child: Number of calls after which a worker is replaced. Default: no limit.
         idle_timeout: Seconds after which an idle worker releases its resources.
@@ -56,6 +63,8 @@ class ClusterExecutor(Executor, Handle):
         self,
         max_workers: int = 8,
         *,
+        initializer: Callable[..., object] | None = None,
+        initargs: Sequence[Any] = (),
         client: "Client | None" = None,
         cpus: float | None = None,
         mem: str | None = None,
@@ -83,6 +92,7 @@ class ClusterExecutor(Executor, Handle):
         check_size(max_workers)
         if lease < _MIN_LEASE_SECS:
             raise ValueError(f"the lease must last at least {_MIN_LEASE_SECS:g} seconds")
+        initialization = _pack_initializer(initializer, initargs)
         fields: dict[str, Any] = {"image": image, **(job_fields or {})}
         size = _given(cpus=cpus, mem=mem, gpus=gpus, gpu_type=gpu_type, gpu_mem=gpu_mem)
         fields["resources"] = size | fields.get("resources", {})
@@ -96,7 +106,7 @@ class ClusterExecutor(Executor, Handle):
             fields=fields,
         )
         limits = PoolLimits(max_workers, retries, max_pending, max_tasks_per_child, idle_timeout)
-        scheduler = Scheduler(template, limits)
+        scheduler = Scheduler(template, limits, initialization)
         self._scheduler: Scheduler | None = scheduler
         self._target: Target = scheduler.open()
 
@@ -108,6 +118,7 @@ class ClusterExecutor(Executor, Handle):
 
         If the arguments contain futures, the call waits for them, and gets their results instead. Besides the
         function's own exceptions, the returned future can have a `CallError` or a `RemoteError`.
+        If the function returns a generator, the result is a `Stream` of its items.
         """
         return self._target.call(pack_call(fn, args, kwargs))
 
@@ -117,26 +128,37 @@ class ClusterExecutor(Executor, Handle):
         *iterables: Iterable[Any],
         timeout: float | None = None,
         chunksize: int = 1,
+        progress: bool = False,
         **options: Any,
     ) -> Iterator[T]:
-        """Works like `Executor.map`, and sends `chunksize` items in each call to a worker."""
+        """Works like `Executor.map`, and sends `chunksize` items in each call to a worker.
+
+        With `progress`, a bar in the terminal or the notebook counts the finished items.
+        """
         if chunksize < 1:
             raise ValueError("chunksize must be at least 1")
+        is_chunked = chunksize > 1
         items = zip(*iterables, strict=False)
-        if chunksize == 1:
-            mapper = _Mapper(self._target, fn, timeout)
-            timely = itertools.takewhile(lambda _: not mapper.is_late, items)
-            return mapper.map(fn, timely, timeout=timeout, **options)
-        chunks = iter(lambda: list(itertools.islice(items, chunksize)), [])
-        results = self.map(functools.partial(_run_chunk, fn), chunks, timeout=timeout, **options)
-        return itertools.chain.from_iterable(results)
+        calls: Iterator[Any] = items
+        if is_chunked:
+            calls = iter(lambda: (list(itertools.islice(items, chunksize)),), ([],))
+        bar = _ProgressBar(iterables) if progress else None
+        mapper = _Mapper(self._target, fn, timeout, is_chunked, bar)
+        results: Iterator[Any] = mapper.map(fn, mapper.while_timely(calls), timeout=timeout, **options)
+        return itertools.chain.from_iterable(results) if is_chunked else results
 
     def share(self, value: T) -> Shared[T]:
-        """Pickles a value once for many calls. Workers drop it when you have dropped the returned object."""
-        payload = pack(value)
-        if not isinstance(payload.data, Blob):
-            payload = payload._replace(data=intern(payload.data))
-        return Shared(payload)
+        """Pickles a value once for many calls. Its NumPy arrays are read-only there, and are not copied."""
+        return share(value)
+
+    def joblib(self) -> AbstractContextManager[object]:
+        """Returns a context in which joblib, and thus scikit-learn, runs its tasks in this executor."""
+        from joblib import parallel_config
+
+        from meseta._joblib import Backend
+
+        backend = Backend(self, self._own_scheduler().limits.max_workers)
+        return cast(AbstractContextManager[object], parallel_config(backend, n_jobs=-1))
 
     def spawn(
         self,
@@ -182,6 +204,7 @@ class ClusterExecutor(Executor, Handle):
         origin = class_of(cls)
         methods = [key for key, _ in inspect.getmembers(origin, callable) if not key.startswith("__")]
         shows_methods = inspect.isclass(origin) and not hasattr(origin, "__getattr__")
+        is_async = has_async_methods(cls)
         command = Spawn(
             class_name=getattr(origin, "__name__", type(origin).__name__),
             methods=frozenset(methods) if shows_methods else None,
@@ -190,23 +213,25 @@ class ClusterExecutor(Executor, Handle):
             restarts=restarts or 0,
             retries=retries or 0,
             replicas=replicas or 1,
-            concurrency=concurrency or (_ASYNC_CONCURRENCY if has_async_methods(cls) else 1),
+            concurrency=concurrency or (_ASYNC_CONCURRENCY if is_async else 1),
+            is_async=is_async,
         )
-        return cast(Actor, self._target.control(command, pack_call(cls, args, kwargs)))
+        return cast(Actor, self._target.begin(command, pack_call(cls, args, kwargs)).result().value())
 
     def actor(self, name: str) -> Actor:
         """Returns the living actor that was spawned with this name, or raises `LookupError`."""
-        return cast(Actor, self._target.control(Find(name)))
+        return cast(Actor, self._target.begin(Find(name)).result().value())
 
     def kill(self, actor: Actor) -> None:
-        """Ends an actor for good. Its unfinished and later calls fail with `ActorDiedError`."""
-        actor._meseta_target.control(Kill())
+        """Ends an actor for good. Its unfinished and later calls fail with `ActorKilledError`."""
+        actor._meseta_target.begin(Kill()).result().value()
 
     def abort(self, future: Future[Any]) -> None:
         """Cancels a call, and stops its worker if the call is running already.
 
-        A running call fails with `CallAbortedError`, unless its result arrives first. For a call that an
-        actor has received, this method raises `ValueError`, because only `kill` can stop an actor.
+        A running call fails with `CallAbortedError`, unless its result arrives first. In an actor with
+        `async` methods, only the call's task is cancelled. For a call that any other actor has received,
+        this method raises `ValueError`, because only `kill` can stop that actor.
         """
         if not future.cancel():
             self._own_scheduler().abort(future)
@@ -227,9 +252,9 @@ class ClusterExecutor(Executor, Handle):
         exc_val: BaseException | None,
         exc_tb: TracebackType | None,
     ) -> None:
-        # Ctrl-C reaches the workers of a local pool by itself, but not those on a cluster.
+        # A script that has failed must not occupy the cluster with its remaining calls.
         try:
-            if not isinstance(exc_val, KeyboardInterrupt):
+            if exc_val is None or (isinstance(exc_val, SystemExit) and not exc_val.code):
                 self.shutdown()
         finally:
             self.terminate_workers()
@@ -242,32 +267,90 @@ class ClusterExecutor(Executor, Handle):
         return self._scheduler
 
 
+class _ProgressBar:
+    """Counts the items of one `map`, and closes its bar after the last one."""
+
+    def __init__(self, iterables: Sequence[Iterable[Any]]) -> None:
+        from tqdm.auto import tqdm
+
+        lengths = [len(iterable) for iterable in iterables if isinstance(iterable, Sized)]
+        self._bar = tqdm(total=min(lengths, default=None), unit="item")
+        self._lock = threading.Lock()
+        # The submission counts as one.
+        self._unfinished = 1
+
+    def follow(self, future: Future[Any], items: int) -> None:
+        """Counts the items of a call when that has ended."""
+        with self._lock:
+            self._unfinished += 1
+        future.add_done_callback(lambda future: self.advance(0 if future.cancelled() else items))
+
+    def advance(self, items: int) -> None:
+        """Records the end of a call, or that of the submission."""
+        with self._lock:
+            self._unfinished -= 1
+            self._bar.update(items)
+            if not self._unfinished:
+                self._bar.close()
+
+
 class _Mapper(Executor):
     """Submits the calls of one `map`, and pickles their function once."""
 
-    def __init__(self, target: Target, function: object, timeout: float | None) -> None:
-        self.is_late = False
+    def __init__(
+        self,
+        target: Target,
+        function: object,
+        timeout: float | None,
+        is_chunked: bool,
+        bar: _ProgressBar | None,
+    ) -> None:
+        self._is_late = False
         self._target = target
-        self._function = Piece(function)
+        self._function = Function(function, takes_chunks=is_chunked)
+        self._is_chunked = is_chunked
+        self._bar = bar
         self._deadline = None if timeout is None else time.monotonic() + timeout
 
-    def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
-        [item] = args
-        request = pack_call(self._function, item, kwargs)
+    def while_timely(self, calls: Iterator[T]) -> Iterator[T]:
+        """Yields the arguments of the calls until one of those has found no room before the deadline."""
         try:
-            return self._target.call(request, self._deadline)
+            yield from itertools.takewhile(lambda _: not self._is_late, calls)
+        finally:
+            if self._bar is not None:
+                self._bar.advance(0)
+
+    def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
+        [arguments] = args
+        request = self._function.pack_call(arguments, kwargs)
+        try:
+            future = self._target.call(request, self._deadline)
         except TimeoutError:
-            self.is_late = True
+            self._is_late = True
             # The iterator raises the error when it reaches an unfinished future, and cancels the rest.
             return Future()
+        if self._bar is not None:
+            self._bar.follow(future, len(arguments[0]) if self._is_chunked else 1)
+        return future
 
 
 def _given(**values: Any) -> dict[str, Any]:
     return {name: value for name, value in values.items() if value is not None}
 
 
-def _run_chunk(fn: Callable[..., T], chunk: list[tuple[Any, ...]]) -> list[T]:
-    return [fn(*arguments) for arguments in chunk]
+def _pack_initializer(initializer: Callable[..., object] | None, args: Sequence[Any]) -> Payload | None:
+    from meseta._call import Call
+
+    if initializer is None:
+        if args:
+            raise ValueError("initargs needs an initializer")
+        return None
+    if not callable(initializer):
+        raise TypeError("the initializer must be callable")
+    request = pack_call(initializer, args, {})
+    if any(isinstance(part, Call) for part in request.parts()):
+        raise TypeError("an initializer cannot use futures; pass their results")
+    return request
 
 
 def _check_constructor(
