@@ -52,7 +52,7 @@ fn changed_record(
         info: described.info.clone(),
         gpus: described.gpus.clone(),
         conditions,
-        ip: ip.into(),
+        ip,
     })
 }
 
@@ -133,7 +133,7 @@ impl Fleet {
     fn last_ip(&self, records: &HostTable, id: &AgentId) -> String {
         match self.hosts.get(id) {
             Some(host) => ip_of(&host.capacity.address),
-            None => records.get(id).map(|record| record.ip.as_str().to_owned()).unwrap_or_default(),
+            None => records.get(id).map(|record| record.ip.clone()).unwrap_or_default(),
         }
     }
 

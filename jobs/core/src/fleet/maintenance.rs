@@ -41,7 +41,7 @@ impl Fleet {
         }
         let record =
             records.get(id).filter(|record| record.condition(ConditionKind::Maintenance).is_some())?;
-        if !self.is_down(&record.info.hostname, record.ip.as_str()) {
+        if !self.is_down(&record.info.hostname, &record.ip) {
             conditions.push(condition(ConditionKind::Disconnected, "not started after its maintenance"));
         }
         Some(ImpairedHost { info: record.info.clone(), is_registered: false, conditions })

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use libactor::Time;
 use protocol::conditions::{ConditionKind, HostCondition};
 use protocol::gpus::GpuStock;
-use protocol::version::HintSince;
 use protocol::{AgentId, AgentInfo, UnixTime};
 use serde::{Deserialize, Serialize};
 
@@ -21,8 +20,8 @@ pub struct HostRecord {
     pub(crate) gpus: Vec<GpuStock>,
     pub(crate) conditions: Vec<HostCondition>,
     /// The last IP address of the agent, by which a maintenance may name the host. Empty if it is unknown.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub(crate) ip: HintSince<16, String>,
+    #[serde(default)]
+    pub(crate) ip: String,
 }
 
 impl HostRecord {
