@@ -12,7 +12,10 @@ use super::TaskContext;
 
 /// Reports whether the executor prepares a job's command, instead of a shell. Agents of Mesos get no such jobs.
 pub(super) fn has_setup(spec: &JobSpec) -> bool {
-    spec.task.is_shared() || spec.task.has_piped_input() || spec.streams().is_some() || spec.steps().is_some()
+    let has_files = spec
+        .streams()
+        .is_some_and(|files| files.stdin.is_some() || files.stdout.is_some() || files.stderr.is_some());
+    spec.task.is_shared() || spec.task.has_piped_input() || has_files || spec.steps().is_some()
 }
 
 /// Returns the working directory on the host that the executor enters, so that a missing one fails the launch.
