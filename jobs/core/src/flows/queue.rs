@@ -121,6 +121,9 @@ impl Jobs {
             }
         }
         self.reconcile_returned(&returned);
+        if !returned.is_empty() {
+            self.reclaim_volumes();
+        }
         self.queue.note_other_frameworks(update.used_by_others, update.has_rivals);
         match update.roles.and_then(|roles| self.queue_editor().replace_roles(roles)) {
             Some(RoleChange::All) => {

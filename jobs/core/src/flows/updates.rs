@@ -51,7 +51,9 @@ impl Jobs {
                 None => self.update_task(&key, &status),
             }
         } else {
-            self.edit_volumes(|volumes| volumes.read_probe(&status));
+            if self.edit_volumes(|volumes| volumes.read_probe(&status)) {
+                self.reclaim_volumes();
+            }
             self.update_unknown_task(&status);
         }
         // The end is not stored, so the agent must repeat it until the job is no longer frozen.
@@ -220,7 +222,7 @@ impl Jobs {
     fn count_end(&mut self, key: &TaskKey, task: &mut Attempt, end: AttemptEnd) {
         let name = &key.job;
         if task.state == TaskState::GoneByOperator {
-            self.edit_volumes(|volumes| volumes.note_absence(&task.agent_id));
+            self.edit_volumes(|volumes| volumes.note_removal(&task.agent_id));
         }
         let verdict = task.verdict(&self.tables.version(name, task.version).spec);
         task.note_late_end(&self.current(name).spec, &verdict);

@@ -54,6 +54,14 @@ impl Jobs {
         Ok(())
     }
 
+    /// Lets jobs use the volumes of hosts that have joined again as new agents. Each sweep repeats the probes, and thus this step.
+    pub(super) fn reclaim_volumes(&mut self) {
+        // During a hold, the claims may be outdated, and the master may not know an agent that still runs.
+        if self.recovery().hold().is_none() {
+            self.edit_volumes(|volumes| volumes.reclaim_returned_volumes());
+        }
+    }
+
     /// Destroys the volumes that a request names as soon as no task uses them, except those that an active job needs.
     pub fn release_application_volumes(&mut self, request: &DownRequest) {
         let unneeded = self.volume_view().unneeded_volumes(&request.name.team(), request.name.base());

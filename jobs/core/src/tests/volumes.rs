@@ -226,3 +226,69 @@ fn borrower_waits_for_the_volume_and_delays_its_destruction() {
     cluster.run(10);
     assert_eq!(volumes(cluster).len(), 1);
 }
+
+/// Ends the only task, and removes its agent. Returns the description of that agent, which includes the volumes.
+fn remove_agent(cluster: &mut ModelCluster, fate: TaskState) -> protocol::AgentInfo {
+    let agent = cluster.launched[0].agent_id.clone();
+    cluster.report(&cluster.first_task(), TaskState::Gone, |_| {});
+    let info = cluster.agents.remove(&agent).unwrap();
+    cluster.fates.insert(agent, fate);
+    cluster.advance(std::time::Duration::ZERO);
+    info
+}
+
+#[test]
+fn service_resumes_with_its_volume_when_its_host_joins_as_a_new_agent() {
+    for file in [DATABASE, "command='db';volumes=[{path='data',name='data'}]"] {
+        for (fate, downtime) in [(TaskState::Unknown, 1), (TaskState::GoneByOperator, 70)] {
+            let cluster = &mut ModelCluster::new(2);
+            cluster.submit("db", "service", file, 15);
+            let volume_id = volumes(cluster).remove(0).address.volume_id;
+            let info = remove_agent(cluster, fate);
+            cluster.run(downtime);
+            cluster.agents.insert("a9".into(), info);
+            cluster.run(70);
+            assert_eq!(cluster.hosts(), "a9", "{file} {fate}");
+            cluster.fail_over();
+            cluster.run(1);
+            let listed: Vec<_> =
+                volumes(cluster).into_iter().map(|one| (one.address.volume_id, one.state)).collect();
+            assert_eq!(listed, [(volume_id, VolumeState::InUse)], "{file} {fate}");
+        }
+    }
+}
+
+#[test]
+fn volume_on_a_new_agent_is_ignored_if_it_may_be_a_copy() {
+    for (fate, suffix, agents) in [
+        (TaskState::Unreachable, "", &["a8"][..]),
+        (TaskState::Unknown, "-clone", &["a8"][..]),
+        (TaskState::Unknown, "", &["a8", "a9"][..]),
+    ] {
+        let cluster = &mut ModelCluster::new(1);
+        cluster.submit("db", "service", DATABASE, 15);
+        let mut info = remove_agent(cluster, fate);
+        info.hostname.push_str(suffix);
+        for agent in agents {
+            cluster.agents.insert((*agent).into(), info.clone());
+        }
+        cluster.run(70);
+        assert!(cluster.running.is_empty(), "{fate} {suffix} {agents:?}");
+    }
+}
+
+#[test]
+fn volume_that_was_given_up_stays_unclaimed_on_a_new_agent() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.submit("db", "service", DATABASE, 15);
+    let info = remove_agent(cluster, TaskState::Unknown);
+    cluster.run(70);
+    cluster.jobs.replace_lost_volumes(&id("db"), Requester::SCHEDULER).unwrap();
+    cluster.run(5);
+    let running = cluster.running_ids();
+    cluster.agents.insert("a9".into(), info);
+    cluster.run(70);
+    assert_eq!(cluster.running_ids(), running);
+    let states: Vec<_> = volumes(cluster).iter().map(|one| one.state).collect();
+    assert_eq!(states, [VolumeState::InUse, VolumeState::Unclaimed]);
+}

@@ -10,7 +10,7 @@
 //! | `disks` | network disks, which follow their instances |
 //! | `inventory`, `orders` | the list of volumes, and their growth and removal by users |
 //! | `first_start` | whether a service may start with empty volumes |
-//! | `lost` | volumes on agents that have left |
+//! | `lost` | volumes on agents that have left, and their return under a new agent ID |
 //! | `backups`, `replacement` | the schedule and the results of backups; new volumes for a move or a restore |
 
 mod backups;
@@ -26,7 +26,7 @@ mod replacement;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use access::AccessPolicy;
 use api::job_file::JobId;
@@ -46,6 +46,7 @@ use super::alarms::Alarm;
 use super::fleet::Fleet;
 use super::framework::Subscription;
 use super::store::{Tables, TaskKey};
+use lost::Absence;
 use orders::VolumeOrder;
 
 /// The state of the volumes that a failover discards.
@@ -57,8 +58,8 @@ pub(super) struct VolumeMemory {
     replacements: BTreeMap<VolumeAddress, Replacement>,
     /// The time of the last attempt to destroy released volumes.
     destroyed_at: Time,
-    /// Agents with volumes that the master has reported as unreachable or unknown.
-    absent_agents: BTreeSet<AgentId>,
+    /// Agents with volumes that the master has reported as unreachable, unknown or gone.
+    absent_agents: BTreeMap<AgentId, Absence>,
     /// Whether a master has asked this scheduler for due backups.
     pub(super) has_backup_service: bool,
     /// Whether the last listing of the stored backups has failed.

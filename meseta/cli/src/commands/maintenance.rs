@@ -12,6 +12,7 @@ use protocol::wire::v1::maintenance::{Schedule, Window};
 use protocol::wire::v1::{DurationInfo, MachineId, TimeInfo, Unavailability};
 use serde::Serialize;
 
+use super::agents::{Inventory, InventoryScope};
 use super::common::ViewArgs;
 use crate::connection::ConnectionArgs;
 use crate::exit::{not_found, usage};
@@ -58,6 +59,7 @@ impl MaintenanceVerb {
             Self::List(view) => view.show(listing),
             Self::Schedule { delay, duration, target } => {
                 target.change("is scheduled", |client, mut schedule| {
+                    target.require_known(client, &schedule)?;
                     let known_or_new =
                         |host: &String| find(&schedule, host).unwrap_or_else(|| new_machine(host));
                     let machine_ids: Vec<MachineId> = target.hosts.iter().map(known_or_new).collect();
@@ -94,6 +96,26 @@ impl HostArgs {
         apply(&client, read_schedule(&client)?)?;
         print(&format!("the maintenance of {} {effect}\n", self.hosts.join(", ")));
         Ok(ExitCode::SUCCESS)
+    }
+
+    /// Rejects a host name that is neither in the cluster nor in the schedule. IP addresses are accepted, because the
+    /// masters do not list those of absent agents.
+    fn require_known(&self, client: &Client, schedule: &Schedule) -> anyhow::Result<()> {
+        // A user may have the right to schedule maintenance, but not to list all hosts.
+        let Ok(inventory) = Inventory::read(client, InventoryScope::All) else { return Ok(()) };
+        for host in &self.hosts {
+            let mut names = inventory.agents.values().filter_map(|agent| agent.hostname.as_deref());
+            let is_known = host.parse::<IpAddr>().is_ok()
+                || find(schedule, host).is_some()
+                || names.any(|name| name.eq_ignore_ascii_case(host));
+            if !is_known {
+                return Err(not_found(format!(
+                    "unknown host '{host}'; give its full name from 'meseta host list' without the port, or its \
+                     IP address"
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the machines of the hosts, all of which must have a window.

@@ -44,13 +44,14 @@ fn maintenance_is_scheduled_started_and_stopped() {
     let mut place = Workplace::start();
     place.fail("host maintenance start node1", 66, "has no window");
     place.succeed("host maintenance schedule Node1 10.0.0.9 --in=1h --duration=30m");
-    place.succeed("host maintenance schedule other");
+    place.fail("host maintenance schedule node1 nosuch", 66, "unknown host 'nosuch'");
+    place.succeed("host maintenance schedule 10.0.0.8");
     place.succeed("host maintenance cancel 10.0.0.9");
     place.succeed("host maintenance start node1");
     place.master.wait_for("agent removed");
     assert_eq!(place.succeed("host maintenance --filter state=down --filter duration=30m -o name"), "node1");
     place.succeed("host maintenance stop node1");
-    assert_eq!(place.succeed("host maintenance -o name"), "other");
+    assert_eq!(place.succeed("host maintenance -o name"), "10.0.0.8");
 }
 
 #[test]
