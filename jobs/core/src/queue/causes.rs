@@ -55,12 +55,35 @@ impl<'a> HostSearch<'a> {
         closed.peek()?;
         let members = self.placer.choose_members(self.suitable_hosts().chain(closed))?;
         let host = members.into_iter().find(|host| !host.is_usable)?;
+        if self.is_leaving(host) {
+            let hostname = &host.info().hostname;
+            let message = format!(
+                "no other host can take its task from {hostname}; add a host that suits the job, or cancel the drain \
+                 with 'meseta host reactivate {hostname}'"
+            );
+            return Some(Wait::new(WaitReason::NoAgents, message));
+        }
         let message = format!(
             "waits for the host {}, which {}; see 'meseta host list'",
             host.info().hostname,
             self.view.tables.describe_closed_host(&host.id)
         );
         Some(Wait::new(WaitReason::NoAgents, message))
+    }
+
+    /// Reports whether the drain of a host waits for this job to move a task off it.
+    fn is_leaving(self, host: &Host) -> bool {
+        let spec = &self.demand.version().spec;
+        host.capacity.draining
+            && spec.service().is_some()
+            && !spec.is_exclusive()
+            && !spec.task.is_bound()
+            && !spec.is_on_every_agent()
+            && self
+                .fleet()
+                .bookings_on(&host.id)
+                .iter()
+                .any(|booking| booking.key.job() == self.demand.name())
     }
 
     /// Describes an obstacle that agents with these resources have in common.

@@ -91,10 +91,11 @@ impl JobView<'_> {
         if !self.record.released || self.fallback().is_some() || has_old || live > size || self.has_moving() {
             return None;
         }
-        if self.has_numbered_instances()
-            && !free_positions(self.size(), []).contains(&self.staying_positions(template))
-        {
-            return None;
+        if self.has_numbered_instances() {
+            let held = self.staying_positions(template);
+            if (held.count() as usize) < live || !free_positions(self.size(), []).contains(&held) {
+                return None;
+            }
         }
         let stopping = self.exceptional_attempts().filter(|task| task.is_stopping() && !self.is_lost(task));
         let leaving = if self.spec.is_exclusive() { stopping.count() } else { 0 };
@@ -164,7 +165,7 @@ impl JobView<'_> {
         let Census { new, old, moving, settled, leaving } = census;
         let size = self.size() as usize;
         let Bounds { min_ready, max_total } = Bounds::of(self.spec, update, size);
-        let misplaced = new.iter().filter(|(_, task)| self.is_misplaced(task)).count();
+        let misplaced = self.misplaced(new).len();
         let mut stop = stops(keys(&new[..new.len().saturating_sub(size).max(misplaced)]), StopCause::Surplus);
         let mut available =
             settled + old.iter().chain(moving).filter(|(_, task)| self.is_available(task)).count();
@@ -310,9 +311,19 @@ impl JobView<'_> {
         spare
     }
 
-    /// Reports whether an instance must stop because its number matters, and is beyond the size of the service.
-    fn is_misplaced(&self, task: &Attempt) -> bool {
-        task.position >= self.size() && self.has_numbered_instances()
+    /// Returns the instances that must stop because their numbers matter, and are beyond the size of the service or
+    /// belong to an earlier one in the list. A cancelled drain leaves an instance and its replacement with one number.
+    fn misplaced<'t>(&self, tasks: &[Keyed<'t>]) -> BTreeSet<&'t TaskKey> {
+        let mut misplaced = BTreeSet::new();
+        if self.has_numbered_instances() {
+            let mut held = BTreeSet::new();
+            for &(key, task) in tasks {
+                if task.position >= self.size() || !held.insert(task.position) {
+                    misplaced.insert(key);
+                }
+            }
+        }
+        misplaced
     }
 
     fn has_numbered_instances(&self) -> bool {
@@ -326,8 +337,7 @@ impl JobView<'_> {
         let (moving, live): (Vec<_>, Vec<_>) = live.into_iter().partition(|(_, task)| self.must_move(task));
         let (mut new, mut old): (Vec<_>, Vec<_>) =
             live.into_iter().partition(|(_, task)| task.template == *template);
-        let has_surplus =
-            new.len() > self.size() as usize || new.iter().any(|(_, task)| self.is_misplaced(task));
+        let has_surplus = new.len() > self.size() as usize || !self.misplaced(&new).is_empty();
         if !old.is_empty() || has_surplus {
             self.sort_for_stopping(&mut new);
             self.sort_for_stopping(&mut old);
@@ -361,10 +371,10 @@ impl JobView<'_> {
             ranks.insert(*key, *size);
             *size += 1;
         }
-        let is_surplus = |task: &Attempt| self.is_misplaced(task);
+        let misplaced = self.misplaced(tasks);
         tasks.sort_by_cached_key(|(key, task)| {
             Reverse((
-                is_surplus(task),
+                misplaced.contains(*key),
                 !task.is_serving(),
                 !self.is_available(task),
                 ranks[key],

@@ -130,6 +130,23 @@ fn positions(cluster: &ModelCluster) -> Vec<u32> {
 }
 
 #[test]
+fn pool_has_each_number_once_after_a_cancelled_drain() {
+    let cluster = &mut ModelCluster::new(2);
+    let others = cluster.agents.split_off(&protocol::AgentId::from("a1"));
+    cluster.run(1);
+    attach(cluster, "pool", "service", "command='x';instances=2;update.min_healthy_time='30s'").unwrap();
+    cluster.run(2);
+    cluster.agents.extend(others);
+    cluster.draining.insert("a0".into());
+    cluster.run(2);
+    cluster.draining.clear();
+    cluster.run(4);
+    let mut positions: Vec<u32> = cluster.jobs.tasks(&id("pool")).map(|task| task.position).collect();
+    positions.sort_unstable();
+    assert_eq!(positions, [0, 1]);
+}
+
+#[test]
 fn pool_competes_with_batch_jobs_and_ends_with_its_lease() {
     let cluster = &mut ModelCluster::new(1);
     attach(cluster, "pool", "service", "command='x';instances=2;ports=[{}]").unwrap();

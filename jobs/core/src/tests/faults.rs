@@ -196,6 +196,17 @@ fn drain_without_room_stops_at_the_minimum() {
 }
 
 #[test]
+fn blocked_drain_names_its_cause_and_can_be_cancelled() {
+    let mut cluster = drain(2, "constraints=['hostname IS a0']");
+    let wait = cluster.jobs.explainer().why_waiting(cluster.jobs.moving_services().next().unwrap()).unwrap();
+    assert!(wait.message.contains("no other host can take its task from a0"), "{}", wait.message);
+    cluster.draining.clear();
+    cluster.run(7);
+    assert_eq!((cluster.hosts().as_str(), cluster.jobs.moving_services().count()), ("a0 a0 a0", 0));
+    assert_eq!(cluster.launched.len(), 3);
+}
+
+#[test]
 fn instance_leaves_the_agent_on_which_it_crashes() {
     let cluster = &mut ModelCluster::new(3);
     cluster.launch_failure = Some(LaunchFailure { starts: true, state: TaskState::Failed, reason: None });

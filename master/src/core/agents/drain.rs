@@ -13,6 +13,7 @@
 //!
 //! Not in Mesos: the agent learns of its drain only when its tasks with [`OnDrain::Move`] have ended, or their time is
 //! over. That time is the drain's maximum grace period, or else `--drain_move_timeout`; by default, there is none.
+//! Until the agent learns of its drain, REACTIVATE_AGENT cancels it.
 //! [Resident](is_resident) tasks continue on a drained agent.
 
 use protocol::AgentId;
@@ -38,7 +39,7 @@ impl Master {
     /// Tells a connected agent to drain, if it has to and no task is being moved off it.
     pub(super) fn send_drain(&mut self, turn: &mut Turn<'_>, id: &AgentId) {
         let Some(drain) = self.registry.drain(id) else { return };
-        let Some(agent) = self.agents.get(id) else { return };
+        let Some(agent) = self.agents.get(id).filter(|agent| !agent.cancelling_drain) else { return };
         let max_grace_period = drain.max_grace_period;
         let patience = max_grace_period.or(self.config.drain_move_timeout);
         let deadline = patience.map(|patience| agent.draining_since.unwrap_or(turn.now) + patience);
@@ -47,6 +48,7 @@ impl Master {
         let is_on_hold = self.is_on_hold();
         if let Some(agent) = self.agents.get_mut(id) {
             agent.awaits_moves = awaits_moves || is_on_hold;
+            agent.drain_sent |= !agent.awaits_moves;
         }
         if is_on_hold {
             return;
@@ -57,6 +59,24 @@ impl Master {
         } else if let Some(deadline) = deadline {
             self.timers.set(Timer::Moves(id.clone()), deadline);
         }
+    }
+
+    /// Reports whether the drain of an agent still waits, and has had no effect that a reactivation cannot undo.
+    pub(super) fn can_cancel_drain(&self, id: &AgentId) -> bool {
+        self.agents
+            .get(id)
+            .is_some_and(|agent| agent.awaits_moves && !agent.drain_sent && !agent.marking_drained)
+    }
+
+    /// The registry has recorded the reactivation of an agent that was draining or drained.
+    pub(super) fn end_drain(&mut self, turn: &mut Turn<'_>, id: &AgentId) {
+        if let Some(agent) = self.agents.get_mut(id) {
+            agent.awaits_moves = false;
+            agent.drain_sent = false;
+            agent.cancelling_drain = false;
+        }
+        self.timers.cancel(&Timer::Moves(id.clone()));
+        self.send_to_agent(turn, id, AgentEvent::Reactivate);
     }
 
     fn has_movable_tasks(&self, agent: &Agent) -> bool {
@@ -88,6 +108,7 @@ impl Master {
                 && self.agents.get(&id).is_some_and(|agent| self.is_drained(agent))
                 && let Some(agent) = self.agents.get_mut(&id)
                 && !agent.marking_drained
+                && !agent.cancelling_drain
             {
                 agent.marking_drained = true;
                 tracing::info!(agent_id = %id, "no tasks are left on the draining agent");
@@ -112,6 +133,6 @@ impl Master {
     /// Reports whether a registered agent is drained and nothing records that.
     pub(in crate::core) fn misses_drained_agent(&self, agent: &Agent) -> bool {
         let draining = self.registry.drain(&agent.id).is_some_and(|drain| !drain.drained);
-        draining && self.is_drained(agent) && !agent.marking_drained
+        draining && self.is_drained(agent) && !agent.marking_drained && !agent.cancelling_drain
     }
 }

@@ -80,6 +80,10 @@ pub struct Agent {
     marking_drained: bool,
     /// The agent has not been told of its drain, because frameworks are moving their tasks.
     awaits_moves: bool,
+    /// This master has told the agent to kill its tasks, so the drain can no longer be cancelled.
+    drain_sent: bool,
+    /// The registry is recording that the drain is cancelled. The drain must not advance meanwhile.
+    cancelling_drain: bool,
     /// The conditions that the agent has reported.
     conditions: Vec<HostCondition>,
     /// The agent has reached `--max_executors_per_agent`, and is not offered.
@@ -162,6 +166,8 @@ impl Agent {
             draining_since: None,
             marking_drained: false,
             awaits_moves: false,
+            drain_sent: false,
+            cancelling_drain: false,
             conditions: Vec::new(),
             is_full: false,
             tasks: BTreeSet::new(),

@@ -3,7 +3,6 @@
 //! `src/master/http.cpp`.
 
 use protocol::AgentId;
-use protocol::messages::AgentEvent;
 
 use crate::core::requests::RequestKind;
 use crate::core::turn::Turn;
@@ -36,8 +35,8 @@ impl Master {
         self.update_settings(turn, request_id, rejection, Operation::DrainAgent { agent_id: id, drain });
     }
 
-    /// Handles an operator's request to offer an agent again. An agent that drains cannot be reactivated
-    /// until it is drained.
+    /// Handles an operator's request to offer an agent again. This cancels a drain that still waits for moves. An
+    /// agent that has been told to kill its tasks cannot be reactivated until it is drained.
     pub(in crate::core) fn reactivate_agent(
         &mut self,
         turn: &mut Turn<'_>,
@@ -45,23 +44,31 @@ impl Master {
         id: AgentId,
     ) {
         let is_draining = self.registry.drain(&id).is_some_and(|drain| !drain.drained);
-        let rejection = if is_draining {
+        let rejection = if is_draining && !self.can_cancel_drain(&id) {
             Some("Agent is still in the DRAINING state")
         } else if !self.registry.is_deactivated(&id) {
             Some("Agent is not deactivated")
         } else {
             None
         };
-        self.update_settings(turn, request_id, rejection, Operation::ReactivateAgent { agent_id: id });
+        let operation = Operation::ReactivateAgent { agent_id: id.clone() };
+        let is_proposed = self.update_settings(turn, request_id, rejection, operation);
+        if is_proposed
+            && is_draining
+            && let Some(agent) = self.agents.get_mut(&id)
+        {
+            agent.cancelling_drain = true;
+        }
     }
 
+    /// Proposes an operation, or rejects its request. Returns whether it is proposed.
     fn update_settings(
         &mut self,
         turn: &mut Turn<'_>,
         request_id: RequestId,
         rejection: Option<&str>,
         operation: Operation,
-    ) {
+    ) -> bool {
         let allowed = match rejection {
             Some(reason) => Err(Response::Rejected(RejectionKind::Invalid, reason.to_owned())),
             None => self.requests.check_limit(RequestKind::AgentSettings),
@@ -70,8 +77,12 @@ impl Master {
             Ok(()) => {
                 let ticket = turn.propose(operation);
                 self.requests.insert(ticket, RequestKind::AgentSettings, request_id);
+                true
             }
-            Err(response) => turn.respond(request_id, response),
+            Err(response) => {
+                turn.respond(request_id, response);
+                false
+            }
         }
     }
 
@@ -89,7 +100,7 @@ impl Master {
         let drain = self.registry.drain(id);
         let starts_to_drain = drain.is_some() && drain != previous.drain.as_ref();
         if drain.is_none() && previous.drain.is_some() {
-            self.send_to_agent(turn, id, AgentEvent::Reactivate);
+            self.end_drain(turn, id);
         }
         self.apply_settings(turn, id, &previous);
         self.feed.note_host(id);

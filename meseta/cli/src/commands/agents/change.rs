@@ -147,6 +147,9 @@ fn describe_effect(agent: &KnownAgent, change: AgentChange) -> String {
         AgentChange::Deactivate => {
             format!("agent {agent} is deactivated; its tasks continue, and it gets no new ones")
         }
+        AgentChange::Reactivate if agent.drain_phase() == Some(DrainPhase::Draining) => {
+            format!("agent {agent} is reactivated; it no longer drains")
+        }
         AgentChange::Reactivate if agent.is_registered() => format!("agent {agent} is reactivated"),
         AgentChange::Reactivate => format!("agent {agent} is reactivated; it gets tasks when it reregisters"),
         AgentChange::Gone => {
@@ -171,8 +174,9 @@ fn explain_invalid(
             // This is also the result of a repeated call whose first response was lost.
             None if !now.deactivated => return Ok(format!("agent {agent} is already active")),
             Some(DrainPhase::Draining) => bail!(
-                "agent {agent} is still draining and can be reactivated only afterwards; 'meseta host drain {} \
-                 --wait' waits for it. Frameworks that do not acknowledge the final status of their tasks delay it",
+                "agent {agent} is still draining and can be reactivated only afterwards ({}): a drain can be cancelled \
+                 only while it waits for services to move. 'meseta host drain {} --wait' waits for its end",
+                drain_progress(now),
                 agent.id
             ),
             None | Some(DrainPhase::Drained) => {}
@@ -264,6 +268,7 @@ mod tests {
         let drain = AgentChange::Drain { max_grace_period: None, mark_gone: false };
         assert_eq!(describe_effect(busy, drain), "agent 3f-S0 on h1 is draining; 2 tasks to end");
         assert!(describe_effect(unreachable, drain).starts_with("agent 3f-S2 on h3 is not connected"));
+        assert!(describe_effect(unreachable, AgentChange::Reactivate).ends_with("it no longer drains"));
         let rejection = |code| format!("{:#}", describe_rejection(busy, rejected(code)));
         assert!(rejection(ErrorCode::Conflict).contains("nothing left to do"));
         assert_eq!(rejection(ErrorCode::Internal), "cannot change agent 3f-S0 on h1: tea");
