@@ -63,8 +63,8 @@ impl ExaminedCluster {
                 .about(Topic::Daemons, "")
                 .warn(format!("cannot examine all agents: {error}"), "Try again.");
         }
-        cluster.check_registrations(diagnosis);
-        rules::check_daemons(&cluster.daemons, diagnosis);
+        let in_maintenance = cluster.check_registrations(diagnosis);
+        rules::check_daemons(&cluster.daemons, &in_maintenance, diagnosis);
         let is_blocked = cluster.daemons.iter().any(|daemon| !daemon.report.blocked_traffic.is_empty());
         if is_blocked || diagnosis.has_problem(Topic::Ports) {
             rules::list_firewalls(&cluster.daemons, diagnosis);
@@ -158,17 +158,34 @@ impl ExaminedCluster {
         }
     }
 
-    fn check_registrations(&self, diagnosis: &mut Diagnosis) {
+    /// Checks the hosts of the cluster. Returns the names of those that are in maintenance.
+    fn check_registrations(&self, diagnosis: &mut Diagnosis) -> Vec<String> {
         if self.status.leader().is_none() {
-            return diagnosis.skip(Topic::Agents, "only a leader knows which agents are registered");
+            diagnosis.skip(Topic::Agents, "only a leader knows which agents are registered");
+            return Vec::new();
         }
         let mut inventory = match Inventory::read_without_notices(&self.client, InventoryScope::Visible) {
             Ok(inventory) => inventory,
-            Err(error) => return diagnosis.unanswered(Topic::Agents, "the agents", format!("{error:#}")),
+            Err(error) => {
+                diagnosis.unanswered(Topic::Agents, "the agents", format!("{error:#}"));
+                return Vec::new();
+            }
         };
         inventory.add_notices(checked_notices(self.client.agent_notices(), diagnosis));
+        let in_maintenance = inventory.agents.values().filter(|agent| agent.is_in_maintenance());
+        let names = in_maintenance.filter_map(|agent| agent.hostname.as_deref()).map(single_line).collect();
         check_inventory(inventory, diagnosis);
+        names
     }
+}
+
+/// Reports whether an agent can get new tasks.
+fn is_usable(agent: &KnownAgent) -> bool {
+    agent.connection == AgentConnection::Active
+        && !agent.deactivated
+        && agent.health_problem.is_none()
+        && agent.quarantine.is_none()
+        && agent.conditions.iter().all(|condition| condition.kind == ConditionKind::Overdue)
 }
 
 fn check_inventory(inventory: Inventory, diagnosis: &mut Diagnosis) {
@@ -177,6 +194,11 @@ fn check_inventory(inventory: Inventory, diagnosis: &mut Diagnosis) {
         diagnosis.about(Topic::Agents, "").warn(
             "no agent is registered, so no task can run",
             "Start an agent. If it runs already, run 'meseta doctor --host' on its host.",
+        );
+    } else if !agents.values().any(is_usable) {
+        diagnosis.about(Topic::Agents, "").fail(
+            format!("the cluster has {}, but none accepts tasks", counted(agents.len(), "host")),
+            "'meseta host list' shows the state of each host, and its reason.",
         );
     }
     let silent = agents
@@ -206,7 +228,13 @@ fn check_inventory(inventory: Inventory, diagnosis: &mut Diagnosis) {
     for agent in agents.values() {
         check_agent(agent, diagnosis);
     }
-    diagnosis.pass(Topic::Agents, format!("{} registered", counted(agents.len(), "agent")));
+    let registered = agents.values().filter(|agent| agent.is_registered()).count();
+    let mut summary = format!("{} registered", counted(registered, "agent"));
+    let in_maintenance = agents.values().filter(|agent| agent.is_in_maintenance()).count();
+    if in_maintenance > 0 {
+        summary += &format!(", {} in maintenance", counted(in_maintenance, "host"));
+    }
+    diagnosis.pass(Topic::Agents, summary);
 }
 
 fn check_agent(agent: &KnownAgent, diagnosis: &mut Diagnosis) {
@@ -317,26 +345,50 @@ fn checked_notices(response: Result<AgentNotices, ClientError>, diagnosis: &mut 
 mod tests {
     use api::{ApiError, ErrorCode};
 
+    use super::super::findings::Severity;
     use super::*;
+
+    /// Returns a cluster of two absent hosts with these conditions.
+    fn absent_hosts(kinds: &[&str]) -> Inventory {
+        let mut notices = AgentNotices::default();
+        for id in ["3f-S0", "3f-S1"] {
+            for kind in kinds {
+                let notice = serde_json::json!({ "agent_id": id, "kind": kind, "reason": "", "since": 1.0 });
+                notices.conditions.push(serde_json::from_value(notice).unwrap());
+            }
+        }
+        let mut inventory = Inventory::default();
+        inventory.add_notices(notices);
+        inventory
+    }
+
+    #[test]
+    fn cluster_without_a_usable_host_is_a_failure() {
+        for kind in ["disconnected", "unreachable", "maintenance"] {
+            let mut diagnosis = Diagnosis::default();
+            check_inventory(absent_hosts(&[kind]), &mut diagnosis);
+            assert_eq!(diagnosis.severity(), Severity::Failed, "{kind}");
+        }
+    }
 
     #[test]
     fn hosts_that_await_their_agents_after_maintenance_are_no_outage() {
         let diagnose = |kinds: &[&str]| {
-            let mut notices = AgentNotices::default();
-            for id in ["3f-S0", "3f-S1"] {
-                for kind in kinds {
-                    let notice =
-                        serde_json::json!({ "agent_id": id, "kind": kind, "reason": "", "since": 1.0 });
-                    notices.conditions.push(serde_json::from_value(notice).unwrap());
-                }
-            }
-            let mut inventory = Inventory::default();
-            inventory.add_notices(notices);
+            let mut inventory = absent_hosts(kinds);
+            let mut active = inventory.agents.values().next().unwrap().clone();
+            active.id = "3f-S2".into();
+            active.connection = AgentConnection::Active;
+            active.conditions.clear();
+            inventory.agents.insert(active.id.clone(), active);
             let mut diagnosis = Diagnosis::default();
             check_inventory(inventory, &mut diagnosis);
             diagnosis
         };
         assert!(!diagnose(&["maintenance"]).has_problem(Topic::Agents));
+        assert_eq!(
+            diagnose(&["maintenance"]).document().findings[0].message,
+            "1 agent registered, 2 hosts in maintenance"
+        );
         assert!(diagnose(&["disconnected"]).document().findings[0].message.contains("shared cause"));
         let awaited = diagnose(&["disconnected", "maintenance"]);
         let findings = awaited.document().findings;

@@ -84,7 +84,7 @@ pub fn check(found: Vec<anyhow::Result<HostDaemon>>, diagnosis: &mut Diagnosis) 
             clock: None,
         });
     }
-    rules::check_daemons(&examined, diagnosis);
+    rules::check_daemons(&examined, &[], diagnosis);
     // A host cannot see that packets to it are dropped.
     rules::list_firewalls(&examined, diagnosis);
     daemons

@@ -37,8 +37,9 @@ pub struct ExaminedDaemon {
     pub clock: Option<ClockOffset>,
 }
 
-/// Applies all checks that need only the reports of daemons.
-pub fn check_daemons(daemons: &[ExaminedDaemon], diagnosis: &mut Diagnosis) {
+/// Applies all checks that need only the reports of daemons. `in_maintenance` names the hosts that are down on purpose.
+pub fn check_daemons(daemons: &[ExaminedDaemon], in_maintenance: &[String], diagnosis: &mut Diagnosis) {
+    let traffic_advice = advise_on_blocked_traffic(in_maintenance);
     for ExaminedDaemon { name, report, .. } in daemons {
         check_process(report, diagnosis.about(Topic::Daemons, name));
         check_certificates(report, diagnosis.about(Topic::Certificates, name));
@@ -49,10 +50,7 @@ pub fn check_daemons(daemons: &[ExaminedDaemon], diagnosis: &mut Diagnosis) {
             diagnosis.about(Topic::Network, name).warn(problem, "See 'meseta help operations/networks'.");
         }
         for traffic in &report.blocked_traffic {
-            diagnosis.about(Topic::Network, name).warn(
-                traffic,
-                "Unless a host is down, a firewall or a wrong MTU blocks this traffic: on one of the hosts, or between them. See 'meseta help operations/networks'.",
-            );
+            diagnosis.about(Topic::Network, name).warn(traffic, &traffic_advice);
         }
         if report.ephemeral_task_ports > 0 {
             diagnosis.about(Topic::Ports, name).warn(
@@ -79,6 +77,17 @@ pub fn check_daemons(daemons: &[ExaminedDaemon], diagnosis: &mut Diagnosis) {
     } else if agents > 0 {
         diagnosis.pass(Topic::Cgroups, "the hosts support all default isolators");
     }
+}
+
+fn advise_on_blocked_traffic(in_maintenance: &[String]) -> String {
+    let cause = "a firewall or a wrong MTU blocks this traffic: on one of the hosts, or between them. See 'meseta help operations/networks'.";
+    if in_maintenance.is_empty() {
+        return format!("Unless a host is down, {cause}");
+    }
+    format!(
+        "Hosts in maintenance ({}) are not expected to answer. If the address belongs to another host that is up, {cause}",
+        in_maintenance.join(", ")
+    )
 }
 
 /// Lists the commands for the firewalls of the daemons' hosts. A firewall is no problem by itself.
@@ -285,7 +294,7 @@ mod tests {
         });
         change(&mut daemons[0]);
         let mut diagnosis = Diagnosis::default();
-        check_daemons(&daemons, &mut diagnosis);
+        check_daemons(&daemons, &[], &mut diagnosis);
         let findings = diagnosis.document().findings.into_iter().filter(|one| one.status != Severity::Ok);
         findings.map(|one| format!("{:?} {} {}", one.status, one.check, one.subject)).collect()
     }
@@ -300,6 +309,12 @@ mod tests {
 
     fn room(free: u64, total: u64) -> Option<Headroom> {
         Some(Headroom { free, total })
+    }
+
+    #[test]
+    fn advice_on_blocked_traffic_names_the_hosts_in_maintenance() {
+        assert!(advise_on_blocked_traffic(&[]).starts_with("Unless a host is down, a firewall"));
+        assert!(advise_on_blocked_traffic(&["n1".to_owned()]).starts_with("Hosts in maintenance (n1)"));
     }
 
     #[test]

@@ -125,5 +125,14 @@ fn check_records(client: &Client, diagnosis: &mut Diagnosis) -> Result<(), Clien
             "'meseta status JOB' has the reason: see 'meseta help operations/upgrades' and 'meseta help explanations/failures'.",
         );
     }
+    // Before the confirmation, all jobs wait for the recovery, and the finding about the hold covers them.
+    if !diagnosis.has_problem(Topic::Recovery) {
+        for job in jobs.iter().filter(|job| job.waiting == Some(WaitReason::Recovery)) {
+            diagnosis.about(Topic::Recovery, &format!("job {}", job.name)).warn(
+                "starts and stops no tasks since the recovery of the cluster",
+                "'meseta status JOB' has the reason and the remedy: see 'meseta help operations/recovery'.",
+            );
+        }
+    }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! `meseta cluster settings` and its verb `apply`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, ensure};
@@ -79,8 +79,7 @@ impl ApplySettingsFlags {
     pub fn run(self) -> Result<ExitCode> {
         let file = FlagValues::of_file::<MasterFlags>(&self.file)?;
         // A failed `meseta cluster settings > FILE` leaves such a file.
-        let is_empty = self.file.metadata().is_ok_and(|metadata| metadata.is_file() && metadata.len() == 0);
-        ensure!(!is_empty, "the file is empty; to reset all settings, write a comment into it");
+        ensure!(!is_blank(&self.file), "the file is empty; to reset all settings, write a comment into it");
         if let Some(other) = file.given().find(|value| !is_setting(value.name())) {
             return Err(FlagError::NoSetting {
                 name: other.name().to_owned(),
@@ -108,8 +107,27 @@ impl ApplySettingsFlags {
     }
 }
 
+/// Reports whether a regular file has nothing but whitespace. A pipe cannot be read a second time.
+fn is_blank(path: &Path) -> bool {
+    path.is_file() && std::fs::read_to_string(path).is_ok_and(|text| text.trim().is_empty())
+}
+
 /// Returns a setting in TOML, with a prefix on each line.
 fn assignment(prefix: &str, name: &str, value: &str) -> String {
     let text = format!("{name} = {}", toml::Value::from(value));
     text.lines().flat_map(|line| [prefix, line, "\n"]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_of_whitespace_is_blank_but_a_comment_is_not() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (text, expected) in [("", true), ("\n", true), (" \t\r\n", true), ("# reset\n", false)] {
+            std::fs::write(file.path(), text).unwrap();
+            assert_eq!(is_blank(file.path()), expected, "{text:?}");
+        }
+    }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use api::jobs::{JobAction, JobId, JobReceipt, JobState, JobSummary, JobUpdate, SubmitRequest, WaitReason};
 use client::{Client, ClientError};
+use protocol::notation::Span;
 use tokio::sync::mpsc;
 
 use crate::tasks::scheduler::{JobWatch, with_patience};
@@ -68,7 +69,7 @@ impl JobSession {
                 }
             }
             if submitted.send(link.name.clone()).is_ok() && link.report(SessionEvent::Submitted) {
-                link.watch();
+                link.watch(lease);
             }
         })?;
         thread::Builder::new().name("lease".into()).spawn(move || {
@@ -111,7 +112,7 @@ impl JobLink {
     }
 
     /// Reports the changes of the job until it has ended.
-    fn watch(&self) {
+    fn watch(&self, lease: Duration) {
         let client = self.client.without_retries();
         let mut watch = JobWatch::new(client.clone(), self.name.clone(), NO_TASK_DELAY).with_tasks();
         let mut is_connected = true;
@@ -131,6 +132,9 @@ impl JobLink {
                     continue;
                 }
                 Err(error) => {
+                    if error.is_denied() {
+                        self.report(SessionEvent::Note(describe_abandoned_job(&self.name, lease)));
+                    }
                     self.report(SessionEvent::Failed(error));
                     return;
                 }
@@ -194,8 +198,29 @@ impl JobLink {
     }
 }
 
+/// Describes what becomes of a job whose command may no longer watch it, stop it or renew its lease.
+fn describe_abandoned_job(name: &JobId, lease: Duration) -> String {
+    format!(
+        "the job continues for at most {}, until its lease expires; with a valid login, 'meseta logs -f {name}' follows it",
+        Span(lease)
+    )
+}
+
 /// Returns whether nothing of a job runs, for a reason that the states of its tasks do not show.
 pub(super) fn is_stalled(job: &JobSummary) -> bool {
     let is_visible = matches!(job.waiting, None | Some(WaitReason::Starting | WaitReason::UnreachableAgent));
     job.running == 0 && !is_visible
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn note_about_an_abandoned_job_names_its_lease_and_the_command_that_follows_it() {
+        let lease = Duration::from_secs(600);
+        let note = describe_abandoned_job(&"sim".into(), lease);
+        assert!(note.starts_with(&format!("the job continues for at most {}", Span(lease))), "{note}");
+        assert!(note.contains("'meseta logs -f sim'"), "{note}");
+    }
 }
