@@ -78,6 +78,8 @@ def test_streams_pass_between_calls(executor: ClusterExecutor) -> None:
     assert executor.submit(add_two_streams).result() == 9900
     assert list(executor.submit(lambda: executor.map(abs, range(3))).result()) == [0, 1, 2]
     assert executor.submit(sum, executor.submit(numbers)).result() == 4950
+    delegated: Any = executor.submit(lambda: executor.submit(sum, executor.submit(numbers)))
+    assert delegated.result() == 4950
     doubled = executor.spawn(Journal).run(lambda items: (2 * n for n in items), executor.submit(numbers))
     assert sum(doubled.result()) == 9900
 
@@ -132,17 +134,18 @@ def test_shutdown_does_not_wait_for_a_stream_without_a_reader() -> None:
         next(endless)
 
 
-def test_shutdown_waits_for_a_reader_whose_worker_is_starting() -> None:
-    with ClusterExecutor(1) as executor:
+@pytest.mark.parametrize("is_same", [True, False])
+def test_shutdown_waits_for_a_reader_whose_worker_is_starting(is_same: bool) -> None:
+    with ClusterExecutor(1) as other, ClusterExecutor(1) as executor:
         stream = executor.submit(lambda: (n for n in range(100))).result()
-        total = executor.spawn(Journal).run(sum, stream)
+        total = executor.spawn(Journal).run(sum, stream) if is_same else other.submit(sum, stream)
     assert total.result() == 4950
 
 
 def test_reader_of_a_stream_is_not_repeated(executor: ClusterExecutor) -> None:
     stream = executor.spawn(Journal).run(lambda: (n for n in [7, 0]))
     with pytest.raises(meseta.WorkerLostError):
-        executor.submit(lambda items: next(items) and os._exit(7), stream).result()
+        executor.submit(lambda items: executor.submit(next, items).result() and os._exit(7), stream).result()
 
 
 def test_call_behind_an_unread_stream_is_explained(

@@ -52,6 +52,10 @@ class Call:
     listeners: list[Callable[[Outcome], None]] = field(default_factory=list)
     items: "ItemQueue | None" = None
     """Present if this is the rest of a call whose result is a stream."""
+    consumers: "list[Call] | None" = None
+    """For such a call, the calls that have its stream among their arguments."""
+    producers: "tuple[Call, ...]" = ()
+    """The calls whose streams are among the arguments of this one."""
     is_repeatable: bool = True
     """False once the call has written to a stream, or has read from one that it has not created."""
     has_dependents: bool = False

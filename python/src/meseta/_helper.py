@@ -101,7 +101,7 @@ class Helper:
         self._initializer = helpers.initializer
         self._is_usable = True
         self._is_dismissed = False
-        start_thread(self.link.read, self._handle)
+        start_thread(self._read)
         # The socket would stay open for as long as any process that the helper has forked.
         start_thread(self._await_exit)
 
@@ -127,6 +127,10 @@ class Helper:
         number = next(self._export_numbers)
         self._exports[number] = remote
         return number
+
+    def _read(self) -> None:
+        self.link.read(self._handle)
+        self._exports.clear()
 
     def _await_exit(self) -> None:
         code = self._process.wait()

@@ -18,6 +18,11 @@ class _Item(NamedTuple):
     receipt: Reply
 
 
+class _Reader(NamedTuple):
+    reply: Reply
+    is_gone: Callable[[], bool]
+
+
 class ItemQueue:
     """Holds the items that a generator has yielded, and then its end.
 
@@ -27,7 +32,7 @@ class ItemQueue:
     def __init__(self, notify: Callable[[Callable[[], object]], None]) -> None:
         self._notify = notify
         self._items: deque[_Item] = deque()
-        self._readers: deque[Reply] = deque()
+        self._readers: deque[_Reader] = deque()
         self._end: Outcome | None = None
 
     def is_stalled(self) -> bool:
@@ -42,9 +47,9 @@ class ItemQueue:
         self._items.append(_Item(payload, receipt))
         self._serve()
 
-    def take(self, reader: Reply) -> None:
-        """Sends the next item to a reader, as soon as there is one."""
-        self._readers.append(reader)
+    def take(self, reply: Reply, is_gone: Callable[[], bool]) -> None:
+        """Sends the next item to a reader as soon as there is one, unless that reader is gone by then."""
+        self._readers.append(_Reader(reply, is_gone))
         self._serve()
 
     def finish(self, outcome: Outcome) -> None:
@@ -72,12 +77,13 @@ class ItemQueue:
         self._serve()
 
     def _serve(self) -> None:
+        self._readers = deque(reader for reader in self._readers if not reader.is_gone())
         while self._readers and self._items:
             item = self._items.popleft()
             item.receipt(DONE)
-            when_resolved(Outcome(item.payload), self._readers.popleft())
+            when_resolved(Outcome(item.payload), self._readers.popleft().reply)
         while self._readers and self._end is not None:
-            self._readers.popleft()(self._end)
+            self._readers.popleft().reply(self._end)
             # A generator raises its exception only once.
             self._end = EXHAUSTED
 

@@ -147,8 +147,10 @@ class Handle:
 class Shared(Handle, Generic[T]):
     """A value from `ClusterExecutor.share`. Pass it to calls, or use it in their functions."""
 
-    def __init__(self, payload: Payload, token: bytes | None = None) -> None:
+    def __init__(self, payload: Payload, needs: tuple[str, ...] = (), token: bytes | None = None) -> None:
         self._payload = payload
+        # The global variables that the value's functions and methods use.
+        self._needs = needs
         # A global variable that is shared again must differ from its predecessor.
         self._token = token or secrets.token_bytes(8)
 
@@ -158,7 +160,7 @@ class Shared(Handle, Generic[T]):
         return cast(T, self._payload.unpack())
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return Shared, (Reference(self._payload), self._token)
+        return Shared, (Reference(self._payload), self._needs, self._token)
 
 
 class _SentBlob(NamedTuple):

@@ -132,11 +132,16 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     def reducer_override(self, value: Any) -> Any:
         if type(value) is _CachedFunction and value.__module__ == "__main__":
             return _add_cache, (value.__wrapped__, value.cache_parameters())
+        if type(value) is Shared:
+            self.needs.update({name: None for name in value._needs if name in _script.script_globals()})
         reduced = super().reducer_override(value)
         if reduced is NotImplemented or not isinstance(value, FunctionType | type):
             return reduced
         if isinstance(value, FunctionType) and value.__globals__ is _script.script_globals():
             reduced = self._without_globals(*reduced)
+        if isinstance(value, type) and len(reduced) > 2:
+            # The first pickle of an instance adds this attribute, which would change the class's version.
+            reduced[2][0].pop("__slotnames__", None)
         if _script.is_global(value):
             self.needs[value.__qualname__] = None
             return _as_global(value, *reduced)
@@ -155,13 +160,8 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
 
 def _as_global(value: object, constructor: object, arguments: object, state: Any, *rest: object) -> Any:
     """Makes all pickles of a function or a class yield one object, whose state only its variable sets."""
-    if isinstance(value, FunctionType):
-        arguments = (_script.token_of(value), constructor, arguments)
-        constructor = _script.unique_function
-    else:
-        # The first pickle of an instance adds this attribute, which would change the version of the class.
-        state[0].pop("__slotnames__", None)
-    return constructor, arguments, (rest[-1], state), None, None, _script.set_state
+    unique = (_script.token_of(value), constructor, arguments)
+    return _script.unique_definition, unique, (rest[-1], state), None, None, _script.set_state
 
 
 class _CallPickler(_Pickler):
@@ -261,7 +261,7 @@ def _has_own_state(value: object) -> bool:
 
 def _is_closure(value: Any) -> bool:
     """Reports whether a function has variables of its own, and no name under which a worker keeps it."""
-    return _has_own_state(value) and "<" in value.__qualname__
+    return _has_own_state(value) and "<" in value.__code__.co_qualname and not _script.is_global(value)
 
 
 def _may_overlap(value: object) -> bool:
@@ -296,8 +296,8 @@ class _Snapshot:
         yield from self._piece(name).needs
         for partner in _partners.get(name, ()):
             try:
-                self._piece(partner)
-            except (KeyError, *NEEDS_PIECES):
+                _in_order([partner], lambda other: self._piece(other).needs)
+            except Exception:
                 # The script has deleted the variable, or uses it for something else now.
                 continue
             yield partner
@@ -342,7 +342,9 @@ def _join(pieces: dict[str, Piece]) -> Variables:
         payload = piece.payload
     else:
         payload = _Pickler([piece.value for piece in pieces.values()]).take_payload()
-    return Variables(tuple(pieces), versions, tuple(needs), payload)
+    types = {name: type(piece.value) for name, piece in pieces.items()}
+    containers: dict[str, type] = {name: kind for name, kind in types.items() if kind in (dict, list, set)}
+    return Variables(tuple(pieces), versions, tuple(needs), containers, payload)
 
 
 def _forward(needs: Iterable[str]) -> list[Variables]:
@@ -381,7 +383,8 @@ def share(value: T) -> Shared[T]:
         content = content._replace(data=intern(content.data))
     parts = (Reference(content), Reference(Payload(intern(memory))), spans)
     payload = _Pickler(Deferred(unpack_read_only, parts)).take_payload()
-    return Shared(_script.with_variables(payload, _Snapshot().variables(pickler.needs), is_call=False))
+    variables = _Snapshot().variables(pickler.needs)
+    return Shared(_script.with_variables(payload, variables, is_call=False), tuple(pickler.needs))
 
 
 def _run_chunk(function: Callable[..., T], chunk: list[tuple[Any, ...]]) -> list[T]:

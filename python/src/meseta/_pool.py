@@ -89,6 +89,7 @@ class Pool(ABC):
             self.scheduler.post(listener, outcome)
         call.listeners.clear()
         call.request = NO_PAYLOAD
+        call.producers = ()
         if (parent := call.parent) is not None:
             if parent.children:
                 parent.children.pop(call, None)
@@ -185,7 +186,7 @@ class Pool(ABC):
                 "calls wait for worker %s, whose generator waits for a reader; read or close its stream",
                 slot.worker.origin,
             )
-        if self._queue:
+        if self._queue or slot.is_stalled():
             self.wake()
 
     def lose(self, slot: Slot, loss: Loss) -> None:
@@ -234,6 +235,7 @@ class Pool(ABC):
         elif call.outcome is None:
             call.request = request.payload
             call.is_ready = True
+            self.scheduler.link_streams(call)
             self._enqueue(call)
             self.wake()
 
@@ -357,10 +359,6 @@ class FunctionPool(Pool):
 
     def _enqueue(self, call: Call) -> None:
         self._queue[call] = None
-        if call.parent is None:
-            # A generator occupies its worker, which may be the only one, until this call reads its items.
-            call.parent = self.scheduler.producer_for(call.request)
-            call.is_adopted = call.parent is not None
         self.offer_to_parent(call)
 
     def offer_to_parent(self, call: Call) -> None:
@@ -370,6 +368,10 @@ class FunctionPool(Pool):
         while parent is not None and (parent.slot is None or parent.pool is not self):
             call.is_adopted |= parent.is_adopted or parent.pool is not self
             parent = parent.parent
+        if parent is None:
+            # A generator occupies its worker, which may be the only one, until this call reads its items.
+            parent = next((other for other in call.producers if other.slot and other.pool is self), None)
+            call.is_adopted |= parent is not None
         call.parent = parent
         if parent is not None:
             parent.children = parent.children or OrderedDict()

@@ -101,7 +101,7 @@ class StreamAddress(Recipient):
     def execute(self, command: Command, payload: Payload, sender: Slot | None, reply: Reply) -> None:
         """Carries out `Take` or `Close`."""
         if isinstance(command, Take):
-            self._items.take(reply)
+            self._items.take(reply, lambda: sender is not None and sender.is_closed)
         else:
             _close_stream(self.call, self._items)
             reply(DONE)
@@ -301,10 +301,13 @@ class Scheduler:
             raise LookupError(f"no living actor has the name '{name}'")
         return self._names[name]
 
-    def producer_for(self, request: Payload) -> Call | None:
-        """Returns a running generator whose stream is among the arguments of a call."""
-        streams = (part for part in request.parts() if isinstance(part, StreamAddress))
-        return next((stream.call for stream in streams if stream.call.slot is not None), None)
+    def link_streams(self, call: Call) -> None:
+        """Records which generators a call is going to read."""
+        streams = (part for part in call.request.parts() if isinstance(part, StreamAddress))
+        call.producers = tuple(stream.call for stream in streams)
+        for producer in call.producers:
+            others = [other for other in producer.consumers or () if other.outcome is None]
+            producer.consumers = [*others, call]
 
     def publish_stream(self, call: Call, items: ItemQueue, creator: Call | None) -> Outcome:
         """Returns the stream with the items of a call. `creator` has submitted the generator."""
@@ -371,7 +374,9 @@ class Scheduler:
             return
         error = Outcome.of_error(CallAbortedError(f"{SHUT_DOWN} before the end of the generator"))
         for call in (call for pool in self._pools() for call in pool.unfinished):
-            if call.items is not None and call.items.is_stalled():
+            readers = (other.pool for other in call.consumers or () if other.outcome is None)
+            has_other_reader = any(pool.scheduler is not self and pool.can_advance() for pool in readers)
+            if call.items is not None and call.items.is_stalled() and not has_other_reader:
                 call.items.cut(error)
 
     def _pools(self) -> list[Pool]:

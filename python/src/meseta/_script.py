@@ -29,6 +29,8 @@ class Variables(NamedTuple):
     """By name. A variable without a version is outdated."""
     needs: tuple[str, ...]
     """The variables that the functions within these values use."""
+    containers: dict[str, type]
+    """The types of the plain containers. A class may register itself in one before that has arrived."""
     payload: Payload
     """The value of a single variable, or else a list of the values."""
 
@@ -43,7 +45,7 @@ class _Closure(NamedTuple):
 
 
 class _Identity(NamedTuple):
-    code: CodeType
+    code: CodeType | None
     token: bytes
 
 
@@ -52,8 +54,8 @@ _installed: dict[str, Variables] | None = None
 _installing: ContextVar[Iterable[str]] = ContextVar("installing", default=())
 # By their keys, with the most recently used one last.
 _closures: OrderedDict[bytes, _Closure] = OrderedDict()
-_functions: weakref.WeakValueDictionary[bytes, FunctionType] = weakref.WeakValueDictionary()
-_identities: weakref.WeakKeyDictionary[FunctionType, _Identity] = weakref.WeakKeyDictionary()
+_definitions: weakref.WeakValueDictionary[bytes, Any] = weakref.WeakValueDictionary()
+_identities: weakref.WeakKeyDictionary[Any, _Identity] = weakref.WeakKeyDictionary()
 _lock = threading.RLock()
 
 
@@ -81,31 +83,33 @@ def is_global(definition: Any) -> bool:
     return is_named and (_installed is None or name in _installed)
 
 
-def token_of(function: FunctionType) -> bytes:
-    """Returns the identity of a function among all processes. A reload that replaces its code changes it."""
+def token_of(definition: object) -> bytes:
+    """Returns the identity of a function or a class among all processes. A reload of code changes it."""
     with _lock:
-        identity = _identities.get(function)
-        if identity is None or identity.code is not function.__code__:
-            identity = _register(function, secrets.token_bytes(8))
+        identity = _identities.get(definition)
+        if identity is None or identity.code is not _code_of(definition):
+            identity = _register(definition, secrets.token_bytes(8))
         return identity.token
 
 
-def unique_function(
-    token: bytes, constructor: Callable[..., FunctionType], arguments: tuple[Any, ...]
-) -> FunctionType:
-    """Returns the function with this identity, and creates it if this process has none."""
+def unique_definition(token: bytes, constructor: Callable[..., object], arguments: tuple[Any, ...]) -> object:
+    """Returns the function or class with this identity, and creates it only if this process has none."""
     with _lock:
-        function = _functions.get(token)
-        if function is None:
-            function = constructor(*arguments)
-            _register(function, token)
-        return function
+        definition = _definitions.get(token)
+        if definition is None:
+            definition = constructor(*arguments)
+            _register(definition, token)
+        return definition
 
 
-def _register(function: FunctionType, token: bytes) -> _Identity:
-    _functions[token] = function
-    _identities[function] = _Identity(function.__code__, token)
-    return _identities[function]
+def _code_of(definition: object) -> CodeType | None:
+    return definition.__code__ if isinstance(definition, FunctionType) else None
+
+
+def _register(definition: object, token: bytes) -> _Identity:
+    _definitions[token] = definition
+    _identities[definition] = _Identity(_code_of(definition), token)
+    return _identities[definition]
 
 
 def look_up(name: str) -> Any:
@@ -130,7 +134,7 @@ def with_variables(payload: Payload, groups: list[Variables], *, is_call: bool) 
     """
     if not groups:
         return payload
-    descriptions = [(group.names, group.versions, group.needs) for group in groups]
+    descriptions = [(group.names, group.versions, group.needs, group.containers) for group in groups]
     data = pickle.dumps(Deferred(_unpack_with_variables, (descriptions, is_call)))
     return Payload(data, (payload, *(group.payload for group in groups)))
 
@@ -138,9 +142,15 @@ def with_variables(payload: Payload, groups: list[Variables], *, is_call: bool) 
 def _unpack_with_variables(descriptions: list[Any], is_call: bool) -> Any:
     value, *payloads = unpacking.get()
     if _installed is not None:
-        for description, payload in zip(descriptions, payloads, strict=True):
-            with _lock:
-                _install(Variables._make((*description, payload)), _installed, may_replace=is_call)
+        groups = [
+            Variables._make((*one, payload)) for one, payload in zip(descriptions, payloads, strict=True)
+        ]
+        with _lock:
+            for group in groups:
+                for name, container in group.containers.items():
+                    script_globals().setdefault(name, container())
+            for group in groups:
+                _install(group, _installed, may_replace=is_call)
     return value.unpack()
 
 

@@ -54,7 +54,7 @@ class Slot:
         self.is_leaving = False
         """Whether the task is in its grace period, in which it only finishes its running calls."""
         self.is_ending = False
-        self._is_closed = False
+        self.is_closed = False
         self._concurrent: set[int] = set()
         self._window = 1
         self._call_numbers = itertools.count(CONSTRUCTOR_NUMBER + 1)
@@ -144,7 +144,7 @@ class Slot:
         """Ends the worker, and returns its unanswered calls."""
         calls = list(self.calls.values())
         self.worker.close(is_idle=self.stage is Stage.SERVING and not calls and not self.is_leaving)
-        self._is_closed = True
+        self.is_closed = True
         self.calls.clear()
         self._exports.clear()
         self._codec = self._new_codec()
@@ -163,7 +163,7 @@ class Slot:
         return self._next_export - 1
 
     def _check(self, delay: str | None) -> None:
-        if not self._is_closed:
+        if not self.is_closed:
             self.is_delayed = delay is not None
             self._codec.drop_blobs(only_unused=True)
             self.pool.review(self, delay)
@@ -172,9 +172,9 @@ class Slot:
         for frame in frames:
             if frame.kind == Kind.ENDED:
                 self.worker.stream.send(Frame(Kind.EXIT))
-            if not self._is_closed:
+            if not self.is_closed:
                 self._handle_frame(frame)
-        if self.is_leaving and not (self.calls or self.is_ending or self._is_closed):
+        if self.is_leaving and not (self.calls or self.is_ending or self.is_closed):
             self.is_ending = True
             self.worker.stream.send(Frame(Kind.EXIT))
         self.pool.wake()
@@ -237,7 +237,9 @@ class Slot:
         call.slot = None
         call.may_have_run = True
         may_be_interrupted = outcome.has_failed and self.is_leaving and self.pool.repeats_after_planned_end
-        if may_be_interrupted and call.is_repeatable:
+        # A caller in this worker must get the exception, or it could not finish in the grace period.
+        is_awaited_here = call.parent is not None and call.parent.slot is self
+        if may_be_interrupted and call.is_repeatable and not is_awaited_here:
             # Whether the call is repeated depends on the cause of the task's end.
             self.interrupted[call] = outcome
         else:
@@ -268,8 +270,10 @@ class Slot:
                 items.put(payload, reply)
             case Take():
                 stream = self._exports[target]
-                if (reader := self.calls.get(parent)) and reader.serial != stream.creator_serial:
+                reader = self.calls.get(parent)
+                while reader is not None and reader.serial != stream.creator_serial:
                     reader.is_repeatable = False
+                    reader = reader.submitter
                 stream.execute(command, payload, self, reply)
             case _:
                 self._exports[target].execute(command, payload, self, reply)
@@ -284,11 +288,11 @@ class Slot:
         pool.add(call)
 
     def _deliver(self, number: int, call: Call, outcome: Outcome) -> None:
-        if outcome.has_failed and (self._is_closed or self.is_ending) and not call.has_dependents:
+        if outcome.has_failed and (self.is_closed or self.is_ending) and not call.has_dependents:
             self._scheduler.notify(lambda: _unread.report(outcome.error()))
         else:
             self._respond(number, outcome)
 
     def _respond(self, number: int, outcome: Outcome) -> None:
-        if not self._is_closed:
+        if not self.is_closed:
             self._codec.send(Kind.RESPONSE, number, outcome.payload, (outcome.has_failed, outcome.traceback))

@@ -26,6 +26,20 @@ class Simulation:
 
 
 simulation = Simulation()
+plugins: dict[str, type] = {}
+
+
+class Plugin:
+    def __init_subclass__(cls) -> None:
+        plugins[cls.__name__] = cls
+
+
+class Doubler(Plugin):
+    factor = 2
+
+
+def use_plugin() -> object:
+    return vars(plugins["Doubler"])["factor"], isinstance(Doubler(), plugins["Doubler"])
 
 
 def load(name: str) -> None:
@@ -94,6 +108,7 @@ right = [common]
 def history(executor: Executor) -> list[object]:
     functions: list[Callable[[], object]] = [
         predict,
+        use_plugin,
         is_registered,
         read_weights,
         step,
@@ -130,7 +145,10 @@ with meseta.ClusterExecutor(1, initializer=load, initargs=["small"], idle_timeou
     assert Simulation.rng.random() == random.Random(2).random(), "the script's own objects must not change"
 
     # Unlike in the original, a variable that the script has changed reaches the worker. The others remain.
+    assert type(executor.submit(Doubler).result()) is plugins["Doubler"]
+    shared = executor.share(simulation)
     rate = 0
+    assert executor.submit(lambda own: own.value.draw(), shared).result() == 0
     assert executor.submit(simulate).result() == 0
     old_result = executor.submit(lambda: lambda: rate)
     rate = 2
