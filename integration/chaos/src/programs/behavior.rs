@@ -33,6 +33,8 @@ const VOLUME_DIRECTORY: &str = "data";
 const SETTINGS_FILE: &str = "settings.json";
 /// Time between two attempts to reach rank 0.
 const CONNECT_INTERVAL: Duration = Duration::from_millis(500);
+/// Time within which TCP repeats a segment, with a margin. Source: `TCP_RTO_MAX` of Linux.
+const LONGEST_RETRANSMISSION: Duration = Duration::from_secs(130);
 
 /// The connection to the other rank of a gang.
 static PEER: OnceLock<TcpStream> = OnceLock::new();
@@ -157,7 +159,12 @@ fn work_with(mut peer: &TcpStream, time: Duration) -> io::Result<()> {
             peer.read_exact(&mut [0])
         }
         Err(error) => Err(error),
-    }
+    }?;
+    // If this rank ended during an outage, the kernel could drop its byte, and the other rank would wait forever. That rank
+    // closes its direction when it has the byte. This rank's work is done even if it never learns that.
+    peer.set_read_timeout(Some(LONGEST_RETRANSMISSION))?;
+    drop(peer.shutdown(Shutdown::Write).and_then(|()| peer.read(&mut [0])));
+    Ok(())
 }
 
 fn work(run: &RunIdentity, teamwork: Teamwork) -> Result<Ending> {

@@ -108,8 +108,13 @@ pub(super) fn outages(facts: &TrialFacts<'_>) -> Result<(), Breach> {
     let broken = facts.trial.faults.iter().filter(|fault| fault.mishap == Mishap::BrokenAgent);
     let broken: Vec<String> = broken.filter_map(|fault| Some(fault.host?.to_string())).collect();
     let spares_tasks = mishaps().all(|mishap| mishap.is_outage() || mishap == Mishap::HangingHost);
+    let has_lost_secrets = mishaps().any(|mishap| mishap == Mishap::LostKeys);
     for seen in &facts.trial.seen {
         for task in seen.details.tasks.iter().filter(|task| !broken.contains(&task.host)) {
+            // The values of secrets are lost with the keys, until a person sets them again. That is no outage.
+            if has_lost_secrets && task.message.contains("cannot be decrypted") {
+                continue;
+            }
             let cause = task.cause.as_deref().unwrap_or_default();
             let is_harmed = ["launch_error", "unexcused_fault"].contains(&cause)
                 || (spares_tasks && cause == "agent_lost");
