@@ -200,7 +200,7 @@ impl JavaSystem {
 #[test]
 #[ignore = "nightly test: needs root and Kafka"]
 fn kafka_keeps_its_messages_through_an_update_a_crash_and_a_lost_volume() {
-    let mut kafka = JavaSystem::start("kafka", "Kafka", 3, Form::Job { heap: "256m" });
+    let mut kafka = JavaSystem::start("kafka", "Kafka", 4, Form::Job { heap: "256m" });
     let founder = kafka.site.host_of(0);
     kafka.tool("topics --bootstrap-server kafka:9092 --create --topic numbers --partitions 3");
     kafka.start_writer("KafkaWriter", &kafka.site.host_of(1));
@@ -229,6 +229,13 @@ fn kafka_keeps_its_messages_through_an_update_a_crash_and_a_lost_volume() {
     kafka.recover(&founder);
     assert!(kafka.tool("topics --bootstrap-server kafka-0:9092 --list").contains("numbers"));
     kafka.assert_nothing_is_lost();
+
+    // A fourth voter would still count for the quorum after its removal.
+    kafka.site.run("meseta scale kafka 4");
+    kafka.site.until("meseta status kafka", "4/4 ready");
+    let quorum = kafka.tool("metadata-quorum --bootstrap-server kafka-3:9092 describe --status");
+    let voters = quorum.lines().find(|line| line.starts_with("CurrentVoters")).unwrap();
+    assert_eq!(voters.matches("\"id\"").count(), 3, "{quorum}");
 }
 
 #[test]
