@@ -149,7 +149,9 @@ impl JobLink {
             if job.state == JobState::Running && job.waiting.is_none() && job.message != warning {
                 warning.clone_from(&job.message);
                 if !warning.is_empty() {
-                    self.report(SessionEvent::Note(format!("the job {warning}")));
+                    // Some messages have a subject of their own, such as a host.
+                    let subject = if warning.starts_with("the ") { "" } else { "the job " };
+                    self.report(SessionEvent::Note(format!("{subject}{warning}")));
                 }
             }
             if !is_stalled(&job) {
