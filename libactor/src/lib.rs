@@ -138,6 +138,7 @@ mod view;
 #[doc(hidden)]
 pub mod __private {
     pub use crate::actor::kind::{HandleMessage, HandleRequest, HandlerOutcome, Kind};
+    pub use crate::actor::stepped::MessageVisitor;
     pub use crate::runtime::run_test;
 }
 

@@ -29,6 +29,9 @@ pub const MAX_PEERS: usize = 65_536;
 pub const MAX_FRAMES_PER_WRITE: usize = 256;
 /// Size from which on a write gets no further frames, in bytes.
 pub const WRITE_BYTES: usize = 256 << 10;
+/// Maximum number of unacknowledged bytes in each direction of a resumable connection: the default limit of Linux for the
+/// send buffer of a socket. Both sides must have the same value.
+pub const RESUME_WINDOW_BYTES: usize = 4 << 20;
 /// Buffer size of a read from a socket, in bytes.
 pub const READ_BYTES: usize = 64 << 10;
 /// Buffer size of a read from a pipe, in bytes. Small, because there are thousands of pipes with a few

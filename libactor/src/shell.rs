@@ -237,7 +237,7 @@ where
     M::Input: Send,
     E: Edge<M> + Send,
 {
-    spawn_as(node, name, Naming::New, machine, edge, install)
+    spawn_as(node, name, ShellThread::Worker(Naming::New), machine, edge, install)
 }
 
 /// Spawns an actor that runs a machine, and replaces the actor with this name, if there is one. The replaced
@@ -258,7 +258,7 @@ where
     M::Input: Send,
     E: Edge<M> + Send,
 {
-    spawn_as(node, name, Naming::InPlace, machine, edge, install)
+    spawn_as(node, name, ShellThread::Worker(Naming::InPlace), machine, edge, install)
 }
 
 /// Starts a machine as [`spawn`] does, on the thread of the actor `neighbor` if that exists. Use it to keep a machine with long turns
@@ -279,13 +279,36 @@ where
     E: Edge<M> + Send,
 {
     let naming = node.entry(neighbor).map_or(Naming::New, |neighbor| Naming::NewOn(neighbor.worker()));
-    spawn_as(node, name, naming, machine, edge, |_| {})
+    spawn_as(node, name, ShellThread::Worker(naming), machine, edge, |_| {})
+}
+
+/// Starts a machine as [`spawn`] does, but on the node's own thread, which the actors of the workers cannot block.
+///
+/// # Errors
+/// As [`Node::spawn_local`].
+pub fn spawn_local<M, E>(
+    node: &Node,
+    name: &str,
+    machine: M,
+    edge: E,
+) -> Result<(Pid, ShellHandle<M::Input>), SpawnError>
+where
+    M: Machine + Send + 'static,
+    M::Input: Send,
+    E: Edge<M> + Send,
+{
+    spawn_as(node, name, ShellThread::Node, machine, edge, |_| {})
+}
+
+enum ShellThread {
+    Node,
+    Worker(Naming),
 }
 
 fn spawn_as<M, E>(
     node: &Node,
     name: &str,
-    naming: Naming,
+    thread: ShellThread,
     machine: M,
     edge: E,
     install: impl FnOnce(&mut ShellInstall<'_, M, E>),
@@ -312,7 +335,7 @@ where
             }
         }
     };
-    let me = node.spawn_on_worker(name, naming, make, |all: &mut Install<Shell<M, E>>| {
+    let install_all = |all: &mut Install<Shell<M, E>>| {
         all.local::<Feed<M::Input>>(|shell, Feed { input, _place }, _| shell.take(input));
         all.exited_with(|shell, pid, end, _| {
             let input = match end {
@@ -325,7 +348,11 @@ where
         });
         all.after_turn(Shell::after_turn);
         install(&mut ShellInstall { install: all, clock: &mut lock(&clock) });
-    })?;
+    };
+    let me = match thread {
+        ShellThread::Node => node.spawn_here(name, Naming::New, |me| make(&me), install_all)?,
+        ShellThread::Worker(naming) => node.spawn_on_worker(name, naming, make, install_all)?,
+    };
     Ok((me.pid().clone(), ShellHandle::new(me)))
 }
 

@@ -220,6 +220,7 @@ impl Methods {
         let Self { installs, exits, has_exited, mut handled } = self;
         let actor = &block.self_ty;
         let (parameters, _, conditions) = block.generics.split_for_impl();
+        let visits = quote!(#(_visitor.visit::<#handled>();)*);
         // A type parameter could stand for another handled message, so that the implementations would overlap.
         handled.retain(|message| block.generics.type_params().all(|one| one.ident != message.to_string()));
         let mailbox = mailbox.map(|capacity| quote!(install.mailbox(#capacity);));
@@ -246,6 +247,10 @@ impl Methods {
                     #mailbox
                     #install_exited
                     #installs
+                }
+
+                fn visit_messages(_visitor: &mut impl ::libactor::__private::MessageVisitor) {
+                    #visits
                 }
             }
 

@@ -32,6 +32,9 @@ pub(super) struct CurrentActor<'a>(&'a mut Option<Me>);
 
 impl<'a> CurrentActor<'a> {
     pub(super) fn enter(actor: &'a mut Option<Me>) -> Self {
+        if let Some(entered) = actor {
+            entered.entry.occupies_thread.store(true, Ordering::Relaxed);
+        }
         CURRENT.with_borrow_mut(|current| std::mem::swap(current, actor));
         Self(actor)
     }
@@ -40,6 +43,9 @@ impl<'a> CurrentActor<'a> {
 impl Drop for CurrentActor<'_> {
     fn drop(&mut self) {
         CURRENT.with_borrow_mut(|current| std::mem::swap(current, self.0));
+        if let Some(left) = self.0 {
+            left.entry.occupies_thread.store(false, Ordering::Relaxed);
+        }
     }
 }
 

@@ -179,6 +179,8 @@ pub(crate) struct ActorEntry {
     pub(crate) is_child: AtomicBool,
     /// Whether the latest `started` that has returned has also ended its state.
     pub(crate) has_ended_in_start: AtomicBool,
+    /// Whether the task of the actor is being polled.
+    pub(super) occupies_thread: AtomicBool,
     has_name: AtomicBool,
     /// Index of the worker thread on which the actor runs.
     worker: AtomicU32,
@@ -202,6 +204,7 @@ impl ActorEntry {
             incarnation,
             is_child: AtomicBool::new(false),
             has_ended_in_start: AtomicBool::new(false),
+            occupies_thread: AtomicBool::new(false),
             activity: ActivityRecord::new(),
             mailbox: Mailbox::new(capacity),
             accepted,

@@ -11,6 +11,7 @@ use super::entry::{
     Deliver, DeliverCall, Delivery, EXITED, LinkEnded, Receipt, Undelivered, UndeliveredCall,
 };
 use super::mailbox::{Mailbox, Messages, Permit, Queue, Rejected};
+use super::stepped::StateVisit;
 use super::{
     Accepted, Answer, Behavior, Context, Flush, Incoming, IncomingRequest, InstalledMessage, LinkEnd,
     OnExited, Origin, Receive, RemoteReply, Reply,
@@ -74,6 +75,7 @@ pub(crate) fn installed<A: Behavior>() -> Installed<A> {
     let mut types = lock(&TYPES);
     let install = |install: &mut Install<A>| {
         install.accepted.serves_handles = true;
+        install.local(|actor, StateVisit(visit), _| visit(actor));
         A::install(install.on_request(|_, Flush, _| ()));
     };
     let known = types.entry(TypeId::of::<A>()).or_insert_with(|| Box::new(Installed::by(install)));

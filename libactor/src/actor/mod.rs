@@ -20,6 +20,7 @@ mod me;
 mod page;
 mod reply;
 mod running;
+pub(crate) mod stepped;
 
 use actix::Actor;
 
@@ -63,6 +64,18 @@ pub trait Behavior: Actor<Context = Context<Self>> {
     #[doc(hidden)]
     fn has_stop_handler() -> bool {
         installed::<Self>().handlers.stopped.is_some()
+    }
+
+    /// Whether actors of this type have a handler for encoded messages with this name.
+    #[doc(hidden)]
+    fn accepts_encoded(message: &str) -> bool {
+        installed::<Self>().accepted.named(message).is_some_and(|installed| installed.deliver_call.is_some())
+    }
+
+    /// Passes the message type of each method in the `#[actor]` block to a visitor.
+    #[doc(hidden)]
+    fn visit_messages(visitor: &mut impl stepped::MessageVisitor) {
+        let _ = visitor;
     }
 }
 

@@ -97,6 +97,8 @@ pub(crate) enum ReplyPath {
     /// The connection of a handle, whose responses wait for room.
     Handle(mpsc::Sender<Outgoing>, Node),
     OwnNode(Node),
+    /// A runtime in this process that reads the response after the handler.
+    Slot(std::sync::Arc<std::sync::OnceLock<RemoteResponse>>),
 }
 
 impl ReplyPath {
@@ -145,6 +147,8 @@ impl RemoteReply {
         };
         match &self.out {
             ReplyPath::OwnNode(node) => node.response_received(node.address(), id, response),
+            // A request has only one response, so the slot is empty.
+            ReplyPath::Slot(slot) => drop(slot.set(response)),
             ReplyPath::Connection(out, lost) => {
                 if out.try_send(frame(response)).is_err() {
                     lost.increment();

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::queue::CallKind;
 use super::{ActorRef, Callee};
 use crate::actor::StopCause;
+pub use crate::actor::stepped::{EncodedCallError, EncodedReply, MessageVisitor};
 pub use crate::clock::uptime;
 pub use crate::message::without_module;
 pub use crate::node::{ActorLease, InPlace};

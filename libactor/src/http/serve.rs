@@ -192,7 +192,7 @@ async fn handle(
     let read = read(&server, &mut report, &serving, request).await;
     let RequestFacts { method, uri, .. } = &report.facts;
     let mut charge = None;
-    let response = match read {
+    let mut response = match read {
         Ok((segments, request, charged)) => {
             charge = charged;
             let response = route::serve_route(&server.node, &segments, request).await;
@@ -211,6 +211,9 @@ async fn handle(
             rejection.into()
         }
     };
+    if let Some(policy) = server.node.security().policy() {
+        response = policy.rewrite_response(response);
+    }
     if response.status == StatusCode::NOT_FOUND {
         tracing::debug!("{peer} {method} {}: no such path; /help lists the routes", uri.path());
     }

@@ -8,7 +8,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener};
 use tokio::time::timeout;
 
 #[cfg(feature = "tls")]
-use super::encrypted::serve_tls;
+use super::encrypted::{serve_resumable, serve_tls};
 use super::frame::DIAL_MAGIC;
 use super::handshake::PeerCertificate;
 use super::{AcceptedConnection, Stream, inbound};
@@ -113,9 +113,13 @@ async fn sniff(node: Node, accepted: Accepted, http: Arc<HttpServer>) {
         Ok(Some(TLS_FIRST_BYTE)) => {
             Box::pin(serve_tls(node, Accepted { stream, address, connection }, http)).await
         }
+        #[cfg(feature = "tls")]
+        Ok(Some(super::resume::FIRST_BYTE)) if node.config().resumes_connections => {
+            Box::pin(serve_resumable(node, Accepted { stream, address, connection }, http)).await
+        }
         // HTTP methods start with a letter. An invalid method gets an HTTP error response.
         Ok(Some(first)) if first.is_ascii_alphabetic() => {
-            let client = client_of(&node, &stream, address, None, false);
+            let client = client_of(&node, stream.local_addr().ok(), address, None, false);
             Box::pin(http.serve(Sniffed { stream: Stream::Plain(stream), client, connection })).await;
         }
         Ok(Some(_)) => node.report_incident(Incident::BadPreface, &address),
@@ -134,13 +138,13 @@ async fn serve_tls(node: Node, accepted: Accepted, _: Arc<HttpServer>) {
 /// Returns what is known about the client of a connection. Open nodes do not need to know its user.
 pub(super) fn client_of(
     node: &Node,
-    stream: &TcpStream,
+    own: Option<SocketAddr>,
     address: SocketAddr,
     peer: Option<&PeerCertificate>,
     is_encrypted: bool,
 ) -> RemoteClient {
     let is_closed = node.security().policy().is_some();
-    let own = stream.local_addr().ok().filter(|_| is_closed);
+    let own = own.filter(|_| is_closed);
     let owner = own.and_then(|own| local::owner_of(address, own));
     RemoteClient {
         address,

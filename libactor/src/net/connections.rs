@@ -29,6 +29,8 @@ pub(crate) struct Connections {
     /// Includes the handshakes of dialed connections.
     pub(super) handshakes: Turns,
     pub(crate) shares: Shares,
+    #[cfg(feature = "tls")]
+    pub(super) sessions: super::resume::Sessions,
 }
 
 type RecordsById = BTreeMap<u64, Arc<ConnectionRecord>>;
@@ -89,6 +91,8 @@ impl Connections {
             open: Mutex::default(),
             handshakes: Turns::new(),
             shares: Shares::new(if cfg!(feature = "http") { max.min(max_http) } else { max }),
+            #[cfg(feature = "tls")]
+            sessions: super::resume::Sessions::default(),
         })
     }
 

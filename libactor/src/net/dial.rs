@@ -16,6 +16,9 @@ use crate::limits::HANDSHAKE_TIMEOUT;
 /// Provides the connections of a node, for example through tunnels. TLS and the handshake run inside them as usual.
 pub trait Dialer: std::fmt::Debug + Send + Sync + 'static {
     /// Opens a connection that leads to the node with this address.
+    ///
+    /// If the node [resumes connections](crate::NodeConfig::resumes_connections), it may call this while an earlier connection
+    /// or attempt exists. It retries after all errors except for `ConnectionRefused` and `NotConnected`.
     fn connect(&self, address: SocketAddr) -> BoxFuture<'_, std::io::Result<TcpStream>>;
 
     /// Waits until the present connection to this address must end, as if the peer had reset it.

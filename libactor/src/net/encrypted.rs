@@ -10,7 +10,7 @@ use super::accept::{Accepted, Sniffed, client_of};
 use super::dial::{connect, dial_plain, shake_hands};
 use super::frame::ConnectionError;
 use super::turns::Origin;
-use super::{Stream, inbound, retirement};
+use super::{AcceptedConnection, Stream, Transport, inbound, resume, retirement};
 use crate::Node;
 use crate::http::HttpServer;
 use crate::incident::Incident;
@@ -70,6 +70,11 @@ pub(super) async fn dial_closed(node: &Node, address: SocketAddr) -> Result<Stre
 
 async fn dial_tls(node: &Node, address: SocketAddr, tls: &Tls) -> Result<Stream, ConnectionError> {
     let stream = connect(node, address).await?;
+    let stream = if node.config().resumes_connections {
+        Transport::Resumable(resume::open(node, address, stream).await?)
+    } else {
+        Transport::Tcp(stream)
+    };
     let handshake = node.connections().handshakes.run(Origin::Own, tls.connect(stream, node.clock().now()));
     let secured = timeout(HANDSHAKE_TIMEOUT, Box::pin(handshake)).await;
     let secured = secured.map_err(|_| ConnectionError::Handshake)?;
@@ -88,9 +93,33 @@ async fn dial_tls(node: &Node, address: SocketAddr, tls: &Tls) -> Result<Stream,
     }
 }
 
-/// Performs a TLS handshake and serves the protocol within.
+/// Serves a new resumable stream, or passes the connection to the stream that it resumes.
+pub(super) async fn serve_resumable(node: Node, accepted: Accepted, http: Arc<HttpServer>) {
+    let Accepted { stream, address, connection } = accepted;
+    let opened = tokio::select! {
+        opened = timeout(HANDSHAKE_TIMEOUT, resume::accept(&node, stream)) => opened,
+        () = connection.must_close() => return node.report_incident(Incident::TooManyConnections, &address),
+    };
+    match opened.map_err(|_| ConnectionError::Handshake).flatten() {
+        Ok(Some(stream)) => serve(node, Transport::Resumable(stream), address, connection, http).await,
+        Ok(None) => {}
+        Err(error) => node.report_connection_error(address, &error),
+    }
+}
+
 pub(super) async fn serve_tls(node: Node, accepted: Accepted, http: Arc<HttpServer>) {
     let Accepted { stream, address, connection } = accepted;
+    serve(node, Transport::Tcp(stream), address, connection, http).await;
+}
+
+/// Performs a TLS handshake and serves the protocol within.
+async fn serve(
+    node: Node,
+    stream: Transport,
+    address: SocketAddr,
+    connection: AcceptedConnection,
+    http: Arc<HttpServer>,
+) {
     let Some(tls) = node.security().tls() else {
         let about = format_args!("{address} uses TLS, but this node has no certificate");
         return node.report_incident(Incident::BadPreface, &about);
@@ -113,7 +142,7 @@ pub(super) async fn serve_tls(node: Node, accepted: Accepted, http: Arc<HttpServ
     if peer.is_some() {
         connection.certified();
     }
-    let client = client_of(&node, stream.get_ref().0, address, peer.as_ref(), true);
+    let client = client_of(&node, stream.get_ref().0.local_addr().ok(), address, peer.as_ref(), true);
     match protocol {
         Protocol::Frames => {
             inbound::serve(node, Stream::Tls(Box::new(stream)), address, peer, connection).await;

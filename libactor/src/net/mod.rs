@@ -27,10 +27,14 @@ mod inbound;
 mod outbox;
 mod peer;
 #[cfg(feature = "tls")]
+mod resume;
+#[cfg(feature = "tls")]
 mod retirement;
 mod room;
 pub(crate) mod shares;
 mod stream;
+#[cfg(feature = "tls")]
+mod transport;
 mod turns;
 mod writer;
 
@@ -43,4 +47,6 @@ pub(crate) use outbox::{Limit, Outbox, Refused};
 pub(crate) use peer::Peer;
 pub(crate) use room::FrameRoom;
 pub(crate) use stream::Stream;
+#[cfg(feature = "tls")]
+pub(crate) use transport::Transport;
 pub(crate) use writer::{CallFrame, Outgoing};

@@ -15,7 +15,7 @@ use super::frame::ConnectionError;
 use crate::Node;
 
 #[cfg(feature = "tls")]
-type Tls = TlsStream<TcpStream>;
+type Tls = TlsStream<super::Transport>;
 
 /// Connection to a node or an HTTP client.
 pub(crate) enum Stream {

@@ -80,6 +80,9 @@ pub struct NodeConfig {
     pub max_queued_responses: usize,
     /// Opens the connections to other nodes. By default, the node connects to their addresses.
     pub dialer: Option<Arc<dyn net::Dialer>>,
+    /// Whether a connection with TLS continues on a new TCP connection if its own breaks or falls silent, so that no message
+    /// is lost. This must succeed within `silence`. All nodes to which this one connects need the same setting.
+    pub resumes_connections: bool,
     /// HTTP limits of the node.
     #[cfg(feature = "http")]
     pub http: HttpLimits,
@@ -114,6 +117,7 @@ impl Default for NodeConfig {
             max_connections: limits::MAX_CONNECTIONS,
             max_queued_responses: limits::ANSWER_QUEUE,
             dialer: None,
+            resumes_connections: false,
             #[cfg(feature = "http")]
             http: HttpLimits::default(),
             #[cfg(feature = "http")]

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use actix::Actor;
 
 use super::Node;
+use crate::actor::stepped::StateVisit;
 use crate::actor::{
     ActorEntry, Batch, Behavior, Context, EXITED, Flush, Handlers, Install, Installed, LinkEnd, Me, RECEIPT,
     RunningActor, installed,
@@ -84,6 +85,23 @@ impl Node {
         let handle = ActorRef::of_spawned(unstarted.me().clone());
         unstarted.start(actor, handlers);
         Ok(handle)
+    }
+
+    /// Spawns an actor on the calling thread, which must be the worker thread with this number.
+    ///
+    /// # Errors
+    /// The name is taken or not valid, or the node has shut down.
+    #[doc(hidden)]
+    pub fn spawn_on_own_worker<A: Behavior>(
+        &self,
+        name: &str,
+        worker: usize,
+        actor: A,
+    ) -> Result<Me, SpawnError> {
+        let (unstarted, handlers) = self.prepare(name, Naming::NewOn(worker), installed::<A>())?;
+        let me = unstarted.me().clone();
+        unstarted.start(actor, handlers);
+        Ok(me)
     }
 
     pub(crate) fn spawn_behavior<A: Behavior + Send>(&self, name: &str, actor: A) -> Result<Me, SpawnError> {
@@ -261,9 +279,11 @@ impl Node {
     }
 
     fn abandon(&self, entry: &ActorEntry, rest: VecDeque<Batch>) {
-        let flush = entry.accepted.message(TypeId::of::<Flush>()).map(|installed| installed.handler);
-        let is_message =
-            |batch: &&Batch| ![EXITED, RECEIPT].contains(&batch.handler) && Some(batch.handler) != flush;
+        let internal = [TypeId::of::<Flush>(), TypeId::of::<StateVisit>()]
+            .map(|message| entry.accepted.message(message).map(|installed| installed.handler));
+        let is_message = |batch: &&Batch| {
+            ![EXITED, RECEIPT].contains(&batch.handler) && !internal.contains(&Some(batch.handler))
+        };
         let count: usize = rest.iter().filter(is_message).map(|batch| batch.messages.len()).sum();
         if count > 0 {
             entry.note_lost_work(format!("it has dropped {count} of its messages"));

@@ -17,6 +17,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsStream;
 use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::{self, ClientConfig};
 
 pub use self::with_password::PasswordAttempt;
 use self::with_password::PasswordStart;
@@ -468,6 +469,17 @@ pub async fn authority_of(address: SocketAddr, fingerprint: &Fingerprint) -> Res
     let stream = shake_hands(address, tls::JOIN, Some(fingerprint)).await?;
     let authority = stream.get_ref().1.peer_certificates().and_then(<[_]>::last);
     authority.map(|authority| authority.to_vec()).ok_or_else(|| connection(address, "sent no certificate"))
+}
+
+/// Returns the configuration of an HTTPS client that accepts only nodes whose authority has this fingerprint. After a
+/// handshake, the last certificate of the server is that authority.
+///
+/// A node proves the predecessors of its authority only to [`authority_of`], so call that after a failed handshake.
+///
+/// # Errors
+/// The cryptographic provider does not support TLS 1.3.
+pub fn pinned_client_config(fingerprint: &Fingerprint) -> Result<ClientConfig, rustls::Error> {
+    Ok(tls::pinned_client(Some(fingerprint.to_string()))?.with_no_client_auth())
 }
 
 /// Returns the fingerprint of the key that the node at an address has, whichever authority has certified it.

@@ -184,6 +184,12 @@ pub trait Policy: Send + Sync + 'static {
         }
     }
 
+    /// Returns the response that a client gets in place of this one, for example to give all errors one format.
+    #[cfg(feature = "http")]
+    fn rewrite_response(&self, response: HttpResponse) -> HttpResponse {
+        response
+    }
+
     /// Called for each request over HTTP when its response starts, for example to log it. If the request has a
     /// large body, the call is made a moment later on another thread.
     #[cfg(feature = "http")]

@@ -7,14 +7,15 @@ use std::time::Duration;
 
 use tokio::net::TcpStream;
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use tokio_rustls::rustls::client::{Resumption, WebPkiServerVerifier};
+use tokio_rustls::rustls::client::{Resumption, WantsClientCert, WebPkiServerVerifier};
 use tokio_rustls::rustls::crypto::verify_tls13_signature;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use tokio_rustls::rustls::sign::CertifiedKey;
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{
-    self, CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme,
+    self, CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, RootCertStore, ServerConfig,
+    SignatureScheme,
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
@@ -22,7 +23,7 @@ use super::ancestry::descends_from;
 use super::certificate::{invalid, names_host, verify_issuer};
 use super::conventions::{RESERVED_DOMAIN, provider};
 use super::{CertifiedIdentity, NodeCertificate, SecurityError};
-use crate::net::PeerCertificate;
+use crate::net::{PeerCertificate, Transport};
 use crate::{Advice, Time};
 
 /// DNS name in the certificates of all nodes. Peers check it instead of the address, which can change.
@@ -76,7 +77,7 @@ impl fmt::Debug for HttpsCertificate {
 
 /// An encrypted connection, with what it proves about the peer.
 pub(crate) struct Secured {
-    pub(crate) stream: TlsStream<TcpStream>,
+    pub(crate) stream: TlsStream<Transport>,
     pub(crate) protocol: Protocol,
     /// Certificate of the peer, if it has presented one.
     pub(crate) peer: Option<PeerCertificate>,
@@ -134,7 +135,7 @@ impl Tls {
     }
 
     /// Performs the handshake of an accepted connection at this time.
-    pub(crate) async fn accept(&self, stream: TcpStream, now: Time) -> io::Result<Secured> {
+    pub(crate) async fn accept(&self, stream: Transport, now: Time) -> io::Result<Secured> {
         let stream = self.acceptor.accept(stream).await?;
         let protocol = match stream.get_ref().1.alpn_protocol() {
             Some(FRAMES) => Protocol::Frames,
@@ -166,6 +167,7 @@ impl Tls {
     /// Performs the handshake for HTTPS with another node.
     #[cfg(feature = "http")]
     pub(crate) async fn connect_https(&self, stream: TcpStream, now: Time) -> io::Result<Secured> {
+        let stream = Transport::Tcp(stream);
         let mut config = ClientConfig::clone(self.connector.config());
         config.alpn_protocols = vec![HTTP.to_vec()];
         config.resumption = Resumption::disabled();
@@ -175,7 +177,7 @@ impl Tls {
     }
 
     /// Performs the handshake with another node, whose certificate must be of the same authority and valid at this time.
-    pub(crate) async fn connect(&self, stream: TcpStream, now: Time) -> io::Result<Secured> {
+    pub(crate) async fn connect(&self, stream: Transport, now: Time) -> io::Result<Secured> {
         let stream = self.connector.connect(server_name(NODE_NAME), stream).await?;
         let peer = identify(stream.get_ref().1.peer_certificates(), now)?;
         Ok(Secured { stream: stream.into(), protocol: Protocol::Frames, peer })
@@ -184,7 +186,7 @@ impl Tls {
 
 impl PeerCertificate {
     /// Returns the certificate that the peer of a connection has presented.
-    pub(crate) fn of(stream: &TlsStream<TcpStream>) -> Option<Self> {
+    pub(crate) fn of<S>(stream: &TlsStream<S>) -> Option<Self> {
         let der = stream.get_ref().1.peer_certificates()?.first()?.clone();
         Some(Self { identity: CertifiedIdentity::of_certificate(&der)?, der })
     }
@@ -282,10 +284,7 @@ pub(super) async fn connect_to_join(
     own: Option<&NodeCertificate>,
 ) -> io::Result<TlsStream<TcpStream>> {
     let failed = |error: rustls::Error| io::Error::other(error);
-    let client =
-        ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13]).map_err(failed)?;
-    let client =
-        client.dangerous().with_custom_certificate_verifier(Arc::new(PinnedAuthority { fingerprint }));
+    let client = pinned_client(fingerprint).map_err(failed)?;
     let mut client = match own {
         Some(own) => {
             let chain = vec![own.certificate.clone(), own.authority.clone()];
@@ -299,6 +298,14 @@ pub(super) async fn connect_to_join(
         Some(_) => Ok(stream.into()),
         _ => Err(io::Error::other("the peer is no node of a cluster")),
     }
+}
+
+/// Starts the configuration of a client that verifies servers with [`PinnedAuthority`].
+pub(super) fn pinned_client(
+    fingerprint: Option<String>,
+) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, rustls::Error> {
+    let client = ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13])?;
+    Ok(client.dangerous().with_custom_certificate_verifier(Arc::new(PinnedAuthority { fingerprint })))
 }
 
 /// Accepts nodes whose authority has this fingerprint, or succeeds one that has. Without a fingerprint, accepts any authority.
@@ -374,7 +381,10 @@ mod tests {
         let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let accepted = listener.accept().await.unwrap().0;
         let client = node(now);
-        let (connected, _) = tokio::join!(client.connect(stream, now), server.accept(accepted, now));
+        let (connected, _) = tokio::join!(
+            client.connect(Transport::Tcp(stream), now),
+            server.accept(Transport::Tcp(accepted), now)
+        );
         connected.map(drop)
     }
 
@@ -421,12 +431,12 @@ mod tests {
             let client = client.clone();
             let dialing = tokio::spawn(async move {
                 let stream = TcpStream::connect(address).await.unwrap();
-                let mut stream = client.connect(stream, now).await.unwrap().stream;
+                let mut stream = client.connect(Transport::Tcp(stream), now).await.unwrap().stream;
                 // The server sends its session ticket with the first data.
                 let received = stream.read_u8().await;
                 (stream.get_ref().1.handshake_kind(), received.ok())
             });
-            let accepted = server.accept(listener.accept().await.unwrap().0, time).await;
+            let accepted = server.accept(Transport::Tcp(listener.accept().await.unwrap().0), time).await;
             let is_valid = time < now + DAY;
             assert_eq!(accepted.is_ok(), is_valid, "{:?}", accepted.err());
             if let Ok(mut accepted) = accepted {

@@ -22,6 +22,7 @@ mod mutations;
 mod pending;
 mod remote;
 mod requests;
+mod resumption;
 mod revocation;
 mod security;
 mod semantics;

@@ -17,6 +17,7 @@ fn every_test_in_semantics_exists() {
         ("mutations", include_str!("mutations.rs")),
         ("remote", include_str!("remote.rs")),
         ("requests", include_str!("requests.rs")),
+        ("resumption", include_str!("resumption.rs")),
         ("shell", include_str!("shell.rs")),
         ("streams", include_str!("streams.rs")),
         ("supervise", include_str!("supervise.rs")),
