@@ -29,6 +29,8 @@ pub enum ConditionKind {
     Unreachable,
     /// An operator has started the maintenance of the host, which has ended its agent. The host returns with a new agent.
     Maintenance,
+    /// Some GPUs are out of service. The other GPUs and the rest of the host still run tasks.
+    Degraded,
 }
 
 impl std::fmt::Display for ConditionKind {
@@ -39,7 +41,8 @@ impl std::fmt::Display for ConditionKind {
 
 impl ConditionKind {
     /// All kinds, the most serious one last.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
+        Self::Degraded,
         Self::Overdue,
         Self::Quarantined,
         Self::Unhealthy,
@@ -52,7 +55,7 @@ impl ConditionKind {
 
     /// Reports whether the agent detects this condition itself. The masters decide about the others.
     pub fn is_reported_by_agent(self) -> bool {
-        matches!(self, Self::Unhealthy | Self::Overdue)
+        matches!(self, Self::Unhealthy | Self::Overdue | Self::Degraded)
     }
 
     /// Reports whether a host with this condition accepts no tasks at all.
@@ -65,7 +68,7 @@ impl ConditionKind {
             | Self::Disconnected
             | Self::Unreachable
             | Self::Maintenance => true,
-            Self::Overdue => false,
+            Self::Overdue | Self::Degraded => false,
         }
     }
 }

@@ -26,6 +26,8 @@ pub const MAX_SEGMENTS: usize = 16;
 /// The user and group of the ingress's HAProxy on an agent with root. Like root, it may reach all containers.
 /// Distributions assign this ID to no account, whereas tasks may run as `nobody`, and could then read its keys.
 pub const PROXY_USER: u32 = 65_533;
+/// Maximum number of threads of that HAProxy. Agents give it the weight of one CPU for each.
+pub const MAX_PROXY_THREADS: usize = 8;
 
 /// The UDP port of VXLAN. It is not the standard port, so that the rules leave the networks of other programs alone.
 pub const VXLAN_PORT: u16 = 4799;

@@ -70,6 +70,13 @@ impl GpuModel {
         words.filter(|word| !word.is_empty()).map(str::to_ascii_lowercase).collect()
     }
 
+    /// Reports whether the devices are MIG instances, each of which is only a slice of a GPU.
+    pub fn is_slice(&self) -> bool {
+        self.name
+            .split(|letter: char| !letter.is_ascii_alphanumeric())
+            .any(|word| word.eq_ignore_ascii_case("mig"))
+    }
+
     /// Returns a type by which a job can request the model, such as `a100` or `1g.10gb`.
     pub fn short_name(&self) -> String {
         let words = self.words();

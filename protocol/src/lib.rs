@@ -32,6 +32,7 @@
 
 #![warn(missing_docs)]
 
+pub mod actor_store;
 pub mod agent;
 pub mod attribute;
 mod carried;

@@ -10,6 +10,10 @@ use crate::{AgentId, Amounts, OfferId, Reason, Role, Source, TaskState, TaskStat
 
 /// The start of an ID that names an agent and a role in place of an offer.
 const DIRECT_PREFIX: &str = "direct:";
+/// The start of such an ID for a launch that counts on lent guarantees.
+const LOAN_PREFIX: &str = "loan:";
+/// The resources whose unused guarantees the built-in scheduler lends to scavengers.
+pub const LENT_RESOURCES: [&str; 4] = ["cpus", "mem", "disk", "gpus"];
 
 /// The source of the resources of a direct launch.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,18 +22,28 @@ pub struct DirectOffer {
     pub agent_id: AgentId,
     /// The role to which they are allocated.
     pub role: Role,
+    /// Whether the launch may take free [`LENT_RESOURCES`] that guarantees need, because the framework can get these back
+    /// from its scavengers. Only for the built-in scheduler.
+    pub is_loan: bool,
 }
 
 impl DirectOffer {
-    /// Returns the ID for an ACCEPT: `direct:AGENT/ROLE`.
+    /// Returns a source that leaves all guarantees free.
+    pub fn new(agent_id: AgentId, role: Role) -> Self {
+        Self { agent_id, role, is_loan: false }
+    }
+
+    /// Returns the ID for an ACCEPT: `direct:AGENT/ROLE`, or `loan:AGENT/ROLE`.
     pub fn id(&self) -> OfferId {
-        format!("{DIRECT_PREFIX}{}/{}", self.agent_id, self.role).into()
+        let prefix = if self.is_loan { LOAN_PREFIX } else { DIRECT_PREFIX };
+        format!("{prefix}{}/{}", self.agent_id, self.role).into()
     }
 
     /// Reads an ID, unless it is that of an ordinary offer.
     pub fn from_id(id: &OfferId) -> Option<Self> {
-        let (agent_id, role) = id.as_str().strip_prefix(DIRECT_PREFIX)?.split_once('/')?;
-        Some(Self { agent_id: agent_id.into(), role: role.into() })
+        let of_loan = id.as_str().strip_prefix(LOAN_PREFIX);
+        let (agent_id, role) = of_loan.or(id.as_str().strip_prefix(DIRECT_PREFIX))?.split_once('/')?;
+        Some(Self { agent_id: agent_id.into(), role: role.into(), is_loan: of_loan.is_some() })
     }
 }
 

@@ -31,8 +31,14 @@ pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// | 13 | `LaunchPlan::primary_group` |
 /// | 14 | `JobRecord::is_first_start` |
 /// | 15 | `JobRow::awaits_outage` |
-/// | 16 | `ClusterUpdate::down_machines`, `HostRecord::ip`, `ConditionKind::Maintenance` |
-pub const PROTOCOL: u32 = 16;
+/// | 16 | `ClusterUpdate::down_machines`, `ConditionKind::Maintenance` |
+/// | 17 | pools of workers, and `time_limit` in a pool |
+/// | 18 | `ConditionKind::Degraded`, `AgentEvent::RestoreGpus`, `LaunchPlan::image_edits`, the record of the health of GPUs |
+/// | 19 | `Execution::spares_descendants` |
+/// | 20 | `CpusetState::is_ingress` |
+/// | 21 | the messages and records of actor services |
+/// | 22 | `InspectionTarget::Hashes` |
+pub const PROTOCOL: u32 = 22;
 
 /// The protocol version of the oldest release that can be in one cluster with this program.
 pub const OLDEST_PROTOCOL: u32 = 1;

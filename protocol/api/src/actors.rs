@@ -16,9 +16,21 @@ use crate::job_file::JobId;
 pub const LIST: &str = "/meseta/v1/jobs/actors";
 /// `POST` of an [`ActorReport`] returns [`ActorSearches`].
 pub const REPORT: &str = "/meseta/v1/jobs/actors/report";
+/// `POST` of a request of [`protocol::actor_store`] in MessagePack, with a [`JobQuery`](crate::jobs::JobQuery) for the service.
+pub const STORE: &str = "/meseta/v1/jobs/actors/store";
 
+/// The name of the port on which the tasks of an actor service receive calls. Such tasks get a token for their service.
+pub const SERVICE_PORT_NAME: &str = "meseta-actors";
+/// Maximum number of tasks of an actor service. Each task probes all others.
+pub const MAX_SERVICE_TASKS: u32 = 64;
+/// The exit status of a task of an actor service whose version must not run. Source: `EX_CONFIG` of sysexits.h.
+pub const UNSUITABLE_STATUS: i32 = 78;
+/// The exit status of a task that can move the state as soon as its service has stopped. Source: `EX_TEMPFAIL` of sysexits.h.
+pub const AWAITS_STOP_STATUS: i32 = 75;
 /// The name of the port on which the tasks of a pool receive messages.
 pub const PORT_NAME: &str = "actors";
+/// The name of that port in a pool of workers, whose client chooses the tasks to release.
+pub const WORKER_PORT_NAME: &str = "meseta-workers";
 /// Maximum number of entries in each list of a report.
 pub const MAX_LISTED: usize = 100;
 /// Maximum number of simultaneous searches in one job. Another search displaces the oldest.
@@ -27,6 +39,8 @@ pub const MAX_SEARCHES: usize = 4;
 pub const MAX_TEXT_BYTES: usize = 256;
 /// Time after which a running handler counts as slow.
 pub const SLOW_HANDLER: Duration = Duration::from_secs(15);
+/// The name of the handler that stands for a call of a Python worker. Such a call may take hours, so it is never slow.
+pub const WORKER_CALL: &str = "a call";
 
 /// Selects actors of a job.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, IntoParams)]
@@ -51,6 +65,33 @@ pub struct ActorView {
     pub types: Vec<ActorTypeTotals>,
     /// The selected actors. Absent until the program has answered a new search; repeat the request then.
     pub list: Option<ActorList>,
+    /// The shards and the store, if the job is an actor service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<ActorServiceReport>,
+}
+
+/// The shards and the store of an actor service.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ActorServiceReport {
+    /// Up to 100 tasks with their parts of the service.
+    pub tasks: Vec<TaskShards>,
+    /// Size of the store, in bytes. It includes the other services of the team, or of the database.
+    pub used_bytes: u64,
+    /// Size from which calls cannot let the state grow, in bytes. Absent if the state is in PostgreSQL.
+    pub quota_bytes: Option<u64>,
+    /// Up to 100 sentences about a store that fails, and about stored messages that cannot be handled.
+    pub problems: Vec<String>,
+}
+
+/// The part of an actor service that one task runs.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct TaskShards {
+    /// The task that runs these shards.
+    pub task: ActorTask,
+    /// Number of shards that are assigned to the task.
+    pub shards: u32,
+    /// Number of actors in the task's memory. Absent if the task does not respond.
+    pub active_actors: Option<u64>,
 }
 
 /// The most notable actors of a selection.
@@ -139,6 +180,8 @@ pub struct ActorCensus {
     pub found: BTreeMap<String, ActorList>,
     /// Up to 100 broken connections.
     pub unreachable: Vec<UnreachableTask>,
+    /// The shards and the store, if the job is an actor service.
+    pub service: Option<ActorServiceReport>,
 }
 
 /// Replaces the previous report about the actors of a job.
@@ -169,7 +212,7 @@ pub struct ActorSummary {
 impl HandlerReport {
     /// Reports whether the handler has been running for [`SLOW_HANDLER`].
     pub fn is_slow(&self) -> bool {
-        Duration::from_millis(self.running_ms) >= SLOW_HANDLER
+        Duration::from_millis(self.running_ms) >= SLOW_HANDLER && self.name != WORKER_CALL
     }
 
     /// Returns the time since the start, such as `40ms`, `17s` or `3m05s`.
@@ -240,6 +283,10 @@ impl ActorCensus {
         for UnreachableTask { from, to, job } in &mut self.unreachable {
             strings.extend(job);
             strings.extend(from.iter_mut().chain([to]).map(|task| &mut task.host));
+        }
+        if let Some(service) = &mut self.service {
+            strings.extend(&mut service.problems);
+            strings.extend(service.tasks.iter_mut().map(|shards| &mut shards.task.host));
         }
         strings
     }

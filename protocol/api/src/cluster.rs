@@ -51,7 +51,8 @@ pub struct ClusterUpdate {
     /// The weights, quotas and priorities of all roles; null if they have not changed.
     #[schema(value_type = Option<Object>)]
     pub roles: Option<RolePolicy>,
-    /// The resources that other frameworks use in each role that has a quota.
+    /// The resources that other frameworks use in each role that has a quota. A role with a guarantee has an entry, which may
+    /// be empty, as long as another framework is subscribed to that role or to one below it.
     #[schema(value_type = Object)]
     pub used_by_others: BTreeMap<Role, Resources>,
     /// Whether any other framework is connected.

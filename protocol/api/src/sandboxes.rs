@@ -13,6 +13,8 @@ pub const READ: &str = "/meseta/v1/sandbox/read";
 pub const BROWSE: &str = "/meseta/v1/sandbox/browse";
 /// `GET` with a [`SandboxQuery`] returns a whole file.
 pub const DOWNLOAD: &str = "/meseta/v1/sandbox/download";
+/// `POST` with a [`SandboxQuery`] and a [`HashRequest`] returns [`PartHashes`].
+pub const HASHES: &str = "/meseta/v1/sandbox/hashes";
 /// `GET` with an [`AgentQuery`] returns a list of [`ExecutorUsage`].
 pub const USAGE: &str = "/meseta/v1/agents/usage";
 /// `POST` with an [`AgentQuery`] relays a call of Mesos's agent API on a container.
@@ -65,6 +67,33 @@ pub struct FileEntry {
     pub mtime: i64,
     /// Type and permissions, as `ls` shows them.
     pub mode: String,
+    /// The target of a symbolic link. If that is in the sandbox, the size, the time and the mode are those of the target.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub link: Option<String>,
+}
+
+/// The parts of files whose hashes a client needs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HashRequest {
+    /// At most 500 parts.
+    pub parts: Vec<FilePart>,
+}
+
+/// A part of a file, which has 4 MiB unless the file ends earlier.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FilePart {
+    /// Path of the file, relative to the path in the query.
+    pub path: String,
+    /// Counts the parts of the file from 0.
+    pub index: u32,
+}
+
+/// The hashes of the requested parts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PartHashes {
+    /// The SHA-256 hashes in hexadecimal, in the order of the request. The list ends early if the agent has read 64 MiB,
+    /// or cannot read a part. An agent that is too old causes the error `unknown_endpoint`.
+    pub hashes: Vec<String>,
 }
 
 /// The resource usage of an executor's container, in the format of the Mesos `/monitor/statistics` endpoint.

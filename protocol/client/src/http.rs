@@ -13,10 +13,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ureq::http::{StatusCode, header};
 use ureq::typestate::WithBody;
+use ureq::unversioned::transport::{Connector, TcpConnector};
 use ureq::{Body, Error, RequestBuilder, Timeout};
 
 use crate::listeners::TrustedListeners;
 use crate::login::{Login, Server};
+use crate::pinning::PinningConnector;
 use crate::{ClientError, ConnectionError};
 
 /// Time to look up a server's name and to connect to it.
@@ -208,34 +210,54 @@ impl ServerConnection {
     /// Prepares connections to the server at `host:port`. They use TLS if the login has a token or a
     /// certificate. Only masters receive the token: an agent could use it everywhere.
     pub(crate) fn new(address: &str, server: Server, login: &Login) -> Result<Self, ConnectionError> {
-        let authorization = login.authorization(address).filter(|_| server == Server::Master);
         let Some(trust) = login.trust_for(address)? else {
-            let authorization = authorization.filter(|_| login.job_token().is_some());
+            let sends_token = server == Server::Master && login.job_token().is_some();
+            let authorization = login.authorization(address).filter(|_| sends_token);
             return Ok(Self { authorization, ..Self::without_login(address) });
         };
-        let connection = Self::encrypted(address, server.name_in_certificates(), trust.tls);
-        lock(&connection.pool).authority = Some(trust.authority);
-        Ok(Self { authorization, login: login.clone(), ..connection })
+        let pool = ConnectionPool { agent: tls_agent(address, trust.tls), authority: Some(trust.authority) };
+        Ok(Self::logged_in(address, server, login, pool))
+    }
+
+    /// Like [`Self::new`] for a master, but leaves the verification of the authority to the first request. Only
+    /// [`Self::open`] and [`Self::exchange`] explain why that fails.
+    pub(crate) fn to_master(address: &str, login: &Login) -> Result<Self, ConnectionError> {
+        let Some(fingerprint) = login.unseen_authority() else {
+            return Self::new(address, Server::Master, login);
+        };
+        let pinning = PinningConnector { fingerprint: fingerprint.clone(), login: login.clone() };
+        let agent = options()
+            .agent_with_connector_for_address(().chain(TcpConnector::default()).chain(pinning), address);
+        let pool = ConnectionPool { agent, authority: Some(fingerprint) };
+        Ok(Self::logged_in(address, Server::Master, login, pool))
     }
 
     /// Prepares connections without a token to the server at `host:port`, whose certificate must have a name.
     pub(crate) fn encrypted(address: &str, name: &str, tls: ureq::tls::TlsConfig) -> Self {
-        Self {
-            pool: Arc::new(Mutex::new(ConnectionPool { agent: tls_agent(address, tls), authority: None })),
-            login: Login::default(),
-            origin: format!("https://{name}"),
-            address: address.to_owned(),
-            authorization: None,
-        }
+        let pool = ConnectionPool { agent: tls_agent(address, tls), authority: None };
+        Self::anonymous(address, format!("https://{name}"), pool)
     }
 
     /// Prepares unencrypted connections to the server at `host:port`. On this host, a trusted user must own it.
     pub(crate) fn without_login(address: &str) -> Self {
-        let agent = options().agent_with_resolver(TrustedListeners);
+        let pool = ConnectionPool { agent: options().agent_with_resolver(TrustedListeners), authority: None };
+        Self::anonymous(address, format!("http://{address}"), pool)
+    }
+
+    /// Uses the encrypted connections of a login.
+    fn logged_in(address: &str, server: Server, login: &Login, pool: ConnectionPool) -> Self {
         Self {
-            pool: Arc::new(Mutex::new(ConnectionPool { agent, authority: None })),
+            login: login.clone(),
+            authorization: login.authorization(address).filter(|_| server == Server::Master),
+            ..Self::anonymous(address, format!("https://{}", server.name_in_certificates()), pool)
+        }
+    }
+
+    fn anonymous(address: &str, origin: String, pool: ConnectionPool) -> Self {
+        Self {
+            pool: Arc::new(Mutex::new(pool)),
             login: Login::default(),
-            origin: format!("http://{address}"),
+            origin,
             address: address.to_owned(),
             authorization: None,
         }
@@ -257,7 +279,8 @@ impl ServerConnection {
         let mut response = self.open_once(request);
         // A handshake has failed. Requests are idempotent, so it does no harm if an open connection was damaged instead.
         if matches!(&response, Err(Error::Io(error)) if error.kind() == ErrorKind::InvalidData)
-            && let Some(next) = trusted.and_then(|failed| self.login.successor_at(&self.address, &failed))
+            && let Some(failed) = trusted
+            && let Some(next) = self.login.trust_after_failure(&self.address, &failed)?
         {
             *lock(&self.pool) =
                 ConnectionPool { agent: tls_agent(&self.address, next.tls), authority: Some(next.authority) };

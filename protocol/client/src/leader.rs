@@ -22,7 +22,7 @@ use crate::contexts::job::EnclosingJob;
 use crate::http::ServerConnection;
 use crate::listeners;
 use crate::login::{ExportedTrust, Login, Server};
-use crate::recent::RecentConnection;
+use crate::recent::{REUSE_INTERVAL, RecentConnection, STEADY_REUSE_INTERVAL};
 use crate::{ClientError, Cluster, ClusterStatus, ConfiguredCluster, ConnectionError, Request, Response};
 
 /// Time for a master to report its status, which it does without asking others.
@@ -43,6 +43,8 @@ pub struct Client {
     clock: Clock,
     /// Time for which a request is repeated while no master serves it.
     leader_timeout: Duration,
+    /// Time after a response in which its connection is used again.
+    reuse_interval: Duration,
     /// Present if the client fails fast. Receives the reason of a delay.
     on_delay: Option<fn(&str)>,
     /// The team of the jobs whose names have none.
@@ -92,6 +94,7 @@ impl Client {
             shared: Arc::new(shared),
             clock: Clock::real(),
             leader_timeout: Duration::ZERO,
+            reuse_interval: REUSE_INTERVAL,
             on_delay: None,
             team: None,
             configured: || None,
@@ -107,6 +110,11 @@ impl Client {
     /// leads, the request waits as usual, and `on_delay` receives a sentence about the reason.
     pub fn failing_fast(self, on_delay: fn(&str)) -> Self {
         Self { on_delay: Some(on_delay), ..self }
+    }
+
+    /// Lets a client that polls the masters every second keep its connections open.
+    pub fn polling(self) -> Self {
+        Self { reuse_interval: STEADY_REUSE_INTERVAL, ..self }
     }
 
     /// Selects the team of the jobs whose names have none, and lists only the jobs of this team.
@@ -328,11 +336,11 @@ impl Client {
         let login = self.login().kind();
         let connection = match self.shared.recent.take(address, login, self.clock.now()) {
             Some(recent) => recent,
-            None => ServerConnection::new(address, Server::Master, self.login())?,
+            None => ServerConnection::to_master(address, self.login())?,
         };
         let response = connection.exchange(request)?;
         if response.status.is_success() && will_continue(&response) {
-            self.shared.recent.store(connection, login, self.clock.now());
+            self.shared.recent.store(connection, login, self.clock.now() + self.reuse_interval);
         }
         Ok(response)
     }

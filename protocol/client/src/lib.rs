@@ -7,7 +7,7 @@
 //! |---|---|
 //! | [`contexts`] | which cluster a command means, and the clusters that a user has stored |
 //! | `leader`, `status` | the search for the leading master, and requests of any kind |
-//! | `calls`, `jobs`, `mesos` | one method for each call of Meseta's and of Mesos's API |
+//! | `calls`, `jobs`, `actor_store`, `mesos` | one method for each call of Meseta's and of Mesos's API |
 //! | [`membership`] | adding, replacing and removing masters |
 //! | `agents`, `containers`, [`session`] | calls to agents: images, and sessions in containers |
 //! | `sandbox`, `mesos_output` | files and output of tasks |
@@ -33,6 +33,7 @@
 
 #![warn(missing_docs)]
 
+mod actor_store;
 mod agents;
 mod applications;
 mod calls;
@@ -52,6 +53,7 @@ mod login;
 pub mod membership;
 mod mesos;
 mod mesos_output;
+mod pinning;
 mod probe;
 mod provider_login;
 mod recent;

@@ -73,6 +73,18 @@ pub(crate) struct ClusterTrust {
     local: Option<LocalLogin>,
 }
 
+impl ClusterTrust {
+    /// Returns the settings of a client without a certificate, for a verified authority in DER format.
+    fn of_authority(authority: Vec<u8>) -> Self {
+        Self {
+            authority: Fingerprint::of_certificate(&authority),
+            tls: tls_config(&authority, None),
+            authority_der: authority,
+            local: None,
+        }
+    }
+}
+
 /// The certificates with which another TLS client can connect as this client does.
 pub struct ExportedTrust {
     /// The verified authority of the cluster, in DER format.
@@ -237,9 +249,37 @@ impl Login {
         Ok(Some(self.advance(fingerprint, pinned_trust(address, fingerprint)?)))
     }
 
+    /// Returns the authority that the token names, if no server has presented it yet.
+    pub(crate) fn unseen_authority(&self) -> Option<Fingerprint> {
+        let fingerprint = self.token()?.fingerprint()?;
+        lock(&self.trust).is_none().then(|| fingerprint.clone())
+    }
+
+    /// Stores an authority in DER format, which a handshake has verified against a fingerprint.
+    pub(crate) fn accept_authority(&self, pinned: &Fingerprint, authority: Vec<u8>) {
+        // The token of the enclosing job may have replaced the one that was pinned.
+        if self.unseen_authority().as_ref() == Some(pinned) {
+            self.advance(pinned, ClusterTrust::of_authority(authority));
+        }
+    }
+
     /// Returns new settings if a handshake with a server has failed because its authority has replaced `failed`.
-    pub(crate) fn successor_at(&self, address: &str, failed: &Fingerprint) -> Option<ClusterTrust> {
-        let known = lock(&self.trust).clone()?;
+    ///
+    /// # Errors
+    /// No server has presented the authority of the token yet, and [`Self::trust_for`] fails.
+    pub(crate) fn trust_after_failure(
+        &self,
+        address: &str,
+        failed: &Fingerprint,
+    ) -> Result<Option<ClusterTrust>, ConnectionError> {
+        let known = lock(&self.trust).clone();
+        match known {
+            Some(known) => Ok(self.successor_at(address, failed, known)),
+            None => self.trust_for(address),
+        }
+    }
+
+    fn successor_at(&self, address: &str, failed: &Fingerprint, known: ClusterTrust) -> Option<ClusterTrust> {
         if known.authority != *failed {
             return Some(known);
         }
@@ -278,12 +318,7 @@ pub(crate) fn pinned_trust(
     TcpStream::connect_timeout(&resolved, CONNECT_TIMEOUT).map_err(disconnected)?;
     let authority =
         block_on(authority_of(resolved, fingerprint)).map_err(disconnected)?.map_err(disconnected)?;
-    Ok(ClusterTrust {
-        authority: Fingerprint::of_certificate(&authority),
-        tls: tls_config(&authority, None),
-        authority_der: authority,
-        local: None,
-    })
+    Ok(ClusterTrust::of_authority(authority))
 }
 
 fn disconnected(problem: impl std::fmt::Display) -> ConnectionError {

@@ -16,32 +16,43 @@ use crate::login::LoginKind;
 /// because a new connection detects a failed host much sooner than an old one.
 pub(crate) const REUSE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The connection to the master that has responded last.
+/// The same for a process that polls the masters for as long as it runs, and whose requests have short timeouts.
+pub(crate) const STEADY_REUSE_INTERVAL: Duration = Duration::from_secs(3);
+/// Maximum number of idle connections. Only a client with concurrent requests has more than one.
+const MAX_IDLE: usize = 4;
+
+/// The connections on which masters have responded last.
 #[derive(Debug, Default)]
-pub(crate) struct RecentConnection(Mutex<Option<IdleConnection>>);
+pub(crate) struct RecentConnection(Mutex<Vec<IdleConnection>>);
 
 #[derive(Debug)]
 struct IdleConnection {
     connection: ServerConnection,
     /// The login with which the connection was opened.
     login: LoginKind,
-    since: Time,
+    expires: Time,
 }
 
 impl RecentConnection {
-    /// Removes the connection. Returns it if it is recent, and has this address and this login.
+    /// Removes and returns a recent connection that has this address and this login.
     pub(crate) fn take(&self, address: &str, login: LoginKind, now: Time) -> Option<ServerConnection> {
-        let idle = lock(&self.0).take_if(|idle| idle.connection.address == address)?;
-        (idle.login == login && now.since(idle.since) < REUSE_INTERVAL).then_some(idle.connection)
+        let mut all = lock(&self.0);
+        all.retain(|idle| idle.login == login && now < idle.expires);
+        let position = all.iter().rposition(|idle| idle.connection.address == address)?;
+        Some(all.remove(position).connection)
     }
 
-    /// Closes the connection, so that a client that waits occupies none of the master's.
+    /// Closes the connections, so that a client that waits occupies none of the master's.
     pub(crate) fn close(&self) {
-        *lock(&self.0) = None;
+        lock(&self.0).clear();
     }
 
-    pub(crate) fn store(&self, connection: ServerConnection, login: LoginKind, now: Time) {
-        *lock(&self.0) = Some(IdleConnection { connection, login, since: now });
+    pub(crate) fn store(&self, connection: ServerConnection, login: LoginKind, expires: Time) {
+        let mut all = lock(&self.0);
+        if all.len() == MAX_IDLE {
+            all.remove(0);
+        }
+        all.push(IdleConnection { connection, login, expires });
     }
 }
 
@@ -59,7 +70,11 @@ mod tests {
             ("m:1", LoginKind::Configured, REUSE_INTERVAL, false),
         ] {
             let recent = RecentConnection::default();
-            recent.store(ServerConnection::without_login("m:1"), LoginKind::Configured, start);
+            recent.store(
+                ServerConnection::without_login("m:1"),
+                LoginKind::Configured,
+                start + REUSE_INTERVAL,
+            );
             assert_eq!(
                 recent.take(address, login, start + delay).is_some(),
                 is_reused,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::time::Duration;
 
-use api::sandboxes::{self, FileEntry, SandboxQuery};
+use api::sandboxes::{self, FileEntry, HashRequest, PartHashes, SandboxQuery};
 use api::tasks::FoundTask;
 use api::tickets::{TicketRequest, TicketScope};
 use api::{ApiError, ErrorCode};
@@ -76,13 +76,18 @@ impl TaskSandbox {
 
     /// Returns a request to an endpoint of the master for a path in the sandbox.
     fn request(&self, endpoint: &str, path: &str) -> Request {
+        self.address(Request::get(endpoint), path)
+    }
+
+    /// Directs a request at a path in the sandbox.
+    fn address(&self, request: Request, path: &str) -> Request {
         let query = SandboxQuery {
             framework_id: self.framework_id.clone(),
             task_id: self.task_id.clone(),
             agent_id: Some(self.agent_id.clone()),
             path: (!path.is_empty()).then(|| path.to_owned()),
         };
-        Request::get(endpoint).with_query(&query).with_timeout(MASTER_TIMEOUT)
+        request.with_query(&query).with_timeout(MASTER_TIMEOUT)
     }
 }
 
@@ -142,6 +147,20 @@ impl SandboxClient {
     /// [`ClientError::is_not_found`] if the directory does not exist.
     pub fn browse(&mut self, sandbox: &TaskSandbox, path: &str) -> Result<Vec<FileEntry>, ClientError> {
         self.open_at_master(sandbox, path, &sandbox.request(sandboxes::BROWSE, path))?.read()?.json()
+    }
+
+    /// Lets the agent compute the hashes of some parts of files. It may answer for only the first ones.
+    ///
+    /// # Errors
+    /// [`ClientError::is_not_found`] if the sandbox does not exist. [`ErrorCode::UnknownEndpoint`] if the master or the
+    /// agent is too old.
+    pub fn hashes(
+        &mut self,
+        sandbox: &TaskSandbox,
+        request: &HashRequest,
+    ) -> Result<PartHashes, ClientError> {
+        let page = sandbox.address(Request::post(sandboxes::HASHES, request), "");
+        self.open_at_master(sandbox, "", &page)?.read()?.json()
     }
 
     /// Opens a file of about `size` bytes. The reader fails if the transfer is incomplete.

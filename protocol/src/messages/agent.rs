@@ -283,4 +283,7 @@ pub enum AgentEvent {
         /// The message for the task's executor.
         order: Box<crate::task_files::FilesOrder>,
     },
+    /// Returns the GPUs to service that have reported errors, as far as they respond. Only an agent that has reported the
+    /// condition `degraded` gets it.
+    RestoreGpus,
 }

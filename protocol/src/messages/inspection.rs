@@ -54,6 +54,33 @@ pub enum InspectionTarget {
         /// Selects the output.
         request: OutputRequest,
     },
+    /// The hashes of some parts of files, as JSON. The list ends before the first part that the agent has not read.
+    Hashes {
+        /// Location of the task's directory.
+        location: SandboxLocation,
+        /// The parts, with paths that start at that directory.
+        parts: Vec<HashedPart>,
+    },
+}
+
+/// A part of a file, which has [`HashedPart::BYTES`] unless the file ends earlier.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HashedPart {
+    /// Path of the file.
+    pub path: String,
+    /// Counts the parts of the file from 0.
+    pub index: u32,
+}
+
+impl HashedPart {
+    /// Size of a part, in bytes. The sandboxes of uploaded projects have lists of hashes that depend on it.
+    pub const BYTES: usize = 4 << 20;
+    /// Maximum number of parts in one inspection.
+    pub const MAX_COUNT: usize = 500;
+    /// Number of bytes after which an agent reads no further part, so that a slow disk still answers in time.
+    pub const MAX_TOTAL_BYTES: u64 = 64 << 20;
+    /// The first protocol version whose agents compute hashes.
+    pub const PROTOCOL: u32 = 22;
 }
 
 /// A path in the sandbox of an executor, which may have terminated.

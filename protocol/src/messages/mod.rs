@@ -17,7 +17,9 @@ mod scheduler;
 
 pub use agent::{AgentCall, AgentEvent, AgentOperation, OperationOutcome, OperationResult};
 pub use executor::{ExecutorCall, ExecutorCallKind, ExecutorEvent};
-pub use inspection::{Inspection, InspectionResult, InspectionTarget, SandboxLocation, inspector_name};
+pub use inspection::{
+    HashedPart, Inspection, InspectionResult, InspectionTarget, SandboxLocation, inspector_name,
+};
 pub use scheduler::{Call, Event, MasterInfo, ReconcileOperation, ReconcileTask, Request, SchedulerCall};
 
 /// The name of the actors that announce the leading master. There is one beside each master.

@@ -89,6 +89,11 @@ impl ContainerNeeds {
         } == Self::default()
     }
 
+    /// Reports whether the container is a copy of the ingress, which alone may listen on any port.
+    pub fn is_ingress(&self) -> bool {
+        self.uses_any_port
+    }
+
     /// Returns the needs of a container in a pod, without those that the pod itself fulfills.
     pub fn of_member(&self) -> Box<Self> {
         Box::new(Self { membership: ServiceMembership::default(), ..self.clone() })
@@ -118,4 +123,7 @@ pub struct Execution {
     /// Present if the executor [reports](crate::serving) whether the container should get traffic. Lists the HTTP
     /// statuses of the check that mean ready; without any, 200 to 399 do.
     pub serving_statuses: Option<Vec<u32>>,
+    /// Whether the stop signal goes only to the command's first process, so that its descendants can finish their work.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    pub spares_descendants: HintSince<19, bool>,
 }

@@ -73,6 +73,7 @@ impl<'a> TaskRights<'a> {
             warning: _,
             readiness: _,
             serving_statuses: _,
+            spares_descendants: _,
         } = execution;
         let ContainerNeeds {
             options,

@@ -27,8 +27,8 @@ pub struct ReadFile {
 /// An open regular file.
 #[derive(Debug)]
 pub(super) struct Opened {
-    file: File,
-    size: u64,
+    pub(super) file: File,
+    pub(super) size: u64,
 }
 
 /// Opens a regular file. `doing` describes the operation in the error for a directory.
@@ -74,7 +74,7 @@ pub(super) fn read_failure(found: &ResolvedPath, error: &std::io::Error) -> File
 }
 
 /// Reads up to `length` bytes; fewer at the end of the file.
-fn read_at(file: &File, offset: u64, length: usize) -> std::io::Result<Bytes> {
+pub(super) fn read_at(file: &File, offset: u64, length: usize) -> std::io::Result<Bytes> {
     let mut data = vec![0; length];
     let mut have = 0;
     while have < length {

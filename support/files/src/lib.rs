@@ -26,6 +26,7 @@
 
 mod content;
 mod error;
+mod hashes;
 mod http;
 pub mod limits;
 mod list;
@@ -44,9 +45,11 @@ use tokio::time::timeout;
 
 pub use content::{Download, ReadFile};
 pub use error::{AttachError, FilesError};
+pub use hashes::PartHash;
 pub use http::{Endpoint, ReadQuery, install};
 pub use list::FileInfo;
 
+use hashes::HashCache;
 use libactor::sync::{read, write};
 use libactor::turns::Turns;
 use limits::{DOWNLOADS, THREADS, TIMEOUT};
@@ -59,6 +62,7 @@ pub struct Files {
     redirect: Option<Redirect>,
     rights: Option<Arc<dyn ReadRights>>,
     threads: Turns<Option<Arc<str>>>,
+    hashes: Arc<HashCache>,
     /// The party in whose turn files are read.
     party: Option<Arc<str>>,
 }
@@ -106,11 +110,12 @@ impl Files {
             redirect: None,
             rights: None,
             threads: Turns::new(THREADS, THREADS),
+            hashes: Arc::default(),
             party: None,
         }
     }
 
-    /// Creates an empty set with the settings and the threads of this one.
+    /// Creates an empty set with the settings, the threads and the cached hashes of this one.
     #[must_use]
     pub fn without_attachments(&self) -> Self {
         Self { shared: Self::hiding(self.shared.hidden_names).shared, ..self.clone() }
@@ -208,6 +213,15 @@ impl Files {
     ) -> Result<ReadFile, FilesError> {
         let found = self.find(path)?;
         self.access(found, move |found| content::read(found, Resolver::Kernel, offset, length)).await
+    }
+
+    /// Returns the hash of the [part](protocol::messages::HashedPart) of a file with this index.
+    ///
+    /// # Errors
+    /// The path does not exist, is not accessible, or is not a regular file.
+    pub async fn hash_part(&self, path: &str, index: u32) -> Result<PartHash, FilesError> {
+        let hashes = self.hashes.clone();
+        self.access(self.find(path)?, move |found| hashes.hash_part(found, index)).await
     }
 
     /// Opens a file for sending.

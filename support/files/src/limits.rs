@@ -12,7 +12,7 @@ pub const READ_BYTES: usize = 64 << 10;
 /// Maximum number of listed directory entries. Larger directories are an error, so that no list is silently
 /// incomplete.
 pub const LISTED_ENTRIES: usize = 20_000;
-/// Maximum total length of the paths in one list, in bytes: names may be short while the path of their
+/// Maximum total length of the paths and link targets in one list, in bytes: names may be short while the path of their
 /// directory is long.
 pub const LISTED_BYTES: usize = 16 << 20;
 /// Maximum number of symbolic links that are followed in one list; further ones are shown as links. Each may
@@ -30,3 +30,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(30);
 pub const DOWNLOADS: usize = 256;
 /// Size of a download's chunk, in bytes.
 pub const CHUNK_BYTES: usize = 64 << 10;
+/// Maximum number of cached hashes. They take about 4 MB, and cover between 2 and 128 GiB of files.
+pub const CACHED_HASHES: usize = 32_768;
+/// Minimum size of a part whose hash is cached, in bytes. For smaller ones, the request costs about as much as the hash.
+pub const MIN_CACHED_BYTES: u64 = 64 << 10;

@@ -32,6 +32,8 @@ pub struct FileInfo {
     pub uid: String,
     /// Name of the group, or the number if it has no name.
     pub gid: String,
+    /// The target of a symbolic link. The other fields describe that target if it is beneath the root.
+    pub link: Option<String>,
 }
 
 impl FileInfo {
@@ -100,7 +102,7 @@ pub(super) fn list_within(
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             Err(error) => return Err(failed(error)),
         };
-        bytes += info.path.len();
+        bytes += info.path.len() + info.link.as_ref().map_or(0, String::len);
         if infos.len() >= bounds.entries || bytes > bounds.bytes {
             return Err(FilesError::Rejected(format!(
                 "'{}' has too many entries: at most {} are listed, with paths of {} bytes in total. Request a subdirectory or a file instead.",
@@ -126,6 +128,12 @@ struct List<'a> {
 impl List<'_> {
     fn info(&mut self, name: &OsStr) -> io::Result<FileInfo> {
         let mut status = self.directory.status_of(name)?;
+        let link = (status.kind == FileKind::Symlink).then(|| self.directory.read_link(name));
+        let link = match link.transpose() {
+            // Another kind of file has replaced the link in the meantime.
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => None,
+            target => target?.map(|target| escape_invalid(target.as_os_str().as_bytes())),
+        };
         if status.kind == FileKind::Symlink && self.links > 0 {
             self.links -= 1;
             let path = Path::new(&self.found.rest).join(name);
@@ -136,7 +144,7 @@ impl List<'_> {
             }
         }
         let path = format!("{}/{}", self.found.path, escape_invalid(name.as_bytes()));
-        Ok(self.owners.info(path, &status))
+        Ok(FileInfo { link, ..self.owners.info(path, &status) })
     }
 }
 
@@ -153,6 +161,7 @@ impl Owners {
         let group = |id| Group::from_gid(Gid::from_raw(id)).ok().flatten().map(|group| group.name);
         FileInfo {
             path,
+            link: None,
             nlink: status.links,
             size: status.size,
             mtime: status.modified_nanos,

@@ -48,7 +48,7 @@ impl JobFile {
 impl FieldGroups {
     /// Rejects each field for which [`Self::into_spec`] has no place.
     fn check_kind(&self) -> Validity {
-        let Self { header, task: _, placement: _, lifecycle: _, scale, service, gang, retry, batch } = self;
+        let Self { header, task, placement: _, lifecycle: _, scale, service, gang, retry, batch } = self;
         require(
             header.kind.is_some(),
             "type",
@@ -56,7 +56,8 @@ impl FieldGroups {
         )?;
         let is_service = header.kind == Some(JobKind::Service);
         let foreign_field = if is_service {
-            gang.first_set().or(retry.first_set()).or(batch.first_set())
+            let time_limit = batch.time_limit.clone().filter(|_| !task.has_pool_port());
+            gang.first_set().or(retry.first_set()).or(BatchSpec { time_limit, ..batch.clone() }.first_set())
         } else {
             scale.first_set().or(service.first_set())
         };
@@ -98,7 +99,10 @@ impl FieldGroups {
         let gang = nodes.map(|nodes| Gang { nodes, end_with_rank_0, steps });
         let batch = BatchSpec { gang, retry, ..batch };
         let workload = match kind.unwrap_or_default() {
-            JobKind::Service => Workload::Service(ServiceSpec { scale: scale.into(), ..service }),
+            JobKind::Service => {
+                let time_limit = batch.time_limit.filter(|_| task.has_pool_port());
+                Workload::Service(ServiceSpec { scale: scale.into(), time_limit, ..service })
+            }
             JobKind::Batch => Workload::Batch(batch),
             JobKind::Scheduled => Workload::Scheduled { schedule: schedule.unwrap_or_default(), run: batch },
         };
@@ -138,7 +142,10 @@ impl JobSpec {
         let kind = Some(self.kind());
         let Self { name, title, team, application, notify, task, placement, lifecycle, workload } = self;
         let (mut service, mut batch, schedule) = match workload {
-            Workload::Service(service) => (service, BatchSpec::default(), None),
+            Workload::Service(mut service) => {
+                let batch = BatchSpec { time_limit: service.time_limit.take(), ..BatchSpec::default() };
+                (service, batch, None)
+            }
             Workload::Batch(batch) => (ServiceSpec::default(), batch, None),
             Workload::Scheduled { schedule, run } => (ServiceSpec::default(), run, Some(schedule)),
         };

@@ -306,6 +306,8 @@ job_fields! {
     } with {
         /// The number of instances.
         scale: Scale,
+        /// Pools: the time after which a task is replaced.
+        time_limit: Option<Written<Span>>,
     }
 
     /// The fields that become a [`Gang`].

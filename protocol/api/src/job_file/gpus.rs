@@ -165,7 +165,7 @@ impl GpuType {
 pub struct GpuRequest {
     /// The number or the part.
     pub count: GpuCount,
-    /// Absent for any model.
+    /// Absent for any model other than a slice.
     pub gpu_type: Option<Written<GpuType>>,
 }
 
@@ -192,10 +192,10 @@ pub struct GpuFilter {
 }
 
 impl GpuFilter {
-    /// Reports whether a model has the type and enough memory.
+    /// Reports whether a model has the type and enough memory. A slice suits only a task whose type names it.
     pub fn accepts(&self, model: &GpuModel) -> bool {
         u64::from(model.memory_gb) << 30 >= self.memory_bytes
-            && self.gpu_type.as_ref().is_none_or(|wanted| wanted.matches(model))
+            && self.gpu_type.as_ref().map_or(!model.is_slice(), |wanted| wanted.matches(model))
     }
 }
 

@@ -63,6 +63,8 @@ use protocol::{JobClass, Resource, Resources, Role, Scalar};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::actors::{PORT_NAME, SERVICE_PORT_NAME, WORKER_PORT_NAME};
+
 pub use autoscale::AutoscaleSpec;
 pub use balancing::PortBalancing;
 pub use calendar::{Cron, Interval, Zone, format_time, parse_time};
@@ -264,6 +266,10 @@ pub struct PortSpec {
 }
 
 impl PortSpec {
+    fn is_for_workers(&self) -> bool {
+        self.name.as_deref() == Some(WORKER_PORT_NAME)
+    }
+
     /// Reports whether the port accepts TCP.
     pub fn has_tcp(&self) -> bool {
         self.protocols().any(|protocol| protocol == "tcp")
@@ -418,6 +424,21 @@ pub struct Sidecar {
 }
 
 impl TaskTemplate {
+    /// Reports whether the tasks have the port of a pool of actors or of workers. A pool also has a lease.
+    pub fn has_pool_port(&self) -> bool {
+        self.has_worker_port() || self.ports.iter().any(|port| port.name.as_deref() == Some(PORT_NAME))
+    }
+
+    /// Reports whether the tasks have the port of an actor service.
+    pub fn serves_actors(&self) -> bool {
+        self.ports.iter().any(|port| port.name.as_deref() == Some(SERVICE_PORT_NAME))
+    }
+
+    /// Reports whether the tasks have the port of a pool of workers.
+    pub fn has_worker_port(&self) -> bool {
+        self.ports.iter().any(PortSpec::is_for_workers)
+    }
+
     /// Returns the images of the main container and of the sidecars.
     pub fn images(&self) -> impl Iterator<Item = &str> {
         self.image.iter().chain(self.sidecars.iter().flat_map(|sidecar| &sidecar.image)).map(String::as_str)
@@ -484,7 +505,15 @@ impl JobSpec {
 
     /// Returns the time after which a task is killed.
     pub fn time_limit(&self) -> Option<Duration> {
-        self.batch()?.time_limit.as_ref().map(|limit| limit.0)
+        self.written_time_limit().map(|limit| limit.0)
+    }
+
+    /// Returns [`Self::time_limit`] as the job file has it.
+    pub fn written_time_limit(&self) -> Option<&Written<Span>> {
+        match &self.workload {
+            Workload::Service(service) => service.time_limit.as_ref(),
+            Workload::Batch(batch) | Workload::Scheduled { run: batch, .. } => batch.time_limit.as_ref(),
+        }
     }
 
     /// Returns the time between SIGTERM and SIGKILL.

@@ -139,9 +139,9 @@ fn compare(path: &str, old: &Value, new: &Value, lines: &mut Vec<String>) {
     } else if let Value::Array(before) = old
         && let Value::Array(after) = new
         && before.len() == after.len()
-        && before.get(1).is_some_and(Value::is_object)
+        && (before.get(1).is_some_and(Value::is_object) || path.ends_with(".fetch"))
     {
-        // One change among several tables would be hard to find in the whole list.
+        // One change among several tables, or among the many fields of a download, would be hard to find in the whole list.
         for (index, (old, new)) in before.iter().zip(after).enumerate() {
             compare(&format!("{path}[{index}]"), old, new, lines);
         }

@@ -122,10 +122,11 @@ impl JobSpec {
         for partition in &options.partitions {
             check_line("queue.partitions", Some(partition), MAX_NAME_BYTES)?;
         }
+        let has_workers = self.task.has_worker_port();
         for (field, is_set) in [
-            ("queue.exclusive", options.exclusive),
+            ("queue.exclusive", options.exclusive && !has_workers),
             ("queue.no_requeue", options.no_requeue),
-            ("queue.qos", options.qos.is_some()),
+            ("queue.qos", options.qos.is_some() && !has_workers),
         ] {
             require(!is_set || self.kind() != JobKind::Service, field, "is not for services: remove it")?;
         }

@@ -116,6 +116,7 @@ impl ServiceSpec {
         };
         self.update = Sparse::default();
         self.shutdown_delay = None;
+        self.time_limit = None;
         self.on_change = ChangeReaction::default();
         self.discovery = Sparse::default();
         self.ingress = self.ingress.is_some().then(Box::default);

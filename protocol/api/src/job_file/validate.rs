@@ -13,6 +13,7 @@ use super::{
     BatchSpec, CheckSpec, CommandLine, JobKind, JobSpec, Rule, Scale, ServiceSpec, Sidecar, SpecError,
     TaskSize, TaskTemplate, VolumeSpec, Workload,
 };
+use crate::actors::MAX_SERVICE_TASKS;
 
 pub(super) const ONLY_FOR_SERVICES: &str = "is only for services: remove it, or change the type";
 pub(super) const NOT_FOR_SERVICES: &str = "is not for services: remove it, or change the type";
@@ -394,6 +395,18 @@ impl JobSpec {
                 "instances",
                 "can be at most 1 for a single job",
             )?;
+        }
+        if self.task.serves_actors() {
+            let limit = format!(
+                "can be at most {MAX_SERVICE_TASKS} for an actor service; give its tasks more resources instead"
+            );
+            match &service.scale {
+                Scale::Fixed(instances) => {
+                    require(*instances <= Some(MAX_SERVICE_TASKS), "instances", &limit)?
+                }
+                Scale::Auto(rules) => require(rules.max <= MAX_SERVICE_TASKS, "autoscale.max", &limit)?,
+                Scale::EveryAgent => {}
+            }
         }
         let update = &service.update;
         require(

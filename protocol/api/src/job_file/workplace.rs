@@ -71,7 +71,8 @@ impl TaskTemplate {
 impl JobFile {
     /// Reports whether the scheduler replaces the defaults of CPUs and memory by a part of an agent.
     pub fn takes_fair_size(&self) -> bool {
-        let is_batch = matches!(self.kind, Some(JobKind::Batch | JobKind::Scheduled));
+        let is_batch = matches!(self.kind, Some(JobKind::Batch | JobKind::Scheduled))
+            || self.ports.iter().any(super::PortSpec::is_for_workers);
         let has_workplace = matches!(self.workplace, Some(Workplace::Shared | Workplace::Upload));
         is_batch && (has_workplace || self.steps.is_some() || !self.resources.gpus.is_zero())
     }

@@ -91,6 +91,9 @@ pub struct NodeReport {
     pub features: Vec<String>,
     /// The model of the agent's GPUs.
     pub gpu_model: Option<String>,
+    /// How many of the agent's GPUs are MIG slices, which only tasks with a matching `gpu_type` get.
+    #[serde(default)]
+    pub gpu_slices: u32,
     /// All resources of the agent.
     pub total: RequestedResources,
     /// The resources of the tasks of all frameworks.

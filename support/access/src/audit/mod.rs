@@ -177,6 +177,12 @@ impl AuditLog {
         {
             return;
         }
+        // The tasks of actor services would use up the lines of all tokens of jobs.
+        let is_of_service = exchange.identity.role() == crate::login::JOB_ROLE
+            && matches!(path[..], ["meseta", "v1", "jobs", "actors", ..]);
+        if is_of_service && exchange.status.is_success() {
+            return;
+        }
         let object = AuditedObjects::of(daemon, &path, exchange);
         let repeats = reads_file
             || matches!(exchange.call, Some("ATTACH_CONTAINER_INPUT" | "READ_FILE"))

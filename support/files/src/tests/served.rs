@@ -4,14 +4,15 @@ use std::ffi::OsStr;
 use std::fs;
 use std::io::Write as _;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::sync::mpsc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use nix::sys::stat::Mode;
 use nix::unistd::{User, getuid, mkfifo};
+use protocol::upload::ChunkHash;
 
-use super::limits::{CHUNK_BYTES, READ_BYTES};
+use super::limits::{CHUNK_BYTES, MIN_CACHED_BYTES, READ_BYTES};
 use super::*;
 
 #[test]
@@ -114,12 +115,12 @@ fn lists_are_limited() {
         list::list_within(&fixture.files.find("/r/d").unwrap(), Resolver::Kernel, bounds)
     };
     // Ten links and the directory `e`.
-    let bytes = "/r/d/0".len() * 11;
+    let bytes = "/r/d/0".len() * 11 + "../f".len() * 10;
     let followed =
         |infos: Vec<FileInfo>| infos.iter().filter(|info| info.mode_text().starts_with('-')).count();
     assert_eq!(list(11, bytes, 10).map(followed), Ok(10));
     assert_eq!(list(11, bytes, 3).map(followed), Ok(3));
-    let text = "'/r/d' has too many entries: at most 10 are listed, with paths of 66 bytes in total. Request a subdirectory or a file instead.";
+    let text = "'/r/d' has too many entries: at most 10 are listed, with paths of 106 bytes in total. Request a subdirectory or a file instead.";
     assert_eq!(list(10, bytes, 10), Err(FilesError::Rejected(text.into())));
     assert!(matches!(list(11, bytes - 1, 10), Err(FilesError::Rejected(_))));
 }
@@ -297,4 +298,40 @@ async fn slow_files_of_one_party_delay_only_that_party() {
     let other = fixture.files.clone().charged_to("blue");
     assert_eq!(other.read("/r/f", Some(0), None).await.unwrap().data, "f's text");
     assert!(starts.is_empty());
+}
+
+/// Rights that permit no file.
+#[derive(Debug)]
+struct NoRights;
+
+impl ReadRights for NoRights {
+    fn locate(&self, _: &Path, _: &TaskFile, _: &Path) -> io::Result<TaskFile> {
+        Err(io::ErrorKind::PermissionDenied.into())
+    }
+}
+
+#[tokio::test]
+async fn shared_inode_is_hashed_once_until_it_changes() {
+    let fixture = fixture();
+    let path = fixture.root().join("large");
+    let mut content = vec![0; MIN_CACHED_BYTES as usize];
+    fs::write(&path, &content).unwrap();
+    fs::hard_link(&path, fixture.outside("o/large")).unwrap();
+    let other = fixture.files.without_attachments();
+    other.attach("/o", fixture.outside("o")).unwrap();
+    let hash = ChunkHash::of(&content);
+    assert_eq!(fixture.files.hash_part("/r/large", 0).await, Ok(PartHash { hash, bytes: MIN_CACHED_BYTES }));
+    assert_eq!(other.hash_part("/o/large", 0).await, Ok(PartHash { hash, bytes: 0 }));
+    assert!(other.clone().with_rights(NoRights).hash_part("/o/large", 0).await.is_err());
+
+    content[0] = 1;
+    let file = fs::File::options().write(true).open(&path).unwrap();
+    let before = file.metadata().unwrap();
+    // The clock of a file system may advance only every few milliseconds.
+    let changed_at = |metadata: &fs::Metadata| (metadata.ctime(), metadata.ctime_nsec());
+    while changed_at(&file.metadata().unwrap()) == changed_at(&before) {
+        file.write_all_at(&content, 0).unwrap();
+        file.set_modified(before.modified().unwrap()).unwrap();
+    }
+    assert_eq!(other.hash_part("/o/large", 0).await.unwrap().hash, ChunkHash::of(&content));
 }

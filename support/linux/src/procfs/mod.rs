@@ -50,7 +50,10 @@ impl Environment {
             // The file is also empty during an exec.
             Ok(_) if runs_same_program(process) => Self::Entries(Vec::new()),
             Ok(_) => Self::Unavailable,
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Self::PermissionDenied,
+            // Some kernels give the files of a zombie to root.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied && is_alive(process) => {
+                Self::PermissionDenied
+            }
             Err(_) => Self::Unavailable,
         }
     }
@@ -72,6 +75,10 @@ impl Environment {
         };
         all.split(|byte| *byte == 0)
     }
+}
+
+fn is_alive(process: &Stat) -> bool {
+    Stat::read(process.pid).is_some_and(|now| !now.is_zombie())
 }
 
 /// Whether the process has run no `exec` since `process` was read.
