@@ -58,7 +58,7 @@ pub use operation::Operation;
 pub use protocol::{Amounts, Quota};
 pub use recovery::RecoveryRecord;
 pub use secrets::{MAX_SECRETS, MAX_SECRETS_BYTES, SealedValue, Secret, SecretId, Secrets};
-pub use store::{ADMINISTRATORS, Keyspace, StoreWrite};
+pub use store::{ACTOR_SERVICES, ADMINISTRATORS, Keyspace, StoreWrite};
 
 /// Newest version of operations and states that this program understands.
 pub const VERSION: u32 = protocol::version::PROTOCOL;

@@ -15,6 +15,8 @@ use crate::limits::{MAX_STORE_BYTES, MAX_WATCHED_KEYS};
 
 /// The owner of the keys of all administrators. No principal has this name.
 pub const ADMINISTRATORS: &str = "";
+/// Start of the owner of the keys of a team's actor services. The name of no team or principal starts with a colon.
+pub const ACTOR_SERVICES: &str = "::";
 /// Maximum number of principals with keys, besides the administrators.
 const MAX_KEYSPACES: usize = 1000;
 
@@ -105,6 +107,19 @@ impl Keyspace {
         self.entries.len()
     }
 
+    /// Returns the size of all entries, in bytes.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Returns the entries from the key `first` to the key `last`.
+    pub fn between(&self, first: String, last: String) -> impl Iterator<Item = StoreEntry> {
+        let from_first = self.entries.iter_from(move |stored: &KeyWithValue| stored.key() < first.as_bytes());
+        from_first
+            .take_while(move |(stored, _)| stored.key() <= last.as_bytes())
+            .map(|(stored, version)| stored.entry(*version))
+    }
+
     /// Returns the entry of a key as a page.
     pub fn get(&self, key: &str) -> StorePage {
         StorePage { revision: self.revision, entries: Vec::from_iter(self.entry(key)), more: false }
@@ -159,6 +174,13 @@ impl Keyspace {
         self.bytes += entry_bytes(key, value) as u64;
     }
 
+    /// Gives all entries the present revision, so that no transaction succeeds that expects an earlier version.
+    pub(crate) fn renew_versions(&mut self) {
+        for entry in Vec::from_iter(self.entries()) {
+            self.insert(&entry.key, &entry.value, self.revision);
+        }
+    }
+
     /// Removes an entry, and reports whether it existed.
     fn remove(&mut self, key: &str) -> bool {
         let Some(bytes) = self.size_of(key) else { return false };
@@ -207,6 +229,12 @@ impl Keyspace {
 }
 
 impl State {
+    /// Returns an actor service of a team that has state, if there is one.
+    pub fn actor_service_of(&self, team: &protocol::TeamName) -> Option<String> {
+        let first = self.store.get(&format!("{ACTOR_SERVICES}{team}"))?.entries().next()?;
+        first.key.split(':').next().map(str::to_owned)
+    }
+
     /// Returns the size of the keys and values of all owners, in bytes.
     pub(crate) fn store_bytes(&self) -> u64 {
         self.store.values().map(|keys| keys.bytes).sum()

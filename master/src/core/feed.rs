@@ -111,6 +111,14 @@ impl ClusterFeed {
                 *by_role.entry(limited).or_default() += used;
             }
         }
+        // The built-in scheduler must not lend a guarantee on which a framework may count at any time.
+        let others =
+            frameworks.all().values().filter(|other| Some(&other.id) != own && !other.info.is_built_in());
+        for role in others.flat_map(|other| &other.info.roles).flat_map(Role::with_ancestors) {
+            if quotas.get(&role).is_some_and(|quota| !quota.guarantees.is_empty()) {
+                by_role.entry(role).or_default();
+            }
+        }
         by_role
     }
 

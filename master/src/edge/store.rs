@@ -1,28 +1,32 @@
 //! The actor `store`, which serves the key-value store to drivers and over HTTP. Requests go to the replica: the master machine is
 //! not involved. `docs/programming/frameworks.md` describes the endpoints.
 
+mod actor_services;
+
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use access::{Action, ActionKind, Level, RequestSlots, SharedPolicy, Subject, decide};
 use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
 use libactor::turns::Turns;
 use libactor::{Clock, Identity, Install, RequestOf, SpawnError, Stateless};
 use protocol::TeamName;
+use protocol::actor_store::ActorStoreAccess;
 use protocol::store::{
     MAX_KEY_BYTES, STORE, StoreError, StorePage, StoreRequest, StoreResult, Transaction, WATCH_TIMEOUT,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use self::actor_services::{ActorStoreResult, ServiceRates};
 use super::MasterContext;
 use super::admin::masters::ReplicaRequests;
 use super::leader::{Leader, redirect_to};
 use super::responses::unavailable_reason;
 use registry::limits::ADMINISTRATORS_QUOTA;
 use registry::replication::{MembersRequest, ReplicaResponse};
-use registry::{ADMINISTRATORS, Keyspace, StoreWrite};
+use registry::{ACTOR_SERVICES, ADMINISTRATORS, Keyspace, StoreWrite};
 
 /// Maximum number of waiting watches.
 const MAX_WATCHES: usize = 512;
@@ -53,6 +57,9 @@ struct StoreServer {
     writes: RequestSlots,
     /// The requests of members that the replica is handling, by the owners of their keys.
     turns: Turns<String>,
+    rates: Mutex<ServiceRates>,
+    /// Measures the rates. A test that pauses the other clock must not stop its actor services.
+    real_clock: Clock,
 }
 
 /// Starts the actor.
@@ -75,6 +82,8 @@ pub(crate) fn start(
         reads: RequestSlots::new(MAX_WAITING_READS),
         writes: RequestSlots::new(MAX_WAITING_WRITES),
         turns: Turns::new(MEMBER_PLACES, MEMBER_PLACES),
+        rates: Mutex::default(),
+        real_clock: Clock::real(),
     });
     let install = |install: &mut Install<Stateless>| {
         for (path, help) in [
@@ -87,6 +96,18 @@ pub(crate) fn start(
             let server = server.clone();
             install.route(path, help, move |request| server.clone().respond(request));
         }
+        let for_services = server.clone();
+        install.request_with::<RequestOf<ActorStoreAccess, ActorStoreResult>>(
+            move |_, request, (_, identity), reply, _| {
+                if identity != Identity::Trusted {
+                    return reply.send(Err(StoreError::Forbidden));
+                }
+                let server = for_services.clone();
+                libactor::task::spawn_local(async move {
+                    reply.send(server.serve_service(request.message).await)
+                });
+            },
+        );
         install.request_with::<RequestOf<StoreRequest, StoreResult>>(
             move |_, request, (_, identity), reply, _| {
                 let server = server.clone();
@@ -166,7 +187,8 @@ impl StoreServer {
     }
 
     fn is_member(&self, owner: &str) -> bool {
-        owner != ADMINISTRATORS && self.policy.current().separates_teams()
+        owner.starts_with(ACTOR_SERVICES)
+            || (owner != ADMINISTRATORS && self.policy.current().separates_teams())
     }
 
     /// Passes a request to the replica. Members take turns, because the scheduler's term ends if its write is rejected.

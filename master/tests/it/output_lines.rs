@@ -147,6 +147,7 @@ pub(crate) fn agent_event_line(to: &Pid, event: AgentEvent) -> String {
         }
         AgentEvent::Drain { max_grace_period } => format!("drain {max_grace_period:?}"),
         AgentEvent::Reactivate => "reactivate".to_string(),
+        AgentEvent::RestoreGpus => "restore gpus".to_string(),
         AgentEvent::ApplyOperation { operation } => {
             format!("apply u{} {}", operation.uuid.0[15], change_text(&operation.change))
         }

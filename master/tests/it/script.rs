@@ -458,8 +458,10 @@ impl Script {
         if let Some(literal) = word.strip_prefix('=') {
             return literal.to_owned();
         }
-        if let Some((agent, role)) = word.strip_prefix("direct:").and_then(|rest| rest.split_once('/')) {
-            return format!("direct:{}/{role}", self.full(agent));
+        for prefix in ["direct:", "loan:"] {
+            if let Some((agent, role)) = word.strip_prefix(prefix).and_then(|rest| rest.split_once('/')) {
+                return format!("{prefix}{}/{role}", self.full(agent));
+            }
         }
         for (index, prefix) in self.former_prefixes.iter().enumerate() {
             if let Some(rest) = word.strip_prefix(&format!("m{}-", index + 1)) {

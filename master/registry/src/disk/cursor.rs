@@ -29,9 +29,9 @@ impl Put for Vec<u8> {
 }
 
 /// Decodes from front to back.
-pub(super) struct Cursor<'a>(pub(super) &'a [u8]);
+pub(super) struct FieldReader<'a>(pub(super) &'a [u8]);
 
-impl<'a> Cursor<'a> {
+impl<'a> FieldReader<'a> {
     pub(super) fn take(&mut self, count: usize) -> Result<&'a [u8], Fault> {
         if count > self.0.len() {
             return Err(Fault::Damaged("it is truncated".to_owned()));

@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use super::cursor::Cursor;
+use super::cursor::FieldReader;
 use super::record::{Part, Record, decode};
 use crate::replication::Identity;
 
@@ -20,7 +20,7 @@ pub(super) fn write(replica: &Path, identity: &Identity) -> io::Result<()> {
 /// Returns the identity of the replica in this directory, if its file is readable, even if everything else is damaged.
 pub fn identity(replica: &Path) -> Option<Identity> {
     let bytes = fs::read(replica.join("identity")).ok()?;
-    let mut from = Cursor(&bytes);
+    let mut from = FieldReader(&bytes);
     let sum = from.u32().ok()?;
     if sum != crc32fast::hash(from.0) {
         return None;

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use journal::Fault;
 use protocol::Uuid;
 
-use super::cursor::{Cursor, Put};
+use super::cursor::{FieldReader, Put};
 use crate::replication::{Entry, EntryKind, HardState, Identity, Membership, SnapshotPosition};
 use crate::{ClusterId, DiskId, MemberId};
 
@@ -123,7 +123,7 @@ fn kind_code(kind: EntryKind) -> u8 {
 
 /// Decodes the parts of a record.
 pub(super) fn decode(bytes: &[u8]) -> Result<Vec<Part>, Fault> {
-    let mut from = Cursor(bytes);
+    let mut from = FieldReader(bytes);
     let version = from.u8()?;
     if version > VERSION {
         return Err(Fault::Newer(format!(
@@ -152,7 +152,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Vec<Part>, Fault> {
     Ok(parts)
 }
 
-fn read_entries(from: &mut Cursor<'_>) -> Result<Vec<Entry>, Fault> {
+fn read_entries(from: &mut FieldReader<'_>) -> Result<Vec<Entry>, Fault> {
     let count = from.count(ENTRY_BYTES - 8)?;
     let first = from.u64()?;
     if first.checked_add(count as u64).is_none() {
@@ -185,7 +185,7 @@ fn put_identity(into: &mut Vec<u8>, identity: &Identity) {
     }
 }
 
-fn read_identity(from: &mut Cursor<'_>) -> Result<Identity, Fault> {
+fn read_identity(from: &mut FieldReader<'_>) -> Result<Identity, Fault> {
     let id = MemberId(from.u64()?);
     let disk = DiskId(Uuid(from.bytes16()?));
     let cluster = match from.u8()? {
@@ -208,7 +208,7 @@ pub(super) fn put_position(into: &mut Vec<u8>, position: &SnapshotPosition) {
 }
 
 /// Decodes the output of [`put_position`].
-pub(super) fn read_position(from: &mut Cursor<'_>) -> Result<SnapshotPosition, Fault> {
+pub(super) fn read_position(from: &mut FieldReader<'_>) -> Result<SnapshotPosition, Fault> {
     let index = from.u64()?;
     let term = from.u64()?;
     let members = Membership {

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use crc32fast::Hasher;
 
-use super::cursor::{Cursor, Put};
+use super::cursor::{FieldReader, Put};
 use super::limits::{PIECE_BYTES, UNSYNCED_SNAPSHOT_BYTES};
 use super::record::{put_position, read_position};
 use crate::codec::{self, StateDecoder, Unreadable};
@@ -225,7 +225,7 @@ pub(super) struct SnapshotHead {
 
 /// Decodes the head from the first bytes of a file that has this checksum.
 pub(super) fn parse(bytes: &[u8], checksum: u32) -> Result<SnapshotHead, Fault> {
-    let mut from = Cursor(bytes);
+    let mut from = FieldReader(bytes);
     if from.take(MAGIC.len())? != MAGIC {
         return Err(Fault::Damaged("it is not a snapshot".to_owned()));
     }
@@ -242,7 +242,7 @@ pub(super) fn parse(bytes: &[u8], checksum: u32) -> Result<SnapshotHead, Fault> 
     }
     let state_bytes = from.u64()?;
     let position = from.u32()? as usize;
-    let mut encoded = Cursor(from.take(position)?);
+    let mut encoded = FieldReader(from.take(position)?);
     let position = read_position(&mut encoded)?;
     encoded.end()?;
     Ok(SnapshotHead { position, offset: (bytes.len() - from.0.len()) as u64, state_bytes })

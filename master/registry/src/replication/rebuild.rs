@@ -50,9 +50,14 @@ impl Recovered {
         let others = masters.keys().filter(|id| **id != identity.id);
         state.former_masters = others.clone().map(|id| (*id, None)).collect();
         let generation = identity.cluster.map_or(0, |cluster| cluster.lineage().generation);
-        for keys in state.store.values_mut().map(Arc::make_mut) {
+        for (owner, keys) in &mut state.store {
+            let keys = Arc::make_mut(keys);
             keys.revision = keys.revision.max(generation.saturating_mul(REVISIONS_PER_MILLISECOND));
             keys.last_removal = keys.revision;
+            // The tasks of actor services have outlived the masters, and must not mix their memory with an older state.
+            if owner.starts_with(crate::ACTOR_SERVICES) {
+                keys.renew_versions();
+            }
         }
         let members = Membership {
             voters: vec![identity.id.0],

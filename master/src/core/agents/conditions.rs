@@ -19,6 +19,11 @@ impl Agent {
     pub fn health_problem(&self) -> Option<&String> {
         self.conditions.iter().find(|one| one.kind.blocks_tasks()).map(|one| &one.reason)
     }
+
+    /// Reports whether some GPUs of the agent are out of service.
+    pub(super) fn is_degraded(&self) -> bool {
+        self.conditions.iter().any(|one| one.kind == ConditionKind::Degraded)
+    }
 }
 
 impl Master {

@@ -3,6 +3,7 @@
 //! `src/master/http.cpp`.
 
 use protocol::AgentId;
+use protocol::messages::AgentEvent;
 
 use crate::core::requests::RequestKind;
 use crate::core::turn::Turn;
@@ -36,13 +37,20 @@ impl Master {
     }
 
     /// Handles an operator's request to offer an agent again. This cancels a drain that still waits for moves. An
-    /// agent that has been told to kill its tasks cannot be reactivated until it is drained.
+    /// agent that has been told to kill its tasks cannot be reactivated until it is drained. For an agent that is
+    /// active already, the request returns its failed GPUs to service. The end of a drain must not do that, because scripts
+    /// drain hosts for other reasons.
     pub(in crate::core) fn reactivate_agent(
         &mut self,
         turn: &mut Turn<'_>,
         request_id: RequestId,
         id: AgentId,
     ) {
+        let is_degraded = self.agents.connected(&id).is_some_and(|agent| agent.is_degraded());
+        if is_degraded && !self.registry.is_deactivated(&id) {
+            self.send_to_agent(turn, &id, AgentEvent::RestoreGpus);
+            return turn.respond(request_id, Response::Done);
+        }
         let is_draining = self.registry.drain(&id).is_some_and(|drain| !drain.drained);
         let rejection = if is_draining && !self.can_cancel_drain(&id) {
             Some("Agent is still in the DRAINING state")

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use allocator::{Grant, SpecialResources, Withheld};
 use protocol::limits::MAX_TASKS_IN_CALL;
 use protocol::messages::AgentOperation;
-use protocol::planning::{DirectOffer, LaunchConflict};
+use protocol::planning::{DirectOffer, LENT_RESOURCES, LaunchConflict};
 use protocol::validate::Invalid;
 use protocol::{
-    AgentId, Filters, FrameworkId, OfferId, Operation, Reason, Resources, Role, TaskId, TaskState, Uuid,
+    AgentId, Filters, FrameworkId, FrameworkInfo, OfferId, Operation, Reason, Resource, Resources, Role,
+    TaskId, TaskState, Uuid,
 };
 
 use super::Taker;
@@ -27,6 +28,15 @@ struct AgentPart {
     grant: Grant,
     /// Each launch has one task, or one task group.
     operations: Vec<Operation>,
+}
+
+/// The source of the resources for a call.
+struct Destinations {
+    role: Role,
+    /// As in each [`DirectOffer`] of the call.
+    is_loan: bool,
+    /// The agent of each operation.
+    agent_ids: Vec<AgentId>,
 }
 
 /// The reason why operations are not applied.
@@ -79,12 +89,14 @@ impl Master {
         for operation in &operations {
             framework.counters.operation(operation);
         }
-        let is_planning = framework.info.planning;
         let operations: Vec<Operation> = operations.into_iter().flat_map(split).collect();
-        let (role, agent_ids) = match destinations(is_planning, offer_ids, &operations) {
-            Ok(valid) => valid,
-            Err(reason) => return self.drop_operations(turn, id, offer_ids, operations, filters, &reason.0),
-        };
+        let Destinations { role, is_loan, agent_ids } =
+            match destinations(&framework.info, offer_ids, &operations) {
+                Ok(valid) => valid,
+                Err(reason) => {
+                    return self.drop_operations(turn, id, offer_ids, operations, filters, &reason.0);
+                }
+            };
         let mut refusals = Refusals::default();
         if let Err(refusal) = self.check_direct_call(turn, id, &role, &operations) {
             refusals.add(&operations, &refusal);
@@ -113,7 +125,7 @@ impl Master {
             parts.push(part);
         }
         if refusals.message.is_none()
-            && let Err(refusal) = self.obtain_parts(turn, &parts, reservations)
+            && let Err(refusal) = self.obtain_parts(turn, &parts, reservations, is_loan)
         {
             refusals.add(parts.iter().flat_map(|part| &part.operations), &refusal);
         }
@@ -219,6 +231,7 @@ impl Master {
         turn: &mut Turn<'_>,
         parts: &[AgentPart],
         reservations: u64,
+        is_loan: bool,
     ) -> Result<(), Refusal> {
         let Some(first) = parts.first() else { return Ok(()) };
         self.permissions.check_reservation_room(&self.agents, turn.now, &first.grant.role, reservations)?;
@@ -230,7 +243,8 @@ impl Master {
         }
         let resources = parts.iter().map(|part| &part.grant.resources).sum();
         let whole = Grant { resources, ..first.grant.clone() };
-        let message = match self.make_room_in_quotas(turn, &whole, &Resources::new(), Taker::Launch) {
+        let lent = if is_loan { self.lendable_guarantees() } else { Resources::new() };
+        let message = match self.make_room_in_quotas(turn, &whole, &lent, Taker::Launch) {
             Ok(()) => return Ok(()),
             Err(Withheld::RoleLimit(role)) => {
                 format!("The role '{role}' would exceed the limit of its quota")
@@ -239,6 +253,13 @@ impl Master {
         };
         self.pace.allocate_soon(&mut self.timers, turn.now);
         Err(Refusal::Conflict(LaunchConflict::Role, message))
+    }
+
+    /// Returns the guaranteed amounts that count as free for a loan. They are at least what the guarantees still need.
+    fn lendable_guarantees(&self) -> Resources {
+        let guarantees = self.quotas().values().flat_map(|quota| &quota.guarantees);
+        let lendable = guarantees.filter(|(name, _)| LENT_RESOURCES.contains(&name.as_str()));
+        lendable.map(|(name, amount)| Resource::scalar(name.as_str(), *amount)).collect()
     }
 
     fn apply_part(&mut self, turn: &mut Turn<'_>, AgentPart { grant, operations }: AgentPart) {
@@ -311,13 +332,13 @@ impl Master {
     }
 }
 
-/// Returns the role of a call, and the agent of each operation. A change of resources is for the agent of the next launch.
+/// Reads the IDs of a call. A change of resources is for the agent of the next launch.
 fn destinations(
-    is_planning: bool,
+    framework: &FrameworkInfo,
     offer_ids: &[OfferId],
     operations: &[Operation],
-) -> Result<(Role, Vec<AgentId>), Invalid> {
-    if !is_planning {
+) -> Result<Destinations, Invalid> {
+    if !framework.planning {
         return Err("A direct launch needs the label meseta.planning=true".into());
     }
     if task_count(operations) > MAX_TASKS_IN_CALL {
@@ -329,6 +350,10 @@ fn destinations(
     else {
         return Err("All IDs of a direct launch must name an agent and the same role".into());
     };
+    let is_loan = offers.iter().any(|offer| offer.is_loan);
+    if is_loan && !framework.is_built_in() {
+        return Err("Only the built-in scheduler can borrow the guarantees of other roles".into());
+    }
     let named: BTreeSet<&AgentId> = offers.iter().map(|offer| &offer.agent_id).collect();
     let mut next = (named.len() == 1).then_some(&first.agent_id);
     let mut agent_ids = Vec::new();
@@ -338,7 +363,7 @@ fn destinations(
         agent_ids.push(agent_id.ok_or("Each operation must be for one of the named agents")?.clone());
     }
     agent_ids.reverse();
-    Ok((first.role.clone(), agent_ids))
+    Ok(Destinations { role: first.role.clone(), is_loan, agent_ids })
 }
 
 /// Returns the smallest offer of an agent with which some operations could be applied.

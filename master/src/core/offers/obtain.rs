@@ -87,8 +87,8 @@ impl Master {
         turn.changed(Change::Offer(offer.framework_id.clone(), offer.agent_id.clone(), id.clone()));
     }
 
-    /// Rescinds the framework's own offers on any agent, until quotas allow a grant. The part `offered` of the grant is
-    /// not free yet.
+    /// Rescinds the framework's own offers on any agent, until quotas allow a grant. The resources `offered` count as
+    /// free although they are not: the part of the grant that is still in offers, or the guarantees that a loan may take.
     ///
     /// # Errors
     /// The quota that denies the grant even without these offers.

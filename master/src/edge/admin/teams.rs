@@ -141,6 +141,12 @@ pub(crate) async fn remove_team(
         let reason = format!("the team still has {object}; remove its jobs, volumes and secrets first");
         return Err(ApiError::new(ErrorCode::Conflict, reason).into());
     }
+    if let Some(service) = registry.actor_service_of(&name) {
+        let reason = format!(
+            "the team still has the state of an actor service; 'meseta job delete-state {service}@{name}' deletes it"
+        );
+        return Err(ApiError::new(ErrorCode::Conflict, reason).into());
+    }
     commit(&admin, PolicyChange::RemoveTeam { name }).await?;
     Ok(Json(request))
 }

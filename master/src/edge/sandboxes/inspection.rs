@@ -11,7 +11,8 @@ use ::access::{
     AccessPolicy, Action, ActionKind, Level, RequestSlot, RequestSlots, Requirement, Subject, decide,
 };
 use api::sandboxes::{
-    AgentQuery, BROWSE, DOWNLOAD, ExecutorUsage, FileEntry, FileRange, OUTPUT, READ, SandboxQuery, USAGE,
+    AgentQuery, BROWSE, DOWNLOAD, ExecutorUsage, FileEntry, FilePart, FileRange, HASHES, HashRequest, OUTPUT,
+    PartHashes, READ, SandboxQuery, USAGE,
 };
 use api::tickets::{IssuedTicket, TicketRequest, TicketScope};
 use api::{ApiError, ErrorCode};
@@ -19,7 +20,9 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use libactor::http::{HttpResponse, StatusCode};
 use libactor::{Identity, Node, Pid, VerifiedIdentity, message};
-use protocol::messages::{Inspection, InspectionResult, InspectionTarget, SandboxLocation, inspector_name};
+use protocol::messages::{
+    HashedPart, Inspection, InspectionResult, InspectionTarget, SandboxLocation, inspector_name,
+};
 use protocol::output::OutputRequest;
 use protocol::{AgentId, Owner, Task};
 use router::{Failure, Json, Original, Query, Raw};
@@ -35,6 +38,8 @@ use crate::edge::subject::subject;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum size of the request for a ticket, in bytes: enough for the longest path.
 const MAX_TICKET_REQUEST_BYTES: usize = 8 << 10;
+/// Maximum total length of the paths in a request for hashes, in bytes: enough for the longest paths.
+const MAX_HASHED_PATH_BYTES: usize = HashedPart::MAX_COUNT * 4096;
 const BYTES: &str = "application/octet-stream";
 const JSON: &str = "application/json";
 
@@ -144,6 +149,35 @@ pub(crate) async fn download_file(
 ) -> Result<Raw, Failure> {
     let SandboxFile { agent, location } = reader.locate(&file).await?;
     Ok(Raw(agent.download(location).await?))
+}
+
+/// Computes the hashes of parts of files in a task's sandbox.
+///
+/// With them, a client can find the files that a task has changed without downloading them.
+#[utoipa::path(post, path = HASHES, tag = "sandboxes", params(SandboxQuery), request_body = HashRequest, responses(
+    (status = OK, description = "The hashes", body = PartHashes),
+))]
+pub(crate) async fn hash_files(
+    reader: SandboxReader,
+    Query(directory): Query<SandboxQuery>,
+    Json(request): Json<HashRequest>,
+) -> Result<Raw, Failure> {
+    let path_bytes: usize = request.parts.iter().map(|part| part.path.len()).sum();
+    if request.parts.len() > HashedPart::MAX_COUNT || path_bytes > MAX_HASHED_PATH_BYTES {
+        let reason =
+            format!("The request has more than {} parts, or their paths are too long", HashedPart::MAX_COUNT);
+        return Err(ApiError::new(ErrorCode::TooLarge, reason).into());
+    }
+    let SandboxFile { agent, location } = reader.locate(&directory).await?;
+    let view = reader.snapshot.agents.get(&location.agent_id);
+    if view.is_none_or(|view| view.version.protocol < HashedPart::PROTOCOL) {
+        let reason = "The agent is too old to compute hashes; upgrade it";
+        return Err(ApiError::new(ErrorCode::UnknownEndpoint, reason).into());
+    }
+    let parts =
+        request.parts.into_iter().map(|FilePart { path, index }| HashedPart { path, index }).collect();
+    let hashes = agent.read(InspectionTarget::Hashes { location, parts }).await?;
+    Ok(Raw(HttpResponse::new(StatusCode::OK, JSON, hashes.body)))
 }
 
 /// Returns the resource usage of an agent's executors (the processes that run its tasks).

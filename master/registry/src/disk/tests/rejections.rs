@@ -194,5 +194,5 @@ fn snapshots_are_too_new_for_builds_that_expect_the_keys_of_an_owner_in_one_part
     let root = tempfile::tempdir().unwrap();
     drop(open(root.path()).unwrap());
     let file = fs::read(root.path().join("snapshots/1-1.snap")).unwrap();
-    assert!(super::super::cursor::Cursor(&file[8..]).u32().is_ok_and(|version| version > 1));
+    assert!(super::super::cursor::FieldReader(&file[8..]).u32().is_ok_and(|version| version > 1));
 }

@@ -13,7 +13,7 @@ use protocol::Uuid;
 
 use super::disk::Disk;
 use super::host::{Disks, ReplicaHost, SimMessage, address, config, pid};
-use super::ledger::Ledger;
+use super::ledger::CommitLedger;
 use crate::replication::{
     HardState, Identity, Leadership, MembersRequest, Recovered, Replica, ReplicaConfig, ReplicaResponse,
     Snapshot,
@@ -73,7 +73,7 @@ impl Host for Watcher {
 pub(super) struct Group {
     pub(super) sim: Simulation<SimMessage>,
     pub(super) disks: Disks,
-    pub(super) ledger: Rc<RefCell<Ledger>>,
+    pub(super) ledger: Rc<RefCell<CommitLedger>>,
     seed: u64,
     operators: u16,
 }

@@ -13,7 +13,7 @@ use libactor::{Machine, Pid, Random, Time};
 use protocol::AgentId;
 
 use super::disk::{Disk, Done};
-use super::ledger::Ledger;
+use super::ledger::CommitLedger;
 use crate::MemberId;
 use crate::replication::{
     Body, Input, Leadership, MembersRequest, NAME, Output, Parcel, Replica, ReplicaConfig, ReplicaResponse,
@@ -67,7 +67,7 @@ pub(super) type Disks = Rc<RefCell<BTreeMap<MemberId, Disk>>>;
 pub(super) struct ReplicaHost {
     pub(super) replica: Replica,
     disks: Disks,
-    ledger: Rc<RefCell<Ledger>>,
+    ledger: Rc<RefCell<CommitLedger>>,
     id: MemberId,
     random: Random,
     leading_term: Option<u64>,
@@ -107,7 +107,7 @@ impl ReplicaHost {
         id: MemberId,
         incarnation: Incarnation,
         disks: Disks,
-        ledger: Rc<RefCell<Ledger>>,
+        ledger: Rc<RefCell<CommitLedger>>,
         pace: Duration,
     ) -> Self {
         let recovered = {

@@ -11,7 +11,7 @@ use crate::replication::Replica;
 use crate::{MemberId, Operation, State, codec};
 
 #[derive(Debug, Default)]
-pub(super) struct Ledger {
+pub(super) struct CommitLedger {
     /// Operations that were reported as committed.
     pub(super) acknowledged: BTreeSet<AgentId>,
     proposed: u64,
@@ -23,7 +23,7 @@ pub(super) struct Ledger {
     pub(super) ended: BTreeMap<MemberId, (String, bool)>,
 }
 
-impl Ledger {
+impl CommitLedger {
     /// Records a new leader. Each term has at most one, and its registry has every acknowledged operation.
     pub(super) fn leads(&mut self, id: MemberId, term: u64, state: &State) {
         let other = self.leaders.insert(term, id);
