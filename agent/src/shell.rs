@@ -368,6 +368,7 @@ impl Edge<Agent> for AgentEdge {
             Output::DetachSandbox { framework_id, executor_id, sandbox, last_run, .. } => {
                 self.sandboxes.detach(&framework_id, &executor_id, &sandbox, last_run);
             }
+            Output::RestoreGpus => self.containerizer.restore_gpus(),
             Output::DestroyContainer { container_id } => self.containerizer.destroy(&container_id),
             Output::UpdateContainer { container_id, resources } => {
                 self.containerizer.update(&container_id, &resources);
@@ -510,6 +511,7 @@ impl ContainerReporter {
                 Input::ContainersRecovered { containers }
             }
             ContainerEvent::Reported(container_id, report) => Input::ContainerReported(container_id, report),
+            ContainerEvent::GpuProblem(problem) => Input::GpusChecked { problem },
             ContainerEvent::Overdue(reason) => Input::StepsOverdue { reason },
             ContainerEvent::Resources { total, gpus } => Input::ResourcesChanged { total, gpus },
         })

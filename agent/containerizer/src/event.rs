@@ -35,6 +35,8 @@ pub enum ContainerEvent {
     },
     /// The description of the steps that exceed their deadlines has changed. It is absent if there are none.
     Overdue(Option<String>),
+    /// The description of the GPUs that are out of service has changed. It is absent if there are none.
+    GpuProblem(Option<String>),
     /// The resources of this host have changed: a GPU has failed or has recovered.
     Resources {
         /// All resources that the agent offers from now on.

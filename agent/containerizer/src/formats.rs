@@ -10,11 +10,12 @@ use crate::fetcher::job::Job;
 use crate::host::account::AccountEntry;
 use crate::host::sandbox_mounts::MountTable;
 use crate::isolation::cgroups::controller::LimitState;
+use crate::isolation::cgroups::cpu::CpuState;
 use crate::isolation::cgroups::cpuset::CpusetState;
 use crate::isolation::cgroups::devices::RequestedDevices;
 use crate::isolation::cgroups::pids::OwnPidsLimit;
 use crate::isolation::gpu::isolator::Assignment;
-use crate::isolation::gpu::recovery::SavedDevices;
+use crate::isolation::gpu::recovery::{SavedDevices, SavedHealth};
 use crate::launch::logger::process::LoggerSpec;
 use crate::launch::monitor::MonitorSpec;
 use crate::plan::LaunchSpec;
@@ -33,6 +34,7 @@ pub fn formats(list: &mut impl FormatList) {
     list.json::<Line<'static>>("container: record");
     list.json::<MountTable>("container: mounts in the sandbox");
     list.json::<LimitState>("container: limits of cgroups");
+    list.json::<CpuState>("container: CPU time");
     list.json::<CpusetState>("container: cpuset");
     list.json::<OwnPidsLimit>("container: limit of processes");
     list.json::<RequestedDevices>("container: devices");
@@ -43,6 +45,7 @@ pub fn formats(list: &mut impl FormatList) {
     list.json::<TunnelPlan>("tunnels of an agent");
     list.json::<Vec<PluginMount>>("container: volumes of plug-ins");
     list.json::<SavedDevices>("GPUs of a host");
+    list.json::<SavedHealth>("health of GPUs");
     list.json::<StoredImage>("stored image");
     list.json::<BTreeMap<TeamName, u32>>("user IDs of teams");
     // A package replaces the program before the agent restarts, so an agent may start helpers of another release.

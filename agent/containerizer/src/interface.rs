@@ -38,6 +38,9 @@ pub trait Containerizer: Send + 'static {
     /// Kills all processes of a container.
     fn destroy(&mut self, container_id: &ContainerId);
 
+    /// Returns the GPUs to service that have reported errors, as far as they respond.
+    fn restore_gpus(&mut self) {}
+
     /// Returns the access to nested and standalone containers, if this containerizer has them.
     fn api(&self) -> Option<ContainerApi> {
         None

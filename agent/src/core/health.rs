@@ -17,6 +17,12 @@ impl Agent {
         }
     }
 
+    pub(super) fn gpus_checked(&mut self, now: Time, problem: Option<String>, out: &mut Vec<Output>) {
+        if self.conditions.set_gpu_problem(now, problem) {
+            self.report_conditions(out);
+        }
+    }
+
     pub(super) fn steps_overdue(&mut self, now: Time, reason: Option<String>, out: &mut Vec<Output>) {
         if self.conditions.set_overdue_steps(now, reason) {
             self.report_conditions(out);

@@ -81,6 +81,11 @@ pub enum Input {
         /// State of each container that was listed.
         containers: BTreeMap<ContainerId, Found>,
     },
+    /// The GPUs that are out of service have changed.
+    GpusChecked {
+        /// The description of these GPUs. Absent if all are in service.
+        problem: Option<String>,
+    },
     /// The host's resources have changed at run time, for example because a GPU became unhealthy or recovered.
     ResourcesChanged {
         /// All resources that the agent offers from now on.
@@ -143,6 +148,8 @@ pub enum Output {
     LaunchContainer(Box<ContainerSpec>),
     /// Kill all processes of a container now; [`Input::ContainerExited`] follows.
     DestroyContainer { container_id: ContainerId },
+    /// Return the GPUs to service that have reported errors; [`Input::GpusChecked`] follows if that changes anything.
+    RestoreGpus,
     /// Protect the sandbox of a run in which a task has failed from being displaced by those of successful tasks.
     RetainFailure { container_id: ContainerId },
     /// Stop serving the sandbox of a completed run, which has been evicted from the history. A sandbox is served from

@@ -170,6 +170,7 @@ impl Agent {
             }
             Input::RevocableEstimated { total } => self.revocable_estimated(total, out),
             Input::HealthChecked { problem } => self.health_checked(now, problem, out),
+            Input::GpusChecked { problem } => self.gpus_checked(now, problem, out),
             Input::StepsOverdue { reason } => self.steps_overdue(now, reason, out),
             Input::Measured { container_id, report } => self.report_measurement(&container_id, &report, out),
             Input::Preempt { container_id, message } => self.preempt(container_id, message, out),
@@ -233,6 +234,7 @@ impl Agent {
             AgentEvent::ReportLedger { epoch } => self.report_ledger(epoch, out),
             AgentEvent::Drain { max_grace_period } => self.drain(now, max_grace_period, out),
             AgentEvent::Reactivate => self.drain.end(&mut self.checkpoint),
+            AgentEvent::RestoreGpus => out.push(Output::RestoreGpus),
             AgentEvent::ApplyOperation { operation } => self.apply_operation(now, operation, out),
             AgentEvent::AcknowledgeOperation { uuid } => self.acknowledge_operation(uuid),
         }

@@ -6,14 +6,16 @@
 use std::sync::Arc;
 
 use ::access::{RequestSlots, Requirement, Subject};
+use ::api::sandboxes::{FileEntry, PartHashes};
 use ::api::tickets::{IssuedTicket, TicketScope};
 use bytes::Bytes;
-use files::{FileInfo, FilesError, ReadFile};
+use files::{FileInfo, Files, FilesError, ReadFile};
 use libactor::http::{HttpBody, HttpResponse, StatusCode};
 use libactor::{Reply, SpawnError, VerifiedIdentity, actor, message};
-use protocol::messages::{Inspection, InspectionResult, InspectionTarget, SandboxLocation, inspector_name};
+use protocol::messages::{
+    HashedPart, Inspection, InspectionResult, InspectionTarget, SandboxLocation, inspector_name,
+};
 use serde::Serialize;
-use serde_json::json;
 
 use super::access::{self, ViewRights};
 use super::api::Api;
@@ -86,6 +88,10 @@ async fn answer(
             let entries = client.files.browse(&path).await?;
             blocking(move || encode(&entries.iter().map(entry).collect::<Vec<_>>())).await?
         }
+        InspectionTarget::Hashes { location, parts } => {
+            let (client, path) = open(api, &subject, &location).await?;
+            encode(&hash_parts(&client.files, &path, &parts).await)?
+        }
         InspectionTarget::Usage => {
             access::check(&api.policy, &subject, Requirement::endpoint("/monitor/statistics"))?;
             let snapshot = ViewRights::new(&api.policy, subject)?.containers(api.snapshot().await?);
@@ -99,6 +105,29 @@ async fn answer(
         }
     };
     Ok(InspectionResult { status: StatusCode::OK.as_u16(), offset: 0, size: 0, body })
+}
+
+/// Returns the hashes of the first parts, as far as they are readable and within the limits.
+async fn hash_parts(files: &Files, directory: &str, parts: &[HashedPart]) -> PartHashes {
+    let mut hashes = Vec::new();
+    let mut bytes = 0;
+    for HashedPart { path, index } in parts.iter().take(HashedPart::MAX_COUNT) {
+        if bytes >= HashedPart::MAX_TOTAL_BYTES {
+            break;
+        }
+        match files.hash_part(&format!("{}/{path}", directory.trim_end_matches('/')), *index).await {
+            Ok(part) => {
+                bytes += part.bytes;
+                hashes.push(part.hash.to_string());
+            }
+            // The client then compares that file by its size and its time.
+            Err(error) => {
+                tracing::debug!(%error, "cannot compute the hash of a file");
+                break;
+            }
+        }
+    }
+    PartHashes { hashes }
 }
 
 fn file_part(part: ReadFile) -> InspectionResult {
@@ -146,10 +175,14 @@ async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(|_| ErrorResponse::unavailable())?
 }
 
-fn entry(info: &FileInfo) -> serde_json::Value {
-    let name = info.path.rsplit('/').next();
-    let mtime = info.mtime.div_euclid(1_000_000_000);
-    json!({ "name": name, "size": info.size, "mtime": mtime, "mode": info.mode_text() })
+fn entry(info: &FileInfo) -> FileEntry {
+    FileEntry {
+        name: info.path.rsplit('/').next().unwrap_or_default().to_owned(),
+        size: info.size,
+        mtime: info.mtime.div_euclid(1_000_000_000),
+        mode: info.mode_text(),
+        link: info.link.clone(),
+    }
 }
 
 fn encode(value: &impl Serialize) -> Result<Bytes, ErrorResponse> {

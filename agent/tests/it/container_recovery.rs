@@ -97,6 +97,7 @@ fn describe(event: ContainerEvent) -> String {
         }
         ContainerEvent::Reported(..) => "reported".into(),
         ContainerEvent::Overdue(_) => "overdue".into(),
+        ContainerEvent::GpuProblem(_) => "GPU problem".into(),
         ContainerEvent::Resources { .. } => "resources".into(),
     }
 }

@@ -75,7 +75,9 @@ async fn processes_with_invalid_names_are_killed() {
         let program = containers.directory.path().join(OsStr::from_bytes(b"\xff) Z \xfe"));
         fs::copy("/bin/sleep", &program).unwrap();
         let script = format!(
-            "(setsid {}/\"$(printf '\\377) Z \\376')\" 1000 &); sleep 0.1; echo ready > {}; while :; do sleep 1000; done",
+            "program={}/\"$(printf '\\377) Z \\376')\"; \
+             (setsid \"$program\" 1000 & until [ /proc/$!/exe -ef \"$program\" ]; do :; done); \
+             echo ready > {}; while :; do sleep 1000; done",
             containers.directory.path().display(),
             ready.display()
         );

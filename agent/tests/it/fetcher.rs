@@ -310,6 +310,7 @@ fn request(uris: Vec<Uri>, sandbox: PathBuf) -> FetchRequest {
         user: None,
         disk_limit: None,
         confinement: Default::default(),
+        shares_project: false,
     }
 }
 

@@ -5,7 +5,7 @@
 //! | `supervisor` | starts the command, carries out orders, and reports events |
 //! | `link`, `end` | those orders and events |
 //! | `config_files`, `setup`, `output_files`, `output_follower`, `client_input`, `credential_mask` | the files and streams of the command |
-//! | `launch`, `spawner`, `step_server`, `docker` | its processes |
+//! | `launch`, `gloo`, `spawner`, `step_server`, `docker` | its processes |
 //!
 //! The supervisor makes no decisions: [`crate::task`] gives the orders. The supervisor of a lone command runs in the
 //! process of its executor. In a pod, each container has a process for its supervisor, which starts at [`main`].
@@ -15,6 +15,7 @@ pub(crate) mod config_files;
 mod credential_mask;
 mod docker;
 pub(crate) mod end;
+mod gloo;
 pub(crate) mod launch;
 pub(crate) mod link;
 mod output_files;

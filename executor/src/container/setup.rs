@@ -66,6 +66,9 @@ impl CommandPlace {
         if let Some(command) = task.command.as_mut().filter(|_| task.execution.has_scratch) {
             add_scratch(command, context).map_err(SetupError::Scratch)?;
         }
+        if let Some(command) = task.command.as_mut().filter(|_| !task.execution.has_steps) {
+            super::gloo::add_interface(command, context);
+        }
         let Some(setup) = task.execution.setup.clone() else { return Ok(()) };
         let command = task.command.as_mut().ok_or(LaunchFailure::NoCommand)?;
         if !has_rights_of(command, context)? {

@@ -182,6 +182,9 @@ impl CommandSupervisor {
         }
         let pid = self.process.pid;
         match &self.site.context.runtime {
+            TaskRuntime::Host | TaskRuntime::Image(_) if *self.task.execution.spares_descendants => {
+                process::terminate_first(pid, None)
+            }
             TaskRuntime::Host => process::terminate(pid, &self.site.scope, None),
             TaskRuntime::Image(image) if self.task.needs.options.docker_defaults => {
                 process::terminate_first(pid, image.stop_signal)

@@ -176,7 +176,12 @@ impl SupportingActors {
             .map_err(ContainerizerError::FetcherCache)?;
         let mut images = StoreActor::open(config.provisioner.images.clone(), &config.work_dir)
             .map_err(ContainerizerError::ImageStore)?;
-        let reclaimer = Reclaimer::new(vec![Arc::new(images.store()), fetcher.cache()]);
+        let reclaimer = Reclaimer::new(vec![
+            fetcher.tree_cache(),
+            fetcher.chunk_cache(),
+            Arc::new(images.store()),
+            fetcher.cache(),
+        ]);
         images.reclaim_from(reclaimer.clone());
         fetcher.reclaim_from(reclaimer.caches.clone());
         Ok((Self { fetcher, images }, reclaimer))
@@ -231,9 +236,10 @@ async fn forward_resources(
     events: mpsc::WeakSender<ContainerEvent>,
     mut totals: mpsc::Receiver<ChangedResources>,
 ) {
-    while let Some(ChangedResources { total, gpus }) = totals.recv().await {
+    while let Some(ChangedResources { total, gpus, gpu_problem }) = totals.recv().await {
         let Some(events) = events.upgrade() else { return };
         let _ = events.send(ContainerEvent::Resources { total, gpus }).await;
+        let _ = events.send(ContainerEvent::GpuProblem(gpu_problem)).await;
     }
 }
 
@@ -271,6 +277,10 @@ impl Containerizer for ProcessContainerizer {
 
     fn destroy(&mut self, container_id: &ContainerId) {
         self.parts.actor.tell(ContainerMessage::Destroy(container_id.clone()));
+    }
+
+    fn restore_gpus(&mut self) {
+        self.parts.isolators.restore_devices();
     }
 
     fn api(&self) -> Option<ContainerApi> {

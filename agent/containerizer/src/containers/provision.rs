@@ -192,6 +192,8 @@ pub(super) async fn fetch(
         // Without root, the launch rejects all users but the agent's own.
         user: spec.user.clone().filter(|_| !rootless::is_active()),
         disk_limit,
+        // A parent can still change the sandbox of a nested container that has ended.
+        shares_project: parts.family.kind(&spec.container_id) == ContainerKind::Executor,
     };
     let fetched = tokio::select! {
         fetched = parts.fetcher.fetch(request) => fetched.map_err(StartError::from),

@@ -80,6 +80,7 @@ pub(super) async fn recover(parts: Arc<ContainerParts>, requested: Vec<Container
     }
     step.send_replace("restoring the isolation of containers");
     let failed = recover_all_isolation(&parts, &running).await;
+    parts.isolators.finish_recovery();
     step.send_replace("restoring images, networks and volumes");
     let images =
         running.iter().map(|process| (process.record.container_id.clone(), process.record.images.clone()));

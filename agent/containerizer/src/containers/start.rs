@@ -40,6 +40,7 @@ use crate::launch::server::ProcessKind;
 use crate::plan::{ContainerSpec, DEFAULT_PATH, LaunchSpec};
 use crate::provisioner::admit::Provision;
 use crate::provisioner::error::ProvisionError;
+use crate::provisioner::rdma::MemoryBounds;
 
 /// Maximum length of an error message from the launcher, in bytes.
 const MAX_MESSAGE_BYTES: u64 = 16 << 10;
@@ -193,14 +194,13 @@ fn fork(
     lifecycle::take_share(parts, &spec.container_id)?;
     let (plan, states) = parts.isolators.prepare(&container)?;
     crash_points::reached("prepared");
-    let environment =
-        [default_variables(&sandbox), spec.environment.clone(), plan.environment.clone()].concat();
     let is_default = spec.executor.is_default();
     let mut launch = LaunchSpec {
         sandbox: sandbox.clone(),
         user: spec.user.clone(),
         command: (!spec.command_executor && !is_default).then(|| spec.executor.command.command.clone()),
-        environment,
+        environment: [default_variables(&sandbox), spec.environment.clone(), plan.environment.clone()]
+            .concat(),
         plan,
         pipe: spec.pod().is_none().then_some(pipe::VERSION),
         adopts_orphans: cgroup.is_none(),
@@ -214,6 +214,7 @@ fn fork(
     expose_domain_socket(parts, &container, &mut launch);
     super::program::expose(parts, &container, &mut launch)?;
     share_cgroups(parts, &spec, &mut launch.plan);
+    add_rdma(parts, &spec, &mut launch)?;
     if let Some(provision) = provision {
         parts.provisioner.finish(provision, &mut launch)?;
     }
@@ -250,6 +251,15 @@ fn fork(
         .map_err(StartError::FirstProcess)
         .and_then(|()| register(parts, &record));
     Ok(ForkedContainer { record, registered, launch_spec, user, stream, logger })
+}
+
+fn add_rdma(parts: &ContainerParts, spec: &ContainerSpec, launch: &mut LaunchSpec) -> Result<(), StartError> {
+    let parent = spec.container_id.parent().and_then(|parent| parts.family.find(&parent)?.record());
+    let bounds = MemoryBounds {
+        has_cgroup: parts.isolators.names().contains(&"cgroups/mem"),
+        parent: parent.as_ref().map(|parent| &parent.heritage.plan),
+    };
+    Ok(parts.provisioner.add_rdma(spec, bounds, &mut launch.plan)?)
 }
 
 fn default_variables(sandbox: &Path) -> Vec<(String, String)> {

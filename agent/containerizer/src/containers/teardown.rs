@@ -141,6 +141,11 @@ async fn remove(parts: &Arc<ContainerParts>, container_id: &ContainerId, main: O
         problems.push(format!("failed to kill its remaining processes: {error}"));
     }
     problems.extend(failures);
+    if let Some(ended) =
+        parts.family.find(container_id).filter(|one| one.origin.kind == ContainerKind::Executor)
+    {
+        parts.fetcher.finish_run(ended.sandbox.clone(), problems.is_empty());
+    }
     parts.steps.finish(container_id);
     let message = (!problems.is_empty()).then(|| problems.join("; "));
     ContainerEnd { status: None, message, limitation: exceeded, usage: None }

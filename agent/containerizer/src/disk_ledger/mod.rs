@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | sandbox of a container, its changes to its image, deleted files that it has open | its team | its `disk` |
 //! | layers of images, and pulls in progress | each team that has pulled or uses them | the `disk` of a container that uses them |
-//! | sandbox of a completed run or of an ended nested container, cached download | its team | nothing |
+//! | sandbox of a completed run or of an ended nested container, cached download, unpacked project | its team | nothing |
 //! | volume | the team that has used it last | its size |
 //!
 //! The rest is a team's *excess*. A request for a share of the disk's bytes also covers that share of its inodes. The
@@ -193,7 +193,7 @@ impl DiskLedger {
         for excess in
             surveyed.into_iter().chain(recent.iter_mut().filter_map(|survey| survey.excess.get_mut(team)))
         {
-            *excess = excess.beyond(size.amount);
+            *excess = excess.beyond(size.unshared());
         }
     }
 
@@ -237,6 +237,7 @@ mod tests {
     use crate::host::disk_label::DiskLabel;
     use crate::host::os::Capacity;
     use crate::host::sandbox_end;
+    use crate::host::shared_files::SharedFiles;
 
     const MB: u64 = 1 << 20;
     const SPACE: DiskSpace = DiskSpace {
@@ -278,7 +279,8 @@ mod tests {
                     processes: Vec::new(),
                 };
                 let containers = lock(&teams).iter().map(describe).collect();
-                Ok(DiskUsers { work_dir: path.clone(), containers, ..DiskUsers::default() })
+                let cache_dir = Some(path.join("fetch"));
+                Ok(DiskUsers { work_dir: path.clone(), cache_dir, containers, ..DiskUsers::default() })
             });
             Self { work_dir, running, ledger }
         }
@@ -305,6 +307,63 @@ mod tests {
         disk.write("b/zeros", 8);
         let (balance, _) = disk.measure();
         assert_eq!(Vec::from_iter(balance.growing), [TeamName::personal("b")]);
+    }
+
+    #[test]
+    fn files_that_ended_sandboxes_share_count_once_and_for_no_container() {
+        let disk = TestDisk::new();
+        let team = TeamName::personal("a");
+        let path = |name| sandbox(disk.work_dir.path(), name);
+        let shared = SharedFiles {
+            group: "one".into(),
+            group_bytes: 8 * MB,
+            group_inodes: 1,
+            bytes: 8 * MB,
+            inodes: 1,
+        };
+        disk.write("a/project", 3);
+        for name in ["first", "second", "third"] {
+            disk.write(&format!("{name}/project"), 8);
+            disk.write(&format!("{name}/result"), 1);
+            DiskLabel::of_team(&team).write(&path(name)).unwrap();
+            shared.write(&TaskDir::open(&path(name)).unwrap()).unwrap();
+        }
+        let (balance, culprits) = disk.measure();
+        assert_eq!(balance.excess_of(&team) / MB, 11);
+        assert!(culprits.is_empty(), "{culprits:?}");
+        fs::remove_dir_all(path("first")).unwrap();
+        disk.ledger.credit(&team, &path("first"));
+        assert_eq!(disk.measure().0.excess_of(&team) / MB, 10);
+    }
+
+    #[test]
+    fn shared_files_count_once_with_and_without_their_tree() {
+        let disk = TestDisk::new();
+        let team = TeamName::personal("a");
+        // The tree enters the cache last, because the ledger still charges files that have just disappeared.
+        let tree = disk.work_dir.path().join("aside/meseta-tree-1");
+        fs::create_dir_all(&tree).unwrap();
+        DiskLabel::of_team(&team).write(&tree).unwrap();
+        for name in ["original", "shared"] {
+            fs::write(tree.join(name), vec![1; 8 << 20]).unwrap();
+        }
+        let shared = SharedFiles {
+            group: SharedFiles::group_of("meseta-tree-1", 1000),
+            group_bytes: 8 * MB,
+            group_inodes: 1,
+            bytes: 8 * MB,
+            inodes: 1,
+        };
+        for name in ["first", "second"] {
+            let path = sandbox(disk.work_dir.path(), name);
+            disk.write(&format!("{name}/result"), 1);
+            fs::hard_link(tree.join("shared"), path.join("project")).unwrap();
+            DiskLabel::of_team(&team).write(&path).unwrap();
+            shared.write(&TaskDir::open(&path).unwrap()).unwrap();
+        }
+        assert_eq!(disk.measure().0.excess_of(&team) / MB, 10);
+        fs::rename(tree.parent().unwrap(), disk.work_dir.path().join("fetch")).unwrap();
+        assert_eq!(disk.measure().0.excess_of(&team) / MB, 18);
     }
 
     #[test]

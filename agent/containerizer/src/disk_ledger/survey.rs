@@ -21,6 +21,7 @@ use super::balance::DiskBalance;
 use crate::host::disk_label::DiskLabel;
 use crate::host::disk_space::Shortage;
 use crate::host::os::DiskSpace;
+use crate::host::shared_files::SharedFiles;
 use crate::host::{files, sandbox_end, volumes};
 use crate::plan::layout::executor_directories;
 
@@ -61,9 +62,18 @@ impl DiskAmount {
 
 /// The size of a directory that no longer changes.
 pub(crate) struct FixedSize {
-    pub(super) amount: DiskAmount,
+    amount: DiskAmount,
+    /// The part of `amount` that other sandboxes have too.
+    shared: DiskAmount,
     /// A run that starts during a survey looks completed. Its real end sets this time of its sandbox.
     modified: SystemTime,
+}
+
+impl FixedSize {
+    /// Returns the amount that the removal of the directory frees at least.
+    pub(super) fn unshared(&self) -> DiskAmount {
+        self.amount.beyond(self.shared)
+    }
 }
 
 /// The users of the disk that its files do not name.
@@ -195,13 +205,46 @@ impl DiskSurvey {
         for (team, written) in &users.pulls {
             survey.charge(team, scale.count(*written));
         }
+        survey.charge_completed_runs(users, scale, |path| excess_of_volumes.contains_key(path));
+        survey
+    }
+
+    /// Charges the sandboxes of completed runs. The files that several of them share count once, and not at all if
+    /// they have been charged with their tree in the fetcher's cache.
+    fn charge_completed_runs(
+        &mut self,
+        users: &DiskUsers,
+        scale: &mut Scale<'_>,
+        is_charged: impl Fn(&Path) -> bool,
+    ) {
         let running = BTreeSet::from_iter(users.containers.iter().map(|container| &container.sandbox));
         let runs =
             executor_directories(&users.work_dir).flat_map(|one| files::directories(&one.join("runs")));
+        let mut uncharged_of_groups = BTreeMap::new();
         for sandbox in runs.filter(|sandbox| !running.contains(sandbox)) {
-            survey.charge(&DiskLabel::read(&sandbox).unwrap_or_default().team, scale.weigh_fixed(&sandbox));
+            let team = DiskLabel::read(&sandbox).unwrap_or_default().team;
+            let mut amount = scale.weigh_fixed(&sandbox);
+            if let Some(files) = TaskDir::open(&sandbox).ok().and_then(|sandbox| SharedFiles::read(&sandbox))
+            {
+                let shared = DiskAmount { bytes: files.bytes, inodes: files.inodes };
+                let tree =
+                    users.cache_dir.as_ref().zip(files.tree_name()).map(|(cache, name)| cache.join(name));
+                let whole = if tree.is_some_and(|tree| is_charged(&tree)) {
+                    DiskAmount::default()
+                } else {
+                    DiskAmount { bytes: files.group_bytes, inodes: files.group_inodes }
+                };
+                let uncharged = uncharged_of_groups.entry((team.clone(), files.group)).or_insert(whole);
+                let repeated = shared.beyond(*uncharged);
+                *uncharged = uncharged.beyond(shared);
+                amount = amount.beyond(repeated);
+                scale.measured = scale.measured.beyond(repeated);
+                if let Some(size) = scale.fixed_sizes.get_mut(&sandbox) {
+                    size.shared = shared;
+                }
+            }
+            self.charge(&team, amount);
         }
-        survey
     }
 
     fn charge(&mut self, team: &TeamName, amount: DiskAmount) {
@@ -336,7 +379,8 @@ impl Scale<'_> {
         };
         // The surcharge differs between surveys.
         if self.incomplete_trees == incomplete_trees {
-            self.fixed_sizes.insert(path.to_owned(), FixedSize { amount, modified });
+            self.fixed_sizes
+                .insert(path.to_owned(), FixedSize { amount, shared: DiskAmount::default(), modified });
         }
         amount
     }

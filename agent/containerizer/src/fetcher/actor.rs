@@ -1,16 +1,18 @@
 //! The fetcher's actor, which owns the cache and starts a task for each request.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use libactor::turns::Turns;
 use libactor::{Gauge, Node, SpawnError};
 
 use super::cache::{Cache, DownloadCache};
+use super::chunks::ChunkCache;
 use super::fetch::{Fetch, FetchClient};
 use super::message::{FetchError, FetchRequest, FetcherMessage};
 use super::settings::FetcherSettings;
+use super::trees::TreeCache;
 use crate::host::actor::{Address, Responder, Service, respond};
 use crate::sandbox_gc::caches::{DiskCache, DiskCaches};
 
@@ -38,6 +40,11 @@ impl Fetcher {
         fetched.map_err(|stopped| FetchError::new(&first, stopped))?
     }
 
+    /// Reports the end of a container. With `may_merge`, its sandbox shares the unchanged files of its project.
+    pub(crate) fn finish_run(&self, sandbox: PathBuf, may_merge: bool) {
+        self.0.tell(FetcherMessage::RunEnded { sandbox, may_merge });
+    }
+
     pub(crate) fn stop(&self) {
         self.0.stop();
     }
@@ -50,6 +57,8 @@ pub struct FetcherActor {
     cache: Cache,
     turns: Turns<FetchClient>,
     downloads: Arc<DownloadCache>,
+    chunks: Arc<ChunkCache>,
+    trees: Arc<TreeCache>,
     /// The caches that a download may empty.
     caches: Arc<DiskCaches>,
     used_bytes: Gauge,
@@ -66,10 +75,16 @@ impl FetcherActor {
     pub fn new(settings: FetcherSettings, work_dir: &Path) -> io::Result<Self> {
         let address = Address::new();
         let cache_dir = settings.cache_dir_for(work_dir);
+        let cache = Cache::open(address.clone(), cache_dir.clone(), settings.cache_bytes)?;
+        let chunks = Arc::new(ChunkCache::open(cache_dir.clone(), settings.chunk_bytes)?);
+        settings.uploads.use_cache(chunks.clone());
+        let trees = Arc::new(TreeCache::open(cache_dir.clone(), work_dir, settings.cache_bytes)?);
         Ok(Self {
-            downloads: Arc::new(DownloadCache { address: address.clone(), directory: cache_dir.clone() }),
+            downloads: Arc::new(DownloadCache { address: address.clone(), directory: cache_dir }),
+            chunks,
+            trees,
             caches: Arc::default(),
-            cache: Cache::open(address.clone(), cache_dir, settings.cache_bytes)?,
+            cache,
             address,
             settings: Arc::new(settings),
             turns: Turns::new(MAX_PROCESSES_PER_CLIENT, SHARED_PROCESSES),
@@ -86,6 +101,14 @@ impl FetcherActor {
 
     pub(crate) fn cache(&self) -> Arc<dyn DiskCache> {
         self.downloads.clone()
+    }
+
+    pub(crate) fn chunk_cache(&self) -> Arc<dyn DiskCache> {
+        self.chunks.clone()
+    }
+
+    pub(crate) fn tree_cache(&self) -> Arc<dyn DiskCache> {
+        self.trees.clone()
     }
 
     /// Names the caches that are emptied if a download needs their space.
@@ -113,6 +136,7 @@ impl FetcherActor {
             settings: self.settings.clone(),
             address: self.address.clone(),
             caches: self.caches.clone(),
+            trees: self.trees.clone(),
         };
         libactor::task::spawn(async move {
             tokio::select! {
@@ -134,6 +158,9 @@ impl Service for FetcherActor {
                 let count = if result.is_ok() { &self.succeeded } else { &self.failed };
                 count.set(count.value() + 1.0);
                 respond(responder, result);
+            }
+            FetcherMessage::RunEnded { sandbox, may_merge } => {
+                self.trees.finish_run(sandbox, may_merge, &self.turns);
             }
             FetcherMessage::Lookup { key, responder } => self.cache.lookup(key, responder),
             FetcherMessage::Downloaded { key, outcome, responder } => {

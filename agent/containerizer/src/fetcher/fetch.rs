@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use libactor::turns::Turns;
-use protocol::{FrameworkId, TeamName};
+use protocol::{FrameworkId, TeamName, Uri};
 use tokio::sync::oneshot;
 
 use super::job::{Content, Job, JobError, Limits, Target};
@@ -16,6 +16,7 @@ use super::message::{
     CacheAnswer, CacheKey, CachedFile, Download, DownloadOutcome, FetchError, FetchRequest, FetcherMessage,
 };
 use super::settings::FetcherSettings;
+use super::trees::TreeCache;
 use super::upload::UploadReader;
 use super::uri::{FetchItem, Source, UriError};
 use crate::host::account::PinnedAccount;
@@ -40,13 +41,29 @@ pub(super) struct Fetch {
     pub(super) address: Address<FetcherMessage>,
     /// The caches to empty if the disk is full.
     pub(super) caches: Arc<DiskCaches>,
+    pub(super) trees: Arc<TreeCache>,
 }
 
 impl Fetch {
     /// Fetches all URIs. Kills the fetcher process when it is dropped.
     pub(super) async fn run(&self) -> Result<(), FetchError> {
-        let mut remaining = self.settings.max_bytes.min(self.request.disk_limit.unwrap_or(u64::MAX));
-        for uri in &self.request.uris {
+        let max_bytes = self.settings.max_bytes.min(self.request.disk_limit.unwrap_or(u64::MAX));
+        let project = self.fetch_project(max_bytes).await?;
+        let others = &self.request.uris[project.uris..];
+        self.fetch_into(&self.request.sandbox, others, max_bytes.saturating_sub(project.bytes))
+            .await
+            .map(drop)
+    }
+
+    /// Fetches URIs one after another. Returns how many bytes it has written to the directory.
+    pub(super) async fn fetch_into(
+        &self,
+        directory: &Path,
+        uris: &[Uri],
+        max_bytes: u64,
+    ) -> Result<u64, FetchError> {
+        let mut remaining = max_bytes;
+        for uri in uris {
             let item = FetchItem::parse(uri, &self.settings, &self.request.variables);
             let item = item.map_err(|error| FetchError::new(uri, error))?;
             if let Source::File(path) = &item.source
@@ -54,16 +71,21 @@ impl Fetch {
             {
                 return Err(FetchError::new(uri, UriError::HostFile));
             }
-            let bytes = self.fetch_with_room(&item, remaining).await;
+            let bytes = self.fetch_with_room(directory, &item, remaining).await;
             let bytes = bytes.map_err(|error| FetchError::of_download(uri, error.into()))?;
             remaining = remaining.saturating_sub(bytes);
         }
-        Ok(())
+        Ok(max_bytes - remaining)
     }
 
     /// Fetches one URI. If the disk is full, empties the caches on it, because the needed space is unknown.
-    async fn fetch_with_room(&self, item: &FetchItem, max_bytes: u64) -> Result<u64, JobError> {
-        let fetched = self.fetch_one(item, max_bytes).await;
+    async fn fetch_with_room(
+        &self,
+        directory: &Path,
+        item: &FetchItem,
+        max_bytes: u64,
+    ) -> Result<u64, JobError> {
+        let fetched = self.fetch_one(directory, item, max_bytes).await;
         if !matches!(fetched, Err(JobError::DiskFull(_))) {
             return fetched;
         }
@@ -73,18 +95,18 @@ impl Fetch {
             tracing::warn!(%error, "cannot make room by emptying the caches");
         }
         // Also if the caches were empty: a concurrent eviction may just have made the room.
-        self.fetch_one(item, max_bytes).await
+        self.fetch_one(directory, item, max_bytes).await
     }
 
-    /// Fetches one URI. Returns how many bytes it has written to the sandbox.
-    async fn fetch_one(&self, item: &FetchItem, max_bytes: u64) -> Result<u64, JobError> {
+    /// Fetches one URI. Returns how many bytes it has written to the directory.
+    async fn fetch_one(&self, directory: &Path, item: &FetchItem, max_bytes: u64) -> Result<u64, JobError> {
         let cached = if item.cache { self.cached(item).await? } else { None };
         let content = match &cached {
             Some(cached) => Content::Cached(File::open(&cached.path)?),
             None => Content::Fetched(&item.source),
         };
         let target = Target::Sandbox {
-            directory: self.request.sandbox.clone(),
+            directory: directory.to_owned(),
             name: item.name.clone(),
             handling: item.handling,
         };
@@ -153,7 +175,7 @@ impl Fetch {
         Ok(file.metadata()?.len())
     }
 
-    fn client(&self) -> FetchClient {
+    pub(super) fn client(&self) -> FetchClient {
         if self.request.team.is_default() {
             FetchClient::Framework(self.request.framework_id.clone())
         } else {

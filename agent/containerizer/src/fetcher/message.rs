@@ -55,6 +55,8 @@ pub struct FetchRequest {
     /// Disk limit of the container in bytes, if it is enforced.
     pub disk_limit: Option<u64>,
     pub confinement: FetchConfinement,
+    /// Whether the sandbox is empty, and the fetcher will be notified of the end of its container.
+    pub shares_project: bool,
 }
 
 /// Requests to the fetcher, and the reports of its tasks.
@@ -67,6 +69,12 @@ pub(crate) enum FetcherMessage {
     Fetched {
         result: Result<(), FetchError>,
         responder: Responder<Result<(), FetchError>>,
+    },
+    /// The container with this sandbox has ended.
+    RunEnded {
+        sandbox: PathBuf,
+        /// False if a process may have survived. Through an open file, it could write to all sandboxes that share that file.
+        may_merge: bool,
     },
     /// Requests a file of the cache. The response waits while another task downloads the file.
     Lookup {

@@ -8,7 +8,8 @@
 //! | `confinement` | the cgroups and the network that the fetcher process shares with a team's container |
 //! | `uri` | parses a URI: its source, file name, archive format and checksum |
 //! | `s3`, `external`, `variables` | objects in S3, URIs that other programs download, and the task's credentials for both |
-//! | `upload` | projects and files that users have uploaded to the masters |
+//! | `upload`, `chunks` | projects and files that users have uploaded to the masters, and the cache of their chunks |
+//! | `trees` | unpacks a project once for many sandboxes |
 //! | `job` | a job for the fetcher process, and that process as the agent sees it |
 //! | [`process`] | the fetcher process, `meseta fetch` |
 //!
@@ -19,6 +20,7 @@
 
 pub(crate) mod actor;
 mod cache;
+mod chunks;
 mod confinement;
 mod external;
 mod fetch;
@@ -28,6 +30,7 @@ pub(crate) mod message;
 pub mod process;
 mod s3;
 pub(crate) mod settings;
+mod trees;
 mod upload;
 mod uri;
 mod variables;
@@ -36,6 +39,6 @@ pub use actor::{Fetcher, FetcherActor};
 pub use confinement::FetchConfinement;
 pub use message::{FetchError, FetchRequest};
 pub use settings::FetcherSettings;
-pub(crate) use upload::UploadReader;
 pub use upload::UploadSource;
+pub(crate) use upload::{UploadReader, UploadStream};
 pub use variables::TaskVariables;

@@ -14,6 +14,8 @@ pub struct FetcherSettings {
     pub cache_dir: Option<PathBuf>,
     /// `--fetcher_cache_size`, in bytes. Zero disables the cache.
     pub cache_bytes: u64,
+    /// The same for the chunks of uploads. Absent: a tenth of the disk.
+    pub chunk_bytes: Option<u64>,
     /// `--fetcher_stall_timeout`: a transfer fails if no data arrives for this long.
     pub stall_timeout: Duration,
     /// Maximum sum of the pauses after passing errors, for a download that makes no progress.
@@ -42,6 +44,7 @@ impl FetcherSettings {
             program,
             cache_dir: None,
             cache_bytes: 2 << 30,
+            chunk_bytes: None,
             stall_timeout: Duration::from_secs(60),
             retry_time: crate::host::retry::RETRY_TIME,
             max_bytes: 10 << 30,

@@ -154,7 +154,9 @@ impl FetchItem {
         } else {
             Handling::Keep
         };
-        Ok(Self { source, name, handling, cache: uri.cache, sha256 })
+        // The chunks of an upload have a cache of their own.
+        let cache = uri.cache && !matches!(source, Source::Upload(_));
+        Ok(Self { source, name, handling, cache, sha256 })
     }
 }
 

@@ -1,11 +1,12 @@
-//! The device files of the host that a container requests.
+//! The device files of the host that a container requests, or needs for its GPUs and its network.
 #![expect(clippy::disallowed_methods, reason = "only root writes to the searched parts of /dev")]
 
 use std::fs;
 use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use linux::if_present;
 use nix::sys::stat::{major, minor};
 use protocol::container_options::ContainerOptions;
 
@@ -56,4 +57,24 @@ fn find(on_host: &Path, inside: &Path) -> io::Result<Vec<DeviceFile>> {
         }
     }
     Ok(found)
+}
+
+/// Describes the device file of the host at `source` as one at `path`. Returns `None` if there is no device file.
+pub(crate) fn inspect(source: &Path, path: PathBuf) -> io::Result<Option<HostDevice>> {
+    const OPEN_TO_ALL: u32 = 0o006;
+    let Some(status) = if_present(fs::metadata(source))? else { return Ok(None) };
+    let block = status.file_type().is_block_device();
+    if !block && !status.file_type().is_char_device() {
+        return Ok(None);
+    }
+    let number = status.rdev();
+    let file = DeviceFile { path, block, major: major(number) as u32, minor: minor(number) as u32 };
+    Ok(Some(HostDevice { file, is_open_to_all: status.mode() & OPEN_TO_ALL == OPEN_TO_ALL }))
+}
+
+/// A device file that the host has.
+pub(crate) struct HostDevice {
+    pub(crate) file: DeviceFile,
+    /// Whether every user of the host can read and write it.
+    pub(crate) is_open_to_all: bool,
 }

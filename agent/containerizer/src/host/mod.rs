@@ -9,8 +9,9 @@
 //! | `namespace`, `overlay`, `terminal` | namespaces without a process, mounts of image layers, and pseudo-terminals |
 //! | [`rootless`] | the user namespace in which an ordinary user can run images |
 //! | `files` | the agent's own records; for paths that a task controls, see [`linux::task_dir`] |
-//! | [`sandbox_mounts`], `sandbox_end`, `disk_label` | extended attributes of sandboxes and volumes |
+//! | [`sandbox_mounts`], `sandbox_end`, `shared_files`, `disk_label` | extended attributes of sandboxes and volumes |
 //! | [`volumes`], `volume_watch` | directories of persistent volumes, and their exports and imports in progress |
+//! | `linker_cache` | the file in which the dynamic linker looks up libraries |
 //! | `acl`, `quota`, `walk` | access control lists and project quotas of directory trees |
 //! | [`disk_space`], `descriptors` | free space and free file descriptors |
 //! | `http`, `retry`, `min_rate` | HTTP clients, the repetition of failed downloads, and the end of trickling ones |
@@ -36,6 +37,7 @@ pub mod extension;
 pub(crate) mod files;
 pub mod health_program;
 pub(crate) mod http;
+pub(crate) mod linker_cache;
 pub(crate) mod min_rate;
 pub(crate) mod namespace;
 pub mod os;
@@ -48,6 +50,7 @@ pub(crate) mod retry;
 pub mod rootless;
 pub(crate) mod sandbox_end;
 pub mod sandbox_mounts;
+pub(crate) mod shared_files;
 pub(crate) mod syscalls;
 pub mod terminal;
 pub(crate) mod threads;

@@ -113,6 +113,15 @@ impl Project {
         assign(&directory.reopen()?, self.id)
     }
 
+    /// Removes a directory from the project if it is a member, so that it accepts hard links to any file.
+    pub(crate) fn release_directory(&self, directory: &TaskDir) -> io::Result<()> {
+        let directory = directory.reopen()?;
+        if syscalls::inode_attributes(directory.as_fd())?.project != self.id {
+            return Ok(());
+        }
+        assign(&directory, NO_PROJECT)
+    }
+
     /// Adds the present and future files of a further tree. May take long.
     pub(crate) fn add_tree(&self, directory: &TaskDir) -> io::Result<()> {
         assign_tree(directory, self.id)

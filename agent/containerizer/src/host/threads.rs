@@ -35,7 +35,8 @@ where
     result.await.during("the thread has panicked")?
 }
 
-fn start(step: PendingStep) -> io::Result<()> {
+/// Starts work whose end nobody awaits.
+pub(crate) fn start(step: PendingStep) -> io::Result<()> {
     let idle = lock(&IDLE).pop();
     let sent = match idle {
         Some(inbox) => inbox.send(step),

@@ -156,6 +156,12 @@ pub trait Isolator: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Runs once, after [`Isolator::recover`] has run for all containers. Must not block.
+    fn finish_recovery(&self) {}
+
+    /// Returns the devices to service that have reported errors, at the request of an operator. Must not block.
+    fn restore_devices(&self) {}
+
     /// Receives the new resources of a container before its executor gets a further task. [`Isolator::update`] follows,
     /// but may come after the start of that task. Must not wait for a disk or for another process.
     fn announce(&self, _container_id: &ContainerId, _resources: &Resources) {}
@@ -231,6 +237,8 @@ pub struct ChangedResources {
     pub total: Resources,
     /// The GPUs among them, by model.
     pub gpus: Vec<protocol::gpus::GpuStock>,
+    /// The description of the GPUs that are out of service. Absent if there are none.
+    pub gpu_problem: Option<String>,
 }
 
 /// Encodes the state that [`Isolator::prepare`] returns.

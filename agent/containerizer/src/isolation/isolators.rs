@@ -255,6 +255,20 @@ impl Isolators {
         all.filter(move |named| !exempt.iter().any(|start| named.name.starts_with(start)))
     }
 
+    /// Notifies the isolators that they have recovered all containers.
+    pub(crate) fn finish_recovery(&self) {
+        for named in &self.enabled {
+            named.isolator.finish_recovery();
+        }
+    }
+
+    /// Asks the isolators to return their failed devices to service.
+    pub(crate) fn restore_devices(&self) {
+        for named in self.enabled.iter().chain(&self.retired) {
+            named.isolator.restore_devices();
+        }
+    }
+
     /// Exempts a container from the isolators whose names start with one of these texts, until its cleanup.
     pub fn exempt(&self, container_id: &ContainerId, names: Vec<&'static str>) {
         lock(&self.exemptions).insert(container_id.clone(), names);

@@ -39,6 +39,7 @@ pub(crate) mod child;
 mod confinement;
 mod credentials;
 mod error;
+mod image_edits;
 mod inherited;
 pub(crate) mod init;
 pub mod logger;

@@ -21,7 +21,7 @@ use super::confinement::OpenConfinement;
 use super::error::LaunchError;
 use super::monitor::Surroundings;
 use super::mounts::SharedSources;
-use super::{inherited, mounts};
+use super::{image_edits, inherited, mounts};
 use crate::host::account::Account;
 use crate::host::context::{During, StepError};
 use crate::host::detached_mount::{self, ONLY_READABLE};
@@ -136,6 +136,8 @@ pub(super) fn enter(
     let terminal = clone_terminal().during("cannot mount the terminal")?;
     change_root(&root.overlay, plan.empty_mounts())?;
     let masks = create_devices(&plan.devices, borrowed.as_ref()).during("cannot create /dev")?;
+    // Before the terminal and the volumes, which belong to the host.
+    image_edits::apply(&plan.image_edits, user, root.overlay.first_id)?;
     // A syslog daemon creates /dev/log. The kernel still denies new devices in a user namespace.
     let image_root = Some(root.overlay.first_id);
     chown("/dev", image_root, image_root).during("cannot change the owner of /dev")?;

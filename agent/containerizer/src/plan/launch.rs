@@ -66,6 +66,9 @@ pub struct LaunchPlan {
     /// The options of a container with an image.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tuning: KernelTuning,
+    /// Changes to the files of the image, which precede all mounts.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    pub image_edits: HintSince<18, ImageEdits>,
     /// The NUMA node of each GPU, for the isolator that chooses CPUs. The launcher does not receive them.
     #[serde(skip)]
     pub gpu_nodes: Vec<u32>,
@@ -128,6 +131,26 @@ impl LaunchPlan {
 #[derive(Debug, thiserror::Error)]
 #[error("'{0}' is in memory, and cannot be the source of another volume")]
 pub(crate) struct SourceInMemory(PathBuf);
+
+/// Changes that the launcher makes to a container's own copy of its image.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageEdits {
+    /// The targets of symbolic links, by their absolute paths. The links replace files of the image.
+    pub links: BTreeMap<PathBuf, PathBuf>,
+    /// Libraries to add to the cache of the dynamic linker, each under the name of its file.
+    pub libraries: Vec<PathBuf>,
+    /// The major version of NVIDIA's driver, if newer libraries for CUDA's forward compatibility may replace those of the driver.
+    pub driver_major: Option<u32>,
+    /// The account of the host as which the container runs.
+    pub account: Option<NamedAccount>,
+}
+
+/// The entry of a container's user in `/etc/passwd`, besides its IDs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamedAccount {
+    pub name: String,
+    pub home: String,
+}
 
 /// The options of a container that the launcher applies.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

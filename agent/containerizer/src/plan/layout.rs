@@ -35,3 +35,8 @@ pub fn checkpoint_directory(work_dir: &Path) -> PathBuf {
 
 /// Files of `/etc` that describe the network.
 pub(crate) const NAME_FILES: [&str; 3] = ["hosts", "hostname", "resolv.conf"];
+
+/// The directory in an image with links to the libraries of NVIDIA's driver. Source: Mesos.
+pub(crate) const DRIVER_LIBRARIES: &str = "/usr/local/nvidia/lib64";
+/// The directory with links to its programs.
+pub(crate) const DRIVER_PROGRAMS: &str = "/usr/local/nvidia/bin";

@@ -17,8 +17,8 @@ pub(crate) use launch::{
     CGROUPS, DEFAULT_PATH, ENUM_OFFSET, LaunchSpec, RLIMITS, SourceInMemory, hierarchy, outlives_agent,
 };
 pub use launch::{
-    Capabilities, Confinement, DeviceFile, DeviceRule, KernelTuning, LaunchPlan, Mount, Namespaces, Overlay,
-    RootFilesystem, SeccompProfile, SecretContent, UserIds, UserNamespace,
+    Capabilities, Confinement, DeviceFile, DeviceRule, ImageEdits, KernelTuning, LaunchPlan, Mount,
+    NamedAccount, Namespaces, Overlay, RootFilesystem, SeccompProfile, SecretContent, UserIds, UserNamespace,
 };
 pub use protocol::task::Limitation;
 pub use usage::{

@@ -52,6 +52,7 @@ impl Provisioner {
         plan.overlays = own.overlays;
         plan.root = own.root;
         plan.confinement = own.confinement;
+        plan.image_edits.account.clone_from(&own.image_edits.account);
         launch.environment.extend(own.environment);
         if has_image {
             plan.namespaces.pid = own.namespaces.pid;

@@ -23,6 +23,7 @@ pub mod network;
 pub(crate) mod options;
 pub(crate) mod plugins;
 pub(crate) mod provide;
+pub(crate) mod rdma;
 pub(crate) mod release;
 mod retention;
 mod seed_copy;

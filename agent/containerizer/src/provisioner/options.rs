@@ -156,7 +156,8 @@ impl Provisioner {
     }
 }
 
-fn add_limit(plan: &mut LaunchPlan, resource: Resource, limit: Option<u64>) {
+/// Sets a limit of a container, unless it has its own. `None` is unlimited.
+pub(super) fn add_limit(plan: &mut LaunchPlan, resource: Resource, limit: Option<u64>) {
     if plan.rlimits.iter().all(|(number, ..)| *number != resource as u32) {
         plan.rlimits.push((resource as u32, limit, limit));
     }

@@ -36,7 +36,7 @@ use crate::host::{files, rootless, volumes};
 use crate::isolation::filesystem::mount_point;
 use crate::isolation::isolator::NewContainer;
 use crate::plan::layout::{NAME_FILES, directories};
-use crate::plan::{ContainerSpec, LaunchPlan, Mount, Overlay, RootFilesystem, UserIds};
+use crate::plan::{ContainerSpec, LaunchPlan, Mount, NamedAccount, Overlay, RootFilesystem, UserIds};
 
 /// The state of the pulls of a container.
 #[derive(Clone, Debug, Default)]
@@ -368,9 +368,11 @@ impl Provisioner {
             working_dir,
             empty_mounts,
         });
+        let home = home.unwrap_or_else(|| sandbox.to_string_lossy().into_owned());
+        provision.plan.image_edits.account = host_account(spec, provision.first_id, &user, &home)?;
         provision.plan.confinement.user = Some(user);
         provision.defaults = defaults;
-        Ok(home.unwrap_or_else(|| sandbox.to_string_lossy().into_owned()))
+        Ok(home)
     }
 
     /// Adds the variables of the image. They replace those that the agent has for programs of its host.
@@ -505,6 +507,22 @@ fn create_directory(
         files::write_json(&directory.join(HOST_ID_FILE), host_id)?;
     }
     docker.map_or(Ok(()), |daemon| files::write_json(&directory.join(DOCKER_FILE), daemon))
+}
+
+/// Returns the name of a container's user, if that is the task's account on the host instead of a user of the image.
+fn host_account(
+    spec: &ContainerSpec,
+    first_id: u32,
+    user: &UserIds,
+    home: &str,
+) -> Result<Option<NamedAccount>, ProvisionError> {
+    let is_field = |text: &str| !text.contains([':', '\n']);
+    let Some(name) = spec.user.as_deref().filter(|name| is_field(name) && is_field(home)) else {
+        return Ok(None);
+    };
+    let is_requested = first_id == 0 || spec.executor.command.user.as_deref() == Some(name);
+    let is_account = is_requested && host_user(Some(name))?.is_some_and(|own| own.numbers().uid == user.uid);
+    Ok(is_account.then(|| NamedAccount { name: name.to_owned(), home: home.to_owned() }))
 }
 
 /// Returns the user of a container and its home directory: that of the command, or else that of the image.

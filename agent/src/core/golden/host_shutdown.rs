@@ -83,3 +83,14 @@ fn command_that_does_not_start_is_a_condition_until_it_runs() {
     let trace = run(&mut runner, &["e1 update C T1 c1 T1 RUNNING #a"]);
     assert!(trace.contains("M <- conditions []"), "{trace}");
 }
+
+#[test]
+fn failed_gpu_is_a_condition_that_keeps_no_task_away() {
+    let mut runner = ScriptRunner::new();
+    let trace = run(&mut runner, &["gpu-problem lost", "detect M", "M registered S0 7500s"]);
+    assert!(trace.contains("M <- conditions [Degraded: lost]"), "{trace}");
+    let trace = run(&mut runner, &["M run C T1 command sleep 1", "M restore-gpus", "gpus-healthy"]);
+    for expected in ["launch c1", "restore-gpus\n", "M <- conditions []"] {
+        assert!(trace.contains(expected), "{expected}: {trace}");
+    }
+}

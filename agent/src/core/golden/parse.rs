@@ -28,6 +28,8 @@ pub(super) fn command(runner: &mut ScriptRunner, line: &str) {
         ["exited", name] => runner.feed(Input::Exited { pid: pid(name) }),
         ["silent", name] => runner.feed(Input::Unresponsive { pid: pid(name) }),
         ["shutdown"] => runner.feed(Input::Shutdown),
+        ["gpu-problem", problem] => runner.feed(Input::GpusChecked { problem: Some((*problem).to_owned()) }),
+        ["gpus-healthy"] => runner.feed(Input::GpusChecked { problem: None }),
         ["host-shutdown"] => runner.feed(Input::HostShutsDown),
         ["resources", total] => runner.feed(changed_resources(total)),
         ["estimate", total] => runner.feed(Input::RevocableEstimated { total: total.parse().unwrap() }),
@@ -138,6 +140,7 @@ fn event(runner: &ScriptRunner, words: &[&str]) -> AgentEvent {
         ["drain", grace @ ..] => {
             AgentEvent::Drain { max_grace_period: grace.first().map(|grace| seconds(grace)) }
         }
+        ["restore-gpus"] => AgentEvent::RestoreGpus,
         ["reactivate"] => AgentEvent::Reactivate,
         ["apply", name, kind, resources @ ..] => AgentEvent::ApplyOperation {
             operation: AgentOperation {

@@ -36,6 +36,7 @@ pub(super) fn output(runner: &mut ScriptRunner, output: &Output) -> String {
             text.replace(spec.container_id.as_str(), &container(runner, &spec.container_id))
         }
         Output::DestroyContainer { container_id } => format!("destroy {}", container(runner, container_id)),
+        Output::RestoreGpus => "restore-gpus".to_owned(),
         Output::RetainFailure { container_id } => {
             format!("retain-failure {}", container(runner, container_id))
         }

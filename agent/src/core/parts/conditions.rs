@@ -27,6 +27,10 @@ impl OwnConditions {
         self.set(now, ConditionKind::Unhealthy, problem)
     }
 
+    pub(crate) fn set_gpu_problem(&mut self, now: Time, problem: Option<String>) -> bool {
+        self.set(now, ConditionKind::Degraded, problem)
+    }
+
     pub(crate) fn set_overdue_steps(&mut self, now: Time, reason: Option<String>) -> bool {
         self.overdue_steps = reason;
         self.update_overdue(now)

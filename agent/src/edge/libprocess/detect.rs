@@ -28,6 +28,8 @@ pub struct DetectedMasters {
     pub any: watch::Receiver<Option<Leader>>,
     /// The leader if it is a master of Meseta.
     pub native: watch::Receiver<Option<Leader>>,
+    /// The addresses of all masters of Meseta.
+    pub members: watch::Receiver<BTreeSet<Address>>,
 }
 
 /// Starts to detect the leader among masters of Meseta or of Mesos. The latter cannot prove who they are: they are followed if the
@@ -53,7 +55,11 @@ pub fn start(
         native: watch::Sender::new(None),
     };
     let node = node.clone();
-    let detected = DetectedMasters { any: search.any.subscribe(), native: search.native.subscribe() };
+    let detected = DetectedMasters {
+        any: search.any.subscribe(),
+        native: search.native.subscribe(),
+        members: memory.members.subscribe(),
+    };
     libactor::task::spawn_local(async move {
         for round in 1.. {
             // The detector ends meanwhile: a master of Mesos would log each of its connections as an error.

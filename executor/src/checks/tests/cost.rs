@@ -26,6 +26,8 @@ fn task(number: usize, port: u16) -> TaskInfo {
     let mut check = v1::HealthCheck {
         delay_seconds: Some(number as f64 / CHECKS as f64),
         interval_seconds: Some(1.0),
+        // The server runs on the thread of the probes, so a stall of the host would let them time out.
+        timeout_seconds: Some(600.0),
         ..Default::default()
     };
     if number.is_multiple_of(2) {
@@ -101,5 +103,6 @@ async fn a_thousand_checks() {
     println!("{used} ticks of 10 ms for {probes} probes, their server included");
     // A busy loop would use all of the three seconds.
     assert!(used < 200, "{used} ticks of 10 ms for {probes} probes");
-    assert!(reports.try_recv().is_err(), "unchanged results must not be reported");
+    let report = reports.try_recv();
+    assert!(report.is_err(), "unchanged results must not be reported: {report:?}");
 }

@@ -71,7 +71,7 @@ impl Relative {
     }
 
     /// Returns the record of a running container.
-    pub(super) fn record(&self) -> Option<Arc<ContainerRecord>> {
+    pub(crate) fn record(&self) -> Option<Arc<ContainerRecord>> {
         match &*self.stage.borrow() {
             Stage::Running(record) => Some(record.clone()),
             _ => None,

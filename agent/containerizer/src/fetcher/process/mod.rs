@@ -34,7 +34,7 @@ use nix::sys::stat::{Mode, umask};
 use ring::digest;
 
 use super::job::{CACHE_FULL, DISK_FULL, JOB_VARIABLE, Job, TEMPORARY_FAILURE, Target};
-use super::uri::{Handling, Source};
+use super::uri::{Archive, Handling, Source};
 use crate::host::account::{Account, AccountError};
 use crate::host::{StepError, os, retry};
 use budget::{Budget, Exceeded};
@@ -201,11 +201,13 @@ fn fetch_into_sandbox(
         let file = sandbox.create(&path, mode).map_err(failed)?;
         return copy(job, content, &file, budget).inspect_err(|_| sandbox.remove(&path));
     };
-    let archive_file = if job.source.is_some() {
+    // The agent has verified each chunk of an upload. A copy of the archive would count against the task's disk too.
+    let is_streamed =
+        matches!((&job.source, archive, &job.sha256), (Some(Source::Upload(_)), Archive::Tar(_), None));
+    let archive_file = if job.source.is_some() && !is_streamed {
         let file = sandbox.create(&path, 0o644).map_err(failed)?;
         copy(job, content, &file, budget).inspect_err(|_| sandbox.remove(&path))?;
         let archive_file = sandbox.open_file(&path).map_err(failed)?;
-        // The sandbox has the same files whether or not the upload fits into the cache.
         if matches!(job.source, Some(Source::Upload(_))) {
             sandbox.remove(&path);
         }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use libactor::sync::lock;
 use linux::cpus::{CpuPlace, Cpus, allowed_cpus, format_cpus, locate_cpus, parse_cpus};
+use protocol::version::HintSince;
 use protocol::{ContainerId, Resources};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -32,6 +33,9 @@ pub(crate) struct CpusetState {
     overhead_millis: u64,
     /// The NUMA node of each GPU.
     gpu_nodes: Vec<u32>,
+    /// Whether the container is the ingress. Its threads would wait for each other on the last shared CPU.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    is_ingress: HintSince<20, bool>,
 }
 
 impl CpusetState {
@@ -53,15 +57,15 @@ enum CpuAccess {
     Exclusive(Cpus),
     /// The CPUs that are not exclusive.
     Shared,
-    /// All CPUs, because revocable ones are the idle time of other containers.
+    /// All CPUs, because revocable ones are the idle time of other containers, and the ingress is like a daemon.
     All,
 }
 
 impl CpuAccess {
-    fn new(exclusive: Option<Cpus>, resources: &Resources) -> Self {
+    fn new(exclusive: Option<Cpus>, state: &CpusetState, resources: &Resources) -> Self {
         match exclusive {
             Some(cpus) => Self::Exclusive(cpus),
-            None if is_revocable(resources) => Self::All,
+            None if is_revocable(resources) || *state.is_ingress => Self::All,
             None => Self::Shared,
         }
     }
@@ -259,6 +263,7 @@ impl Isolator for CpusetIsolator {
             is_exclusive: false,
             overhead_millis: if spec.command_executor { spec.executor.resources.cpus().millis() } else { 0 },
             gpu_nodes: plan.gpu_nodes.clone(),
+            is_ingress: spec.needs.is_ingress().into(),
         };
         let mut assignments = lock(&self.assignments);
         let exclusive = self.choose(&assignments, &state, &spec.resources);
@@ -266,7 +271,7 @@ impl Isolator for CpusetIsolator {
         if !state.is_exclusive && state.wanted(&spec.resources).is_some() {
             tracing::warn!(container_id = %spec.container_id, "container shares its CPUs: too few are free");
         }
-        let access = CpuAccess::new(exclusive, &spec.resources);
+        let access = CpuAccess::new(exclusive, &state, &spec.resources);
         self.assign(&mut assignments, &spec.container_id, CpuAssignment { state: state.clone(), access })?;
         encode_state(&state)
     }
@@ -285,7 +290,7 @@ impl Isolator for CpusetIsolator {
         let wanted = state.wanted(container.resources).filter(|_| state.is_exclusive);
         let exclusive =
             parse_cpus(&present).filter(|cpus| Some(cpus.len()) == wanted && cpus.is_subset(&free));
-        let access = CpuAccess::new(exclusive, container.resources);
+        let access = CpuAccess::new(exclusive, &state, container.resources);
         self.assign(&mut assignments, container.container_id, CpuAssignment { state, access })
     }
 
@@ -298,7 +303,7 @@ impl Isolator for CpusetIsolator {
         }
         let state = old.state.clone();
         self.release(&mut assignments, container_id);
-        let access = CpuAccess::new(self.choose(&assignments, &state, resources), resources);
+        let access = CpuAccess::new(self.choose(&assignments, &state, resources), &state, resources);
         self.assign(&mut assignments, container_id, CpuAssignment { state, access })
     }
 

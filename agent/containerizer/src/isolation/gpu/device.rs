@@ -121,6 +121,20 @@ impl Device {
     pub fn gpu_uuid(&self) -> &str {
         self.mig.as_ref().map_or(&self.uuid, |mig| &mig.gpu_uuid)
     }
+
+    /// Reports whether this device belongs to another card in the PCI slot of an earlier device.
+    pub(super) fn replaces(&self, earlier: &Self) -> bool {
+        self.pci_bus_id.is_some()
+            && self.pci_bus_id == earlier.pci_bus_id
+            && self.gpu_uuid() != earlier.gpu_uuid()
+    }
+}
+
+/// Returns a PCI address as the kernel writes it: in lower case, and with four digits for the domain instead of eight.
+pub(super) fn kernel_pci_address(pci_bus_id: &str) -> Option<String> {
+    let (domain, rest) = pci_bus_id.split_once(':')?;
+    let domain = u32::from_str_radix(domain, 16).ok()?;
+    Some(format!("{domain:04x}:{}", rest.to_ascii_lowercase()))
 }
 
 impl fmt::Display for Device {

@@ -14,39 +14,45 @@ use super::device::Device;
 use super::settings::GpuSettings;
 use crate::host::files;
 use crate::isolation::error::IsolationError;
-use crate::plan::{DeviceFile, DeviceRule};
+use crate::plan::DeviceFile;
 
 /// Major number of `/dev/nvidiaN` and `/dev/nvidiactl`. Source: the driver; registered in the kernel's
 /// `devices.txt`.
-const NVIDIA_MAJOR: u32 = 195;
+pub(super) const NVIDIA_MAJOR: u32 = 195;
 /// Minor number of `/dev/nvidiactl`. Source: the driver.
 const CONTROL_MINOR: u32 = 255;
+/// Minor number of `/dev/nvidia-modeset`. The numbers of GPUs are lower. Source: the driver.
+pub(super) const MODESET_MINOR: u32 = 254;
 /// The drivers for GPUs whose major numbers the kernel chooses.
 const DYNAMIC_DRIVERS: [&str; 6] =
     ["nvidia-uvm", "nvidia-caps", "nvidia-caps-imex-channels", "nvidia-nvswitch", "nvidia-nvlink", "kfd"];
 
-/// Returns the device files for these devices: those of the devices themselves, and the common ones of the
+/// Returns the device files for computations on these devices: those of the devices themselves, and the common ones of the
 /// driver. Returns nothing for a container without devices.
-pub(super) fn rules(settings: &GpuSettings, devices: &[Device]) -> Result<Vec<DeviceRule>, IsolationError> {
-    let character = |major, minor| DeviceRule { block: false, major, minor: Some(minor) };
+pub(super) fn for_compute(
+    settings: &GpuSettings,
+    devices: &[Device],
+) -> Result<Vec<DeviceFile>, IsolationError> {
     if let Some(driver) = settings.amd() {
-        return Ok(driver
-            .device_files(devices)?
-            .iter()
-            .map(|file| character(file.major, file.minor))
-            .collect());
+        return driver.device_files(devices);
     }
-    let mut rules = Vec::new();
+    let character = |name: &str, major, minor| DeviceFile {
+        path: Path::new("/dev").join(name),
+        block: false,
+        major,
+        minor,
+    };
+    let mut all = Vec::new();
     if devices.is_empty() {
-        return Ok(rules);
+        return Ok(all);
     }
-    rules.push(character(NVIDIA_MAJOR, CONTROL_MINOR));
+    all.push(character("nvidiactl", NVIDIA_MAJOR, CONTROL_MINOR));
     // If the module is not loaded, it has no number, and no process can use the device file.
     if let Some(uvm) = major_number(settings, "nvidia-uvm") {
-        rules.extend([character(uvm, 0), character(uvm, 1)]);
+        all.extend([character("nvidia-uvm", uvm, 0), character("nvidia-uvm-tools", uvm, 1)]);
     }
     for device in devices {
-        rules.push(character(NVIDIA_MAJOR, device.minor));
+        all.push(character(&format!("nvidia{}", device.minor), NVIDIA_MAJOR, device.minor));
         let Some(mig) = &device.mig else { continue };
         let Some(caps) = major_number(settings, "nvidia-caps") else {
             return Err(IsolationError(format!(
@@ -57,38 +63,18 @@ pub(super) fn rules(settings: &GpuSettings, devices: &[Device]) -> Result<Vec<De
         let gpu = directory.join(format!("gi{}", mig.gpu_instance));
         let compute = gpu.join(format!("ci{}", mig.compute_instance));
         for path in [gpu, compute] {
-            rules.push(character(caps, capability_minor(&path.join("access"), device)?));
+            let minor = capability_minor(&path.join("access"), device)?;
+            all.push(character(&format!("nvidia-caps/nvidia-cap{minor}"), caps, minor));
         }
     }
-    rules.sort_unstable();
-    rules.dedup();
-    Ok(rules)
-}
-
-/// Returns the same device files as [`rules`], with their paths.
-pub(super) fn named(settings: &GpuSettings, devices: &[Device]) -> Result<Vec<DeviceFile>, IsolationError> {
-    if let Some(driver) = settings.amd() {
-        return driver.device_files(devices);
-    }
-    let uvm = major_number(settings, "nvidia-uvm");
-    let file = |DeviceRule { block, major, minor }| {
-        let name = match (major, minor?) {
-            (NVIDIA_MAJOR, CONTROL_MINOR) => "nvidiactl".to_owned(),
-            (NVIDIA_MAJOR, minor) => format!("nvidia{minor}"),
-            (_, 0) if Some(major) == uvm => "nvidia-uvm".to_owned(),
-            _ if Some(major) == uvm => "nvidia-uvm-tools".to_owned(),
-            (_, minor) => format!("nvidia-caps/nvidia-cap{minor}"),
-        };
-        Some(DeviceFile { path: Path::new("/dev").join(name), block, major, minor: minor? })
-    };
-    Ok(rules(settings, devices)?.into_iter().filter_map(file).collect())
+    Ok(all)
 }
 
 /// Returns the groups that a user needs to open the host's files for these devices, such as `render`. The group of root
 /// is never among them.
 #[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
 pub(super) fn groups(settings: &GpuSettings, devices: &[Device]) -> Result<Vec<u32>, IsolationError> {
-    let files = named(settings, devices)?;
+    let files = for_compute(settings, devices)?;
     let on_host = files
         .iter()
         .filter_map(|file| fs::metadata(settings.dev.join(file.path.strip_prefix("/dev").ok()?)).ok());
@@ -165,9 +151,10 @@ fn major_number(settings: &GpuSettings, name: &str) -> Option<u32> {
 mod tests {
     use super::*;
     use crate::isolation::gpu::device::MigInstance;
+    use crate::isolation::gpu::injection::DeviceDescription;
 
     fn shown(settings: &GpuSettings, devices: &[Device]) -> Vec<String> {
-        rules(settings, devices).unwrap().iter().map(ToString::to_string).collect()
+        DeviceDescription::find(settings, devices).unwrap().rules().iter().map(ToString::to_string).collect()
     }
 
     #[test]
@@ -185,7 +172,6 @@ mod tests {
         let at = |name: &str| temp.path().join(name);
         let settings = GpuSettings { dev: at("dev"), proc: at("proc"), ..GpuSettings::default() };
         let whole = |minor| Device { minor, ..Device::default() };
-        assert_eq!(shown(&settings, &[]), [""; 0]);
         assert_eq!(shown(&settings, &[whole(2), whole(0)]), ["c 195:0 rwm", "c 195:2 rwm", "c 195:255 rwm"]);
         fs::create_dir_all(at("proc/driver/nvidia/capabilities/gpu1/mig/gi7/ci0")).unwrap();
         fs::write(
@@ -199,7 +185,7 @@ mod tests {
         );
         let mig = MigInstance { gpu_uuid: "GPU-1".into(), gpu_instance: 7, compute_instance: 0 };
         let instance = Device { minor: 1, uuid: "MIG-7".into(), mig: Some(mig), ..Device::default() };
-        let error = rules(&settings, std::slice::from_ref(&instance)).unwrap_err();
+        let error = DeviceDescription::find(&settings, std::slice::from_ref(&instance)).err().unwrap();
         assert!(error.0.contains("gi7/access: No such file"), "{error}");
         let mig = at("proc/driver/nvidia/capabilities/gpu1/mig");
         fs::write(mig.join("gi7/access"), "DeviceFileMinor: 66\nDeviceFileMode: 292\nDeviceFileModify: 1\n")

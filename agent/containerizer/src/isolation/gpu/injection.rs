@@ -1,31 +1,29 @@
-//! Puts the driver and the devices of GPUs into a container with an image.
+//! Applies the description of GPUs and their driver to a container.
 //!
-//! The files of the driver are those that a CDI specification names, or else those in the usual directories. Libraries and
-//! programs also appear in `/usr/local/nvidia`, as in Mesos. Hooks of a specification are not run, because they would work on
-//! an untrusted image as root; `LD_LIBRARY_PATH` replaces them.
+//! The agent always discovers the device files itself, because they must match its assignment. The host's CDI specification,
+//! if there is one, adds to them and describes the driver. In an image, the libraries and programs of the driver also
+//! appear in `/usr/local/nvidia`, as in Mesos.
 
-use std::collections::BTreeMap;
-use std::fs;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::path::{Path, PathBuf};
 
-use serde_json::Value;
-
+use super::cdi::Specification;
 use super::device::Device;
+use super::discovery;
+use super::edits::ContainerEdits;
+use super::libraries::LibraryFile;
 use super::settings::GpuSettings;
-use super::{device_files, yaml};
-use crate::host::context::{During, StepError};
+use crate::host::context::During;
 use crate::host::files;
+use crate::host::linker_cache::is_library_name;
 use crate::isolation::error::IsolationError;
-use crate::plan::{DEFAULT_PATH, LaunchPlan, Mount};
+use crate::plan::layout::{DRIVER_LIBRARIES, DRIVER_PROGRAMS};
+use crate::plan::{DEFAULT_PATH, DeviceRule, LaunchPlan};
 
-const LIBRARIES: &str = "/usr/local/nvidia/lib64";
-const PROGRAMS: &str = "/usr/local/nvidia/bin";
-/// Directories of CDI specifications, by descending priority.
-const CDI_DIRECTORIES: [&str; 2] = ["var/run/cdi", "etc/cdi"];
-/// Directories in which distributions install the driver.
-const DRIVER_DIRECTORIES: &str = "usr/lib/x86_64-linux-gnu usr/lib/aarch64-linux-gnu usr/lib64 usr/lib usr/local/nvidia/lib64 usr/bin usr/local/nvidia/bin";
-/// Starts of the names of the driver's files.
-const DRIVER_FILES: &str = "libcuda.so libcudadebugger.so libnvidia- libnvcuvid.so libnvoptix.so nvidia-smi nvidia-debugdump nvidia-cuda-mps-";
+/// Words in the names of GPUs that are not made for data centers. CUDA's forward compatibility fails on most of them.
+const DESKTOP_WORDS: [&str; 4] = ["geforce", "rtx", "quadro", "titan"];
+const SEARCH_STEP: &str = "cannot search the host for the GPU driver";
 
 fn variable<'a>(environment: &'a [(String, String)], name: &str) -> Option<&'a str> {
     environment.iter().rfind(|(other, _)| other == name).map(|(_, value)| value.as_str())
@@ -42,108 +40,162 @@ pub(super) fn select(assigned: &[Device], environment: &[(String, String)]) -> O
     (!assigned.is_empty() && !["", "void"].contains(&wanted)).then(|| selected.collect())
 }
 
-/// Adds the driver and these devices to the plan of a container with this environment.
-#[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
+/// The host's description of some devices.
+pub(super) struct DeviceDescription {
+    discovered: ContainerEdits,
+    /// The edits of the host's CDI specification; empty without one. Only containers with images depend on them.
+    specified: Result<ContainerEdits, IsolationError>,
+}
+
+impl DeviceDescription {
+    /// Discovers the device files, and reads the CDI specification. May block.
+    pub(super) fn find(settings: &GpuSettings, devices: &[Device]) -> Result<Self, IsolationError> {
+        let discovered = discovery::of_devices(settings, devices)?;
+        let specification = if settings.amd().is_some() { Ok(None) } else { Specification::find(settings) };
+        let specified = match specification {
+            Ok(Some(specification)) => specification.edits(settings, devices, &discovered.device_nodes),
+            Ok(None) => Ok(ContainerEdits::default()),
+            Err(error) => Err(error.into()),
+        };
+        Ok(Self { discovered, specified })
+    }
+
+    /// Returns the device files that a container with these devices may open, with or without an image.
+    pub(super) fn rules(&self) -> Vec<DeviceRule> {
+        if let Err(error) = &self.specified {
+            // A container without an image uses the driver of the host as it is.
+            tracing::warn!("containers with images cannot use GPUs: {error}");
+        }
+        let nodes = self.specified.iter().chain([&self.discovered]).flat_map(|edits| &edits.device_nodes);
+        let rules =
+            nodes.map(|node| DeviceRule { block: node.block, major: node.major, minor: Some(node.minor) });
+        BTreeSet::from_iter(rules).into_iter().collect()
+    }
+}
+
+/// Adds the driver and these devices to the plan of a container with an image and with this environment.
 pub(super) fn inject(
     settings: &GpuSettings,
     devices: &[Device],
+    description: DeviceDescription,
     environment: &[(String, String)],
     plan: &mut LaunchPlan,
 ) -> Result<(), IsolationError> {
-    let host = settings.dev.parent().unwrap_or(Path::new("/"));
-    plan.devices.extend(device_files::named(settings, devices)?);
-    if settings.amd().is_some() {
-        // All of ROCm besides the kernel's driver belongs into the image.
-        return Ok(());
-    }
-    // Sources by their targets.
-    let mut mounts = BTreeMap::<PathBuf, PathBuf>::new();
-    if let Some(specification) = find_specification(host)? {
-        let is_own = |entry: &&Value| {
-            devices.iter().any(|device| {
-                entry["name"]
-                    .as_str()
-                    .is_some_and(|name| name == device.uuid || name == device.index.to_string())
-            })
-        };
-        for edits in list(&specification["devices"])
-            .filter(is_own)
-            .chain([&specification])
-            .map(|owner| &owner["containerEdits"])
-        {
-            mounts.extend(list(&edits["mounts"]).filter_map(|mount| {
-                Some((mount["containerPath"].as_str()?.into(), mount["hostPath"].as_str()?.into()))
-            }));
-            let variables = list(&edits["env"]).filter_map(|entry| entry.as_str()?.split_once('='));
-            plan.environment.extend(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    let mut edits = description.discovered;
+    edits.extend(description.specified?);
+    // All of ROCm besides the kernel's driver belongs into the image.
+    if settings.amd().is_none() {
+        let mut libraries = library_files(&edits).during(SEARCH_STEP)?;
+        if libraries.is_empty() {
+            edits.extend(discovery::of_driver(settings).during(SEARCH_STEP)?);
+            libraries = library_files(&edits).during(SEARCH_STEP)?;
         }
-    }
-    let mut directories: Vec<PathBuf> =
-        mounts.values().filter_map(|source| source.parent().map(Into::into)).collect();
-    // Libraries for 32-bit programs have the same names.
-    directories
-        .retain(|directory| !["i386", "lib32"].iter().any(|mark| directory.to_string_lossy().contains(mark)));
-    directories.sort_by(|one, other| other.cmp(one));
-    directories.dedup();
-    if directories.is_empty() {
-        directories.extend(DRIVER_DIRECTORIES.split(' ').map(|directory| host.join(directory)));
-    }
-    for directory in directories {
-        for name in files::names(&directory)
-            .during(format_args!("cannot search {} for the GPU driver", directory.display()))?
-        {
-            if DRIVER_FILES.split(' ').any(|start| name.starts_with(start)) && directory.join(&name).is_file()
-            {
-                let target =
-                    Path::new(if name.starts_with("lib") { LIBRARIES } else { PROGRAMS }).join(&name);
-                mounts.entry(target).or_insert(directory.join(name));
-            }
+        if libraries.is_empty() {
+            return Err(IsolationError(format!(
+                "cannot find the libraries of the GPU driver {} on this host; install them, or describe them with \
+                 'nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml'",
+                settings.driver_version
+            )));
         }
+        plan.image_edits.libraries = link_libraries(&libraries, &mut edits).during(SEARCH_STEP)?;
+        plan.image_edits.driver_major = forward_compatible_major(settings, devices);
+        link_programs(&mut edits);
+        add_search_paths(environment, &mut edits);
     }
-    if mounts.is_empty() {
-        return Err(IsolationError("cannot find the libraries of the GPU driver; describe them with 'nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml'".into()));
-    }
-    let read_only = |(target, source)| Mount {
-        source: Some(source),
-        target,
-        read_only: true,
-        options: "nosuid,nodev".into(),
-        ..Mount::default()
-    };
-    plan.mounts.extend(mounts.into_iter().map(read_only));
-    plan.environment.push((protocol::gpus::DRIVER_VARIABLE.to_owned(), LIBRARIES.to_owned()));
-    for (name, default, added) in
-        [("PATH", Some(DEFAULT_PATH), PROGRAMS), ("LD_LIBRARY_PATH", None, LIBRARIES)]
-    {
-        let before = variable(environment, name).filter(|value| !value.is_empty()).or(default);
-        plan.environment
-            .push((name.to_owned(), before.map_or(added.to_owned(), |before| format!("{before}:{added}"))));
-    }
+    edits.links.retain(|path, _| edits.mounts.iter().all(|mount| mount.target != *path));
+    edits.device_nodes.sort_by(|one, other| one.path.cmp(&other.path));
+    edits.device_nodes.dedup();
+    plan.devices.extend(edits.device_nodes);
+    plan.mounts.extend(edits.mounts);
+    plan.environment.extend(edits.environment);
+    plan.image_edits.links.extend(edits.links);
     Ok(())
 }
 
-fn list(value: &Value) -> impl Iterator<Item = &Value> {
-    value.as_array().into_iter().flatten()
+/// A library that a container gets.
+struct MountedLibrary {
+    source: PathBuf,
+    target: PathBuf,
 }
 
-/// Returns the specification of NVIDIA's GPUs.
+/// Returns the shared libraries among the mounted files, and in the mounted directories for libraries.
 #[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
-fn find_specification(host: &Path) -> Result<Option<Value>, StepError> {
-    for directory in CDI_DIRECTORIES.map(|directory| host.join(directory)) {
-        let names = files::names(&directory).during("cannot list the CDI specifications")?;
-        for path in names
-            .iter()
-            .filter(|name| name.ends_with(".yaml") || name.ends_with(".json"))
-            .map(|name| directory.join(name))
-        {
-            let failed = format!("cannot read the CDI specification {}", path.display());
-            let documents = yaml::documents(&fs::read_to_string(&path).during(&failed)?).during(&failed)?;
-            if let Some(found) =
-                documents.into_iter().find(|document| document["kind"].as_str() == Some("nvidia.com/gpu"))
-            {
-                return Ok(Some(found));
+fn library_files(edits: &ContainerEdits) -> io::Result<Vec<MountedLibrary>> {
+    let mut found = Vec::new();
+    for mount in &edits.mounts {
+        let Some(source) = &mount.source else { continue };
+        found.push(MountedLibrary { source: source.clone(), target: mount.target.clone() });
+        for directory in &edits.library_directories {
+            let Ok(rest) = directory.strip_prefix(&mount.target) else { continue };
+            for name in files::names(&source.join(rest))? {
+                found.push(MountedLibrary {
+                    source: source.join(rest).join(&name),
+                    target: directory.join(name),
+                });
             }
         }
     }
-    Ok(None)
+    found.retain(|MountedLibrary { source, target }| {
+        let name = target.file_name().unwrap_or_default().to_string_lossy();
+        is_library_name(&name) && source.is_file()
+    });
+    Ok(found)
+}
+
+/// Links each library under all its names: beside it, and in [`DRIVER_LIBRARIES`]. Returns the paths for the linker's cache.
+fn link_libraries(libraries: &[MountedLibrary], edits: &mut ContainerEdits) -> io::Result<Vec<PathBuf>> {
+    let mut paths = BTreeMap::new();
+    for MountedLibrary { source, target } in libraries {
+        let Some(library) = LibraryFile::read(source)? else { continue };
+        for name in library.names(source)? {
+            if paths.contains_key(&name) {
+                continue;
+            }
+            let alias = Path::new(DRIVER_LIBRARIES).join(&name);
+            let beside = target.with_file_name(&name);
+            edits.links.insert(alias.clone(), target.clone());
+            // The mount of a directory would hide a link in it.
+            if edits.mounts.iter().any(|mount| mount.target == *target) {
+                edits.links.insert(beside.clone(), target.clone());
+                paths.insert(name, beside);
+            } else {
+                paths.insert(name, alias);
+            }
+        }
+    }
+    if let Some(allocator) = paths.get("libnvidia-allocator.so.1") {
+        // Mesa loads this library under the name of the kernel's module.
+        edits.links.insert(allocator.with_file_name("gbm/nvidia-drm_gbm.so"), allocator.clone());
+    }
+    Ok(paths.into_values().collect())
+}
+
+/// Links the mounted programs in [`DRIVER_PROGRAMS`].
+fn link_programs(edits: &mut ContainerEdits) {
+    for mount in &edits.mounts {
+        let name = mount.target.file_name().unwrap_or_default();
+        if name.to_string_lossy().starts_with("nvidia-") && mount.target.extension().is_none() {
+            edits.links.entry(Path::new(DRIVER_PROGRAMS).join(name)).or_insert_with(|| mount.target.clone());
+        }
+    }
+}
+
+fn add_search_paths(environment: &[(String, String)], edits: &mut ContainerEdits) {
+    edits.environment.push((protocol::gpus::DRIVER_VARIABLE.to_owned(), DRIVER_LIBRARIES.to_owned()));
+    for (name, default, added) in
+        [("PATH", Some(DEFAULT_PATH), DRIVER_PROGRAMS), ("LD_LIBRARY_PATH", None, DRIVER_LIBRARIES)]
+    {
+        let before = variable(environment, name).filter(|value| !value.is_empty()).or(default);
+        let value = before.map_or(added.to_owned(), |before| format!("{before}:{added}"));
+        edits.environment.push((name.to_owned(), value));
+    }
+}
+
+/// Returns the major version of the driver, if these devices work with the newer libraries that an image may have.
+fn forward_compatible_major(settings: &GpuSettings, devices: &[Device]) -> Option<u32> {
+    let mut words = devices.iter().flat_map(|device| device.model().words());
+    if words.any(|word| DESKTOP_WORDS.contains(&word.as_str())) {
+        return None;
+    }
+    settings.driver_version.split('.').next()?.parse().ok()
 }

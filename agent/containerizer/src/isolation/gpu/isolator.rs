@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, mpsc as channel};
 
 use libactor::sync::lock;
@@ -18,7 +19,10 @@ use serde_json::Value;
 use tokio::sync::mpsc;
 
 use super::device::Device;
+use super::health::{DeviceProblem, Severity};
+use super::injection::DeviceDescription;
 use super::pool::{GpuOrder, Pool, PoolError};
+use super::recovery::SavedHealth;
 use super::settings::GpuSettings;
 use super::variables::{self, GpuNumbering};
 use super::{device_files, injection, monitor};
@@ -42,6 +46,10 @@ pub(super) struct ManagedGpus {
     pool: Mutex<Pool>,
     /// Containers that are killed because of their GPU.
     killed: Mutex<BTreeMap<ContainerId, Limitation>>,
+    /// Whether the pool has the owners from the previous agent process.
+    is_recovered: AtomicBool,
+    /// Whether an operator has asked to return the devices to service, which the monitor does.
+    is_restore_requested: AtomicBool,
     access: DeviceAccess,
     /// Directory with the assignments that have changed since their container started, one file per
     /// container.
@@ -62,20 +70,26 @@ pub(in super::super) fn create(context: &IsolatorContext) -> Result<Arc<dyn Isol
         );
     }
     let mut pool = Pool::new(settings.devices.clone());
+    let health_file = context.runtime_dir.join("gpu_health.json");
+    let saved = SavedHealth::read(&health_file);
+    for (uuid, problem) in &saved.errors {
+        pool.mark(uuid, problem.clone());
+    }
     for uuid in &settings.missing_devices {
-        // Returns no owner, because no device has been assigned yet.
-        pool.mark_unhealthy(uuid, "it was missing when the agent started");
+        pool.mark(uuid, DeviceProblem::new(Severity::Missing, "it was missing when the agent started"));
     }
     let inner = Arc::new(ManagedGpus {
         pool: Mutex::new(pool),
         killed: Mutex::default(),
+        is_recovered: AtomicBool::new(false),
+        is_restore_requested: AtomicBool::new(false),
         access: context.devices.clone(),
         assignments: context.runtime_dir.join("gpus"),
         limitations: context.limitations.clone(),
         total_resources: context.total_resources.clone(),
         settings,
     });
-    let stop = monitor::start(&inner).during("cannot monitor the GPUs")?;
+    let stop = monitor::start(&inner, saved, health_file).during("cannot monitor the GPUs")?;
     Ok(Arc::new(GpuIsolator { inner, _stop: stop }))
 }
 
@@ -98,14 +112,51 @@ impl ManagedGpus {
         let _ = self.limitations.blocking_send((container_id, limitation));
     }
 
-    /// Reports the total resources of the agent after a change.
-    pub(super) fn report_total(&self, total: Resources, gpus: Vec<GpuStock>) {
-        let _ = self.total_resources.blocking_send(ChangedResources { total, gpus });
+    /// Reports the GPUs that the agent offers after a change, and the description of the others.
+    pub(super) fn report(&self, gpus: Vec<GpuStock>, gpu_problem: Option<String>) {
+        let total = self.settings.total_with(gpus.iter().map(|stock| stock.healthy as usize).sum());
+        // Fails only if the agent is shutting down.
+        let _ = self.total_resources.blocking_send(ChangedResources { total, gpus, gpu_problem });
+    }
+
+    /// Reports whether an operator has asked to return the devices to service since the last call.
+    pub(super) fn take_restore_request(&self) -> bool {
+        self.is_restore_requested.swap(false, Ordering::SeqCst)
+    }
+
+    /// Finds the devices whose memory is in use although no container owns them. May block.
+    pub(super) fn check_occupancy(&self) {
+        // Until the recovery, the agent's own containers would count as foreign processes.
+        let Some(driver) = self.settings.driver.as_ref().filter(|_| self.is_recovered.load(Ordering::SeqCst))
+        else {
+            return;
+        };
+        let devices = self.pool().unowned();
+        let measurements = match driver.usage(&devices) {
+            Ok(measurements) => measurements,
+            Err(error) => return tracing::warn!("cannot read the memory of the free GPUs: {error}"),
+        };
+        let mut pool = self.pool();
+        for gpu in measurements {
+            let Some((used_bytes, total_bytes)) = gpu.memory_used_bytes.zip(gpu.memory_total_bytes) else {
+                continue;
+            };
+            if pool.measured(&gpu.uuid, used_bytes, total_bytes) {
+                let is_occupied = pool.problem(&gpu.uuid).is_some();
+                tracing::warn!(gpu = gpu.uuid, used_bytes, is_occupied, "foreign use of a GPU changed");
+            }
+        }
     }
 
     /// Permits a container to use these devices and no others.
     fn grant(&self, container_id: &ContainerId, devices: &[Device]) -> Result<(), IsolationError> {
-        self.access.grant(container_id, &device_files::rules(&self.settings, devices)?)
+        let rules = self.describe(devices)?.map(|description| description.rules());
+        self.access.grant(container_id, &rules.unwrap_or_default())
+    }
+
+    /// Returns `None` without devices.
+    fn describe(&self, devices: &[Device]) -> Result<Option<DeviceDescription>, IsolationError> {
+        (!devices.is_empty()).then(|| DeviceDescription::find(&self.settings, devices)).transpose()
     }
 
     fn numbering(&self, container: &NewContainer<'_>, devices: &[Device]) -> GpuNumbering {
@@ -131,6 +182,7 @@ impl ManagedGpus {
         &self,
         container: &NewContainer<'_>,
         assigned: &[Device],
+        of_assigned: Option<DeviceDescription>,
         plan: &mut LaunchPlan,
     ) -> Result<(), IsolationError> {
         let spec = container.spec;
@@ -140,18 +192,20 @@ impl ManagedGpus {
         if container.has_image() {
             let selected = injection::select(assigned, environment);
             if let Some(selected) = &selected {
-                injection::inject(&self.settings, selected, environment, plan)?;
+                let description = match of_assigned {
+                    Some(description) if selected.len() == assigned.len() => description,
+                    _ => DeviceDescription::find(&self.settings, selected)?,
+                };
+                injection::inject(&self.settings, selected, description, environment, plan)?;
             }
             devices = selected.unwrap_or_default();
         } else if self.access.is_enforced() {
             // Without the cgroup, a group such as `video` would open other devices too.
             plan.device_groups = device_files::groups(&self.settings, assigned)?;
         }
-        plan.environment.extend(variables::of_devices(
-            &self.settings,
-            &devices,
-            self.numbering(container, &devices),
-        ));
+        let numbering = self.numbering(container, &devices);
+        let dev = if container.has_image() { Path::new("/dev") } else { &self.settings.dev };
+        plan.environment.extend(variables::of_devices(&self.settings, &devices, numbering, dev));
         let amount = container.spec.resources.gpus();
         if let Some(device) = devices.first().filter(|_| is_part(amount)) {
             plan.environment.extend(variables::of_part(device, amount, environment));
@@ -216,6 +270,10 @@ impl Assignment {
 impl Isolator for GpuIsolator {
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         let container_id = &container.spec.container_id;
+        if container.spec.resources.gpus() > Scalar::ZERO {
+            // A foreign process may have started since the last poll.
+            self.inner.check_occupancy();
+        }
         let mut pool = self.inner.pool();
         if let Some(plan) = container.spec.gpus.as_deref().cloned() {
             let framework_id = container.spec.framework_id.clone();
@@ -225,13 +283,13 @@ impl Isolator for GpuIsolator {
         let devices = pool.assign(container_id, container.spec.resources.gpus()).map_err(failed)?;
         let assignment = Assignment::of(&pool, container_id);
         drop(pool);
-        self.inner.provide(container, &devices, plan)?;
+        let description = self.inner.describe(&devices)?;
+        let rules = description.as_ref().map(DeviceDescription::rules);
+        self.inner.provide(container, &devices, description, plan)?;
         plan.gpu_nodes = devices.iter().filter_map(|device| device.numa_node).collect();
         // Without GPUs there is nothing to grant: `cgroups/devices` denies access by default.
-        if devices.is_empty() {
-            return Ok(Value::Null);
-        }
-        self.inner.grant(container_id, &devices)?;
+        let Some(rules) = rules else { return Ok(Value::Null) };
+        self.inner.access.grant(container_id, &rules)?;
         tracing::info!(%container_id, gpus = assignment.gpus.join(","), "assigned GPUs to a container");
         encode_state(&assignment)
     }
@@ -246,8 +304,10 @@ impl Isolator for GpuIsolator {
         }
         let claimed = pool.claim(container.container_id, &assignment.gpus, amount);
         let devices = pool.owned_by(container.container_id);
-        let unhealthy =
-            devices.iter().find_map(|device| Some(format!("{device}: {}", pool.problem(&device.uuid)?)));
+        let unhealthy = devices.iter().find_map(|device| {
+            let problem = pool.problem(&device.uuid).filter(|problem| problem.severity.is_fatal())?;
+            Some(format!("{device}: {}", problem.reason))
+        });
         drop(pool);
         let lost = |reason| IsolationError(format!("the container has lost a GPU: {reason}"));
         claimed.map_err(|error| lost(error.to_string()))?;
@@ -261,8 +321,20 @@ impl Isolator for GpuIsolator {
         }
     }
 
+    fn finish_recovery(&self) {
+        self.inner.is_recovered.store(true, Ordering::SeqCst);
+    }
+
+    fn restore_devices(&self) {
+        self.inner.is_restore_requested.store(true, Ordering::SeqCst);
+    }
+
     fn update(&self, container_id: &ContainerId, resources: &Resources) -> Result<(), IsolationError> {
         let amount = resources.gpus();
+        let is_growing = self.inner.pool().amount(container_id) < amount;
+        if is_growing {
+            self.inner.check_occupancy();
+        }
         let mut pool = self.inner.pool();
         if pool.amount(container_id) == amount {
             return Ok(());

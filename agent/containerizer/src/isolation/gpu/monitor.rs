@@ -1,7 +1,9 @@
 //! Monitors the GPUs on a thread of its own, by the driver's events if it supports them, and by polling.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::ControlFlow;
+use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TryRecvError, sync_channel};
 use std::sync::{Arc, Weak};
 use std::thread;
@@ -12,19 +14,33 @@ use protocol::gpus::GpuStock;
 
 use super::device::Device;
 use super::driver::events::Event;
-use super::health::{HealthChange, HealthTracker};
+use super::health::{DeviceProblem, HealthChange, HealthTracker};
 use super::isolator::ManagedGpus;
+use super::recovery::SavedHealth;
 use super::vendor::VendorDriver;
 
-/// Starts the thread, which stops when the returned sender is dropped.
-pub(super) fn start(inner: &Arc<ManagedGpus>) -> io::Result<SyncSender<()>> {
+/// Maximum time between two steps. A wait for the driver's events cannot be interrupted, so this is the delay of a request
+/// of an operator.
+const STEP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Starts the thread, which stops when the returned sender is dropped. It continues from `saved`, and records changes in
+/// `health_file`.
+pub(super) fn start(
+    inner: &Arc<ManagedGpus>,
+    saved: SavedHealth,
+    health_file: PathBuf,
+) -> io::Result<SyncSender<()>> {
     let (stop, stopped) = sync_channel(0);
     // Includes missing GPUs, so that the first step reports the lower number.
     let offered = inner.settings.stocks();
     let monitor = Monitor {
         offered,
         gpus: gpus(inner),
-        health: HealthTracker::default(),
+        reported_problem: None,
+        recovered: BTreeSet::new(),
+        health: saved.tracker,
+        saved_errors: saved.errors,
+        health_file,
         poll_interval: inner.settings.poll_interval,
         next_poll: Time::default(),
         clock: Clock::real(),
@@ -53,11 +69,18 @@ struct Monitor {
     stopped: Receiver<()>,
     gpus: Vec<String>,
     health: HealthTracker,
+    /// The GPUs that have recovered, and whose devices have not returned to service yet.
+    recovered: BTreeSet<String>,
     poll_interval: Duration,
     clock: Clock,
     next_poll: Time,
     /// The GPUs that the agent has last reported.
     offered: Vec<GpuStock>,
+    /// The condition of the host that the agent has last reported.
+    reported_problem: Option<String>,
+    health_file: PathBuf,
+    /// The errors in that file.
+    saved_errors: BTreeMap<String, DeviceProblem>,
     /// Whether to subscribe to events again, which the driver requires after a GPU was reset or its MIG
     /// instances changed.
     resubscribe: bool,
@@ -80,7 +103,7 @@ impl Monitor {
             let monitor = std::cell::RefCell::new(&mut self);
             let watched = driver.watch(
                 &gpus,
-                || monitor.borrow().until_next_poll(),
+                || monitor.borrow().until_next_step(),
                 |event| {
                     let mut monitor = monitor.borrow_mut();
                     monitor.step(event)?;
@@ -100,7 +123,7 @@ impl Monitor {
                 );
             }
             // After a success it must subscribe again at once.
-            let pause = if watched.is_ok() { Duration::ZERO } else { self.until_next_poll() };
+            let pause = if watched.is_ok() { Duration::ZERO } else { self.until_next_step() };
             match self.stopped.recv_timeout(pause) {
                 Err(RecvTimeoutError::Timeout) => {}
                 Ok(()) | Err(RecvTimeoutError::Disconnected) => return,
@@ -112,7 +135,7 @@ impl Monitor {
     }
 
     fn poll_until_stopped(mut self) {
-        while self.stopped.recv_timeout(self.until_next_poll()) == Err(RecvTimeoutError::Timeout) {
+        while self.stopped.recv_timeout(self.until_next_step()) == Err(RecvTimeoutError::Timeout) {
             if self.step(None).is_break() {
                 return;
             }
@@ -123,6 +146,10 @@ impl Monitor {
         self.next_poll.since(self.clock.now())
     }
 
+    fn until_next_step(&self) -> Duration {
+        self.until_next_poll().min(STEP_INTERVAL)
+    }
+
     /// Handles an event, polls the GPUs if it is time to, and reports changes of the offered GPUs.
     fn step(&mut self, event: Option<Event>) -> ControlFlow<()> {
         let Some(inner) = self.inner.upgrade() else { return ControlFlow::Break(()) };
@@ -131,20 +158,51 @@ impl Monitor {
         }
         if let Some(event) = event {
             tracing::debug!(?event, "GPU event");
-            let change = self.health.event(event);
-            self.apply(&inner, change);
+            if let Some(change) = self.health.event(event) {
+                self.apply(&inner, change);
+            }
         }
-        if self.until_next_poll().is_zero() {
+        let is_restoring = inner.take_restore_request();
+        if is_restoring || self.until_next_poll().is_zero() {
             self.poll(&inner);
+            self.poll_layout(&inner);
+            if is_restoring {
+                tracing::info!("returning GPUs to service at the request of an operator");
+                for change in self.health.restore() {
+                    self.apply(&inner, change);
+                }
+            }
+            self.return_recovered(&inner);
+            inner.check_occupancy();
             self.next_poll = self.clock.now() + self.poll_interval;
         }
-        let stocks = inner.pool().stocks();
-        if stocks != self.offered {
-            let healthy = stocks.iter().map(|stock| stock.healthy as usize).sum();
-            self.offered.clone_from(&stocks);
-            inner.report_total(inner.settings.total_with(healthy), stocks);
-        }
+        self.save(&inner);
+        self.report(&inner);
         ControlFlow::Continue(())
+    }
+
+    /// Records changed errors for the next agent process.
+    fn save(&mut self, inner: &ManagedGpus) {
+        let errors = inner.pool().errors();
+        if errors == self.saved_errors {
+            return;
+        }
+        self.saved_errors.clone_from(&errors);
+        if let Err(error) = SavedHealth::write(&self.health_file, self.health.clone(), errors) {
+            tracing::error!(%error, "cannot record the health of the GPUs; a restart of the agent will lose the change");
+        }
+    }
+
+    fn report(&mut self, inner: &ManagedGpus) {
+        let pool = inner.pool();
+        let stocks = pool.stocks();
+        let problem = pool.describe_problems();
+        drop(pool);
+        if stocks != self.offered || problem != self.reported_problem {
+            self.offered.clone_from(&stocks);
+            self.reported_problem.clone_from(&problem);
+            inner.report(stocks, problem);
+        }
     }
 
     fn poll(&mut self, inner: &ManagedGpus) {
@@ -161,13 +219,30 @@ impl Monitor {
         }
     }
 
+    /// Detects changed MIG instances. The driver has no event for a change of the MIG mode, and may report no events at all.
+    fn poll_layout(&mut self, inner: &ManagedGpus) {
+        let Some(VendorDriver::Nvidia(driver)) = &self.driver else { return };
+        let gpus = match driver.layout() {
+            Ok(gpus) => gpus,
+            Err(error) => return tracing::warn!("cannot list the MIG instances: {error}"),
+        };
+        let has_changed = gpus.iter().any(|gpu| {
+            let offered = gpu.devices().iter().filter(|device| inner.settings.filter.matches(device));
+            !inner.pool().has_layout(&gpu.whole.uuid, &Vec::from_iter(offered))
+        });
+        if has_changed {
+            self.refresh_devices(inner);
+        }
+    }
+
     fn apply(&mut self, inner: &ManagedGpus, change: HealthChange) {
         match change {
-            HealthChange::ApplicationError { gpu, error } => {
+            HealthChange::Harmless { gpu, error } => {
                 let gpu = gpu.unwrap_or_default();
-                tracing::info!(gpu, "an application on a GPU has failed; the GPU is healthy: {error}");
+                tracing::info!(gpu, "GPU error ignored, because it concerns at most one program: {error}");
             }
             HealthChange::Unhealthy { gpu, gpu_instance, problem } => {
+                self.recovered.retain(|other| gpu.as_ref().is_some_and(|gpu| gpu != other));
                 let is_instance =
                     |device: &Device| device.mig.as_ref().map(|mig| mig.gpu_instance) == gpu_instance;
                 let all = inner.pool().all().to_vec();
@@ -178,19 +253,27 @@ impl Monitor {
                 }
             }
             HealthChange::Healthy { gpu } => {
-                self.resubscribe = true;
-                // Only devices that still exist: the GPU may have other MIG instances now.
-                let inventory =
-                    self.driver.as_ref().and_then(|driver| driver.inventory().ok()).unwrap_or_default();
-                let devices = inventory.devices(|device| device.gpu_uuid() == gpu).all;
-                let mut pool = inner.pool();
-                for device in devices {
-                    if pool.mark_healthy(&device.uuid) {
-                        tracing::info!("{device} is healthy again");
-                    }
-                }
+                self.recovered.insert(gpu);
             }
             HealthChange::InstancesChanged => self.refresh_devices(inner),
+        }
+    }
+
+    /// Returns the devices of the recovered GPUs to service. If they cannot be listed, the next poll tries again.
+    fn return_recovered(&mut self, inner: &ManagedGpus) {
+        let Some(driver) = self.driver.as_ref().filter(|_| !self.recovered.is_empty()) else { return };
+        // Only devices that still exist return: a GPU may have other MIG instances now.
+        let inventory = match driver.inventory() {
+            Ok(inventory) => inventory,
+            Err(error) => return tracing::warn!("cannot list the GPUs that have recovered: {error}"),
+        };
+        let recovered = std::mem::take(&mut self.recovered);
+        self.resubscribe = true;
+        let mut pool = inner.pool();
+        for device in inventory.devices(|device| recovered.contains(device.gpu_uuid())).all {
+            if pool.mark_healthy(&device.uuid) {
+                tracing::info!("{device} is healthy again");
+            }
         }
     }
 
@@ -219,15 +302,18 @@ impl Monitor {
     }
 }
 
-fn mark_unhealthy(inner: &ManagedGpus, device: &Device, problem: &str) {
+fn mark_unhealthy(inner: &ManagedGpus, device: &Device, problem: &DeviceProblem) {
     let mut pool = inner.pool();
-    if pool.problem(&device.uuid).is_some() {
+    if !pool.mark(&device.uuid, problem.clone()) {
         return;
     }
-    let owners = pool.mark_unhealthy(&device.uuid, problem);
+    let owners = pool.owners_of(&device.uuid);
     drop(pool);
-    tracing::error!(?owners, "{device} is unhealthy and no longer offered: {problem}");
-    for container_id in owners {
-        inner.kill(container_id, format!("{device}, which the container owns, is unhealthy: {problem}"));
+    let reason = &problem.reason;
+    tracing::error!(?owners, "{device} is unhealthy and no longer offered: {reason}");
+    if problem.severity.is_fatal() {
+        for container_id in owners {
+            inner.kill(container_id, format!("{device}, which the container owns, is unhealthy: {reason}"));
+        }
     }
 }

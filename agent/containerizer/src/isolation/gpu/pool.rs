@@ -7,6 +7,7 @@ use protocol::{ContainerId, FrameworkId, Scalar, TeamName};
 use serde::{Deserialize, Serialize};
 
 use super::device::{Device, Devices};
+use super::health::{DeviceProblem, Severity};
 use super::selection::select;
 
 /// Reason why a container does not get its devices.
@@ -51,8 +52,8 @@ pub(super) struct Pool {
     owners: BTreeMap<String, BTreeMap<ContainerId, Scalar>>,
     /// The orders of outermost containers.
     orders: BTreeMap<ContainerId, GpuOrder>,
-    /// Problems of the unhealthy devices, by UUID.
-    problems: BTreeMap<String, String>,
+    /// Problems of the devices that are out of service, by UUID.
+    problems: BTreeMap<String, DeviceProblem>,
 }
 
 impl Pool {
@@ -82,9 +83,51 @@ impl Pool {
         self.owners.len()
     }
 
-    /// Returns the problem of a device, if it is unhealthy.
-    pub(super) fn problem(&self, uuid: &str) -> Option<&str> {
-        self.problems.get(uuid).map(String::as_str)
+    /// Returns the problem of a device, if it is out of service.
+    pub(super) fn problem(&self, uuid: &str) -> Option<&DeviceProblem> {
+        self.problems.get(uuid)
+    }
+
+    /// Returns the errors that devices have reported, by UUID. The next agent process can detect the other problems itself.
+    pub(super) fn errors(&self) -> BTreeMap<String, DeviceProblem> {
+        let mut errors = self.problems.clone();
+        errors.retain(|_, problem| matches!(problem.severity, Severity::Suspect | Severity::Failed));
+        errors
+    }
+
+    fn is_missing(&self, device: &Device) -> bool {
+        self.problem(&device.uuid).is_some_and(|problem| problem.severity == Severity::Missing)
+    }
+
+    /// Reports whether the pool has exactly these devices of a GPU, besides those that are known to be missing.
+    pub(super) fn has_layout(&self, gpu_uuid: &str, devices: &[&Device]) -> bool {
+        let own = || self.all().iter().filter(|device| device.gpu_uuid() == gpu_uuid);
+        let exists = |own: &Device| devices.iter().any(|device| device.uuid == own.uuid);
+        devices.iter().all(|device| own().any(|own| own.uuid == device.uuid))
+            && own().all(|own| exists(own) || self.is_missing(own))
+    }
+
+    /// Describes the devices that are out of service, for the condition of the host.
+    pub(super) fn describe_problems(&self) -> Option<String> {
+        // An operator has given such a GPU other MIG instances while the agent was stopped.
+        let is_replaced = |device: &Device| {
+            self.is_missing(device)
+                && self
+                    .all()
+                    .iter()
+                    .any(|other| other.gpu_uuid() == device.gpu_uuid() && !self.is_missing(other))
+        };
+        let devices = Vec::from_iter(self.all().iter().filter(|device| !is_replaced(device)));
+        let describe = |device: &&Device| Some(format!("{device}: {}", self.problem(&device.uuid)?.reason));
+        let problems = Vec::from_iter(devices.iter().filter_map(describe));
+        (!problems.is_empty()).then(|| {
+            format!("{} of {} GPUs out of service: {}", problems.len(), devices.len(), problems.join("; "))
+        })
+    }
+
+    /// Returns the devices that no container owns.
+    pub(super) fn unowned(&self) -> Vec<Device> {
+        self.all().iter().filter(|device| !self.owners.contains_key(&device.uuid)).cloned().collect()
     }
 
     /// Returns the amount of GPUs that a container has.
@@ -118,10 +161,8 @@ impl Pool {
         let is_mixed = models.len() > 1;
         let mut stocks = Vec::new();
         for model in models {
-            let healthy = self
-                .all()
-                .iter()
-                .filter(|device| device.model() == model && self.problem(&device.uuid).is_none());
+            let healthy =
+                self.all().iter().filter(|device| device.model() == model && self.is_in_stock(device));
             let is_unplanned = |device: &&Device| {
                 is_mixed && self.owners_of(&device.uuid).iter().any(|owner| self.order(owner).is_none())
             };
@@ -130,6 +171,16 @@ impl Pool {
             stocks.push(GpuStock { model, healthy, unplanned });
         }
         stocks
+    }
+
+    /// Reports whether a device counts for the agent's total. A suspect one does while its task counts as using it, or
+    /// else that task would hide a healthy device. A shared one does not, because the scheduler may add further parts.
+    fn is_in_stock(&self, device: &Device) -> bool {
+        let Some(problem) = self.problem(&device.uuid) else { return true };
+        let is_shared =
+            |owner: &ContainerId| self.order(owner).is_some_and(|order| order.plan.share.is_some());
+        problem.severity == Severity::Suspect
+            && self.owners_of(&device.uuid).iter().any(|owner| !is_shared(owner))
     }
 
     fn positions(&self, matches: impl Fn(&Device) -> bool) -> Vec<usize> {
@@ -288,13 +339,29 @@ impl Pool {
         self.orders.remove(container_id);
     }
 
-    /// Marks a device as unhealthy. Returns its owners, unless it was unhealthy already.
-    pub(super) fn mark_unhealthy(&mut self, uuid: &str, problem: &str) -> Vec<ContainerId> {
-        if self.problems.contains_key(uuid) || !self.devices.all.iter().any(|device| device.uuid == uuid) {
-            return Vec::new();
+    /// Takes a device out of service. Returns false if it does not exist, or has an equally serious problem already.
+    pub(super) fn mark(&mut self, uuid: &str, problem: DeviceProblem) -> bool {
+        let is_known =
+            self.problem(uuid).is_some_and(|old| old.severity.is_fatal() || old.severity >= problem.severity);
+        if is_known || !self.devices.all.iter().any(|device| device.uuid == uuid) {
+            return false;
         }
-        self.problems.insert(uuid.to_owned(), problem.to_owned());
-        self.owners_of(uuid)
+        self.problems.insert(uuid.to_owned(), problem);
+        true
+    }
+
+    /// Applies the use of a device's memory, unless it has got an owner meanwhile. Returns whether its problem has changed.
+    pub(super) fn measured(&mut self, uuid: &str, used_bytes: u64, total_bytes: u64) -> bool {
+        if self.owners.contains_key(uuid) {
+            return false;
+        }
+        match DeviceProblem::of_memory(used_bytes, total_bytes) {
+            Some(problem) => self.mark(uuid, problem),
+            None => {
+                self.problem(uuid).is_some_and(|old| old.severity == Severity::Occupied)
+                    && self.mark_healthy(uuid)
+            }
+        }
     }
 
     /// Marks a device as healthy. Returns whether it was unhealthy.
@@ -306,8 +373,9 @@ impl Pool {
     /// devices stay while their GPU does not respond and is therefore missing in the new list.
     pub(super) fn replace(&mut self, mut devices: Devices) -> Vec<(Device, Vec<ContainerId>)> {
         let unhealthy = self.devices.all.iter().filter(|device| self.problems.contains_key(&device.uuid));
-        let unresponsive =
-            unhealthy.filter(|device| !devices.all.iter().any(|other| other.gpu_uuid() == device.gpu_uuid()));
+        let unresponsive = unhealthy.filter(|device| {
+            !devices.all.iter().any(|other| other.gpu_uuid() == device.gpu_uuid() || other.replaces(device))
+        });
         unresponsive.cloned().collect::<Vec<_>>().into_iter().for_each(|device| devices.add(device));
         let existing: BTreeSet<&str> = devices.all.iter().map(|device| device.uuid.as_str()).collect();
         let removed = self.devices.all.iter().filter(|device| !existing.contains(device.uuid.as_str()));
@@ -333,6 +401,10 @@ mod tests {
             all: (0..count).map(device).collect(),
             scores: (0..count).map(|a| (0..count).map(|b| score(a, b)).collect()).collect(),
         }
+    }
+
+    fn failed(reason: &str) -> DeviceProblem {
+        DeviceProblem::new(Severity::Failed, reason)
     }
 
     fn whole(count: u64) -> Scalar {
@@ -365,7 +437,7 @@ mod tests {
         assert_eq!(assign_planned(pool, "c", "ml", "", Some(7), 400).unwrap(), "GPU-0");
         assert!(matches!(assign_planned(pool, "d", "ml", "", Some(7), 10), Err(PoolError::ShareFull { .. })));
         assert!(pool.assign(&"whole".into(), whole(1)).is_err());
-        assert_eq!(pool.mark_unhealthy("GPU-0", "hot").len(), 2);
+        assert_eq!(pool.owners_of("GPU-0").len(), 2);
     }
 
     #[test]
@@ -417,10 +489,12 @@ mod tests {
         let mut pool = Pool::new(devices(2));
         let a = ContainerId::from("a");
         pool.assign(&a, whole(1)).unwrap();
-        assert_eq!(pool.mark_unhealthy("GPU-0", "hot"), vec![a.clone()]);
-        assert_eq!(pool.mark_unhealthy("GPU-0", "hotter"), Vec::<ContainerId>::new(), "already unhealthy");
-        assert_eq!(pool.mark_unhealthy("GPU-1", "cold"), Vec::<ContainerId>::new());
-        assert_eq!((pool.healthy(), pool.problem("GPU-0")), (0, Some("hot")));
+        assert!(pool.mark("GPU-0", DeviceProblem::new(Severity::Suspect, "warm")));
+        assert!(pool.mark("GPU-0", failed("hot")));
+        assert!(!pool.mark("GPU-0", failed("hotter")), "already unhealthy");
+        assert!(pool.mark("GPU-1", failed("cold")));
+        assert!(!pool.measured("GPU-1", 0, 100), "free memory repairs nothing");
+        assert_eq!((pool.healthy(), pool.problem("GPU-0")), (0, Some(&failed("hot"))));
         pool.release(&a);
         assert_eq!(pool.assign(&a, whole(1)), Err(PoolError::NotEnough { requested: 1, free: 0 }));
         assert!(pool.mark_healthy("GPU-1"));
@@ -460,7 +534,7 @@ mod tests {
                         pool.release(&container);
                         assigned.remove(&container);
                     }
-                    4 => drop(pool.mark_unhealthy(&uuid, "unhealthy")),
+                    4 => _ = pool.mark(&uuid, failed("unhealthy")),
                     _ => _ = pool.mark_healthy(&uuid),
                 }
                 let mut seen = BTreeSet::new();

@@ -1,6 +1,7 @@
-//! Remembers the GPUs of the agent across restarts. A GPU that went missing in between may still belong to a
+//! Remembers the GPUs of the agent and their errors across restarts. A GPU that went missing in between may still belong to a
 //! container.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::Path;
@@ -8,7 +9,9 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::device::Device;
+use super::health::{DeviceProblem, HealthTracker};
 use super::settings::GpuSettings;
+use crate::host::files;
 use crate::host::os::boot_id;
 
 /// Content of `gpus.json`, which is ignored after a reboot.
@@ -16,6 +19,37 @@ use crate::host::os::boot_id;
 pub(crate) struct SavedDevices {
     boot_id: String,
     devices: Vec<Device>,
+}
+
+/// Content of `gpu_health.json`. It is ignored after a reboot, which resets all GPUs.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct SavedHealth {
+    boot_id: String,
+    /// Has the counters by which the next agent process detects a reset.
+    pub(super) tracker: HealthTracker,
+    /// The errors of devices, by UUID.
+    pub(super) errors: BTreeMap<String, DeviceProblem>,
+}
+
+impl SavedHealth {
+    /// Reads the record of the previous agent process. A damaged one is ignored.
+    pub(super) fn read(path: &Path) -> Self {
+        match files::read_optional::<Self>(path) {
+            Ok(saved) => saved.filter(|saved| saved.boot_id == boot_id()).unwrap_or_default(),
+            Err(error) => {
+                tracing::warn!(path = %path.display(), %error, "ignoring a damaged record of the health of GPUs");
+                Self::default()
+            }
+        }
+    }
+
+    pub(super) fn write(
+        path: &Path,
+        tracker: HealthTracker,
+        errors: BTreeMap<String, DeviceProblem>,
+    ) -> io::Result<()> {
+        files::write_json(path, &Self { boot_id: boot_id(), tracker, errors })
+    }
 }
 
 impl GpuSettings {
@@ -36,9 +70,14 @@ impl GpuSettings {
             }),
             Err(_) => SavedDevices::default(),
         };
+        let present = self.devices.all.clone();
         for device in saved.devices.into_iter().filter(|_| saved.boot_id == boot_id) {
-            let exists = self.devices.all.iter().any(|own| own.uuid == device.uuid);
-            if !exists && self.filter.matches(&device) {
+            if present.iter().any(|own| own.uuid == device.uuid) || !self.filter.matches(&device) {
+                continue;
+            }
+            if let Some(successor) = present.iter().find(|own| own.replaces(&device)) {
+                tracing::info!("{device} was replaced by {successor}");
+            } else {
                 tracing::error!(
                     "{device} went missing since the previous run of the agent; it is not offered"
                 );

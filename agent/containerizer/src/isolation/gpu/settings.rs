@@ -36,6 +36,8 @@ pub struct GpuSettings {
     /// Total resources of the agent while all GPUs are healthy.
     pub total: Resources,
     pub driver: Option<VendorDriver>,
+    /// Version of that driver, such as `550.54.15`. Empty if it is unknown.
+    pub driver_version: String,
     /// Whether any GPU of the host had MIG enabled or was unreadable at the start, even one that the agent does not use.
     pub has_irregular_numbers: bool,
     /// `--nvidia_gpu_devices`: the GPUs that the agent uses.
@@ -106,6 +108,7 @@ impl GpuSettings {
             failure: None,
             total: Resources::default(),
             driver: None,
+            driver_version: String::new(),
             has_irregular_numbers: false,
             filter: DeviceFilter::default(),
             dev: "/dev".into(),
@@ -175,9 +178,21 @@ impl GpuSettings {
             devices,
             attributes,
             driver: Some(driver),
+            driver_version: inventory.driver.clone(),
             filter,
             ..Self::none("the driver reports none")
         }
+    }
+
+    /// Returns the location of an absolute path of the host, which differs from that path only in tests.
+    pub(crate) fn on_host(&self, path: impl AsRef<Path>) -> PathBuf {
+        let path = path.as_ref();
+        self.host_root().join(path.strip_prefix("/").unwrap_or(path))
+    }
+
+    /// Returns the root directory of the host, `/` outside tests.
+    pub(super) fn host_root(&self) -> &Path {
+        self.dev.parent().unwrap_or(Path::new("/"))
     }
 
     /// Returns the driver if the GPUs are AMD's.

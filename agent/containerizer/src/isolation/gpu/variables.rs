@@ -1,5 +1,7 @@
 //! The environment variables by which programs find their GPUs, and stay within their part of one.
 
+use std::path::Path;
+
 use protocol::Scalar;
 use protocol::gpus::{
     CUDA_DEVICES, CUDA_ORDER, FILES_VARIABLE, HIP_DEVICES, MEMORY_VARIABLE, NVIDIA_DEVICES, PART_VARIABLE,
@@ -24,11 +26,12 @@ pub(super) enum GpuNumbering {
     Uuids,
 }
 
-/// Returns the variables of a container with these devices, which are in the order of the driver.
+/// Returns the variables of a container with these devices, which are in the order of the driver. It finds their files in `dev`.
 pub(super) fn of_devices(
     settings: &GpuSettings,
     devices: &[Device],
     numbering: GpuNumbering,
+    dev: &Path,
 ) -> Vec<(String, String)> {
     let list = |each: &dyn Fn(&Device) -> String| devices.iter().map(each).collect::<Vec<_>>().join(",");
     let uuids = list(&|device| device.uuid.clone());
@@ -40,7 +43,7 @@ pub(super) fn of_devices(
     };
     let mut all = Vec::new();
     let mut set = |name: &str, value: &str| all.push((name.to_owned(), value.to_owned()));
-    let path = |name: String| settings.dev.join(name).display().to_string();
+    let path = |name: String| dev.join(name).display().to_string();
     set(UUIDS_VARIABLE, &uuids);
     if settings.amd().is_some() {
         set(FILES_VARIABLE, &list(&|device| path(render_node(device))));

@@ -27,7 +27,8 @@ use crate::host::files;
 use crate::isolation::cgroups::pids::scaled_pids_limit;
 use crate::isolation::filesystem::requested_host_path;
 use crate::isolation::settings::CgroupSettings;
-use crate::plan::{ENUM_OFFSET, LaunchPlan, SeccompProfile};
+use crate::plan::layout::{DRIVER_LIBRARIES, DRIVER_PROGRAMS};
+use crate::plan::{ENUM_OFFSET, LaunchPlan, Mount, RLIMITS, SeccompProfile};
 use crate::provisioner::network::dns::{DnsDefaults, NetworkMode};
 use crate::provisioner::network::request::protocol_name;
 use crate::provisioner::plugins::driver_options;
@@ -102,6 +103,26 @@ pub(crate) fn check_ordinary_user(info: &ContainerInfo) -> Result<(), DockerErro
 fn disable_nvidia_hook(variables: &mut Vec<String>) {
     variables.retain(|variable| variable.split('=').next() != Some(NVIDIA_DEVICES));
     variables.push(format!("{NVIDIA_DEVICES}=void"));
+}
+
+/// Returns mounts in place of the links in `/usr/local/nvidia`, because the daemon edits no files of an image.
+fn driver_links_as_mounts(plan: &LaunchPlan) -> Vec<Mount> {
+    let is_of_agent = |mount: &Mount| mount.read_only && !mount.checks_access && !mount.maps_owners;
+    let mut mounts = Vec::new();
+    for (path, target) in &plan.image_edits.links {
+        if !path.starts_with(DRIVER_LIBRARIES) && !path.starts_with(DRIVER_PROGRAMS) {
+            continue;
+        }
+        // Tasks control their volumes, and the daemon would follow the links in them.
+        let source = plan.mounts.iter().rev().filter(|mount| is_of_agent(mount)).find_map(|mount| {
+            let rest = target.strip_prefix(&mount.target).ok()?;
+            Some(mount.source.as_ref()?.iter().chain(rest).collect())
+        });
+        if source.is_some() {
+            mounts.push(Mount { source, target: path.clone(), read_only: true, ..Mount::default() });
+        }
+    }
+    mounts
 }
 
 impl DockerContainer {
@@ -280,7 +301,7 @@ impl DockerContainer {
         }
         let paths = DaemonPaths::read(&self.daemon.client.socket)?;
         let host = &mut self.body.host_config;
-        for mount in &plan.mounts {
+        for mount in plan.mounts.iter().chain(&driver_links_as_mounts(plan)) {
             let target = mount.target.to_string_lossy().into_owned();
             if let Some(source) = &mount.source
                 && mount.kind.is_none()
@@ -330,9 +351,9 @@ impl DockerContainer {
             let profile = std::fs::read_to_string(path).during("cannot load the seccomp profile")?;
             apply(&mut self.body, "security-opt", &format!("seccomp={profile}"))?;
         }
-        for limit in info.rlimit_info.iter().flat_map(|limits| &limits.rlimits) {
-            let name = limit.r#type().as_str_name().trim_start_matches("RLMT_").to_lowercase();
-            let [soft, hard] = [limit.soft, limit.hard].map(|bound| bound.map_or(-1, u64::cast_signed));
+        for (number, soft, hard) in &plan.rlimits {
+            let name = RLIMITS[*number as usize].as_str_name().trim_start_matches("RLMT_").to_lowercase();
+            let [soft, hard] = [soft, hard].map(|bound| bound.map_or(-1, u64::cast_signed));
             apply(&mut self.body, "ulimit", &format!("{name}={soft}:{hard}"))?;
         }
         Ok(())

@@ -80,7 +80,12 @@ impl<R: Read> Hashing<R> {
     /// Reads the rest, and returns the digest.
     pub(super) fn finish(mut self) -> io::Result<Digest> {
         io::copy(&mut self, &mut io::sink())?;
-        Ok(Digest::from_hash(self.1.finish().as_ref()))
+        Ok(self.digest_so_far())
+    }
+
+    /// Returns the digest of the bytes that have been read.
+    pub(super) fn digest_so_far(self) -> Digest {
+        Digest::from_hash(self.1.finish().as_ref())
     }
 }
 

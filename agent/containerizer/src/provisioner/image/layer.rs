@@ -25,6 +25,7 @@ use tar::{Entry, EntryType};
 
 use super::digest::{Digest, Hashing};
 use super::puller::Puller;
+use super::stages::{self, StageInput};
 use super::whiteouts::WrittenPaths;
 use crate::host::namespace::{self, ID_COUNT, NOBODY};
 use crate::host::os::DiskSpace;
@@ -106,6 +107,25 @@ pub(super) fn unpack(
     overlay: &Overlay,
     puller: &Puller<'_>,
 ) -> io::Result<u64> {
+    // Inflating, hashing and writing take about the same time.
+    let (inflater, inflated) = stages::connect();
+    let (hasher, hashed) = stages::connect();
+    let mut hashing = Hashing::new(inflated);
+    std::thread::scope(|scope| {
+        let named = |name: &str| std::thread::Builder::new().name(name.to_owned());
+        named("image-inflate").spawn_scoped(scope, || inflater.pass_on(decompress(archive)))?;
+        let hash_thread = named("image-hash").spawn_scoped(scope, move || {
+            hasher.pass_on(Ok(&mut hashing));
+            hashing.digest_so_far()
+        })?;
+        let bytes = write_files(hashed, overlay, puller)?;
+        expected.verify(&hash_thread.join().expect("hashing must not panic"))?;
+        Ok(bytes)
+    })
+}
+
+/// Reads an uncompressed archive to its end, and creates its files. Returns their size in bytes.
+fn write_files(archive: StageInput, overlay: &Overlay, puller: &Puller<'_>) -> io::Result<u64> {
     namespace::on_own_thread(|| {
         namespace::unshare_mounts()?;
         overlay.mount()?;
@@ -113,7 +133,7 @@ pub(super) fn unpack(
         std::env::set_current_dir("/")?;
         umask(Mode::from_bits_truncate(0o022));
         let remaining = Cell::new(MAX_HEADER_BYTES);
-        let mut hashing = Hashing::new(Rationed(decompress(archive)?, &remaining));
+        let mut archive = Rationed(archive, &remaining);
         let mut layer = NewLayer {
             first_id: overlay.first_id,
             puller,
@@ -122,7 +142,7 @@ pub(super) fn unpack(
             bytes: 0,
         };
         // Some tools omit the padding of the last file.
-        for entry in tar::Archive::new((&mut hashing).chain(&[0; 1024][..])).entries()? {
+        for entry in tar::Archive::new((&mut archive).chain(&[0; 1024][..])).entries()? {
             let mut entry = entry?;
             puller.progress.check()?;
             puller.ensure_room(DiskSpace::at(Path::new("/"))?)?;
@@ -134,7 +154,7 @@ pub(super) fn unpack(
                 .map_err(|error| io::Error::other(format!("'{:.200}': {error}", path.to_string_lossy())))?;
             remaining.set(MAX_HEADER_BYTES);
         }
-        expected.verify(&hashing.finish()?)?;
+        io::copy(&mut archive, &mut io::sink())?;
         Ok(layer.bytes)
     })
 }

@@ -5,7 +5,7 @@
 //! | `reference`, `digest`, `manifest` | names of images, and the documents that describe them |
 //! | `login`, `registry`, `archive`, `reach` | sources of images, and those that a team may use |
 //! | `pull`, `puller`, `progress` | downloads and unpacks the layers that are missing |
-//! | `layer`, `whiteouts`, `overlay` | unpacks a layer, and stacks layers |
+//! | `layer`, `stages`, `whiteouts`, `overlay` | unpacks a layer, and stacks layers |
 //! | `copy` | copies an image for a container, where overlayfs is missing |
 //! | `store` | the actor that keeps the images of an agent, and removes unused ones |
 //! | `room` | free space and inodes of the disk |
@@ -26,8 +26,9 @@ mod puller;
 pub(super) mod reach;
 pub(super) mod reference;
 mod registry;
-pub(super) mod room;
+pub(crate) mod room;
 pub(super) mod settings;
+mod stages;
 pub(crate) mod store;
 pub(super) mod top_layer;
 pub(super) mod upload;

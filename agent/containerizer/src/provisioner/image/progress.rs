@@ -25,7 +25,7 @@ pub(crate) struct PullProgress {
     /// The downloads of layers do not count.
     pub(super) written_bytes: AtomicU64,
     written_files: AtomicU64,
-    /// Number of the layer that is being unpacked, from 1.
+    /// Number of the layer that is being unpacked, from 1; 0 between two layers.
     pub(super) unpacking: AtomicUsize,
     pub(super) layers: AtomicUsize,
     /// The error after which the pull waits for its next attempt.

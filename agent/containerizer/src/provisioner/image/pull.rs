@@ -1,12 +1,13 @@
 //! Pulls an image: finds it in its sources, and downloads and unpacks the layers that the store lacks.
 #![expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeSet, VecDeque};
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
 use libactor::sync::lock;
@@ -208,7 +209,8 @@ impl Puller<'_> {
         below.iter().try_for_each(|name| files::create_private(&self.store.path("layers").join(name)))
     }
 
-    /// Downloads the layers with these indices, and passes each archive with its index to `unpack`.
+    /// Passes the archives of the layers with these indices to `unpack`, in their order. Each one is unpacked while
+    /// the later ones are downloaded.
     fn add_layers(
         &self,
         source: &LayerSource,
@@ -217,28 +219,52 @@ impl Puller<'_> {
         mut unpack: impl FnMut(&mut (dyn Read + Send), usize) -> io::Result<()>,
     ) -> io::Result<()> {
         let download = |index: usize| self.store.path("downloads").join(self.own_name(&layers[index]));
-        if let LayerSource::Registry(repository, all) = source {
-            self.download(
-                repository,
-                missing.iter().map(|index| (download(*index), &all[*index])).collect(),
-            )?;
-        }
         self.progress.layers.store(layers.len(), Relaxed);
-        for index in missing.iter().copied() {
+        let mut add = |index: usize| {
             self.progress.unpacking.store(index + 1, Relaxed);
             let unpacked = match source {
                 LayerSource::Registry(..) => unpack(&mut File::open(download(index))?, index),
                 LayerSource::Archive(archive, all) => unpack(&mut archive.member(&all[index])?, index),
             };
+            self.progress.unpacking.store(0, Relaxed);
             files::remove(&download(index))?;
-            unpacked
-                .map_err(|error| io::Error::other(format!("cannot unpack layer {}: {error}", index + 1)))?;
-        }
-        Ok(())
+            unpacked.map_err(|error| io::Error::other(format!("cannot unpack layer {}: {error}", index + 1)))
+        };
+        let LayerSource::Registry(repository, all) = source else {
+            return missing.iter().copied().try_for_each(add);
+        };
+        self.prepare_downloads(missing.iter().map(|index| &all[*index]))?;
+        let queue = Mutex::new(VecDeque::from_iter(missing.iter().copied()));
+        let queue = &queue;
+        let (sender, results) = sync_channel(missing.len());
+        std::thread::scope(|scope| {
+            for sender in std::iter::repeat_n(sender, PARALLEL_DOWNLOADS) {
+                std::thread::Builder::new().name("image-download".into()).spawn_scoped(scope, move || {
+                    loop {
+                        let Some(index) = lock(queue).pop_front() else { return };
+                        let result = repository.download(&all[index], &download(index), self);
+                        if result.is_err() {
+                            lock(queue).clear();
+                        }
+                        sender.send(result.map(|()| index)).expect("the results must outlive the downloads");
+                    }
+                })?;
+            }
+            let mut arrived = BTreeSet::new();
+            let added = missing.iter().try_for_each(|index| {
+                while !arrived.contains(index) {
+                    arrived.insert(results.recv().expect("a download must not panic")?);
+                }
+                add(*index)
+            });
+            lock(queue).clear();
+            added
+        })
     }
 
-    fn download(&self, repository: &Repository, layers: BTreeMap<PathBuf, &Descriptor>) -> io::Result<()> {
-        let bytes = layers.values().fold(0, |sum, layer| layer.size.saturating_add(sum));
+    /// Makes room for the downloads of some layers, and records their size.
+    fn prepare_downloads<'a>(&self, layers: impl Iterator<Item = &'a Descriptor>) -> io::Result<()> {
+        let bytes = layers.fold(0, |sum, layer| layer.size.saturating_add(sum));
         let disk = DiskSpace::at(&self.store.path("downloads"))?;
         // Such a pull would remove all unused images in vain.
         if (1..bytes).contains(&disk.bytes.total) {
@@ -251,18 +277,7 @@ impl Puller<'_> {
         }
         self.ensure_room(disk)?;
         self.progress.total_bytes.store(bytes, Relaxed);
-        let queue = Mutex::new(layers);
-        let queue = || lock(&queue);
-        let work = || loop {
-            let Some((path, layer)) = queue().pop_first() else { return Ok(()) };
-            repository.download(layer, &path, self).inspect_err(|_| queue().clear())?;
-        };
-        std::thread::scope(|scope| {
-            let start =
-                |_| std::thread::Builder::new().name("image-download".into()).spawn_scoped(scope, work);
-            let threads = (0..PARALLEL_DOWNLOADS).map(start).collect::<io::Result<Vec<_>>>()?;
-            threads.into_iter().try_for_each(|thread| thread.join().expect("a download must not panic"))
-        })
+        Ok(())
     }
 
     /// Unpacks the last of these layers. It appears in the store only if it is complete.

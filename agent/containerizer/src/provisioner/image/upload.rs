@@ -4,10 +4,10 @@ use std::io::{self, Read};
 
 use bytes::{Buf, Bytes};
 use protocol::TeamName;
-use protocol::upload::{ChunkHash, read_index};
+use protocol::upload::ChunkHash;
 use tokio::runtime::Handle;
 
-use crate::fetcher::{UploadReader, UploadSource};
+use crate::fetcher::{UploadReader, UploadSource, UploadStream};
 
 /// An image that a team has uploaded.
 #[derive(Clone)]
@@ -21,8 +21,8 @@ pub(crate) struct UploadedImage {
 
 /// The unread part of an archive.
 struct ChunkStream<'a> {
-    image: &'a UploadedImage,
-    chunks: std::vec::IntoIter<ChunkHash>,
+    runtime: &'a Handle,
+    chunks: UploadStream<'a>,
     current: Bytes,
 }
 
@@ -35,21 +35,18 @@ impl UploadedImage {
 
     /// Returns the archive. Its reads block.
     pub(super) fn open(&self) -> io::Result<impl Read + Send> {
-        let chunks = read_index(&self.chunk(self.hash)?).map_err(io::Error::other)?;
-        Ok(ChunkStream { image: self, chunks: chunks.into_iter(), current: Bytes::new() })
-    }
-
-    fn chunk(&self, hash: ChunkHash) -> io::Result<Bytes> {
         let reader = UploadReader { source: &self.source, team: &self.team };
-        self.runtime.block_on(reader.read(hash)).map_err(io::Error::other)
+        let chunks = self.runtime.block_on(reader.open(self.hash)).map_err(io::Error::other)?;
+        Ok(ChunkStream { runtime: &self.runtime, chunks, current: Bytes::new() })
     }
 }
 
 impl Read for ChunkStream<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.current.is_empty() {
-            let Some(hash) = self.chunks.next() else { return Ok(0) };
-            self.current = self.image.chunk(hash)?;
+            let next = self.runtime.block_on(self.chunks.next()).map_err(io::Error::other)?;
+            let Some(content) = next else { return Ok(0) };
+            self.current = content;
         }
         (&mut self.current).reader().read(buffer)
     }

@@ -23,7 +23,7 @@ use super::cluster::layout::{
     CLUSTER_TABLE_PREFIX, FROM_VXLAN, INTERFACE_PREFIX, TO_VXLAN, VXLAN_PORT, guard_port, interface_names,
 };
 use super::error::NetworkError;
-use super::nftables::{Chain, IpVersion, TCP, Term, UDP, has_rules, list_chains, replace_table};
+use super::nftables::{Chain, IpVersion, TCP, Term, UDP, has_rules, has_table, list_chains, replace_table};
 use super::request::{protocol_name, replaces_host};
 use super::settings::NetworkSettings;
 use super::subnet::{AddressRange, Ipv6Prefix, Subnet};
@@ -339,7 +339,10 @@ pub(super) fn remove(
 ) -> io::Result<()> {
     if let Some(added) = added {
         for version in assigned_addresses(added).map(IpVersion::of) {
-            replace_table(version, &table(container_id), &[])?;
+            // Most containers map no port, and the removal of their missing table would only delay their end.
+            if has_table(version, &table(container_id))? {
+                replace_table(version, &table(container_id), &[])?;
+            }
             redirect_udp_clients(container_id, version, &mapped_ports(added, &Resources::new()));
         }
     }

@@ -460,6 +460,22 @@ impl<'a> TableBatch<'a> {
         self.push(libc::NFT_MSG_DELTABLE, 0, &[]);
     }
 
+    fn add_table(&mut self, chains: &[(Chain, Vec<Vec<Term<'_>>>)]) {
+        if !chains.is_empty() {
+            self.push(libc::NFT_MSG_NEWTABLE, CREATE, &[]);
+        }
+        for (chain, rules) in chains {
+            self.push(libc::NFT_MSG_NEWCHAIN, CREATE, &[chain.encode()]);
+            for rule in rules {
+                self.push(
+                    libc::NFT_MSG_NEWRULE,
+                    CREATE | APPEND,
+                    &[text(2, chain.name()), encode_rule(rule)],
+                );
+            }
+        }
+    }
+
     pub(super) fn commit(self) -> io::Result<()> {
         if self.messages.is_empty() {
             return Ok(());
@@ -479,14 +495,23 @@ pub(super) fn replace_table(
 ) -> io::Result<()> {
     let mut batch = TableBatch::new(version, table);
     batch.remove_table();
-    if !chains.is_empty() {
-        batch.push(libc::NFT_MSG_NEWTABLE, CREATE, &[]);
-    }
-    for (chain, rules) in chains {
-        batch.push(libc::NFT_MSG_NEWCHAIN, CREATE, &[chain.encode()]);
-        for rule in rules {
-            batch.push(libc::NFT_MSG_NEWRULE, CREATE | APPEND, &[text(2, chain.name()), encode_rule(rule)]);
-        }
-    }
+    batch.add_table(chains);
     batch.commit()
+}
+
+/// Creates a table that does not exist yet. Unlike [`replace_table`], this is fast: after each removal of a table, even of a
+/// missing one, the caller waits about 10 ms for a grace period of the kernel.
+pub(super) fn create_table(
+    version: IpVersion,
+    table: &str,
+    chains: &[(Chain, Vec<Vec<Term<'_>>>)],
+) -> io::Result<()> {
+    let mut batch = TableBatch::new(version, table);
+    batch.add_table(chains);
+    batch.commit()
+}
+
+/// Returns whether a table exists.
+pub(super) fn has_table(version: IpVersion, table: &str) -> io::Result<bool> {
+    Ok(!query(&message(version as u8, table, libc::NFT_MSG_GETTABLE, 0, &[]))?.is_empty())
 }

@@ -18,7 +18,7 @@ use std::time::Duration;
 use nvml_wrapper::Nvml;
 use nvml_wrapper::error::NvmlError;
 
-use super::device::Inventory;
+use super::device::{Gpu, Inventory};
 use crate::plan::GpuUsage;
 
 pub use events::{Event, EventKind};
@@ -118,6 +118,14 @@ impl Driver {
         // The first handle of a GPU wakes it up.
         self.query_within(INIT_TIMEOUT, query::inventory)?
             .map_err(|error| DriverError::Failed(error.to_string()))
+    }
+
+    /// Returns the GPUs that respond, with their MIG instances.
+    ///
+    /// # Errors
+    /// The driver does not respond, or cannot count its GPUs.
+    pub fn layout(&self) -> Result<Vec<Gpu>, DriverError> {
+        self.query(query::layout)?.map_err(|error| DriverError::Failed(error.to_string()))
     }
 
     /// Returns the health of these GPUs, given by their UUIDs, in the same order.

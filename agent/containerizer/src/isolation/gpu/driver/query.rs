@@ -7,7 +7,9 @@ use nvml_wrapper::error::NvmlError;
 use nvml_wrapper::{Device as GpuHandle, Nvml};
 
 use super::raw;
-use crate::isolation::gpu::device::{CommonAncestor, Device, Gpu, Inventory, MigInstance, Proximity};
+use crate::isolation::gpu::device::{
+    CommonAncestor, Device, Gpu, Inventory, MigInstance, Proximity, kernel_pci_address,
+};
 use crate::plan::GpuUsage;
 
 /// Maximum number of NVLink connections of a GPU. Source: `NVML_NVLINK_MAX_LINKS`.
@@ -40,7 +42,7 @@ pub(super) fn inventory(nvml: &Nvml) -> Result<Inventory, NvmlError> {
                 all.gpus.push(gpu);
                 handles.push(device);
             }
-            Err(error) => all.failures.push(format!("GPU {index}: {error}")),
+            Err(error) => all.failures.push(format!("GPU {index}: {}", describe(&error))),
         }
     }
     all.proximity = vec![vec![Proximity::default(); handles.len()]; handles.len()];
@@ -71,6 +73,31 @@ pub(super) fn inventory(nvml: &Nvml) -> Result<Inventory, NvmlError> {
         }
     }
     Ok(all)
+}
+
+/// Returns the GPUs with their MIG instances, or none unless all can be read completely: a new inventory would then lack
+/// devices that are in use. Unlike [`inventory`], it skips the slow topology.
+pub(super) fn layout(nvml: &Nvml) -> Result<Vec<Gpu>, NvmlError> {
+    let mut gpus = Vec::new();
+    for index in 0..nvml.device_count()?.min(MAX_GPUS) {
+        let mut failures = Vec::new();
+        // The poll of its health reports a GPU that does not respond.
+        let Ok(found) = nvml.device_by_index(index).and_then(|device| gpu(&device, index, &mut failures))
+        else {
+            return Ok(Vec::new());
+        };
+        // A GPU that fails during the query seems to have no instances.
+        if !failures.is_empty() || health(nvml, &found.whole.uuid).problem.is_some() {
+            return Ok(Vec::new());
+        }
+        gpus.push(found);
+    }
+    Ok(gpus)
+}
+
+/// Returns the text of an error, without a typo of the wrapper.
+fn describe(error: &NvmlError) -> String {
+    error.to_string().replace("inacessible", "inaccessible")
 }
 
 fn common_ancestor(device: &GpuHandle<'_>, other: GpuHandle<'_>) -> CommonAncestor {
@@ -105,7 +132,16 @@ fn gpu(device: &GpuHandle<'_>, index: u32, failures: &mut Vec<String>) -> Result
         numa_node,
         mig: None,
     };
-    let mig_enabled = device.mig_mode().is_ok_and(|mode| mode.current == 1);
+    let mig_enabled = match device.mig_mode() {
+        Ok(mode) => mode.current == 1,
+        Err(NvmlError::NotSupported | NvmlError::FunctionNotFound | NvmlError::FailedToLoadSymbol(_)) => {
+            false
+        }
+        Err(error) => {
+            failures.push(format!("MIG mode of GPU {index}: {error}"));
+            false
+        }
+    };
     Ok(Gpu { instances: mig_enabled.then(|| instances(device, &whole, failures)), whole, switched: false })
 }
 
@@ -115,7 +151,11 @@ fn name(device: &GpuHandle<'_>) -> String {
 
 fn instances(device: &GpuHandle<'_>, whole: &Device, failures: &mut Vec<String>) -> Vec<Device> {
     let mut found = Vec::new();
-    for position in 0..device.mig_device_count().unwrap_or_default().min(MAX_INSTANCES) {
+    let count = device.mig_device_count().unwrap_or_else(|error| {
+        failures.push(format!("MIG devices of GPU {}: {error}", whole.index));
+        0
+    });
+    for position in 0..count.min(MAX_INSTANCES) {
         match device.mig_device_by_index(position).and_then(|part| instance(&part, whole)) {
             Ok(instance) => found.push(instance),
             // Positions may be unused.
@@ -144,10 +184,7 @@ fn instance(part: &GpuHandle<'_>, whole: &Device) -> Result<Device, NvmlError> {
 /// Returns the NUMA node that the kernel reports. The library only does so on a few hosts.
 #[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
 fn numa_node(pci_bus_id: &str) -> Option<u32> {
-    // The library writes the PCI domain with eight digits, the kernel with four.
-    let (domain, rest) = pci_bus_id.split_once(':')?;
-    let domain = u32::from_str_radix(domain, 16).ok()?;
-    let path = format!("/sys/bus/pci/devices/{domain:04x}:{}/numa_node", rest.to_ascii_lowercase());
+    let path = format!("/sys/bus/pci/devices/{}/numa_node", kernel_pci_address(pci_bus_id)?);
     fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
@@ -160,7 +197,7 @@ pub(super) fn health(nvml: &Nvml, uuid: &str) -> HealthStatus {
             | NvmlError::NotFound
             | NvmlError::IrqIssue
             | NvmlError::Unknown),
-        ) => HealthStatus { problem: Some(error.to_string()), ..HealthStatus::default() },
+        ) => HealthStatus { problem: Some(describe(&error)), ..HealthStatus::default() },
         // A value that the GPU does not support is not a problem.
         _ => HealthStatus {
             problem: None,
@@ -170,7 +207,7 @@ pub(super) fn health(nvml: &Nvml, uuid: &str) -> HealthStatus {
     };
     match find(nvml, uuid) {
         Ok(device) => of(&device),
-        Err(error) => HealthStatus { problem: Some(error.to_string()), ..HealthStatus::default() },
+        Err(error) => HealthStatus { problem: Some(describe(&error)), ..HealthStatus::default() },
     }
 }
 

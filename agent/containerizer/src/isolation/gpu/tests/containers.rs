@@ -99,11 +99,9 @@ async fn container_is_killed_if_its_gpu_is_missing_after_a_restart() {
     );
     assert_eq!(harness.total().await, "cpus:4;gpus:1");
     let error = harness.recover("a", "2", &state).unwrap_err();
-    let expected = format!(
-        "the container has lost a GPU: GPU 1 (Fake_H200, {}): it was missing when the agent started",
-        uuid(1)
-    );
-    assert_eq!(error, expected);
+    // The reason depends on whether the previous process has noticed the loss.
+    let expected = format!("the container has lost a GPU: GPU 1 (Fake_H200, {}): ", uuid(1));
+    assert!(error.starts_with(&expected), "{error}");
     assert!(harness.prepare("b", "1").is_err(), "the other GPU stays assigned until the cleanup");
     harness.cleanup("a");
     assert!(harness.prepare("b", "1").is_ok());

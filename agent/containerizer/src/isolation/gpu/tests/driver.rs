@@ -88,7 +88,7 @@ fn lost_gpu_is_reported_and_skipped() {
     let inventory = fake.driver().inventory().unwrap();
     assert_eq!(inventory.gpus.len(), 1);
     assert_eq!(inventory.gpus[0].whole.uuid, uuid(1));
-    assert_eq!(inventory.failures, ["GPU 0: device fell off the bus or has otherwise become inacessible"]);
+    assert_eq!(inventory.failures, ["GPU 0: device fell off the bus or has otherwise become inaccessible"]);
 }
 
 #[test]

@@ -119,7 +119,13 @@ impl GpuHarness {
 
     /// Restarts the agent with the same GPUs and the state on disk.
     pub(super) fn restart(self) -> Self {
+        self.restart_after(|_| {})
+    }
+
+    /// Restarts the agent, and changes the GPUs while it is stopped.
+    pub(super) fn restart_after(mut self, change: impl FnOnce(&mut FakeDriver)) -> Self {
         drop(self.isolator);
+        change(&mut self.fake);
         Self::at(self.fake, self.directory)
     }
 
@@ -169,6 +175,22 @@ impl GpuHarness {
     pub(super) async fn total(&mut self) -> String {
         let total = tokio::time::timeout(TIMEOUT, self.totals.recv()).await.expect("no total in time");
         total.unwrap().total.to_string()
+    }
+
+    /// Waits until the agent reports a condition that contains `part`, or none if `part` is absent. Returns its resources.
+    pub(super) async fn condition(&mut self, part: Option<&str>) -> String {
+        loop {
+            let report = tokio::time::timeout(TIMEOUT, self.totals.recv()).await;
+            let report = report.expect("no such condition in time").unwrap();
+            let is_expected = match (part, &report.gpu_problem) {
+                (Some(part), Some(problem)) => problem.contains(part),
+                (None, None) => true,
+                (Some(_), None) | (None, Some(_)) => false,
+            };
+            if is_expected {
+                return report.total.to_string();
+            }
+        }
     }
 
     /// Whether there are no further reports.

@@ -96,11 +96,11 @@ async fn changed_mig_instances_change_the_total() {
     let mut harness = GpuHarness::new(fake);
     capabilities(&harness, &[(1, 10), (2, 20), (3, 30)]);
     harness.prepare("a", "1").unwrap();
-    for (index, gi) in [(1, 2), (2, 3)] {
-        harness
-            .fake
-            .add(&format!("instance gpu=0 index={index} uuid=MIG-{gi} name=Fake_1g gi={gi} ci=0 mem=100"));
-    }
+    // In one write, because a poll could find the first instance alone.
+    harness.fake.add(
+        "instance gpu=0 index=1 uuid=MIG-2 name=Fake_1g gi=2 ci=0 mem=100\n\
+         instance gpu=0 index=2 uuid=MIG-3 name=Fake_1g gi=3 ci=0 mem=100",
+    );
     harness.fake.add("event seq=1 gpu=0 type=256");
     assert_eq!(harness.total().await, "cpus:4;gpus:3");
     harness.prepare("b", "2").unwrap();
@@ -111,6 +111,94 @@ async fn changed_mig_instances_change_the_total() {
     assert!(limitation.message.ends_with("no longer exists: the MIG instances of its GPU have changed"));
     assert_eq!(harness.total().await, "cpus:4;gpus:2");
     assert!(harness.has_no_reports());
+}
+
+#[tokio::test]
+async fn changed_mig_mode_is_detected_without_an_event() {
+    let mut fake = FakeDriver::with_gpus(1);
+    fake.add("instance gpu=0 index=0 uuid=MIG-a name=Fake_1g gi=1 ci=0 mem=100");
+    fake.add("instance gpu=0 index=1 uuid=MIG-b name=Fake_1g gi=2 ci=0 mem=100");
+    let mut harness = GpuHarness::new(fake);
+    capabilities(&harness, &[(1, 10), (2, 20)]);
+    harness.fake.set(0, "mig", 1);
+    assert_eq!(harness.total().await, "cpus:4;gpus:2");
+    assert_eq!(harness.prepare("a", "1").unwrap().0["MESETA_GPU_UUIDS"], "MIG-a");
+    harness.cleanup("a");
+    harness.fake.set(0, "mig", 0);
+    while harness.total().await != "cpus:4;gpus:1" {}
+    assert_eq!(harness.prepare("b", "1").unwrap().0["MESETA_GPU_UUIDS"], uuid(0));
+}
+
+#[tokio::test]
+async fn replaced_card_is_forgotten_without_a_reboot() {
+    for is_restarted in [false, true] {
+        let mut harness = GpuHarness::new(FakeDriver::with_gpus(2));
+        harness.fake.set(1, "rc", 15);
+        harness.condition(Some("1 of 2 GPUs out of service")).await;
+        harness.fake.set(1, "uuid", 77);
+        if is_restarted {
+            harness = harness.restart_after(|fake| fake.set(1, "rc", 0));
+        } else {
+            harness.fake.set(1, "rc", 0);
+            assert_eq!(harness.condition(None).await, "cpus:4;gpus:2");
+        }
+        harness.fake.set(0, "rc", 15);
+        assert_eq!(harness.condition(Some("1 of 2 GPUs out of service: GPU 0")).await, "cpus:4;gpus:1");
+    }
+}
+
+#[tokio::test]
+async fn error_survives_a_restart_until_an_operator_restores_the_gpu() {
+    let mut harness = GpuHarness::new(FakeDriver::with_gpus(3));
+    harness.fake.add("event seq=1 gpu=0 type=8 data=119");
+    harness.fake.set(2, "rc", 15);
+    assert_eq!(harness.condition(Some("2 of 3 GPUs out of service")).await, "cpus:4;gpus:1");
+    harness.fake.remove("event");
+    let mut harness = harness.restart();
+    let error = format!("GPU 0 (Fake_H200, {}): XID 119 (GSP RPC timeout)", uuid(0));
+    assert_eq!(harness.condition(Some(&error)).await, "cpus:4;gpus:1");
+    harness.isolator.restore_devices();
+    let lost = "1 of 3 GPUs out of service: GPU 2";
+    assert_eq!(harness.condition(Some(lost)).await, "cpus:4;gpus:2", "a lost GPU cannot return");
+    let mut harness = harness.restart();
+    assert_eq!(harness.condition(Some(lost)).await, "cpus:4;gpus:2");
+    harness.fake.set(2, "rc", 0);
+    assert_eq!(harness.condition(None).await, "cpus:4;gpus:3");
+}
+
+#[tokio::test]
+async fn doubtful_error_spares_the_container_but_keeps_others_away() {
+    let mut harness = GpuHarness::new(FakeDriver::with_gpus(2));
+    let (_, state) = harness.prepare("a", "1").unwrap();
+    for (index, xid) in [8, 32, 63, 94, 74].into_iter().enumerate() {
+        harness.fake.add(&format!("event seq={} gpu=0 type=8 data={xid}", index + 1));
+    }
+    assert_eq!(harness.condition(Some("XID 74 (NVLink error)")).await, "cpus:4;gpus:2", "one is in use");
+    assert!(harness.has_no_reports());
+    harness.fake.remove("event");
+    let mut harness = harness.restart();
+    assert_eq!(harness.total().await, "cpus:4;gpus:1");
+    harness.recover("a", "1", &state).unwrap();
+    assert_eq!(harness.total().await, "cpus:4;gpus:2");
+    harness.cleanup("a");
+    assert_eq!(harness.total().await, "cpus:4;gpus:1");
+    assert!(harness.prepare("b", "2").is_err());
+}
+
+#[tokio::test]
+async fn gpu_that_a_foreign_process_has_filled_is_not_assigned() {
+    let mut harness = GpuHarness::new(FakeDriver::with_gpus(4));
+    let (_, state) = harness.prepare("own", "1").unwrap();
+    harness.fake.set(0, "used", 15000);
+    let mut harness = harness.restart();
+    harness.recover("own", "1", &state).unwrap();
+    harness.isolator.finish_recovery();
+    harness.fake.set(1, "used", 15000);
+    assert_eq!(harness.prepare("a", "1").unwrap().0["MESETA_GPU_UUIDS"], uuid(2));
+    let occupied = format!("1 of 4 GPUs out of service: GPU 1 (Fake_H200, {}): occupied", uuid(1));
+    assert_eq!(harness.condition(Some(&occupied)).await, "cpus:4;gpus:3");
+    harness.fake.set(1, "used", 10);
+    assert_eq!(harness.condition(None).await, "cpus:4;gpus:4");
 }
 
 /// Creates the kernel's files for MIG instances of the first GPU, given as GPU instance and device number.

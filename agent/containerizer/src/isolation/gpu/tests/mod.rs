@@ -6,4 +6,5 @@ mod driver;
 mod fake_driver;
 mod harness;
 mod health;
+mod images;
 mod real;

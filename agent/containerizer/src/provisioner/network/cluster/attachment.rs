@@ -26,7 +26,7 @@ use crate::host::files;
 use crate::host::namespace::in_namespace;
 use crate::network::container::{ContainerNetwork, NetworkIdentity};
 use crate::network::error::NetworkError;
-use crate::network::nftables::{Chain, IpVersion, TCP, Term, UDP, replace_table};
+use crate::network::nftables::{Chain, IpVersion, TCP, Term, UDP, create_table};
 use crate::network::{NetworkSettings, Subnet, conntrack};
 use crate::plan::layout::records;
 
@@ -188,7 +188,7 @@ fn configure(address: Ipv4Addr, gateway: Ipv4Addr) -> io::Result<()> {
         .map(|protocol| vec![Term::To(server.into()), Term::ToPorts(protocol, DNS_PORT, DNS_PORT), redirect]);
     // While the network process restarts, "port unreachable" would fail a lookup. Without it, the client asks again.
     let silence = vec![Term::From(server.into()), Term::Protocol(nix::libc::IPPROTO_ICMP as u8), Term::Drop];
-    replace_table(
+    create_table(
         IpVersion::V4,
         "meseta_dns",
         &[(Chain::OUTPUT, rules.to_vec()), (Chain::LOCAL, vec![silence])],
