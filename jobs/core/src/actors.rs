@@ -49,8 +49,9 @@ fn check_search(search: &str) -> Result<(), Refusal> {
 
 fn check_lengths(census: &ActorCensus) -> Result<(), Refusal> {
     let of_searches = census.found.values().map(|list| list.actors.len());
-    let mut lengths =
-        of_searches.chain([census.notable.actors.len(), census.types.len(), census.unreachable.len()]);
+    let of_service = census.service.iter().flat_map(|service| [service.tasks.len(), service.problems.len()]);
+    let of_all = [census.notable.actors.len(), census.types.len(), census.unreachable.len()];
+    let mut lengths = of_searches.chain(of_service).chain(of_all);
     if census.found.len() > MAX_SEARCHES || lengths.any(|length| length > MAX_LISTED) {
         return Err(Refusal::Invalid(format!(
             "a report can answer {MAX_SEARCHES} searches, and each list can have {MAX_LISTED} entries"
@@ -158,17 +159,20 @@ impl ReportedActors {
             problems: self.problems(now),
             types: self.census.types.clone(),
             list,
+            service: self.census.service.clone(),
         }
     }
 
     /// Returns the problems, with likely causes before their effects.
     fn problems(&self, now: Time) -> Vec<String> {
-        let ActorCensus { types, notable, unreachable, .. } = &self.census;
+        let ActorCensus { types, notable, unreachable, service, .. } = &self.census;
         let mut problems = Vec::new();
         let age = now.since(self.received_at);
         if age >= STALE_ACTOR_REPORT {
             problems.push(format!("the program has not reported its actors for {} seconds", age.as_secs()));
         }
+        let of_service = service.iter().flat_map(|service| &service.problems);
+        problems.extend(of_service.take(MAX_NAMED_ACTOR_PROBLEMS).cloned());
         problems.extend(unreachable.iter().take(MAX_NAMED_ACTOR_PROBLEMS).map(ToString::to_string));
         if unreachable.len() > MAX_NAMED_ACTOR_PROBLEMS {
             let others = counted(unreachable.len() - MAX_NAMED_ACTOR_PROBLEMS, "more broken connection");

@@ -132,7 +132,6 @@ pub use routing::{
     PortSettings,
 };
 pub use status::Explainer;
-pub(crate) use store::TableLoader;
 pub use store::{
     AppGroup, Attempt, AttemptEnd, ClusterFault, Deployment, DiskClaim, DiskZone, EndCause, EnvironmentKey,
     EnvironmentReference, EventId, ImageDigests, JobOrigin, JobRecord, JobResult, JobVersion, LoggedEvent,
@@ -378,7 +377,7 @@ impl Jobs {
     }
 
     /// Adds a stored job to the indexes, and plans its first review.
-    fn load_job(&mut self, name: &JobId) {
+    pub(crate) fn load_job(&mut self, name: &JobId) {
         let job = &self.tables.jobs[name];
         let version = self.tables.version(name, job.version).clone();
         let is_active = job.is_active();
@@ -412,7 +411,7 @@ impl Jobs {
         self.clock.now()
     }
 
-    /// Returns all records, including those that are not durable yet.
+    /// Returns the records, including those that are not durable yet. See [`Tables::have_all_jobs`].
     pub fn tables(&self) -> &Tables {
         &self.tables
     }
@@ -442,7 +441,7 @@ impl Machine for Jobs {
     }
 
     fn deadline(&self) -> Option<Time> {
-        if self.is_due || self.pacing.has_deferred() {
+        if self.is_due || (self.pacing.has_deferred() && self.tables.have_all_jobs()) {
             Some(Time::default())
         } else {
             self.timers.next().map(|alarm| self.clock.wake_time(alarm))

@@ -115,6 +115,13 @@ pub(crate) const MAX_FAILED_RESERVATIONS: usize = 32;
 pub(crate) const RESERVED_PART: usize = 8;
 /// Time after a failover in which no job overtakes a reservation whose agents have not all returned.
 pub(crate) const RESERVATION_RECOVERY: Duration = Duration::from_secs(15);
+/// Interval in which a new leader checks whether it can judge the loans of guarantees yet.
+pub(crate) const LOAN_REVIEW_INTERVAL: Duration = Duration::from_secs(5);
+/// Longest time for which an instance with GPUs waits for scavengers, in order to join other services on their agent.
+pub(crate) const MAX_PACKING_DELAY: Duration = Duration::from_secs(60);
+/// The part of an agent's CPUs and memory that belongs to its GPUs by default, in percent. The rest lets a small service
+/// run beside a job with all GPUs.
+pub(crate) const DIVIDED_PERCENT: u8 = 90;
 /// Shortest time for which a preemptible task starts on reserved resources.
 pub(crate) const MIN_SCAVENGED_TIME: Duration = Duration::from_secs(10);
 /// Longest grace of a preempted task. Otherwise a job could escape preemption by its `kill_grace`.
@@ -225,12 +232,18 @@ pub const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// Number of waiting and ended jobs that a new leader reviews in one turn. They delay requests by some milliseconds.
 pub(crate) const FIRST_REVIEWS_PER_TURN: usize = 500;
+/// Number of waiting jobs that a new leader decodes in one turn. They delay services by some milliseconds.
+pub const DECODED_JOBS_PER_TURN: usize = 250;
+/// Size of the records after which it decodes no further job in that turn, in bytes.
+pub(crate) const DECODED_BYTES_PER_TURN: usize = 1 << 20;
 /// Number of visits of records and agents up to which a job is reviewed after every change.
 pub(crate) const FREE_REVIEW_VISITS: u64 = 2000;
 /// Pause after a more expensive review, for each of its visits. It is several times as long as a lookup in a large map.
 pub(crate) const REVIEW_PAUSE_PER_VISIT: Duration = Duration::from_nanos(500);
 /// Longest pause after a review. It can delay the kills of that job, and the starts of all jobs.
 pub(crate) const MAX_REVIEW_PAUSE: Duration = Duration::from_millis(500);
+/// Time between two checks whether a drain may stop an instance with data.
+pub(crate) const DRAIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time that a new instance waits for resources before an old one is stopped to make room.
 pub(crate) const ROOM_DELAY: Duration = Duration::from_secs(5);
 /// Time that tasks wait for the first task of their version to report the digests of its images. That task

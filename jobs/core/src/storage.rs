@@ -9,7 +9,8 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use bytes::Bytes;
 use protocol::store::{MAX_TRANSACTION_BYTES, StoreEntry, Transaction, entry_bytes};
 
-use crate::{RecordChange, StoredRecord, TableLoader, Tables};
+use crate::store::EncodedRecord;
+use crate::{RecordChange, StoredRecord, Tables};
 
 /// The start of all keys of the scheduler.
 pub const PREFIX: &str = "jobs/";
@@ -39,21 +40,35 @@ impl RecordStorage {
     /// Decodes all entries below [`PREFIX`]. A record that is damaged, missing, or of a newer release affects only its
     /// own job: see [`Tables::is_unreadable`](crate::Tables::is_unreadable).
     pub fn load(entries: Vec<StoreEntry>) -> (Self, Tables) {
+        let (storage, records) = Self::measure(entries);
+        (storage, Tables::decode(records))
+    }
+
+    /// As [`Self::load`], but leaves the jobs that only wait to [`Jobs::decode_jobs`](crate::Jobs::decode_jobs).
+    pub fn load_running(entries: Vec<StoreEntry>) -> (Self, Tables) {
+        let (storage, records) = Self::measure(entries);
+        (storage, Tables::decode_running(records))
+    }
+
+    fn measure(entries: Vec<StoreEntry>) -> (Self, Vec<EncodedRecord>) {
         let mut storage = Self::default();
-        let mut loader = TableLoader::default();
+        let mut records = Vec::with_capacity(entries.len());
         let mut sizes = Vec::with_capacity(entries.len());
-        for StoreEntry { key, value, version } in entries {
-            let Some(own_key) = key.strip_prefix(PREFIX) else { continue };
+        for StoreEntry { mut key, value, version } in entries {
+            if !key.starts_with(PREFIX) {
+                continue;
+            }
             if key == FENCE {
                 storage.fence = version;
                 continue;
             }
-            loader.add(own_key, &value);
             sizes.push((hash_of(&key), entry_bytes(&key, &value)));
+            key.replace_range(..PREFIX.len(), "");
+            records.push(EncodedRecord { key, json: value });
         }
         storage.sizes = sizes.into_iter().collect();
         storage.bytes = storage.sizes.values().sum();
-        (storage, loader.finish())
+        (storage, records)
     }
 
     fn count(&mut self, key: &str, value: Option<&Bytes>) {

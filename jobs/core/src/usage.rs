@@ -69,7 +69,7 @@ pub(crate) fn record(job: &JobRecord, version: &JobVersion, task: &Attempt, now:
         state: verdict.state,
         reason: verdict.reason.map(|reason| reason.name().to_owned()),
         exit_status: verdict.exit_status,
-        failed: task.has_failed(),
+        failed: task.has_failed_in(version),
         used: task.final_report.as_ref().map(|report| report.used).unwrap_or_default(),
     }
 }

@@ -23,10 +23,9 @@ pub enum Depth {
     RecordsOnly,
 }
 
-/// Reports whether a job is a pool of actors, including one that the queue treats as a batch gang.
+/// Reports whether a job is a pool of actors or of workers, including one that the queue treats as a batch gang.
 fn runs_actors(version: &JobVersion) -> bool {
-    let mut ports = version.spec.task.ports.iter();
-    version.lease.is_some() && ports.any(|port| port.name.as_deref() == Some(api::actors::PORT_NAME))
+    version.lease.is_some() && version.spec.task.has_pool_port()
 }
 
 /// Returns the summary of a job, or a placeholder if that panics, so that one job cannot break a list.
@@ -122,9 +121,11 @@ pub fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
         message: wait
             .map(|wait| wait.message)
             .or_else(|| view.silence_warning().filter(|_| job.is_active()))
-            .or_else(|| view.idle_warning())
-            .or_else(|| view.inputs_warning())
-            .or_else(|| jobs.tables().is_asleep(name).then(|| "sleeps until the next request".to_owned()))
+            .or_else(|| view.idle_warning().map(|warning| format!("the job {warning}")))
+            .or_else(|| view.inputs_warning().map(|warning| format!("the job {warning}")))
+            .or_else(|| {
+                jobs.tables().is_asleep(name).then(|| "the job sleeps until the next request".to_owned())
+            })
             .or_else(|| jobs.backup_notice(name))
             .unwrap_or_else(|| job.result_reason().to_owned()),
     }
@@ -162,7 +163,7 @@ pub fn task(jobs: &Jobs, name: &JobId, task: &Attempt) -> TaskReport {
         started_at: task.started_at.map(seconds),
         ended_at: task.ended_at().map(seconds),
         exit_status: task.exit_status,
-        failed: task.has_failed() || is_unlaunched_instance,
+        failed: task.has_failed_in(version) || is_unlaunched_instance,
         cause: task.end().map(|end| end.cause.rule().name.to_owned()),
         earlier: task.ended_at().is_some() && task.launched_at < jobs.tables().jobs[name].submitted_at,
         superseded: task.is_superseded(),

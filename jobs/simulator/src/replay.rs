@@ -18,11 +18,12 @@ use protocol::gpus::{GpuStock, WHOLE_GPU};
 use protocol::messages::{Call, MasterInfo};
 use protocol::planning::RolePolicy;
 use protocol::{
-    AgentId, AgentInfo, Attributes, DEFAULT_WEIGHT, FrameworkId, Operation, Resource, Resources, Role,
-    Source, TaskId, TaskInfo, TaskState, TaskStatus,
+    AgentId, AgentInfo, Amounts, Attributes, DEFAULT_WEIGHT, FrameworkId, Operation, Resource, Resources,
+    Role, Source, TaskId, TaskInfo, TaskState, TaskStatus,
 };
 use scheduler_driver::core::Callback;
 
+use crate::gpu_report::GpuMeter;
 use crate::report::{JobRun, ReplayReport};
 use crate::workload::{RecordedJob, RecordedWorkload};
 
@@ -53,6 +54,8 @@ pub struct SimulatedCluster {
     pub agents: Vec<Resources>,
     /// The weights of teams, in thousandths.
     pub weights: BTreeMap<String, u64>,
+    /// The guarantees of teams.
+    pub guarantees: BTreeMap<Role, Amounts>,
     /// The way in which fair share counts use.
     pub shares: ShareSettings,
 }
@@ -75,6 +78,7 @@ struct Replay<'a> {
     samples: VecDeque<usize>,
     running: BTreeMap<TaskId, TaskEnd>,
     ends: BTreeSet<(Time, TaskId)>,
+    gpus: GpuMeter,
 }
 
 impl SimulatedCluster {
@@ -98,13 +102,14 @@ impl SimulatedCluster {
             let next_end = replay.ends.first().map(|(at, _)| *at);
             let events = [arrivals.peek().map(arrival), next_end, replay.scheduler.next_pass()];
             let Some(now) = events.into_iter().flatten().min() else { break };
+            replay.gpus.advance(now.since(replay.now));
             replay.now = now;
             replay.end_tasks();
             while let Some(job) = arrivals.next_if(|job| arrival(job) <= now) {
                 replay.submit(job);
             }
         }
-        Ok(ReplayReport::new(&replay.runs, self, workload.skipped))
+        Ok(ReplayReport::new(&replay.runs, self, &replay.gpus, workload.skipped))
     }
 
     fn description(&self, workload: &RecordedWorkload) -> ClusterUpdate {
@@ -131,7 +136,8 @@ impl SimulatedCluster {
         let weight =
             |team: &str| (Role::from(team), self.weights.get(team).copied().unwrap_or(DEFAULT_WEIGHT));
         let weights = workload.jobs.iter().map(|job| weight(&job.team)).collect();
-        ClusterUpdate { roles: Some(RolePolicy { weights, ..RolePolicy::default() }), ..update }
+        let roles = RolePolicy { weights, guarantees: self.guarantees.clone(), ..RolePolicy::default() };
+        ClusterUpdate { roles: Some(roles), ..update }
     }
 }
 
@@ -154,6 +160,7 @@ impl<'a> Replay<'a> {
             samples: (0..jobs).step_by(1 + jobs / MAX_ESTIMATES).collect(),
             running: BTreeMap::new(),
             ends: BTreeSet::new(),
+            gpus: GpuMeter::default(),
         }
     }
 
@@ -170,6 +177,9 @@ impl<'a> Replay<'a> {
             Ok(()) => scheduler.queue_view().why_impossible(&name).inspect(|_| scheduler.remove(&name)),
             Err(refusal) => Some(refusal.to_string()),
         };
+        if refusal.is_none() {
+            self.gpus.enqueue(self.runs.len(), job);
+        }
         self.runs.push(JobRun {
             job,
             submitted: self.now.since(ORIGIN),
@@ -247,6 +257,7 @@ impl<'a> Replay<'a> {
             self.scheduler.tables().task(&task.task_id).expect("a launched task must have a record");
         let job: usize = name.base().parse().expect("the name of a job must be its position");
         self.runs[job].started = Some(self.now.since(ORIGIN));
+        self.gpus.start(job, self.runs[job].job);
         let end = TaskEnd { at: self.now + self.runs[job].job.run_time, state: TaskState::Finished, job };
         self.schedule_end(task.task_id.clone(), end);
         self.report(task.task_id.clone(), TaskState::Running);
@@ -265,12 +276,14 @@ impl<'a> Replay<'a> {
         {
             if end.state == TaskState::Finished {
                 finished.insert(end.job);
-            } else {
-                self.runs[end.job].started = None;
+            } else if self.runs[end.job].started.take().is_some() {
+                self.gpus.end(self.runs[end.job].job);
+                self.gpus.enqueue(end.job, self.runs[end.job].job);
             }
             self.report(id, end.state);
         }
         for job in finished {
+            self.gpus.end(self.runs[job].job);
             self.scheduler.at(self.now).remove(&job_name(job));
         }
     }

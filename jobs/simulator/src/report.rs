@@ -6,6 +6,7 @@ use std::time::Duration;
 use protocol::{Resource, Resources, Scalar};
 use serde::Serialize;
 
+use crate::gpu_report::{GpuMeter, GpuReport};
 use crate::{RecordedJob, SimulatedCluster};
 
 /// Number of equal parts into which a report divides the time.
@@ -41,7 +42,7 @@ pub struct WaitReport {
 }
 
 impl WaitReport {
-    fn of<'a>(runs: impl IntoIterator<Item = &'a JobRun<'a>>) -> Self {
+    pub(crate) fn of<'a>(runs: impl IntoIterator<Item = &'a JobRun<'a>>) -> Self {
         let mut report = Self::default();
         for run in runs {
             let Some(started) = run.started else { continue };
@@ -164,6 +165,8 @@ pub struct ReplayReport {
     pub teams: Vec<TeamReport>,
     /// Absent if no job of the sample has waited with an estimate.
     pub estimates: Option<EstimateReport>,
+    /// Absent if no job has used GPUs.
+    pub gpus: Option<GpuReport>,
     /// Number of records of the workload that describe no complete run.
     pub skipped: usize,
     /// Number of jobs that could not run on the simulated cluster.
@@ -173,7 +176,12 @@ pub struct ReplayReport {
 }
 
 impl ReplayReport {
-    pub(crate) fn new(runs: &[JobRun<'_>], cluster: &SimulatedCluster, skipped: usize) -> Self {
+    pub(crate) fn new(
+        runs: &[JobRun<'_>],
+        cluster: &SimulatedCluster,
+        meter: &GpuMeter,
+        skipped: usize,
+    ) -> Self {
         let length =
             runs.iter().filter_map(|run| Some(run.started? + run.job.run_time)).max().unwrap_or_default();
         let total = PeriodReport::new(runs, cluster, Duration::ZERO, length);
@@ -191,6 +199,7 @@ impl ReplayReport {
                 .collect(),
             teams,
             estimates: EstimateReport::of(runs),
+            gpus: GpuReport::new(runs, cluster, meter),
             skipped,
             not_run: runs.len() - total.waits.jobs,
             first_refusal: runs.iter().find_map(|run| run.refusal.clone()),

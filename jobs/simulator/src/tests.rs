@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use protocol::JobClass;
 
-use super::{RecordedJob, RecordedWorkload, ReplayReport, SimulatedCluster};
+use super::{RecordedJob, RecordedWorkload, ReplayReport, SimulatedCluster, TraceError};
 
 fn cluster(agents: usize) -> SimulatedCluster {
     SimulatedCluster {
@@ -59,7 +59,29 @@ fn trace_is_replayed_with_a_reservation_and_backfill() {
 
 #[test]
 fn malformed_line_is_named() {
-    assert_eq!(RecordedWorkload::from_swf("; comment\n1 2 three", 1).unwrap_err().line, 2);
+    assert!(matches!(RecordedWorkload::from_swf("; comment\n1 2 three", 1), Err(TraceError::Swf(2))));
+    let job = r#"{"submitted": 0, "run_time": 1, "cpus": 1, "team": "a""#;
+    for (field, problem) in [(r#""gpu": 1"#, "at line 2"), (r#""time_limit": -1"#, "job 2 is invalid")] {
+        let error = RecordedWorkload::from_json_lines(&format!("{job}}}\n{job}, {field}}}")).unwrap_err();
+        assert!(error.to_string().contains(problem), "{error}");
+    }
+}
+
+#[test]
+fn workload_with_gpus_reports_their_use_while_jobs_wait() {
+    let lines = r#"
+        {"submitted": 0, "run_time": 400, "cpus": 1, "gpus": 8, "nodes": 2, "team": "web", "class": "scavenger"}
+        {"submitted": 100, "run_time": 200, "cpus": 1, "gpus": 4, "team": "ml"}"#;
+    let cluster = SimulatedCluster {
+        agents: vec!["cpus:8;mem:1024;gpus:8".parse().unwrap(); 2],
+        guarantees: [("ml".into(), [("gpus".to_owned(), protocol::Scalar::from_units(8))].into())].into(),
+        ..SimulatedCluster::default()
+    };
+    let gpus = replay(&cluster, RecordedWorkload::from_json_lines(lines).unwrap().jobs).gpus.unwrap();
+    assert_eq!(gpus.utilisation_while_waiting, Some(0.25));
+    assert!((gpus.preempted - 1600.0 / 8800.0).abs() < 1e-9, "{gpus:?}");
+    let waits: Vec<_> = gpus.sizes.iter().map(|size| (size.gpus, size.waits.mean_wait)).collect();
+    assert_eq!(waits, [(4, 0.0), (16, 300.0)]);
 }
 
 #[test]

@@ -6,18 +6,69 @@ use api::job_file::limits::MAX_DURATION;
 use api::job_file::{JobFile, JobKind, TaskSize, ValueError};
 use api::usage::EndedTask;
 use protocol::JobClass;
+use serde::Deserialize;
 
 /// Number of fields in a line of the Standard Workload Format.
 const SWF_FIELDS: usize = 18;
 /// The reasons of attempts that the cluster has ended and repeated. The replay makes its own preemptions.
 const INTERRUPTIONS: [&str; 2] = ["REASON_CONTAINER_PREEMPTED", "REASON_AGENT_DRAINING"];
+/// The memory of a task whose workload states none, in megabytes.
+const DEFAULT_MEM: f64 = 32.0;
 
-/// A trace is not in the Standard Workload Format.
+/// The reason why a trace cannot be read. Its lines count from 1.
 #[derive(Debug, thiserror::Error)]
-#[error("line {line} is not in the Standard Workload Format: expected {SWF_FIELDS} numbers")]
-pub struct TraceError {
-    /// The number of the line, from 1.
-    pub line: usize,
+pub enum TraceError {
+    /// The line with this number is not in the Standard Workload Format.
+    #[error("line {0} is not in the Standard Workload Format: expected {SWF_FIELDS} numbers")]
+    Swf(usize),
+    /// The JSON does not describe jobs.
+    #[error("cannot read a job: {0}")]
+    Json(#[from] serde_json::Error),
+    /// The job with this number has a negative or an endless time, or no node.
+    #[error(
+        "job {0} is invalid: 'submitted' must not be negative, and 'run_time', 'time_limit' and 'nodes' must be above 0"
+    )]
+    Range(usize),
+}
+
+/// A [`RecordedJob`] in JSON. Its times are in seconds.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WrittenJob {
+    submitted: f64,
+    run_time: f64,
+    time_limit: Option<f64>,
+    nodes: Option<u32>,
+    cpus: f64,
+    mem: Option<f64>,
+    #[serde(default)]
+    gpus: f64,
+    team: String,
+    user: Option<String>,
+    #[serde(default)]
+    class: JobClass,
+}
+
+impl WrittenJob {
+    fn into_job(self) -> Option<RecordedJob> {
+        let time_limit = match self.time_limit {
+            Some(seconds) => Some(positive_time(seconds)?),
+            None => None,
+        };
+        Some(RecordedJob {
+            submitted: Duration::try_from_secs_f64(self.submitted).ok()?,
+            run_time: positive_time(self.run_time)?.min(time_limit.unwrap_or(Duration::MAX)),
+            time_limit,
+            nodes: Some(self.nodes.unwrap_or(1)).filter(|nodes| *nodes > 0)?,
+            cpus: self.cpus,
+            mem: self.mem.unwrap_or(DEFAULT_MEM),
+            gpus: self.gpus,
+            user: self.user.unwrap_or_else(|| self.team.clone()),
+            team: self.team,
+            class: self.class,
+            priority: 0,
+        })
+    }
 }
 
 /// A job with one task, or a gang.
@@ -106,10 +157,22 @@ impl RecordedWorkload {
             }
             let fields: Option<Vec<f64>> = line.split_whitespace().map(|word| word.parse().ok()).collect();
             let fields =
-                fields.and_then(|fields| fields.first_chunk().copied()).ok_or(TraceError { line: number })?;
+                fields.and_then(|fields| fields.first_chunk().copied()).ok_or(TraceError::Swf(number))?;
             workload.add(swf_job(fields, cpus_per_node.max(1)));
         }
         Ok(workload)
+    }
+
+    /// Reads one JSON object for each job. Unlike the Standard Workload Format, it can state GPUs, teams and classes.
+    ///
+    /// # Errors
+    /// An object does not describe a job.
+    pub fn from_json_lines(text: &str) -> Result<Self, TraceError> {
+        let mut jobs = Vec::new();
+        for (job, number) in serde_json::Deserializer::from_str(text).into_iter::<WrittenJob>().zip(1..) {
+            jobs.push(job?.into_job().ok_or(TraceError::Range(number))?);
+        }
+        Ok(Self { jobs, ..Self::default() })
     }
 
     /// Converts accounting records. Each task of an array or of a service becomes a job of its own.
@@ -139,7 +202,7 @@ fn swf_job(fields: [f64; SWF_FIELDS], cpus_per_node: u32) -> Option<RecordedJob>
         time_limit,
         nodes,
         cpus: processors.div_ceil(nodes).into(),
-        mem: 32.0,
+        mem: DEFAULT_MEM,
         team: user.clone(),
         user,
         ..RecordedJob::default()

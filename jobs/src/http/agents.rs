@@ -30,15 +30,17 @@ impl Caller<'_> {
             });
         }
         for name in self.jobs.moving_services() {
+            let job = self.jobs.job(name);
             let message = if !self.is_visible(name) {
                 "moving a service of another team".to_owned()
+            } else if self.jobs.tasks(name).any(|task| job.awaits_peers(task)) {
+                format!("stopping {name} once its other instances are ready")
             } else if let Some(wait) = self.jobs.explainer().why_waiting(name) {
                 format!("moving {name}: {}", wait.message)
             } else {
                 format!("moving {name}")
             };
-            let job = self.jobs.job(name);
-            let moving = self.jobs.tasks(name).filter(|task| job.must_move(task));
+            let moving = self.jobs.tasks(name).filter(|task| job.must_move(task) || job.awaits_peers(task));
             for id in moving.map(|task| &task.agent_id).collect::<BTreeSet<_>>() {
                 notices.moves.push(MoveNotice { agent_id: id.clone(), message: message.clone() });
             }

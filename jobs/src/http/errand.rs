@@ -45,6 +45,11 @@ pub(crate) trait Scheduler: Send + Sync {
         None
     }
 
+    /// Returns the node that serves the requests. A model has none.
+    fn node(&self) -> Option<&libactor::Node> {
+        None
+    }
+
     /// Returns the uploaded files, if the scheduler runs in a master.
     fn uploads(&self) -> Option<Arc<Uploads>> {
         None
@@ -75,6 +80,8 @@ pub(crate) struct Timing {
     pub(crate) agents_age: Option<Duration>,
     /// Whether the response may show changes that are not durable yet.
     pub(crate) responds_at_once: bool,
+    /// Whether the result is right while a new leader has not decoded the waiting jobs.
+    pub(crate) needs_only_running_work: bool,
     /// The change to wait for.
     pub(crate) watch: Option<WatchQuery>,
     /// The event whose successor to wait for.
@@ -192,6 +199,11 @@ impl ClientSession {
             }
         }
     }
+}
+
+/// Returns the timing of a request that concerns only services, or attached jobs.
+pub(super) fn for_running_work() -> Timing {
+    Timing { needs_only_running_work: true, ..Timing::default() }
 }
 
 /// Returns the timing of a request whose result depends on the agents.

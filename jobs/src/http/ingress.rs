@@ -12,6 +12,7 @@ use protocol::{Owner, TeamName};
 use router::{Failure, Json, Query};
 use utoipa::OpenApi;
 
+use super::errand::for_running_work;
 use super::{Caller, ClientSession, Timing};
 use crate::core::Refusal;
 use crate::ingress::certificates::SiteCertificate;
@@ -30,7 +31,7 @@ struct AcceptedReport {
 #[utoipa::path(get, path = STATUS, tag = "jobs", operation_id = "describe_ingress",
     responses((status = OK, body = IngressStatus), (status = "default", body = ApiError)))]
 pub(super) async fn status(session: ClientSession) -> Result<Json<IngressStatus>, Failure> {
-    session.ask(Timing::default(), |caller| Ok(caller.ingress_status())).await
+    session.ask(for_running_work(), |caller| Ok(caller.ingress_status())).await
 }
 
 /// Returns the recent requests for the routes of a service.
@@ -57,7 +58,7 @@ pub(super) async fn report(
     if let Some(task_id) = &session.own_task {
         report.copy.name = task_id.to_string();
     }
-    let timing = Timing { responds_at_once: true, ..Timing::default() };
+    let timing = Timing { responds_at_once: true, ..for_running_work() };
     let Json(AcceptedReport { mut instructions, may_have_keys }) =
         session.ask(timing, |caller| caller.accept_report(report)).await?;
     if let Some(bundle) = scheduler.certificates().filter(|bundle| Some(bundle.revision) != revision) {

@@ -12,7 +12,7 @@
 //! | `numbers`, `rows`, `shares` | jobs by number; the lists of batch jobs and of fair shares |
 //! | `events`, `monitoring` | events and notifications; metrics and targets for Prometheus |
 //! | `ingress` | the reports of load balancers, and the addresses of services |
-//! | `actors` | the reports of pools about their actors |
+//! | `actors` | the reports about actors, and the state of actor services |
 //! | `applications` | the paths for several jobs that change together |
 //! | `uploads` | the chunks of uploaded projects |
 //! | `adapter` | other APIs on the same jobs |

@@ -27,7 +27,7 @@ use router::{Failure, Json, Original, Query, Raw};
 use utoipa::OpenApi;
 
 use super::applications::{self, ApplicationsApi};
-use super::errand::{ClientSession, Scheduler, Timing, with_agents};
+use super::errand::{ClientSession, Scheduler, Timing, for_running_work, with_agents};
 use super::uploads::{self, UploadsApi};
 use crate::core::EventId;
 use crate::discovery::prometheus::TargetsApi;
@@ -99,6 +99,7 @@ pub(crate) fn router(scheduler: Arc<dyn Scheduler>) -> Router {
         .route(api::ingress::REPORT, post(super::ingress::report))
         .route(api::actors::LIST, get(super::actors::list))
         .route(api::actors::REPORT, post(super::actors::report))
+        .route(api::actors::STORE, post(super::actors::store))
         .route(jobs::WATCH, get(watch))
         .route(api::events::LIST, get(events))
         .route(api::notifications::LIST, get(notifications))
@@ -209,7 +210,7 @@ async fn endpoints(
 ) -> JsonResult<Vec<ServiceEndpoints>> {
     // The shutdown delay of a task starts before its record is durable. Load balancers must get the whole
     // delay, however slow the disks are.
-    let timing = Timing { responds_at_once: true, ..Timing::default() };
+    let timing = Timing { responds_at_once: true, ..for_running_work() };
     session.ask(timing, move |caller| caller.endpoints(&query)).await
 }
 
@@ -250,7 +251,7 @@ async fn change_rule(session: ClientSession, Json(change): Json<RuleChange>) -> 
 #[utoipa::path(get, path = api::targets::SERVICES, tag = "jobs", operation_id = "list_service_targets",
     responses((status = OK, body = Vec<TargetGroup>), (status = "default", body = ApiError)))]
 async fn targets(session: ClientSession) -> JsonResult<Vec<TargetGroup>> {
-    session.ask(Timing::default(), |caller| Ok(caller.service_targets())).await
+    session.ask(for_running_work(), |caller| Ok(caller.service_targets())).await
 }
 
 /// Returns the settings of the cluster that clients apply to the jobs that they submit.
@@ -375,7 +376,7 @@ async fn confirm(session: ClientSession, Json(choice): Json<Confirmation>) -> Js
 #[utoipa::path(post, path = jobs::RENEW, tag = "jobs", operation_id = "renew_job", request_body = RenewRequest,
     responses((status = OK, body = JobReceipt), (status = "default", body = ApiError)))]
 async fn renew(session: ClientSession, Json(request): Json<RenewRequest>) -> JsonResult<JobReceipt> {
-    session.ask(Timing::default(), move |caller| caller.renew(&request)).await
+    session.ask(for_running_work(), move |caller| caller.renew(&request)).await
 }
 
 /// Lists the conditions of hosts, the outages that jobs wait for, and the services that still have instances on a draining agent.

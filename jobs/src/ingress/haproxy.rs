@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::limits::{KEEP_ALIVE, MAX_CLIENT_CONNECTIONS, SPARE_SLOTS};
 use super::routing::{BackendPool, Routing};
+use super::sites::SiteTable;
 
 /// Streams may be idle for HAProxy's longest timeout. TCP's probes detect the peers that have vanished.
 const DEFAULTS: &str = "defaults
@@ -42,6 +43,50 @@ const HTTP_BACKEND: &str = "  mode http
   option abortonclose
   retry-on conn-failure empty-response
   http-request disable-l7-retry unless METH_GET";
+/// A request on a reused connection can race with the server's idle timeout, so only the requests that HAProxy repeats
+/// share connections. HAProxy has a pool of idle connections for each name, and the pool `once` stays empty, because each
+/// of its requests closes its connection. A request for an upgrade cannot do so, and gets a name that no other one has.
+/// Before 2.6.10, HAProxy repeats no request after a reset.
+const SHARED_CONNECTIONS: &str = ".if version_before(2.6.10)
+  option http-server-close
+.endif
+  http-reuse always
+  acl has_body req.hdr_cnt(content-length) gt 0
+  acl has_body req.hdr_cnt(transfer-encoding) gt 0
+  http-request set-var(txn.pool) str(once) if !METH_GET or has_body
+  http-request set-header Connection close if { var(txn.pool) -m found } !{ req.hdr(upgrade) -m found }
+  http-request set-var(txn.pool) uuid if { var(txn.pool) -m found } { req.hdr(upgrade) -m found }
+  default-server pool-purge-delay 1s";
+/// The end of a line `server` that names its pools. Many versions since 3.0 lose this setting if a server inherits it from
+/// `default-server` or `server-template`.
+const POOL_NAME: &str = r#" "$MESETA_POOL_KEYWORD" var(txn.pool)"#;
+/// In older versions, the setting for SNI names the pools, also without TLS.
+const POOL_KEYWORD: &str = ".if version_atleast(3.0)
+  setenv MESETA_POOL_KEYWORD pool-conn-name
+.else
+  setenv MESETA_POOL_KEYWORD sni
+.endif";
+/// The script with the action of [`UNANSWERED_REQUESTS`]. No built-in action can respond at that stage.
+/// Like HAProxy, it logs the status 400 if the client has left.
+pub(super) const LUA_SCRIPT: &str = r#"core.register_action("bad_gateway", { "tcp-res" }, function(txn)
+  local has_client_left = txn.req:output() == 0 and not txn.req:may_recv()
+  txn:done({
+    status = has_client_left and 400 or 502,
+    headers = { ["content-type"] = { "text/plain" }, ["cache-control"] = { "no-cache" } },
+    body = "The service has not answered this request.\n",
+  })
+end)
+"#;
+/// If an instance closes its connection without a response, HAProxy often signals that the request was not processed, and
+/// the client repeats it. These rules run earlier, and respond with 502. They wait until the status or the end arrives.
+/// An instance's `100 Continue` would end that wait, so HAProxy sends this response itself.
+const UNANSWERED_REQUESTS: &str = ".if feature(LUA)
+  http-request set-var(txn.runs_once) bool(1) unless METH_GET
+  http-request wait-for-body time 15s at-least 1 if { var(txn.runs_once) -m found } { req.hdr(expect) -m found }
+  tcp-response inspect-delay 24d
+  tcp-response content accept if !{ var(txn.runs_once) -m found } || { status gt 0 }
+  tcp-response content lua.bad_gateway
+.endif";
 /// Rejects `/public/../private` in all its spellings, with which a client would leave the paths of a route.
 const NO_PARENT_PATHS: &str = r"  http-request deny deny_status 400 if { path -m reg -i '(/|\\|%2f|%5c)([.]|%2e){2}(/|\\|;|%2f|%5c|%3b|$)' }";
 const UNKNOWN_SITE: &str = "
@@ -76,6 +121,10 @@ pub(super) struct ProxyFrontends {
     pub(super) thumbprint: Option<String>,
     /// The lines with which the requests of routes are logged.
     pub(super) logging: Vec<String>,
+    /// The path of the file with [`SiteTable::map`]. Without it, the configuration has a rule for each route.
+    pub(super) site_map: Option<String>,
+    /// The path of the file with [`LUA_SCRIPT`]. Without it, the configuration has no rules that need it.
+    pub(super) script: Option<String>,
 }
 
 /// Whether a configuration lists the instances.
@@ -91,13 +140,15 @@ pub(super) fn slot_count(instances: usize) -> usize {
     instances + instances.max(SPARE_SLOTS)
 }
 
-/// Returns all sections except `global`.
+/// Returns all sections, without the global settings of the process.
 pub(super) fn configuration(
     routing: &Routing<'_>,
     frontends: &ProxyFrontends,
     servers: ServerLines,
 ) -> String {
-    let mut lines = vec![DEFAULTS.to_owned(), format!("  timeout http-keep-alive {}s", KEEP_ALIVE.as_secs())];
+    let mut lines = vec!["global".to_owned(), POOL_KEYWORD.to_owned()];
+    lines.extend(frontends.script.as_deref().map(load_script));
+    lines.push(format!("\n{DEFAULTS}\n  timeout http-keep-alive {}s", KEEP_ALIVE.as_secs()));
     lines.push(CLIENT_TABLE.to_owned());
     if frontends.http.is_some() || frontends.https.is_some() {
         add_sites(&mut lines, routing, frontends);
@@ -110,15 +161,29 @@ pub(super) fn configuration(
     }
     for pool in &routing.pools {
         lines.push(format!("\nbackend {}\n  balance {}", pool.name, pool.rules.algorithm));
-        if pool.is_http() || frontends.http.as_ref().is_some_and(|http| pool.own_port == Some(http.number)) {
+        let is_http =
+            pool.is_http() || frontends.http.as_ref().is_some_and(|http| pool.own_port == Some(http.number));
+        if is_http {
             add_http_rules(&mut lines, pool, frontends);
         }
         add_waiting_room(&mut lines, pool);
         if servers == ServerLines::Included {
-            add_servers(&mut lines, pool);
+            add_servers(&mut lines, pool, if is_http { POOL_NAME } else { "" });
         }
     }
     lines.join("\n") + "\n"
+}
+
+/// Returns the global lines that load a script. Newer versions warn unless the conversion is chosen.
+fn load_script(path: &str) -> String {
+    format!(
+        ".if feature(LUA)
+.if version_atleast(3.2)
+  tune.lua.bool-sample-conversion normal
+.endif
+  lua-load {path}
+.endif"
+    )
 }
 
 /// Keeps one client from occupying all connections, which may be idle for weeks.
@@ -146,28 +211,7 @@ fn add_sites(lines: &mut Vec<String>, routing: &Routing<'_>, frontends: &ProxyFr
              if {{ path_reg '^/[.]well-known/acme-challenge/[-_a-zA-Z0-9]+$' }} acme"
         ));
     }
-    let mut by_path: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    for BackendPool { name, rules, .. } in
-        routing.pools.iter().filter(|pool| !pool.rules.route.hosts.is_empty())
-    {
-        lines.extend(
-            rules.route.host_names().iter().map(|host| format!("  acl {name} var(txn.host) -m str {host}")),
-        );
-        let mut paths = rules.route.paths.clone();
-        if !rules.is_labeled || paths.is_empty() {
-            paths = rules.route.path_prefixes().iter().map(|path| format!("{path}/")).collect();
-        }
-        for path in paths {
-            by_path.entry(path).or_default().push(name);
-        }
-    }
-    // A path sorts after every start of it.
-    for (path, names) in by_path.iter().rev() {
-        let rule = |name| format!("  use_backend {name} if {name} {{ var(txn.path) -m beg {path} }}");
-        // While a route passes from one job to another, a job with instances has precedence.
-        lines.extend(names.iter().map(|name| format!("{} {{ nbsrv({name}) gt 0 }}", rule(name))));
-        lines.extend(names.iter().map(rule));
-    }
+    SiteTable::new(routing).add_rules(lines, frontends.site_map.as_deref());
     let sharing = frontends.http.as_ref().and_then(|http| routing.owner_of(http.number));
     if let Some(pool) = sharing.filter(|pool| !pool.rules.secures_service_port()) {
         lines.push(format!("  use_backend {} unless {{ ssl_fc }}", pool.name));
@@ -182,10 +226,7 @@ fn add_http_rules(lines: &mut Vec<String>, pool: &BackendPool<'_>, frontends: &P
     if !route.paths.is_empty() {
         lines.push(NO_PARENT_PATHS.to_owned());
     }
-    // A request on a reused connection can race with the server's idle timeout, and a POST cannot be repeated.
-    lines.push(
-        if route.http2 { "  default-server proto h2" } else { "  option http-server-close" }.to_owned(),
-    );
+    lines.push(if route.http2 { "  default-server proto h2" } else { SHARED_CONNECTIONS }.to_owned());
     if route.redirects() {
         let other_port = frontends.https.as_ref().filter(|https| https.number != api::ingress::HTTPS_PORT);
         let suffix = other_port.map(|https| format!(":{}", https.number)).unwrap_or_default();
@@ -193,6 +234,9 @@ fn add_http_rules(lines: &mut Vec<String>, pool: &BackendPool<'_>, frontends: &P
         lines.push(format!(
             "  http-request redirect code {code} prefix https://%[var(txn.host)]{suffix} if !{{ ssl_fc }} {{ var(txn.host) -m found }}"
         ));
+    }
+    if frontends.script.is_some() {
+        lines.push(UNANSWERED_REQUESTS.to_owned());
     }
     // Plain HTTP may come from a proxy that has terminated TLS, so its headers remain.
     lines.extend(PROXY_HEADERS.map(|header| format!("  http-request del-header {header} if {{ ssl_fc }}")));
@@ -227,9 +271,12 @@ fn add_waiting_room(lines: &mut Vec<String>, pool: &BackendPool<'_>) {
     lines.push(server);
 }
 
-fn add_servers(lines: &mut Vec<String>, pool: &BackendPool<'_>) {
+fn add_servers(lines: &mut Vec<String>, pool: &BackendPool<'_>, options: &str) {
     let addresses = &pool.port.addresses;
-    lines.extend(addresses.iter().enumerate().map(|(slot, address)| format!("  server s{slot} {address}")));
-    let count = addresses.len();
-    lines.push(format!("  server-template s {count}-{} 127.0.0.1:1 disabled", slot_count(count) - 1));
+    for slot in 0..slot_count(addresses.len()) {
+        lines.push(match addresses.get(slot) {
+            Some(address) => format!("  server s{slot} {address}{options}"),
+            None => format!("  server s{slot} 127.0.0.1:1 disabled{options}"),
+        });
+    }
 }

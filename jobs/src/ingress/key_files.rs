@@ -18,19 +18,19 @@ use super::sockets::make_inheritable;
 const UNKNOWN_HOST: &str = "unknown.invalid";
 
 /// A file that HAProxy can open.
-struct InheritedFile {
-    text: String,
+pub(super) struct InheritedFile {
+    pub(super) text: String,
     file: File,
 }
 
 impl InheritedFile {
-    fn new(text: String) -> io::Result<Self> {
+    pub(super) fn new(text: String) -> io::Result<Self> {
         let file = in_memory(&text)?;
         make_inheritable(&file)?;
         Ok(Self { text, file })
     }
 
-    fn path(&self) -> String {
+    pub(super) fn path(&self) -> String {
         format!("/proc/self/fd/{}", self.file.as_raw_fd())
     }
 }

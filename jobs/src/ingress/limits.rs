@@ -19,8 +19,6 @@ pub(crate) const MAX_DRAINING_BYTES: u64 = 3 << 30;
 pub(crate) const MAX_CONNECTIONS: u64 = 30_000;
 /// Maximum number of these connections from one public address.
 pub(crate) const MAX_CLIENT_CONNECTIONS: u64 = 2000;
-/// Maximum number of threads of one process.
-pub(crate) const MAX_THREADS: usize = 8;
 /// Minimum number of further instances that a backend can get without a reload.
 pub(crate) const SPARE_SLOTS: usize = 8;
 /// Length of a socket's queue, which holds the connections that arrive during a reload.

@@ -3,7 +3,7 @@
 //! | module | runs in | content |
 //! |---|---|---|
 //! | [`balancer`] | each copy | the exchange with the leader |
-//! | `routing`, `haproxy` | each copy | the served ports and HAProxy's configuration, as plain functions |
+//! | `routing`, `sites`, `haproxy` | each copy | the served ports and HAProxy's configuration, as plain functions |
 //! | `proxy`, `reloads`, `sockets`, `key_files` | each copy | reloads, and the descriptors that HAProxy inherits |
 //! | [`process`] | each copy | one HAProxy with its runtime API |
 //! | `traffic`, `waiting_room`, `slots` | each copy | the load for the autoscaler, and the requests for sleeping services |
@@ -21,6 +21,7 @@ mod reloads;
 mod request_log;
 mod routing;
 pub mod settings;
+mod sites;
 mod slots;
 mod sockets;
 #[cfg(test)]

@@ -20,11 +20,12 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
 use nix::unistd::{Pid, Uid, setgid, setgroups, setuid};
 use protocol::TeamName;
+use protocol::directory::MAX_PROXY_THREADS;
 use protocol::directory::PROXY_USER;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::haproxy::slot_count;
-use super::limits::{COMMAND_TIMEOUT, KEEP_ALIVE, MAX_CONNECTIONS, MAX_THREADS};
+use super::limits::{COMMAND_TIMEOUT, KEEP_ALIVE, MAX_CONNECTIONS};
 use super::reloads::{ReloadCauses, RetiredLoad};
 use super::routing::{BackendPool, Routing};
 use super::settings::BalancerSettings;
@@ -114,7 +115,7 @@ fn global_section() -> io::Result<String> {
     // A connection needs two descriptors, and each slot needs one for its checks.
     let (_, descriptors) = getrlimit(Resource::RLIMIT_NOFILE)?;
     let connections = MAX_CONNECTIONS.min(descriptors / 3);
-    let threads = std::thread::available_parallelism().map_or(1, usize::from).min(MAX_THREADS);
+    let threads = std::thread::available_parallelism().map_or(1, usize::from).min(MAX_PROXY_THREADS);
     Ok(format!(
         "global\n  maxconn {connections}\n  no strict-limits\n  nbthread {threads}\n  ssl-load-extra-files none\n  max-spread-checks 100ms\n"
     ))

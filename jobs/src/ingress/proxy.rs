@@ -12,14 +12,15 @@ use api::jobs::ServiceEndpoints;
 use libactor::Time;
 use protocol::{TeamName, stable_hash};
 
-use super::haproxy::{BoundPort, ProxyFrontends, ServerLines, configuration};
-use super::key_files::{KeyFiles, check_files};
+use super::haproxy::{BoundPort, LUA_SCRIPT, ProxyFrontends, ServerLines, configuration};
+use super::key_files::{InheritedFile, KeyFiles, check_files};
 use super::limits::RELOAD_PAUSE;
 use super::process::{ProxyError, ProxyProcess};
 use super::reloads::{ReloadCauses, ReloadPacing, TeamLayouts, process_to_kill};
 use super::request_log::RequestLog;
 use super::routing::{BackendPool, Routing};
 use super::settings::BalancerSettings;
+use super::sites::SiteTable;
 use super::sockets::{PortUse, ProxySockets};
 use super::traffic::TrafficMeter;
 use super::waiting_room::WaitingRooms;
@@ -40,11 +41,14 @@ pub(super) struct Haproxy<'a> {
     requests: &'a RequestLog,
     sockets: ProxySockets,
     keys: KeyFiles,
+    /// The map of the present routes. HAProxy reads it only at its start.
+    site_map: InheritedFile,
+    script: InheritedFile,
     rooms: WaitingRooms,
     traffic: TrafficMeter,
     /// The process that accepts connections.
     active: Option<ProxyProcess>,
-    /// The configuration of that process, without its servers.
+    /// The configuration of that process without its servers, and its map of routes.
     layout: String,
     /// The teams whose instances do not fit into that process.
     crowded: ReloadCauses,
@@ -100,6 +104,8 @@ impl<'a> Haproxy<'a> {
             requests,
             sockets: ProxySockets::new(settings.bind),
             keys: KeyFiles::new()?,
+            site_map: InheritedFile::new(String::new())?,
+            script: InheritedFile::new(LUA_SCRIPT.to_owned())?,
             rooms: WaitingRooms::new(),
             traffic: TrafficMeter::default(),
             active: None,
@@ -182,8 +188,13 @@ impl<'a> Haproxy<'a> {
             let check = |paths: &[String]| check_files(&self.settings.haproxy, paths);
             self.keys.update(bundle, &routing.teams_of_certificates(), now, check)?;
         }
-        let ports = self.open_ports(routing, instructions);
-        let layout = configuration(routing, &ports.frontends, ServerLines::Omitted);
+        let mut ports = self.open_ports(routing, instructions);
+        let sites = SiteTable::new(routing).map();
+        if sites != self.site_map.text {
+            self.site_map = InheritedFile::new(sites)?;
+        }
+        ports.frontends.site_map = Some(self.site_map.path());
+        let layout = configuration(routing, &ports.frontends, ServerLines::Omitted) + &self.site_map.text;
         let of_teams = team_layouts(routing, &ports.frontends, &self.keys);
         let mut causes = self.pacing.changed_teams(&of_teams);
         causes.extend(self.crowded.iter().cloned());
@@ -228,6 +239,7 @@ impl<'a> Haproxy<'a> {
     fn open_ports(&mut self, routing: &Routing<'_>, instructions: &IngressInstructions) -> OpenedPorts {
         let mut ports = OpenedPorts::default();
         let frontends = &mut ports.frontends;
+        frontends.script = Some(self.script.path());
         frontends.logging = self.requests.directives();
         if let Some(bundle) = &instructions.certificates {
             frontends.acme_hosts.clone_from(&bundle.acme_hosts);

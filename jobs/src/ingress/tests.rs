@@ -9,6 +9,7 @@ use super::process::{BackendSlots, locate_in, private_memory_bytes};
 use super::proxy::team_layouts;
 use super::reloads::ReloadPacing;
 use super::routing::{Routing, ServedGroups};
+use super::sites::SiteTable;
 
 fn service(name: &str, labels: &Value, route: &Value) -> ServiceEndpoints {
     let port = json!({ "service_port": 10_000, "explicit": false, "tcp": true, "http": false, "route": route, "addresses": ["10.0.0.1:31000"] });
@@ -53,6 +54,31 @@ fn longest_path_comes_first_and_a_route_opens_no_service_port() {
     let text = text_for(&[routed("a", "/"), routed("b", "/api/v2/"), routed("c", "/api")], &[]);
     let positions = ["beg /api/v2/ }", "beg /api/ }", "beg / }"].map(|rule| text.find(rule).unwrap());
     assert!(positions.is_sorted() && !text.contains(":10000"), "{text}");
+}
+
+#[test]
+fn only_a_route_that_two_jobs_claim_needs_rules_beside_the_map() {
+    let routed = |name, host| service(name, &json!({}), &json!({ "hosts": [host] }));
+    let services = [routed("new", "a.example"), routed("old", "a.example"), routed("other", "b.example")];
+    let routing = Routing::new(&services, ServedGroups::Public);
+    let sites = SiteTable::new(&routing);
+    let mut rules = Vec::new();
+    sites.add_rules(&mut rules, Some("routes.map"));
+    let rules = rules.join("\n");
+    assert_eq!(sites.map(), format!("b.example/ {}\n", routing.pools[2].name));
+    assert!(rules.contains("nbsrv(old") && !rules.contains("other"), "{rules}");
+}
+
+#[test]
+fn large_route_lists_each_host_name_and_path_once() {
+    let hosts: Vec<String> = (0..64).map(|number| format!("h{number}.example")).collect();
+    let paths: Vec<String> = (0..16).map(|number| format!("/p{number}")).collect();
+    let services = [service("large", &json!({}), &json!({ "hosts": hosts, "paths": paths }))];
+    let routing = Routing::new(&services, ServedGroups::Public);
+    let sites = SiteTable::new(&routing);
+    let mut rules = Vec::new();
+    sites.add_rules(&mut rules, Some("routes.map"));
+    assert_eq!((sites.map().as_str(), rules.len()), ("", 2 + 64 + 2 * 16));
 }
 
 #[test]

@@ -33,11 +33,17 @@ pub(super) struct ClusterInterest {
     pub(super) framework_id: Option<FrameworkId>,
     /// Time between two updates.
     pub(super) interval: Duration,
+    /// Whether the machine has decoded its waiting jobs, and can serve all requests.
+    pub(super) has_all_jobs: bool,
 }
 
 impl ClusterInterest {
     pub(super) fn of(jobs: &Jobs) -> Self {
-        Self { framework_id: jobs.own_framework().cloned(), interval: jobs.cluster_interval() }
+        Self {
+            framework_id: jobs.own_framework().cloned(),
+            interval: jobs.cluster_interval(),
+            has_all_jobs: jobs.tables().have_all_jobs(),
+        }
     }
 }
 

@@ -33,6 +33,9 @@ const SCHEDULER_PATHS: [&str; 11] = [
 /// The only paths of the scheduler that accept the token of the ingress.
 const INGRESS_PATHS: [&str; 2] = [jobs::ENDPOINTS, api::ingress::REPORT];
 
+/// The only paths of the scheduler that accept the token of an actor service.
+const ACTOR_SERVICE_PATHS: [&str; 2] = [api::actors::STORE, api::actors::REPORT];
+
 /// The lists that a token may read if it may submit jobs. Workflow tools check their account, and poll for results.
 const WORKFLOW_PATHS: [&str; 3] = [api::usage::JOBS, api::teams::LIST, api::teams::USERS];
 
@@ -66,7 +69,8 @@ pub(super) struct TokenHolder {
     pub(super) task_id: TaskId,
     submitter: Option<String>,
     may_submit: bool,
-    is_ingress: bool,
+    /// The paths of the scheduler that accept the token.
+    paths: &'static [&'static str],
 }
 
 /// The tokens of the active tasks.
@@ -97,7 +101,13 @@ impl HolderIndex {
                 .focus
                 .try_view(|| jobs.admission(Requester::SCHEDULER).may_submit_jobs(version))
                 .unwrap_or(false),
-            is_ingress: version.spec.ingress().is_some(),
+            paths: if version.spec.ingress().is_some() {
+                &INGRESS_PATHS
+            } else if version.spec.task.serves_actors() {
+                &ACTOR_SERVICE_PATHS
+            } else {
+                &SCHEDULER_PATHS
+            },
         };
         self.by_hash.insert(*hash, holder);
         self.hashes.insert(record_key.to_owned(), *hash);
@@ -139,8 +149,7 @@ impl JobLogins {
     pub fn log_in(&self, authorization: &str, path: &[String]) -> Result<Identity, JobLoginError> {
         let holder = self.holder(authorization)?;
         let is_for = |known: &str| path.iter().eq(known.split('/').skip(1));
-        let paths = if holder.is_ingress { &INGRESS_PATHS[..] } else { &SCHEDULER_PATHS[..] };
-        if paths.iter().copied().any(is_for) {
+        if holder.paths.iter().copied().any(is_for) {
             return Ok(Identity::verified(access::login::JOB_ROLE, holder.submitter));
         }
         if is_for(api::masters::STATUS) || (holder.may_submit && WORKFLOW_PATHS.into_iter().any(is_for)) {

@@ -131,6 +131,8 @@ impl From<StoreError> for TermError {
 #[derive(Clone, Debug)]
 enum Destination {
     Machine(ShellHandle<ServerInput>),
+    /// A machine that serves running work, and still decodes the waiting jobs.
+    PartialMachine(ShellHandle<ServerInput>),
     /// The address of the leading master, to which requests are forwarded.
     Elsewhere(SocketAddr),
     /// The reason why no scheduler is active.
@@ -207,6 +209,7 @@ impl JobsService {
         let destination = service.destination.subscribe();
         node.readiness().check("jobs", move || match &*destination.borrow() {
             Destination::Nowhere(reason) => Some(format!("no scheduler is active: {reason}")),
+            Destination::PartialMachine(_) => Some("the scheduler is reading the waiting jobs".to_owned()),
             Destination::Machine(_) | Destination::Elsewhere(_) => None,
         });
         service.install_routes(Box::new(further_routes))?;
@@ -309,7 +312,8 @@ impl JobsService {
     ) -> Result<(RecordStorage, Jobs), TermError> {
         let entries = store.list(PREFIX).await?.entries;
         let now = self.node.clock().now();
-        let (mut storage, mut tables) = supervisor.prepare(now, || RecordStorage::load(entries)).await?;
+        let (mut storage, mut tables) =
+            supervisor.prepare(now, || RecordStorage::load_running(entries)).await?;
         // The new machine may panic for another job before its first write.
         let marks = supervisor.mark_job(&mut tables);
         if !marks.is_empty() {
@@ -367,7 +371,6 @@ impl JobsService {
         let shell = actor::spawn(&self.node, self.term_config.borrow().clone(), server, chores, interest)?;
         let guard = TermGuard { shell, logins: self.logins() };
         self.logins.set_index(Some(holders));
-        self.destination.send_replace(Destination::Machine(guard.shell.clone()));
         let follow_policy = async {
             loop {
                 policies.changed().await.expect("the configuration must own the policy");
@@ -383,6 +386,7 @@ impl JobsService {
         };
         let ended = tokio::select! {
             panic = &mut panicked => return Err(panic.map_or(TermError::ActorEnded, TermError::Panic)),
+            ended = self.admit_requests(interests.clone(), &guard.shell) => ended,
             ended = self.follow_cluster(changes, cursor, interests, &guard.shell) => ended,
             ended = follow_policy => ended,
             ended = follow_contact => ended,
@@ -394,6 +398,20 @@ impl JobsService {
         panicked.try_recv().map_or(ended, |panic| Err(TermError::Panic(panic)))
     }
 
+    /// Directs requests to the machine: at first only those that need no waiting job.
+    async fn admit_requests(
+        &self,
+        mut interests: watch::Receiver<ClusterInterest>,
+        shell: &ShellHandle<ServerInput>,
+    ) -> Result<Infallible, TermError> {
+        if !interests.borrow().has_all_jobs {
+            self.destination.send_replace(Destination::PartialMachine(shell.clone()));
+            interests.wait_for(|interest| interest.has_all_jobs).await.map_err(|_| TermError::ActorEnded)?;
+        }
+        self.destination.send_replace(Destination::Machine(shell.clone()));
+        std::future::pending().await
+    }
+
     /// Passes the changes of the cluster to the machine, as often as it needs them and whenever a request does.
     async fn follow_cluster(
         &self,
@@ -403,7 +421,7 @@ impl JobsService {
         shell: &ShellHandle<ServerInput>,
     ) -> Result<Infallible, TermError> {
         loop {
-            let ClusterInterest { framework_id, interval } = interests.borrow_and_update().clone();
+            let ClusterInterest { framework_id, interval, .. } = interests.borrow_and_update().clone();
             let started_at = self.node.clock().now();
             if let Some(next) = changes.read(ClusterQuery { framework_id, after: Some(cursor.clone()) }).await
             {

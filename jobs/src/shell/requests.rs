@@ -26,6 +26,8 @@ enum Unavailable {
     Overloaded,
     #[error("it is failing over, and may have stored the change")]
     FailingOver,
+    #[error("it is still reading the waiting jobs")]
+    Decoding,
     #[error("the masters disagree about their leader")]
     Disagreement,
     #[error("no response from the leading master at {leader}, which may have stored the change: {error}")]
@@ -114,7 +116,9 @@ impl JobsService {
         secret: String,
     ) -> Option<Vec<SecretUse>> {
         let mut destinations = self.destination.subscribe();
-        let is_here = |destination: &Destination| matches!(destination, Destination::Machine(_));
+        let is_here = |destination: &Destination| {
+            matches!(destination, Destination::Machine(_) | Destination::PartialMachine(_))
+        };
         self.wait_briefly(async { drop(destinations.wait_for(is_here).await) }).await;
         let session = ClientSession { scheduler: self, subject: access::Subject::ADMIN, own_task: None };
         let response = session.ask(Timing::default(), move |caller| {
@@ -166,7 +170,7 @@ impl JobsService {
     async fn pass_on(&self, request: HttpRequest) -> Passed {
         let is_forwarded = request.is_forwarded();
         let is_known = |destination: &Destination| match destination {
-            Destination::Machine(_) => true,
+            Destination::Machine(_) | Destination::PartialMachine(_) => true,
             // The sender may have learned of this master's election before the scheduler here has.
             Destination::Elsewhere(_) => !is_forwarded,
             Destination::Nowhere(_) => false,
@@ -175,7 +179,7 @@ impl JobsService {
         self.wait_briefly(async { drop(destinations.wait_for(is_known).await) }).await;
         let destination = self.destination.borrow().clone();
         Passed::Answered(match destination {
-            Destination::Machine(_) => match http::rejection(&request) {
+            Destination::Machine(_) | Destination::PartialMachine(_) => match http::rejection(&request) {
                 Some(rejection) => rejection,
                 None => return Passed::Here(request),
             },
@@ -201,6 +205,13 @@ impl JobsService {
         input: ServerInput,
         agents_age: Option<Duration>,
     ) -> Result<(), Unavailable> {
+        let needs_all_jobs =
+            !matches!(&input, ServerInput::Native(errand) if errand.timing.needs_only_running_work);
+        if needs_all_jobs {
+            let mut destinations = self.destination.subscribe();
+            let is_over = |destination: &Destination| !matches!(destination, Destination::PartialMachine(_));
+            self.wait_briefly(async { drop(destinations.wait_for(is_over).await) }).await;
+        }
         let mut listed = self.agents_listed.subscribe();
         let now = self.node.clock().now();
         // The first read that completes may have started before the request.
@@ -216,7 +227,11 @@ impl JobsService {
         let input =
             ServerInput::InTurn { request: Box::new(input), turn: self.time_shares.acquire(subject).await };
         let destination = self.destination.borrow().clone();
-        let Destination::Machine(shell) = destination else { return Err(Unavailable::FailingOver) };
+        let shell = match destination {
+            Destination::PartialMachine(_) if needs_all_jobs => return Err(Unavailable::Decoding),
+            Destination::Machine(shell) | Destination::PartialMachine(shell) => shell,
+            Destination::Elsewhere(_) | Destination::Nowhere(_) => return Err(Unavailable::FailingOver),
+        };
         shell.feed(input).await.map_err(|_| Unavailable::FailingOver)
     }
 
@@ -253,6 +268,10 @@ impl Scheduler for JobsService {
     fn certificates(&self) -> Option<Arc<api::ingress::CertificateBundle>> {
         self.certificates_wanted.notify_one();
         self.certificates.borrow().clone()
+    }
+
+    fn node(&self) -> Option<&libactor::Node> {
+        Some(&self.node)
     }
 
     fn uploads(&self) -> Option<Arc<Uploads>> {

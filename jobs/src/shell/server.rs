@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 use super::JobsConfig;
 use super::logins::HolderIndex;
 use super::watches::{WaitingWatch, WaitingWatches};
+use crate::core::limits::DECODED_JOBS_PER_TURN;
 use crate::core::{
     CertificateCondition, CertificateNeeds, Input, Jobs, MasterContact, Output, SchedulerPanic,
 };
@@ -225,6 +226,9 @@ impl Machine for JobsServer {
     }
 
     fn deadline(&self) -> Option<Time> {
+        if !self.jobs.tables().have_all_jobs() {
+            return Some(Time::default());
+        }
         let of_adapters = self.adapters.iter().filter_map(|adapter| adapter.deadline());
         of_adapters.chain(self.watches.deadline()).chain(self.jobs.deadline()).min()
     }
@@ -235,6 +239,7 @@ impl Machine for JobsServer {
             adapter.tick(now);
         }
         self.jobs.tick(now, out);
+        self.jobs.decode_jobs(DECODED_JOBS_PER_TURN);
         for WaitingWatch { errand, since } in self.watches.take_affected(&mut self.jobs, now) {
             if self.panic.is_none() && !errand.is_abandoned() {
                 self.attend(errand, since, now, out);

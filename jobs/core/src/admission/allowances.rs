@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use access::{JobLimits, QueueLimits};
 use api::job_file::limits::MAX_DURATION;
-use api::job_file::{BatchSpec, JobKind, JobSpec, Workload, Written};
+use api::job_file::{JobKind, JobSpec, RestartCondition, Workload, Written};
 use protocol::notation::Span;
 use protocol::{JobClass, TeamName};
 
@@ -95,7 +95,7 @@ impl Admission<'_> {
         }
     }
 
-    /// Writes the default time into a batch job, and a lower class into a job whose team lacks the usual one.
+    /// Writes the default time into a batch job or a pool of workers, and a lower class into a job whose team lacks the usual one.
     pub(super) fn apply_defaults(&self, submission: &mut Submission) {
         let spec = &mut submission.spec;
         self.apply_qos(spec);
@@ -105,7 +105,8 @@ impl Admission<'_> {
                 spec.placement.class = spec.placement.class.or(old.placement.class);
                 return;
             }
-            if spec.size() <= old.size() && is_scaling(old, spec) {
+            let counts_workers = self.tables.current(&spec.name).counts_workers();
+            if (spec.size() <= old.size() || counts_workers) && is_scaling(old, spec) {
                 return;
             }
         }
@@ -129,10 +130,17 @@ impl Admission<'_> {
             spec.placement.class = remaining.range(..=spec.class()).next_back().copied();
         }
         let default_time = allowance(spec).default_time;
-        if let Workload::Batch(BatchSpec { time_limit: limit @ None, .. }) = &mut spec.workload {
-            *limit = default_time
-                .map(|time| written_limit(time).expect("the default must be within the bounds of job files"));
-        }
+        let written = |time| written_limit(time).expect("the default must be within the bounds of job files");
+        let limit = match &mut spec.workload {
+            Workload::Batch(batch) => &mut batch.time_limit,
+            Workload::Service(service) if is_pool && spec.task.has_worker_port() => {
+                let of_batch_jobs = JobSpec::default().kill_grace();
+                spec.task.kill_grace.get_or_insert_with(|| written(of_batch_jobs));
+                &mut service.time_limit
+            }
+            Workload::Service(_) | Workload::Scheduled { .. } => return,
+        };
+        *limit = limit.take().or_else(|| default_time.map(written));
     }
 
     /// Checks new versions of one team against what administrators allow.
@@ -146,6 +154,7 @@ impl Admission<'_> {
                 self.require_account(self.requester.member.as_deref(), account)?;
             }
             check_signal(spec, &allowance)?;
+            check_pool_fields(version)?;
             self.check_pool_change(spec)?;
             self.check_partition_limits(spec)?;
             // Each run is checked again, so an exception for a scheduled job would only make it skip its runs.
@@ -181,8 +190,9 @@ impl Admission<'_> {
         let class = spec.class();
         let delay = spec.service().and_then(|service| service.shutdown_delay.as_ref());
         let time_to_stop = spec.kill_grace() + delay.map_or(Duration::ZERO, |delay| delay.0);
-        if (class == JobClass::Scavenger || version.is_pool()) && time_to_stop > MAX_PREEMPTION_GRACE {
-            let subject = if version.is_pool() { "a pool" } else { "a scavenger" };
+        let hosts_actors = version.is_pool() && !version.counts_workers();
+        if (class == JobClass::Scavenger || hosts_actors) && time_to_stop > MAX_PREEMPTION_GRACE {
+            let subject = if hosts_actors { "a pool" } else { "a scavenger" };
             return Err(Refusal::Invalid(format!(
                 "{subject} must stop within {}; shorten its kill_grace and its shutdown_delay",
                 Span(MAX_PREEMPTION_GRACE)
@@ -195,7 +205,7 @@ impl Admission<'_> {
                 && self.tables.current(&spec.name).template == version.template
         });
         if is_retained
-            || self.is_granted_by_qos(spec)
+            || self.is_granted_by_qos(version)
             || allowance.classes_for(spec, version.is_pool()).contains(&class)
         {
             return Ok(());
@@ -287,9 +297,11 @@ impl Admission<'_> {
         else {
             return Ok(());
         };
+        let has_scavengers =
+            self.specs_of_adopted_tasks(version).iter().any(|own| own.class() == JobClass::Scavenger);
         let setting = if is_extended(old, spec) {
             "time limit"
-        } else if old.class() == JobClass::Scavenger && spec.class() != JobClass::Scavenger {
+        } else if has_scavengers && spec.class() != JobClass::Scavenger {
             "class"
         } else {
             return Ok(());
@@ -301,6 +313,22 @@ impl Admission<'_> {
             "the job '{name}' has running tasks, and a higher {setting} could delay waiting jobs; ask an operator to \
              raise it with 'meseta job set', or stop the job and submit it again"
         )))
+    }
+
+    /// Returns the settings under which the tasks run that a new version would adopt: the current ones, and those of a
+    /// task's own version if an update to another template is in progress.
+    pub(super) fn specs_of_adopted_tasks(&self, version: &JobVersion) -> Vec<&JobSpec> {
+        let name = &version.spec.name;
+        let mut specs = Vec::new();
+        let Some(current) = self.tables.active_version(name) else { return specs };
+        let adopted = self.tables.tasks(name).filter(|task| task.template == version.template);
+        for number in BTreeSet::from_iter(adopted.map(|task| task.version)) {
+            specs.push(&current.spec);
+            if current.template != version.template {
+                specs.push(&self.tables.version(name, number).spec);
+            }
+        }
+        specs
     }
 
     fn check_waiting_jobs(
@@ -325,6 +353,26 @@ impl Admission<'_> {
 
 pub(super) fn is_extended(old: &JobSpec, new: &JobSpec) -> bool {
     new.time_limit().unwrap_or(Duration::MAX) > old.time_limit().unwrap_or(Duration::MAX)
+}
+
+/// Refuses the fields of batch work in a service that has the port of a pool but no lease, and limits on the restarts of
+/// workers.
+fn check_pool_fields(version: &JobVersion) -> Result<(), Refusal> {
+    let spec = &version.spec;
+    let queue = &spec.placement.queue;
+    let restart = &spec.lifecycle.restart;
+    let is_plain_service = spec.kind() == JobKind::Service && !version.is_pool();
+    let problem = if is_plain_service
+        && (spec.time_limit().is_some() || queue.qos.is_some() || queue.exclusive)
+    {
+        "a service can have time_limit, queue.qos or queue.exclusive only if it is a pool with a lease; remove them"
+    } else if version.counts_workers() && (restart.attempts.is_some() || restart.on != RestartCondition::Exit)
+    {
+        "a pool of workers replaces every task that ends; remove restart.attempts and restart.on"
+    } else {
+        return Ok(());
+    };
+    Err(Refusal::Invalid(problem.to_owned()))
 }
 
 /// Refuses a signal that would never be sent, or before the program can handle it.

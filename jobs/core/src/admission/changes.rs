@@ -179,7 +179,7 @@ impl Admission<'_> {
             None => submission.spec.scale_to(instances)?,
         }
         let current = self.tables.current(name);
-        if current.is_pool() && instances > current.spec.size() {
+        if current.is_pool() && !current.counts_workers() && instances > current.spec.size() {
             self.require_fit(&submission)?;
         }
         Ok(submission)

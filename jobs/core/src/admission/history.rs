@@ -204,7 +204,8 @@ pub(crate) struct Retention<'v> {
 
 impl Tables {
     /// Adds a task to the accounting, and to the history. Failed tasks stay longer than others, and so do the first
-    /// ranks of a gang, which usually have its output.
+    /// ranks of a gang, which usually have its output. The last attempts of a job with results stay longest, because
+    /// their records lead to those results.
     pub(crate) fn archive(&mut self, now: Time, key: &TaskKey, mut task: Attempt) {
         // The time limit, the class and the priority can change while a task continues.
         let current = self.current(&key.job);
@@ -222,10 +223,18 @@ impl Tables {
         }
         let mut keys = self.ended.keys_of(&key.job);
         let spec = &self.current(&key.job).spec;
+        let mut last_attempts = BTreeMap::new();
+        // An earlier array with the same name may have had more positions.
+        let positions = if spec.results().is_empty() { 0 } else { spec.size() };
+        for key in keys.iter().filter(|key| self.ended[*key].position < positions) {
+            let last = last_attempts.entry(self.ended[key].position).or_insert(key.serial);
+            *last = key.serial.max(*last);
+        }
         keys.sort_by_cached_key(|key| {
             let task = &self.ended[key];
             let rank = spec.rank(task.position);
-            (task.has_failed(), key.serial.saturating_sub(rank.into()), Reverse(rank))
+            let has_results = last_attempts.get(&task.position) == Some(&key.serial);
+            (has_results, task.has_failed(), key.serial.saturating_sub(rank.into()), Reverse(rank))
         });
         keys.truncate(keys.len().saturating_sub(MAX_ENDED_TASKS));
         for key in keys {

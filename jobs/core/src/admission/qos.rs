@@ -75,7 +75,9 @@ impl Admission<'_> {
     /// Gives a job the class of its QOS. An active batch job retains both, unless it names others.
     pub(super) fn apply_qos(&self, spec: &mut JobSpec) {
         let placement = &mut spec.placement;
-        let old = self.tables.active_spec(&spec.name).filter(|old| old.kind() == JobKind::Batch);
+        let old = self.tables.active_version(&spec.name);
+        let old =
+            old.filter(|old| old.spec.kind() == JobKind::Batch || old.counts_workers()).map(|old| &old.spec);
         let retained = old.and_then(|old| old.placement.queue.qos).filter(|_| placement.class.is_none());
         let Some(name) = placement.queue.qos.or(retained) else { return };
         let granted = old.filter(|old| old.qos() == name).map(JobSpec::class);
@@ -84,9 +86,10 @@ impl Admission<'_> {
     }
 
     /// Reports whether a job gets its class because its QOS lists its account.
-    pub(super) fn is_granted_by_qos(&self, spec: &JobSpec) -> bool {
+    pub(super) fn is_granted_by_qos(&self, version: &JobVersion) -> bool {
+        let spec = &version.spec;
         let qos = self.policy.rules.qos.get(&spec.qos());
-        spec.kind() != JobKind::Service
+        (spec.kind() != JobKind::Service || version.counts_workers())
             && qos.is_some_and(|qos| qos.limits.teams.contains(&spec.charged_team()))
     }
 
@@ -141,13 +144,10 @@ impl Admission<'_> {
     /// Refuses to move running tasks into or out of a QOS, whose limits the queue checks only at a start.
     fn check_qos_change(&self, version: &JobVersion) -> Result<(), Refusal> {
         let name = &version.spec.name;
-        let Some(old) = self.tables.active_spec(name) else { return Ok(()) };
         let is_defined = |spec: &JobSpec| self.policy.rules.qos.contains_key(&spec.qos());
-        let has_moved = old.qos() != version.spec.qos() && (is_defined(old) || is_defined(&version.spec));
-        if has_moved
-            && !self.requester.is_admin
-            && self.tables.tasks(name).any(|task| task.template == version.template)
-        {
+        let has_moved =
+            |old: &JobSpec| old.qos() != version.spec.qos() && (is_defined(old) || is_defined(&version.spec));
+        if !self.requester.is_admin && self.specs_of_adopted_tasks(version).into_iter().any(has_moved) {
             return Err(Refusal::Forbidden(format!(
                 "the job '{name}' has running tasks, so only an operator can change its class or QOS"
             )));

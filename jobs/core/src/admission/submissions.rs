@@ -13,6 +13,7 @@ use protocol::notation::Span;
 use super::{Admission, AdmittedVersions};
 use crate::answers::Refusal;
 use crate::launch;
+use crate::limits::MAX_ENDED_TASKS;
 use crate::reconcile::{problem_with_tasks, same_indices};
 use crate::store::{EnvironmentReference, ImageDigests, JobOrigin, JobRecord, JobVersion, Rollout};
 
@@ -104,6 +105,7 @@ impl Admission<'_> {
             launch::validate(spec)?;
             self.check_membership(spec)?;
             self.check_update(spec)?;
+            self.check_results(spec)?;
             self.queue.sites.volumes.check_named_volumes(spec)?;
             self.queue.sites.volumes.check_disks(spec)?;
             self.queue.check_partitions(spec)?;
@@ -120,6 +122,24 @@ impl Admission<'_> {
             versions.push(version);
         }
         Ok(versions)
+    }
+
+    /// Rejects an array whose results could not all be found, because a job lists only so many ended tasks. An array that
+    /// an earlier release has accepted can still be changed.
+    fn check_results(&self, spec: &JobSpec) -> Result<(), Refusal> {
+        let is_too_large = |spec: &JobSpec| {
+            spec.array().is_some() && !spec.results().is_empty() && spec.size() as usize > MAX_ENDED_TASKS
+        };
+        if !is_too_large(spec)
+            || self.tables.active_version(&spec.name).is_some_and(|old| is_too_large(&old.spec))
+        {
+            return Ok(());
+        }
+        Err(Refusal::Invalid(format!(
+            "the array has {} tasks, but results and output files come back from at most {MAX_ENDED_TASKS} tasks of a job; \
+             split it into several arrays, or let the tasks write to a shared directory or an object store",
+            spec.size()
+        )))
     }
 
     /// Lets an unfinished batch job retain its environment and the size that the scheduler has chosen.
@@ -167,7 +187,7 @@ impl Admission<'_> {
     fn check_masters(&self, submission: &Submission) -> Result<(), Refusal> {
         let spec = &submission.spec;
         if self.masters_protocol >= protocol::version::PROTOCOL
-            || self.masters_protocol >= spec.required_protocol()
+            || self.masters_protocol >= spec.required_protocol().max(crate::store::protocol_of_pool(spec))
         {
             return Ok(());
         }
@@ -453,6 +473,10 @@ impl JobRecord {
             });
         }
         if version.spec.kind() != JobKind::Service {
+            return;
+        }
+        if version.counts_workers() && !has_new_tasks && self.rollout.is_none() {
+            self.stable = Some(version.number);
             return;
         }
         let had_failed = self.is_overdue();

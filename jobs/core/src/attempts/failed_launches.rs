@@ -275,6 +275,11 @@ impl LaunchFaults {
         Some(Wait::new(WaitReason::Backoff, text))
     }
 
+    /// Returns a number that changes whenever a start proves a further need.
+    pub(crate) fn count_proven_needs(&self) -> usize {
+        self.precedents.count_proven()
+    }
+
     /// Records that a task of a version has started under an earlier leader.
     pub(crate) fn note_earlier_start(&mut self, version: &JobVersion) {
         self.precedents.note_earlier_start(version);

@@ -205,6 +205,11 @@ impl Precedents {
         self.proven.extend(proven_paths(version).into_iter().map(|mark| LaunchNeed(mark.0)));
     }
 
+    /// Returns a number that changes whenever a start proves a further need.
+    pub(super) fn count_proven(&self) -> usize {
+        self.proven.len()
+    }
+
     /// Adds a start that this leader has not seen. That of one member proves only the account of a gang.
     pub(super) fn note_earlier_start(&mut self, version: &JobVersion) {
         if version.spec.members() == 1 {

@@ -113,7 +113,7 @@ impl JobRecord {
     pub(crate) fn back_off(&mut self, spec: &JobSpec, task: &Attempt, end: AttemptEnd) {
         let policy = &spec.lifecycle.restart;
         let now = end.at;
-        let has_run_long = task.started_at.is_some_and(|start| now.since(start) >= policy.max_delay.0);
+        let has_run_long = resets_delay(spec, task, now);
         let retries = &mut self.retries;
         let retry = retries.entry(instance_key(task.template, task.position)).or_default();
         // Whoever is to blame, the user must see that the instance does not start.
@@ -184,7 +184,38 @@ fn key_of_retry(spec: &JobSpec, template: u64, position: u32) -> u64 {
     if spec.kind() == JobKind::Service { instance_key(template, position) } else { retry_key(spec, position) }
 }
 
+/// Reports whether an instance has run for so long at its end that the delay of its restarts begins again.
+fn resets_delay(spec: &JobSpec, task: &Attempt, end: Time) -> bool {
+    task.started_at.is_some_and(|start| end.since(start) >= spec.lifecycle.restart.max_delay.0)
+}
+
 impl Tables {
+    /// Removes the share of failed launches from the delay of an instance that has run since. Its start proves that they
+    /// were not the job's fault, so only the earlier runs in the history count.
+    pub(crate) fn discount_failed_launches(&mut self, name: &JobId, spec: &JobSpec, task: &Attempt) {
+        let key = instance_key(task.template, task.position);
+        if task.started_at.is_none() || !self.jobs[name].retries.contains_key(&key) {
+            return;
+        }
+        let is_predecessor = |other: &&Attempt| {
+            other.id != task.id && other.template == task.template && other.position == task.position
+        };
+        let mut earlier = self.ended.of(name).rev().map(|(_, other)| other).filter(is_predecessor);
+        if earlier.next().is_none_or(|previous| previous.started_at.is_some()) {
+            return;
+        }
+        // A long run has reset the delay, so neither its end nor any earlier one counts.
+        let policy = &spec.lifecycle.restart;
+        let has_run_long =
+            |other: &Attempt| other.ended_at().is_some_and(|end| resets_delay(spec, other, end));
+        let recent = earlier.take_while(|other| !has_run_long(other));
+        let crashes = recent.filter(|other| other.started_at.is_some() && other.has_failed());
+        let own = crashes.fold(Duration::ZERO, |delay, _| policy.delay_after(delay));
+        if let Some(retry) = self.jobs.edit(name).retries.get_mut(&key) {
+            retry.delay = retry.delay.min(own);
+        }
+    }
+
     pub(crate) fn retry_of(&self, name: &JobId, position: u32) -> Option<&Retry> {
         let current = self.find_current(name)?;
         let key = key_of_retry(&current.spec, current.template, position);

@@ -74,7 +74,7 @@ impl Attempt {
             self.message = message_of(status);
         }
         if status.reason == Some(Reason::MaxCompletionTimeReached)
-            && let Some(limit) = spec.batch().and_then(|batch| batch.time_limit.as_ref())
+            && let Some(limit) = spec.written_time_limit()
         {
             // A job file may give the limit as a number of seconds.
             let is_number = limit.to_string().ends_with(|last: char| last.is_ascii_digit());

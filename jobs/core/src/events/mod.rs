@@ -165,8 +165,9 @@ impl EventWriter<'_> {
     /// Logs an event of a job, and notifies its team and the receivers of this version.
     pub(super) fn publish_for(&mut self, version: &JobVersion, kind: EventKind, message: &str) {
         let name = &version.spec.name;
+        let scales_workers = version.counts_workers() && version.configured_at != version.at;
         // A hundred thousand batch jobs can wait. They enter the log when they start.
-        if kind == EventKind::Submitted && version.spec.kind() == JobKind::Batch {
+        if kind == EventKind::Submitted && (version.spec.kind() == JobKind::Batch || scales_workers) {
             return;
         }
         let event = LoggedEvent {

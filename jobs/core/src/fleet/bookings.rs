@@ -7,6 +7,7 @@ use api::job_file::{JobId, JobSpec};
 use libactor::Time;
 use protocol::{AgentId, Resources};
 
+use super::claims::Claim;
 use super::load::Load;
 use super::standing::Standing;
 use super::task_counts::CountedTask;
@@ -87,6 +88,14 @@ pub(crate) struct Booking {
 }
 
 impl Booking {
+    /// Returns the task's claim, which is empty if the task [gives way](Standing::gives_way).
+    pub(crate) fn claim(&self) -> Claim {
+        if self.standing.gives_way {
+            return Claim::default();
+        }
+        Claim { load: self.load, is_cpu_task: self.is_batch && self.load.gpus == 0 }
+    }
+
     /// Returns the earliest time at which a job can count on the resources, if need be by preemption.
     pub(crate) fn end_for(&self, waiting: &Standing, now: Time) -> Time {
         let notice = self.notice.filter(|_| waiting.preempts(&self.standing));

@@ -8,9 +8,20 @@ use protocol::{Resource, Resources, Scalar, TeamName};
 
 /// The start of the entries for shared devices. The name of a real resource cannot contain a colon.
 const SHARE_PREFIX: &str = "gpu:share:";
+/// The start of the entries for models of whole GPUs.
+const MODEL_PREFIX: &str = "gpu:model:";
+/// The start of the entries for models of MIG slices.
+const SLICE_PREFIX: &str = "gpu:slice:";
 
 pub(crate) fn model_entry(model: &GpuModel) -> String {
-    format!("gpu:model:{}:{}", model.memory_gb, model.name)
+    let prefix = if model.is_slice() { SLICE_PREFIX } else { MODEL_PREFIX };
+    format!("{prefix}{}:{}", model.memory_gb, model.name)
+}
+
+/// Returns the GPUs among some resources that are not MIG slices, in thousandths.
+pub(crate) fn unsliced_gpus(resources: &Resources) -> u64 {
+    let slices = resources.iter().filter(|entry| entry.name.starts_with(SLICE_PREFIX));
+    slices.fold(resources.gpus(), |gpus, entry| gpus.saturating_sub(resources.scalar(&entry.name))).millis()
 }
 
 /// Returns the start of the entries for the shared devices of a model. `TEAM:NUMBER` follows.

@@ -14,7 +14,7 @@ use crate::store::{HostRecord, Table, Tables, record_bytes};
 pub(super) type HostTable = Table<AgentId, HostRecord>;
 
 /// The first protocol version whose masters can read the records of hosts, with every kind of condition.
-const HOST_RECORD_PROTOCOL: u32 = 16;
+const HOST_RECORD_PROTOCOL: u32 = 18;
 
 /// Replaces the record of a host, and persists it if all masters can read it.
 fn store_record(records: &mut HostTable, id: &AgentId, record: HostRecord, masters_protocol: u32) {
@@ -175,6 +175,11 @@ impl Fleet {
         let mut expected = Host::new(host.id.clone(), capacity, self.bookings_on(&host.id).to_vec());
         expected.is_usable = !conditions.iter().any(|one| one.kind.blocks_tasks());
         Some(expected)
+    }
+
+    /// Reports whether any agent still has the usual time to find a new leader.
+    pub(crate) fn expects_hosts(&self, tables: &Tables) -> bool {
+        self.absent_hosts().any(|host| self.expected_host(host, tables).is_some())
     }
 
     /// Returns the agents on which a step hangs.

@@ -45,7 +45,7 @@ impl Load {
         self.combine(other, u64::saturating_add)
     }
 
-    pub(super) fn minus(self, other: Self) -> Self {
+    pub(crate) fn minus(self, other: Self) -> Self {
         self.combine(other, u64::saturating_sub)
     }
 

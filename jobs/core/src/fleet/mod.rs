@@ -16,6 +16,7 @@
 //! | module | content |
 //! |---|---|
 //! | `bookings`, `standing` | the resources of a task, its latest end, and the jobs that may preempt it |
+//! | `claims` | the resources that are free, or that only scavengers use |
 //! | `load`, `gpus` | the amounts by which agents are indexed, and the entries for models of GPUs |
 //! | `task_counts` | the number of a job's tasks in each rack, zone or other group of agents |
 //! | `inventory` | the conditions of hosts, and the hosts that are away |
@@ -24,6 +25,7 @@
 //! | `readiness` | the effect of a silent host on the reported states of its tasks |
 
 mod bookings;
+mod claims;
 mod gpus;
 mod inventory;
 mod load;
@@ -41,12 +43,14 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 use api::cluster::{AgentCapacity, DownMachine, Silence};
-use api::job_file::{Constraint, JobId, Rule};
+use api::job_file::{Constraint, GpuFilter, JobId, Rule};
 use libactor::Time;
+use protocol::gpus::GpuModel;
 use protocol::{AgentId, AgentInfo, Ranges, Resources, Role};
 
 pub(super) use bookings::{Booking, BookingKey, NEVER, Tenancy, UNKNOWN};
-pub(super) use gpus::{model_entry, plan_entries, share_prefix, shared_devices};
+pub(super) use claims::{Claim, Unclaimed};
+pub(super) use gpus::{model_entry, plan_entries, share_prefix, shared_devices, unsliced_gpus};
 pub(super) use load::Load;
 pub(super) use obstacles::GpuShortage;
 pub use obstacles::Obstacle;
@@ -66,10 +70,11 @@ pub(super) struct Host {
     booked: Resources,
     /// The resources of the idle agent. Like the free ones, they include the entries of [`gpus`].
     pub(super) total: Resources,
-    /// Whether all GPUs are of one model, and none is shared.
+    /// Whether all GPUs are of one model, and none is a slice or is shared.
     pub(super) has_plain_gpus: bool,
     pub(super) free: Resources,
     pub(super) free_load: Load,
+    pub(super) unclaimed: Unclaimed,
     pub(super) total_load: Load,
     /// Whether a port is free, and no resource is reserved or special. A [`Load`] then decides about simple tasks.
     pub(super) is_plain: bool,
@@ -89,6 +94,7 @@ impl Host {
             has_plain_gpus: true,
             free: Resources::new(),
             free_load: Load::default(),
+            unclaimed: Unclaimed::default(),
             total_load: Load::of(&capacity.info.resources),
             is_plain: false,
             has_exclusive_task: false,
@@ -124,15 +130,36 @@ impl Host {
         self.free = self.total.clone();
         if !self.capacity.gpus.is_empty() {
             let shared = gpus::shared_devices(&self.booked);
-            self.has_plain_gpus = shared.is_empty() && self.capacity.gpus.len() == 1;
+            self.has_plain_gpus =
+                shared.is_empty() && matches!(&self.capacity.gpus[..], [only] if !only.model.is_slice());
             self.free += shared;
         }
         self.free -= &self.capacity.used_by_others;
         self.free -= &self.booked;
         self.free_load = Load::of(&self.free);
+        let scavengers = self.bookings.iter().filter(|booking| booking.standing.gives_way);
+        self.unclaimed = Unclaimed {
+            load: scavengers.fold(self.free_load, |sum, booking| sum.plus(booking.load)),
+            of_cpu_tasks: self
+                .bookings
+                .iter()
+                .map(|booking| booking.claim().of_cpu_task())
+                .fold(Load::default(), Load::plus),
+        };
         self.has_exclusive_task = self.bookings.iter().any(|booking| booking.tenancy == Tenancy::Exclusive);
         self.is_plain = !self.free.named("ports").is_empty()
             && total.iter().all(|one| one.reservations.is_empty() && one.disk.is_none() && !one.revocable);
+    }
+
+    fn unused_slices(&self) -> UnusedSlices {
+        if !self.capacity.gpus.iter().any(|stock| stock.model.is_slice()) {
+            return UnusedSlices::default();
+        }
+        let slices = |resources: &Resources| resources.gpus().millis() - unsliced_gpus(resources);
+        let scavengers = self.bookings.iter().filter(|booking| booking.standing.gives_way);
+        let scavenged: u64 = scavengers.map(|booking| slices(&booking.resources)).sum();
+        let free = slices(&self.free);
+        UnusedSlices { free, unclaimed: free + scavenged }
     }
 
     /// Returns the time at which the next resources become free.
@@ -144,6 +171,14 @@ impl Host {
     pub(super) fn lowest_tier(&self) -> Option<Tier> {
         self.bookings.iter().map(|booking| booking.standing.tier).min()
     }
+}
+
+/// The MIG slices among the unused GPUs, in thousandths.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct UnusedSlices {
+    pub(super) free: u64,
+    /// The slices that are free, or that only scavengers use.
+    pub(super) unclaimed: u64,
 }
 
 /// Sets of agents by a key.
@@ -295,6 +330,12 @@ pub(super) struct Fleet {
     usable: usize,
     /// The free resources of the usable agents.
     free_load: Load,
+    /// The resources of the usable agents that are free, or that only scavengers use.
+    unclaimed_load: Load,
+    /// The slices in these two loads.
+    unused_slices: UnusedSlices,
+    /// The usable agents by their models of GPUs.
+    by_gpu_model: AgentIndex<GpuModel>,
     /// Counts the changes that affect whether a job can ever start.
     epoch: u64,
     /// The agent of each of the last such changes, the newest first.
@@ -525,6 +566,11 @@ impl Fleet {
         }
         let apply = if change == IndexChange::Add { Load::plus } else { Load::minus };
         self.free_load = apply(self.free_load, host.free_load);
+        self.unclaimed_load = apply(self.unclaimed_load, host.unclaimed.load);
+        let slices = host.unused_slices();
+        let apply = if change == IndexChange::Add { u64::saturating_add } else { u64::saturating_sub };
+        self.unused_slices.free = apply(self.unused_slices.free, slices.free);
+        self.unused_slices.unclaimed = apply(self.unused_slices.unclaimed, slices.unclaimed);
     }
 
     fn index_description(&mut self, id: &AgentId, change: IndexChange) {
@@ -544,6 +590,9 @@ impl Fleet {
         }
         self.usable = if change == IndexChange::Add { self.usable + 1 } else { self.usable - 1 };
         self.partitions[usize::from(host.total_load.gpus > 0)].by_total.apply(change, host.total_load, id);
+        for stock in &host.capacity.gpus {
+            self.by_gpu_model.apply(change, stock.model.clone(), id);
+        }
         let attributes = host.info().attributes.0.iter().map(|attribute| attribute.name.as_str());
         for field in attributes.chain(["hostname", "@region", "@zone"]) {
             let probe = Constraint { field: field.to_owned(), rule: Rule::Cluster };
@@ -583,6 +632,22 @@ impl Fleet {
 
     pub(super) fn free_load(&self) -> Load {
         self.free_load
+    }
+
+    pub(super) fn unclaimed_load(&self) -> Load {
+        self.unclaimed_load
+    }
+
+    pub(super) fn unused_slices(&self) -> UnusedSlices {
+        self.unused_slices
+    }
+
+    /// Reports whether the usable agents have MIG slices, and a task with this filter may get other GPUs than these.
+    pub(super) fn may_bypass_slices(&self, filter: &GpuFilter) -> bool {
+        let models = || self.by_gpu_model.0.keys();
+        let accepted = || models().filter(|model| filter.accepts(model));
+        models().any(GpuModel::is_slice)
+            && (!accepted().any(GpuModel::is_slice) || accepted().any(|model| !model.is_slice()))
     }
 
     pub(super) fn epoch(&self) -> u64 {

@@ -30,6 +30,9 @@ pub(crate) struct Standing {
     pub(crate) has_preemptible_role: bool,
     /// The innermost role with a guarantee. It protects the tasks from preemption by jobs outside of that role.
     pub(crate) guarantor: Option<Role>,
+    /// Whether these are scavengers that the other classes can preempt from any role with a guarantee. Such tasks may use
+    /// the resources that are kept free for guarantees and for GPUs.
+    pub(crate) gives_way: bool,
 }
 
 impl Standing {

@@ -36,9 +36,11 @@ impl Jobs {
     /// Makes the decisions of one tick, after the alarms have marked the work that is due.
     pub(crate) fn make_decisions(&mut self, out: &mut Vec<Output>) {
         // The reviews are first, because a pass on outdated demands would start tasks that no job wants any more.
-        self.stale.extend(self.pacing.take_portion());
+        if self.tables.have_all_jobs() {
+            self.stale.extend(self.pacing.take_portion());
+        }
         self.review_stale();
-        self.queue.set_incomplete(self.pacing.is_queue_incomplete());
+        self.queue.set_incomplete(self.pacing.is_queue_incomplete(&self.tables));
 
         // A launch needs a subscribed framework, and a task in the network `cluster` needs an agent with a subnet.
         self.ensure_framework();
@@ -47,8 +49,8 @@ impl Jobs {
         // The master accepts launches only in the framework's roles. Only the pass shows which roles are needed, so
         // we remember this position, and insert the call that adds them here after the pass.
         let first_launch = self.held.outputs().len();
-        self.run_queue();
-        self.update_roles(first_launch);
+        let has_passed = self.run_queue();
+        self.update_roles(first_launch, has_passed);
         // An offer withholds resources from other frameworks, so it is declined only after the launches that use them.
         self.held.extend(self.queue.decline_offers().map(Output::Call));
 
@@ -73,23 +75,24 @@ impl Jobs {
     }
 
     /// Runs a pass if anything has changed that could start a job. While a write is pending, launches could not leave
-    /// anyway, so the changes of that time share one pass.
-    fn run_queue(&mut self) {
+    /// anyway, so the changes of that time share one pass. Returns whether it has run one.
+    fn run_queue(&mut self) -> bool {
         if !self.subscription.is_connected() || self.held.is_writing() || !self.queue.needs_pass() {
-            return;
+            return false;
         }
-        // A new leader must not start a job ahead of one that it has not reviewed yet.
-        if self.pacing.is_queue_incomplete() {
-            return;
+        // Only a service may start ahead of the jobs that a new leader has not reviewed yet.
+        if self.pacing.is_queue_incomplete(&self.tables) && !self.queue.has_waiting_services() {
+            return false;
         }
         // The review of a large job can be postponed. Its demand is then outdated, so the pass waits for a short time.
         if self.clock.now() < self.pacing.pass_waits_until()
             && !self.snapshot().outdated_for_pass(&self.pacing).is_empty()
         {
             self.timers.set(Alarm::Pass, self.pacing.pass_waits_until());
-            return;
+            return false;
         }
-        if !self.queue.postpone_pass(self.clock.now()) {
+        let is_due = !self.queue.postpone_pass(self.clock.now());
+        if is_due {
             self.review_before_pass();
             self.queue.set_salt(self.random.next_u64());
             run_pass(self);
@@ -104,5 +107,6 @@ impl Jobs {
         } else {
             self.timers.cancel(&Alarm::Pass);
         }
+        is_due
     }
 }

@@ -31,7 +31,7 @@ impl Jobs {
     /// Reports whether any record needs the framework. The master shows ended tasks, and thus their logs, only as long
     /// as their framework exists.
     fn needs_framework(&self) -> bool {
-        !self.tables.jobs.is_empty() || self.volumes.has_storage(&self.tables)
+        !self.tables.jobs.is_empty() || !self.tables.have_all_jobs() || self.volumes.has_storage(&self.tables)
     }
 
     /// Subscribes as the stored framework, or as a new one if that is needed. The scheduler chooses the ID itself, so
@@ -184,13 +184,14 @@ impl Jobs {
 
     /// Sends the description of the framework, if the master lacks the present one. It precedes the held outputs from
     /// `position` on, which may need its roles.
-    pub(crate) fn update_roles(&mut self, position: usize) {
+    pub(crate) fn update_roles(&mut self, position: usize, has_passed: bool) {
         if !self.subscription.is_connected() {
             return;
         }
         // The master stores each change, and limits those that wait for that. One change for each write stays below
-        // that limit. Each description goes to all agents with jobs, and no pass needs one while the queue is incomplete.
-        if !self.held.is_writing() && !self.pacing.is_queue_incomplete() && self.revise_roles() {
+        // that limit. Each description goes to all agents with jobs, so an incomplete queue changes it only for a pass.
+        let is_needed = has_passed || !self.pacing.is_queue_incomplete(&self.tables);
+        if !self.held.is_writing() && is_needed && self.revise_roles() {
             self.held.require_write();
             self.subscription.repeat_description();
         }

@@ -13,6 +13,10 @@ use crate::store::{Attempt, JobVersion};
 impl Jobs {
     /// Removes an ended job with its runs.
     pub(crate) fn forget(&mut self, name: &JobId) {
+        // An encoded job may need its result.
+        if !self.tables.have_all_jobs() {
+            return;
+        }
         let _focus = self.focus.on(name);
         for run in self.tables.runs(name) {
             self.forget(&run);
@@ -69,7 +73,7 @@ impl Jobs {
 
     pub(crate) fn sweep(&mut self) {
         self.schedule_sweep();
-        if self.recovery().hold().is_some() {
+        if self.recovery().hold().is_some() || !self.tables.have_all_jobs() {
             return self.sweep_framework();
         }
         let horizon =
@@ -135,6 +139,9 @@ impl Jobs {
     }
 
     pub(crate) fn trim_grown_teams(&mut self) {
+        if !self.tables.have_all_jobs() {
+            return;
+        }
         for team in self.indexes.history.take_grown_teams() {
             self.remove_history(self.retention().beyond_limit(&team));
         }

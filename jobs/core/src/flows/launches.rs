@@ -6,11 +6,12 @@ use protocol::messages::Call;
 use protocol::planning::{DirectOffer, LaunchConflict};
 use protocol::{Filters, Operation, Resources, TaskState};
 
-use crate::fleet::{BookingKey, Standing, ip_of};
+use crate::fleet::{BookingKey, ip_of};
 use crate::focus::PanicSite;
 use crate::inputs::address_bytes;
 use crate::launch::TaskContext;
 use crate::placement::{Fit, Placement};
+use crate::queue::Preemptor;
 use crate::store::{
     Attempt, ClusterFault, JobVersion, Reserver, StopCause, TaskKey, VolumeClaim, VolumeKey, retry_key,
 };
@@ -20,7 +21,7 @@ use crate::{Jobs, Output};
 impl Jobs {
     /// Records one task or all members of a gang, and sends them to the master in one call. Returns the size of the
     /// addresses for their templates in bytes, which `Tables::launch_bytes` omits.
-    pub(super) fn launch(&mut self, version: &JobVersion, placements: Vec<Placement>) -> u64 {
+    pub(super) fn launch(&mut self, version: &JobVersion, placements: Vec<Placement>, is_loan: bool) -> u64 {
         self.panic_if_planted(&version.spec.name, PanicSite::Launch);
         let peers: Option<Vec<AllocatedNode>> = version
             .spec
@@ -30,8 +31,9 @@ impl Jobs {
         let mut offer_ids = Vec::new();
         let mut operations = Vec::new();
         for placement in placements {
-            offer_ids
-                .push(DirectOffer { agent_id: placement.agent_id.clone(), role: version.spec.role() }.id());
+            offer_ids.push(
+                DirectOffer { agent_id: placement.agent_id.clone(), role: version.spec.role(), is_loan }.id(),
+            );
             operations.extend(
                 self.edit_volumes(|volumes| volumes.claim_named_volumes(version, &placement.agent_id)),
             );
@@ -181,17 +183,22 @@ impl Jobs {
     }
 
     /// Stops a task for a more important job. The members of a gang stop together.
-    pub(super) fn preempt(&mut self, victim: &TaskKey, by: &Standing) {
+    pub(super) fn preempt(&mut self, victim: &TaskKey, by: Preemptor<'_>) {
         let task = &self.tables.tasks[victim];
         if task.is_stopping() {
             return;
         }
         let name = &victim.job;
         let task = task.clone();
-        let event = format!(
-            "{} is preempted by a job of the class {} in the role '{}'",
-            task.id, by.tier.class, by.role
-        );
+        let event = match by {
+            Preemptor::Job(by) => format!(
+                "{} is preempted by a job of the class {} in the role '{}'",
+                task.id, by.tier.class, by.role
+            ),
+            Preemptor::Lender => {
+                format!("{} is preempted to free the guarantee of another framework's role", task.id)
+            }
+        };
         self.record_event(name, event);
         let current = self.current(name).clone();
         if !current.spec.placement.queue.no_requeue {

@@ -15,7 +15,7 @@ use crate::Jobs;
 use crate::admission::Requester;
 use crate::answers::Refusal;
 use crate::limits::POOL_OVERRUN;
-use crate::store::{JobResult, StopCause};
+use crate::store::{JobResult, JobVersion, StopCause};
 
 impl Jobs {
     /// Extends the lease of an attached job. This has no effect once the job has a result.
@@ -31,10 +31,16 @@ impl Jobs {
         Ok(())
     }
 
-    /// Returns the maximum time of batch tasks, if a job is a pool.
+    /// Returns the maximum time of batch tasks, if a job is a pool whose tasks have no time limit that enforces it.
+    /// Workers get their limit at the submission, and retain it as batch tasks do.
     fn max_time_of_pool(&self, name: &JobId) -> Option<Duration> {
-        let version = Some(self.current(name)).filter(|version| version.is_pool())?;
-        self.admission(Requester::SCHEDULER).allowance(&version.spec, version.principal.as_deref()).max_time
+        let has_own_limit =
+            |version: &JobVersion| version.counts_workers() && version.spec.time_limit().is_some();
+        let version =
+            Some(self.current(name)).filter(|version| version.is_pool() && !has_own_limit(version))?;
+        let rules =
+            self.admission(Requester::SCHEDULER).allowance(&version.spec, version.principal.as_deref());
+        rules.max_time.filter(|max| version.spec.time_limit().is_none_or(|limit| limit > *max))
     }
 
     /// Ends a pool as soon as one of its tasks has run for the maximum time of batch tasks.

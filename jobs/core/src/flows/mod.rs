@@ -7,6 +7,7 @@
 //! | a job needs a review | `review`, then `rollouts`, `runs`, `stops`, `lost_tasks`, `shortages` |
 //! | a pass of the queue | `queue`, `launches`, `volumes` |
 //! | a message of the master or an agent | `framework`, `updates`, `results`, `faults`, `silent_hosts`, `idleness`, `inputs`, `routing` |
+//! | a failover | `loading` |
 //! | the time | `clock`, `history` |
 //! | a restore or a panic | `recovery`, `settlement`, `replay`, `panics` |
 //!
@@ -26,6 +27,7 @@ mod idleness;
 mod inputs;
 mod launches;
 mod leases;
+mod loading;
 mod lost_tasks;
 mod panics;
 mod queue;

@@ -11,11 +11,11 @@ use libactor::Time;
 use protocol::AgentId;
 
 use crate::Jobs;
-use crate::fleet::{Standing, ip_of};
+use crate::fleet::ip_of;
 use crate::focus::PanicSite;
 use crate::limits::{AGENTS_INTERVAL, WAITING_AGENTS_INTERVAL};
 use crate::placement::Placement;
-use crate::queue::{BookingTerms, PassHost, QueueEditor, QueueView, RoleChange, ShareSettings};
+use crate::queue::{BookingTerms, PassHost, Preemptor, QueueEditor, QueueView, RoleChange, ShareSettings};
 use crate::store::{JobVersion, TaskKey, VersionKey, Wanted};
 
 impl PassHost for Jobs {
@@ -27,11 +27,12 @@ impl PassHost for Jobs {
         self.queue_editor()
     }
 
-    fn start_tasks(&mut self, version: &JobVersion, placements: Vec<Placement>) -> u64 {
-        self.tables.launch_bytes(version) * placements.len() as u64 + self.launch(version, placements)
+    fn start_tasks(&mut self, version: &JobVersion, placements: Vec<Placement>, is_loan: bool) -> u64 {
+        self.tables.launch_bytes(version) * placements.len() as u64
+            + self.launch(version, placements, is_loan)
     }
 
-    fn preempt_task(&mut self, victim: &TaskKey, by: &Standing) {
+    fn preempt_task(&mut self, victim: &TaskKey, by: Preemptor<'_>) {
         self.preempt(victim, by);
     }
 }
@@ -233,7 +234,7 @@ impl Jobs {
     /// Returns the needs of the queue, and the idle agents. Jobs that are held or wait for other jobs have no demand.
     pub fn agent_demand(&self) -> AgentDemand {
         if self.queue.awaits_agents(self.clock.now())
-            || self.pacing.is_queue_incomplete()
+            || self.pacing.is_queue_incomplete(&self.tables)
             || self.recovery().hold().is_some()
         {
             return AgentDemand { settling: true, ..AgentDemand::default() };

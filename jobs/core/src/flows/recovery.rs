@@ -29,7 +29,12 @@ impl Jobs {
                 update.agents.entry(id.clone()).or_default();
             }
         }
-        if self.recovery.follow(&found) {
+        let is_new_epoch = self.recovery.follow(&found);
+        if self.recovery().hold().is_some() {
+            // Agents may report tasks of jobs that were still waiting in the backup.
+            self.decode_all_jobs();
+        }
+        if is_new_epoch {
             self.enter_epoch();
         }
         let mut named: BTreeSet<JobId> = BTreeSet::new();
@@ -97,6 +102,9 @@ impl Jobs {
             && self.recovery().hold().is_some()
             && self.recovery().suspends(&key.job);
         if is_deferred {
+            if !is_unknown {
+                self.recovery.defer_kill(status);
+            }
             let task = self.tables.tasks.edit_in_memory(key);
             task.state = TaskState::Unknown;
             task.confirmed = true;
@@ -208,9 +216,17 @@ impl Jobs {
         let (late, early): (BTreeSet<_>, BTreeSet<_>) =
             schedules.into_iter().partition(|name| self.recovery().has_run_since(name));
         self.recovery.replace_unsettled(late.clone());
+        // A replay may begin with failed launches, whose blame depends on the starts of all jobs.
+        for name in others.iter().filter(|name| !self.tables.is_frozen(name)).cloned().collect::<Vec<_>>() {
+            let findings = self.recovery().findings(&name, true);
+            self.note_past_starts(&name, &findings);
+        }
         for name in others.iter().chain(&early) {
             self.settle(name, Some(choice), requester);
         }
+        let mut kills = self.recovery.take_deferred_kills();
+        kills.retain(|status| self.tables.task_keys().contains_key(&status.task_id));
+        self.apply_overtaking_ends(kills);
         self.extend_deadlines();
         for name in self.tables.jobs.keys_where(|job| job.is_active()) {
             self.grant_lease(&name);

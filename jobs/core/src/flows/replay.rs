@@ -7,11 +7,26 @@ use protocol::{Source, TaskState, TaskStatus};
 use crate::Jobs;
 use crate::alarms::Alarm;
 use crate::attempts::has_ended;
+use crate::launch::fingerprint;
 use crate::limits::MAX_RETRYING;
-use crate::recovery::{PastLaunch, PastTask};
+use crate::recovery::{JobFindings, PastLaunch, PastTask};
 use crate::store::{ClusterFault, StopCause};
 
 impl Jobs {
+    /// Adds the starts that agents report to the precedents. This precedes the replay, which may begin with failed launches.
+    pub(super) fn note_past_starts(&mut self, name: &JobId, findings: &JobFindings) {
+        let mut entries = findings.past.iter().flat_map(|launch| &launch.ended).filter_map(|task| task.entry);
+        // The instances of a service may predate an update.
+        let current = fingerprint(&self.current(name).spec);
+        let mut started =
+            findings.adoptable.iter().map(|stray| &stray.task).filter(|task| task.since.is_some());
+        let is_running =
+            started.any(|task| !task.origin.work.is_service || task.origin.work.fingerprint == current);
+        if is_running || entries.any(|entry| entry.started_at.is_some()) {
+            self.faults.note_earlier_start(self.tables.current(name));
+        }
+    }
+
     pub(super) fn replay(&mut self, name: &JobId, launches: Vec<PastLaunch>) {
         for mut launch in launches {
             self.replay_start(name, &mut launch);

@@ -32,6 +32,9 @@ impl Jobs {
             // A review can change other jobs, such as the runs of a schedule.
             self.stale.extend(self.tables.take_unreviewed());
             let Some(name) = self.stale.pop_first() else { return };
+            if self.pacing.defer_while_decoding(&self.tables, &name) {
+                continue;
+            }
             if let Some(time) = self.pacing.postpone(&name, self.clock.now()) {
                 self.timers.set(Alarm::Review(name), time);
                 continue;
@@ -64,6 +67,7 @@ impl Jobs {
 
     /// Completes all outstanding reviews, despite pauses and portions.
     pub(super) fn review_all(&mut self) {
+        self.decode_all_jobs();
         loop {
             self.stale.extend(self.pacing.take_portion());
             self.stale.extend(self.pacing.end_pauses());
@@ -176,6 +180,9 @@ impl Jobs {
         let version = self.current(name).clone();
         match &version.spec.workload {
             Workload::Service(service) => {
+                if version.is_size_open && version.counts_workers() {
+                    self.settle_size(name);
+                }
                 let awaits_files = self.inputs.configuration.awaits_files(&self.tables, name);
                 self.apply(name, self.job(name).plan_rollout(&service.update, awaits_files));
                 if !self.is_active(name) {
@@ -210,6 +217,7 @@ impl Jobs {
 
     pub(super) fn apply_step(&mut self, name: &JobId, step: PlanStep, requester: &Requester) {
         let version = self.current(name).clone();
+        let has_all_jobs = self.tables.have_all_jobs();
         let records = &mut self.tables.jobs;
         match step {
             PlanStep::Stop(key, cause) => self.stop_task(&key, cause),
@@ -227,6 +235,8 @@ impl Jobs {
             PlanStep::AnnounceStart => self.stale.extend(self.reviews.take_task_followers(name)),
             PlanStep::Release => records.edit(name).release(&version.spec, self.clock.now()),
             PlanStep::Resume => records.edit(name).released = true,
+            // The admission of the run counts the waiting jobs.
+            PlanStep::StartPreparation(_) if !has_all_jobs => {}
             PlanStep::StartPreparation(spec) => {
                 if let Err(refusal) = self.start_preparation(name, *spec) {
                     self.fail_rollout(name, &RolloutFailure::Preparation(format!("cannot start: {refusal}")));

@@ -45,7 +45,9 @@ impl Jobs {
         {
             return;
         }
-        let JobFindings { adoptable, mut past, .. } = self.recovery().findings(name, true);
+        let findings = self.recovery().findings(name, true);
+        self.note_past_starts(name, &findings);
+        let JobFindings { adoptable, mut past, .. } = findings;
         // The others remain as the evidence that the service was stopped or scaled down.
         past.retain(|launch| launch.is_followed);
         self.replay(name, past);
@@ -126,6 +128,7 @@ impl Jobs {
         if let Some(exits) = findings.describe_exits() {
             self.record_adoption(name, format!("learned from the agents: {exits}"));
         }
+        self.note_past_starts(name, &findings);
         let JobFindings { fate, adoptable, mut past, .. } = findings;
         let followed = past.extract_if(.., |launch| launch.is_followed).collect();
         let mut cancelled: Vec<_> =
@@ -250,7 +253,7 @@ impl Jobs {
         }
     }
 
-    fn apply_overtaking_ends(&mut self, ends: Vec<TaskStatus>) {
+    pub(super) fn apply_overtaking_ends(&mut self, ends: Vec<TaskStatus>) {
         for mut status in ends {
             // The update was acknowledged at its arrival.
             status.uuid = None;

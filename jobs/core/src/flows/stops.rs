@@ -74,6 +74,8 @@ impl Jobs {
         if self.tables.jobs[name].ended_at.is_none()
             && self.tasks(name).next().is_none()
             && self.tables.active_runs(name).is_empty()
+            // The end of a run can start further runs, whose admission counts the waiting jobs.
+            && (self.tables.have_all_jobs() || !name.is_run())
         {
             self.tables.jobs.edit(name).ended_at = Some(self.clock.now());
             self.work_on(name, |jobs| {

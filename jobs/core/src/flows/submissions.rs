@@ -120,6 +120,13 @@ impl Jobs {
             Some(old) => self.tables.start_limit_delivery(&version, old, self.clock.now()),
             None => self.grant_lease(name),
         }
+        if running
+            .as_ref()
+            .is_some_and(|old| old.is_pool() && old.spec.time_limit() != version.spec.time_limit())
+        {
+            // Without its time limit, a pool has a shorter lease.
+            self.grant_lease(name);
+        }
         self.tables.jobs.edit(name).reset_timetable(self.clock.now(), &version, running.as_deref());
         self.record_event_as(
             name,

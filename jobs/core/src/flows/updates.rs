@@ -107,6 +107,7 @@ impl Jobs {
         if status.state == TaskState::Running || status.exit_status.is_some() {
             self.tables.note_used_volumes(key);
         }
+        let proven_needs = self.faults.count_proven_needs();
         if status.state == TaskState::Running && old.started_at.is_none() {
             // A report of the master may be about a launch of long ago.
             if status.source == protocol::Source::Master {
@@ -137,7 +138,7 @@ impl Jobs {
         if task.healthy != old.healthy {
             self.held.push(Output::Notify(JobEvent::Health(version.clone(), task.clone())));
         }
-        // The start of a batch task changes no decision, so it is worth neither a review nor a write.
+        // The start of a batch task changes no decision, so it is worth no review, and usually no write.
         let affects_decisions = version.spec.kind() == JobKind::Service
             || task.unreachable_since != old.unreachable_since
             || task.awaits_sidecars();
@@ -147,7 +148,9 @@ impl Jobs {
         if affects_decisions {
             self.stale.insert(key.job.clone());
         }
-        if affects_decisions && has_changed {
+        // The next leader needs a new precedent even if the task's agent never reports to it.
+        let is_precedent = self.faults.count_proven_needs() != proven_needs;
+        if (affects_decisions && has_changed) || is_precedent {
             self.tables.tasks.persist(key);
         }
         if old.unreachable_since.is_some() {
@@ -231,6 +234,12 @@ impl Jobs {
         }
         let restarts = self.tables.ended_runs(name, task.position);
         let current = self.current(name).clone();
+        if current.expects_end(end) {
+            if !task.is_stopping() {
+                self.tables.jobs.edit(name).count_restart(&current.spec, task.template, task.position);
+            }
+            return;
+        }
         // The request to stop has counted the restart, unless this end now replaces the own end of another rank.
         let replaces_end =
             task.element.pending_end.as_ref().is_some_and(|pending| {
@@ -244,6 +253,7 @@ impl Jobs {
         }
         if self.current(name).spec.kind() == JobKind::Service {
             if end.is_failure() || end.is_failed_launch {
+                self.tables.discount_failed_launches(name, &current.spec, task);
                 self.tables.jobs.edit(name).back_off(&current.spec, task, end);
             }
             // An update must not fail because of an outage.

@@ -1,4 +1,4 @@
-//! The keys and tokens of jobs with steps, and of the ingress. `docs/internals/research.md` has the design.
+//! The keys and tokens of jobs with steps, of actor services and of the ingress. `docs/internals/research.md` has the design.
 
 use api::job_file::{JobKind, JobSpec};
 use libactor::login::{Fingerprint, Token};
@@ -49,7 +49,10 @@ impl CredentialIssuer {
                 tables.frameworks.edit(&id).token_key = Some(*self.derive().secret_hash().as_bytes());
             }
         }
-        if version.spec.steps().is_none() && version.spec.ingress().is_none() {
+        if version.spec.steps().is_none()
+            && version.spec.ingress().is_none()
+            && !version.spec.task.serves_actors()
+        {
             return;
         }
         let key = self.derive();

@@ -34,7 +34,7 @@ fn uri(file: &FetchSpec) -> Uri {
     }
 }
 
-/// Returns the download that unpacks a project or the files of a volume in the sandbox. The tasks on one agent share it through the cache.
+/// Returns the download that unpacks a project or the files of a volume in the sandbox. Only agents of 0.2.0 need `cache`.
 fn project_uri(project: &ChunkHash) -> Uri {
     let output_file = Some(".meseta-project.tar".to_owned());
     uri(&FetchSpec { uri: project.to_uri(), cache: true, output_file, ..FetchSpec::default() })

@@ -1,15 +1,21 @@
 //! The variables that the scheduler sets for a task. `docs/services/services.md` and `docs/batch/batch.md` list them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use protocol::output::{ATTACHED, MODE_VARIABLE};
 
 use super::{Member, SCHEDULED_AT, TaskContext};
 use crate::JobOrigin;
 use crate::time::{format_time, parse_time};
+use crate::usage::size_of_instance;
 
 /// Labels with longer values get no variable. Source: Marathon.
 const MAX_LABEL_BYTES: usize = 512;
+/// Time after which `torchrun` kills the workers to which it has passed a signal. Source: PyTorch.
+const TORCHRUN_GRACE: Duration = Duration::from_secs(30);
+/// The user's own setting for that time, which `PET_SHUTDOWN_TIMEOUT` would override.
+const TORCHRUN_GRACE_VARIABLE: &str = "TORCH_ELASTIC_SHUTDOWN_TIMEOUT";
 
 #[derive(Default)]
 pub(super) struct Variables(BTreeMap<String, String>);
@@ -61,10 +67,17 @@ impl TaskContext<'_> {
         if self.version.lease.is_some() {
             all.set(MODE_VARIABLE, ATTACHED);
         }
+        if self.version.runs_workers() {
+            // The script limits the threads of libraries with it, and does not know the default for tasks with GPUs.
+            all.set("MESETA_WHOLE_CPUS", size_of_instance(spec, self.task).cpus().millis() / 1000);
+        }
         if spec.array().is_some() {
             all.set("MESETA_ARRAY_NUMBER", self.version.job_number);
             all.set("SLURM_ARRAY_TASK_ID", spec.index(self.task.position));
             all.set("MESETA_COUNT SLURM_ARRAY_TASK_COUNT", spec.elements());
+        }
+        if spec.kill_grace() > TORCHRUN_GRACE && !member.fields.env.contains_key(TORCHRUN_GRACE_VARIABLE) {
+            all.set("PET_SHUTDOWN_TIMEOUT", spec.kill_grace().as_millis().div_ceil(1000));
         }
         if let Some(peers) = self.peers {
             self.add_gang(&mut all, peers);

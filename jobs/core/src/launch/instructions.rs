@@ -8,6 +8,8 @@ use protocol::task::{ContainerNeeds, Execution, OnDrain, Supervision};
 use protocol::volumes::BorrowedVolume;
 
 use super::{Member, TaskContext, runtime};
+use crate::reconcile::{is_movable, is_stopped_for_drain};
+use crate::store::JobVersion;
 
 fn member_policy(fields: &Sidecar) -> MemberPolicy {
     let purpose = if fields.main {
@@ -24,10 +26,11 @@ fn member_policy(fields: &Sidecar) -> MemberPolicy {
     }
 }
 
-fn on_drain(spec: &JobSpec) -> OnDrain {
+fn on_drain(version: &JobVersion) -> OnDrain {
+    let spec = &version.spec;
     if spec.is_on_every_agent() {
         OnDrain::Stay
-    } else if spec.kind() == JobKind::Service && !spec.is_exclusive() && !spec.task.is_bound() {
+    } else if is_movable(version) || is_stopped_for_drain(version) {
         OnDrain::Move
     } else {
         OnDrain::Kill
@@ -73,7 +76,7 @@ impl TaskContext<'_> {
         let spec = &self.version.spec;
         Supervision {
             member: member_policy(member.fields),
-            on_drain: on_drain(spec),
+            on_drain: on_drain(self.version),
             origin: self.origin.clone().filter(|_| member.is_own).map(Box::new),
             gpus: self.task.gpus.clone().filter(|_| member.is_own),
             is_session: self.version.is_session(),
@@ -104,7 +107,8 @@ impl TaskContext<'_> {
                 .collect(),
             disk: None,
             wants_own_cpus: self.wants_own_cpus(member),
-            has_program: member.is_own && (spec.steps().is_some() || spec.ingress().is_some()),
+            has_program: member.is_own
+                && (spec.steps().is_some() || spec.ingress().is_some() || self.version.runs_workers()),
             shares_image_user: self.version.sets_image_user
                 && spec.task.image.is_some()
                 && !spec.task.sidecars.is_empty()
@@ -137,6 +141,7 @@ impl TaskContext<'_> {
                 .unwrap_or_default(),
             serving_statuses: (member.is_own && spec.task.joins_cluster_network())
                 .then(|| statuses.collect()),
+            spares_descendants: (member.is_own && self.version.runs_workers()).into(),
         }
     }
 

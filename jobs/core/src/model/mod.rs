@@ -78,6 +78,8 @@ pub struct ModelCluster {
     /// The reservations that bind other frameworks.
     pub(crate) reserved: Vec<Request>,
     pub(crate) roles: RolePolicy,
+    /// The roles with guarantees to which other frameworks are subscribed.
+    pub(crate) roles_of_others: BTreeSet<Role>,
     /// The resources of other frameworks by agent.
     pub(crate) used_by_others: BTreeMap<AgentId, Resources>,
     /// The models of GPUs that each agent reports.
@@ -187,6 +189,7 @@ impl ModelCluster {
             revived: BTreeSet::new(),
             reserved: Vec::new(),
             roles: RolePolicy::default(),
+            roles_of_others: BTreeSet::new(),
             used_by_others: BTreeMap::new(),
             gpus: BTreeMap::new(),
             windows: BTreeMap::new(),
@@ -229,7 +232,7 @@ impl ModelCluster {
 
     /// As [`Self::fail_over`], but the store may have unreadable records.
     pub(crate) fn fail_over_with_damage(&mut self) {
-        let (storage, tables) = RecordStorage::load(self.store.values().cloned().collect());
+        let (storage, tables) = RecordStorage::load_running(self.store.values().cloned().collect());
         self.storage = storage;
         let policy = self.jobs.policy().clone();
         self.jobs = Jobs::recover(tables, HISTORY, self.now.as_nanos(), self.now);
@@ -263,7 +266,11 @@ impl ModelCluster {
             down_machines: self.down_machines.clone().into(),
             silent_agents: self.silent.clone(),
             roles: Some(self.roles.clone()),
-            used_by_others: BTreeMap::new(),
+            used_by_others: self
+                .roles_of_others
+                .iter()
+                .map(|role| (role.clone(), Resources::new()))
+                .collect(),
             masters_protocol: None,
             has_rivals: !self.used_by_others.is_empty(),
             recovery: self.recovery_update(),
@@ -272,7 +279,8 @@ impl ModelCluster {
 
     fn end_exiting_tasks(&mut self) {
         for (id, task) in self.running.clone() {
-            let Some(status) = command(&task.info).strip_prefix("exit ") else { continue };
+            let first = command(&task.info).lines().find(|line| !line.starts_with("cd "));
+            let Some(status) = first.and_then(|line| line.strip_prefix("exit ")) else { continue };
             let status =
                 status.replace("$MESETA_INDEX", variable(&task.info, "MESETA_INDEX")).parse().unwrap();
             let state = if status == 0 { TaskState::Finished } else { TaskState::Failed };
@@ -348,7 +356,14 @@ impl ModelCluster {
 
     /// Runs the machine until it has nothing left to do at the present time.
     pub fn settle(&mut self) {
-        while !self.inputs.is_empty() || self.jobs.deadline().is_some_and(|due| due <= self.now) {
+        let mut portion = 0;
+        while !self.inputs.is_empty()
+            || self.jobs.deadline().is_some_and(|due| due <= self.now)
+            || !self.jobs.tables().have_all_jobs()
+        {
+            // After a failover, the first portions are small, so that several turns have incomplete tables.
+            self.jobs.decode_jobs(portion);
+            portion = (2 * portion + 1).min(crate::limits::DECODED_JOBS_PER_TURN);
             let before = self.jobs.visits();
             let mut out = self.handle_inputs();
             self.jobs.tick(self.now, &mut out);

@@ -18,6 +18,7 @@ impl RecentPanics {
     /// the machine starts. The call can be repeated after a failed write.
     pub fn record(&mut self, panic: &SchedulerPanic, tables: &mut Tables) -> Vec<RecordChange> {
         let Some(name) = &panic.job else { return Vec::new() };
+        tables.decode_jobs(&[name.clone()].into());
         let mut changes = Vec::new();
         // The stored job is at fault for a new version only if the refusal does not prevent a repetition.
         if panic.unstored_version(tables).is_none_or(|version| self.refuse(version, panic)) {

@@ -13,10 +13,9 @@ use super::Sites;
 use super::placer::Placer;
 use crate::fleet::{Host, Load};
 use crate::launch::size_of_task;
+use crate::limits::DIVIDED_PERCENT;
 use crate::store::JobVersion;
 
-/// The part of an agent that is divided, in percent. The rest lets a small service run beside a job with all GPUs.
-const DIVIDED_PERCENT: u128 = 90;
 /// One CPU or one megabyte, in thousandths.
 const UNIT: u64 = 1000;
 
@@ -30,7 +29,8 @@ fn part_of(host: &Host, spec: &JobSpec, need: Load) -> Option<Load> {
     };
     let scarce = |load: Load| u128::from(if need.gpus > 0 { load.gpus } else { load.cpus });
     let part = |amount: u64| {
-        (u128::from(amount) * scarce(need) * DIVIDED_PERCENT / (scarce(total) * 100).max(1)) as u64
+        (u128::from(amount) * scarce(need) * u128::from(DIVIDED_PERCENT) / (scarce(total) * 100).max(1))
+            as u64
     };
     total.contains(need).then(|| Load { cpus: part(total.cpus), mem: part(total.mem), ..need })
 }
@@ -38,8 +38,10 @@ fn part_of(host: &Host, spec: &JobSpec, need: Load) -> Option<Load> {
 /// Reports whether an agent has the type of GPU that a job requests. Agents of Mesos do not report their types.
 fn has_gpu_model(host: &Host, spec: &JobSpec) -> bool {
     let size = &spec.task.resources;
-    let accepts_all = size.gpu_type.is_none() && size.gpu_mem.is_none();
-    accepts_all || host.capacity.gpus.iter().any(|stock| size.accepts_gpu(&stock.model))
+    let stocks = &host.capacity.gpus;
+    let is_plain = size.gpu_type.is_none() && size.gpu_mem.is_none();
+    (is_plain && (size.gpus.is_zero() || stocks.is_empty()))
+        || stocks.iter().any(|stock| size.accepts_gpu(&stock.model))
 }
 
 /// Reports whether two states of an agent lead to the same sizes. Its stocks of GPUs also change with its tasks.
@@ -105,7 +107,7 @@ impl Sites<'_> {
     /// Completes the size of a batch job if it is open, and an agent is suitable. Runs of a schedule are sized one by one.
     pub(crate) fn with_fair_size(&self, mut version: JobVersion) -> JobVersion {
         if version.is_size_open
-            && version.spec.kind() == JobKind::Batch
+            && (version.spec.kind() == JobKind::Batch || version.counts_workers())
             && let Some(size) = self.fair_size(&Arc::new(version.clone()))
         {
             version.spec.task.resources = size;

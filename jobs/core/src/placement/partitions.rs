@@ -61,6 +61,7 @@ impl<'v> Sites<'v> {
         let limit = match spec.kind() {
             JobKind::Batch => spec.time_limit(),
             JobKind::Scheduled => spec.time_limit().or_else(|| times().default_secs.map(Duration::from_secs)),
+            JobKind::Service if spec.time_limit().is_some() => spec.time_limit(),
             // The first class is the right to run without an end, and the second one can be preempted.
             JobKind::Service if matches!(spec.class(), JobClass::Service | JobClass::Scavenger) => {
                 return false;

@@ -11,7 +11,7 @@ use protocol::{AgentId, Ranges, Resources, Role};
 
 use super::Sites;
 use super::gpus::GpuNeed;
-use crate::fleet::{Booking, BookingKey, Fleet, Host, Load, NEVER, Obstacle, ValueCounts};
+use crate::fleet::{Booking, BookingKey, Fleet, Host, HostOrder, Load, NEVER, Obstacle, ValueCounts};
 use crate::launch::{port_resources, size_of_task, sizes};
 use crate::routing::CONTAINER_ADDRESSES;
 use crate::store::{Attempt, JobVersion, VolumeClaim, VolumeKey};
@@ -65,6 +65,8 @@ pub(crate) struct Placer {
     volume_group: VolumeGroup,
     /// Computed for the first agent of an older release.
     required_protocol: OnceLock<u32>,
+    /// Computed for the first agent with GPUs on which the answer matters.
+    suits_agents_without_gpus: OnceLock<bool>,
 }
 
 impl Placer {
@@ -85,6 +87,7 @@ impl Placer {
             barred: sites.faults.barred_agents(&spec.name).to_vec(),
             volume_group: sites.volumes.volume_group(spec),
             required_protocol: OnceLock::new(),
+            suits_agents_without_gpus: OnceLock::new(),
         };
         for (index, constraint) in spec.placement.constraints.iter().enumerate() {
             if matches!(constraint.rule, Rule::GroupBy(_)) {
@@ -281,6 +284,29 @@ impl Placer {
         self.by_agent.get(&host.id).copied().unwrap_or(0)
     }
 
+    /// Reports whether a further task would put more than half of the counted tasks, rounded up, on an agent.
+    pub(crate) fn crowds(&self, sites: &Sites<'_>, host: &Host) -> bool {
+        let all = if self.reads_index {
+            sites.tables.count_ordinary(&self.version.spec.name, Some(self.version.template))
+        } else {
+            self.by_agent.values().sum()
+        };
+        2 * self.tasks_on(sites, host) > all
+    }
+
+    /// Reports whether the agents without GPUs could run the tasks of one start if only their services ran.
+    pub(crate) fn suits_agents_without_gpus(&self, sites: &Sites<'_>, need: Load, position: u32) -> bool {
+        *self.suits_agents_without_gpus.get_or_init(|| {
+            let hosts = sites.fleet.hosts(HostOrder::Size, need).take_while(|host| host.total_load.gpus == 0);
+            let is_suitable = |host: &&Host| {
+                let services = host.bookings.iter().rev().take_while(|booking| booking.end == NEVER);
+                let rest = host.total.clone() - services.map(|booking| &booking.resources).sum();
+                self.fit(sites, host, &rest, position).is_ok()
+            };
+            self.choose_members(hosts.filter(is_suitable)).is_some()
+        })
+    }
+
     /// Returns the volumes that bind an instance to an agent.
     pub(crate) fn claim<'a>(&self, sites: &Sites<'a>, position: u32) -> Option<&'a VolumeClaim> {
         sites
@@ -309,7 +335,7 @@ impl Placer {
             return Err(Obstacle::OlderRelease);
         }
         if host.capacity.program == protocol::version::AgentProgram::Mesos
-            && self.version.spec.needs_meseta_agent()
+            && self.version.needs_meseta_agent()
         {
             return Err(Obstacle::MesosAgent);
         }
@@ -433,7 +459,9 @@ impl Placer {
         parts[0] += port_resources(&ports);
         for part in &mut parts {
             let Some(found) = ordinary.find(part, &role) else {
-                let short = part.iter().find(|one| ordinary.scalar(&one.name) < part.scalar(&one.name));
+                let short = part.iter().filter(|one| ordinary.scalar(&one.name) < part.scalar(&one.name));
+                // The CPUs and the memory of a task often only follow from its GPUs.
+                let short = short.min_by_key(|one| &*one.name != "gpus");
                 return Err(Obstacle::Resource(short.map_or("resources", |one| &one.name).to_owned()));
             };
             ordinary -= &found;

@@ -17,7 +17,7 @@ use super::limit_reservations::LimitReservation;
 use super::quotas::LimitKey;
 use super::search::HostSearch;
 use super::waiting::{Demand, GroupKey, Outlook};
-use crate::fleet::{Booking, Host, HostOrder, Load, NEVER, Standing, Tier, UNKNOWN};
+use crate::fleet::{Booking, Claim, Host, HostOrder, Load, NEVER, Standing, Tier, UNKNOWN};
 use crate::limits::{COMPARED_AGENTS, MAX_RESERVATIONS, MIN_SCAVENGED_TIME, RESERVED_PART};
 use crate::placement::Placer;
 use crate::volumes::is_ordinary;
@@ -145,6 +145,7 @@ impl QueuePlan {
 pub(super) struct Release<'a> {
     pub(super) at: Time,
     pub(super) load: Load,
+    pub(super) claim: Claim,
     pub(super) resources: &'a Resources,
 }
 
@@ -160,11 +161,18 @@ impl Host {
         let mut releases = Vec::new();
         for booking in &self.bookings {
             let at = booking.end_for(waiting, now);
-            releases.push(Release { at, load: booking.load, resources: &booking.resources });
+            releases.push(Release {
+                at,
+                load: booking.load,
+                claim: booking.claim(),
+                resources: &booking.resources,
+            });
         }
         let resources = &self.capacity.used_by_others;
         if !resources.is_empty() {
-            releases.push(Release { at: UNKNOWN, load: Load::of(resources), resources });
+            let load = Load::of(resources);
+            let claim = Claim { load, is_cpu_task: false };
+            releases.push(Release { at: UNKNOWN, load, claim, resources });
         }
         releases.retain(|release| release.at < NEVER);
         releases.sort_by_key(|release| release.at);
@@ -180,10 +188,15 @@ impl<'a> HostSearch<'a> {
         }
         let releases = host.releases(self.demand.standing(), self.view.now);
         let mut load = host.free_load;
+        let mut unclaimed = host.unclaimed;
         for (position, release) in releases.iter().enumerate() {
             load = load.plus(release.load);
+            unclaimed = unclaimed.after_release(release.claim);
             let free = || releases[..=position].iter().map(|one| one.resources).chain([&host.free]).sum();
-            if load.contains(self.demand.shape().load) && self.can_use(host, free) {
+            if load.contains(self.demand.shape().load)
+                && self.copies_beside_reserve(host, unclaimed) > 0
+                && self.can_use(host, free)
+            {
                 return if self.fits_beside_services(host) { release.at } else { NEVER };
             }
         }
@@ -207,7 +220,24 @@ impl<'a> HostSearch<'a> {
     }
 
     fn suits_eventually(self, host: &Host) -> bool {
-        self.admits(host) && self.room_at(host) < NEVER
+        self.admits(host) && self.ignoring_gpu_reserve().room_at(host) < NEVER
+    }
+
+    /// Reports whether enough agents will have room for a start.
+    fn will_have_room(self) -> bool {
+        self.each_instance().any(|search| {
+            let hosts = search.hosts(HostOrder::Size).filter(|host| search.room_at(host) < NEVER);
+            self.placer.choose_members(hosts).is_some()
+        })
+    }
+
+    /// Reports whether a time can be reserved for the job. The reserves of GPUs change with each task, so unlike
+    /// [`Self::fits_eventually`], this answer cannot be stored.
+    pub(super) fn can_reserve(self) -> bool {
+        let mut with_gpus = self.fleet().hosts(HostOrder::Size, Load { gpus: 1, ..self.demand.shape().load });
+        self.fits_eventually()
+            && (!with_gpus.next().is_some_and(|host| self.has_reserve_against(host, &self.demand.group))
+                || self.will_have_room())
     }
 
     fn opening(self, host: &'a Host) -> Option<Opening<'a>> {
@@ -221,10 +251,7 @@ impl<'a> HostSearch<'a> {
         if let Some(fits) = self.view.known_outlook(self.demand) {
             return fits;
         }
-        let fits = self.each_instance().any(|search| {
-            let hosts = search.hosts(HostOrder::Size).filter(|host| search.room_at(host) < NEVER);
-            self.placer.choose_members(hosts).is_some()
-        });
+        let fits = self.ignoring_gpu_reserve().will_have_room();
         if let Some(group) = self.view.queue.groups.get(&self.demand.group) {
             group.outlook.set(Some(Outlook { epoch: self.fleet().epoch(), fits }));
         }
@@ -324,6 +351,14 @@ impl<'a> HostSearch<'a> {
         })
     }
 
+    /// Reports whether a reservation is for free resources that are guaranteed to the task's role. That is of no use
+    /// to a task that the reserving job would preempt at once.
+    pub(super) fn overrides(self, reservation: &AgentReservation) -> bool {
+        reservation.yields_to_guarantees
+            && self.view.is_guaranteed(&self.demand.group)
+            && !reservation.group.standing.preempts(self.demand.standing())
+    }
+
     /// Reports whether `copies` of the task, if they start now on an agent, could delay its reservation.
     pub(super) fn would_delay(self, reservation: &AgentReservation, host: &Host, copies: u64) -> bool {
         let now = self.view.now;
@@ -331,14 +366,24 @@ impl<'a> HostSearch<'a> {
         let is_in_time = |end: Time| end <= reservation.start && end < UNKNOWN;
         if reservation.job == *self.demand.name()
             || self.view.makes_way(self.demand, standing, reservation.start)
-            || (reservation.yields_to_guarantees && self.view.is_guaranteed(&self.demand.group))
+            || self.overrides(reservation)
         {
             return false;
         }
         if self.demand.shape().ports.iter().any(|port| port.is_some() && shape.ports.contains(port)) {
             return true;
         }
-        let ending = host.bookings.iter().filter(|booking| is_in_time(booking.end_for(standing, now)));
+        // The sums below do not show how little the reserve for GPUs leaves to the two jobs.
+        if self.has_reserve_against(host, &reservation.group)
+            && self.has_reserve_against(host, &self.demand.group)
+        {
+            return true;
+        }
+        // A preemption has chosen its victims. If a task took their room, the next one would need further victims, without end.
+        let end_of = |booking: &Booking| {
+            if reservation.is_preempting { booking.end } else { booking.end_for(standing, now) }
+        };
+        let ending = host.bookings.iter().filter(|booking| is_in_time(end_of(booking)));
         let free: Resources = ending.map(|booking| &booking.resources).chain([&host.free]).sum();
         let contention =
             self.gpu_contention(host, copies, &reservation.group, reservation.agents[&host.id], &free);
@@ -349,7 +394,12 @@ impl<'a> HostSearch<'a> {
         let free = if host.is_plain { free } else { free.filtered(is_usable) };
         let own = self.demand.group.size_on(host);
         let needed = reservation.group.size_on(host);
-        let is_contested = |one: &&Resource| contention == GpuContention::BySum || &*one.name != "gpus";
+        let is_within_reserve = self.stays_within_reserve(reservation, host, copies);
+        let is_contested = |one: &&Resource| match &*one.name {
+            "gpus" => contention == GpuContention::BySum,
+            "cpus" | "mem" => !is_within_reserve,
+            _ => true,
+        };
         needed.iter().filter(is_contested).any(|Resource { name, .. }| {
             let taken = own.scalar(name).millis().saturating_mul(copies);
             let reserved = needed.scalar(name).millis().saturating_mul(reservation.agents[&host.id]);

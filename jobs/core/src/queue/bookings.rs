@@ -30,7 +30,7 @@ pub(crate) struct BookingTerms {
 pub(super) enum Tenure {
     /// The time limit and the grace after it.
     Limited(Duration),
-    /// A task of a pool, or a batch task without a time limit.
+    /// A task of a pool or of a batch job that has no time limit.
     Unknown,
     /// An instance of a service.
     Endless,
@@ -176,7 +176,7 @@ impl QueueEditor<'_> {
         let Some(booking) = self.unbook(&BookingKey::Task(key.clone())) else { return };
         self.queue.promotions.end(&booking.standing.account.member, key, self.inputs.now);
         if !booking.is_batch && self.tables.jobs[&key.job].is_active() {
-            *self.queue.returning.entry(key.job.clone()).or_default() += 1;
+            self.queue.returning.entry(key.job.clone()).or_default().push(booking.agent_id.clone());
         }
     }
 
@@ -209,14 +209,18 @@ impl QueueEditor<'_> {
         let booked = self.queue.bookings.range(key_of(0)..=key_of(u32::MAX)).map(|(key, _)| key);
         let is_over = |key: &&BookingKey| matches!(key, BookingKey::Kept { position, .. } if !wanted.contains_key(position));
         for key in booked.filter(is_over).cloned().collect::<Vec<_>>() {
-            self.unbook(&key);
-            *self.queue.returning.entry(name.clone()).or_default() += 1;
+            let vacated = self.unbook(&key).map(|booking| booking.agent_id.clone());
+            self.queue.returning.entry(name.clone()).or_default().extend(vacated);
         }
         wanted.retain(|position, _| !self.queue.bookings.contains_key(&key_of(*position)));
         if wanted.is_empty() {
             return;
         }
         let version = self.tables.current(name).clone();
+        // No job can preempt a kept place, so a scavenger could hold a lent guarantee for its whole restart delay.
+        if self.view().standing(&version, version.spec.class(), version.spec.qos()).gives_way {
+            return;
+        }
         let placer = Placer::new(&self.view().sites, &version, []);
         for (position, agent_id) in wanted {
             let Some(host) = self.fleet.get(&agent_id) else {

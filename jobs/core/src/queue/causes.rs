@@ -76,6 +76,7 @@ impl<'a> HostSearch<'a> {
         let spec = &self.demand.version().spec;
         host.capacity.draining
             && spec.service().is_some()
+            && !self.demand.version().counts_workers()
             && !spec.is_exclusive()
             && !spec.task.is_bound()
             && !spec.is_on_every_agent()
@@ -225,14 +226,39 @@ impl<'a> HostSearch<'a> {
             return Some(wait);
         }
         if suitable == 0 {
-            return Some(self.explain_idle_agents());
+            return Some(self.with_failed_gpus(self.explain_idle_agents()));
         }
         let message = format!(
             "can never fit here: the gang needs {} hosts that meet its constraints together, and {} could run a member",
             self.demand.shape().members,
             host_count(suitable)
         );
-        Some(Wait::new(WaitReason::NeverFits, message))
+        Some(self.with_failed_gpus(Wait::new(WaitReason::NeverFits, message)))
+    }
+
+    /// Adds the condition of a host that has too few GPUs for the task while some of them are out of service.
+    fn with_failed_gpus(self, mut wait: Wait) -> Wait {
+        if self.demand.shape().load.gpus == 0 {
+            return wait;
+        }
+        for (id, record) in self.view.tables.hosts.iter().take(MAX_EXPLAINED_AGENTS) {
+            let Some(condition) = record.condition(ConditionKind::Degraded) else { continue };
+            let Some(host) = self.fleet().get(id) else { continue };
+            let lacks_gpus = match self.placer.fit(&self.view.sites, host, &host.total, self.position) {
+                Err(Obstacle::Resource(name)) => name == "gpus",
+                Err(obstacle) => matches!(obstacle, Obstacle::Gpus(_)),
+                Ok(_) => false,
+            };
+            if lacks_gpus {
+                wait.message += &format!(
+                    "; a repair may change that, because the host {} is degraded: {}",
+                    host.info().hostname,
+                    condition.reason
+                );
+                break;
+            }
+        }
+        wait
     }
 
     /// Lists the obstacles of the agents for a task that fits on none of them.
@@ -344,7 +370,7 @@ impl<'a> HostSearch<'a> {
     pub(super) fn explain_busy(self, host: &Host, free: &Resources) -> Option<Wait> {
         let cause = match self.placer.carve(&self.view.sites, host, free, self.position) {
             Err(obstacle) => self.describe(&obstacle, &[free]),
-            Ok(_) if self.can_use(host, || free.clone()) => return None,
+            Ok(_) if self.can_use(host, || free.clone()) => self.describe_reserve(host, free)?,
             Ok(_) if host.has_exclusive_task => "another task has the whole host".to_owned(),
             Ok(_) => "the job needs a whole host".to_owned(),
         };

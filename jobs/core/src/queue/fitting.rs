@@ -89,7 +89,8 @@ impl QueueView<'_> {
         if !self.fits_on(&demand, fleet.inventory()) {
             return Err(self.refuse_unfit(&demand));
         }
-        if demand.version().is_pool() { self.check_pool_size(&demand) } else { Ok(()) }
+        let needs_all = demand.version().is_pool() && !demand.version().counts_workers();
+        if needs_all { self.check_pool_size(&demand) } else { Ok(()) }
     }
 
     /// Checks that idle agents would have room for all tasks of a pool at once. Only the first ones of a huge pool count.

@@ -181,13 +181,16 @@ impl<'a> HostSearch<'a> {
         for host in hosts {
             self.fleet().count_steps(host.bookings.len());
             let mut load = host.free_load;
-            let mut counted = self.copies_in(host, load, || host.free.clone()).min(most);
+            let mut unclaimed = host.unclaimed;
+            let allowed = |unclaimed| most.min(self.copies_beside_reserve(host, unclaimed));
+            let mut counted = self.copies_in(host, load, || host.free.clone()).min(allowed(unclaimed));
             places.add(self.after_maintenance(host, self.view.now), counted);
             let releases = host.releases(self.demand.standing(), self.view.now);
             for (position, release) in releases.iter().enumerate() {
                 load = load.plus(release.load);
+                unclaimed = unclaimed.after_release(release.claim);
                 let free = || releases[..=position].iter().map(|one| one.resources).chain([&host.free]).sum();
-                let copies = self.copies_in(host, load, free).clamp(counted, most);
+                let copies = self.copies_in(host, load, free).min(allowed(unclaimed)).max(counted);
                 places.add(self.after_maintenance(host, release.at), copies - counted);
                 counted = copies;
             }
@@ -413,6 +416,7 @@ impl JobQueue {
         if std::mem::replace(&mut self.is_incomplete, is_incomplete) != is_incomplete {
             self.forecasts = Forecasts::default();
             self.equivalence_classes.unrank_all();
+            self.needs_pass = true;
         }
     }
 

@@ -2,12 +2,12 @@
 //! keep the limit full. Backfill and preemption follow the same rules as for a reservation of agents.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::job_file::JobId;
 use libactor::Time;
 
+use super::guarantees::HeadroomRule;
 use super::handles::{QueueEditor, QueueView};
 use super::preemption::Victim;
 use super::quotas::{Allowance, Counted, LimitKey};
@@ -79,6 +79,13 @@ impl QueueView<'_> {
         let is_headroom = key.scope == LimitScope::Headroom;
         let mut releases = Vec::new();
         for bookings in self.queue.consumption.bookings_by_standing(&key.scope) {
+            // The headroom of this job includes the resources of scavengers already.
+            if is_headroom
+                && !waiting.gives_way
+                && bookings.values().next().is_some_and(|one| one.standing.gives_way)
+            {
+                continue;
+            }
             let mut missing = wanted;
             let mut rest = bookings.values();
             // Among tasks that must be preempted, those with the latest ends have usually done the least work.
@@ -100,7 +107,7 @@ impl QueueView<'_> {
         releases.sort_by_key(|LimitRelease { at, booking, .. }| {
             (*at, booking.end > *at, booking.standing.tier, Reverse(booking.start))
         });
-        if is_headroom && let Counted::Resource(name) = &key.counted {
+        if is_headroom && let Some(name) = key.counted.resource() {
             self.withhold_guaranteed(waiting, name, &mut releases);
         }
         releases.retain(|release| release.amount > 0);
@@ -109,16 +116,10 @@ impl QueueView<'_> {
 
     /// Reduces the releases of other roles to what they use beyond their guarantees. The rest stays theirs.
     fn withhold_guaranteed(&self, waiting: &Standing, name: &str, releases: &mut [LimitRelease<'_>]) {
-        let mut surplus = BTreeMap::new();
-        for guarantee in self.guarantees_of(name).filter(|one| !waiting.role.is_in(one.role)) {
-            surplus.insert(guarantee.role.clone(), guarantee.used.saturating_sub(guarantee.amount));
-        }
+        let mut balance = self.guarantee_balance(name, HeadroomRule::of(waiting));
         for release in releases {
-            let top_role = release.booking.standing.role.with_ancestors().last();
-            if let Some(rest) = top_role.and_then(|role| surplus.get_mut(&role)) {
-                release.amount = release.amount.min(*rest);
-                *rest -= release.amount;
-            }
+            release.amount =
+                balance.release(&release.booking.standing.role, release.amount, Some(&waiting.role));
         }
     }
 

@@ -30,6 +30,8 @@
 //! | `pass`, `search`, `bookings` | the tasks that start now, their agents, and their resources |
 //! | `agent_reservations`, `preemption` | agents and victims for jobs that must wait |
 //! | `quotas`, `limit_reservations` | limits, and the parts of them that are reserved for waiting jobs |
+//! | `guarantees` | the resources that stay free for guarantees, and their loan to scavengers |
+//! | `gpu_reserve` | the CPUs and the memory that stay free for GPUs |
 //! | `role_changes` | the jobs that a new weight or quota concerns |
 //! | `gpus`, `partitions`, `whole_agents`, `fitting` | jobs that depend on the kinds and sizes of agents |
 //! | `conflicts`, `other_frameworks` | refused launches, and the turns of other frameworks |
@@ -43,7 +45,9 @@ mod conflicts;
 mod equivalence_classes;
 mod fitting;
 mod forecast;
+mod gpu_reserve;
 mod gpus;
+mod guarantees;
 mod handles;
 mod handover;
 mod limit_reservations;
@@ -79,6 +83,7 @@ pub use causes::UnfitAgent;
 pub use handles::QueueView;
 pub(super) use handles::{QueueEditor, QueueInputs};
 pub(super) use pass::{PassHost, run_pass};
+pub(super) use preemption::Preemptor;
 pub(super) use role_changes::RoleChange;
 pub use shares::{ShareBalance, ShareSettings};
 
@@ -106,6 +111,8 @@ pub struct JobQueue {
     /// The standings of all bookings and demands, which share them.
     standings: BTreeSet<Arc<Standing>>,
     demands: BTreeMap<JobId, Demand>,
+    /// The jobs whose demands [need no complete queue](Demand::is_of_service).
+    waiting_services: BTreeSet<JobId>,
     groups: BTreeMap<Arc<GroupKey>, WaitingGroup>,
     equivalence_classes: equivalence_classes::EquivalenceClasses,
     /// Number of waiting jobs of each member.
@@ -113,8 +120,8 @@ pub struct JobQueue {
     promotions: promotions::Promotions,
     /// The jobs with a firm reservation, each with its handover period if it has inherited the reservation.
     firm_jobs: BTreeMap<JobId, Option<handover::HandoverPeriod>>,
-    /// Number of instances of each service that have released their resources since the last pass.
-    returning: BTreeMap<JobId, usize>,
+    /// The agent of each instance of a service that has released its resources since the last pass.
+    returning: BTreeMap<JobId, Vec<AgentId>>,
     /// Services that keep a place on an agent which is not registered.
     unkept: BTreeSet<JobId>,
     /// Batch jobs whose size stays open until a suitable agent registers.
@@ -212,6 +219,10 @@ impl JobQueue {
         self.needs_pass
     }
 
+    pub(super) fn has_waiting_services(&self) -> bool {
+        !self.waiting_services.is_empty()
+    }
+
     pub(super) fn pass_due(&self) -> Option<Time> {
         self.pass_due
     }
@@ -255,6 +266,8 @@ impl QueueView<'_> {
         let grouped: usize = queue.groups.values().map(|group| group.by_rank.len()).sum();
         assert_eq!(grouped, queue.demands.len(), "each demand must be in one group");
         assert_eq!(grouped, queue.backlogs.values().sum::<usize>(), "each demand must be in one backlog");
+        let services = queue.demands.values().filter(|demand| demand.is_of_service()).map(Demand::name);
+        assert!(services.eq(&queue.waiting_services), "each demand of a service must be listed");
         queue.equivalence_classes.check(queue.groups.len());
         let booked = queue
             .bookings

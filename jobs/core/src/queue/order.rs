@@ -132,6 +132,14 @@ impl QueueOrder {
         order
     }
 
+    /// Orders the first jobs of the groups that have services. Its cost does not depend on the other waiting jobs.
+    pub(super) fn of_services(view: &QueueView<'_>) -> Self {
+        let queue = view.queue;
+        let groups = queue.waiting_services.iter().map(|name| &queue.groups[&queue.demands[name].group]);
+        let heads = groups.filter_map(|group| group.by_rank.first()).map(|rank| &queue.demands[&rank.job]);
+        Self::new(view, Contenders::new(view, heads.clone()).into(), heads)
+    }
+
     /// Returns the position of a job's lane, and adds that lane if it is missing.
     fn lane_of(&mut self, view: &QueueView<'_>, demand: &Demand) -> usize {
         let lane = *self.numbers.entry(LaneKey::of(demand)).or_insert(self.lanes.len());

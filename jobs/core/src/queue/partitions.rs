@@ -42,6 +42,7 @@ impl Host {
         let disk = Resources::from_iter([protocol::Resource::scalar("disk", info.resources.scalar("disk"))]);
         let mut partitions: BTreeSet<_> = attribute_words(info, PARTITION_ATTRIBUTE).into_iter().collect();
         partitions.insert(ALL_AGENTS.to_owned());
+        let slices = self.capacity.gpus.iter().filter(|stock| stock.model.is_slice());
         NodeReport {
             host: info.hostname.clone(),
             state: self.state(),
@@ -55,6 +56,7 @@ impl Host {
                 .last()
                 .map(|stock| stock.model.short_name())
                 .or_else(|| attribute_words(info, "gpu_model").pop()),
+            gpu_slices: slices.map(|stock| stock.healthy).sum(),
             total: (&(total + disk)).into(),
             allocated: (&allocated).into(),
         }

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use api::job_file::JobId;
 use libactor::Time;
+use protocol::AgentId;
+use protocol::planning::LENT_RESOURCES;
 
 use super::agent_reservations::{AgentReservation, QueuePlan};
 use super::conflicts::ConflictPause;
@@ -13,14 +15,15 @@ use super::equivalence_classes::CandidateCursors;
 use super::handles::{QueueEditor, QueueView};
 use super::limit_reservations::LimitOpening;
 use super::order::{QueueOrder, QueueTurn};
-use super::preemption::Victim;
+use super::preemption::{Preemptor, Victim};
 use super::quotas::Allowance;
 use super::search::{HostSearch, Shortlist};
 use super::waiting::Demand;
-use crate::fleet::{BookingKey, NEVER, Standing, Tier, UNKNOWN};
+use crate::fleet::{BookingKey, Load, NEVER, Tier, UNKNOWN};
 use crate::limits::{
-    EQUIVALENCE_DEPTH, FREE_STEPS, FULL_TURN_PAUSE, LAUNCH_BYTES_PER_TURN, MAX_FAILED_RESERVATIONS,
-    MAX_OWN_RESERVATIONS, MAX_PASS_PAUSE, MAX_PASS_ROLES, MAX_PASS_STEPS, PAUSE_PER_STEP, TASKS_PER_TURN,
+    EQUIVALENCE_DEPTH, FREE_STEPS, FULL_TURN_PAUSE, LAUNCH_BYTES_PER_TURN, LOAN_REVIEW_INTERVAL,
+    MAX_FAILED_RESERVATIONS, MAX_OWN_RESERVATIONS, MAX_PASS_PAUSE, MAX_PASS_ROLES, MAX_PASS_STEPS,
+    PAUSE_PER_STEP, TASKS_PER_TURN,
 };
 use crate::placement::{Placement, Placer, counts_tasks};
 use crate::store::{JobVersion, ShareKey, TaskKey, only};
@@ -42,6 +45,10 @@ struct QueuePass {
     /// Number of attempts to reserve, by member and tier.
     attempts: BTreeMap<(ShareKey, Tier), usize>,
     failed_reservations: usize,
+    /// Whether a job without GPUs has had its turn, and could not start.
+    has_waiter_without_gpus: bool,
+    /// Whether a task with GPUs has started after that turn. It may leave a part of their reserve to the earlier job.
+    has_shrunk_reserve: bool,
     /// The first time at which a decision changes without any event.
     due: Time,
 }
@@ -87,13 +94,16 @@ struct Waiter<'a> {
     placer: &'a Placer,
     allowances: &'a [Allowance],
     opening: LimitOpening,
+    /// The agents on which an instance with GPUs can join other services. If there are any, it waits for one of them.
+    with_services: Vec<AgentId>,
     is_firm: bool,
     may_become_firm: bool,
 }
 
 impl<'a> Waiter<'a> {
-    fn search(&self, view: &'a QueueView<'a>) -> HostSearch<'a> {
-        HostSearch::new(view, self.demand, self.placer).starting_from(self.opening.at)
+    fn search(&'a self, view: &'a QueueView<'a>) -> HostSearch<'a> {
+        let search = HostSearch::new(view, self.demand, self.placer).starting_from(self.opening.at);
+        if self.with_services.is_empty() { search } else { search.among(&self.with_services) }
     }
 }
 
@@ -118,7 +128,8 @@ impl QueueView<'_> {
     /// Reports whether a job may start or get a reservation in this pass.
     pub(super) fn takes_turn(&self, demand: &Demand) -> bool {
         let _focus = self.focus.on(demand.name());
-        self.is_permitted(&demand.standing().role)
+        (!self.queue.is_incomplete || demand.is_of_service())
+            && self.is_permitted(&demand.standing().role)
             && !self.pause_of(demand).is_some_and(ConflictPause::is_lasting)
             && self.queue.plan.of(demand.name()).is_none()
             && !self.has_uncounted_tasks(demand)
@@ -177,12 +188,13 @@ impl QueueEditor<'_> {
 pub(crate) trait PassHost {
     fn view(&self) -> QueueView<'_>;
     fn editor(&mut self) -> QueueEditor<'_>;
-    /// Records and books one task, or all members of a gang. Returns the size of their launch in bytes.
-    fn start_tasks(&mut self, version: &JobVersion, placements: Vec<Placement>) -> u64;
-    fn preempt_task(&mut self, victim: &TaskKey, by: &Standing);
+    /// Records and books one task, or all members of a gang. Returns the size of their launch in bytes. `is_loan` tells
+    /// the master that the guarantees allow the launch because scavengers give way.
+    fn start_tasks(&mut self, version: &JobVersion, placements: Vec<Placement>, is_loan: bool) -> u64;
+    fn preempt_task(&mut self, victim: &TaskKey, by: Preemptor<'_>);
 }
 
-/// Runs one pass.
+/// Runs one pass. In an incomplete queue, it visits only the services.
 pub(crate) fn run_pass(host: &mut impl PassHost) {
     let now = host.view().now;
     let mut pass = QueuePass {
@@ -197,24 +209,33 @@ pub(crate) fn run_pass(host: &mut impl PassHost) {
         skipped_tier: None,
         attempts: BTreeMap::new(),
         failed_reservations: 0,
+        has_waiter_without_gpus: false,
+        has_shrunk_reserve: false,
         due: host.editor().queue.end_of_next_pause(now).unwrap_or(NEVER),
     };
+    let is_incomplete = host.view().queue.is_incomplete;
+    pass.end_overdue_loans(host);
     pass.serve_returning(host);
     pass.serve_in_order(host);
     // An expensive pass delays the next one, so that no queue can occupy the thread.
     let steps = (host.view().fleet.steps() - pass.first_step).saturating_sub(FREE_STEPS);
     let mut pause = PAUSE_PER_STEP.saturating_mul(steps.try_into().unwrap_or(u32::MAX)).min(MAX_PASS_PAUSE);
+    if pass.has_shrunk_reserve {
+        pass.repeat_at(now + pause.max(FULL_TURN_PAUSE));
+    }
     if pass.is_full(&host.view()) {
         if steps + FREE_STEPS <= MAX_PASS_STEPS {
             pause = FULL_TURN_PAUSE;
         }
         pass.repeat_at(now + pause);
-    } else {
+    } else if !is_incomplete {
         host.editor().queue.has_tried_all = true;
         host.editor().queue.equivalence_classes.rankings.note_complete_pass();
     }
 
-    pass.cursors.rank(&mut host.editor());
+    if !is_incomplete {
+        pass.cursors.rank(&mut host.editor());
+    }
     let queue = host.editor().queue;
     queue.next_pass_at = now + pause;
     queue.needs_pass = false;
@@ -223,18 +244,35 @@ pub(crate) fn run_pass(host: &mut impl PassHost) {
 }
 
 impl QueuePass {
+    /// Preempts the scavengers that use the guarantees of other frameworks.
+    fn end_overdue_loans(&mut self, host: &mut impl PassHost) {
+        for name in LENT_RESOURCES {
+            let view = host.view();
+            let victims = view.overdue_borrowers(name);
+            // After a failover, the guarantee may be free or in use on the agents that have not returned yet.
+            if !victims.is_empty() && view.fleet.expects_hosts(view.tables) {
+                return self.repeat_at(self.now + LOAN_REVIEW_INTERVAL);
+            }
+            for victim in victims {
+                host.preempt_task(&victim, Preemptor::Lender);
+            }
+        }
+    }
+
     /// Lets services replace the instances that have just released resources, before any other job can take these.
     /// Services on every agent are next, because they cannot go elsewhere.
     fn serve_returning(&mut self, host: &mut impl PassHost) {
         let view = host.view();
         let with_posts = view.sites.rosters.keys().filter_map(|name| view.queue.demands.get(name));
-        let vacancies: BTreeMap<JobId, usize> = with_posts
+        let vacancies: BTreeMap<JobId, Vec<Option<AgentId>>> = with_posts
             .filter(|demand| demand.standing().tier.class == protocol::JobClass::Service)
-            .map(|demand| (demand.name().clone(), demand.wanted.count))
+            .map(|demand| (demand.name().clone(), vec![None; demand.wanted.count]))
             .collect();
         let returning = std::mem::take(&mut host.editor().queue.returning);
-        for (name, count) in returning.into_iter().chain(vacancies) {
-            for _ in 0..count {
+        let returning =
+            returning.into_iter().map(|(name, agents)| (name, agents.into_iter().map(Some).collect()));
+        for (name, places) in returning.chain(vacancies) {
+            for vacated in places {
                 let Some(demand) = host.view().queue.demands.get(&name).cloned() else { break };
                 let is_outranked = self
                     .previous
@@ -244,7 +282,7 @@ impl QueuePass {
                 if is_outranked
                     || self.has_filled_turn(&host.view())
                     || !host.view().takes_turn(&demand)
-                    || !self.start(host, &demand)
+                    || !self.start(host, &demand, vacated.as_slice())
                 {
                     break;
                 }
@@ -253,6 +291,9 @@ impl QueuePass {
     }
 
     fn select_candidates(&mut self, host: &mut impl PassHost) -> QueueOrder {
+        if host.view().queue.is_incomplete {
+            return QueueOrder::of_services(&host.view());
+        }
         let QueueEditor { queue, fleet, .. } = host.editor();
         if queue.uses_rankings() {
             queue.equivalence_classes.rankings.follow_reservers(fleet);
@@ -317,7 +358,7 @@ impl QueuePass {
                 continue;
             }
             let period = host.view().handover_period(&demand);
-            if self.start(host, &demand) {
+            if self.start(host, &demand, &[]) {
                 if turn.is_promoted() {
                     host.editor().start_promotion(&demand);
                     order.use_promotion();
@@ -332,6 +373,7 @@ impl QueuePass {
                     order.insert(&host.view(), &next, host.view().turn_of(&next));
                 }
             } else if !turn.is_backfill {
+                self.has_waiter_without_gpus |= demand.shape().load.gpus == 0;
                 let is_within_limits = self.plan_start(host, &turn, &demand);
                 if turn.is_firm()
                     && is_within_limits
@@ -347,8 +389,9 @@ impl QueuePass {
         }
     }
 
-    /// Launches the next task of a job, or its whole gang. Returns whether that was possible.
-    fn start(&mut self, host: &mut impl PassHost, demand: &Demand) -> bool {
+    /// Launches the next task of a job, or its whole gang. Returns whether that was possible. `vacated` has the agent on
+    /// which a service has just released an instance.
+    fn start(&mut self, host: &mut impl PassHost, demand: &Demand, vacated: &[AgentId]) -> bool {
         let view = host.view();
         let _focus = view.focus.on(demand.name());
         let name = demand.name();
@@ -368,22 +411,39 @@ impl QueuePass {
             *placer = new_placer();
             found = shortlist.place(HostSearch::new(&view, demand, placer));
         }
+        if found.is_none() && vacated.iter().any(|id| view.fleet.accepts_tasks(id)) {
+            // A service must not lose its place because GPUs have become free beside it.
+            found = HostSearch::new(&view, demand, placer).among(vacated).ignoring_gpu_reserve().place();
+        }
+        let search = HostSearch::new(&view, demand, placer);
+        let blocks_agent =
+            |one: &Placement| view.fleet.get(&one.agent_id).is_some_and(|host| search.blocks_agent(host));
+        if vacated.is_empty() && found.iter().flatten().any(blocks_agent) {
+            let with_services = search.agents_of_gpu_services();
+            if !with_services.is_empty() {
+                found = search.among(&with_services).place();
+            }
+        }
         let Some(placements) = found else { return false };
         // Resources that are reserved for the job's role are no part of the headroom for guarantees.
         let mut resources = placements.iter().flat_map(|placement| &placement.fit.parts).flatten();
         if !reached.is_empty() && resources.all(|one| one.reservations.is_empty()) {
             return false;
         }
+        let parts = placements.iter().flat_map(|placement| &placement.fit.parts);
+        let is_loan =
+            view.needs_loan(demand.standing(), parts.map(Load::of).fold(Load::default(), Load::plus));
         let mut rest = demand.wanted.clone();
         for placement in &placements {
             rest.positions.subtract(&only(placement.position));
             rest.count -= 1;
         }
         self.launched += placements.len();
+        self.has_shrunk_reserve |= self.has_waiter_without_gpus && demand.shape().load.gpus > 0;
         host.editor().queue.plan.used_roles.insert(demand.standing().role.clone());
 
         self.previous.forget(name);
-        self.bytes += host.start_tasks(demand.version(), placements);
+        self.bytes += host.start_tasks(demand.version(), placements, is_loan);
         host.editor().end_firm_reservation(name);
         host.editor().remove_demand(name);
         let may_change_group = demand.group.starts_job || !host.view().tables.jobs[name].retries.is_empty();
@@ -410,7 +470,7 @@ impl QueuePass {
         }
         let new_placer = || Placer::beside_active_tasks(&view.sites, demand.version());
         let placer = self.placers.remove(name).unwrap_or_else(new_placer);
-        if !HostSearch::new(&view, demand, &placer).fits_eventually() {
+        if !HostSearch::new(&view, demand, &placer).can_reserve() {
             return is_within_limits;
         }
         let opening = view.limit_opening(demand, &reached);
@@ -424,6 +484,7 @@ impl QueuePass {
             placer: &placer,
             allowances: &allowances,
             opening,
+            with_services: HostSearch::new(&view, demand, &placer).agents_of_gpu_services(),
             is_firm: turn.is_firm(),
             may_become_firm,
         };
@@ -432,7 +493,11 @@ impl QueuePass {
         let had_agents = turn.is_firm() || self.previous.of(name).is_some();
         if opening.at < UNKNOWN && (is_ready || had_agents) {
             host.editor().queue.plan.hungry_roles.insert(demand.standing().role.clone());
-            if let Some(mut reservation) = host.view().find_reservation(self, &waiter) {
+            let mut found = host.view().find_reservation(self, &waiter);
+            found.take_if(|reservation| {
+                is_ready && waiter.search(&host.view()).reclaims_before(reservation.start)
+            });
+            if let Some(mut reservation) = found {
                 reservation.yields_to_guarantees = reached.iter().any(|allowance| allowance.is_headroom());
                 self.make_reservation(host, &waiter, reservation);
             } else if is_ready {
@@ -507,7 +572,7 @@ impl QueuePass {
         for victim in victims {
             self.repeat_at(victim.due);
             if victim.due <= self.now {
-                host.preempt_task(&victim.task, demand.standing());
+                host.preempt_task(&victim.task, Preemptor::Job(demand.standing()));
             }
         }
     }

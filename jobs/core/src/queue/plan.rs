@@ -76,12 +76,17 @@ impl<'a> DryRun<'a> {
 
     /// Places one task on the first of the agents that can take it. Full agents leave the list.
     fn place(&mut self, search: HostSearch<'_>, hosts: &mut VecDeque<&'a Host>) -> Option<&'a Host> {
-        for _ in 0..hosts.len() {
+        for untried in (1..=hosts.len()).rev() {
             search.fleet().count_steps(1);
+            // At most one agent is crowded. It stays next in line, and is the last choice.
+            if untried > 1 && search.is_crowded(hosts[0]) {
+                hosts.swap(0, 1);
+            }
             let host = hosts.pop_front()?;
             match search.placer.fit(&search.view.sites, host, self.remaining_on(host), search.position) {
                 Ok(mut fit)
                     if search.can_use(host, || self.remaining_on(host).clone())
+                        && search.reserve_allows(host, self.remaining_on(host))
                         && search.hindrance(host, self.next_copy(host)).is_none() =>
                 {
                     search.take_whole_agent(host, &mut fit);

@@ -9,7 +9,7 @@ use protocol::AgentId;
 
 use super::agent_reservations::AgentReservation;
 use super::search::HostSearch;
-use crate::fleet::{Booking, BookingKey, Host, HostOrder, Load, UNKNOWN};
+use crate::fleet::{Booking, BookingKey, Host, HostOrder, Load, Standing, UNKNOWN};
 use crate::limits::MAX_PREEMPTED_AGENTS;
 use crate::store::TaskKey;
 
@@ -18,6 +18,14 @@ pub(super) struct Victim {
     pub(super) task: TaskKey,
     /// The last time for its signal.
     pub(super) due: Time,
+}
+
+/// The party for which a task is preempted.
+#[derive(Clone, Copy)]
+pub(crate) enum Preemptor<'a> {
+    Job(&'a Standing),
+    /// Another framework, whose guarantee the task has borrowed.
+    Lender,
 }
 
 /// The place of a job that has no reservation, but can start as soon as its victims have ended.
@@ -37,6 +45,8 @@ impl HostSearch<'_> {
         if candidates.is_empty() {
             return Vec::new();
         }
+        let mut unclaimed =
+            ending.clone().fold(host.unclaimed, |sum, booking| sum.after_release(booking.claim()));
         let mut free: protocol::Resources =
             ending.map(|booking| &booking.resources).chain([&host.free]).sum();
         // High tiers and old tasks, which would lose the most work, are spared first.
@@ -44,9 +54,11 @@ impl HostSearch<'_> {
         let mut victims = Vec::new();
         for booking in candidates {
             let rest = free.clone() - booking.resources.clone();
-            let has_room = self.copies_in(host, Load::of(&rest), || rest.clone()) >= copies;
+            let has_room = self.copies_in(host, Load::of(&rest), || rest.clone()) >= copies
+                && self.copies_beside_reserve(host, unclaimed.beside(booking.claim())) >= copies;
             if has_room && self.can_use(host, || rest.clone()) {
                 free = rest;
+                unclaimed = unclaimed.beside(booking.claim());
             } else if let BookingKey::Task(task) = &booking.key {
                 victims.push(Victim { task: task.clone(), due: start - booking.notice.unwrap_or_default() });
             }
@@ -112,7 +124,11 @@ impl HostSearch<'_> {
                 let end = leaving.clone().map(|booking| booking.end_for(standing, now)).max().unwrap_or(now);
                 let reserved = reservation.agents.get(&host.id).copied().unwrap_or(0);
                 let free = || leaving.clone().map(|booking| &booking.resources).chain([&host.free]).sum();
-                let further = self.copies_in(host, load, free).saturating_sub(reserved).min(missing);
+                let unclaimed =
+                    leaving.clone().fold(host.unclaimed, |sum, one| sum.after_release(one.claim()));
+                let copies =
+                    self.copies_in(host, load, free).min(self.copies_beside_reserve(host, unclaimed));
+                let further = copies.saturating_sub(reserved).min(missing);
                 if further > 0 && self.after_maintenance(host, end) == end && self.can_use(host, free) {
                     missing -= further;
                     reservation.agents.insert(host.id.clone(), reserved + further);
@@ -122,6 +138,12 @@ impl HostSearch<'_> {
             }
         }
         victims
+    }
+
+    /// Reports whether the job's guarantee lets it start before a time, on agents that an earlier job has reserved.
+    pub(super) fn reclaims_before(self, time: Time) -> bool {
+        self.view.queue.plan.reservations.iter().any(|reservation| self.overrides(reservation))
+            && self.borrow_agents().is_some_and(|borrowed| borrowed.start < time)
     }
 
     /// Finds agents on which only victims are in the way, and on which the job ends before any reservation begins.
@@ -149,8 +171,9 @@ impl HostSearch<'_> {
             let chosen = self.placer.choose_members(hosts.iter().copied())?;
             let start = chosen.iter().map(|host| self.room_at(host)).fold(self.not_before, Time::max);
             let is_in_time = |host: &&Host| {
-                plan.on(&host.id).is_none_or(|reservation| self.demand.tenure.end(start) < reservation.start)
-                    && self.after_maintenance(host, start) == start
+                plan.on(&host.id).is_none_or(|reservation| {
+                    self.demand.tenure.end(start) < reservation.start || self.overrides(reservation)
+                }) && self.after_maintenance(host, start) == start
             };
             if chosen.iter().all(is_in_time) {
                 return Some(BorrowedAgents {

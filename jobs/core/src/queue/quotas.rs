@@ -1,4 +1,4 @@
-//! The limits of roles, teams, users and QOS, and the guarantees of roles. The master enforces the quotas of roles too; the
+//! The limits of roles, teams, users and QOS. The master enforces the quotas of roles too; the
 //! scheduler needs them to plan and to explain.
 
 use std::collections::BTreeMap;
@@ -14,22 +14,33 @@ use protocol::{QosName, Resources, Role, Scalar, TeamName, validate};
 use super::handles::QueueView;
 use super::waiting::GroupKey;
 use crate::answers::Wait;
-use crate::fleet::{Booking, BookingKey, LimitScope, Standing};
+use crate::fleet::{Booking, BookingKey, LimitScope, Load, Standing, unsliced_gpus};
 
 /// The thing that a limit counts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Counted {
     Resource(String),
+    /// The GPUs without MIG slices. Only the headroom counts them.
+    UnslicedGpus,
     RunningJobs,
     /// Running jobs as Slurm counts them: each task of an array is one.
     Elements,
 }
 
 impl Counted {
+    pub(super) fn resource(&self) -> Option<&str> {
+        match self {
+            Self::Resource(name) => Some(name),
+            Self::UnslicedGpus => Some("gpus"),
+            Self::RunningJobs | Self::Elements => None,
+        }
+    }
+
     /// Returns the amount that the end of a booking is expected to release, in thousandths.
     pub(super) fn amount_of(&self, booking: &Booking) -> u64 {
         match self {
             Self::Resource(name) => booking.size.scalar(name).millis(),
+            Self::UnslicedGpus => unsliced_gpus(&booking.resources).min(booking.size.gpus().millis()),
             Self::RunningJobs => 0,
             Self::Elements => ONE_JOB * u64::from(booking.element.is_some() && booking.rank == 0),
         }
@@ -38,10 +49,7 @@ impl Counted {
 
 impl fmt::Display for Counted {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Resource(name) => f.write_str(name),
-            Self::RunningJobs | Self::Elements => f.write_str("running jobs"),
-        }
+        f.write_str(self.resource().unwrap_or("running jobs"))
     }
 }
 
@@ -57,10 +65,10 @@ impl LimitKey {
         if !matches!(self.scope, LimitScope::Qos { .. }) {
             return WaitReason::Limit;
         }
-        match &self.counted {
-            Counted::Resource(name) if name == "gpus" => WaitReason::QosGpuLimit,
-            Counted::Resource(_) => WaitReason::QosCpuLimit,
-            Counted::RunningJobs | Counted::Elements => WaitReason::QosJobLimit,
+        match self.counted.resource() {
+            Some("gpus") => WaitReason::QosGpuLimit,
+            Some(_) => WaitReason::QosCpuLimit,
+            None => WaitReason::QosJobLimit,
         }
     }
 }
@@ -101,19 +109,14 @@ impl Allowance {
     }
 }
 
-/// The guarantee of a top-level role for one resource, in thousandths. It includes those of the roles below.
-pub(super) struct GuaranteeUse<'a> {
-    pub(super) role: &'a Role,
-    pub(super) amount: u64,
-    pub(super) used: u64,
-}
-
 /// Bookings in the order of their ends.
 type BookingsByEnd = BTreeMap<(Time, BookingKey), Arc<Booking>>;
 
 #[derive(Debug, Default)]
 struct ScopeUse {
     all: Resources,
+    /// The part of the tasks that give way.
+    scavenged: Load,
     /// Number of tasks by job and element, in the scopes that limit them.
     elements: BTreeMap<(JobId, u32), usize>,
     bookings: BTreeMap<Arc<Standing>, BookingsByEnd>,
@@ -140,6 +143,10 @@ fn remove_task<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K) {
 pub(super) struct Consumption(BTreeMap<LimitScope, ScopeUse>);
 
 impl Consumption {
+    pub(super) fn scavenged(&self, scope: &LimitScope) -> Load {
+        self.0.get(scope).map(|used| used.scavenged).unwrap_or_default()
+    }
+
     pub(super) fn batch_jobs(&self, scope: &LimitScope) -> impl Iterator<Item = &JobId> + use<'_> {
         self.0.get(scope).into_iter().flat_map(|used| used.jobs.keys())
     }
@@ -162,6 +169,9 @@ impl Consumption {
         for scope in &booking.standing.scopes {
             let used = self.0.entry(scope.clone()).or_default();
             used.all += &booking.size;
+            if booking.standing.gives_way {
+                used.scavenged = used.scavenged.plus(Load::of(&booking.size));
+            }
             if let Some(element) = element_in(scope, booking) {
                 *used.elements.entry(element).or_default() += 1;
             }
@@ -177,6 +187,9 @@ impl Consumption {
         for scope in &booking.standing.scopes {
             let Some(used) = self.0.get_mut(scope) else { continue };
             used.all -= &booking.size;
+            if booking.standing.gives_way {
+                used.scavenged = used.scavenged.minus(Load::of(&booking.size));
+            }
             if let Some(element) = element_in(scope, booking) {
                 remove_task(&mut used.elements, &element);
             }
@@ -271,10 +284,11 @@ impl QueueView<'_> {
             || self.headroom(group, "gpus").is_some()
     }
 
-    fn used_within(&self, key: &LimitKey) -> u64 {
+    pub(super) fn used_within(&self, key: &LimitKey) -> u64 {
         let own = self.queue.consumption.0.get(&key.scope);
         let name = match &key.counted {
-            Counted::Resource(name) => name,
+            Counted::Resource(name) => name.as_str(),
+            Counted::UnslicedGpus => "gpus",
             Counted::RunningJobs => return own.map_or(0, |own| own.jobs.len() as u64 * ONE_JOB),
             Counted::Elements => return own.map_or(0, |own| own.elements.len() as u64 * ONE_JOB),
         };
@@ -297,6 +311,7 @@ impl QueueView<'_> {
             for (counted, max) in self.maxima(scope) {
                 let needed = match &counted {
                     Counted::Resource(name) => group.need(name),
+                    Counted::UnslicedGpus => group.need("gpus"),
                     Counted::RunningJobs => ONE_JOB * u64::from(group.starts_job),
                     Counted::Elements => ONE_JOB,
                 };
@@ -323,43 +338,6 @@ impl QueueView<'_> {
         let starts =
             limits.iter().filter(|limit| !limit.is_headroom()).map(|limit| limit.available() / limit.needed);
         starts.min().and_then(|starts| starts.try_into().ok()).unwrap_or(u32::MAX)
-    }
-
-    pub(super) fn guarantees_of<'a>(&'a self, name: &'a str) -> impl Iterator<Item = GuaranteeUse<'a>> {
-        let of_top_roles = self.queue.roles.guarantees.iter().filter(|(role, _)| role.parent().is_none());
-        of_top_roles.filter_map(move |(role, amounts)| {
-            let amount = amounts.get(name)?.millis();
-            let key =
-                LimitKey { scope: LimitScope::Role(role.clone()), counted: Counted::Resource(name.into()) };
-            Some(GuaranteeUse { role, amount, used: self.used_within(&key) })
-        })
-    }
-
-    /// Reports whether the unused guarantee of a group's role covers the next start in any resource.
-    pub(super) fn is_guaranteed(&self, group: &GroupKey) -> bool {
-        group.shape.size.iter().any(|resource| {
-            self.guarantees_of(&resource.name).any(|guarantee| {
-                group.standing.role.is_in(guarantee.role)
-                    && guarantee.amount.saturating_sub(guarantee.used) >= group.need(&resource.name)
-            })
-        })
-    }
-
-    /// Returns the limit that the unused guarantees of other roles set for a resource, if there are any.
-    fn headroom(&self, group: &GroupKey, name: &str) -> Option<Allowance> {
-        let mut of_others = 0_u64;
-        let mut assured = 0;
-        for guarantee in self.guarantees_of(name) {
-            let unused = guarantee.amount.saturating_sub(guarantee.used);
-            if group.standing.role.is_in(guarantee.role) {
-                assured = unused;
-            } else {
-                of_others = of_others.saturating_add(unused);
-            }
-        }
-        let free = self.fleet.free_load().named(name).filter(|_| of_others > 0)?;
-        let key = LimitKey { scope: LimitScope::Headroom, counted: Counted::Resource(name.into()) };
-        Some(Allowance { key, max: free, used: of_others, assured, needed: group.need(name) })
     }
 
     /// Reports whether the master accepts a role. The roles of teams need not be listed.

@@ -8,12 +8,13 @@ use protocol::Role;
 use protocol::planning::RolePolicy;
 
 use super::forecast::Forecasts;
+use super::guarantees::highest_yielding_priority;
 use super::handles::QueueEditor;
 use crate::fleet::{BookingKey, Standing};
 
 /// The work that a new policy for roles leaves to the owner of the queue.
 pub(crate) enum RoleChange {
-    /// The master has other flags, so all tasks must be booked again.
+    /// The master has other flags, or other scavengers give way, so all tasks must be booked again.
     All,
     /// These jobs need new bookings and a review.
     Jobs(BTreeSet<JobId>),
@@ -49,6 +50,7 @@ impl QueueEditor<'_> {
             &queue.roles;
         if old.listed != *listed
             || old.priorities != *priorities
+            || highest_yielding_priority(&old) != highest_yielding_priority(&queue.roles)
             || old.preemptible != *preemptible
             || old.preemption_notice != *preemption_notice
         {

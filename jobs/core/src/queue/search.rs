@@ -1,4 +1,5 @@
-//! The choice of agents for tasks that start now. Batch tasks are packed, and the instances of services are spread.
+//! The choice of agents for tasks that start now. Batch tasks and all tasks with GPUs are packed. The other instances of
+//! services are spread.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -12,7 +13,7 @@ use super::bookings::Tenure;
 use super::handles::QueueView;
 use super::waiting::Demand;
 use crate::fleet::{Fleet, Host, HostOrder, NEVER, UNKNOWN};
-use crate::limits::{COMPARED_AGENTS, MAX_SORTED_AGENTS, SHORTLIST_STARTS};
+use crate::limits::{COMPARED_AGENTS, MAX_PACKING_DELAY, MAX_SORTED_AGENTS, SHORTLIST_STARTS};
 use crate::placement::{Placement, Placer};
 use crate::store::{VolumeKey, each_position};
 
@@ -29,6 +30,8 @@ pub(super) struct HostSearch<'a> {
     preferred: &'a [Written<Constraint>],
     /// The only agents to consider.
     among: Option<&'a [AgentId]>,
+    /// Whether a task without GPUs must leave CPUs and memory for the free GPUs of an agent.
+    pub(super) leaves_gpu_reserve: bool,
 }
 
 /// The first agents that were open to a job. Its next starts in the same pass need not skip the unsuitable agents again.
@@ -43,7 +46,7 @@ impl Shortlist {
     /// Places the next task of a job, and renews the list if the search was long.
     pub(super) fn place(&mut self, search: HostSearch<'_>) -> Option<Vec<Placement>> {
         if self.starts > 0
-            && let Some(placements) = (HostSearch { among: Some(&self.agents), ..search }).place()
+            && let Some(placements) = search.among(&self.agents).place()
         {
             self.starts -= 1;
             return Some(placements);
@@ -81,10 +84,18 @@ struct Drawbacks {
     /// Whether a maintenance would interrupt a task without a time limit.
     has_maintenance: bool,
     wastes_gpus: bool,
-    /// Number of instances of the same service.
+    /// Whether the task would take CPUs or memory from the reserve for free GPUs.
+    takes_gpu_reserve: bool,
+    /// Number of instances of the same service, if that is spread.
     neighbors: usize,
+    /// Whether the agent would have most instances of a service that is packed.
+    is_crowded: bool,
     /// Whether a part of a GPU would need an unused device.
     splits_gpu: bool,
+    /// Whether the task would be the first with GPUs on the agent that never ends.
+    blocks_agent: bool,
+    /// For a task with GPUs that does not give way: the GPUs that are free or used by scavengers, in thousandths.
+    unclaimed_gpus: u64,
 }
 
 impl<'a> HostSearch<'a> {
@@ -97,6 +108,7 @@ impl<'a> HostSearch<'a> {
             not_before: view.now,
             preferred: &[],
             among: None,
+            leaves_gpu_reserve: true,
         }
     }
 
@@ -106,6 +118,14 @@ impl<'a> HostSearch<'a> {
 
     pub(super) fn starting_from(self, not_before: Time) -> Self {
         Self { not_before, ..self }
+    }
+
+    pub(super) fn among(self, agents: &'a [AgentId]) -> Self {
+        Self { among: Some(agents), ..self }
+    }
+
+    pub(super) fn ignoring_gpu_reserve(self) -> Self {
+        Self { leaves_gpu_reserve: false, ..self }
     }
 
     pub(super) fn fleet(self) -> &'a Fleet {
@@ -183,7 +203,9 @@ impl<'a> HostSearch<'a> {
     }
 
     pub(super) fn has_room(self, host: &Host) -> bool {
-        host.free_load.contains(self.demand.shape().load) && self.can_use(host, || host.free.clone())
+        host.free_load.contains(self.demand.shape().load)
+            && self.copies_beside_reserve(host, host.unclaimed) > 0
+            && self.can_use(host, || host.free.clone())
     }
 
     /// Returns the first time from `start` on at which the task does not collide with an agent's maintenance. A task
@@ -221,13 +243,73 @@ impl<'a> HostSearch<'a> {
         self.hosts(order).filter(move |host| self.has_room(host) && self.hindrance(host, 1).is_none())
     }
 
+    /// Reports whether a further instance of a packed service should go to another agent, to survive the loss of this one.
+    pub(super) fn is_crowded(self, host: &Host) -> bool {
+        self.demand.tenure == Tenure::Endless
+            && !self.demand.spreads()
+            && self.placer.crowds(&self.view.sites, host)
+    }
+
+    /// Reports whether the task would be the first with GPUs on an agent that never ends.
+    pub(super) fn blocks_agent(self, host: &Host) -> bool {
+        self.is_gpu_service()
+            && !host.bookings.iter().any(|booking| booking.end == NEVER && booking.claim().load.gpus > 0)
+    }
+
+    fn is_gpu_service(self) -> bool {
+        self.demand.tenure == Tenure::Endless
+            && self.demand.shape().load.gpus > 0
+            && !self.demand.standing().gives_way
+    }
+
+    /// Returns the agents on which an instance with GPUs can join other services soon, if scavengers make room for it.
+    /// It must prefer these to a free agent, which it would block for ever for the jobs that need all GPUs.
+    pub(super) fn agents_of_gpu_services(self) -> Vec<AgentId> {
+        if !self.is_gpu_service() || !self.demand.version().spec.placement.prefer.is_empty() {
+            return Vec::new();
+        }
+        let avoided = self.view.sites.avoided_agents(self.demand.name(), self.position);
+        let is_suitable = |host: &&Host| {
+            let drawbacks = self.drawbacks(host, &avoided);
+            host.unclaimed.load.contains(self.demand.shape().load)
+                && Drawbacks { splits_gpu: false, unclaimed_gpus: 0, ..drawbacks } == Drawbacks::default()
+                && self.is_open_to_services(host)
+                && self.room_at(host) <= self.view.now + MAX_PACKING_DELAY
+        };
+        let suitable = self.hosts(HostOrder::Size).filter(is_suitable);
+        suitable.take(COMPARED_AGENTS).map(|host| host.id.clone()).collect()
+    }
+
+    /// Reports whether an agent is free of hindrances, or is reserved by a service that starts there soon after this instance
+    /// began to wait.
+    fn is_open_to_services(self, host: &Host) -> bool {
+        let plan = &self.view.queue.plan;
+        match plan.on(&host.id) {
+            Some(reservation) => {
+                reservation.is_preempting
+                    && reservation.group.standing.tier.class == protocol::JobClass::Service
+                    && reservation.start <= self.demand.since + MAX_PACKING_DELAY
+            }
+            None => plan.is_unreserved(&host.id) && self.hindrance(host, 1).is_none(),
+        }
+    }
+
     fn drawbacks(self, host: &Host, avoided: &[AgentId]) -> Drawbacks {
         let is_ahead = |window: protocol::Unavailability| window.start.0 > self.view.now.as_nanos();
+        let claims_gpus = self.demand.shape().load.gpus > 0 && !self.demand.standing().gives_way;
         Drawbacks {
+            is_crowded: self.is_crowded(host),
+            blocks_agent: self.blocks_agent(host),
+            unclaimed_gpus: if claims_gpus {
+                host.unclaimed.load.gpus.saturating_sub(self.demand.shape().load.gpus)
+            } else {
+                0
+            },
             has_failed_there: avoided.contains(&host.id),
             has_maintenance: self.demand.tenure >= Tenure::Unknown
                 && host.capacity.unavailability.is_some_and(is_ahead),
             wastes_gpus: self.demand.shape().load.gpus == 0 && host.total_load.gpus > 0,
+            takes_gpu_reserve: self.takes_reserve(host),
             splits_gpu: self.splits_gpu(host),
             neighbors: if self.demand.spreads() { self.placer.tasks_on(&self.view.sites, host) } else { 0 },
         }

@@ -21,7 +21,7 @@ const LN_2: u128 = 195_103_586_505_167;
 /// Maximum length of a person's name within a key of the store, in bytes.
 const MAX_PERSON_BYTES: usize = 200;
 
-/// The way in which use is counted.
+/// The way in which use is counted, and in which agents with GPUs are divided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShareSettings {
     /// Time after which past use counts half.
@@ -30,6 +30,8 @@ pub struct ShareSettings {
     pub gpu_cost: Scalar,
     /// Number of CPUs for which one gigabyte of memory counts.
     pub gigabyte_cost: Scalar,
+    /// The part of an agent's CPUs and memory that tasks without GPUs leave if all GPUs are free, in percent.
+    pub gpu_reserve_percent: u8,
 }
 
 impl Default for ShareSettings {
@@ -38,6 +40,7 @@ impl Default for ShareSettings {
             half_life: Duration::from_secs(7 * 86_400),
             gpu_cost: Scalar::from_units(16),
             gigabyte_cost: Scalar::from_millis(250),
+            gpu_reserve_percent: crate::limits::DIVIDED_PERCENT,
         }
     }
 }

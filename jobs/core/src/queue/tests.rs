@@ -9,7 +9,7 @@ use libactor::Time;
 
 use super::{BookingTerms, JobQueue, PassHost, QueueEditor, QueueInputs, QueueView, run_pass};
 use crate::answers::Wait;
-use crate::fleet::{Fleet, Standing, UNKNOWN};
+use crate::fleet::{Fleet, UNKNOWN};
 use crate::framework::Subscription;
 use crate::limits::{FORECAST_AGENTS, FORECAST_JOBS, LISTED_FORECAST_JOBS};
 use crate::placement::Placement;
@@ -31,7 +31,7 @@ impl PassHost for QueueEditor<'_> {
         self.queue.editor(self.fleet, self.tables, self.inputs)
     }
 
-    fn start_tasks(&mut self, version: &JobVersion, placements: Vec<Placement>) -> u64 {
+    fn start_tasks(&mut self, version: &JobVersion, placements: Vec<Placement>, _: bool) -> u64 {
         for Placement { position, agent_id, .. } in placements {
             let key = TaskKey { job: version.spec.name.clone(), serial: position.into() };
             let mut task = Attempt::new(key.to_string().into(), "framework".into(), agent_id, version);
@@ -42,7 +42,7 @@ impl PassHost for QueueEditor<'_> {
         0
     }
 
-    fn preempt_task(&mut self, victim: &TaskKey, _: &Standing) {
+    fn preempt_task(&mut self, victim: &TaskKey, _: super::Preemptor<'_>) {
         let stop = StopRequest { cause: StopCause::Preemption, kill_at: self.inputs.now };
         self.tables.tasks.edit(victim).stop = Some(stop);
         self.book_with(victim, BookingTerms { is_lost: false, is_protected: false });

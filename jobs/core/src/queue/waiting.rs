@@ -13,6 +13,7 @@ use protocol::{AgentId, JobClass, Owner, QosName, Resources, Role, TeamName};
 use super::JobQueue;
 use super::bookings::Tenure;
 use super::equivalence_classes::EquivalenceKey;
+use super::guarantees::{RolePriorities, highest_yielding_priority};
 use super::handles::{QueueEditor, QueueView};
 use super::search::HostSearch;
 use crate::fleet::{LimitScope, Load, ShareAccount, Standing, Tier};
@@ -77,7 +78,7 @@ impl Shape {
             is_whole_agent: spec.placement.queue.exclusive,
             shunned: Vec::new(),
             protocol: version.required_protocol(),
-            needs_meseta_agent: spec.needs_meseta_agent(),
+            needs_meseta_agent: version.needs_meseta_agent(),
             network_team: spec.task.joins_cluster_network().then(|| spec.name.team()),
             job: is_unique.then(|| spec.name.clone()),
         }
@@ -155,9 +156,17 @@ pub(super) struct Demand {
 }
 
 impl Demand {
-    /// Reports whether the tasks should use many agents, so that the loss of one ends few of them.
+    /// Reports whether the tasks should use many agents, so that the loss of one ends few of them. Tasks with GPUs are
+    /// packed instead, because each one blocks its agent for the jobs that need all GPUs.
     pub(super) fn spreads(&self) -> bool {
-        self.version().spec.service().is_some()
+        self.shape().load.gpus == 0
+            && self.version().spec.service().is_some()
+            && !self.version().counts_workers()
+    }
+
+    /// Reports whether the tasks are instances in the class of services, which precedes all batch work of their role.
+    pub(super) fn is_of_service(&self) -> bool {
+        self.standing().tier.class == JobClass::Service && !self.version().is_finite()
     }
 
     pub(super) fn name(&self) -> &JobId {
@@ -284,10 +293,7 @@ impl QueueView<'_> {
         let role = version.spec.role();
         let owner = version.owner();
         let path: Vec<Role> = role.with_ancestors().collect();
-        let top_levels = if TeamName::of_personal_role(role.as_str()).is_some() { 2 } else { 1 };
-        let (inner, top) = path.split_at(path.len().saturating_sub(top_levels));
-        let priority =
-            |roles: &[Role]| roles.iter().find_map(|role| policy.priorities.get(role)).map_or(0, |one| *one);
+        let priorities = RolePriorities::of(&role, policy);
         let mut scopes = vec![LimitScope::Team(version.spec.charged_team())];
         scopes.extend(owner.submitter.clone().map(LimitScope::User));
         if let Some(team) = version.spec.placement.queue.account.clone() {
@@ -302,15 +308,16 @@ impl QueueView<'_> {
         scopes.extend(path.iter().filter(has_quota).cloned().map(LimitScope::Role));
         let standing = Standing {
             tier: Tier {
-                role_priority: priority(top),
+                role_priority: priorities.top,
                 class,
                 qos_priority: settings.map_or(0, |qos| qos.priority),
             },
-            inner_priority: priority(inner),
+            inner_priority: priorities.inner,
             account: ShareAccount::of(version, policy),
             has_preemptible_role: policy.preemption_notice.is_some()
                 && path.iter().any(|role| policy.preemptible.contains(role)),
             guarantor: path.iter().find(|role| policy.guarantees.contains_key(*role)).cloned(),
+            gives_way: class == JobClass::Scavenger && priorities.top <= highest_yielding_priority(policy),
             role,
             owner,
             scopes,
@@ -368,12 +375,16 @@ impl QueueEditor<'_> {
         group.tasks += demand.wanted.count;
         queue.needs_pass |= group.is_tried(&demand.rank) || queue.plan.is_preempting(&demand.group);
         queue.has_stale_forecast = true;
+        if demand.is_of_service() {
+            queue.waiting_services.insert(demand.name().clone());
+        }
         queue.demands.insert(demand.name().clone(), demand);
     }
 
     pub(super) fn remove_demand(&mut self, name: &JobId) -> Option<Demand> {
         let queue = &mut self.queue;
         let demand = queue.demands.remove(name)?;
+        queue.waiting_services.remove(name);
         let group = queue.groups.get_mut(&demand.group).expect("each demand must be in a group");
         queue.needs_pass |= group.is_tried(&demand.rank);
         queue.has_stale_forecast = true;

@@ -156,6 +156,9 @@ impl JobView<'_> {
     }
 
     pub(crate) fn explain_backoff(&self) -> Option<Wait> {
+        if self.version.counts_workers() && self.missing_workers() == 0 {
+            return None;
+        }
         let seconds = self.next_retry()?.since(self.now).as_secs() + 1;
         let task = self.tables.last_failure(self.name)?;
         let symptom = self.sites.faults.outage_symptom(self.name);
@@ -196,7 +199,9 @@ impl JobView<'_> {
 
     /// Explains a slow start of a batch task, with the step that hangs on its host.
     pub(crate) fn explain_slow_start(&self) -> Option<Wait> {
-        self.spec.batch()?;
+        if self.spec.batch().is_none() && !self.version.counts_workers() {
+            return None;
+        }
         let starting = self.tables.tasks_with(self.name, TaskCondition::Starting);
         let task = starting.take(MAX_INSPECTED_STARTS).find(|task| self.starts_slowly(task))?;
         let since = format_briefly(task.launched_at);

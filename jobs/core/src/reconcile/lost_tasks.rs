@@ -44,7 +44,7 @@ impl JobView<'_> {
     /// Returns the number of tasks that may be running on hosts that do not respond, and are not reported as running.
     pub(crate) fn count_unreachable(&self) -> usize {
         let unreachable = self.exceptional_attempts().filter(|task| task.state == TaskState::Unreachable);
-        // The start of a batch task is not stored, so a new leader learns of it only from the agent.
+        // The start of a batch task is rarely stored, so a new leader learns of it only from the agent.
         let unknown = self.endangered_attempts().filter(|task| {
             !task.confirmed
                 && !matches!(task.state, TaskState::Running | TaskState::Unreachable)

@@ -13,7 +13,7 @@
 //! | `every_agent` | `plan_roster` | the agents that a service on every agent must cover |
 //! | `dependencies`, `before_update` | `plan_release` | whether the current version may start |
 //! | `rollout` | `plan_rollout` | the progress of an update, and the end of a service |
-//! | `service`, `every_agent` | `plan_service` | the instances to stop and to start |
+//! | `service`, `every_agent`, `drains`, `workers` | `plan_service` | the instances to stop and to start |
 //! | `batch` | `plan_batch` | the elements to start or to cancel, and the result |
 //! | `scheduled` | `plan_schedule` | the runs to start, to queue or to skip |
 //!
@@ -25,6 +25,7 @@
 mod batch;
 mod before_update;
 mod dependencies;
+mod drains;
 mod every_agent;
 mod explain;
 mod idleness;
@@ -41,6 +42,7 @@ mod service;
 #[cfg(test)]
 mod tests;
 mod timing;
+mod workers;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -49,6 +51,7 @@ use api::job_file::{JobId, JobSpec};
 use libactor::Time;
 
 pub(super) use dependencies::{has_conditions, problem_with_tasks, same_indices};
+pub(super) use drains::{is_movable, is_stopped_for_drain};
 pub(super) use memory::{LostTask, ReviewMemory};
 pub(super) use pacing::ReviewPacing;
 pub(super) use plan::{Plan, PlanStep, RolloutFailure};

@@ -4,8 +4,8 @@
 //! during a pause share the next review. The queue never decides on outdated demands: a pass either waits for the postponed
 //! reviews that concern it, or ends their pauses.
 //!
-//! A new leader reviews its waiting and ended batch jobs in portions, between which it serves requests. No pass runs
-//! before the last waiting job, so no job starts ahead of one that is not in the queue yet.
+//! A new leader reviews its waiting and ended batch jobs in portions, between which it serves requests. Before the
+//! last waiting job, a pass starts only services, so no other job starts ahead of one that is not in the queue yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +13,7 @@ use api::job_file::JobId;
 use libactor::Time;
 
 use crate::limits::{FIRST_REVIEWS_PER_TURN, FREE_REVIEW_VISITS, MAX_REVIEW_PAUSE, REVIEW_PAUSE_PER_VISIT};
+use crate::store::Tables;
 
 /// The reviews that are needed, but take place later.
 #[derive(Debug, Default)]
@@ -25,7 +26,9 @@ pub(crate) struct ReviewPacing {
     pass_waits_until: Time,
     /// The unfinished jobs that wait for their portion.
     deferred_waiting: BTreeSet<JobId>,
-    /// The ended jobs that do so. They have no demands, and are last.
+    /// The part of those that has had tasks. They join the first portion, because a service may wait for their results.
+    deferred_launched: BTreeSet<JobId>,
+    /// The ended jobs that wait for their portion. They have no demands, and are last.
     deferred_ended: BTreeSet<JobId>,
 }
 
@@ -35,18 +38,34 @@ impl ReviewPacing {
         deferred.insert(name);
     }
 
-    pub(crate) fn has_deferred(&self) -> bool {
-        self.is_queue_incomplete() || !self.deferred_ended.is_empty()
+    /// Defers the review of a job if it could depend on an encoded job. Returns whether it has done so.
+    pub(crate) fn defer_while_decoding(&mut self, tables: &Tables, name: &JobId) -> bool {
+        if tables.have_all_jobs() || tables.is_running_work(name) {
+            return false;
+        }
+        let Some(job) = tables.jobs.get(name) else { return false };
+        self.end_pause(name);
+        self.defer(name.clone(), job.ended_at.is_some());
+        if job.launched > 0 && job.ended_at.is_none() {
+            self.deferred_launched.insert(name.clone());
+        }
+        true
     }
 
-    pub(crate) fn is_queue_incomplete(&self) -> bool {
-        !self.deferred_waiting.is_empty()
+    pub(crate) fn has_deferred(&self) -> bool {
+        !self.deferred_waiting.is_empty() || !self.deferred_ended.is_empty()
+    }
+
+    /// Reports whether a waiting job may be missing from the queue.
+    pub(crate) fn is_queue_incomplete(&self, tables: &Tables) -> bool {
+        !self.deferred_waiting.is_empty() || !tables.have_all_jobs()
     }
 
     /// Removes and returns the next portion of the deferred jobs.
     pub(crate) fn take_portion(&mut self) -> Vec<JobId> {
+        let launched = std::mem::take(&mut self.deferred_launched);
         let next = || self.deferred_waiting.pop_first().or_else(|| self.deferred_ended.pop_first());
-        std::iter::from_fn(next).take(FIRST_REVIEWS_PER_TURN).collect()
+        std::iter::from_fn(next).take(FIRST_REVIEWS_PER_TURN).chain(launched).collect()
     }
 
     /// Postpones the review of a job that has a pause, and returns the end of that pause.

@@ -117,6 +117,8 @@ impl JobView<'_> {
         let roster = self.roster.map(Roster::posts);
         let last_post = roster.and_then(|roster| roster.keys().next_back());
         let size = last_post.map_or_else(|| self.size(), |last| last + 1);
+        // A worker can have a position beyond the size.
+        let size = if self.version.counts_workers() { size.max(MAX_RETRYING as u32) } else { size };
         let own = self.record.retries.range(instance_key(template, 0)..instance_key(template + 1, 0));
         own.filter(|(_, retry)| is_wanted(retry))
             .flat_map(|(key, _)| (*key as u32..size).step_by(MAX_RETRYING))
@@ -153,7 +155,12 @@ impl JobView<'_> {
 
     /// Reports whether an instance of a service's current version keeps failing.
     pub(crate) fn is_failing(&self) -> bool {
-        !self.positions_where(self.version.template, |retry| retry.is_failing).is_empty()
+        let failing = self.positions_where(self.version.template, |retry| retry.is_failing);
+        let Some(lowest) = failing.first() else { return false };
+        // The position of a worker may stay vacant.
+        !self.version.counts_workers()
+            || !self.failing_attempts().is_empty()
+            || (*lowest < self.size() && self.missing_workers() > 0)
     }
 
     /// Returns the keys of the failing instances that have now been ready for long enough.
@@ -184,7 +191,7 @@ impl JobView<'_> {
 
     /// Returns the agents of a service's instances that wait for the end of their backoff, by position.
     pub(crate) fn kept_places(&self) -> BTreeMap<u32, AgentId> {
-        if self.spec.kind() != JobKind::Service {
+        if self.spec.kind() != JobKind::Service || self.version.counts_workers() {
             return BTreeMap::new();
         }
         let place =

@@ -40,6 +40,11 @@ fn keys<'a>(tasks: impl IntoIterator<Item = &'a Keyed<'a>>) -> Vec<TaskKey> {
     tasks.into_iter().map(|(key, _)| (*key).clone()).collect()
 }
 
+/// Reports whether an instance is known not to be ready. An unreachable one may still serve.
+pub(super) fn is_useless(task: &Attempt) -> bool {
+    task.ready_since.is_none() && task.confirmed && task.unreachable_since.is_none()
+}
+
 fn stops(tasks: Vec<TaskKey>, cause: StopCause) -> Vec<PlanStep> {
     tasks.into_iter().map(|key| PlanStep::Stop(key, cause)).collect()
 }
@@ -76,8 +81,14 @@ impl JobView<'_> {
     pub(crate) fn plan_service(&self, service: &ServiceSpec) -> Plan {
         let mut plan = match self.roster {
             Some(roster) => self.plan_posts(roster),
+            None if self.version.counts_workers() => self.plan_workers(),
             None => self.plan_steady(&service.update).unwrap_or_else(|| self.plan_instances(&service.update)),
         };
+        // An instance that this plan stops still seems available.
+        if !plan.steps.iter().any(|step| matches!(step, PlanStep::Stop(..))) {
+            let min_ready = Bounds::of(self.spec, &service.update, self.size() as usize).min_ready;
+            plan.steps.extend(self.plan_drain_stops(min_ready));
+        }
         plan.steps.extend(self.recovered_instances().into_iter().map(PlanStep::EndFailures));
         plan
     }
@@ -106,6 +117,9 @@ impl JobView<'_> {
     /// Checks that the plan for a steady service is the one that a visit of all instances gives.
     pub(crate) fn check_steady_plan(&self) {
         let Some(service) = self.spec.service().filter(|_| self.roster.is_none()) else { return };
+        if self.version.counts_workers() {
+            return;
+        }
         let Some(steady) = self.plan_steady(&service.update) else { return };
         let whole = self.plan_instances(&service.update);
         let starts = |plan: Plan| plan.wanted.map(|wanted| (wanted.count, wanted.positions));
@@ -251,7 +265,7 @@ impl JobView<'_> {
 
     /// Reports whether a task is known to serve. Nothing is known while its agent is away, or after a
     /// failover.
-    fn is_available(&self, task: &Attempt) -> bool {
+    pub(super) fn is_available(&self, task: &Attempt) -> bool {
         task.is_serving() && task.confirmed && self.sites.fleet.is_connected(&task.agent_id)
     }
 
@@ -261,15 +275,6 @@ impl JobView<'_> {
             && task.ready_since.is_some_and(|since| {
                 spec.service().is_some_and(|service| since + service.update.min_healthy_time.0 <= self.now)
             })
-    }
-
-    /// Reports whether an instance waits on a draining agent for its replacement. An exclusive one cannot have any
-    /// while it runs, so its agent kills it.
-    pub fn must_move(&self, task: &Attempt) -> bool {
-        self.sites.fleet.agent(&task.agent_id).is_some_and(|agent| agent.draining)
-            && !self.spec.is_exclusive()
-            && !self.spec.task.is_bound()
-            && !self.spec.is_on_every_agent()
     }
 
     /// Reports whether an instance needs no replacement of the same version.
@@ -301,9 +306,7 @@ impl JobView<'_> {
         let mut spare = Vec::new();
         for (key, task) in candidates {
             let remaining = *available - usize::from(self.is_available(task));
-            // An unreachable task may still serve, so only one that is known not to be ready is free to go.
-            let is_useless = task.ready_since.is_none() && task.confirmed && task.unreachable_since.is_none();
-            if remaining >= needed || is_useless {
+            if remaining >= needed || is_useless(task) {
                 *available = remaining;
                 spare.push((*key).clone());
             }
@@ -355,7 +358,7 @@ impl JobView<'_> {
         }
     }
 
-    /// Orders tasks: misplaced ones, those that do not serve, those of the largest group, the
+    /// Orders tasks: misplaced ones, those that do not serve, duplicates of a position, those of the largest group, the
     /// highest positions.
     fn sort_for_stopping(&self, tasks: &mut [Keyed<'_>]) {
         let spec = self.spec;
@@ -364,7 +367,15 @@ impl JobView<'_> {
         tasks.sort_by_key(|(_, task)| (!task.is_serving(), task.position));
         let mut sizes = BTreeMap::new();
         let mut ranks = BTreeMap::new();
+        let mut held = BTreeSet::new();
+        let mut duplicates = BTreeSet::new();
         for (key, task) in tasks.iter() {
+            // A recovery or a cancelled drain can leave an instance beside its replacement.
+            if !held.insert((task.template, task.position)) {
+                duplicates.insert(*key);
+                ranks.insert(*key, 0);
+                continue;
+            }
             let group =
                 spread.and_then(|constraint| constraint.value(&self.sites.fleet.agent(&task.agent_id)?.info));
             let size = sizes.entry(group).or_insert(0_usize);
@@ -377,6 +388,7 @@ impl JobView<'_> {
                 misplaced.contains(*key),
                 !task.is_serving(),
                 !self.is_available(task),
+                duplicates.contains(*key),
                 ranks[key],
                 task.position,
             ))
@@ -384,6 +396,10 @@ impl JobView<'_> {
     }
 
     pub(super) fn progress_of_instances(&self) -> RolloutProgress {
+        if self.version.counts_workers() {
+            // Some workers may never find room, so a version waits for none of them.
+            return RolloutProgress { settled: 0, goal: 0, is_complete: true };
+        }
         let settled = self.census().settled;
         let size = self.size() as usize;
         let tasks = self.attempts().count();

@@ -6,8 +6,9 @@ use libactor::Time;
 
 use super::JobView;
 use super::dependencies::begin_of;
+use super::drains::is_stopped_for_drain;
 use super::plan::{Plan, PlanStep};
-use crate::limits::{DIGEST_WAIT, RETRY_CHECK_INTERVAL, ROOM_DELAY, SHORT_RUN};
+use crate::limits::{DIGEST_WAIT, DRAIN_CHECK_INTERVAL, RETRY_CHECK_INTERVAL, ROOM_DELAY, SHORT_RUN};
 use crate::store::{Attempt, JobResult, JobVersion, Outcome, StopCause, Wanted};
 
 /// Time that load balancers get by default to remove a task.
@@ -77,6 +78,10 @@ impl JobView<'_> {
         // An update whose new instance finds no room checks again and again whether an old one should make way.
         let blocked_since = self.waiting_since.filter(|_| is_replacing && self.has_attempts());
         let room_check = blocked_since.map(|since| (since + ROOM_DELAY).max(self.now + ROOM_DELAY / 5));
+        // The end of another service's move causes no review of this one.
+        let holds_drain = is_stopped_for_drain(self.version)
+            && self.endangered_attempts().any(|task| self.awaits_drain_stop(task));
+        let drain_check = holds_drain.then(|| self.now + DRAIN_CHECK_INTERVAL);
         let begin = begin_of(self.spec).filter(|_| job.is_active());
         let retry_check = self.shuns_agents.then(|| self.now + RETRY_CHECK_INTERVAL);
         let of_job = [
@@ -87,6 +92,7 @@ impl JobView<'_> {
             job.lease_ends_at,
             update_deadline,
             room_check,
+            drain_check,
             begin,
             self.start_deadline(),
         ];
@@ -102,6 +108,7 @@ impl JobView<'_> {
         match &service.shutdown_delay {
             Some(delay) if cause == StopCause::Preemption => delay.0.min(SHUTDOWN_DELAY),
             Some(delay) => delay.0,
+            None if self.version.counts_workers() => Duration::ZERO,
             None if !task.ports.is_empty() || self.spec.task.joins_cluster_network() => SHUTDOWN_DELAY,
             None => Duration::ZERO,
         }

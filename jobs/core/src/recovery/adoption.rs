@@ -110,8 +110,8 @@ impl RecoveryView<'_> {
         attempt.token_hash =
             self.tables.verify_token(version, &attempt, task.origin.grants.token).map(Box::new);
         let has_lost_token = task.origin.grants.token.is_some() && attempt.token_hash.is_none();
-        if has_lost_token && version.spec.ingress().is_some() {
-            // This copy cannot read its routes, so it is replaced as in an update.
+        if has_lost_token && (version.spec.ingress().is_some() || version.spec.task.serves_actors()) {
+            // This task cannot read its routes or its state, so it is replaced as in an update.
             attempt.template = UNKNOWN_TEMPLATE;
             attempt.fingerprint = None;
         }

@@ -38,6 +38,8 @@ pub(crate) struct RecoveryMemory {
     pub(super) dropped_until: Option<UnixTime>,
     /// The highest job number that any agent has reported.
     last_number: u64,
+    /// The kills of recorded tasks that wait for the confirmation.
+    deferred_kills: BTreeMap<TaskId, TaskStatus>,
     pub(super) agents: BTreeMap<AgentId, AgentEvidence>,
     by_job: BTreeMap<JobId, BTreeMap<AgentId, Mentions>>,
 }
@@ -213,6 +215,15 @@ impl RecoveryMemory {
         if let Some(end) = agent.listed.get_mut(&status.task_id) {
             *end = Some(status.clone());
         }
+    }
+
+    /// Retains a kill, in case the confirmation precedes the inventory that lists it.
+    pub(crate) fn defer_kill(&mut self, status: &TaskStatus) {
+        self.deferred_kills.insert(status.task_id.clone(), status.clone());
+    }
+
+    pub(crate) fn take_deferred_kills(&mut self) -> Vec<TaskStatus> {
+        std::mem::take(&mut self.deferred_kills).into_values().collect()
     }
 
     pub(crate) fn last_number(&self) -> u64 {

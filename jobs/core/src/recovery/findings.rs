@@ -188,7 +188,8 @@ impl RecoveryView<'_> {
     }
 
     fn fate_of_service(&self, name: &JobId, findings: &JobFindings) -> JobFate {
-        if self.has_flag(name, |own| own.is_submitted) {
+        // Kills and high positions are normal among workers, and their client sets the size again.
+        if self.has_flag(name, |own| own.is_submitted) || self.tables.current(name).counts_workers() {
             return JobFate::Continues;
         }
         let spec = &self.tables.current(name).spec;

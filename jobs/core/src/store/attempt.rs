@@ -285,6 +285,11 @@ impl Attempt {
     pub fn has_failed(&self) -> bool {
         self.end.is_some_and(AttemptEnd::is_failure)
     }
+
+    /// As [`Self::has_failed`], but without the ends that a pool expects.
+    pub(crate) fn has_failed_in(&self, version: &JobVersion) -> bool {
+        self.end.is_some_and(|end| end.is_failure() && !version.expects_end(end))
+    }
 }
 
 /// The facts about an element that one of its active tasks carries.

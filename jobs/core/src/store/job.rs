@@ -13,10 +13,18 @@ use protocol::version::HintSince;
 use protocol::{AgentId, Owner, Ranges, TaskId, TeamName};
 use serde::{Deserialize, Serialize};
 
-use super::causes::StopCause;
+use super::causes::{AttemptEnd, ClusterFault, EndCause, StopCause, TaskEnd};
 
 /// The first protocol version whose agents apply the group that a submitter has chosen.
 const PRIMARY_GROUP_PROTOCOL: u32 = 13;
+/// The first protocol version whose masters count workers and limit the time of pools, and whose agents run workers.
+const WORKER_POOL_PROTOCOL: u32 = 17;
+
+/// Returns the protocol version that a job needs because it is a pool. Its job file has no newer field.
+pub(crate) fn protocol_of_pool(spec: &JobSpec) -> u32 {
+    let has_time_limit = spec.service().is_some() && spec.time_limit().is_some();
+    if spec.task.has_worker_port() || has_time_limit { WORKER_POOL_PROTOCOL } else { 0 }
+}
 
 /// The API through which a job was submitted, with the JSON that it shows for the job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,7 +114,8 @@ impl JobVersion {
     /// Returns the oldest protocol version of an agent that runs the tasks of this version correctly.
     pub(crate) fn required_protocol(&self) -> u32 {
         let has_group = self.environment.as_ref().is_some_and(|environment| environment.group.is_some());
-        self.spec.required_protocol().max(if has_group { PRIMARY_GROUP_PROTOCOL } else { 0 })
+        let for_group = if has_group { PRIMARY_GROUP_PROTOCOL } else { 0 };
+        self.spec.required_protocol().max(for_group).max(protocol_of_pool(&self.spec))
     }
 
     /// Returns the secrets and the services that the job's files name. Parses their templates only once.
@@ -115,9 +124,30 @@ impl JobVersion {
     }
 
     /// Reports whether the job is a service with a lease. Its client addresses the instances by their numbers, and the queue
-    /// treats them as batch tasks without a time limit.
+    /// treats them as batch tasks.
     pub(crate) fn is_pool(&self) -> bool {
         self.lease.is_some() && self.spec.service().is_some()
+    }
+
+    /// Reports whether the job is a pool of workers: a service, or a gang.
+    pub(crate) fn runs_workers(&self) -> bool {
+        self.lease.is_some() && self.spec.task.has_worker_port()
+    }
+
+    /// Reports whether the job is a service that runs workers. Its size is a count, and no range of positions.
+    pub(crate) fn counts_workers(&self) -> bool {
+        self.is_pool() && self.runs_workers()
+    }
+
+    /// Reports whether an end is part of the normal life of a pool, so that it is no failure and causes no delay.
+    pub(crate) fn expects_end(&self, end: AttemptEnd) -> bool {
+        (end.cause == EndCause::Task(TaskEnd::TimeLimit) && self.is_pool())
+            || (end.cause == EndCause::Cluster(ClusterFault::Drain) && self.counts_workers())
+    }
+
+    /// Reports whether the tasks would not work on an agent of Apache Mesos, which has no program for workers.
+    pub(crate) fn needs_meseta_agent(&self) -> bool {
+        self.spec.needs_meseta_agent() || self.runs_workers()
     }
 
     /// Reports whether the job is work that ends: a batch job or a pool.

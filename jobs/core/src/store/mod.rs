@@ -16,12 +16,14 @@
 //! | `gate`, `revisions` | the pending write, and the counter of changes for clients |
 //! | `unreviewed` | the jobs that need a review because their records have changed |
 //! | `tokens` | the signatures by which the tokens of tasks survive a restore |
+//! | `encoded` | the waiting jobs that a new leader decodes after it has started to serve |
 //! | `loader`, `unreadable` | records that are damaged, or of a newer release |
 
 mod attempt;
 mod causes;
 mod cluster;
 mod digests;
+mod encoded;
 mod environments;
 mod events;
 mod gate;
@@ -56,6 +58,7 @@ pub(super) use cluster::FrameworkRecord;
 pub use cluster::{
     AppGroup, Deployment, EnvironmentKey, NumberCounter, Quarantine, ShareKey, ShareRecord, SubnetLease,
 };
+pub(crate) use encoded::EncodedRecord;
 pub(super) use events::TeamMailbox;
 pub use events::{EventId, LoggedEvent, NoticeKey, ReceiverKey, ReceiverRecord, Shortage};
 pub(super) use gate::WriteGate;
@@ -67,12 +70,11 @@ pub use job::{
 };
 pub(super) use job::{
     InstanceEnd, JobRecovery, LimitDelivery, Outcome, RecordedEvent, RestartCount, Retry, Rollout,
-    SeenInputs, SettledDependency, Tally,
+    SeenInputs, SettledDependency, Tally, protocol_of_pool,
 };
 pub(super) use keys::{JobKey, RecordKey};
 pub use keys::{TaskKey, VersionKey, VolumeKey};
 pub(super) use loader::JobRecordKey;
-pub(crate) use loader::TableLoader;
 pub(super) use positions::{
     Wanted, each_position, elements_at, elements_of, free_positions, max_active, only, positions_of,
     positions_of_tasks, retry_key,

@@ -119,7 +119,8 @@ impl Tables {
             .of(name)
             .rev()
             .map(|(_, task)| task)
-            .find(|task| task.end.is_some_and(|end| end.is_failure() || end.is_failed_launch))
+            .filter(|task| task.end.is_some_and(|end| end.is_failure() || end.is_failed_launch))
+            .find(|task| task.end.is_some_and(|end| !self.current(name).expects_end(end)))
     }
 
     /// Reports whether a batch job has launched a task, or whether an instance of a service runs or has been ready.

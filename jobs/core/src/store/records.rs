@@ -82,6 +82,8 @@ macro_rules! tables {
             pub(crate) step_budget: super::step_budget::StepBudget,
             /// The jobs with records that this release cannot read.
             pub(crate) unreadable: UnreadableJobs,
+            /// The stored jobs that are not in the tables yet.
+            pub(super) encoded: super::encoded::EncodedJobs,
         }
 
         impl Tables {

@@ -416,6 +416,22 @@ impl<K: RecordKey, V: ChargedRecord, I: RecordIndex<K, V>> Table<K, V, I> {
         self.entries.append(&mut restored.into_iter().map(|record| (record.key, record.value)).collect());
     }
 
+    /// Adds the records of another table, whose keys are all new, without writing them.
+    pub(super) fn absorb(&mut self, other: Self) {
+        self.update_index();
+        self.edits += 1;
+        self.total_bytes += other.total_bytes;
+        for (team, added) in other.teams {
+            let own = self.teams.entry(team).or_insert(TeamRecords { sizes: BTreeMap::new(), bytes: 0 });
+            own.bytes += added.bytes;
+            own.sizes.extend(added.sizes);
+        }
+        for (key, value) in other.entries {
+            self.index.get_mut().add(&key, I::facts(&value));
+            self.entries.insert(key, value);
+        }
+    }
+
     /// Adds a record without writing it.
     pub(crate) fn insert_in_memory(&mut self, key: K, value: V) {
         self.update_index();

@@ -141,9 +141,7 @@ fn pool_has_each_number_once_after_a_cancelled_drain() {
     cluster.run(2);
     cluster.draining.clear();
     cluster.run(4);
-    let mut positions: Vec<u32> = cluster.jobs.tasks(&id("pool")).map(|task| task.position).collect();
-    positions.sort_unstable();
-    assert_eq!(positions, [0, 1]);
+    assert_eq!(positions(cluster), [0, 1]);
 }
 
 #[test]

@@ -92,3 +92,45 @@ fn one_broken_agent_does_not_stall_an_array() {
     cluster.submit("sim", "batch", "command='exit 0';array='1-80';resources.cpus=1", 20);
     assert!(cluster.jobs.tables.jobs["sim"].tally.succeeded >= 70);
 }
+
+#[test]
+fn failed_launches_do_not_prolong_the_delay_after_a_later_crash() {
+    let cluster = &mut ModelCluster::new(1);
+    let crash = |cluster: &mut ModelCluster| {
+        cluster.report(&cluster.first_task(), TaskState::Failed, |status| status.exit_status = Some(1));
+    };
+    cluster.submit("web", "service", "command='x'", 5);
+    cluster.launch_failure = Some(super::faults::NO_CONTAINER);
+    crash(cluster);
+    cluster.run(100);
+    cluster.fail_over();
+    cluster.launch_failure = None;
+    cluster.run(60);
+    crash(cluster);
+    cluster.run(1);
+    assert!(cluster.running.is_empty(), "the second crash must still double the delay");
+    cluster.run(3);
+    assert_eq!(cluster.running.len(), 1);
+}
+
+#[test]
+fn crashes_before_a_long_run_do_not_count_after_failed_launches() {
+    let cluster = &mut ModelCluster::new(1);
+    let crash = |cluster: &mut ModelCluster| {
+        cluster.report(&cluster.first_task(), TaskState::Failed, |status| status.exit_status = Some(1));
+    };
+    cluster.submit("web", "service", "command='x'", 5);
+    for _ in 0..5 {
+        crash(cluster);
+        cluster.run(20);
+    }
+    cluster.run(1000);
+    cluster.launch_failure = Some(super::faults::NO_CONTAINER);
+    crash(cluster);
+    cluster.run(100);
+    cluster.launch_failure = None;
+    cluster.run(60);
+    crash(cluster);
+    cluster.run(3);
+    assert_eq!(cluster.running.len(), 1);
+}

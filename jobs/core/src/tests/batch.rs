@@ -143,3 +143,18 @@ fn failed_worker_restarts_its_gang_only_before_the_end_of_rank_0() {
     assert_eq!(launched(cluster, "RANK"), "0 1 0 1");
     assert_eq!(cluster.result("ray"), Some(Succeeded));
 }
+
+#[test]
+fn torchrun_gets_a_grace_period_that_is_longer_than_its_own() {
+    for (lines, expected) in [
+        ("kill_grace='5m'", Some("300")),
+        ("kill_grace='10s'", None),
+        ("kill_grace='5m';env={TORCH_ELASTIC_SHUTDOWN_TIMEOUT='60'}", None),
+    ] {
+        let cluster = &mut ModelCluster::new(1);
+        cluster.submit("train", "batch", &format!("command='x';{lines}"), 1);
+        let variables = &cluster.launched[0].command.as_ref().unwrap().environment.0;
+        let found = variables.iter().find(|(name, _)| name == "PET_SHUTDOWN_TIMEOUT");
+        assert_eq!(found.map(|(_, value)| value.as_str()), expected, "{lines}");
+    }
+}

@@ -434,3 +434,18 @@ fn task_of_a_late_agent_does_not_replace_the_recorded_disk() {
     let recorded = cloud.cluster.jobs.tables.disks.values().next().unwrap();
     assert_ne!(recorded.id, disk_of(&cloud.cluster.launched[0]));
 }
+
+#[test]
+fn drain_moves_instances_with_disks_one_at_a_time() {
+    let mut cloud = Cloud::new();
+    cloud.cluster.draining = ["a1".into(), "a2".into()].into();
+    cloud.cluster.submit("db", "service", &format!("{DATABASE};instances=3"), 1);
+    cloud.run(10);
+    assert_eq!(cloud.cluster.hosts(), "a0 a0 a0");
+    cloud.cluster.draining = ["a0".into()].into();
+    for _ in 0..90 {
+        cloud.run(1);
+        assert!(cloud.cluster.running.len() >= 2, "{}", cloud.cluster.hosts());
+    }
+    assert_eq!(cloud.cluster.hosts(), "a1 a1 a1");
+}

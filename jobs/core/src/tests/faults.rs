@@ -207,6 +207,36 @@ fn blocked_drain_names_its_cause_and_can_be_cancelled() {
 }
 
 #[test]
+fn drain_stops_an_instance_with_a_volume_only_while_the_others_are_ready() {
+    let cluster = &mut ModelCluster::new(3);
+    cluster.submit("db", "service", &format!("{DATABASE};instances=3;constraints=['hostname UNIQUE']"), 10);
+    assert!(cluster.launched.iter().all(|task| task.supervision.on_drain == protocol::task::OnDrain::Move));
+    cluster.draining = ["a0".into(), "a1".into()].into();
+    cluster.run(20);
+    cluster.fail_over();
+    cluster.run(20);
+    assert_eq!((cluster.hosts().as_str(), cluster.jobs.moving_services().count()), ("a1 a2", 1));
+    cluster.draining.pop_first();
+    cluster.run(20);
+    assert_eq!((cluster.hosts().as_str(), cluster.jobs.moving_services().count()), ("a0 a2", 0));
+}
+
+#[test]
+fn instances_with_volumes_on_one_agent_stop_together_after_the_moves_of_other_services() {
+    let cluster = &mut ModelCluster::new(2);
+    let others = cluster.agents.split_off(&AgentId::from("a1"));
+    cluster.run(1);
+    cluster.submit("db", "service", &format!("{DATABASE};instances=2"), 5);
+    cluster.submit("web", "service", "command='x'", 5);
+    cluster.draining.insert("a0".into());
+    cluster.run(20);
+    assert_eq!(cluster.hosts(), "a0 a0 a0");
+    cluster.agents.extend(others);
+    cluster.run(20);
+    assert_eq!(cluster.hosts(), "a1");
+}
+
+#[test]
 fn instance_leaves_the_agent_on_which_it_crashes() {
     let cluster = &mut ModelCluster::new(3);
     cluster.launch_failure = Some(LaunchFailure { starts: true, state: TaskState::Failed, reason: None });

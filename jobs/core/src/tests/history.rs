@@ -1,12 +1,13 @@
 //! Accounting records, and the removal of ended work.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::usage::MeasuredUse;
 use protocol::{TaskState, UnixTime};
 
 use super::{ModelCluster, id};
-use crate::limits::{MIN_HISTORY, RECENT_WORK_BYTES};
+use crate::limits::{MAX_ENDED_TASKS, MIN_HISTORY, RECENT_WORK_BYTES};
 
 #[test]
 fn each_attempt_leaves_one_record_through_failovers() {
@@ -56,4 +57,59 @@ fn older_batch_jobs_leave_memory_unless_another_job_waits_for_them() {
     let exists = |name| cluster.jobs.tables.jobs.contains_key(name);
     assert_eq!(["j0", "j30", "awaited", "stopped"].map(exists), [false, true, true, true]);
     assert_eq!(cluster.accounted.len(), 112);
+}
+
+#[test]
+fn array_with_more_results_than_a_job_lists_is_rejected() {
+    let mut cluster = ModelCluster::new(1);
+    let array = |tasks: usize| format!("command='x';results=['out'];array='1-{tasks}'");
+    let refusal = cluster.try_submit("sweep", "batch", &array(MAX_ENDED_TASKS + 1)).unwrap_err();
+    assert!(refusal.to_string().contains("split it into several arrays"), "{refusal}");
+    cluster.try_submit("sweep", "batch", &array(MAX_ENDED_TASKS)).unwrap();
+}
+
+#[test]
+fn failed_attempts_do_not_displace_the_tasks_with_results() {
+    let mut cluster = ModelCluster::new(1);
+    cluster.submit("sweep", "batch", "command='exit $MESETA_INDEX';results=['out'];array='0-1'", 10);
+    let now = cluster.now;
+    let tables = &mut cluster.jobs.tables;
+    let keys = tables.ended.keys_of(&id("sweep"));
+    let mut key = keys.into_iter().find(|key| tables.ended[key].has_failed()).unwrap();
+    let failed = tables.ended[&key].clone();
+    for serial in 3..=2 * MAX_ENDED_TASKS as u64 {
+        key.serial = serial;
+        tables.archive(now, &key, failed.clone());
+    }
+    let keys = tables.ended.keys_of(&id("sweep"));
+    let positions: BTreeSet<u32> = keys.iter().map(|key| tables.ended[key].position).collect();
+    assert_eq!((keys.len(), positions.len()), (MAX_ENDED_TASKS, 2));
+}
+
+#[test]
+fn earlier_larger_array_does_not_displace_the_tasks_with_results() {
+    let mut cluster = ModelCluster::new(1);
+    cluster.submit("sweep", "batch", "command='exit $MESETA_INDEX';results=['out'];array='0-1'", 10);
+    let now = cluster.now;
+    let tables = &mut cluster.jobs.tables;
+    let keys = tables.ended.keys_of(&id("sweep"));
+    let attempt = |has_failed: bool| {
+        keys.iter()
+            .map(|key| &tables.ended[key])
+            .find(|task| task.has_failed() == has_failed)
+            .unwrap()
+            .clone()
+    };
+    let mut earlier = attempt(true);
+    let finished = attempt(false);
+    let mut key = keys[0].clone();
+    for position in 3..MAX_ENDED_TASKS as u32 + 3 {
+        key.serial = position.into();
+        earlier.position = position;
+        tables.ended.insert(key.clone(), earlier.clone());
+    }
+    key.serial = 2 * MAX_ENDED_TASKS as u64;
+    tables.archive(now, &key, finished);
+    let keys = tables.ended.keys_of(&id("sweep"));
+    assert_eq!((keys.len(), keys.contains(&key)), (MAX_ENDED_TASKS, true));
 }

@@ -121,8 +121,7 @@ fn job_with_only_a_working_directory_proves_that_directory() {
     cluster.run(180);
     cluster.launch_failure = None;
     cluster.run(80);
-    // The model does not end a command that starts with `cd`.
-    assert_eq!((cluster.result("new"), cluster.running.len()), (None, 2));
+    assert_eq!(cluster.result("new"), Some(Succeeded));
 }
 
 #[test]
@@ -505,14 +504,15 @@ fn tasks_on_silent_hosts_are_not_counted_as_pending() {
 #[test]
 fn new_leader_shows_the_tasks_on_silent_hosts_neither_as_pending_nor_as_starting() {
     let cluster = &mut ModelCluster::new(1);
-    cluster.submit("sim", "batch", "command='x'", 30);
+    cluster.submit("sim", "batch", "command='x';array='0-1'", 30);
     cluster.agents.clear();
     cluster.running.clear();
     cluster.silent.insert("a0".into(), Silence::Suspected);
     cluster.fail_over();
     cluster.run(5);
     let job = views::details(&cluster.jobs, &id("sim")).summary;
-    assert_eq!([job.running, job.unreachable, job.pending], [0, 1, 0]);
+    // Only the first start is stored, as a precedent.
+    assert_eq!([job.running, job.unreachable, job.pending], [1, 1, 0]);
     assert!(job.message.contains("a0 does not respond"), "{}", job.message);
 }
 
@@ -525,4 +525,40 @@ fn retry_returns_in_the_end_if_the_only_other_host_is_broken() {
     cluster.report(&cluster.first_task(), TaskState::Failed, |_| {});
     cluster.run(RETRY_PATIENCE.as_secs() + 180);
     assert_eq!((cluster.result("sim"), cluster.hosts().as_str()), (None, "a0"));
+}
+
+#[test]
+fn start_remains_a_precedent_if_its_host_dies_with_the_leader() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.submit("before", "batch", "user='ann';command='work'", 2);
+    let host = cluster.running[&cluster.first_task()].info.agent_id.clone();
+    cluster.agents.remove(&host);
+    cluster.running.clear();
+    cluster.fail_over();
+    cluster.break_all(Some(LaunchFault::UnknownUser));
+    cluster.submit("new", "batch", &format!("user='ann';{SHORT}"), 120);
+    cluster.launch_failure = None;
+    cluster.run(80);
+    assert_eq!(cluster.result("new"), Some(Succeeded));
+}
+
+#[test]
+fn starts_in_the_ledgers_are_precedents_after_the_loss_of_all_records() {
+    let cluster = &mut ModelCluster::new(2);
+    let lines = "user='ann';command='work';array='0-1%1'";
+    cluster.submit("sim", "batch", lines, 2);
+    cluster.break_all(Some(LaunchFault::UnknownUser));
+    cluster.report(&cluster.first_task(), TaskState::Finished, |_| {});
+    cluster.run(20);
+    // Unlike real agents, those of the model record a start for every task.
+    for ledger in cluster.witnesses.ledgers.values_mut() {
+        for entry in ledger.pages.values_mut().flat_map(|page| &mut page.entries) {
+            entry.started_at.take_if(|_| entry.state == TaskState::Failed);
+        }
+    }
+    cluster.restore(Default::default());
+    cluster.submit("sim", "batch", lines, 2);
+    cluster.confirm();
+    cluster.run(120);
+    cluster.assert_explains("sim", "hosts cannot look up users");
 }

@@ -32,7 +32,7 @@ impl SupervisedCluster {
     fn restart(&mut self, panic: Option<SchedulerPanic>) {
         let cluster = &mut self.cluster;
         cluster.now = cluster.now + Duration::from_secs(1);
-        let (storage, mut tables) = RecordStorage::load(cluster.store.values().cloned().collect());
+        let (storage, mut tables) = RecordStorage::load_running(cluster.store.values().cloned().collect());
         cluster.storage = storage;
         if let Some(panic) = panic {
             self.panics += 1;

@@ -4,7 +4,7 @@ use api::jobs::TaskSpread;
 use protocol::{AgentId, TaskState};
 
 use super::{ModelCluster, command, submission};
-use crate::Requester;
+use crate::{Requester, ShareSettings};
 
 fn partitioned() -> ModelCluster {
     let mut cluster = ModelCluster::new(3);
@@ -18,6 +18,11 @@ fn partitioned() -> ModelCluster {
     cluster
 }
 
+/// Lets jobs without GPUs fill the agent that has some.
+fn without_gpu_reserve(cluster: &mut ModelCluster) {
+    cluster.jobs.set_share_settings(ShareSettings { gpu_reserve_percent: 0, ..ShareSettings::default() });
+}
+
 #[test]
 fn job_runs_only_in_its_partitions_or_in_the_default_one() {
     for (lines, hosts) in [
@@ -26,6 +31,7 @@ fn job_runs_only_in_its_partitions_or_in_the_default_one() {
         ("queue.partitions=['all'];constraints=['features HAS ib&!avx']", "a0"),
     ] {
         let cluster = &mut partitioned();
+        without_gpu_reserve(cluster);
         cluster.jobs.set_default_partition(Some("short".to_owned()));
         cluster.submit("a", "batch", &format!("command='x';array='1-9';resources.cpus=4;{lines}"), 1);
         assert_eq!(cluster.hosts(), hosts);
@@ -72,6 +78,7 @@ fn no_choice_of_partitions_evades_their_limits() {
         ("ml", "", "a2 a2"),
     ] {
         let mut cluster = with_limits();
+        without_gpu_reserve(&mut cluster);
         let mut job = submission("a", "batch", &format!("command='x';array='1-9';resources.cpus=4;{lines}"));
         job.spec.name = job.spec.name.in_team(&team.parse().unwrap());
         cluster.jobs.at(cluster.now).submit(vec![job], Requester::SCHEDULER).unwrap();

@@ -389,12 +389,14 @@ fn job_at_a_limit_has_an_estimate_and_allows_backfill() {
 #[test]
 fn job_preempts_just_enough_tasks_within_its_limit() {
     for lines in ["array='1-2'", "nodes=2"] {
-        for cluster in &mut clusters_with_six_cpus() {
-            submit(cluster, "slow", "role='lab';class='scavenger';array='1-9';resources.cpus=1");
-            submit(cluster, "normal", &format!("role='lab';resources.cpus=2;{lines}"));
-            cluster.assert_explains("normal", "has preempted");
+        // A guarantee does not limit scavengers.
+        let classes = [["scavenger", "normal"], ["normal", "urgent"]];
+        for (cluster, [low, high]) in clusters_with_six_cpus().iter_mut().zip(classes) {
+            submit(cluster, "slow", &format!("role='lab';class='{low}';array='1-9';resources.cpus=1"));
+            submit(cluster, "fast", &format!("role='lab';class='{high}';resources.cpus=2;{lines}"));
+            cluster.assert_explains("fast", "has preempted");
             end_victims(cluster, 4);
-            assert_eq!(cluster.census(command), "normal normal slow slow", "{lines}");
+            assert_eq!(cluster.census(command), "fast fast slow slow", "{lines}");
         }
     }
 }

@@ -796,15 +796,21 @@ fn attempts_that_a_resubmitted_job_adopts_provide_its_results() {
     assert!(matches!(&tasks[..], [task] if !task.earlier && !task.superseded), "{tasks:?}");
 }
 
-#[test]
-fn rank_that_the_lost_scheduler_has_killed_does_not_fail_its_gang_during_the_hold() {
-    let cluster = &mut ModelCluster::new(2);
+/// Returns a restored cluster with a gang whose first rank has succeeded after the backup, and whose other rank was just killed.
+fn gang_with_a_kill_during_the_hold() -> ModelCluster {
+    let mut cluster = ModelCluster::new(2);
     cluster.submit("sim", "batch", "command='slow';nodes=2;steps={}", 2);
     let backup = cluster.store.clone();
     cluster.end_first(TaskState::Finished);
     cluster.restore(backup);
     let cause = Some(protocol::task::StatusCause::Interruption);
     cluster.report(&cluster.first_task(), TaskState::Killed, |status| status.cause = cause);
+    cluster
+}
+
+#[test]
+fn rank_that_the_lost_scheduler_has_killed_does_not_fail_its_gang_during_the_hold() {
+    let cluster = &mut gang_with_a_kill_during_the_hold();
     cluster.run(1);
     cluster.confirm();
     assert_eq!(cluster.result("sim"), Some(JobResult::Succeeded));
@@ -948,4 +954,31 @@ fn adopted_task_does_not_wait_for_a_sidecar_whose_end_has_overtaken_the_inventor
     cluster.confirm();
     cluster.end_first(TaskState::Finished);
     assert_eq!(cluster.result("sim"), Some(JobResult::Succeeded));
+}
+
+#[test]
+fn service_that_adopts_an_instance_and_its_replacement_stops_one_of_these() {
+    let cluster = &mut ModelCluster::new(2);
+    let lines = "command='x';instances=2";
+    cluster.submit("web", "service", lines, 5);
+    let replaced = cluster.first_task();
+    let survivor = cluster.running[&replaced].clone();
+    cluster.report(&replaced, TaskState::Gone, |_| {});
+    cluster.run(10);
+    cluster.running.insert(replaced, survivor);
+    cluster.restore(BTreeMap::new());
+    cluster.submit("web", "service", lines, 2);
+    cluster.report_running(cluster.running_ids());
+    cluster.confirm();
+    let mut positions = Vec::from_iter(cluster.jobs.tasks(&id("web")).map(|task| task.position));
+    positions.sort_unstable();
+    assert_eq!((positions, cluster.launched.len()), (vec![0, 1], 3));
+}
+
+#[test]
+fn kill_that_has_overtaken_the_inventory_is_applied_by_the_confirmation() {
+    let cluster = &mut gang_with_a_kill_during_the_hold();
+    cluster.settle();
+    cluster.confirm();
+    assert_eq!((cluster.result("sim"), cluster.launched.len()), (Some(JobResult::Succeeded), 2));
 }

@@ -124,8 +124,7 @@ impl VolumeEditor<'_> {
             if !order.is_sent && self.subscription.is_connected() && self.subscription.has_role(&address.role)
             {
                 tracing::info!(volume_id = address.volume_id, action = ?order.action, "changing a volume");
-                let offer_ids =
-                    vec![DirectOffer { agent_id: address.agent_id.clone(), role: address.role.clone() }.id()];
+                let offer_ids = vec![DirectOffer::new(address.agent_id.clone(), address.role.clone()).id()];
                 let operations = steps.into_iter().map(operation).collect();
                 self.send(offer_ids, operations);
                 order.is_sent = true;

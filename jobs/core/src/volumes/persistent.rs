@@ -205,7 +205,7 @@ impl VolumeEditor<'_> {
         let parts =
             free.filtered(|resource| claim_of(resource) == Some(&claim.id) && resource.role() == role);
         let operations: Vec<_> = removal(parts).into_iter().map(operation).collect();
-        let offer_ids = vec![DirectOffer { agent_id: claim.agent_id.clone(), role }.id()];
+        let offer_ids = vec![DirectOffer::new(claim.agent_id.clone(), role).id()];
         (!operations.is_empty()).then(|| Call::Accept { offer_ids, operations, filters: Filters::default() })
     }
 }

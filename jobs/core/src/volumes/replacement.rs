@@ -341,8 +341,7 @@ impl VolumeEditor<'_> {
                 && self.subscription.is_connected()
                 && self.subscription.has_role(&volume.role)
             {
-                let offer =
-                    DirectOffer { agent_id: replacement.destination.clone(), role: volume.role.clone() };
+                let offer = DirectOffer::new(replacement.destination.clone(), volume.role.clone());
                 self.send(vec![offer.id()], replacement.creation.drain(..).map(operation).collect());
             }
             self.volumes.replacements.insert(volume, replacement);

@@ -82,7 +82,10 @@ impl ConfigurationMemory {
         let spec = &version.spec;
         let name = &spec.name;
         let has_inputs = !spec.task.files.is_empty() || spec.task.startup_secrets().next().is_some();
-        if !has_inputs || spec.service().is_some_and(|service| service.on_change == ChangeReaction::Ignore) {
+        if !has_inputs
+            || version.counts_workers()
+            || spec.service().is_some_and(|service| service.on_change == ChangeReaction::Ignore)
+        {
             self.watches.remove(name);
             if tables.jobs[name].inputs.is_some() {
                 tables.jobs.edit(name).inputs = None;

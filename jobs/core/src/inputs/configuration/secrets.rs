@@ -78,7 +78,8 @@ fn effect_on(version: &JobVersion, secret: &str) -> Option<SecretEffect> {
             || spec.task.certificate_secrets().any(|name| name == secret);
         return is_needed.then_some(SecretEffect::NextUse);
     }
-    Some(if spec.service().is_none_or(|service| service.on_change == ChangeReaction::Ignore) {
+    let is_ignored = spec.service().is_none_or(|service| service.on_change == ChangeReaction::Ignore);
+    Some(if is_ignored || version.counts_workers() {
         SecretEffect::NextUse
     } else if spec.rewrites_files() && !is_at_startup {
         SecretEffect::Rewrite
