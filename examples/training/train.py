@@ -4,6 +4,7 @@ import os
 import signal
 import threading
 import time
+from pathlib import Path
 
 import torch
 import torch.distributed as dist
@@ -11,6 +12,8 @@ from torch import nn
 
 EPOCHS = int(os.environ.get("EPOCHS", "30"))
 CHECKPOINT = "checkpoint.pt"
+# The health check of watched.toml reads the time of this file.
+HEARTBEAT = Path(os.environ.get("MESOS_SANDBOX", "."), "heartbeat")
 
 
 def report(message):
@@ -67,12 +70,16 @@ def main():
         loss = train_one_epoch(model, optimizer)
         if dist.get_rank() == 0:
             save(model, optimizer, epoch)
-        report(f"epoch {epoch}: loss {loss:.4f}")
+        report(f"epoch {epoch} with {dist.get_world_size()} processes: loss {loss:.4f}")
+        HEARTBEAT.touch()
         if in_any_process(stopping.is_set()):
             report(f"interrupted after epoch {epoch}")
             raise SystemExit(1)
 
     report("training is complete")
+    if "MESETA_ARRAY_NUMBER" in os.environ:
+        # The tasks of elastic.toml that have not started yet look for this file.
+        Path("finished-" + os.environ["MESETA_ARRAY_NUMBER"]).touch()
     dist.destroy_process_group()
 
 

@@ -2,6 +2,7 @@
 
 mod faults;
 mod scenarios;
+mod services;
 
 use std::net::{Shutdown, TcpListener};
 

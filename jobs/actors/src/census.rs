@@ -3,14 +3,18 @@
 use std::cmp::Reverse;
 use std::net::SocketAddr;
 
-use api::actors::{ActorCensus, ActorList, ActorRow, ActorTask, ActorTypeTotals, HandlerReport, MAX_LISTED};
+use api::actors::{
+    ActorCensus, ActorList, ActorRow, ActorTask, ActorTypeTotals, HandlerReport, MAX_LISTED, WORKER_CALL,
+};
 use libactor::message;
 use libactor::placement::without_module;
+use libactor::sync::lock;
 
 use crate::hosted::HostedActor;
 use crate::limits::CENSUS_PORTION;
 use crate::messages::ActorId;
 use crate::process::ActorProcess;
+use crate::workers::WorkerStatus;
 
 /// The owner's regular question to each run.
 #[message(reply = RunCensus)]
@@ -41,7 +45,7 @@ impl CensusBuilder {
         Self { census: ActorCensus { found, ..ActorCensus::default() }, limit }
     }
 
-    fn add(&mut self, actor: &ActorRow) {
+    pub(crate) fn add(&mut self, actor: &ActorRow) {
         let totals = self.totals_of(&actor.type_name);
         totals.actors += 1;
         totals.busy += u64::from(actor.handler.is_some());
@@ -118,7 +122,29 @@ impl ActorProcess {
             tokio::task::yield_now().await;
             portion = self.hosted.after(Some(last), CENSUS_PORTION);
         }
+        for worker in lock(&self.workers).values() {
+            builder.add(&self.row_of_worker(worker));
+        }
         RunCensus { census: builder.finish(), unreachable: self.node.unreachable_peers() }
+    }
+
+    fn own_task(&self) -> ActorTask {
+        ActorTask { index: self.run.index, host: self.host.clone().unwrap_or_default() }
+    }
+
+    fn row_of_worker(&self, worker: &WorkerStatus) -> ActorRow {
+        ActorRow {
+            type_name: worker.type_name.clone(),
+            name: worker.name.clone(),
+            task: self.own_task(),
+            restarts: worker.restarts,
+            waiting: worker.waiting as u64,
+            handler: worker.busy_since.map(|start| HandlerReport {
+                name: WORKER_CALL.to_owned(),
+                running_ms: self.node.clock().now().since(start).as_millis() as u64,
+                waits_for: None,
+            }),
+        }
     }
 
     fn row_of(&self, id: ActorId, actor: HostedActor) -> Option<ActorRow> {
@@ -128,7 +154,7 @@ impl ActorProcess {
         Some(ActorRow {
             type_name: actor.type_name.to_owned(),
             name: actor.name.unwrap_or_else(|| format!("{:x}", id.0)),
-            task: ActorTask { index: self.run.index, host: self.host.clone().unwrap_or_default() },
+            task: self.own_task(),
             restarts: u64::from(actor.earlier_starts) + u64::from(activity.restarts),
             waiting: activity.messages.saturating_sub(has_current_message.into()) as u64,
             handler: activity.handler.map(|name| HandlerReport {

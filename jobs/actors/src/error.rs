@@ -5,12 +5,15 @@ use std::path::PathBuf;
 
 use libactor::CallError;
 
-/// Reason why a program, a pool or an actor cannot be started or changed.
+/// Reason why a program, a pool, a service or an actor cannot be started or changed.
 #[derive(thiserror::Error)]
 pub enum Error {
     /// A call has no reply.
     #[error(transparent)]
     Call(#[from] CallError),
+    /// A call to an actor of a service has no reply.
+    #[error(transparent)]
+    Service(#[from] crate::ServiceError),
     /// No cluster can be selected.
     #[error(transparent)]
     Context(#[from] client::ContextError),
@@ -23,7 +26,7 @@ pub enum Error {
     /// The executable cannot be read, or is no program for Linux.
     #[error("cannot run {} on the cluster: {}", .0.display(), .1)]
     Executable(PathBuf, String),
-    /// The tasks of a pool fail before they serve actors.
+    /// The tasks of a pool or of a service fail before they serve actors.
     #[error("{0}")]
     FailedStart(String),
     /// The pool has ended, but an actor has failed meanwhile, or has not finished `stopped` in time.

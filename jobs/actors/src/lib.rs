@@ -48,6 +48,8 @@
 //! | `task` | the process of a task |
 //! | `census` | counts the actors of a task for `meseta status` |
 //! | `backchannel` | connections from a task to an owner that has no open port |
+//! | [`service`] | actors that have a key, outlive their program, and store their state |
+//! | [`workers`] | pools whose tasks run the workers of a Python script |
 //! | [`in_process`] | the interface for clusters inside a test |
 
 #![warn(missing_docs)]
@@ -68,13 +70,16 @@ mod process;
 mod program;
 mod request;
 mod route;
+pub mod service;
 mod task;
 mod types;
+pub mod workers;
 
 pub use error::Error;
 pub use futures_util::stream::{FuturesUnordered, StreamExt};
 pub use libactor::{ActorGroup, ActorRef, CallError, join_all, sleep, timeout, try_join_all};
-pub use pool::{CurrentTask, Pool};
+pub use pool::{CurrentTask, Pool, Rank};
 pub use program::Program;
 pub use request::PoolRequest;
+pub use service::{ActorService, Deployment, ServiceActor, ServiceContext, ServiceError, connect};
 pub use types::ActorTypes;

@@ -1,4 +1,5 @@
-//! The messages between an owner and its tasks. Both are built from the same source, so these have no versions.
+//! The messages between an owner and its tasks. Rust's programs build both from the same source. The tasks of
+//! workers run the agent's program instead, so each change here or in `drain` and `census` must raise `WORKER_PROTOCOL`.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -282,8 +283,17 @@ pub(crate) struct ChangeBatch {
     pub(crate) active_until: Duration,
 }
 
-/// The owner's regular message to a run. The response is the uptime of the run's host.
-#[message(reply = Duration)]
+/// The response to [`UpdateRun`].
+#[message]
+pub(crate) struct RunPulse {
+    /// The uptime of the run's host.
+    pub(crate) uptime: Duration,
+    /// A number that changes when the task has printed something. Absent if the task cannot see its output.
+    pub(crate) output_mark: Option<u64>,
+}
+
+/// The owner's regular message to a run.
+#[message(reply = RunPulse)]
 pub(crate) struct UpdateRun {
     pub(crate) batch: ChangeBatch,
     /// The names in the certificates of further replaced runs.

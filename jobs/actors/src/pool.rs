@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use libactor::{Behavior, MAX_NAME_BYTES, Message, join_all, placement};
+use libactor::{Behavior, MAX_NAME_BYTES, Message, join_all, message, placement};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::error::STOPPED;
@@ -37,6 +37,35 @@ pub struct CurrentTask {
     pub run: u64,
     /// The host name of the task's agent.
     pub host: String,
+}
+
+/// The place of an actor in a group that [`Pool::supervise_ranks`] has started.
+#[message]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rank {
+    /// The position in the group, from 0.
+    pub rank: u32,
+    /// The number of actors in the group.
+    pub world_size: u32,
+    /// The position among the group's actors in the same task. It usually selects the actor's GPU.
+    pub local_rank: u32,
+    /// The number of the group's actors in each task.
+    pub local_world_size: u32,
+}
+
+impl Rank {
+    /// Returns the variables that PyTorch expects, for a process that the actor starts. That process inherits
+    /// `MASTER_ADDR` and `MASTER_PORT` from the task, if the tasks start [together](crate::PoolRequest::together).
+    pub fn variables(self) -> [(&'static str, String); 5] {
+        [
+            ("RANK", self.rank),
+            ("WORLD_SIZE", self.world_size),
+            ("LOCAL_RANK", self.local_rank),
+            ("LOCAL_WORLD_SIZE", self.local_world_size),
+            ("GROUP_RANK", self.rank / self.local_world_size.max(1)),
+        ]
+        .map(|(name, value)| (name, value.to_string()))
+    }
 }
 
 impl CurrentTask {
@@ -105,10 +134,24 @@ impl Pool {
     /// As [`Self::supervise`].
     pub async fn supervise_each<A: Behavior + Message>(
         &self,
-        state: impl FnMut(u32) -> A,
+        mut state: impl FnMut(u32) -> A,
     ) -> Result<ActorGroup<A>, Error> {
+        self.supervise_ranks(1, |place| state(place.rank)).await
+    }
+
+    /// Starts several actors in each task, for example one for each GPU. The group has them in the order of their ranks.
+    ///
+    /// # Errors
+    /// As [`Self::supervise`]. Then none of the actors remains.
+    pub async fn supervise_ranks<A: Behavior + Message>(
+        &self,
+        per_task: u32,
+        mut state: impl FnMut(Rank) -> A,
+    ) -> Result<ActorGroup<A>, Error> {
+        let world_size = self.size().await?.saturating_mul(per_task);
+        let place = |rank| Rank { rank, world_size, local_rank: rank % per_task, local_world_size: per_task };
         let mut group = ActorGroup::default();
-        self.fill(&mut group, self.size().await?, state).await?;
+        self.fill(&mut group, world_size, per_task, |rank| state(place(rank))).await?;
         Ok(group)
     }
 
@@ -123,18 +166,19 @@ impl Pool {
         state: impl FnMut(u32) -> A,
     ) -> Result<(), Error> {
         self.resize(size).await?;
-        self.fill(group, size, state).await
+        self.fill(group, size, 1, state).await
     }
 
     async fn fill<A: Behavior + Message>(
         &self,
         group: &mut ActorGroup<A>,
         size: u32,
+        per_task: u32,
         mut state: impl FnMut(u32) -> A,
     ) -> Result<(), Error> {
         group.truncate(size as usize);
-        let added =
-            join_all((group.len() as u32..size).map(|index| self.supervise_on(index, state(index)))).await;
+        let ranks = group.len() as u32..size;
+        let added = join_all(ranks.map(|rank| self.supervise_on(rank / per_task, state(rank)))).await;
         if added.iter().any(Result::is_err) {
             join_all(added.iter().flatten().map(ActorRef::stop)).await;
         }

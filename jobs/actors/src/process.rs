@@ -4,15 +4,16 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::io;
 use std::mem::{Discriminant, discriminant};
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use libactor::http::{HttpLimits, StatusCode};
-use libactor::security::{HttpHead, NodeCertificate, Policy, RemoteClient, Revocations, Security};
+use libactor::security::{Authority, HttpHead, NodeCertificate, Policy, RemoteClient, Revocations, Security};
 use libactor::sync::lock;
-use libactor::{AskError, Dialer, HttpResponse, Identity, Node, NodeConfig, Pid, Request};
+use libactor::{AskError, BindError, Clock, Dialer, HttpResponse, Identity, Node, NodeConfig, Pid, Request};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Semaphore, oneshot, watch};
@@ -28,6 +29,7 @@ use crate::messages::{
     RunRoute, WatchPool, Welcome,
 };
 use crate::route::RouteTable;
+use crate::workers::WorkerStatus;
 use crate::{ActorTypes, Error};
 
 pub(crate) type ViewReceiver = watch::Receiver<Arc<PoolView>>;
@@ -35,8 +37,12 @@ pub(crate) type ViewReceiver = watch::Receiver<Arc<PoolView>>;
 thread_local! {
     /// The process whose actors this thread runs. A test has several in one real process.
     static CURRENT: RefCell<Option<Arc<ActorProcess>>> = const { RefCell::new(None) };
+    /// The node of this thread, if it belongs to no such process.
+    static OWN_NODE: RefCell<Option<Node>> = const { RefCell::new(None) };
 }
 
+/// Lifetime of certificates. Their authority ends with its pools, or with the state of its service.
+const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(3650 * 86_400);
 /// Number of open files that a process requests. Source: the maximum of macOS.
 const WANTED_FILES: u64 = 10_240;
 /// Maximum number of accepted connections. Those of strangers are closed first.
@@ -93,6 +99,12 @@ impl Policy for OwnNodesOnly {
     }
 }
 
+pub(crate) fn issue_certificate(authority: &Authority, ip: IpAddr) -> io::Result<NodeCertificate> {
+    authority
+        .issue_own("node", &[ip.to_string()], Clock::real().now(), CERTIFICATE_LIFETIME)
+        .map_err(io::Error::other)
+}
+
 pub(crate) fn node_config(
     certificate: NodeCertificate,
     dialer: Arc<dyn Dialer>,
@@ -107,6 +119,7 @@ pub(crate) fn node_config(
         security,
         workers,
         dialer: Some(dialer),
+        resumes_connections: true,
         watches_all_peers: true,
         max_connections: MAX_CONNECTIONS,
         http: HttpLimits { connections: 4, body_bytes: 0, ..HttpLimits::default() },
@@ -116,6 +129,27 @@ pub(crate) fn node_config(
         max_queued_responses: Semaphore::MAX_PERMITS,
         ..NodeConfig::default()
     })
+}
+
+/// Binds the node of a task to its agent's address, and to its allocated port if that is free.
+pub(crate) async fn bind_task_node(config: NodeConfig, ip: IpAddr, port: u16) -> io::Result<Node> {
+    let advertise = Some(SocketAddr::new(ip, 0));
+    let mut listen = SocketAddr::new(ip, port);
+    loop {
+        let error = match Node::bind(NodeConfig { listen, advertise, ..config.clone() }).await {
+            Err(BindError::Listen { source, .. }) => source,
+            result => return result.map_err(io::Error::other),
+        };
+        match error.kind() {
+            // The agent advertises the address of a router.
+            io::ErrorKind::AddrNotAvailable if !listen.ip().is_unspecified() => {
+                listen.set_ip(Ipv4Addr::UNSPECIFIED.into())
+            }
+            // Several agents share the host, or a process uses a port that it was not given.
+            io::ErrorKind::AddrInUse if listen.port() != 0 => listen.set_port(0),
+            _ => return Err(io::Error::other(format!("cannot listen on {listen}: {error}"))),
+        }
+    }
 }
 
 /// Sends a request that ends only with its response or its connection.
@@ -141,9 +175,11 @@ pub(crate) struct ActorProcess {
     /// The name of a task's agent.
     pub(crate) host: Option<String>,
     pub(crate) hosted: HostedActors,
+    /// The workers that this task has started, by their positions.
+    pub(crate) workers: Mutex<BTreeMap<u32, WorkerStatus>>,
     pub(crate) routes: RouteTable,
     pub(crate) drain: Mutex<CallerPolicy>,
-    runtime: Handle,
+    pub(crate) runtime: Handle,
     pub(crate) owner: SocketAddr,
     /// The handles of the owner's own actors work as long as this view has no end.
     owner_view: watch::Sender<Arc<PoolView>>,
@@ -171,6 +207,7 @@ impl ActorProcess {
             host: welcome.map(|welcome| welcome.host.clone()),
             owner,
             hosted: HostedActors::default(),
+            workers: Mutex::default(),
             routes: RouteTable::default(),
             drain: Mutex::default(),
             runtime: Handle::current(),
@@ -295,6 +332,11 @@ pub(crate) struct NodeThread {
 }
 
 impl NodeThread {
+    /// Lets the calling thread shut down a node that belongs to no [`ActorProcess`].
+    pub(crate) fn shut_down_at_end(node: &Node) {
+        OWN_NODE.set(Some(node.clone()));
+    }
+
     /// Calls `start` on a new thread, which then runs `serve` with the result.
     pub(crate) async fn start<T: Clone + Send + 'static>(
         start: impl AsyncFnOnce(CancellationToken) -> io::Result<T> + Send + 'static,
@@ -326,6 +368,9 @@ impl NodeThread {
                 process.owner_view.send_replace(Arc::new(PoolView { end, ..PoolView::default() }));
                 process.node.close_calls();
                 libactor::run(process.node.shutdown());
+            }
+            if let Some(node) = OWN_NODE.take() {
+                libactor::run(node.shutdown());
             }
         })?;
         let thread = Self { stop, closed: Mutex::new(closed) };

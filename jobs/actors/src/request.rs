@@ -4,12 +4,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::actors::PORT_NAME;
-use api::job_file::{JobFile, JobKind, PortSpec, RestartPolicy, TaskSize, ValueError};
+use api::actors::{PORT_NAME, WORKER_PORT_NAME};
+use api::job_file::{JobFile, JobFileError, JobKind, PortSpec, RestartPolicy, TaskSize, ValueError, Written};
 use futures_util::future::BoxFuture;
+use protocol::notation::Span;
 
 use crate::limits::{GRACE, LEASE, MAX_POOL_TASKS, MIN_LEASE, SILENCE};
 use crate::owner::PoolOwner;
+use crate::workers::WorkerSettings;
 use crate::{Error, Pool};
 
 /// The fields of a job file that a pool sets itself, or whose defaults it needs.
@@ -50,32 +52,26 @@ pub struct PoolRequest {
 #[derive(Clone, Debug)]
 pub(crate) struct PoolSettings {
     pub(crate) name: String,
-    size: u32,
-    resources: String,
-    fields: String,
+    pub(crate) size: u32,
+    pub(crate) resources: String,
+    /// Fields of a job file, in TOML or JSON.
+    pub(crate) fields: String,
     pub(crate) is_gang: bool,
     pub(crate) executable: Option<PathBuf>,
     pub(crate) lease: Duration,
     pub(crate) patience: Duration,
+    /// Present if the tasks run the workers of a script instead of actors.
+    pub(crate) workers: Option<WorkerSettings>,
 }
 
 impl PoolRequest {
     pub(crate) fn new(owner: Arc<PoolOwner>, name: &str, size: u32, resources: &str) -> Self {
-        let settings = PoolSettings {
-            name: name.to_owned(),
-            size,
-            resources: resources.to_owned(),
-            fields: String::new(),
-            is_gang: false,
-            executable: None,
-            lease: LEASE,
-            patience: SILENCE,
-        };
-        Self { owner, settings }
+        Self { owner, settings: PoolSettings::new(name, size, resources) }
     }
 
     /// Starts all tasks at the same moment, each on its own host, and restarts all if one is lost. The tasks get the
     /// variables of a job with `nodes`, such as `MASTER_ADDR`. Such a pool cannot change its size.
+    /// [`Pool::supervise_ranks`] starts several ranks on each host.
     pub fn together(mut self) -> Self {
         self.settings.is_gang = true;
         self
@@ -141,7 +137,58 @@ fn set_resource(size: &mut TaskSize, name: &str, amount: &str) -> Result<(), Val
     Ok(())
 }
 
+pub(crate) fn span(constant: &str) -> Written<Span> {
+    constant.parse().expect("the constant must be a duration")
+}
+
+/// Reason why the lines or the resources of a pool or of a service are not valid.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum JobFieldsError {
+    #[error(transparent)]
+    Lines(#[from] JobFileError),
+    #[error("it cannot have the field '{0}'; remove it")]
+    Reserved(String),
+    #[error("expected resources such as \"cpus:1;mem:256\", but got '{0}'")]
+    NoResource(String),
+    #[error("'{0}': {1}")]
+    Amount(String, ValueError),
+}
+
+/// Returns a job with the user's lines and resources.
+pub(crate) fn job_file_with(
+    fields: &str,
+    reserved: &[&str],
+    resources: &str,
+) -> Result<JobFile, JobFieldsError> {
+    let mut file = JobFile::parse_incomplete(fields)?;
+    let given = file.to_json();
+    if let Some(field) = reserved.iter().find(|field| given.get(field).is_some()) {
+        return Err(JobFieldsError::Reserved((*field).to_owned()));
+    }
+    for part in resources.split(';').filter(|part| !part.trim().is_empty()) {
+        let (name, amount) =
+            part.split_once(':').ok_or_else(|| JobFieldsError::NoResource(part.to_owned()))?;
+        set_resource(&mut file.resources, name.trim(), amount.trim())
+            .map_err(|error| JobFieldsError::Amount(part.to_owned(), error))?;
+    }
+    Ok(file)
+}
+
 impl PoolSettings {
+    pub(crate) fn new(name: &str, size: u32, resources: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            size,
+            resources: resources.to_owned(),
+            fields: String::new(),
+            is_gang: false,
+            executable: None,
+            lease: LEASE,
+            patience: SILENCE,
+            workers: None,
+        }
+    }
+
     /// Returns the job of the pool, without its command. The suffix tells it from the pools of other programs.
     pub(crate) fn job_file(&self, suffix: u32) -> Result<JobFile, Error> {
         let invalid =
@@ -150,29 +197,26 @@ impl PoolSettings {
         if self.lease < MIN_LEASE {
             return Err(invalid(format!("its lease must last at least {MIN_LEASE:?}")));
         }
-        let mut file = JobFile::parse_incomplete(&self.fields).map_err(|error| invalid(error.to_string()))?;
-        let given = file.to_json();
-        if let Some(field) = RESERVED_FIELDS.iter().find(|field| given.get(field).is_some()) {
-            return Err(invalid(format!("a pool cannot have the field '{field}'; remove it")));
-        }
-        for part in self.resources.split(';').filter(|part| !part.trim().is_empty()) {
-            let expected =
-                || invalid(format!("expected resources such as \"cpus:1;mem:256\", but got '{part}'"));
-            let (name, amount) = part.split_once(':').ok_or_else(expected)?;
-            set_resource(&mut file.resources, name.trim(), amount.trim())
-                .map_err(|error| invalid(format!("'{part}': {error}")))?;
-        }
+        // A script uploads its project itself.
+        let reserved =
+            RESERVED_FIELDS.iter().filter(|field| self.workers.is_none() || **field != "workplace");
+        let reserved: Vec<&str> = reserved.copied().collect();
+        let mut file = job_file_with(&self.fields, &reserved, &self.resources)
+            .map_err(|error| invalid(error.to_string()))?;
         if file.team.is_none()
             && let Some(team) = crate::owner::variable("MESETA_TEAM")
         {
             file.team = Some(team.parse().map_err(|error| invalid(format!("MESETA_TEAM: {error}")))?);
         }
         file.name = format!("{}-{suffix:08x}", self.name).as_str().into();
-        file.ports.push(PortSpec { name: Some(PORT_NAME.to_owned()), ..PortSpec::default() });
-        file.env.entry("RUST_BACKTRACE".to_owned()).or_insert_with(|| "1".to_owned());
-        let span = |text: &str| text.parse().expect("the constant must be a duration");
-        file.restart =
-            RestartPolicy { delay: span("50ms"), max_delay: span("5s"), ..RestartPolicy::default() }.into();
+        let port = if self.workers.is_some() { WORKER_PORT_NAME } else { PORT_NAME };
+        file.ports.push(PortSpec { name: Some(port.to_owned()), ..PortSpec::default() });
+        if self.workers.is_none() {
+            file.env.entry("RUST_BACKTRACE".to_owned()).or_insert_with(|| "1".to_owned());
+        }
+        // A script limits the restarts of its workers itself.
+        let max_delay = span(if self.workers.is_some() { "500ms" } else { "5s" });
+        file.restart = RestartPolicy { delay: span("50ms"), max_delay, ..RestartPolicy::default() }.into();
         file.kill_grace.get_or_insert(span(GRACE));
         if self.is_gang {
             file.kind = Some(JobKind::Batch);

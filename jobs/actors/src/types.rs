@@ -13,6 +13,7 @@ use crate::limits::MAX_STATE_BYTES;
 use crate::messages::ActorSpec;
 use crate::notes::note;
 use crate::process::ActorProcess;
+use crate::service::types::{HttpMessage, KeyedType};
 
 #[derive(Clone, Debug)]
 struct ActorType {
@@ -21,22 +22,33 @@ struct ActorType {
     start: fn(&Arc<ActorProcess>, ActorSpec, usize) -> Result<(), SpawnError>,
 }
 
-/// The types of actors that a program can start in its pools: `ActorTypes::of::<Shard>().and::<Reader>()`.
-#[derive(Clone, Debug)]
-pub struct ActorTypes(Vec<ActorType>);
+/// The types of actors that the tasks of a program can run.
+///
+/// Write `ActorTypes::of::<Shard>().and::<Reader>()` for pools, and `ActorTypes::new().durable::<Account>()` for a service.
+#[derive(Clone, Debug, Default)]
+pub struct ActorTypes {
+    pooled: Vec<ActorType>,
+    pub(crate) keyed: Vec<KeyedType>,
+    pub(crate) http: Vec<HttpMessage>,
+}
 
 impl ActorTypes {
-    /// Returns a list with one type. The type needs `#[message]`, because the initial state is sent to a task.
+    /// Returns a list with one type for pools. The type needs `#[message]`, because the initial state is sent to a task.
     pub fn of<A: Behavior + Message>() -> Self {
-        Self(Vec::new()).and::<A>()
+        Self::new().and::<A>()
     }
 
-    /// Adds another type to the list.
+    /// Returns an empty list.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Adds another type for pools.
     #[must_use]
     pub fn and<A: Behavior + Message>(mut self) -> Self {
         // Conflicting handlers cause their panic here, rather than in a task.
         A::mailbox_capacity();
-        self.0.push(ActorType {
+        self.pooled.push(ActorType {
             id: TypeId::of::<A>(),
             name: short_name::<A>(),
             start: start_from_spec::<A>,
@@ -45,11 +57,11 @@ impl ActorTypes {
     }
 
     pub(crate) fn names(&self) -> Vec<String> {
-        self.0.iter().map(|kind| kind.name.to_owned()).collect()
+        self.pooled.iter().map(|kind| kind.name.to_owned()).collect()
     }
 
     pub(crate) fn kind_of<A: 'static>(&self) -> Result<usize, Error> {
-        self.0.iter().position(|kind| kind.id == TypeId::of::<A>()).ok_or_else(|| {
+        self.pooled.iter().position(|kind| kind.id == TypeId::of::<A>()).ok_or_else(|| {
             let name = short_name::<A>();
             Error::Invalid(format!(
                 "the tasks do not know the actor {name}; add `.and::<{name}>()` to the `ActorTypes`"
@@ -64,7 +76,7 @@ impl ActorTypes {
         spec: ActorSpec,
         worker: usize,
     ) -> Result<(), SpawnError> {
-        (self.0[spec.kind].start)(process, spec, worker)
+        (self.pooled[spec.kind].start)(process, spec, worker)
     }
 }
 

@@ -32,6 +32,7 @@ use self::run::TaskRun;
 use crate::limits::{CONTACT_GAP, LAST_OUTAGE, MAX_FAILED_STARTS, MIN_FENCE, RETRY_INTERVAL};
 use crate::messages::{
     ActorAnswer, ActorChange, ActorRequest, ChangeBatch, EndingRun, PoolView, RUN_BITS, RunFate, RunKey,
+    RunRoute,
 };
 
 pub(crate) enum Input<W> {
@@ -49,6 +50,8 @@ pub(crate) enum Input<W> {
         index: u32,
         stage: TaskStage,
     },
+    /// The program no longer needs a task, and has ended its work there.
+    Release(TaskId),
     /// The result of [`Output::Greet`].
     Greeted {
         run: RunKey,
@@ -122,6 +125,18 @@ pub(crate) enum Output<W> {
     Note(String),
 }
 
+/// The supervisor's use of a task that has been running.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum TaskUse {
+    Ready(RunRoute),
+    /// The task is no longer used, but may still start handlers.
+    Fenced,
+    /// The task is given up for this reason, and starts no further handler. The masters have not reported its end.
+    Abandoned(String),
+}
+
+pub(crate) type TaskUses = BTreeMap<TaskId, TaskUse>;
+
 /// One index of the pool.
 #[derive(Default)]
 struct TaskSlot {
@@ -180,6 +195,8 @@ pub(crate) struct PoolSupervisor<W> {
     roster: ActorRoster<W>,
     /// The tasks that are no longer used but have not ended. The value is true for those that were ready.
     retired: BTreeMap<TaskId, bool>,
+    /// The reasons why some of those were given up, although their processes may be alive.
+    abandoned: BTreeMap<TaskId, String>,
     last_run: u64,
     contact: Option<ContactPeriod>,
     next_tick: Option<Time>,
@@ -196,6 +213,7 @@ impl<W> PoolSupervisor<W> {
             end: None,
             roster: ActorRoster::new(),
             retired: BTreeMap::new(),
+            abandoned: BTreeMap::new(),
             // The runs of an owner that has restarted then have higher numbers than its orphans.
             last_run: job_number << RUN_BITS,
             contact: None,
@@ -213,6 +231,17 @@ impl<W> PoolSupervisor<W> {
         self.retired.keys().filter(|_| self.end.is_none())
     }
 
+    /// Returns the state of the tasks. It changes only together with the version of the view.
+    pub(crate) fn task_uses(&self) -> TaskUses {
+        let abandoned =
+            self.abandoned.iter().map(|(task, why)| (task.clone(), TaskUse::Abandoned(why.clone())));
+        let fenced = self.fenced.values().map(|run| (run.task.clone(), TaskUse::Fenced));
+        let ready = self.runs().filter_map(|run| Some((run.task.clone(), TaskUse::Ready(run.route()?))));
+        let mut uses = TaskUses::new();
+        uses.extend(abandoned.chain(fenced).chain(ready));
+        uses
+    }
+
     fn follow_job(
         &mut self,
         now: Time,
@@ -224,7 +253,8 @@ impl<W> PoolSupervisor<W> {
         let unbroken = self.contact.filter(|contact| now < contact.last + CONTACT_GAP);
         self.contact =
             Some(ContactPeriod { since: unbroken.map_or(now, |contact| contact.since), last: now });
-        if self.end.is_some() || (self.view.job_version == version && self.view.waiting == waiting) {
+        let is_known = self.view.job_version == version && self.slots.len() == size as usize;
+        if self.end.is_some() || (is_known && self.view.waiting == waiting) {
             return;
         }
         self.next_tick.get_or_insert(now + RETRY_INTERVAL);
@@ -272,6 +302,7 @@ impl<W> PoolSupervisor<W> {
                     self.retire(now, key, out);
                 }
                 self.lift_fences(now, |fenced| is_confirmed && fenced.task == id, out);
+                self.abandoned.remove(&id);
                 let was_ready = self.retired.remove(&id).unwrap_or(false);
                 if has_failed && !was_ready {
                     self.count_failed_start(now, index, reason, out);
@@ -301,6 +332,18 @@ impl<W> PoolSupervisor<W> {
     fn expect_task(&mut self, index: u32, newer: Option<TaskId>) {
         if let Some(older) = std::mem::replace(&mut self.slots[index as usize].starting, newer) {
             self.retired.insert(older, false);
+        }
+    }
+
+    fn release_task(&mut self, now: Time, task: TaskId, out: &mut Vec<Output<W>>) {
+        let used = self.runs().find(|run| run.task == task).map(|run| run.key);
+        if let Some(key) = used {
+            self.retire(now, key, out);
+        }
+        for slot in &mut self.slots {
+            if let Some(starting) = slot.starting.take_if(|starting| *starting == task) {
+                self.retired.insert(starting, false);
+            }
         }
     }
 
@@ -355,6 +398,14 @@ impl<W> PoolSupervisor<W> {
             run.is_dead |= is_confirmed;
             self.retire(now, key, out);
         }
+    }
+
+    /// Gives up a run whose process may be alive.
+    fn abandon(&mut self, now: Time, key: RunKey, reason: String, out: &mut Vec<Output<W>>) {
+        if let Some(task) = self.run_mut(key).map(|run| run.task.clone()) {
+            self.abandoned.insert(task, reason.clone());
+        }
+        self.give_up(now, key, reason, out);
     }
 
     fn give_up(&mut self, now: Time, key: RunKey, reason: String, out: &mut Vec<Output<W>>) {
@@ -440,7 +491,7 @@ impl<W> PoolSupervisor<W> {
                 run.responded_at = now;
                 out.extend(run.next_update(now));
             }
-            Err(reason) => self.give_up(now, key, reason, out),
+            Err(reason) => self.abandon(now, key, reason, out),
         }
     }
 
@@ -487,6 +538,7 @@ impl<W> Machine for PoolSupervisor<W> {
             Input::Job { version, size, waiting } => self.follow_job(now, version, size, waiting, out),
             Input::JobEnded(reason) => self.end(now, reason, out),
             Input::Task { id, index, stage } => self.follow_task(now, id, index, stage, out),
+            Input::Release(task) => self.release_task(now, task, out),
             Input::Greeted { run, address } => self.greeted(now, run, address, out),
             Input::Applied { run, serial, uptime } => self.applied(now, run, serial, uptime, out),
             Input::EndFailed(reason) => {
@@ -517,7 +569,7 @@ impl<W> Machine for PoolSupervisor<W> {
             if (is_over || contact.is_some()) && run.is_gone(now) {
                 self.give_up(now, key, "its process has ended".to_owned(), out);
             } else if has_network && run.outage_length(now).is_some_and(|length| length >= patience) {
-                self.give_up(now, key, "it does not respond".to_owned(), out);
+                self.abandon(now, key, "it does not respond".to_owned(), out);
             } else {
                 out.extend(run.next_update(now));
             }

@@ -28,18 +28,21 @@ use crate::messages::PoolId;
 use crate::notes::note;
 use crate::request::PoolSettings;
 use crate::route::PoolRoute;
+use crate::workers::{JobEvent, WorkerSettings};
 
 const RENEWALS_PER_LEASE: u32 = 6;
 /// Number of ended tasks that are remembered, because a new leader reports them again.
 const REMEMBERED_ENDS: usize = 4 * MAX_POOL_TASKS as usize;
 /// Exit statuses of a shell that cannot run a program, and of the loader if a library is missing.
-const CANNOT_EXECUTE: [i32; 2] = [126, 127];
+pub(crate) const CANNOT_EXECUTE: [i32; 2] = [126, 127];
 
-pub(super) struct PoolJob {
+pub(crate) struct PoolJob {
     owner: Arc<PoolOwner>,
     pub(super) facts: Arc<PoolFacts>,
     pub(super) supervisor: SupervisorHandle,
     lost_tasks: watch::Receiver<Vec<TaskId>>,
+    /// Cancelled when the owner no longer follows the job.
+    pub(crate) ended: CancellationToken,
 }
 
 /// The reason why tasks wait.
@@ -56,6 +59,8 @@ struct WatchMemory {
     outputs: BTreeMap<TaskId, TaskOutput>,
     ended: VecDeque<TaskId>,
     wait: Option<PoolWait>,
+    /// One more than the highest index that a task has had.
+    used_indices: u32,
 }
 
 impl PoolJob {
@@ -66,12 +71,17 @@ impl PoolJob {
         settings: PoolSettings,
     ) -> Result<Arc<Self>, Error> {
         let file = settings.job_file(owner.process.new_actor_id().0 as u32)?;
-        let workers = (file.resources.cpus.as_f64().ceil() as usize).clamp(1, libactor::limits::MAX_WORKERS);
+        let cpus = if settings.workers.is_some() { 1 } else { file.resources.cpus.as_f64().ceil() as usize };
+        let workers = cpus.clamp(1, libactor::limits::MAX_WORKERS);
         let grace = file.kill_grace.as_ref().map_or(Duration::ZERO, |grace| grace.0);
         let rules = SupervisionRules { patience: settings.patience, grace, is_gang: settings.is_gang };
+        let port_position = file.ports.len() - 1;
         let submitter = owner.clone();
         let submitted = settings.clone();
         let receipt = blocking(move || submitter.submit(file, &submitted)).await?;
+        if let Some(warning) = receipt.warning.as_ref().filter(|_| settings.workers.is_some()) {
+            note(format_args!("{}: {warning}", receipt.name));
+        }
         let facts = Arc::new(PoolFacts {
             id,
             job: receipt.name,
@@ -79,19 +89,21 @@ impl PoolJob {
             settings,
             rules,
             workers,
+            port_position,
             reports: Default::default(),
+            output_marks: Default::default(),
         });
         let (lost, lost_tasks) = watch::channel(Vec::new());
         let supervisor = shell::spawn(&owner, facts.clone(), lost).map_err(|_| Error::program_ended())?;
-        let job = Arc::new(Self { owner, facts, supervisor, lost_tasks });
+        let job = Arc::new(Self { owner, facts, supervisor, lost_tasks, ended: CancellationToken::new() });
         lock(&job.owner.pools).insert(id, job.clone());
         if job.owner.hosts.is_none() {
-            note(format_args!("starting the job {}", job.name()));
+            job.facts.note(format_args!("starting the job {}", job.name()));
         }
         Ok(job)
     }
 
-    pub(super) fn name(&self) -> &JobId {
+    pub(crate) fn name(&self) -> &JobId {
         &self.facts.job
     }
 
@@ -100,10 +112,27 @@ impl PoolJob {
     }
 
     /// Changes the job, and returns its version.
-    pub(super) async fn change(&self, action: JobAction) -> Result<u64, ClientError> {
+    pub(crate) async fn change(&self, action: JobAction) -> Result<u64, ClientError> {
         let client = self.owner.login.client();
         let name = self.name().exact();
         Ok(blocking(move || client.change_job(&name, action)).await?.version)
+    }
+
+    /// Lets the scheduler end chosen tasks. It replaces them, unless the job has become smaller.
+    pub(crate) async fn release_tasks(&self, tasks: Vec<TaskId>) {
+        for task in tasks {
+            feed(&self.supervisor, Input::Release(task)).await;
+        }
+    }
+
+    pub(crate) fn end_reason(&self) -> String {
+        self.owner.process.view(self.facts.id).borrow().end.clone().unwrap_or_default()
+    }
+
+    async fn report(&self, event: JobEvent) {
+        if let Some(workers) = &self.facts.settings.workers {
+            workers.report(event).await;
+        }
     }
 
     /// Delivers the messages of this process, also to actors that are moving, and then ends the pool's actors.
@@ -149,6 +178,7 @@ impl PoolJob {
         self.end_actors(reason).await;
         lock(&self.owner.pools).remove(&self.facts.id);
         self.supervisor.me().stop();
+        self.ended.cancel();
     }
 
     async fn renew(&self) -> Infallible {
@@ -184,14 +214,23 @@ impl PoolJob {
             };
             query.after = Some(revision);
             let is_active = summary.state != JobState::Stopping && !summary.state.has_ended();
-            let size = if is_active { summary.desired.min(MAX_POOL_TASKS.into()) as u32 } else { 0 };
-            let input = if is_active {
-                Input::Job {
-                    version: summary.version,
-                    size,
-                    waiting: self.follow_wait(&summary, &mut memory.wait),
-                }
+            memory.used_indices = tasks.iter().map(|task| task.index + 1).fold(memory.used_indices, u32::max);
+            // The tasks of workers can have any indices, because their script releases chosen ones.
+            let indices = if self.facts.settings.workers.is_some() {
+                memory.used_indices.into()
             } else {
+                summary.desired
+            };
+            let size = if is_active { indices.min(MAX_POOL_TASKS.into()) as u32 } else { 0 };
+            let input = if is_active {
+                let before = memory.wait.as_ref().map(|wait| wait.text.clone());
+                let waiting = self.follow_wait(&summary, &mut memory.wait);
+                if waiting != before {
+                    self.report(JobEvent::Waiting(waiting.clone())).await;
+                }
+                Input::Job { version: summary.version, size, waiting }
+            } else {
+                self.report(JobEvent::Ending(self.describe_end(&summary))).await;
                 Input::JobEnded(self.describe_end(&summary))
             };
             feed(&self.supervisor, input).await;
@@ -259,7 +298,7 @@ impl PoolJob {
         let wait =
             known.get_or_insert(PoolWait { reason: reason?, text, note_at: Some(now + WATCH_INTERVAL) });
         if wait.note_at.take_if(|due| *due <= now).is_some() {
-            note(format_args!("{}; see 'meseta job why {}'", wait.text, self.name()));
+            self.facts.note(format_args!("{}; see 'meseta job why {}'", wait.text, self.name()));
         }
         Some(wait.text.clone())
     }
@@ -275,21 +314,33 @@ impl PoolJob {
             memory
                 .outputs
                 .entry(id.clone())
-                .or_insert_with(|| TaskOutput::follow(&self.owner, &self.facts.settings.name, &task));
+                .or_insert_with(|| TaskOutput::follow(&self.owner, &self.facts, &task));
         }
         if task.ended_at.is_some() {
+            self.report(JobEvent::launch_of(&task)).await;
+            self.report(JobEvent::Stopped(id.clone())).await;
+            lock(&self.facts.output_marks).remove(&id);
             memory.ended.push_front(id.clone());
             memory.ended.truncate(REMEMBERED_ENDS);
             lock(&self.facts.reports).remove(&id);
             if index < size {
-                note(format_args!(
+                self.facts.note(format_args!(
                     "{}: task {index} on {} has ended: {}",
                     self.name(),
                     task.host,
                     describe_task_end(&task)
                 ));
             }
-            self.owner.process.spawn(report_end(self.supervisor.clone(), task, memory.outputs.remove(&id)));
+            let output = memory.outputs.remove(&id);
+            let supervisor = self.supervisor.clone();
+            match self.facts.settings.workers.clone() {
+                Some(workers) => {
+                    // The supervisor must not take the replacement of this task for the start of a drain.
+                    feed(&supervisor, end_of(&task, String::new())).await;
+                    self.owner.process.spawn(report_end_of_worker(workers, task, output));
+                }
+                None => self.owner.process.spawn(report_end(supervisor, task, output)),
+            }
             return;
         }
         let stage = match task.state {
@@ -298,8 +349,11 @@ impl PoolJob {
             TaskState::Staging | TaskState::Starting => TaskStage::Starting,
             _ => return,
         };
+        let launch = JobEvent::launch_of(&task);
         lock(&self.facts.reports).insert(id.clone(), task);
         feed(&self.supervisor, Input::Task { id, index, stage }).await;
+        // The supervisor must know a task before the script can release it.
+        self.report(launch).await;
     }
 }
 
@@ -314,18 +368,41 @@ fn describe_task_end(task: &TaskReport) -> String {
     }
 }
 
-/// Reports the end of a task together with its last errors, which explain a failed start.
-async fn report_end(supervisor: SupervisorHandle, task: TaskReport, output: Option<TaskOutput>) {
-    let mut reason = format!("{} (on {})", describe_task_end(&task), task.host);
-    let has_failed = task.failed || (task.state == TaskState::Failed && task.started_at.is_none());
+fn has_failed(task: &TaskReport) -> bool {
+    task.failed || (task.state == TaskState::Failed && task.started_at.is_none())
+}
+
+fn end_of<W>(task: &TaskReport, reason: String) -> Input<W> {
     // The masters also end tasks whose agents they have lost. Only an agent can report an exit status.
     let is_confirmed =
         task.exit_status.is_some() || matches!(task.state, TaskState::Finished | TaskState::Failed);
-    if let Some(output) = output {
-        let errors = output.finish(task.state != TaskState::Unreachable);
-        if has_failed && let Ok(Ok(errors)) = timeout(2 * WATCH_INTERVAL, errors).await {
-            reason += &errors;
-        }
+    let stage = TaskStage::Ended { has_failed: has_failed(task), is_confirmed, reason };
+    Input::Task { id: task.id.clone(), index: task.index, stage }
+}
+
+/// Waits a moment for the rest of an ended task's output, and returns the last lines of its standard error.
+async fn last_errors(task: &TaskReport, output: Option<TaskOutput>) -> String {
+    let Some(output) = output else { return String::new() };
+    let errors = timeout(2 * WATCH_INTERVAL, output.finish(task.state != TaskState::Unreachable)).await;
+    errors.ok().and_then(Result::ok).unwrap_or_default()
+}
+
+/// Reports the end of a task to a script, after its last output.
+async fn report_end_of_worker(workers: WorkerSettings, task: TaskReport, output: Option<TaskOutput>) {
+    let mut reason = describe_task_end(&task) + &last_errors(&task, output).await;
+    if reason.contains(crate::workers::COMMAND) {
+        reason += "\nThe agent on that host is too old for this script; upgrade it";
+    }
+    workers.report(JobEvent::end_of(&task, &reason, has_failed(&task))).await;
+}
+
+/// Reports the end of a task together with its last errors, which explain a failed start.
+async fn report_end(supervisor: SupervisorHandle, task: TaskReport, output: Option<TaskOutput>) {
+    let mut reason = format!("{} (on {})", describe_task_end(&task), task.host);
+    if has_failed(&task) {
+        reason += &last_errors(&task, output).await;
+    } else if let Some(output) = output {
+        drop(output.finish(task.state != TaskState::Unreachable));
     }
     // The loader has no status of its own for a library that is too old.
     if task.exit_status.is_some_and(|status| CANNOT_EXECUTE.contains(&status))
@@ -337,13 +414,5 @@ async fn report_end(supervisor: SupervisorHandle, task: TaskReport, output: Opti
     } else if task.exit_status.is_some() {
         reason += "\nThe tasks run `main` without your arguments and files, so call `Program::start` first";
     }
-    feed(
-        &supervisor,
-        Input::Task {
-            id: task.id,
-            index: task.index,
-            stage: TaskStage::Ended { has_failed, is_confirmed, reason },
-        },
-    )
-    .await;
+    feed(&supervisor, end_of(&task, reason)).await;
 }

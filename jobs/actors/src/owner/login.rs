@@ -30,24 +30,26 @@ fn client_of(cluster: Cluster) -> Client {
 
 /// A client whose login can be replaced, because a program may outlive it.
 #[derive(Debug)]
-pub(super) struct OwnerLogin {
+pub(crate) struct OwnerLogin {
     masters: Vec<String>,
     client: Mutex<Client>,
 }
 
 impl OwnerLogin {
-    pub(super) fn new(cluster: Cluster) -> Self {
+    pub(crate) fn new(cluster: Cluster) -> Self {
         Self { masters: cluster.masters.clone(), client: Mutex::new(client_of(cluster)) }
     }
 
-    pub(super) fn client(&self) -> Client {
+    pub(crate) fn client(&self) -> Client {
         lock(&self.client).clone()
     }
 
     /// Uses the user's present login, unless the user has switched to another cluster. Blocks.
-    pub(super) fn reload(&self) {
+    pub(crate) fn reload(&self) {
         match select_cluster() {
-            Ok(cluster) if cluster.masters == self.masters => *lock(&self.client) = client_of(cluster),
+            Ok(cluster) if cluster.masters.iter().any(|master| self.masters.contains(master)) => {
+                *lock(&self.client) = client_of(cluster);
+            }
             other => tracing::debug!(error = ?other.err(), "no new login for the cluster"),
         }
     }

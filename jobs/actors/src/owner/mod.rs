@@ -31,15 +31,15 @@ use std::sync::{Arc, Mutex};
 use client::Cluster;
 use libactor::Node;
 use tokio::sync::{Notify, Semaphore, oneshot};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-use self::job::PoolJob;
-use self::login::OwnerLogin;
-pub(crate) use self::login::{select_cluster, variable};
-use self::network::OwnerNetwork;
+pub(crate) use self::job::{CANNOT_EXECUTE, PoolJob};
+pub(crate) use self::login::{OwnerLogin, select_cluster, variable};
+pub(crate) use self::network::{OwnerNetwork, RunPath};
 use self::reception::Reception;
 pub(crate) use self::signals::ignore_signals;
+pub(crate) use self::submission::{BUILD_ADVICE, attach_executable, default_user, program_command};
 use crate::backchannel::DirectDialer;
 use crate::error::PROGRAM_ENDED;
 use crate::in_process::TestHosts;
@@ -48,6 +48,7 @@ use crate::messages::{PoolId, RECEPTION};
 use crate::notes::{flush_notes, note};
 use crate::process::{ActorProcess, node_config};
 use crate::request::PoolSettings;
+use crate::service::ServiceAccess;
 use crate::{ActorTypes, Error, Pool};
 
 /// The worker thread for the user's actors. The reception is spawned first, and shares thread 0 with the supervisors.
@@ -74,7 +75,7 @@ pub(crate) struct PoolOwner {
 }
 
 /// Runs a blocking call, such as those of the client.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match tokio::task::spawn_blocking(work).await {
         Ok(result) => result,
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
@@ -117,6 +118,10 @@ impl PoolOwner {
         Ok(owner)
     }
 
+    pub(crate) fn service_access(&self) -> ServiceAccess {
+        ServiceAccess { login: self.login.clone(), hosts: self.hosts.clone() }
+    }
+
     /// Waits for the end of the program, and then for the end of its pools.
     pub(crate) async fn serve(&self) {
         self.stop.cancelled().await;
@@ -151,6 +156,19 @@ impl PoolOwner {
     }
 
     pub(crate) async fn start_pool(self: Arc<Self>, settings: PoolSettings) -> Result<Pool, Error> {
+        let process = self.process.clone();
+        let (job, abandoned) = self.submit_pool(settings).await?;
+        let pool = Pool { process, id: job.facts.id };
+        pool.wait_until_ready(1).await?;
+        abandoned.disarm();
+        Ok(pool)
+    }
+
+    /// Submits and follows the job of a pool. Dropping the guard or the future stops the job.
+    pub(crate) async fn submit_pool(
+        self: Arc<Self>,
+        settings: PoolSettings,
+    ) -> Result<(Arc<PoolJob>, DropGuard), Error> {
         let id = PoolId(self.last_pool.fetch_add(1, Ordering::Relaxed) + 1);
         let stop = self.stop.child_token();
         let abandoned = stop.clone().drop_guard();
@@ -160,7 +178,7 @@ impl PoolOwner {
         let serve = self.unfinished.track_future(async move {
             match PoolJob::submit(owner, id, settings).await {
                 Ok(job) => {
-                    drop(report.send(Ok(())));
+                    drop(report.send(Ok(job.clone())));
                     job.follow(stop).await;
                 }
                 Err(error) => drop(report.send(Err(error))),
@@ -171,10 +189,7 @@ impl PoolOwner {
             .node
             .run_on_worker(SUPERVISOR_WORKER, || drop(libactor::task::spawn(serve)))
             .map_err(|_| Error::program_ended())?;
-        submitted.await.map_err(|_| Error::program_ended())??;
-        let pool = Pool { process: self.process.clone(), id };
-        pool.wait_until_ready(1).await?;
-        abandoned.disarm();
-        Ok(pool)
+        let job = submitted.await.map_err(|_| Error::program_ended())??;
+        Ok((job, abandoned))
     }
 }

@@ -29,14 +29,12 @@ use super::login::OwnerLogin;
 use crate::Error;
 use crate::backchannel::socket_pair;
 use crate::limits::{
-    DIRECT_TIMEOUT, MAX_AGENT_REQUESTS, MAX_GREETING_BYTES, MAX_RELAYED_RUNS, SILENCE, START_TIMEOUT,
-    WATCH_INTERVAL,
+    DIRECT_TIMEOUT, MAX_AGENT_REQUESTS, MAX_GREETING_BYTES, MAX_RELAYED_RUNS, RETRY_INTERVAL, SILENCE,
+    START_TIMEOUT, WATCH_INTERVAL,
 };
 use crate::messages::{SOCKET_DIRECTORY, SOCKET_NAME, Welcome};
-use crate::process::RevokedRuns;
+use crate::process::{RevokedRuns, issue_certificate};
 
-/// Lifetime of certificates. The authority exists only in the owner's memory, so they are worthless after its end.
-const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(3650 * 86_400);
 /// First pause between two attempts to greet a run, whose process may not listen yet.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 
@@ -53,20 +51,30 @@ enum DirectPath {
 
 /// The way to one run.
 #[derive(Debug)]
-pub(super) struct RunPath {
+pub(crate) struct RunPath {
     pub(super) task: TaskReport,
-    pub(super) discarded: CancellationToken,
+    pub(crate) discarded: CancellationToken,
     direct: Mutex<DirectPath>,
+    /// Has a clone for each open tunnel.
+    tunnels: Arc<()>,
 }
 
 impl RunPath {
-    pub(super) fn new(task: TaskReport) -> Self {
-        Self { task, discarded: CancellationToken::new(), direct: Mutex::new(DirectPath::Untried) }
+    pub(crate) fn new(task: TaskReport) -> Self {
+        Self {
+            task,
+            discarded: CancellationToken::new(),
+            direct: Mutex::new(DirectPath::Untried),
+            tunnels: Arc::default(),
+        }
     }
 
     /// Records a response on the present connection.
-    pub(super) fn confirm(&self) {
-        self.change(DirectPath::Doubtful, DirectPath::Working);
+    pub(crate) fn confirm(&self) {
+        // The node also dials beside a silent tunnel, which may then deliver the response after all.
+        if Arc::strong_count(&self.tunnels) == 1 {
+            self.change(DirectPath::Doubtful, DirectPath::Working);
+        }
     }
 
     pub(super) fn is_refused(&self) -> bool {
@@ -145,7 +153,7 @@ fn not_running() -> ClientError {
 }
 
 #[derive(Debug)]
-pub(super) struct OwnerNetwork {
+pub(crate) struct OwnerNetwork {
     pub(super) agents: Arc<AgentAccess>,
     pub(super) revoked: Mutex<RevokedRuns>,
     authority: Authority,
@@ -156,7 +164,7 @@ pub(super) struct OwnerNetwork {
 }
 
 impl OwnerNetwork {
-    pub(super) fn new(
+    pub(crate) fn new(
         login: Arc<OwnerLogin>,
         direct: Arc<dyn Dialer>,
         has_tunnels: bool,
@@ -177,19 +185,20 @@ impl OwnerNetwork {
     }
 
     pub(super) fn issue(&self, ip: IpAddr) -> io::Result<NodeCertificate> {
-        let now = Clock::real().now();
-        self.authority
-            .issue_own("node", &[ip.to_string()], now, CERTIFICATE_LIFETIME)
-            .map_err(io::Error::other)
+        issue_certificate(&self.authority, ip)
     }
 
     /// Lets the node connect to a run until that is discarded. An earlier run at the same address has ended.
-    pub(super) fn add_path(&self, address: SocketAddr, path: Arc<RunPath>) {
+    pub(crate) fn add_path(&self, address: SocketAddr, path: Arc<RunPath>) {
         let mut paths = lock(&self.paths);
         paths.retain(|_, path| !path.discarded.is_cancelled());
         if let Some(earlier) = paths.insert(address, path) {
             *lock(&earlier.direct) = DirectPath::Refused;
         }
+    }
+
+    pub(crate) fn has_path(&self, address: SocketAddr) -> bool {
+        self.path(address).is_some_and(|path| !path.discarded.is_cancelled())
     }
 
     fn path(&self, address: SocketAddr) -> Option<Arc<RunPath>> {
@@ -261,7 +270,7 @@ impl OwnerNetwork {
     }
 
     async fn connect_to_run(&self, address: SocketAddr, path: &RunPath) -> io::Result<TcpStream> {
-        if !path.change(DirectPath::Doubtful, DirectPath::Untried) {
+        if !(self.has_tunnels && path.change(DirectPath::Doubtful, DirectPath::Untried)) {
             match timeout(DIRECT_TIMEOUT, self.direct.connect(address))
                 .await
                 .map_err(io::Error::from)
@@ -275,6 +284,8 @@ impl OwnerNetwork {
                 Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
                     path.change(DirectPath::Working, DirectPath::Refused);
                 }
+                // The node tries again after other errors than a refusal.
+                Err(error) if !self.has_tunnels => return Err(error),
                 Err(error) => tracing::debug!(%address, %error, "no direct connection to a task"),
             }
         }
@@ -282,13 +293,29 @@ impl OwnerNetwork {
             return Err(io::ErrorKind::NotConnected.into());
         }
         let tool = SessionTool::Connect { host: address.ip().to_string(), port: address.port() };
-        let tunnel = self.open_tunnel(&path.task, tool).await.map_err(io::Error::other)?;
+        let tunnel = self.open_tunnel(&path.task, tool).await.map_err(|error| {
+            // Without a refusal, the node tries again: the agent or the leader may be about to return.
+            let kind =
+                if path.is_refused() { io::ErrorKind::ConnectionRefused } else { io::ErrorKind::Other };
+            io::Error::new(kind, error)
+        })?;
         // The process is alive, so a firewall has refused the connection.
         path.change(DirectPath::Refused, DirectPath::Untried);
         let [near, far] = socket_pair().await?;
         let discarded = path.discarded.clone();
+        let counted = path.tunnels.clone();
         libactor::task::spawn(async move {
-            if let Some(Err(error)) = discarded.run_until_cancelled(tunnel.relay(far)).await {
+            let _counted = counted;
+            let expired = async {
+                discarded.cancelled().await;
+                // The node's last bytes notify the run that the connection will not be resumed.
+                sleep(RETRY_INTERVAL).await;
+            };
+            let result = tokio::select! {
+                result = tunnel.relay(far) => result,
+                () = expired => return,
+            };
+            if let Err(error) = result {
                 tracing::debug!(%address, %error, "tunnel to a task failed");
             }
         });

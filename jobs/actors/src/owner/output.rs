@@ -7,16 +7,21 @@ use std::time::Duration;
 
 use api::jobs::TaskReport;
 use client::{ClientError, SandboxClient, TaskSandbox};
+use libactor::sync::lock;
 use protocol::output::{Cursor, OutputPart, OutputRequest, OutputState, Stream};
-use tokio::sync::oneshot;
-use tokio::time::sleep;
+use tokio::sync::{oneshot, watch};
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::shell::PoolFacts;
 use super::{PoolOwner, blocking};
 use crate::notes::note;
+use crate::workers::ScriptOutput;
 
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// Pause for a task whose heartbeats show no new output.
+const IDLE_PAUSE: Duration = Duration::from_secs(30);
 /// Number of requests without new output after the end of a task, until the rest is given up.
 const LAST_ATTEMPTS: u32 = 20;
 /// Length at which a line is broken, in bytes.
@@ -32,8 +37,9 @@ pub(super) struct TaskOutput {
 }
 
 impl TaskOutput {
-    pub(super) fn follow(owner: &Arc<PoolOwner>, pool: &str, task: &TaskReport) -> Self {
+    pub(super) fn follow(owner: &Arc<PoolOwner>, pool: &PoolFacts, task: &TaskReport) -> Self {
         let reader = OutputCopier {
+            mark: lock(&pool.output_marks).entry(task.id.clone()).or_default().subscribe(),
             owner: owner.clone(),
             client: SandboxClient::new(owner.login.client().without_retries()),
             sandbox: TaskSandbox {
@@ -45,7 +51,8 @@ impl TaskOutput {
             },
             cursor: Cursor::start_of(&Stream::ALL),
             lines: OriginLines {
-                origin: format!("[{pool} {} {}] ", task.index, task.host),
+                origin: format!("[{} {} {}] ", pool.settings.name, task.index, task.host),
+                script: pool.settings.workers.as_ref().map(|workers| workers.script.clone()),
                 ..OriginLines::default()
             },
         };
@@ -75,6 +82,8 @@ struct OutputCopier {
     sandbox: TaskSandbox,
     cursor: Cursor,
     lines: OriginLines,
+    /// Changes with the task's output, if the task can see that.
+    mark: watch::Receiver<Option<u64>>,
 }
 
 impl OutputCopier {
@@ -84,9 +93,18 @@ impl OutputCopier {
         let mut attempts = 0;
         loop {
             let turn = owner.output_requests.acquire().await;
+            let has_mark = self.mark.borrow_and_update().is_some();
             let result;
             (result, self) = blocking(move || (self.copy_part(), self)).await;
             drop(turn);
+            let is_idle = pause == MAX_PAUSE && result.as_ref().is_ok_and(|part| part.pieces.is_empty());
+            if is_idle && self.lines.has_partial_line() {
+                self = blocking(move || {
+                    self.lines.end_lines();
+                    self
+                })
+                .await;
+            }
             match result {
                 Ok(part) if part.more => continue,
                 Ok(part) if matches!(part.state, OutputState::Complete | OutputState::Interrupted) => break,
@@ -104,6 +122,8 @@ impl OutputCopier {
             if ended.is_cancelled() {
                 attempts += 1;
                 sleep(MIN_PAUSE).await;
+            } else if is_idle && has_mark {
+                ended.run_until_cancelled(timeout(IDLE_PAUSE, self.mark.changed())).await;
             } else {
                 ended.run_until_cancelled(sleep(pause)).await;
             }
@@ -136,21 +156,10 @@ impl OutputCopier {
                 ));
             } else {
                 let bytes = data.split_to(data.len().min(piece.length as usize));
-                print(piece.stream, &self.lines.add(piece.stream, &bytes));
+                self.lines.print(piece.stream, &bytes);
             }
         }
         Ok(part)
-    }
-}
-
-fn print(stream: Stream, text: &[u8]) {
-    let written = match stream {
-        Stream::Stdout => io::stdout().write_all(text),
-        Stream::Stderr => io::stderr().write_all(text),
-    };
-    // The program decides itself what a closed pipe means. The output remains in the job's logs.
-    if let Err(error) = written {
-        tracing::debug!(%error, "cannot print the output of a task");
     }
 }
 
@@ -161,9 +170,36 @@ struct OriginLines {
     /// The incomplete line of each stream.
     partial: [Vec<u8>; 2],
     last_errors: VecDeque<String>,
+    /// Present if a script prints the lines, because a notebook shows only its own output.
+    script: Option<ScriptOutput>,
 }
 
 impl OriginLines {
+    fn print(&mut self, stream: Stream, bytes: &[u8]) {
+        let text = self.add(stream, bytes);
+        let written = match (&self.script, stream) {
+            (Some(script), _) => script.print(stream, &text),
+            (None, Stream::Stdout) => io::stdout().write_all(&text),
+            (None, Stream::Stderr) => io::stderr().write_all(&text),
+        };
+        // The program decides itself what a closed pipe means. The output remains in the job's logs.
+        if let Err(error) = written {
+            tracing::debug!(%error, "cannot print the output of a task");
+        }
+    }
+
+    fn has_partial_line(&self) -> bool {
+        self.partial.iter().any(|line| !line.is_empty())
+    }
+
+    fn end_lines(&mut self) {
+        for stream in Stream::ALL {
+            if !self.partial[stream.number()].is_empty() {
+                self.print(stream, b"\n");
+            }
+        }
+    }
+
     /// Returns the lines that these bytes complete.
     fn add(&mut self, stream: Stream, bytes: &[u8]) -> Vec<u8> {
         let mut text = Vec::new();
@@ -181,16 +217,21 @@ impl OriginLines {
             text.append(line);
             text.push(b'\n');
         }
+        // A progress bar overwrites its line. A carriage return at the very end may belong to a line break.
+        let unfinished = &line[..line.len().saturating_sub(1)];
+        if let Some(end) = unfinished.iter().rposition(|byte| *byte == b'\r') {
+            for bar in line[..=end].split_inclusive(|byte| *byte == b'\r').filter(|bar| bar.len() > 1) {
+                text.extend(self.origin.as_bytes());
+                text.extend(bar);
+            }
+            line.drain(..=end);
+        }
         text
     }
 
     /// Prints the incomplete lines, and returns the last errors.
     fn finish(mut self) -> String {
-        for stream in Stream::ALL {
-            if !self.partial[stream.number()].is_empty() {
-                print(stream, &self.add(stream, b"\n"));
-            }
-        }
+        self.end_lines();
         self.last_errors.into_iter().rev().collect()
     }
 }
@@ -206,6 +247,8 @@ mod tests {
         assert_eq!(lines.add(Stream::Stderr, b"bad\n"), b"[a] bad\n");
         assert_eq!(lines.add(Stream::Stdout, b"o\n\n"), b"[a] two\n[a] \n");
         assert!(lines.add(Stream::Stdout, &vec![b'x'; MAX_LINE_BYTES]).ends_with(b"x\n"));
+        assert_eq!(lines.add(Stream::Stdout, b"\r10%\r20%"), b"[a] 10%\r");
+        assert_eq!(lines.add(Stream::Stdout, b"\n"), b"[a] 20%\n");
         assert_eq!(lines.finish(), "\n    bad");
     }
 }

@@ -15,7 +15,9 @@ use super::PoolOwner;
 use super::network::RunPath;
 use crate::core::{Disconnection, Input, Output, PoolSupervisor, SupervisionRules};
 use crate::limits::SILENCE;
-use crate::messages::{ActorAnswer, ChangeBatch, PoolId, PoolView, RECEPTION, RunKey, UpdateRun, Welcome};
+use crate::messages::{
+    ActorAnswer, ChangeBatch, PoolId, PoolView, RECEPTION, RunKey, RunPulse, UpdateRun, Welcome,
+};
 use crate::notes::note;
 use crate::process::request;
 use crate::request::PoolSettings;
@@ -33,8 +35,21 @@ pub(super) struct PoolFacts {
     pub(super) rules: SupervisionRules,
     /// Number of threads for the actors of a task.
     pub(super) workers: usize,
+    /// The position of the pool's port among those of a task. The user's ports precede it, and `MASTER_PORT` follows.
+    pub(super) port_position: usize,
     /// The last reports about the running tasks.
     pub(super) reports: Mutex<BTreeMap<TaskId, TaskReport>>,
+    /// The latest mark of each running task's output.
+    pub(super) output_marks: Mutex<BTreeMap<TaskId, watch::Sender<Option<u64>>>>,
+}
+
+impl PoolFacts {
+    /// Prints news about the tasks, unless a script reports them in its own terms.
+    pub(super) fn note(&self, text: impl std::fmt::Display) {
+        if self.settings.workers.is_none() {
+            note(text);
+        }
+    }
 }
 
 struct RunContact {
@@ -108,7 +123,7 @@ impl SupervisorEdge {
             run,
             host: task.host.clone(),
             ip,
-            port: task.ports.last().copied().unwrap_or(0),
+            port: task.ports.get(self.facts.port_position).copied().unwrap_or(0),
             owner: owner.process.node.address(),
             certificate: certificate.to_parts(),
             lease: self.facts.settings.lease.max(self.facts.settings.patience.saturating_add(SILENCE)),
@@ -133,13 +148,17 @@ impl SupervisorEdge {
         let revoked = all.since(std::mem::replace(&mut contact.sent_revocations, all.count));
         drop(all);
         let path = contact.path.clone();
+        let facts = self.facts.clone();
         me.link(&host);
         // On this thread, a heartbeat does not wait behind the calls to very many actors.
         libactor::task::spawn(path.discarded.clone().run_until_cancelled_owned(async move {
             let serial = batch.serial;
             let input = match request(shell.me().node(), &host, UpdateRun { batch, revoked }).await {
-                Ok(uptime) => {
+                Ok(RunPulse { uptime, output_mark }) => {
                     path.confirm();
+                    if let Some(known) = lock(&facts.output_marks).get(&path.task.id) {
+                        known.send_if_modified(|mark| std::mem::replace(mark, output_mark) != output_mark);
+                    }
                     Input::Applied { run, serial, uptime }
                 }
                 // The end of the link has reported the exact cause.
@@ -200,7 +219,7 @@ impl Edge<PoolSupervisor<AnswerReply>> for SupervisorEdge {
             Output::Update { run, address, batch } => self.update(run, address, batch, me),
             Output::Discard(run) => self.discard(run, me),
             Output::Answer(reply, answer) => reply.send(answer),
-            Output::Note(text) => note(format_args!("{}: {text}", self.facts.job)),
+            Output::Note(text) => self.facts.note(format_args!("{}: {text}", self.facts.job)),
         }
     }
 
@@ -216,6 +235,9 @@ impl Edge<PoolSupervisor<AnswerReply>> for SupervisorEdge {
         lock(&self.owner.network.revoked).add(std::mem::take(&mut self.discarded), &self.owner.process.node);
         if self.view.borrow().version != machine.view().version {
             self.view.send_replace(Arc::new(machine.view().clone()));
+            if let Some(workers) = &self.facts.settings.workers {
+                workers.uses.send_replace(machine.task_uses());
+            }
             if !machine.view().ending.is_empty() {
                 self.owner.ending_runs.notify_one();
             }

@@ -30,39 +30,60 @@ const LARGE_EXECUTABLE_BYTES: u64 = 32 << 20;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The remedy for an executable that the agents cannot run.
-pub(super) const BUILD_ADVICE: &str = "build the program for the agents, for example with `cargo build --target \
-    x86_64-unknown-linux-musl`, and pass that file to `pool(..).executable(..)`";
+pub(crate) const BUILD_ADVICE: &str = "build the program for the agents, for example with `cargo build --target \
+    x86_64-unknown-linux-musl`, and pass that file to `.executable(..)`";
 
 impl PoolOwner {
     pub(super) fn submit(&self, mut file: JobFile, settings: &PoolSettings) -> Result<JobReceipt, Error> {
         let client = self.login.client();
-        let command = match &self.hosts {
-            Some(hosts) => hosts.placeholder(),
-            None => format!("exec \"$MESOS_SANDBOX/{PROGRAM_FILE}\" {TASK_ARGUMENT}"),
+        let command = match (&self.hosts, &settings.workers) {
+            (Some(hosts), _) => hosts.placeholder(),
+            (None, Some(workers)) => workers.command(),
+            (None, None) => program_command(TASK_ARGUMENT),
         };
         file.command = Some(CommandLine::Shell(command));
-        let uid = Uid::effective();
-        let default_user =
-            Some(User::from_uid(uid).ok().flatten().map_or_else(|| uid.to_string(), |user| user.name));
-        let mut request = SubmitRequest { default_user, require_fit: true, ..SubmitRequest::new(file) }
-            .with_lease(settings.lease);
-        if self.hosts.is_none() {
-            // A refusal should come before a long upload.
-            client.plan_job(request.clone())?;
-            let path = settings.executable.clone().map_or_else(own_executable, Ok)?;
-            let stripped = settings.executable.is_none().then(|| strip_if_large(&path)).flatten();
-            let path = stripped.as_ref().map_or(path, |directory| directory.path().join(PROGRAM_FILE));
-            let hash = upload(&client, UploadQuery { team: request.job.team.clone() }, &path)?;
-            request.job.fetch.push(FetchSpec {
-                uri: hash.to_uri(),
-                executable: true,
-                extract: Some(false),
-                cache: true,
-                output_file: Some(PROGRAM_FILE.to_owned()),
-            });
+        let require_fit = settings.workers.as_ref().is_none_or(|workers| workers.require_fit);
+        let mut request =
+            SubmitRequest { default_user: default_user(), require_fit, ..SubmitRequest::new(file) }
+                .with_lease(settings.lease);
+        if self.hosts.is_none() && settings.workers.is_none() {
+            attach_executable(&client, &mut request, settings.executable.as_deref())?;
         }
         Ok(client.submit_job(request)?)
     }
+}
+
+/// Returns the shell command that starts the executable of [`attach_executable`].
+pub(crate) fn program_command(argument: &str) -> String {
+    format!("exec \"$MESOS_SANDBOX/{PROGRAM_FILE}\" {argument}")
+}
+
+/// Returns the account of this process.
+pub(crate) fn default_user() -> Option<String> {
+    let uid = Uid::effective();
+    Some(User::from_uid(uid).ok().flatten().map_or_else(|| uid.to_string(), |user| user.name))
+}
+
+/// Uploads an executable, by default the running one, and lets the tasks of a job fetch it.
+pub(crate) fn attach_executable(
+    client: &Client,
+    request: &mut SubmitRequest,
+    executable: Option<&Path>,
+) -> Result<ChunkHash, Error> {
+    // A refusal should come before a long upload.
+    client.plan_job(request.clone())?;
+    let path = executable.map(Path::to_owned).map_or_else(own_executable, Ok)?;
+    let stripped = executable.is_none().then(|| strip_if_large(&path)).flatten();
+    let path = stripped.as_ref().map_or(path, |directory| directory.path().join(PROGRAM_FILE));
+    let hash = upload(client, UploadQuery { team: request.job.named_team() }, &path)?;
+    request.job.fetch.push(FetchSpec {
+        uri: hash.to_uri(),
+        executable: true,
+        extract: Some(false),
+        cache: true,
+        output_file: Some(PROGRAM_FILE.to_owned()),
+    });
+    Ok(hash)
 }
 
 /// Returns the running executable. On Linux, the path stays valid after a new build has replaced its file.

@@ -5,19 +5,17 @@ mod termination;
 use std::convert::Infallible;
 use std::fs::{DirBuilder, File};
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use libactor::placement::{UnsentCall, uptime};
 use libactor::security::NodeCertificate;
-use libactor::{Behavior, BindError, Dialer, Node, NodeConfig, Reply, StopReason, actor, codec};
+use libactor::{Behavior, Dialer, Node, Reply, StopReason, actor, codec};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -28,30 +26,32 @@ use crate::census::{CountActors, RunCensus};
 use crate::drain::{DrainOrder, DrainReport, ReleaseRun};
 use crate::in_process::TaskNode;
 use crate::limits::{BATCH_BYTES, HEARTBEAT_INTERVAL, LEASE, MAX_GREETING_BYTES, SILENCE};
-use crate::messages::{ActorChange, SOCKET_DIRECTORY, SOCKET_NAME, UpdateRun, Welcome};
+use crate::messages::{ActorChange, RunPulse, SOCKET_DIRECTORY, SOCKET_NAME, UpdateRun, Welcome};
 use crate::notes::{flush_notes, note};
-use crate::process::{ActorProcess, NodeThread, RevokedRuns, node_config};
+use crate::process::{ActorProcess, NodeThread, RevokedRuns, bind_task_node, node_config};
 
 /// The first part of the name of each run's [`ActorHost`].
 pub(crate) const ROLE: &str = "host";
 const OTHER_BUILD: &str = "the executable has other actors than its owner; build both from the same source";
 
-/// Serves as the task of a pool, until the process is killed or loses its owner.
-pub(crate) async fn serve(types: ActorTypes) -> io::Result<Infallible> {
+/// Serves as the task of a pool, until the process is killed or loses its owner. `attach` is called before the owner's
+/// first message, and returns the future of the exit status.
+pub(crate) async fn serve<F: Future<Output = i32> + Send + 'static>(
+    types: ActorTypes,
+    attach: impl FnOnce(RunTermination) -> io::Result<F>,
+) -> io::Result<Infallible> {
     let listener = listen()?;
     let greeted = timeout(LEASE, receive_welcome(&listener)).await;
     let (mut stream, bytes) = greeted.map_err(|_| io::Error::other("its owner has not contacted it"))??;
     let welcome = codec::decode::<Welcome>(&bytes).ok().filter(|welcome| welcome.types == types.names());
     let welcome = welcome.ok_or_else(|| io::Error::other(OTHER_BUILD))?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    let node = start(welcome, types, Arc::new(DirectDialer), || exit("it has lost its owner")).await?;
-    let termination = node.termination.clone();
+    let (node, termination) =
+        start(welcome, types, Arc::new(DirectDialer), || exit("it has lost its owner")).await?;
+    let status = attach(termination)?;
     libactor::task::spawn(async move {
-        terminate.recv().await;
-        termination.finish().await;
+        let status = status.await;
         flush_notes();
-        // The scheduler would take the status 0 for the result of a batch task.
-        std::process::exit(api::jobs::exit_status::SIGNALED + SignalKind::terminate().as_raw_value())
+        std::process::exit(status)
     });
     loop {
         // The owner repeats its welcome if the response is lost.
@@ -69,11 +69,28 @@ pub(crate) fn exit(reason: impl std::fmt::Display) -> ! {
     std::process::exit(1)
 }
 
+fn sandbox() -> io::Result<PathBuf> {
+    let sandbox = std::env::var_os("MESOS_SANDBOX");
+    sandbox.map(PathBuf::from).ok_or_else(|| io::Error::other("it does not run on an agent"))
+}
+
+/// Returns the directory that only the task's user can enter.
+pub(crate) fn private_directory() -> io::Result<PathBuf> {
+    Ok(sandbox()?.join(SOCKET_DIRECTORY))
+}
+
+/// Returns a number that changes with the task's output. It spares the owner a request to the agent for each idle task.
+fn output_mark() -> Option<u64> {
+    let sandbox = sandbox().ok()?;
+    ["stdout", "stderr"].into_iter().try_fold(0_u64, |mark, name| {
+        let file = sandbox.join(name).metadata().ok()?;
+        Some(mark.wrapping_add(file.len()).wrapping_add(file.mtime_nsec() as u64))
+    })
+}
+
 /// Creates a socket that only the task's user can reach.
 fn listen() -> io::Result<UnixListener> {
-    let sandbox =
-        std::env::var_os("MESOS_SANDBOX").ok_or_else(|| io::Error::other("it does not run on an agent"))?;
-    let path = PathBuf::from(sandbox).join(SOCKET_DIRECTORY);
+    let path = private_directory()?;
     DirBuilder::new().mode(0o700).create(&path)?;
     // The whole path may be too long for the address of a socket.
     let directory = File::open(&path)?;
@@ -102,7 +119,7 @@ pub(crate) async fn start(
     types: ActorTypes,
     network: Arc<dyn Dialer>,
     on_orphaned: fn(),
-) -> io::Result<TaskNode> {
+) -> io::Result<(TaskNode, RunTermination)> {
     let Welcome { lease, owner, workers, .. } = welcome;
     let start = async move |_| {
         let dialer = Arc::new(TaskDialer::new(welcome.owner, network));
@@ -142,37 +159,14 @@ pub(crate) async fn start(
         run.kill();
     };
     let (thread, termination) = NodeThread::start(start, serve).await?;
-    Ok(TaskNode {
-        address: termination.process.node.address(),
-        termination,
-        workers,
-        suspensions: Vec::new(),
-        lease_end: Duration::ZERO,
-        _thread: thread,
-    })
+    Ok((TaskNode::new(Arc::new(termination.clone()), workers, thread), termination))
 }
 
 async fn bind(welcome: &Welcome, dialer: Arc<TaskDialer>) -> io::Result<Node> {
     let [certificate, authority, key] = welcome.certificate.clone();
     let certificate = NodeCertificate::new(certificate, authority, key).map_err(io::Error::other)?;
     let config = node_config(certificate, dialer, welcome.workers)?;
-    let advertise = Some(SocketAddr::new(welcome.ip, 0));
-    let mut listen = SocketAddr::new(welcome.ip, welcome.port);
-    loop {
-        let error = match Node::bind(NodeConfig { listen, advertise, ..config.clone() }).await {
-            Err(BindError::Listen { source, .. }) => source,
-            result => return result.map_err(io::Error::other),
-        };
-        match error.kind() {
-            // The agent advertises the address of a router.
-            io::ErrorKind::AddrNotAvailable if !listen.ip().is_unspecified() => {
-                listen.set_ip(Ipv4Addr::UNSPECIFIED.into())
-            }
-            // Several agents share the host, or a process uses a port that it was not given.
-            io::ErrorKind::AddrInUse if listen.port() != 0 => listen.set_port(0),
-            _ => return Err(io::Error::other(format!("cannot listen on {listen}: {error}"))),
-        }
-    }
+    bind_task_node(config, welcome.ip, welcome.port).await
 }
 
 /// Applies the owner's changes. It runs on the node's thread, so it also responds while all actors are busy.
@@ -222,7 +216,8 @@ impl ActorHost {
         fitting.cloned().collect()
     }
 
-    fn update(&mut self, UpdateRun { batch, revoked }: UpdateRun) -> Duration {
+    fn update(&mut self, UpdateRun { batch, revoked }: UpdateRun) -> RunPulse {
+        let pulse = || RunPulse { uptime: uptime(), output_mark: output_mark() };
         let process = &self.process;
         self.revoked.add(revoked, &process.node);
         let was_paused = !process.node.lease().is_valid();
@@ -231,7 +226,7 @@ impl ActorHost {
             note("the actors have paused while their owner was unreachable, and continue now");
         }
         if batch.serial <= self.applied_serial {
-            return uptime();
+            return pulse();
         }
         self.applied_serial = batch.serial;
         for change in batch.changes {
@@ -247,6 +242,6 @@ impl ActorHost {
                 }
             }
         }
-        uptime()
+        pulse()
     }
 }

@@ -1,14 +1,19 @@
 //! The response of a task to the signal that starts its grace period.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
+use futures_util::future::BoxFuture;
+use libactor::Node;
+use tokio::runtime::Handle;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::drain::Urgency;
+use crate::in_process::RunningTask;
 use crate::limits::{HEARTBEAT_INTERVAL, LAST_OUTAGE, RETRY_INTERVAL, ROUND_PAUSE, SILENCE};
 use crate::messages::{ActorRequest, OwnerRequest, RunFate, StopWave};
 use crate::notes::note;
@@ -29,6 +34,17 @@ impl RunTermination {
         if self.process.hosted.highest_wave().is_some() {
             self.process.node.kill_workers();
         }
+    }
+
+    /// Returns the future of the exit status of a task with actors, which ends in an orderly way at SIGTERM.
+    pub(crate) fn at_signal(self) -> io::Result<impl Future<Output = i32> + Send> {
+        let mut terminate = signal(SignalKind::terminate())?;
+        Ok(async move {
+            terminate.recv().await;
+            self.finish().await;
+            // The scheduler would take the status 0 for the result of a batch task.
+            api::jobs::exit_status::SIGNALED + SignalKind::terminate().as_raw_value()
+        })
     }
 
     /// Requests an orderly end, and returns when the process can exit.
@@ -90,6 +106,24 @@ impl RunTermination {
             *highest = Some(actor.wave).max(*highest);
         }
         working.or(hanging)
+    }
+}
+
+impl RunningTask for RunTermination {
+    fn node(&self) -> &Node {
+        &self.process.node
+    }
+
+    fn runtime(&self) -> &Handle {
+        &self.process.runtime
+    }
+
+    fn finish(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(Self::finish(Arc::unwrap_or_clone(self)))
+    }
+
+    fn kill(&self) {
+        Self::kill(self);
     }
 }
 

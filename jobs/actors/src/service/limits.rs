@@ -1,0 +1,94 @@
+//! Limits and intervals of actor services. The limits are the same for both stores, so that a state can always move.
+
+use std::time::Duration;
+
+/// Maximum length of the key of an actor, in bytes.
+pub(crate) const MAX_KEY_BYTES: usize = 256;
+/// Maximum length of the name of an actor's type, and of a reminder, in bytes.
+pub(crate) const MAX_NAME_BYTES: usize = 100;
+/// Maximum size of the state of a durable actor, in bytes. With its receipts, it must fit into one value of the masters' store.
+pub(crate) const MAX_STATE_BYTES: usize = 512 << 10;
+/// Maximum size of the message of a call, in bytes.
+pub(crate) const MAX_CALL_BYTES: usize = 4 << 20;
+/// Maximum size of a posted message or of a reminder, in bytes.
+pub(crate) const MAX_STORED_MESSAGE_BYTES: usize = 256 << 10;
+/// Maximum size of the messages that one handler stores, in bytes. An actor also pauses while this much awaits its commit.
+pub(crate) const MAX_TURN_BYTES: usize = 384 << 10;
+/// Size after which a commit takes no further actor, in bytes. The masters accept 2 MB, and one actor always fits.
+pub(crate) const MAX_COMMIT_BYTES: usize = 1800 << 10;
+/// Size that a key or a waiting message needs besides its content, in bytes.
+pub(crate) const ENTRY_OVERHEAD: usize = 208;
+/// Maximum number of reminders of one actor.
+pub(crate) const MAX_REMINDERS: usize = 100;
+/// Maximum number of requests that one actor remembers.
+pub(crate) const MAX_RECEIPTS: usize = 2000;
+/// Maximum size of the replies that one actor remembers, in bytes.
+pub(crate) const MAX_REMEMBERED_REPLY_BYTES: usize = 256 << 10;
+/// The same for an actor that lives only in memory, and cannot leave it when the task needs room.
+pub(crate) const MAX_IN_MEMORY_REPLY_BYTES: usize = 2 << 10;
+/// Size of a receipt besides its reply, in bytes.
+pub(crate) const RECEIPT_BYTES: usize = 100;
+/// Size of receipts that may stay in the record of an idle actor after they have expired, in bytes. A sweep costs about as much.
+pub(crate) const UNSWEPT_RECEIPT_BYTES: usize = 512;
+/// Maximum number of messages that wait for one actor.
+pub(crate) const MAX_WAITING_MESSAGES: usize = 4096;
+/// Maximum number of actors that one request to the store loads.
+pub(crate) const MAX_LOADS: usize = 512;
+/// Number of due messages of a shard that a task reads at a time.
+pub(crate) const INBOX_WINDOW: u32 = 256;
+/// Memory that an active actor needs besides its state, in bytes.
+pub(crate) const ACTIVATION_BYTES: usize = 3 << 10;
+/// Maximum number of actors whose failing messages a task reports.
+pub(crate) const MAX_PROBLEMS: usize = 20;
+/// Number of tasks that may be lost during the trials of a stored message, before that message is set aside.
+pub(crate) const MAX_FAULTS: u32 = 3;
+/// Number of stored messages that a task runs at once after they were on trial in a lost task.
+pub(crate) const MAX_REPEATED_TRIALS: u32 = 64;
+/// Maximum length of the text of an error, in characters.
+pub(crate) const MAX_ERROR_CHARS: usize = 1000;
+
+/// Default time without messages after which an actor leaves memory.
+pub(crate) const IDLE_AFTER: Duration = Duration::from_secs(300);
+/// Time for which an actor remembers a request, so that a repetition has no further effect.
+pub(crate) const RECEIPT_LIFETIME: Duration = Duration::from_secs(600);
+/// Maximum delay before a stored message is tried again.
+pub(crate) const MAX_REDELIVERY_DELAY: Duration = Duration::from_secs(60);
+/// Time after which a handler is cancelled, or a task with a blocked thread ends.
+pub(crate) const HANDLER_TIMEOUT: Duration = Duration::from_secs(300);
+/// Time for which a message is set aside at first. It doubles with each further fault.
+pub(crate) const FIRST_SET_ASIDE: Duration = Duration::from_secs(600);
+/// Maximum time for which a message is set aside.
+pub(crate) const MAX_SET_ASIDE: Duration = Duration::from_secs(86_400);
+/// Time for which a store counts as full after it has refused a commit.
+pub(crate) const FULL_STORE_PERIOD: Duration = Duration::from_secs(65);
+/// Interval at which a task reads the layout, probes its peers, and scans its shards for due messages.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The same while shards move.
+pub(crate) const HANDOVER_INTERVAL: Duration = Duration::from_millis(25);
+/// Pause after a failed request to a store.
+pub(crate) const STORE_PAUSE: Duration = Duration::from_millis(250);
+/// Time after which a request to a store has failed, although it may still take effect.
+pub(crate) const STORE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time for the response to a probe.
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time without a good response after which a task is suspected.
+pub(crate) const SUSPECT_AFTER: Duration = Duration::from_secs(5);
+/// Time for a suspected task to object through the masters, before it loses its shards.
+pub(crate) const EVICT_AFTER: Duration = Duration::from_secs(3);
+/// Time between two readings of the layout from which on the masters count as having been away.
+pub(crate) const CONTACT_GAP: Duration = Duration::from_millis(2500);
+/// Time for the running handlers of a shard that moves. Their calls are then repeated in the next task.
+pub(crate) const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time after which a task takes a shard although the previous owner has not confirmed its release.
+pub(crate) const HANDOVER_TIMEOUT: Duration = Duration::from_secs(6);
+/// Interval at which a client that makes calls reads the layout, which also shows whether its login is still valid.
+pub(crate) const LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// First pause before a call is repeated.
+pub(crate) const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(5);
+/// Longest pause before a call is repeated.
+pub(crate) const MAX_RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// Returns the delay before a stored message is tried again, after this many earlier failures.
+pub(crate) fn redelivery_delay(failures: u32) -> Duration {
+    Duration::from_secs(1 << failures.min(16)).min(MAX_REDELIVERY_DELAY)
+}
