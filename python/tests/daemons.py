@@ -81,12 +81,20 @@ class Daemons(ExitStack):
         self.processes[address].kill()
         self.processes[address].wait()
 
-    def kill_tasks(self) -> None:
-        """Kills the executors and tasks, which outlive their agents."""
+    def signal_tasks(self, number: signal.Signals, agent: str | None = None) -> None:
+        """Signals the executors and tasks of one agent or of all, which outlive their agents."""
+        directory = self.directory if agent is None else self.work_dir(agent)
         for process in Path("/proc").glob("[0-9]*"):
             with suppress(OSError):
-                if (process / "cwd").readlink().is_relative_to(self.directory):
-                    os.kill(int(process.name), signal.SIGKILL)
+                if (process / "cwd").readlink().is_relative_to(directory):
+                    os.kill(int(process.name), number)
+
+    def reject(self, connections: str) -> None:
+        """Lets the firewall refuse the outgoing connections that an expression of nftables selects."""
+        table = f"inet test{os.getpid()}"
+        rule = f"type filter hook output priority 0; {connections} reject with tcp reset;"
+        subprocess.run(["nft", f"table {table} {{ chain output {{ {rule} }}; }}"], check=True)
+        self.callback(subprocess.run, ["nft", f"delete table {table}"], check=True)
 
     def command(self, *arguments: str) -> str:
         """Runs a command as an administrator."""

@@ -1,19 +1,24 @@
 """Helpers for tests that wait for other processes."""
 
+import os
 import queue
+import signal
 import socket
 import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from meseta import Client
 from meseta.framework import Offer, Scheduler, SchedulerDriver, TaskStatus
+from meseta.models import TaskReport
 
 PACKAGE = Path(__file__).resolve().parents[1]
 # Only ends a test that hangs.
 PATIENCE_SECS = 90
+# The time after which the owner gives up a task that does not respond.
+SILENCE_SECS = 15
 
 
 def eventually(condition: Callable[[], object]) -> None:
@@ -25,6 +30,26 @@ def eventually(condition: Callable[[], object]) -> None:
 
 def states(client: Client, name: str) -> list[str]:
     return [job.state for job in client.jobs() if job.name.startswith(name)]
+
+
+def tasks(client: Client, name: str) -> list[TaskReport]:
+    """Returns the tasks of the jobs whose names start alike."""
+    jobs = [job.name for job in client.jobs() if job.name.startswith(name)]
+    return [task for job in jobs for task in client.job(job).status().tasks]
+
+
+def running_tasks(client: Client, name: str) -> list[TaskReport]:
+    return [task for task in tasks(client, name) if task.ended_at is None]
+
+
+def kill_task(sandbox: str) -> None:
+    """Kills the process `meseta` of a task, so that the task cannot hand its values over."""
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            if b"__workers" in (process / "cmdline").read_bytes() and (process / "cwd").samefile(sandbox):
+                os.kill(int(process.name), signal.SIGKILL)
+                return
+    raise AssertionError(f"no task runs in {sandbox}")
 
 
 def journal_class() -> Callable[..., object]:

@@ -14,7 +14,7 @@ from concurrent.futures import FIRST_COMPLETED, CancelledError, ThreadPoolExecut
 from typing import Any
 
 import pytest
-from support import PACKAGE, PATIENCE_SECS, Gate, eventually, journal_class, states
+from support import PACKAGE, PATIENCE_SECS, Gate, eventually, journal_class, running_tasks, states, tasks
 
 import meseta
 from meseta import Actor, Client, ClusterExecutor, JobSpec, TaskSize
@@ -92,8 +92,9 @@ def test_tree_of_actors_ends_with_its_last_handle(executor: ClusterExecutor, mes
 
     root = executor.submit(executor.spawn, Tree, 2).result()
     assert root.size().result() == 7
+    assert len(running_tasks(meseta_client, "python-tree")) == 7
     del root
-    eventually(lambda: states(meseta_client, "python-tree") == ["succeeded"] * 7)
+    eventually(lambda: states(meseta_client, "python-tree") == ["stopped"])
 
 
 @pytest.mark.parametrize("workers", [1, 3])
@@ -194,15 +195,15 @@ def test_shutdown_ends_the_child_processes_of_actors(executor: ClusterExecutor, 
     assert connection.recv(1) == b""
 
 
-@pytest.mark.parametrize(("ending", "lease"), [(signal.SIGINT, 600), (signal.SIGKILL, 5)])
+@pytest.mark.parametrize("ending", [signal.SIGINT, signal.SIGKILL])
 @pytest.mark.parametrize("last_line", ["future.result()", ""])
 def test_actors_end_with_a_script_that_has_no_with_block(
-    gate: Gate, ending: signal.Signals, lease: int, last_line: str
+    gate: Gate, ending: signal.Signals, last_line: str
 ) -> None:
     script = f"""
 import meseta, signal, socket
 signal.signal(signal.SIGINT, signal.default_int_handler)
-executor = meseta.ClusterExecutor(lease={lease})
+executor = meseta.ClusterExecutor()
 future = executor.spawn(socket.create_connection, {gate.server.getsockname()}).recv(1)
 {last_line}
 """
@@ -240,10 +241,6 @@ def test_mistakes_are_explained(executor: ClusterExecutor) -> None:
         actor.join(timeout=threading.Lock())
     with pytest.raises(TypeError, match="only a ClusterExecutor"):
         pickle.dumps(actor)
-    with pytest.raises(meseta.MessageTooLargeError, match="1024 MB"):
-        actor.join(bytes(2 << 30))
-    with pytest.raises(meseta.MessageTooLargeError, match="The call has run"):
-        executor.submit(bytes, 2 << 30).result()
 
 
 def test_actor_that_awaits_itself_gets_an_error(executor: ClusterExecutor) -> None:
@@ -283,4 +280,4 @@ def test_parameter_server_learns_the_same_weights_after_losing_workers(meseta_cl
         rest, warnings = process.communicate()
     assert first_line + rest == expected
     assert "restarting the actor Simulator" in warnings
-    assert len(states(meseta_client, "pole-parameterserver")) == 3
+    assert len(tasks(meseta_client, "pole-parameterserver")) >= 3

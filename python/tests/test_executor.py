@@ -10,18 +10,16 @@ import socket
 import subprocess
 import sys
 import threading
-import time
 from concurrent.futures import wait
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
 import pytest
-from support import PATIENCE_SECS, Gate, eventually, states
+from support import PATIENCE_SECS, SILENCE_SECS, Gate, eventually, running_tasks, states, tasks
 
 import meseta
 from meseta import Client, ClusterExecutor
-from meseta._worker import MAX_SILENCE_SECS
 from meseta.models import JobActionSignal
 
 pytestmark = pytest.mark.usefixtures("meseta_client")
@@ -42,7 +40,7 @@ def test_bare_python_gets_modules_and_large_arguments(
         assert hash(executor.submit(tools.reverse, data=data).result()) == hash(data[::-1])
         with pytest.raises(ModuleNotFoundError, match="modules="):
             executor.submit(eventually, bool).result()
-    assert re.fullmatch(r"\[python-\w+ on \S+\] reversing\n", capsys.readouterr().out)
+    assert re.fullmatch(r"\[python 0 \S+\] reversing\n", capsys.readouterr().out)
 
 
 def test_exceptions_arrive_and_leave_the_worker_alive() -> None:
@@ -78,7 +76,7 @@ def test_crash_fails_only_its_call_after_the_retries(meseta_client: Client) -> N
         with pytest.raises(meseta.WorkerLostError, match="status 7"):
             executor.submit(os._exit, 7).result()
         assert executor.submit(abs, -1).result() == 1
-    assert states(meseta_client, "crash").count("failed") == 2
+    assert sum(task.failed for task in tasks(meseta_client, "crash")) == 2
 
 
 def test_queued_call_is_cancelled_and_running_call_is_aborted(gate: Gate) -> None:
@@ -111,7 +109,7 @@ def test_calls_fail_if_no_worker_starts(options: dict[str, Any], reason: str) ->
 def test_retries_cover_the_start_of_a_worker(meseta_client: Client) -> None:
     with ClusterExecutor(python="false", retries=1, name="unlucky") as executor:
         assert isinstance(executor.submit(int).exception(), meseta.WorkerStartError)
-    assert len(states(meseta_client, "unlucky")) == 2
+    assert sum(task.failed for task in tasks(meseta_client, "unlucky")) == 2
 
 
 def test_worker_without_room_is_explained_and_withdrawn(
@@ -132,27 +130,37 @@ def test_worker_without_room_is_explained_and_withdrawn(
 def test_workers_end_when_idle_or_used_up(meseta_client: Client) -> None:
     with ClusterExecutor(1, name="idle", idle_timeout=0, max_tasks_per_child=2) as executor:
         assert len(set(executor.map(lambda _: os.getcwd(), range(3)))) == 2
-        eventually(lambda: states(meseta_client, "idle") == ["succeeded"] * 2)
+        eventually(lambda: not running_tasks(meseta_client, "idle"))
         assert executor.submit(int).result() == 0
+    assert states(meseta_client, "idle") == ["stopped"]
 
 
-@pytest.mark.parametrize(("ending", "lease"), [(signal.SIGINT, 600), (signal.SIGKILL, 8)])
-def test_workers_end_with_their_script(gate: Gate, ending: signal.Signals, lease: int) -> None:
+def test_idle_worker_releases_its_own_task(meseta_client: Client, gate: Gate) -> None:
+    with ClusterExecutor(2, name="holes", idle_timeout=0) as executor:
+        futures = [executor.submit(gate.function())]
+        first = gate.await_call()
+        futures.append(executor.submit(gate.function()))
+        second = gate.await_call()
+        first.send(b"1")
+        eventually(lambda: [task.index for task in running_tasks(meseta_client, "holes")] == [1])
+        second.send(b"2")
+    assert [future.result() for future in futures] == [b"1", b"2"]
+
+
+@pytest.mark.parametrize("ending", [signal.SIGINT, signal.SIGKILL])
+def test_workers_end_with_their_script(meseta_client: Client, gate: Gate, ending: signal.Signals) -> None:
     script = f"""
 import meseta, signal, socket
 signal.signal(signal.SIGINT, signal.default_int_handler)
-with meseta.ClusterExecutor(lease={lease}) as executor:
+with meseta.ClusterExecutor(name="orphan") as executor:
     executor.submit(lambda: socket.create_connection({gate.server.getsockname()}).recv(1))
 """
     with subprocess.Popen([sys.executable, "-c", script]) as process:
         connection = gate.await_call()
         process.send_signal(ending)
         assert connection.recv(1) == b""
-
-
-def test_call_can_take_longer_than_the_lease() -> None:
-    with ClusterExecutor(lease=8) as executor:
-        executor.submit(time.sleep, 9).result()
+    # The lease lasts much longer than this test waits.
+    eventually(lambda: set(states(meseta_client, "orphan")) == {"stopped"})
 
 
 def test_script_without_shutdown_completes_its_calls() -> None:
@@ -169,14 +177,14 @@ def test_calls_that_were_sent_ahead_leave_a_worker_that_holds_the_gil(gate: Gate
         with socket.create_connection(address) as connection:
             ctypes.PyDLL(None).read(connection.fileno(), ctypes.create_string_buffer(1), 1)
 
-    with ClusterExecutor(2) as executor:
+    with ClusterExecutor(2, lease=5) as executor:
         for _ in range(200):
             executor.submit(int).result()
         slow = executor.submit(hold_gil)
         fast = [executor.submit(abs, number) for number in range(50)]
         connection = gate.await_call()
         stranded = wait(fast, PATIENCE_SECS).not_done
-        given_up = wait([slow], MAX_SILENCE_SECS + 3).done
+        given_up = wait([slow], SILENCE_SECS + 3).done
         connection.send(b"1")
     assert not stranded
     assert not given_up
@@ -195,29 +203,6 @@ def test_crash_and_abort_spare_the_calls_that_were_sent_ahead(gate: Gate) -> Non
         eventually(cancelled.cancel)
         connection.send(b"1")
         assert slow.result() == b"1"
-
-
-def test_large_values_travel_once_and_are_released(gate: Gate) -> None:
-    def blobs() -> list[int]:
-        return [
-            id(blob) for blob in sys.modules["meseta._payload"]._blobs.values() if len(blob.data) >> 20 == 3
-        ]
-
-    data = bytearray(3 << 20)
-    with ClusterExecutor(1) as executor:
-        executor.submit(gate.function())
-        futures = [
-            executor.submit(lambda own, _: (own.pop(), len(own), *blobs()), data, n) for n in range(20)
-        ]
-        copies = len(blobs())
-        gate.await_call().send(b"1")
-        assert copies == 1
-        assert len({future.result() for future in futures}) == 1
-        shared = executor.share(data)
-        assert len(set(executor.map(lambda own: (len(own.value), *blobs()), [shared] * 20))) == 1
-        assert executor.submit(lambda own: own, shared).result().value == data
-        del shared
-        eventually(lambda: not blobs() and not executor.submit(blobs).result())
 
 
 def test_signal_for_the_job_reaches_the_function(meseta_client: Client, gate: Gate) -> None:

@@ -1,33 +1,35 @@
 """Logins, failovers and lost agents, with masters and agents as separate processes. They need root."""
 
+import os
 import signal
 import subprocess
 import sys
 import time
 from collections.abc import Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from pathlib import Path
 
+import numpy as np
 import pytest
 from daemons import Daemons
-from support import Gate, Recorder, eventually, journal_class, running
+from support import SILENCE_SECS, Gate, Recorder, eventually, journal_class, running
 
 import meseta
 from meseta import Client, ClusterExecutor, JobSpec
 from meseta._login import find_program
-from meseta._session import INPUT_HEADERS, Stream, _input_record
-from meseta._transport import api_target
 from meseta._wire import PRIVATE_DIRECTORY
-from meseta._worker import MAX_SILENCE_SECS
 from meseta.framework import SchedulerDriver, Task
 from meseta.sandbox import sandbox_target
+
+# The firewall recognizes the processes of a laptop by this group.
+LAPTOP_GROUP = 54322
 
 
 @pytest.fixture
 def daemons(public_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Daemons]:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(public_directory))
     with Daemons(public_directory) as daemons:
-        daemons.callback(daemons.kill_tasks)
+        daemons.callback(daemons.signal_tasks, signal.SIGKILL)
         yield daemons
 
 
@@ -106,7 +108,7 @@ def test_call_survives_the_leader_and_a_restart_of_its_agent(daemons: Daemons, g
         assert executor.submit(abs, -2).result() == 2
 
 
-def test_lost_agent_fails_a_call_unless_it_has_retries(daemons: Daemons, gate: Gate) -> None:
+def test_lost_host_fails_a_call_unless_it_has_retries(daemons: Daemons, gate: Gate) -> None:
     daemons.start_masters(1, "--agent_ping_timeout=2secs", "--max_agent_ping_timeouts=3")
     agent = daemons.start_agent()
     client = Client(daemons.masters[0])
@@ -116,8 +118,9 @@ def test_lost_agent_fails_a_call_unless_it_has_retries(daemons: Daemons, gate: G
         gate.await_call()
         gate.await_call()
         daemons.kill(agent)
+        daemons.signal_tasks(signal.SIGKILL, agent)
         daemons.start_agent()
-        with pytest.raises(meseta.WorkerLostError, match="unreachable"):
+        with pytest.raises(meseta.WorkerLostError, match="does not respond"):
             lost.result()
         gate.await_call().send(b"2")
         assert repeated.result() == b"2"
@@ -148,7 +151,7 @@ def test_no_call_is_lost_or_repeated_while_leaders_and_the_agent_fail(daemons: D
         actor = executor.spawn(journal_class())
 
         def disturb() -> None:
-            for outage_secs in 0, MAX_SILENCE_SECS + 3:
+            for outage_secs in 0, SILENCE_SECS + 3:
                 actor.run(int).result()
                 daemons.kill(agent)
                 time.sleep(outage_secs)
@@ -187,56 +190,89 @@ def test_actor_leaves_a_silent_host_long_before_it_is_unreachable(daemons: Daemo
         actor.add(1).result()
         daemons.start_agent()
         daemons.processes[agent].send_signal(signal.SIGSTOP)
-        with pytest.raises(meseta.WorkerLostError, match=r"silent for 15 seconds.*may have run"):
-            actor.add(2).result(2 * MAX_SILENCE_SECS)
-        assert actor.read().result(2 * MAX_SILENCE_SECS) == []
+        daemons.signal_tasks(signal.SIGSTOP, agent)
+        with pytest.raises(meseta.WorkerLostError, match=r"does not respond.*may have run"):
+            actor.add(2).result(2 * SILENCE_SECS)
+        assert actor.read().result(2 * SILENCE_SECS) == []
 
 
 def test_other_users_cannot_reach_a_worker(daemons: Daemons, tmp_path: Path) -> None:
     daemons.start_masters(1)
     daemons.start_agent()
     client = Client(daemons.masters[0], team="ml", environment={"MESETA_TOKEN": daemons.add_member()})
-    token = daemons.command("auth", "user", "add", "mallory", "--account=daemon").strip()
     (tmp_path / "data").touch()
     with ClusterExecutor(client=client, project=tmp_path) as executor:
         actor = executor.spawn(journal_class())
         private = actor.run(Path.cwd).result() / PRIVATE_DIRECTORY
         assert (private / "socket").is_socket()
         assert private.stat().st_mode & 0o077 == 0
-
-        job = client.job(next(job.name for job in client.jobs() if job.state == "running"))
-        stranger = Client(daemons.masters[0], environment={"MESETA_TOKEN": token})._transport
-        [task] = job.status().tasks
-        [pool] = executor._own_scheduler()._actors
-        own = pool.slots[0].worker.stream
-        stream = Stream(stranger, print, print)
-        stream._container = own._container
-        with pytest.raises(meseta.RequestError) as launch:
-            stream._run_session(task)
-        target = api_target("/agents/containers", {"agent_id": task.agent_id})
-        record = _input_record({"type": "CONTAINER_ID", "container_id": own._session})
-        with (
-            pytest.raises(meseta.RequestError) as attach,
-            stranger.open(target, record, headers=INPUT_HEADERS),
-        ):
-            pass
-        assert (launch.value.status, attach.value.status) == (403, 403)
-        assert actor.read().result() == []
+        assert private.owner() == "nobody"
 
 
-def test_agent_that_refuses_connections_is_given_up(
-    daemons: Daemons, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("victim", ["worker", "agent", "host", "leader"])
+def test_tree_reduce_stays_right_after_a_kill(daemons: Daemons, gate: Gate, victim: str) -> None:
+    daemons.start_masters(3 if victim == "leader" else 1)
+    agents = [daemons.start_agent(), daemons.start_agent()]
+    blocked = gate.function()
+    with ClusterExecutor(2, cpus=2, retries=1, client=Client(daemons.leader())) as executor:
+        # Both workers must make some of the arrays.
+        executor.map(lambda _: blocked(), range(2))
+        for connection in [gate.await_call(), gate.await_call()]:
+            connection.send(b"1")
+        level = [executor.submit(lambda n: time.sleep(0.1) or np.arange(1 << 17) + n, n) for n in range(8)]  # type: ignore[func-returns-value]
+        level = [executor.submit(np.add, a, b) for a, b in zip(level[::2], level[1::2], strict=True)]
+        wait(level)
+        sandbox = executor.submit(lambda _: os.getcwd(), level[0]).result()
+        [agent] = [one for one in agents if Path(sandbox).is_relative_to(daemons.work_dir(one))]
+        if victim in ("agent", "host"):
+            daemons.kill(agent)
+        if victim in ("worker", "host"):
+            daemons.signal_tasks(signal.SIGKILL, agent)
+        if victim == "leader":
+            daemons.kill(daemons.leader())
+        while len(level) > 1:
+            level = [executor.submit(np.add, a, b) for a, b in zip(level[::2], level[1::2], strict=True)]
+        assert np.array_equal(level[0].result(), 8 * np.arange(1 << 17) + 28)
+        if victim == "agent":
+            daemons.restart(agent)
+
+
+def test_laptop_that_reaches_only_the_masters_survives_their_failover(daemons: Daemons, gate: Gate) -> None:
+    daemons.start_masters(3)
+    agent = daemons.start_agent()
+    daemons.reject(f"meta skgid {LAPTOP_GROUP} tcp dport {{ {agent.split(':')[1]}, 31000-32000 }}")
+    script = f"""
+import meseta, socket
+with meseta.ClusterExecutor(1, client=meseta.Client("{daemons.leader()}")) as executor:
+    data = bytes(1 << 20)
+    wait = lambda: socket.create_connection({gate.server.getsockname()}).recv(1) + data
+    assert [executor.submit(wait).result() for _ in range(2)] == [b"1" + data, b"2" + data]
+"""
+    environment = os.environ | {"MESETA_TOKEN": daemons.add_member()}
+    with subprocess.Popen([sys.executable, "-c", script], env=environment, group=LAPTOP_GROUP) as process:
+        connection = gate.await_call()
+        daemons.kill(daemons.leader())
+        connection.send(b"1")
+        connection = gate.await_call()
+        daemons.kill(agent)
+        connection.send(b"2")
+        daemons.restart(agent)
+    assert process.returncode == 0
+
+
+def test_workers_that_cannot_reach_each_other_take_a_detour(
+    daemons: Daemons, caplog: pytest.LogCaptureFixture
 ) -> None:
     daemons.start_masters(1)
-    agent = daemons.start_agent()
-    monkeypatch.setattr("meseta._worker.MAX_SILENCE_SECS", 4)
-    monkeypatch.setattr("meseta._worker.MAX_AGENT_RESTART_SECS", 5)
-    with ClusterExecutor(client=Client(daemons.masters[0])) as executor:
+    daemons.start_agent()
+    client = Client(daemons.masters[0], environment={"MESETA_TOKEN": daemons.add_member()})
+    with ClusterExecutor(1, client=client) as executor:
         actor = executor.spawn(journal_class())
-        actor.read().result()
-        daemons.kill(agent)
-        with pytest.raises(meseta.CallError, match=r"silent for 5 seconds.*refused"):
-            actor.read().result()
+        port = actor.run(os.getenv, "PORT0").result()
+        daemons.reject(f"meta skuid nobody tcp dport {port}")
+        assert executor.submit(lambda: actor.add(1).result()).result() == 1
+        assert executor.submit(len, actor.run(bytes, 1 << 20)).result() == 1 << 20
+    assert "cannot reach worker python-journal 0" in caplog.text
 
 
 def test_silent_agent_does_not_demote_the_leader(daemons: Daemons, monkeypatch: pytest.MonkeyPatch) -> None:

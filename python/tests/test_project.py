@@ -81,11 +81,11 @@ def test_only_the_minor_version_of_python_must_match(public_directory: Path) -> 
     assert f"has Python 3.8, but needs 3.{minor}" in str(error)
 
 
-def test_idle_executor_holds_its_upload_under_a_lease(meseta_client: Client, tmp_path: Path) -> None:
+def test_idle_executor_holds_its_upload(meseta_client: Client, tmp_path: Path) -> None:
     (tmp_path / "data").touch()
-    script = "import meseta; executor = meseta.ClusterExecutor(project='.', name='kept', lease=5); input()"
+    script = "import meseta; executor = meseta.ClusterExecutor(project='.', name='kept'); input()"
     with subprocess.Popen([sys.executable, "-c", script], cwd=tmp_path, stdin=subprocess.PIPE) as process:
-        eventually(lambda: states(meseta_client, "kept") == ["pending", "stopped"])
+        eventually(lambda: states(meseta_client, "kept") == ["running", "stopped"])
         assert meseta_client.job(next(meseta_client.jobs()).name).status().spec["project"]
         process.kill()
     eventually(lambda: states(meseta_client, "kept") == ["stopped"] * 2)

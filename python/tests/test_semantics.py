@@ -191,6 +191,39 @@ def test_preempted_worker_finishes_its_call_and_takes_no_other(meseta_client: Cl
         assert waiting.result() != sandbox
 
 
+def test_child_of_a_preempted_call_can_finish(meseta_client: Client, gate: Gate) -> None:
+    with ClusterExecutor(1, job_fields={"class": "scavenger"}) as executor:
+        address = gate.server.getsockname()
+        child = [sys.executable, "-c", f"import socket; print(socket.create_connection({address}).recv(1))"]
+        running = executor.submit(subprocess.run, child, capture_output=True, text=True)
+        connection = gate.await_call()
+        preempt(meseta_client, "hasty")
+        [slot] = executor._own_scheduler().functions.slots
+        eventually(lambda: slot.is_leaving)
+        connection.send(b"1")
+        assert running.result().stdout == "b'1'\n"
+
+
+@pytest.mark.parametrize("method", ["spawn", "forkserver"])
+def test_child_of_a_call_has_the_definitions_of_the_script(method: str) -> None:
+    result = run_script(f"""
+import math, multiprocessing, meseta
+FACTOR = 3
+KINDS = {{}}
+class Registered:
+    def __init_subclass__(cls): KINDS[cls.__name__] = cls
+class Box(Registered):
+    def __init__(self, content): self.content = content
+def scale(box): return KINDS["Box"](math.floor(box.content * FACTOR))
+def work():
+    with multiprocessing.get_context({method!r}).Pool(1) as pool:
+        return pool.apply_async(scale, [Box(2.5)]).get(60).content
+with meseta.ClusterExecutor(1) as executor:
+    print(executor.submit(work).result())
+""")
+    assert result.stdout == "7\n", result.stderr
+
+
 def test_call_that_a_preemption_has_ended_is_repeated(meseta_client: Client, gate: Gate) -> None:
     with ClusterExecutor(1, job_fields={"class": "scavenger", "kill_grace": "1s"}) as executor:
         address = gate.server.getsockname()
@@ -226,6 +259,30 @@ def test_joblib_runs_its_tasks_in_the_workers(executor: ClusterExecutor) -> None
             joblib.Parallel(n_jobs=4)(task(data, n) for n in [len(data), 1, 2])
         with pytest.raises(TypeError, match="pickle"):
             joblib.Parallel(batch_size=1)(joblib.delayed(id)(item) for item in [*range(10), threading.Lock()])
+
+
+def test_input_of_joblib_can_wait_for_the_same_executor(executor: ClusterExecutor) -> None:
+    inputs = (executor.submit(abs, n).result(PATIENCE_SECS) for n in range(20))
+    with executor.joblib():
+        assert joblib.Parallel()(joblib.delayed(abs)(n) for n in inputs) == list(range(20))
+        first = joblib.Parallel(return_as="generator")(joblib.delayed(abs)(n) for n in range(200))
+        assert joblib.Parallel(timeout=60)(joblib.delayed(abs)(n) for n in first) == list(range(200))
+
+
+def test_failure_in_joblib_spares_another_parallel(executor: ClusterExecutor) -> None:
+    with executor.joblib():
+        healthy = joblib.Parallel(return_as="generator")(joblib.delayed(time.sleep)(0.2) for _ in range(20))
+        with pytest.raises(ValueError, match="invalid literal"):
+            joblib.Parallel()([joblib.delayed(int)("x")])
+        assert len(list(healthy)) == 20
+
+
+def test_write_to_a_copy_of_a_mapped_file_fails(executor: ClusterExecutor, tmp_path: Path) -> None:
+    array = np.memmap(tmp_path / "array", dtype="f8", shape=4, mode="w+")
+    array[:] = 1
+    assert executor.submit(np.sum, array).result() == 4
+    with pytest.raises(ValueError, match="read-only"):
+        executor.submit(lambda copy: copy.fill(2), array).result()
 
 
 @pytest.mark.parametrize("chunksize", [1, 4])

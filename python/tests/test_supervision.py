@@ -5,8 +5,9 @@ import dataclasses
 import io
 import os
 import queue
+import re
+import subprocess
 import sys
-import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,9 +18,7 @@ from support import PATIENCE_SECS, Gate, eventually, journal_class, states
 
 import meseta
 from meseta import Client, ClusterExecutor
-from meseta._payload import _blobs
-from meseta._relay import EXIT_TIMEOUT_SECS
-from meseta._session import INPUT_HEADERS
+from meseta._login import find_program
 
 pytestmark = pytest.mark.usefixtures("meseta_client")
 Journal = journal_class()
@@ -71,9 +70,19 @@ def test_verdict_of_an_inner_call_is_not_that_of_the_outer_one(executor: Cluster
             executor.submit(function).result()
 
 
+def test_killed_actor_does_not_wait_for_its_exit_handlers(
+    executor: ClusterExecutor, caplog: pytest.LogCaptureFixture
+) -> None:
+    actor = executor.spawn(Journal)
+    actor.run(atexit.register, time.sleep, 1000).result()
+    executor.kill(actor)
+    executor.shutdown()
+    assert "has not exited" not in caplog.text
+
+
 def test_slow_exit_handler_completes(executor: ClusterExecutor, capsys: pytest.CaptureFixture[str]) -> None:
     executor.submit(atexit.register, print, "saved")
-    executor.submit(atexit.register, time.sleep, EXIT_TIMEOUT_SECS + 1)
+    executor.submit(atexit.register, time.sleep, 4)
     executor.shutdown()
     assert "saved" in capsys.readouterr().out
 
@@ -85,7 +94,7 @@ def test_endless_exit_handler_is_stopped_and_reported(
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    monkeypatch.setattr("meseta._worker.CLEANUP_SECS", 0)
+    monkeypatch.setattr("meseta._slot.CLEANUP_SECS", 0)
     executor.submit(atexit.register, time.sleep, 1000)
     executor.shutdown()
     assert "has not exited" in caplog.text
@@ -101,7 +110,7 @@ def test_restarted_actor_regains_its_room_from_waiting_workers(
     actor.run(lambda: os._exit(len(blocked())))
     connection = gate.await_call()
     futures = [executor.submit(lambda: actor.read().result()) for _ in range(3)]
-    eventually(lambda: futures[0].running() and states(meseta_client, "crowd").count("pending") == 2)
+    eventually(lambda: futures[0].running() and any(job.desired == 3 for job in meseta_client.jobs()))
     connection.send(b"1")
     assert [future.result() for future in futures] == [[]] * 3
 
@@ -152,15 +161,6 @@ def test_frozen_exception_arrives(executor: ClusterExecutor) -> None:
     assert isinstance(executor.submit(fail).exception(), FrozenError)
 
 
-@with_options(name="unsent")
-def test_closed_worker_submits_no_job(executor: ClusterExecutor, meseta_client: Client) -> None:
-    earlier = executor._own_scheduler()._actor_submitted = threading.Event()
-    executor.kill(executor.spawn(Journal))
-    earlier.set()
-    executor.shutdown()
-    assert not states(meseta_client, "unsent")
-
-
 @with_options(max_pending=2)
 def test_map_times_out_while_it_waits_for_room(executor: ClusterExecutor) -> None:
     results = executor.map(time.sleep, iter(lambda: 1000, None), timeout=0.1)
@@ -183,24 +183,9 @@ def test_output_continues_after_a_failed_print(
     eventually(lambda: b"last" in printed.getvalue())
 
 
-@pytest.mark.parametrize("status", [403, 429, None])
-def test_worker_without_input_is_given_up(
-    executor: ClusterExecutor, monkeypatch: pytest.MonkeyPatch, status: int | None
-) -> None:
-    transport = executor._own_scheduler().template.client._transport
-    original = transport.open
-
-    def open_without_input(target: str, body: Any = None, **options: Any) -> Any:
-        if options.get("headers") is not INPUT_HEADERS:
-            return original(target, body, **options)
-        if status is None:
-            list(body)
-        raise meseta.RequestError("no input", status or 500, None)
-
-    monkeypatch.setattr(transport, "open", open_without_input)
-    monkeypatch.setattr("meseta._worker.MAX_SILENCE_SECS", 3)
-    monkeypatch.setattr("meseta._pool.MIN_RETRIES_FOR_HOSTS", 0)
-    with pytest.raises(meseta.WorkerStartError, match="no input" if status else "silent"):
+def test_other_version_of_the_program_is_explained(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("meseta._bridge.PROTOCOL", 0)
+    with ClusterExecutor() as executor, pytest.raises(meseta.WorkerStartError, match="needs version 0"):
         executor.submit(int).result()
 
 
@@ -301,8 +286,7 @@ def test_deeply_nested_result_fails_only_its_call(executor: ClusterExecutor) -> 
 def test_slow_start_is_reported_and_awaited(
     public_directory: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr("meseta._worker.MAX_SILENCE_SECS", 4)
-    monkeypatch.setattr("meseta._worker.SLOW_START_SECS", 5)
+    monkeypatch.setattr("meseta._slot.SLOW_START_SECS", 1)
     ready = public_directory / "ready"
     python = script(public_directory, f'until [ -e {ready} ]; do sleep .1; done; exec {sys.executable} "$@"')
     with ClusterExecutor(python=python) as executor:
@@ -320,10 +304,22 @@ def test_python_need_not_work_without_its_wrapper(public_directory: Path) -> Non
 
 
 def test_number_of_workers_is_limited(executor: ClusterExecutor) -> None:
-    with pytest.raises(ValueError, match="only 200"):
-        ClusterExecutor(201)
-    with pytest.raises(ValueError, match="only 200"):
-        executor.spawn(Journal, replicas=200)
+    with pytest.raises(ValueError, match="only 1000"):
+        ClusterExecutor(1001)
+    with pytest.raises(ValueError, match="only 1000"):
+        executor.spawn(Journal, replicas=1001)
+
+
+@with_options(name="shown")
+def test_status_shows_the_actors(executor: ClusterExecutor, meseta_client: Client, gate: Gate) -> None:
+    executor.spawn(Journal, name="log").run(gate.function())
+    gate.await_call()
+    [job] = [job.name for job in meseta_client.jobs() if job.name.startswith("shown-journal")]
+
+    def status() -> str:
+        return subprocess.check_output([find_program(), "status", job], text=True)
+
+    eventually(lambda: re.search(r"log +Journal .*a call", status()))
 
 
 @with_options(max_workers=2, max_tasks_per_child=1)
@@ -332,21 +328,6 @@ def test_children_get_fresh_workers_while_any_can_start(executor: ClusterExecuto
         return {os.getcwd(), *(executor.submit(sandboxes, depth - 1).result() if depth else ())}
 
     assert len(executor.submit(sandboxes, 3).result()) == 2
-
-
-@with_options(max_workers=2)
-def test_pickles_of_delivered_results_are_released(executor: ClusterExecutor, gate: Gate) -> None:
-    blocked = gate.function()
-
-    def parent() -> None:
-        executor.submit(time.sleep, 1000)
-        executor.submit(os.urandom, 5 << 20).result()
-        blocked()
-
-    executor.submit(os.urandom, 5 << 20).result()
-    executor.submit(parent)
-    gate.await_call()
-    eventually(lambda: all(len(blob.data) >> 20 != 5 for blob in _blobs.values()))
 
 
 def test_dropped_executor_ends_with_its_last_handle() -> None:

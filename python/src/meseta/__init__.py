@@ -8,7 +8,7 @@ import importlib
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from meseta._actor import Actor
+    from meseta._actor import Actor, ActorGroup
     from meseta._payload import Shared
     from meseta._stream import Stream
     from meseta.client import Client
@@ -26,6 +26,7 @@ if TYPE_CHECKING:
         RemoteError,
         RequestError,
         UnavailableError,
+        ValueLostError,
         WorkerLostError,
         WorkerStartError,
     )
@@ -38,6 +39,7 @@ if TYPE_CHECKING:
 __all__ = [
     "Actor",
     "ActorDiedError",
+    "ActorGroup",
     "ActorKilledError",
     "CallAbortedError",
     "CallError",
@@ -59,6 +61,7 @@ __all__ = [
     "Stream",
     "TaskSize",
     "UnavailableError",
+    "ValueLostError",
     "WorkerLostError",
     "WorkerStartError",
 ]

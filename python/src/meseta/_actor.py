@@ -24,6 +24,9 @@ class Spawn(NamedTuple):
     replicas: int
     concurrency: int
     is_async: bool
+    is_group: bool = False
+    """Whether the replicas are the ranks of a group."""
+    per_host: int | None = None
 
 
 class Find(NamedTuple):
@@ -56,7 +59,58 @@ class Close(NamedTuple):
     """Ends the stream that is the target."""
 
 
-Command = Spawn | Find | Kill | Cancel | OpenStream | Put | Take | Close
+class Load(NamedTuple):
+    """Copies the blob that is the target to the sending worker. The response names its file."""
+
+
+class CallPlace(NamedTuple):
+    """A call or a request, as one worker numbers it."""
+
+    worker: int
+    number: int
+
+
+class Track(NamedTuple):
+    """Reports a direct call to the actor that is the target. `Settle` or `Forward` follows."""
+
+    may_have_run: bool
+
+
+class Settle(NamedTuple):
+    """Reports the outcome of a direct call. The payload is its result."""
+
+    has_failed: bool
+    traceback: str | None
+
+
+class Forward(NamedTuple):
+    """Passes a direct call without a reply to the owner. The payload is its request."""
+
+    lost_with: int | None
+    """The number of the worker in which the call may have run."""
+
+
+class Adopt(NamedTuple):
+    """Passes the sending call, a direct one, to the owner. The payload is its request."""
+
+    caller: CallPlace
+    root: CallPlace
+    """The nearest call above it that the owner knows."""
+
+
+class Route(NamedTuple):
+    """The way for direct calls to an actor."""
+
+    relay: str
+    worker: int
+    origin: str
+    is_ordered: bool
+    is_async: bool
+
+
+Command = (
+    Spawn | Find | Kill | Cancel | OpenStream | Put | Take | Close | Load | Track | Settle | Forward | Adopt
+)
 NO_PAYLOAD = Payload(b"")
 
 
@@ -64,6 +118,7 @@ class ActorMode(NamedTuple):
     """How a worker runs the methods of its actor."""
 
     is_async: bool
+    is_concurrent: bool
     exclusive_actor: int | None
     """The number of the actor, if it runs only one call at a time."""
 
@@ -89,7 +144,9 @@ class Recipient(Protocol):
 class Target(Recipient, Protocol):
     """An actor, or the workers that run the functions of an executor."""
 
-    def call(self, request: Payload, deadline: float | None = None) -> CallFuture[Any]:
+    def call(
+        self, request: Payload, deadline: float | None = None, actor: int | None = None
+    ) -> CallFuture[Any]:
         """Queues a call as soon as there is room, or raises `TimeoutError` at the deadline."""
 
 
@@ -116,7 +173,7 @@ class Actor(Handle):
         return self.__send(pack_call("__call__", args, kwargs))
 
     def __send(self, request: Payload) -> CallFuture[Any]:
-        future = self._meseta_target.call(request)
+        future = self._meseta_target.call(request, actor=self.__number)
         turn = current_turn.get()
         if turn is not None and turn.actor_number == self.__number:
             future._blocked_by = turn
@@ -142,3 +199,24 @@ class Actor(Handle):
 
     def __reduce__(self) -> tuple[Any, ...]:
         return Actor, (Reference(self._meseta_target), self.__number, self.__class_name, self.__methods)
+
+
+class ActorGroup(Actor):
+    """A handle from `ClusterExecutor.spawn_group`.
+
+    Each method calls all ranks, and returns a future of the list of their results. `group[0]` is the handle
+    of a single rank.
+    """
+
+    def __init__(self, ranks: tuple[Actor, ...], *whole: Any) -> None:
+        super().__init__(*whole)
+        self.__ranks = ranks
+
+    def __len__(self) -> int:
+        return len(self.__ranks)
+
+    def __getitem__(self, rank: int) -> Actor:
+        return self.__ranks[rank]
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return ActorGroup, (self.__ranks, *super().__reduce__()[1])

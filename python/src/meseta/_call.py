@@ -1,10 +1,11 @@
 """The owner's record of a call, and the dependencies between calls. Only the scheduling thread uses them."""
 
 from collections import OrderedDict
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Collection, Hashable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+from meseta._blob import Blob
 from meseta._future import CallFuture, Outcome
 from meseta._payload import Payload, packed, serials
 from meseta._pickling import pack
@@ -46,6 +47,10 @@ class Call:
     """The numbers under which the worker has received the references in the request."""
     is_ready: bool = False
     """Whether the futures in the request are replaced by their results."""
+    blobs: Collection[Blob] = ()
+    """The large values in the request, once that is ready."""
+    is_settled: bool = False
+    """Whether its caller has received the outcome directly from the actor."""
     may_have_run: bool = False
     retries_used: int = 0
     outcome: Outcome | None = None

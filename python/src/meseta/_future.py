@@ -6,21 +6,23 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Generator
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from contextlib import suppress
 from contextvars import ContextVar
 from typing import Any, NamedTuple, Protocol, TypeVar
 
 from meseta import _unread
-from meseta._payload import Blob, Payload, packed
+from meseta._blob import Blob
+from meseta._payload import Payload, packed
 from meseta._pickling import pack
-from meseta.errors import CallError, RemoteError
+from meseta.errors import CallError, MessageTooLargeError, RemoteError
 
 T = TypeVar("T")
 
 MAX_PENDING_CALLS = 10_000
 # Applies to the small arguments of pending calls, and again to their large ones.
 MAX_PENDING_BYTES = 128 << 20
+MIN_FETCH_SECS = 10.0
 FRAME_WITHOUT_SOURCE = re.compile(r'^  File "(.+)", line (\d+), in .+\n(?!    )', re.MULTILINE)
 
 # True in a thread that completes futures. If one of its callbacks waited for room, no room would appear.
@@ -93,6 +95,14 @@ def running_future() -> Future[Outcome]:
     return future
 
 
+def complete_arrival(arrival: Future[None], outcome: Outcome) -> None:
+    """Completes the future of `Loader.load`."""
+    if outcome.has_failed:
+        arrival.set_exception(outcome.error())
+    else:
+        arrival.set_result(None)
+
+
 def _add_source(frame: re.Match[str]) -> str:
     """Completes a frame of a script or a notebook that the worker does not have."""
     line = linecache.getline(frame[1], int(frame[2])).strip()
@@ -100,19 +110,25 @@ def _add_source(frame: re.Match[str]) -> str:
 
 
 class CallFuture(Future[T]):
-    """The future of a call. When it is passed to another call, it arrives there as its result."""
+    """The future of a call. When it is passed to another call, it arrives there as its result.
+
+    A large result stays in its worker until `result` or `exception` is called.
+    """
 
     def __init__(self, call: Interruptible) -> None:
         super().__init__()
         # Whether the outcome was read, or has become the business of another call.
         self._is_observed = False
         self._failure: BaseException | None = None
+        self._unfetched: Payload | None = None
+        self._fetch_lock = threading.RLock()
         self._call = call
         self._blocked_by: Turn | None = None
         # A worker can return a call, but the state of the base class cannot go back to pending.
         self._claim_lock = threading.RLock()
         self._is_claimed = False
         self._is_withdrawn = False
+        self._is_complete = False
 
     def cancel(self) -> bool:
         """Cancels the call, unless a worker has it."""
@@ -133,13 +149,17 @@ class CallFuture(Future[T]):
 
     def exception(self, timeout: float | None = None) -> BaseException | None:
         """Waits for the call, and returns its exception, which is then not printed."""
-        error = super().exception(timeout)
+        deadline = None if timeout is None else time.monotonic() + timeout
+        super().exception(timeout)
+        if (payload := self._unfetched) is not None:
+            self._fetch(payload, deadline)
         self._is_observed = True
-        return error
+        return super().exception()
 
     def running(self) -> bool:
         """Reports whether a worker has the call."""
-        return self._is_claimed and not self.done()
+        # `done` takes a lock, which `concurrent.futures.wait` holds while it fetches a result.
+        return self._is_claimed and not self._is_complete
 
     def __reduce__(self) -> tuple[Any, ...]:
         self._is_observed = True
@@ -151,12 +171,47 @@ class CallFuture(Future[T]):
     def __await__(self) -> Generator[Any, None, T]:
         import asyncio
 
+        # `wrap_future` would fetch the result in the thread of the loop.
+        end = running_future()
+        self.add_done_callback(lambda _: end.set_result(DONE))
         try:
-            return (yield from asyncio.wrap_future(self).__await__())
+            yield from asyncio.wrap_future(end).__await__()
         except asyncio.CancelledError:
-            if not self.done():
+            if not self.cancel() and not self.done():
                 self._call.interrupt()
             raise
+        if self.cancelled():
+            raise asyncio.CancelledError
+        if self._unfetched is not None:
+            yield from asyncio.to_thread(self.exception).__await__()
+        return self.result()
+
+    def _prefetch(self) -> None:
+        """Starts to fetch a result that is certain to be read."""
+        if (payload := self._unfetched) is not None:
+            payload.fetch()
+
+    def _fetch(self, payload: Payload, deadline: float | None) -> None:
+        arrivals = payload.fetch()
+        # `result(timeout=0)` of a future that is done must still return its result.
+        if wait(
+            arrivals, None if deadline is None else max(deadline - time.monotonic(), MIN_FETCH_SECS)
+        ).not_done:
+            raise TimeoutError
+        with self._fetch_lock:
+            if self._unfetched is None:
+                return
+            try:
+                for arrival in arrivals:
+                    arrival.result()
+                self._result = _unpack_result(payload)
+            except MessageTooLargeError:
+                # Another attempt can succeed.
+                raise
+            except Exception as error:
+                # This frame refers to the future.
+                self._exception = error.with_traceback(error.__traceback__ and error.__traceback__.tb_next)
+            self._unfetched = None
 
     def _report_if_unread(self) -> None:
         if self._failure is not None and not self._is_observed:
@@ -179,18 +234,30 @@ class CallFuture(Future[T]):
     def _complete(self, outcome: Outcome) -> None:
         if not self._claim():
             return
+        self._is_complete = True
         if outcome.has_failed:
             self._fail(outcome.error())
             return
+        result: Any = None
         try:
-            result = outcome.payload.unpack()
+            if outcome.payload.absent_results():
+                self._unfetched = outcome.payload
+            else:
+                result = _unpack_result(outcome.payload)
         except BaseException as error:
-            # A frozen dataclass accepts no note.
-            with suppress(AttributeError):
-                error.add_note("The call has succeeded, but its caller cannot unpickle the result.")
             self._fail(error)
         else:
             self.set_result(result)
+
+
+def _unpack_result(payload: Payload) -> Any:
+    try:
+        return payload.unpack()
+    except BaseException as error:
+        # A frozen dataclass accepts no note.
+        with suppress(AttributeError):
+            error.add_note("The call has succeeded, but its caller cannot unpickle the result.")
+        raise
 
 
 class Backlog:
@@ -213,7 +280,7 @@ class Backlog:
             if isinstance(part, bytes):
                 small_bytes += len(part)
             elif isinstance(part, Blob):
-                blobs[part.digest] = len(part.data)
+                blobs[part.digest] = part.size
         with self._changed:
             timeout = None if deadline is None else deadline - time.monotonic()
             if not self._changed.wait_for(lambda: self._has_room(blobs) or is_completing.get(), timeout):

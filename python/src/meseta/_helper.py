@@ -5,7 +5,6 @@ runner of its own, to which the worker's first runner acts as the owner.
 """
 
 import functools
-import itertools
 import os
 import pickle
 import signal
@@ -15,15 +14,15 @@ import sys
 import threading
 import time
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from meseta._future import Outcome
 from meseta._link import Link, start_thread
-from meseta._payload import Payload
+from meseta._payload import Exports, Payload
 from meseta._wire import CONSTRUCTOR_NUMBER, OWNER_NUMBER, Frame, Kind, exit_status
 
 if TYPE_CHECKING:
-    from meseta._runner import Remote, Runner
+    from meseta._runner import Runner
 
 IDLE_SECS = 10.0
 PROGRAM = "import sys; sys.path[:] = sys.argv[2:]; import meseta._runner as runner; runner.serve_as_helper()"
@@ -60,7 +59,7 @@ class Helpers:
             self._idle[helper] = time.monotonic()
 
     def free_memory(self) -> None:
-        """Dismisses the helpers that have been idle for long, and makes the others drop their blobs."""
+        """Dismisses the helpers that have been idle for long."""
         with self._lock:
             unused = [helper for helper, since in self._idle.items() if time.monotonic() - since >= IDLE_SECS]
             for helper in unused:
@@ -68,9 +67,6 @@ class Helpers:
             self._living = [helper for helper in self._living if not helper.has_ended.is_set()]
         for helper in unused:
             helper.dismiss()
-        for helper in self._living:
-            with suppress(ConnectionError):
-                helper.link.drop_blobs()
 
     def end(self) -> None:
         """Lets the helpers run their exit handlers, and waits for them."""
@@ -86,8 +82,8 @@ class Helper:
     def __init__(self, helpers: Helpers) -> None:
         self._helpers = helpers
         self._runner = helpers.runner
-        self._exports: dict[int, Any] = {OWNER_NUMBER: self._runner.owner}
-        self._export_numbers = itertools.count(OWNER_NUMBER + 1)
+        self._exports = Exports()
+        self._exports.add(OWNER_NUMBER, self._runner.owner)
         self.has_ended = threading.Event()
         own, other = socket.socketpair()
         with other:
@@ -97,7 +93,7 @@ class Helper:
                 env=helpers.environment,
                 cwd=helpers.directory,
             )
-        self.link = Link(own, self._export, self._exports.__getitem__)
+        self.link = Link(own, self._exports.export, self._exports.resolve)
         self._initializer = helpers.initializer
         self._is_usable = True
         self._is_dismissed = False
@@ -122,11 +118,6 @@ class Helper:
         """Sends a payload. If the helper has ended, the thread that waits for it handles that."""
         with suppress(ConnectionError):
             self.link.send(kind, number, payload, details)
-
-    def _export(self, remote: "Remote") -> int:
-        number = next(self._export_numbers)
-        self._exports[number] = remote
-        return number
 
     def _read(self) -> None:
         self.link.read(self._handle)
@@ -155,14 +146,13 @@ class Helper:
                 self._runner.link.send(Kind.REPLY, frame.number, payload, details)
             case Kind.REQUEST:
                 payload, (target, command, parent) = self.link.decode(frame)
-                reply = functools.partial(self._respond, frame.number)
                 request = self._runner.new_request()
                 if command is None:
-                    self._exports[frame.number] = request
-                self._runner.send_request(request, self._exports[target], command, payload, parent, reply)
+                    self._exports.add(frame.number, request)
+                self._runner.expect_response(request, functools.partial(self._respond, frame.number))
+                self._runner.send_request(request, self._exports.resolve(target), command, payload, parent)
             case Kind.RELEASE:
-                for number in pickle.loads(frame.body):
-                    self._exports.pop(number, None)
+                self._exports.release(pickle.loads(frame.body))
 
     def _respond(self, number: int, outcome: Outcome) -> None:
         self._send(Kind.RESPONSE, number, outcome.payload, (outcome.has_failed, outcome.traceback))

@@ -1,15 +1,24 @@
 """The backend with which joblib, and thus scikit-learn, runs its tasks in an executor."""
 
+import logging
 from collections.abc import Callable
-from concurrent.futures import Future
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary
 
 from joblib.parallel import AutoBatchingMixin, ParallelBackendBase
 
-from meseta._future import is_completing
-
 if TYPE_CHECKING:
     from meseta.executor import ClusterExecutor
+
+logger = logging.getLogger("meseta")
+
+
+def _run_callback(callback: Callable[[Future[Any]], object], future: Future[Any]) -> None:
+    try:
+        callback(future)
+    except Exception:
+        logger.exception("a callback of joblib has failed")
 
 
 class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
@@ -21,7 +30,10 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
         super().__init__()
         self._executor = executor
         self._max_workers = max_workers
-        self._unfinished: set[Future[Any]] = set()
+        # With the `Parallel` of each.
+        self._unfinished: dict[Future[Any], object] = {}
+        # A callback reads the user's iterator, which may wait for other futures or for another `Parallel`.
+        self._callback_threads: WeakKeyDictionary[object, ThreadPoolExecutor] = WeakKeyDictionary()
 
     def effective_n_jobs(self, n_jobs: int | None) -> int:
         """Returns the number of batches that should run at once."""
@@ -36,20 +48,18 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
         self, func: Callable[[], object], callback: Callable[[Future[Any]], object] | None = None
     ) -> Future[Any]:
         """Starts a batch."""
-        # joblib holds a lock that its callbacks need, so this thread must not wait for room.
-        token = is_completing.set(True)
         try:
             future: Future[Any] = self._executor.submit(func)
         except Exception as error:
             # Most batches are submitted by callbacks, whose exceptions would never reach the user.
             future = Future()
             future.set_exception(error)
-        finally:
-            is_completing.reset(token)
-        self._unfinished.add(future)
-        future.add_done_callback(self._unfinished.discard)
+        parallel = getattr(callback, "parallel", self)
+        self._unfinished[future] = parallel
+        future.add_done_callback(self._unfinished.pop)
         if callback is not None:
-            future.add_done_callback(callback)
+            thread = self._callback_threads.setdefault(parallel, ThreadPoolExecutor(1, "meseta-joblib"))
+            future.add_done_callback(lambda done: thread.submit(_run_callback, callback, done))
         return future
 
     # The name in joblib before 1.5.
@@ -61,8 +71,10 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
 
     def abort_everything(self, ensure_ready: bool = True) -> None:
         """Aborts the remaining batches after a failure or Ctrl-C."""
-        for future in self._unfinished.copy():
-            self._executor.abort(future)
+        for future, parallel in self._unfinished.copy().items():
+            # Several `Parallel` objects can share this backend.
+            if getattr(parallel, "_aborting", True):
+                self._executor.abort(future)
 
     def terminate(self) -> None:
         """Forgets the durations of the batches. The executor continues."""

@@ -1,7 +1,7 @@
 """The job of a worker, and the code that travels to it."""
 
-import base64
 import io
+import json
 import os
 import re
 import secrets
@@ -20,11 +20,15 @@ from typing import Any
 import cloudpickle
 
 import meseta
+from meseta import _blob
+from meseta._actor import Spawn
+from meseta._blob import Origin
+from meseta._bridge import JobOrder
+from meseta._wire import VALUE_DIRECTORY
 from meseta.client import Client
 from meseta.errors import MesetaError, NotFoundError
-from meseta.models import FetchSpec, JobSpec
+from meseta.models import JobPlan, JobSpec
 
-PROGRAM_FILE = ".meseta-worker.pyz"
 PYTHON_VERSION = f"{sys.version_info.major}.{sys.version_info.minor}"
 # The executor sets these fields of the job file itself, or needs their defaults.
 RESERVED_FIELDS = frozenset(
@@ -35,6 +39,8 @@ FUNCTION_CPUS = 1
 ACTOR_CPUS = 0.1
 DEFAULT_MEM = "512MB"
 MAX_CLASS_NAME_CHARS = 20
+# The amounts of a job file that each rank of a group needs for itself.
+RANK_RESOURCES = ("cpus", "mem", "gpus", "disk")
 # Without these, numerical libraries start a thread for each core of the host. OpenBLAS, MKL, numexpr and
 # PyTorch all read the first.
 THREAD_VARIABLES = ("OMP_NUM_THREADS", "NUMBA_NUM_THREADS", "POLARS_MAX_THREADS", "RAYON_NUM_THREADS")
@@ -65,15 +71,9 @@ class WorkerTemplate:
             own = [sys.executable] if spec.image is None else []
             candidates = [python] if python else [*own, f"python{PYTHON_VERSION}", "python3"]
             preparation = find_first("python", candidates)
-        arguments = [PYTHON_VERSION, str(lease_secs), *(import_paths(directory) if directory else [])]
-        spec.command = (
-            f'{preparation}; exec "$python" -u "$MESOS_SANDBOX/{PROGRAM_FILE}" {shlex.join(arguments)}'
-        )
-        spec.fetch = [
-            *(spec.fetch or []),
-            FetchSpec(uri=program_uri(), output_file=PROGRAM_FILE, extract=False),
-        ]
-        self.modules = archive_modules(modules)
+        self._preparation = preparation
+        self._import_paths = import_paths(directory) if directory else []
+        self.archive = _blob.store([archive_modules(modules)], [], Origin.ARGUMENT)
         self.lease_secs = lease_secs
         self.client = client or Client()
         if directory is not None:
@@ -82,33 +82,89 @@ class WorkerTemplate:
         self.has_project = directory is not None
         self._spec = spec
 
-    def for_functions(self) -> JobSpec:
-        """Returns the job of a worker that runs functions."""
-        return self._sized(self._spec.name, FUNCTION_CPUS, {})
+    def for_functions(self) -> JobOrder:
+        """Returns the job of the workers that run functions."""
+        return self._order(self._spec.name, self._fields(FUNCTION_CPUS, {}))
 
-    def for_actor(self, class_name: str, size: Mapping[str, Any]) -> JobSpec:
-        """Returns the job of an actor."""
-        label = re.sub("[^a-z0-9]", "", class_name.lower())[:MAX_CLASS_NAME_CHARS] or "actor"
-        spec = self._sized(f"{self._spec.name}-{label}", ACTOR_CPUS, size)
+    def for_actor(self, options: Spawn) -> JobOrder:
+        """Returns the job of an actor. Actors of the same class and size share it."""
+        return self._order(self._name_of(options), self._fields_of_actor(options))
+
+    def for_group(self, options: Spawn) -> JobOrder:
+        """Returns the job of a group, on as few hosts as possible. It asks the masters."""
+        size = options.replicas
+        counts = [options.per_host] if options.per_host else [n for n in range(size, 0, -1) if size % n == 0]
+        possible = []
+        for per_host in counts if len(counts) > 1 else []:
+            # The submission explains it if the cluster refuses all shapes, or is away.
+            with suppress(MesetaError, ValueError):
+                if self._plan(self._fields_of_ranks(options, per_host), size // per_host).fits:
+                    possible = [per_host]
+                    break
+                possible.append(per_host)
+        per_host = possible[0] if possible else counts[-1]
+        order = self._order(self._name_of(options), self._fields_of_ranks(options, per_host))
+        return order._replace(nodes=size // per_host, processes=per_host)
+
+    def command(self, worker: int, archive: str, variables: Mapping[str, int]) -> str:
+        """Returns the shell command that starts a worker. Its standard input is the socket to the relay."""
+        arguments = shlex.join([PYTHON_VERSION, str(worker), *self._import_paths])
+        commands = [
+            "exec 3<&0 </dev/null",
+            *(f"export {name}={value}" for name, value in variables.items()),
+            f"threads=$((MESETA_WHOLE_CPUS / {variables.get('LOCAL_WORLD_SIZE', 1)}))",
+            *(f'export {name}="${{{name}:-$((threads > 0 ? threads : 1))}}"' for name in THREAD_VARIABLES),
+            self._preparation,
+            f'exec "$python" -u "$MESOS_SANDBOX/{VALUE_DIRECTORY}/{archive}" {arguments}',
+        ]
+        return "; ".join(commands)
+
+    def _name_of(self, options: Spawn) -> str:
+        label = re.sub("[^a-z0-9]", "", options.class_name.lower())[:MAX_CLASS_NAME_CHARS] or "actor"
+        return f"{self._spec.name}-{label}"
+
+    def _plan(self, fields: dict[str, Any], nodes: int) -> JobPlan:
+        job = fields | {"name": f"{self._spec.name}-plan", "type": "batch", "command": "true", "nodes": nodes}
+        request = self.client._submission(JobSpec.model_validate(job))
+        request.require_fit = True
+        return self.client._transport.post("/jobs/plan", request, JobPlan)
+
+    def _order(self, name: str, fields: dict[str, Any]) -> JobOrder:
+        return JobOrder(name, json.dumps(fields, sort_keys=True))
+
+    def _fields_of_actor(self, options: Spawn) -> dict[str, Any]:
+        fields = self._fields(FUNCTION_CPUS if options.is_group else ACTOR_CPUS, options.resources)
         # Functions that wait for an actor must not occupy its room.
-        spec.priority = (spec.priority or 0) + 1
-        return spec
+        return fields | {"priority": fields.get("priority", 0) + 1}
 
-    def for_project(self) -> JobSpec:
-        """Returns a job that only refers to the upload."""
-        return self._sized(f"{self._spec.name}-project", ACTOR_CPUS, {"gpus": 0})
+    def _fields_of_ranks(self, options: Spawn, per_host: int) -> dict[str, Any]:
+        fields = self._fields_of_actor(options)
+        size = fields["resources"]
+        size.update({name: multiply(size[name], per_host) for name in RANK_RESOURCES if name in size})
+        return fields
 
-    def _sized(self, name: str, default_cpus: float, own: Mapping[str, Any]) -> JobSpec:
+    def _fields(self, default_cpus: float, own: Mapping[str, Any]) -> dict[str, Any]:
         fields = self._spec.to_dict()
+        del fields["name"], fields["type"]
+        if fields.get("network") == "host":
+            # Pools always use the addresses of their hosts.
+            del fields["network"]
+        if team := self._spec.team or self.client.team:
+            fields["team"] = team
         size = {**fields["resources"], **own}
         if own.get("gpus") == 0:
             size.pop("gpu_type", None)
             size.pop("gpu_mem", None)
         if not size.get("gpus"):
             size = {"cpus": default_cpus, "mem": DEFAULT_MEM} | size
-        if isinstance(cpus := size.get("cpus"), int | float):
-            fields["env"] = dict.fromkeys(THREAD_VARIABLES, str(max(int(cpus), 1))) | fields.get("env", {})
-        return JobSpec.model_validate(fields | {"name": name, "resources": size})
+        return fields | {"resources": size}
+
+
+def multiply(amount: float | str, factor: int) -> float | str:
+    """Multiplies a number, or an amount with a unit such as `"2GB"`."""
+    if isinstance(amount, str):
+        return re.sub(r"^\d+(\.\d+)?", lambda number: f"{float(number[0]) * factor:.12g}", amount)
+    return round(amount * factor, 3)
 
 
 def find_first(variable: str, programs: list[str]) -> str:
@@ -171,22 +227,12 @@ def upload_project(client: Client, project: Path, worker: JobSpec) -> str:
     return str(client.job(name).status().spec["project"])
 
 
-def program_uri() -> str:
-    """Returns the part of this package that a worker needs before it has a stream."""
-    package = resources.files("meseta")
-    buffer = io.BytesIO()
-    with zipfile.ZipFile(buffer, "w", zipfile.ZIP_DEFLATED) as archive:
-        archive.writestr("__main__.py", package.joinpath("_worker_main.py").read_bytes())
-        for name in "__init__.py", "_wire.py", "_relay.py":
-            archive.writestr(f"meseta/{name}", package.joinpath(name).read_bytes())
-    return f"data:;base64,{base64.b64encode(buffer.getvalue()).decode()}"
-
-
 def archive_modules(modules: Iterable[ModuleType]) -> bytes:
-    """Returns a ZIP archive with cloudpickle, this package, and the top-level package of each module."""
+    """Returns the program of a worker: cloudpickle, this package, and the package of each module."""
     buffer = io.BytesIO()
     names = {module.__name__.partition(".")[0] for module in [cloudpickle, meseta, *modules]}
     with zipfile.ZipFile(buffer, "w", zipfile.ZIP_DEFLATED, strict_timestamps=False) as archive:
+        archive.writestr("__main__.py", resources.files("meseta").joinpath("_worker_main.py").read_bytes())
         for name in sorted(names):
             module = sys.modules[name]
             if hasattr(module, "__path__"):

@@ -5,20 +5,17 @@ import hashlib
 import itertools
 import pickle
 import secrets
-import weakref
-from collections import OrderedDict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import Future
 from contextvars import ContextVar
 from typing import Any, Generic, NamedTuple, TypeVar, cast
 
-from meseta._wire import Bytes, Frame, Kind
+from meseta._blob import Blob, Origin
+from meseta._wire import OWNER_NUMBER, Bytes
 
 T = TypeVar("T")
 
 LARGE_BYTES = 64 << 10
-MAX_MESSAGE_BYTES = 1 << 30
-# Beyond this total, a worker drops the blobs that it has not used for the longest time.
-CACHE_BYTES = 128 << 20
 
 # The references of the payload that this thread is packing or unpacking.
 packing: ContextVar[list[Any]] = ContextVar("packing")
@@ -28,39 +25,15 @@ unpacking: ContextVar[Sequence[Any]] = ContextVar("unpacking")
 serials = itertools.count()
 
 
-class Blob:
-    """A pickle or the memory of an array, of which a process has one copy."""
-
-    def __init__(self, digest: bytes, data: Bytes) -> None:
-        self.digest = digest
-        self.data = data
-
-
-_blobs: weakref.WeakValueDictionary[bytes, Blob] = weakref.WeakValueDictionary()
-
-
-def intern(data: Bytes) -> Blob:
-    """Returns the blob with this content."""
-    digest = hashlib.sha256(data).digest()
-    return _blobs.setdefault(digest, Blob(digest, data))
-
-
-def _content(part: bytes | Blob) -> Bytes:
-    return part.data if isinstance(part, Blob) else part
-
-
 class Payload(NamedTuple):
     """A pickle, and the other payloads, the targets and the calls that it names by their positions."""
 
     data: bytes | Blob
     references: tuple[Any, ...] = ()
-    buffers: tuple[bytes | Blob, ...] = ()
-    """The memory of arrays, as the separate buffers of pickle's protocol 5."""
 
     def parts(self) -> Iterator[Any]:
-        """Yields the data, the buffers and the other references of this payload, and of those within it."""
+        """Yields the data and the other references of this payload, and of those within it."""
         yield self.data
-        yield from self.buffers
         for reference in self.references:
             if isinstance(reference, Payload):
                 yield from reference.parts()
@@ -71,9 +44,22 @@ class Payload(NamedTuple):
         """Returns the blobs that a receiver needs."""
         return {part for part in self.parts() if isinstance(part, Blob)}
 
+    def has_handles(self) -> bool:
+        """Reports whether the value refers to an actor, a future, a stream or an executor."""
+        return not all(isinstance(part, bytes | Blob) for part in self.parts())
+
+    def absent_results(self) -> list[Blob]:
+        """Returns the large results within the value that this process has not received."""
+        return [blob for blob in self.blobs() if blob.name is None and blob.origin is Origin.RESULT]
+
+    def fetch(self) -> list[Future[None]]:
+        """Starts to copy those results to this process."""
+        return [arrival for blob in self.absent_results() if (arrival := blob.fetch())]
+
     def size(self) -> int:
         """Returns the number of bytes of this payload, and of those within it."""
-        return sum(len(_content(part)) for part in self.parts() if isinstance(part, bytes | Blob))
+        parts = [part for part in self.parts() if isinstance(part, bytes | Blob)]
+        return sum(part.size if isinstance(part, Blob) else len(part) for part in parts)
 
     def fingerprint(self) -> bytes:
         """Returns a hash that is equal for the same pickle with the same referents."""
@@ -87,12 +73,12 @@ class Payload(NamedTuple):
                 checksum.update(part.serial.to_bytes(8))
         return checksum.digest()
 
-    def unpack(self, memory: Sequence[memoryview] = ()) -> Any:
-        """Returns a new copy of the value. `memory` has the buffers if they are stored elsewhere."""
-        buffers: Sequence[object] = memory or [bytearray(_content(buffer)) for buffer in self.buffers]
+    def unpack(self) -> Any:
+        """Returns a new copy of the value. It waits for the files that this process has not received."""
+        data, *buffers = self.data.parts() if isinstance(self.data, Blob) else [memoryview(self.data)]
         token = unpacking.set(self.references)
         try:
-            return pickle.loads(_content(self.data), buffers=buffers)
+            return pickle.loads(data, buffers=buffers)
         finally:
             unpacking.reset(token)
 
@@ -134,12 +120,6 @@ def _unpack(payload: Payload) -> Any:
     return payload.unpack()
 
 
-def unpack_read_only(value: Payload, memory: Payload, spans: list[tuple[int, int]]) -> Any:
-    """Returns a value whose arrays are views of the data of `memory`, between these offsets."""
-    view = memoryview(_content(memory.data)).toreadonly()
-    return value.unpack([view[start:end] for start, end in spans])
-
-
 class Handle:
     """An object whose copies all stand for the same thing."""
 
@@ -163,88 +143,73 @@ class Shared(Handle, Generic[T]):
         return Shared, (Reference(self._payload), self._needs, self._token)
 
 
-class _SentBlob(NamedTuple):
-    number: int
-    size: int
+# The digest and the size of a blob, with the name of its file or else the number of a reference to it.
+BlobPlace = tuple[bytes, int, str | int]
 
 
-class Codec:
-    """Converts between payloads and the frames of one stream, on which each blob travels once.
+class Exports:
+    """The objects to which the other end of a connection refers, by their numbers."""
 
-    `export` returns the number under which a reference travels, and `resolve` is its inverse.
-    """
+    def __init__(self) -> None:
+        self.next_export = OWNER_NUMBER + 1
+        self._objects: dict[int, Any] = {}
 
-    def __init__(
-        self, send: Callable[[Frame], None], export: Callable[[Any], int], resolve: Callable[[int], Any]
-    ) -> None:
-        self._send = send
-        self._export = export
-        self._resolve = resolve
-        self._numbers = itertools.count()
-        # By digest, with the most recently used one last.
-        self._sent: OrderedDict[bytes, _SentBlob] = OrderedDict()
-        self._received: dict[int, Blob] = {}
+    def export(self, reference: Any) -> int:
+        """Returns a new number for each mention of an object, so a release cannot cross a new mention."""
+        self._objects[self.next_export] = reference
+        self.next_export += 1
+        return self.next_export - 1
 
-    def has_sent_blobs(self, payload: Payload) -> bool:
-        """Reports whether the other end has all blobs of a payload."""
-        return all(blob.digest in self._sent for blob in payload.blobs())
+    def add(self, number: int, reference: object) -> None:
+        """Adds an object whose number the other end has chosen."""
+        self._objects[number] = reference
 
-    def send(self, kind: Kind, number: int, payload: Payload, details: object = None) -> None:
-        """Sends a payload after its blobs. `details` must contain none of the user's objects."""
-        if blobs := payload.blobs():
-            self._send_blobs(blobs)
-        self._send(Frame(kind, number, pickle.dumps((self._flatten(payload), details))))
+    def has(self, number: int) -> bool:
+        """Reports whether a number stands for an object."""
+        return number in self._objects
 
-    def decode(self, frame: Frame) -> tuple[Payload, Any]:
+    def resolve(self, number: int) -> Any:
+        """Returns the object with a number."""
+        return self._objects[number]
+
+    def release(self, numbers: Iterable[int]) -> None:
+        """Removes objects. The numbers of commands have none."""
+        for number in numbers:
+            self._objects.pop(number, None)
+
+    def clear(self) -> None:
+        """Removes all objects."""
+        self._objects.clear()
+
+
+class Codec(NamedTuple):
+    """Converts between payloads and the bodies of frames, which contain only the places of blobs."""
+
+    export: Callable[[Any], int]
+    """Returns the number under which a reference travels."""
+    resolve: Callable[[int], Any]
+    export_blob: Callable[[Blob], str | int]
+    resolve_blob: Callable[[BlobPlace], Blob]
+
+    def encode(self, payload: Payload, details: object) -> bytes:
+        """Returns the body of a frame. `details` must contain none of the user's objects."""
+        return pickle.dumps((self._flatten(payload), details))
+
+    def decode(self, body: Bytes) -> tuple[Payload, Any]:
         """Returns the payload and the details of a frame."""
-        flat, details = pickle.loads(frame.body)
+        flat, details = pickle.loads(body)
         return self._restore(flat), details
-
-    def update_blobs(self, frame: Frame) -> None:
-        """Handles `BLOB` or `DROP_BLOB`."""
-        if frame.kind == Kind.BLOB:
-            self._received[frame.number] = intern(frame.body)
-        else:
-            del self._received[frame.number]
-
-    def drop_blobs(self, *, only_unused: bool) -> None:
-        """Makes the other end drop all blobs, or those that this process no longer has."""
-        for digest in list(self._sent):
-            if not only_unused or digest not in _blobs:
-                self._send(Frame(Kind.DROP_BLOB, self._sent.pop(digest).number))
-
-    def _send_blobs(self, blobs: set[Blob]) -> None:
-        new = {blob for blob in blobs if blob.digest not in self._sent}
-        for blob in blobs - new:
-            self._sent.move_to_end(blob.digest)
-        if not new:
-            return
-        self.drop_blobs(only_unused=True)
-        for blob in new:
-            self._sent[blob.digest] = _SentBlob(next(self._numbers), len(blob.data))
-        total = sum(sent.size for sent in self._sent.values())
-        while total > CACHE_BYTES and len(self._sent) > len(blobs):
-            _, oldest = self._sent.popitem(last=False)
-            total -= oldest.size
-            self._send(Frame(Kind.DROP_BLOB, oldest.number))
-        for blob in new:
-            self._send(Frame(Kind.BLOB, self._sent[blob.digest].number, blob.data))
 
     def _flatten(self, part: object) -> Any:
         if not isinstance(part, Payload):
-            return self._export(part)
-        references = tuple(map(self._flatten, part.references))
-        return self._shorten(part.data), references, tuple(map(self._shorten, part.buffers))
-
-    def _shorten(self, part: bytes | Blob) -> bytes | int:
-        return self._sent[part.digest].number if isinstance(part, Blob) else part
-
-    def _expand(self, part: bytes | int) -> bytes | Blob:
-        return self._received[part] if isinstance(part, int) else part
+            return self.export(part)
+        data = part.data
+        place = (data.digest, data.size, self.export_blob(data)) if isinstance(data, Blob) else data
+        return place, tuple(map(self._flatten, part.references))
 
     def _restore(self, flat: Any) -> Any:
         if isinstance(flat, int):
-            return self._resolve(flat)
-        data, references, buffers = flat
-        restored = tuple(map(self._restore, references))
-        return Payload(self._expand(data), restored, tuple(map(self._expand, buffers)))
+            return self.resolve(flat)
+        place, references = flat
+        data = place if isinstance(place, bytes) else self.resolve_blob(place)
+        return Payload(data, tuple(map(self._restore, references)))

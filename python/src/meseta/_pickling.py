@@ -1,7 +1,7 @@
 """Turns values and calls into payloads."""
 
 import functools
-import io
+import math
 import operator
 import pickle
 import sys
@@ -13,23 +13,10 @@ from typing import Any, ClassVar, TypeVar, cast
 
 import cloudpickle
 
-from meseta import _script
-from meseta._payload import (
-    LARGE_BYTES,
-    MAX_MESSAGE_BYTES,
-    Blob,
-    Deferred,
-    Handle,
-    Payload,
-    Reference,
-    Shared,
-    intern,
-    packed,
-    packing,
-    unpack_read_only,
-)
+from meseta import _blob, _script
+from meseta._blob import Origin
+from meseta._payload import LARGE_BYTES, Deferred, Handle, Payload, Reference, Shared, packed, packing
 from meseta._script import Variables
-from meseta.errors import MessageTooLargeError
 
 T = TypeVar("T")
 
@@ -48,9 +35,6 @@ OPAQUE = {
     "re": ("Pattern",),
     "uuid": ("UUID",),
 }
-# After these, a second attempt pickles each part of a call by itself, and names the one that fails.
-NEEDS_PIECES = (MessageTooLargeError, TypeError, pickle.PicklingError)
-ARRAY_ALIGNMENT = 64
 FUNCTION_LABEL = "the function or class with the variables that it uses"
 
 _CachedFunction = type(functools.cache(int))
@@ -58,11 +42,19 @@ _CachedFunction = type(functools.cache(int))
 _partners: dict[str, tuple[str, ...]] = {}
 
 
+class _OverLimitError(Exception):
+    """A pickle that should have been small is not."""
+
+
+# After these, a second attempt pickles each part of a call by itself, and names the one that fails.
+NEEDS_PIECES = (_OverLimitError, TypeError, pickle.PicklingError)
+
+
 class _Output:
     """Receives a pickle and its buffers, up to a number of bytes."""
 
-    def __init__(self, limit: int, min_buffer_bytes: int) -> None:
-        self.content = io.BytesIO()
+    def __init__(self, limit: float, min_buffer_bytes: int) -> None:
+        self.chunks: list[memoryview] = []
         self.buffers: list[memoryview] = []
         self._limit = limit
         self._min_buffer_bytes = min_buffer_bytes
@@ -71,7 +63,7 @@ class _Output:
     def write(self, data: bytes) -> None:
         view = pickle.PickleBuffer(data).raw()
         self._count(view)
-        self.content.write(view)
+        self.chunks.append(view if isinstance(data, bytes) else memoryview(view.tobytes()))
 
     def offer(self, buffer: pickle.PickleBuffer) -> bool:
         """Reports whether a buffer stays within the pickle."""
@@ -85,13 +77,7 @@ class _Output:
     def _count(self, view: memoryview) -> None:
         self.size += len(view)
         if self.size > self._limit:
-            raise MessageTooLargeError(
-                f"cannot send a value of more than {self._limit >> 20} MB; split it, or pass a path or a URL"
-            )
-
-
-def _stored(data: bytes) -> bytes | Blob:
-    return intern(data) if len(data) > LARGE_BYTES else data
+            raise _OverLimitError
 
 
 def _reduce_code(code: CodeType) -> tuple[Any, ...]:
@@ -110,7 +96,7 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     dispatch_table: ClassVar = ChainMap({CodeType: _reduce_code}, *cloudpickle.Pickler.dispatch_table.maps)
 
     def __init__(
-        self, value: object, limit: int = MAX_MESSAGE_BYTES, min_buffer_bytes: int = LARGE_BYTES + 1
+        self, value: object, limit: float = math.inf, min_buffer_bytes: int = LARGE_BYTES + 1
     ) -> None:
         self.needs: dict[str, None] = {}
         self.output = _Output(limit, min_buffer_bytes)
@@ -122,16 +108,21 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         finally:
             packing.reset(token)
 
-    def take_payload(self) -> Payload:
-        """Returns the result, and frees its first copy."""
-        buffers = tuple(_stored(view.tobytes()) for view in self.output.buffers)
-        data = self.output.content.getvalue()
-        self.output.content.close()
-        return Payload(_stored(data), tuple(self._references), buffers)
+    def take_payload(self, origin: Origin = Origin.ARGUMENT) -> Payload:
+        """Returns the result, and frees its first copy. A large one is written to a file."""
+        output = self.output
+        is_small = output.size <= LARGE_BYTES and origin is not Origin.SHARED
+        data = b"".join(output.chunks) if is_small else _blob.store(output.chunks, output.buffers, origin)
+        output.chunks.clear()
+        output.buffers.clear()
+        return Payload(data, tuple(self._references))
 
     def reducer_override(self, value: Any) -> Any:
         if type(value) is _CachedFunction and value.__module__ == "__main__":
             return _add_cache, (value.__wrapped__, value.cache_parameters())
+        if type(value).__name__ == "memmap" and getattr(value, "mode", None) in ("r+", "w+"):
+            # Writes to the copy would never reach the file.
+            return _read_only, (value.__array__(),)
         if type(value) is Shared:
             self.needs.update({name: None for name in value._needs if name in _script.script_globals()})
         reduced = super().reducer_override(value)
@@ -162,6 +153,11 @@ def _as_global(value: object, constructor: object, arguments: object, state: Any
     """Makes all pickles of a function or a class yield one object, whose state only its variable sets."""
     unique = (_script.token_of(value), constructor, arguments)
     return _script.unique_definition, unique, (rest[-1], state), None, None, _script.set_state
+
+
+def _read_only(array: Any) -> Any:
+    array.flags.writeable = False
+    return array
 
 
 class _CallPickler(_Pickler):
@@ -201,7 +197,7 @@ class Piece:
     """A part of a call, pickled by itself."""
 
     def __init__(
-        self, value: object, label: str, limit: int = MAX_MESSAGE_BYTES, kind: type[_Pickler] = _CallPickler
+        self, value: object, label: str, limit: float = math.inf, kind: type[_Pickler] = _CallPickler
     ) -> None:
         self.value = value
         try:
@@ -365,24 +361,13 @@ def pack(value: object) -> Payload:
     """Pickles a value, or raises `MessageTooLargeError` or the error of `pickle`."""
     pickler = _Pickler(value)
     variables = _Snapshot().variables(pickler.needs)
-    return _script.with_variables(pickler.take_payload(), variables, is_call=False)
+    return _script.with_variables(pickler.take_payload(Origin.RESULT), variables, is_call=False)
 
 
 def share(value: T) -> Shared[T]:
-    """Pickles a value as two blobs. One has the memory of all arrays, which its readers need not copy."""
+    """Pickles a value as a blob, whose readers need not copy the memory of its arrays."""
     pickler = _Pickler(value, min_buffer_bytes=0)
-    memory = bytearray()
-    spans = []
-    for view in pickler.output.buffers:
-        memory += bytes(-len(memory) % ARRAY_ALIGNMENT)
-        spans.append((len(memory), len(memory) + len(view)))
-        memory += view
-    pickler.output.buffers.clear()
-    content = pickler.take_payload()
-    if not isinstance(content.data, Blob):
-        content = content._replace(data=intern(content.data))
-    parts = (Reference(content), Reference(Payload(intern(memory))), spans)
-    payload = _Pickler(Deferred(unpack_read_only, parts)).take_payload()
+    payload = pickler.take_payload(Origin.SHARED)
     variables = _Snapshot().variables(pickler.needs)
     return Shared(_script.with_variables(payload, variables, is_call=False), tuple(pickler.needs))
 

@@ -1,24 +1,33 @@
 """Queues of calls with the workers that serve them. Only the scheduling thread uses them."""
 
 import functools
+import json
 import logging
 import math
 import time
+import weakref
 from abc import ABC, abstractmethod
 from collections import OrderedDict, deque
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from concurrent.futures import CancelledError
 from typing import TYPE_CHECKING
 
-from meseta._actor import NO_PAYLOAD, ActorMode, Spawn
+from meseta._actor import NO_PAYLOAD, ActorMode, Route, Spawn
+from meseta._bridge import JobOrder, Loss, LossCause
 from meseta._call import Call, when_resolved
-from meseta._future import Outcome
+from meseta._future import Outcome, Reply
 from meseta._items import ItemQueue
 from meseta._payload import Payload
 from meseta._slot import Slot, Stage
-from meseta._worker import Loss, LossCause
-from meseta.errors import ActorDiedError, CallAbortedError, CallError, WorkerLostError, WorkerStartError
-from meseta.models import JobSpec
+from meseta._wire import Frame, Kind
+from meseta.errors import (
+    ActorDiedError,
+    ActorKilledError,
+    CallAbortedError,
+    CallError,
+    WorkerLostError,
+    WorkerStartError,
+)
 
 if TYPE_CHECKING:
     from meseta._scheduler import Scheduler
@@ -30,6 +39,8 @@ START_BACKOFF_SECS = 30.0
 # Even without retries, this many starts in a row are repeated after the loss of their hosts.
 MIN_RETRIES_FOR_HOSTS = 2
 REPORT_STALL_SECS = 5.0
+# If an actor's worker is not lost within this time, only the connection of its caller has failed.
+MAX_DOUBT_SECS = 20.0
 CANCELLED = Outcome.of_error(CancelledError("a call that this one depends on was cancelled"))
 
 
@@ -38,15 +49,17 @@ class Pool(ABC):
 
     is_async = False
     """Whether the calls are tasks of an event loop, which can be cancelled one by one."""
+    is_one_caller = False
+    """Whether all calls that a worker makes must keep their order."""
     repeats_after_planned_end = False
 
-    def __init__(self, scheduler: "Scheduler", spec: JobSpec, retries: int) -> None:
+    def __init__(self, scheduler: "Scheduler", order: JobOrder, retries: int) -> None:
         self.scheduler = scheduler
-        self.spec = spec
+        self.order = order
         self.slots: list[Slot] = []
         self.unfinished: dict[Call, None] = {}
         self._queue: OrderedDict[Call, None] = OrderedDict()
-        self._retries = retries
+        self.retries = retries
         self._failed_starts = 0
         self._has_started = False
         self._has_reported_delay = False
@@ -62,12 +75,35 @@ class Pool(ABC):
         else:
             when_resolved(Outcome(call.request), functools.partial(self._prepare, call))
 
+    def has_ended(self) -> bool:
+        """Reports whether the pool fails all calls."""
+        return self._end is not None
+
+    def start_order(self, slot: Slot, archive: str) -> bytes:
+        """Returns the body of `START`."""
+        command = self.scheduler.template.command(slot.worker.number, archive, self.variables(slot))
+        type_name, name = self._describe(slot)
+        order = {"command": command, "type_name": type_name, "name": name, "restarts": slot.restarts}
+        return json.dumps(order).encode()
+
+    def variables(self, slot: Slot) -> dict[str, int]:
+        """Returns further variables for the environment of a worker."""
+        return {}
+
+    def fail_start(self, slot: Slot, reason: str) -> None:
+        """Continues without a worker that cannot receive its program or its first arguments."""
+        self._retire(slot)
+        self._abandon(slot, WorkerStartError, reason)
+
     def requeue(self, call: Call) -> None:
         """Puts a call that a worker has had at the front of the queue."""
         if call.outcome is not None:
             return
-        self._queue[call] = None
-        self._queue.move_to_end(call, last=False)
+        call.is_ready = True
+        # A direct call has kept its place.
+        if call not in self._queue:
+            self._queue[call] = None
+            self._queue.move_to_end(call, last=False)
         if call.future is not None and not call.may_have_run:
             call.future._unclaim()
             if self.scheduler.cancels_waiting_calls:
@@ -89,6 +125,7 @@ class Pool(ABC):
             self.scheduler.post(listener, outcome)
         call.listeners.clear()
         call.request = NO_PAYLOAD
+        call.blobs = ()
         call.producers = ()
         if (parent := call.parent) is not None:
             if parent.children:
@@ -103,10 +140,10 @@ class Pool(ABC):
         """Cancels a waiting call, or aborts one that a worker has."""
         if call.outcome is not None:
             return
-        if call.slot is not None:
-            call.may_have_run = True
-            call.slot.abort(call)
-        if call.may_have_run:
+        slot = call.slot
+        if slot is not None:
+            slot.abort(call)
+        if call.may_have_run or slot is not None:
             self.scheduler.functions.cancel_descendants([call])
             self._fail(call, CallAbortedError, "the call was aborted")
         else:
@@ -137,6 +174,12 @@ class Pool(ABC):
             self.scheduler.functions.offer_to_parent(child)
         return rest
 
+    def put_item(self, slot: Slot, call: Call, item: Payload, receipt: Reply) -> None:
+        """Adds an item to the stream of a call."""
+        assert call.items is not None, "a worker opens a stream before its first item"
+        slot.active_at = time.monotonic()
+        call.items.put(item, receipt)
+
     def can_advance(self) -> bool:
         """Reports whether any call can end or start while nobody reads the streams."""
         for slot in self.slots:
@@ -150,7 +193,7 @@ class Pool(ABC):
         """Ends the workers, and fails all present and future calls."""
         self._end = self._end or (error, reason)
         while self.slots:
-            self.slots.pop().close()
+            self.slots.pop().close(is_urgent=error is ActorKilledError)
         if calls := list(self.unfinished):
             for call in calls:
                 self._fail(call, error, reason)
@@ -194,24 +237,18 @@ class Pool(ABC):
         if slot not in self.slots:
             return
         self.slots.remove(slot)
-        started = slot.started_calls()
+        slot.recall_unsent()
+        started = {*slot.started_calls(), *slot.interrupted, *slot.doubtful}
         slot.is_lost = True
-        calls = [*slot.interrupted, *slot.close()]
+        calls = [*slot.interrupted, *slot.close(), *slot.doubtful]
         self.scheduler.functions.cancel_descendants(calls)
         for call in reversed(calls):
             # A call that has had the whole time limit would exceed it again.
-            is_planned = loss.cause is LossCause.EVICTION or (
-                loss.cause is LossCause.TIME_LIMIT and call.serial != slot.first_call_serial
+            is_planned = loss.is_planned(can_outlast_limit=call.serial != slot.first_call_serial)
+            failure = slot.interrupted.get(call)
+            self._repeat_or_fail(
+                call, loss, is_planned=is_planned, has_started=call in started, failure=failure
             )
-            may_repeat = call.retries_used < self._retries or (is_planned and self.repeats_after_planned_end)
-            if not (may_repeat and call.is_repeatable):
-                lost = Outcome.of_error(WorkerLostError(loss.message, call.may_have_run))
-                self.finish(call, slot.interrupted.get(call, lost))
-                continue
-            if (call in started or call in slot.interrupted) and call.outcome is None:
-                call.retries_used += not is_planned
-                logger.warning("repeating a call, because %s", loss.message)
-            self.requeue(call)
         if slot.stage is not Stage.STARTING:
             self._handle_loss(slot, loss)
         elif self._may_repeat_start(loss):
@@ -219,6 +256,25 @@ class Pool(ABC):
         else:
             self._abandon(slot, WorkerStartError, f"cannot start a worker: {loss.message}")
         self.wake()
+
+    def _repeat_or_fail(
+        self,
+        call: Call,
+        loss: Loss,
+        *,
+        is_planned: bool,
+        has_started: bool = True,
+        failure: Outcome | None = None,
+    ) -> None:
+        may_repeat = call.retries_used < self.retries or (is_planned and self.repeats_after_planned_end)
+        if not (may_repeat and call.is_repeatable):
+            self.finish(call, failure or Outcome.of_error(WorkerLostError(loss.message, call.may_have_run)))
+            return
+        if has_started and call.outcome is None:
+            if not is_planned:
+                call.retries_used += 1
+            logger.warning("repeating a call, because %s", loss.message)
+        self.requeue(call)
 
     def _may_repeat_start(self, loss: Loss) -> bool:
         if loss.cause is LossCause.EVICTION:
@@ -234,6 +290,7 @@ class Pool(ABC):
             self.finish(call, request)
         elif call.outcome is None:
             call.request = request.payload
+            call.blobs = request.payload.blobs()
             call.is_ready = True
             self.scheduler.link_streams(call)
             self._enqueue(call)
@@ -257,9 +314,10 @@ class Pool(ABC):
         """Hands out the queued calls in rounds, the least busy worker first."""
         slots = deque(sorted(filter(Slot.is_available, self.slots), key=lambda slot: len(slot.calls)))
         while slots and self._queue:
-            slot = slots.popleft()
             call = next(iter(self._queue))
-            if self._has_room(slot, call):
+            slot = _nearest_idle(slots, call) if call.blobs else slots[0]
+            slots.remove(slot)
+            if call.is_ready and self._has_room(slot, call):
                 del self._queue[call]
                 slot.send(call, is_concurrent=is_concurrent)
                 slots.append(slot)
@@ -268,11 +326,16 @@ class Pool(ABC):
         self.slots.remove(slot)
         slot.close()
 
-    def _add_worker(self) -> Slot:
+    def _add_worker(self, restarts: int = 0) -> Slot:
         # If a worker has fitted before, its host may only be away for a while.
-        slot = self.scheduler.start_worker(self, require_fit=not self._has_started)
+        job = self.scheduler.job_for(self.order, require_fit=not self._has_started)
+        slot = self.scheduler.add(Slot(self, job, restarts=restarts))
         self.slots.append(slot)
         return slot
+
+    @abstractmethod
+    def _describe(self, slot: Slot) -> tuple[str, str]:
+        """Returns the type and the name under which `meseta status` shows a worker."""
 
     @abstractmethod
     def _enqueue(self, call: Call) -> None: ...
@@ -292,6 +355,12 @@ class Pool(ABC):
     @abstractmethod
     def _abandon(self, slot: Slot, error: type[CallError], reason: str) -> None:
         """Continues without a worker that has ended, or fails the calls if it was the last one."""
+
+
+def _nearest_idle(slots: deque[Slot], call: Call) -> Slot:
+    """Returns the idle worker that has most of a call's arguments, or else the first worker."""
+    idle = [slot for slot in slots if not slot.calls] or [slots[0]]
+    return max(idle, key=lambda slot: sum(blob.size for blob in call.blobs if slot.store.has(blob)))
 
 
 class FunctionPool(Pool):
@@ -357,6 +426,9 @@ class FunctionPool(Pool):
                 if call.slot is None:
                     self.finish(call, CANCELLED)
 
+    def _describe(self, slot: Slot) -> tuple[str, str]:
+        return "functions", f"worker-{slot.worker.number}"
+
     def _enqueue(self, call: Call) -> None:
         self._queue[call] = None
         self.offer_to_parent(call)
@@ -399,7 +471,7 @@ class FunctionPool(Pool):
             while parent.children:
                 self.offer_to_parent(parent.children.popitem(last=False)[0])
         max_calls = math.inf if is_last_resort else self._max_calls
-        for parent in self._parents:
+        for parent in list(self._parents):
             slot = parent.slot
             if slot is not None and slot.is_reachable() and slot.replies + len(slot.calls) < max_calls:
                 while parent.children and (parent.deputy is None or parent.deputy.slot is not slot):
@@ -421,7 +493,7 @@ class FunctionPool(Pool):
         return slot.replies + len(slot.calls) < self._max_calls and slot.can_start_soon(call)
 
     def _start_retries(self) -> int:
-        return self._retries
+        return self.retries
 
     def _handle_loss(self, slot: Slot, loss: Loss) -> None:
         logger.info("%s", loss.message)
@@ -444,11 +516,17 @@ class ActorPool(Pool):
     """The workers of one actor, and its supervisor."""
 
     def __init__(self, scheduler: "Scheduler", number: int, options: Spawn, spawner: Slot | None) -> None:
-        spec = scheduler.template.for_actor(options.class_name, options.resources)
-        super().__init__(scheduler, spec, options.retries)
+        super().__init__(scheduler, scheduler.template.for_actor(options), options.retries)
         self.number = number
         self.options = options
         self.is_async = options.is_async
+        self.is_one_caller = options.concurrency == 1
+        self.address: Callable[[], object] = lambda: None
+        """Returns the address of the actor while that exists."""
+        self._route: Route | None = None
+        # The workers that have a handle, with the call that must end before they call the actor directly.
+        self._callers: weakref.WeakKeyDictionary[Slot, int | None] = weakref.WeakKeyDictionary()
+        self._last_loss: Loss | None = None
         self._spawner = spawner
         self._constructor = NO_PAYLOAD
         # By the latest worker of each living replica.
@@ -463,8 +541,65 @@ class ActorPool(Pool):
             self._give_up(ActorDiedError, f"an argument of the actor's constructor has failed\n{cause}")
         elif self._end is None:
             self._constructor = constructor.payload
-            for _ in range(self.options.replicas):
-                self._restarts_left[self._add_worker()] = self.options.restarts
+            self._start_workers()
+
+    def offer_route(self, caller: Slot) -> None:
+        """Lets a worker that receives a handle call the actor directly, once the earlier calls have ended."""
+        if caller.worker.bridge is not self.scheduler.bridge or self._end is not None:
+            return
+        last = next(reversed(self.unfinished), None) if self.is_one_caller else None
+        if last is not None and self._callers.get(caller) != last.serial:
+            last.listeners.append(functools.partial(self._admit_caller, caller, last.serial))
+        self._callers[caller] = None if last is None else last.serial
+        caller.requests.set_route(self.number, self._route if last is None else None)
+
+    def expect(self, call: Call) -> None:
+        """Records a direct call. Later calls wait for it, unless the actor runs several at once."""
+        self.unfinished[call] = None
+        if self._end is not None:
+            self._fail(call, *self._end)
+        elif self.is_one_caller:
+            self._queue[call] = None
+
+    def forward(self, call: Call, request: Payload, lost_with: int | None) -> None:
+        """Takes over a direct call without a reply. `lost_with` is the worker in which it may have run."""
+        if call.outcome is not None:
+            return
+        call.request = request
+        call.blobs = request.blobs()
+        call.may_have_run = lost_with is not None
+        slot = next((slot for slot in self.slots if slot.worker.number == lost_with), None)
+        if slot is not None:
+            slot.doubtful[call] = time.monotonic()
+        elif lost_with is not None and self._last_loss is not None:
+            is_planned = self._last_loss.is_planned(can_outlast_limit=False)
+            self._repeat_or_fail(call, self._last_loss, is_planned=is_planned)
+        else:
+            call.is_ready = True
+            self._queue[call] = None
+        self.wake()
+
+    def adopt(self, call: Call, request: Payload) -> None:
+        """Takes over a direct call that is running."""
+        self.unfinished[call] = None
+        self._queue.pop(call, None)
+        call.address = self.address()
+        call.request = request
+        call.blobs = request.blobs()
+        call.may_have_run = True
+
+    def review(self, slot: Slot, delay: str | None) -> None:
+        """Gives up the direct calls whose connections have failed while the actor has continued."""
+        super().review(slot, delay)
+        for call, since in list(slot.doubtful.items()):
+            if time.monotonic() - since >= MAX_DOUBT_SECS and not slot.is_failing():
+                del slot.doubtful[call]
+                problem = f"the caller has lost its connection to worker {slot.worker.origin}"
+                advice = "check the network and the firewalls between the hosts"
+                self._repeat_or_fail(
+                    call, Loss(LossCause.LOST_HOST, f"{problem}; {advice}"), is_planned=False
+                )
+                self.wake()
 
     def is_repeated_by(self, options: Spawn, spawner: Slot | None) -> bool:
         """Reports whether the successor of a lost worker spawns this actor again."""
@@ -487,6 +622,7 @@ class ActorPool(Pool):
         """Ends the workers, and fails all present and future calls."""
         super().end(error, reason)
         self._constructor = NO_PAYLOAD
+        self._set_route(None)
         self.scheduler.remove_actor(self)
 
     def welcome(self, slot: Slot) -> None:
@@ -494,7 +630,8 @@ class ActorPool(Pool):
         super().welcome(slot)
         slot.stage = Stage.CONSTRUCTING
         is_exclusive = self.options.replicas == self.options.concurrency == 1
-        slot.construct(self._constructor, ActorMode(self.is_async, self.number if is_exclusive else None))
+        mode = ActorMode(self.options.is_async, not self.is_one_caller, self.number if is_exclusive else None)
+        slot.construct(self._constructor, mode)
 
     def confirm_construction(self, slot: Slot, outcome: Outcome) -> None:
         """Handles the reply of the constructor."""
@@ -503,8 +640,36 @@ class ActorPool(Pool):
             self._abandon(
                 slot, ActorDiedError, f"the constructor of the actor has failed\n{outcome.traceback}"
             )
-        else:
-            slot.stage = Stage.SERVING
+            return
+        slot.stage = Stage.SERVING
+        worker = slot.worker
+        if self.options.replicas == 1 and worker.relay is not None:
+            worker.send(Frame(Kind.ACCEPT_DIRECT_CALLS, self.options.concurrency))
+            self._set_route(
+                Route(worker.relay, worker.number, worker.origin, self.is_one_caller, self.is_async)
+            )
+
+    def _start_workers(self) -> None:
+        for _ in range(self.options.replicas):
+            self._restarts_left[self._add_worker()] = self.options.restarts
+
+    def _describe(self, slot: Slot) -> tuple[str, str]:
+        name = self.options.name or f"actor-{self.number}"
+        return self.options.class_name, name if slot.rank is None else f"{name}[{slot.rank}]"
+
+    def _set_route(self, route: Route | None) -> None:
+        self._route = route
+        for caller in list(self._callers):
+            if route is None:
+                caller.requests.set_route(self.number, None)
+            elif not caller.is_closed:
+                # The calls that have waited for this worker come first.
+                self.offer_route(caller)
+
+    def _admit_caller(self, caller: Slot, awaited: int, _: Outcome) -> None:
+        if self._callers.get(caller) == awaited:
+            self._callers[caller] = None
+            caller.requests.set_route(self.number, self._route)
 
     def _enqueue(self, call: Call) -> None:
         self._release_held(call.caller)
@@ -519,9 +684,13 @@ class ActorPool(Pool):
             self._held.pop(caller, None)
 
     def _dispatch(self) -> None:
+        if self._route is not None and any(slot.is_leaving or slot.is_ending for slot in self.slots):
+            self._set_route(None)
         self._deal(is_concurrent=self.options.concurrency > 1)
         for lost in [slot for slot in self._restarts_left if slot.is_lost]:
-            self._restarts_left[self._add_worker()] = self._restarts_left.pop(lost)
+            # A worker that has never started does not count as a restart.
+            restarts = lost.restarts + (lost.stage is not Stage.STARTING)
+            self._restarts_left[self._add_worker(restarts)] = self._restarts_left.pop(lost)
 
     def _has_room(self, slot: Slot, call: Call) -> bool:
         if self.options.concurrency > 1:
@@ -532,10 +701,10 @@ class ActorPool(Pool):
         return max(sum(self._restarts_left.values()), self.scheduler.limits.retries)
 
     def _handle_loss(self, slot: Slot, loss: Loss) -> None:
+        self._last_loss = loss
+        self._set_route(None)
+        is_planned = loss.is_planned(can_outlast_limit=slot.stage is Stage.SERVING)
         # Without `restarts`, callers rely on the state, so it must not start afresh for any reason.
-        is_planned = loss.cause is LossCause.EVICTION or (
-            loss.cause is LossCause.TIME_LIMIT and slot.stage is Stage.SERVING
-        )
         if not is_planned or not self.options.restarts:
             self._restarts_left[slot] -= 1
         name = self.options.class_name
@@ -546,7 +715,6 @@ class ActorPool(Pool):
         else:
             logger.warning("restarting the actor %s, because %s", name, loss.message)
             self._dispatch()
-            self.scheduler.functions.withdraw_unused()
 
     def _abandon(self, slot: Slot, error: type[CallError], reason: str) -> None:
         del self._restarts_left[slot]

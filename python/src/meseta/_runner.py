@@ -19,8 +19,10 @@ from queue import SimpleQueue
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import TYPE_CHECKING, Any
 
-from meseta import _script
-from meseta._actor import NO_PAYLOAD, ActorMode, Cancel, Command
+from meseta import _blob, _script
+from meseta._actor import NO_PAYLOAD, ActorMode, Cancel, Command, Load
+from meseta._blob import Blob
+from meseta._direct import DirectCallee, DirectCaller
 from meseta._future import (
     MAX_PENDING_CALLS,
     Backlog,
@@ -28,6 +30,7 @@ from meseta._future import (
     Outcome,
     Reply,
     Turn,
+    complete_arrival,
     current_turn,
     is_completing,
     running_future,
@@ -36,13 +39,17 @@ from meseta._helper import Helpers
 from meseta._link import Link, start_thread
 from meseta._payload import Payload, serials
 from meseta._pickling import pack
+from meseta._spawning import pass_script_to_children
 from meseta._stream import Producer
-from meseta._wire import CONSTRUCTOR_NUMBER, HEARTBEAT_SECS, OWNER_NUMBER, Frame, Kind
+from meseta._wire import CONSTRUCTOR_NUMBER, OWNER_NUMBER, VALUE_DIRECTORY, Frame, Kind
 
 if TYPE_CHECKING:
     import asyncio
 
 MIN_PENDING_CALLS = 8
+RELEASE_INTERVAL_SECS = 1.0
+# The shell of a worker passes the socket to the relay under this number.
+RELAY_DESCRIPTOR = 3
 MISSING_MODULE_ADVICE = (
     "The worker lacks this module. Send your own code with ClusterExecutor(modules=[...]), "
     "and provide libraries with project= or image=."
@@ -52,32 +59,49 @@ OWN_MODULES = (__name__, Producer.__module__)
 
 
 class Remote:
-    """A target, a stream or a call in the owner, which retains it for as long as this object exists."""
+    """A target, a stream, a blob or a call in the owner, which retains it as long as this object exists.
+
+    Attributes:
+        is_known: False for a direct call of which the owner has not learned.
+        settlement: The outcome of such a call.
+    """
 
     def __init__(self, runner: "Runner", number: int) -> None:
         self._runner = runner
         self.number = number
         self.serial = next(serials)
+        self.is_known = True
+        self.settlement: Outcome | None = None
 
     def __del__(self) -> None:
-        self._runner.released.append(self.number)
+        if self.is_known:
+            self._runner.released.append(self.number)
 
-    def call(self, request: Payload, deadline: float | None = None) -> CallFuture[Any]:
+    def call(
+        self, request: Payload, deadline: float | None = None, actor: int | None = None
+    ) -> CallFuture[Any]:
         """Queues a call as soon as there is room, or raises `TimeoutError` at the deadline."""
-        return self._runner.call(self, request, deadline)
+        return self._runner.call(self, request, deadline, actor)
 
     def begin(self, command: Command, payload: Payload = NO_PAYLOAD) -> Future[Outcome]:
         """Sends a command to the owner."""
         runner = self._runner
         response = running_future()
-        runner.send_request(
-            runner.new_request(), self, command, payload, runner.current_call(), response.set_result
-        )
+        request = runner.new_request()
+        runner.expect_response(request, response.set_result)
+        runner.send_request(request, self, command, payload, runner.current_call())
         return response
+
+    def load(self, blob: Blob) -> Future[None]:
+        """Starts to copy the file of this blob to the worker."""
+        arrival = Future[None]()
+        self.begin(Load()).add_done_callback(lambda response: complete_arrival(arrival, response.result()))
+        return arrival
 
     def interrupt(self) -> None:
         """Cancels this call if it still waits, or if it runs in an event loop."""
-        self.begin(Cancel())
+        if not self._runner.caller.cancel(self):
+            self.begin(Cancel())
 
 
 class _Caller(threading.local):
@@ -88,12 +112,19 @@ class _Caller(threading.local):
 
 
 class Runner:
-    """Runs calls, and sends their own requests to the owner."""
+    """Runs calls, and sends their own requests to the owner or to other workers.
 
-    def __init__(self, relay: socket.socket) -> None:
+    `number` is that of the worker. A helper has 0, and its first runner stands for the owner.
+    """
+
+    def __init__(self, relay: socket.socket, number: int) -> None:
+        self.number = number
         self.released: deque[int] = deque()
-        self.link = Link(relay, lambda remote: remote.number, lambda number: Remote(self, number))
+        self.link = Link(relay, self._export, functools.partial(Remote, self), leads_to_owner=number != 0)
         self.owner = Remote(self, OWNER_NUMBER)
+        self.caller = DirectCaller(self)
+        self.callee = DirectCallee(self)
+        self._is_terminated = False
         self._pid = os.getpid()
         self._helpers = Helpers(self)
         self._calls: SimpleQueue[tuple[int, int, Payload]] = SimpleQueue()
@@ -101,7 +132,7 @@ class Runner:
         self._requests: dict[int, Reply] = {}
         # The owner gives positive numbers to its references.
         self._request_numbers = itertools.count(-1, -1)
-        self._caller = _Caller()
+        self._thread = _Caller()
         self._main_call = CONSTRUCTOR_NUMBER
         self._failed_initialization: Outcome | None = None
         self._actor: object = None
@@ -114,8 +145,9 @@ class Runner:
     def run(self) -> None:
         """Runs the calls of the main thread until the owner dismisses the worker."""
         faulthandler.enable(all_threads=False)
-        outlast_sigterm()
+        outlast_sigterm(self._note_termination)
         _script.become_worker()
+        pass_script_to_children()
         self.link.write(Frame(Kind.READY))
         for duty in self._read, self._complete_futures, self._release_unused:
             start_thread(duty)
@@ -124,14 +156,20 @@ class Runner:
         self._actor = None
         self._helpers.end()
 
-    def call(self, target: Remote, request: Payload, deadline: float | None) -> CallFuture[Any]:
-        """Sends a call to the owner."""
+    def call(
+        self, target: Remote, request: Payload, deadline: float | None, actor: int | None
+    ) -> CallFuture[Any]:
+        """Sends a call to the functions of an executor, or to the actor with a number."""
         remote = self.new_request()
         future: CallFuture[Any] = CallFuture(remote)
         future._claim()
-        self._caller.backlog.admit(request, future, deadline)
+        self._thread.backlog.admit(request, future, deadline)
         complete = functools.partial(self._complete_later, future)
-        self.send_request(remote, target, None, request, self.current_call(), complete)
+        if actor is None:
+            self.expect_response(remote, complete)
+            self.send_request(remote, target, None, request, self.current_call())
+        else:
+            self.caller.send(actor, remote, target, request, complete)
         return future
 
     def new_request(self) -> Remote:
@@ -145,18 +183,34 @@ class Runner:
         turn = current_turn.get()
         return self._main_call if turn is None else turn.call_number
 
-    def send_request(
-        self,
-        request: Remote,
-        target: Remote,
-        command: Command | None,
-        payload: Payload,
-        parent: int,
-        reply: Reply,
-    ) -> None:
-        """Sends a command, or else a call. `reply` must not run the user's code."""
+    def expect_response(self, request: Remote, reply: Reply) -> None:
+        """Sets the receiver of the owner's response. `reply` must not run the user's code."""
         self._requests[request.number] = reply
-        self.link.send(Kind.REQUEST, request.number, payload, (target.number, command, parent))
+
+    def forget_request(self, request: Remote) -> None:
+        """Ignores the owner's response to a request."""
+        self._requests.pop(request.number, None)
+
+    def send_request(
+        self, request: Remote, target: Remote, command: Command | None, payload: Payload, parent: int
+    ) -> None:
+        """Sends a command to the owner, or else a call."""
+        with self.link.lock:
+            # The owner must know the sender of a request, and must get the request before that call's reply.
+            self.callee.adopt(parent)
+            self.link.send(Kind.REQUEST, request.number, payload, (target.number, command, parent))
+
+    def cancel(self, number: int) -> None:
+        """Cancels the task of a call."""
+        self._event_loop().call_soon_threadsafe(self._cancel_task, number)
+
+    def _export(self, remote: Remote) -> int:
+        if not remote.is_known:
+            self.caller.introduce(remote)
+        return remote.number
+
+    def _note_termination(self) -> None:
+        self._is_terminated = True
 
     def _read(self) -> None:
         self.link.read(self._handle)
@@ -173,21 +227,35 @@ class Runner:
             case Kind.CALL | Kind.CONCURRENT_CALL:
                 self._start(frame, self.link.decode(frame)[0])
             case Kind.CANCEL:
-                self._event_loop().call_soon_threadsafe(self._cancel_task, frame.number)
+                self.cancel(frame.number)
             case Kind.RESPONSE:
                 payload, details = self.link.decode(frame)
-                self._requests.pop(frame.number)(Outcome(payload, *details))
+                if reply := self._requests.pop(frame.number, None):
+                    reply(Outcome(payload, *details))
+            case Kind.ROUTE:
+                self.caller.update_route(frame)
+            case Kind.DIRECT_CALL:
+                is_concurrent = self._mode is not None and self._mode.is_concurrent
+                kind = Kind.CONCURRENT_CALL if is_concurrent else Kind.CALL
+                self._start(frame._replace(kind=kind), self.callee.receive(frame))
+            case Kind.DIRECT_CANCEL:
+                self.callee.cancel(frame)
+            case Kind.DIRECT_REPLY | Kind.ADOPTED | Kind.REFUSED | Kind.LOST:
+                self.caller.handle_answer(frame)
             case Kind.EXIT:
                 self._calls.put((frame.kind, frame.number, NO_PAYLOAD))
 
     def _start(self, frame: Frame, request: Payload) -> None:
         call = (frame.kind, frame.number, request)
+        self.caller.start_call(frame.number)
         if self._mode is not None and self._mode.is_async:
             # The objects of asyncio are not thread-safe, so all methods and the constructor use the loop.
             self._event_loop().call_soon_threadsafe(self._start_task, *call, context=contextvars.Context())
         elif frame.kind != Kind.CONCURRENT_CALL:
             self._calls.put(call)
         elif self._mode is None:
+            # Its calls come from the helper, and go through the owner.
+            self.caller.end_call(frame.number)
             self._helpers.run(frame.number, request)
         else:
             start_thread(self._run_call, *call)
@@ -202,8 +270,7 @@ class Runner:
 
     def _release_unused(self) -> None:
         while True:
-            time.sleep(HEARTBEAT_SECS)
-            self.link.drop_blobs()
+            time.sleep(RELEASE_INTERVAL_SECS)
             self._helpers.free_memory()
             if numbers := [self.released.popleft() for _ in range(len(self.released))]:
                 self.link.write(Frame(Kind.RELEASE, body=pickle.dumps(numbers)))
@@ -287,8 +354,13 @@ class Runner:
         if os.getpid() != self._pid:
             # The call has forked, and only its original may reply.
             os._exit(outcome.has_failed)
-        details = (outcome.traceback, time.monotonic() - started_at)
-        self.link.send(Kind.REPLY, number, outcome.payload, details)
+        if outcome.has_failed and self._is_terminated and self.number:
+            # The signal may have caused the failure, so the owner must learn of the signal first.
+            self.link.write(Frame(Kind.LEAVING))
+        self.caller.end_call(number)
+        if not self.callee.reply(number, outcome):
+            details = (outcome.traceback, time.monotonic() - started_at)
+            self.link.send(Kind.REPLY, number, outcome.payload, details)
 
     def _event_loop(self) -> "asyncio.AbstractEventLoop":
         # The import would double the time in which a worker starts.
@@ -301,19 +373,28 @@ class Runner:
             return self._loop
 
 
+def serve_as_worker(number: int) -> None:
+    """Runs the calls that the relay of the task passes on."""
+    _serve(RELAY_DESCRIPTOR, number)
+
+
 def serve_as_helper() -> None:
     """Runs the calls that the first runner of the worker passes on."""
-    descriptor = int(sys.argv[1])
+    _serve(int(sys.argv[1]), 0)
+
+
+def _serve(descriptor: int, number: int) -> None:
     del sys.argv[1:]
     os.set_inheritable(descriptor, False)
-    Runner(socket.socket(fileno=descriptor)).run()
+    _blob.use_directory(os.path.join(os.environ["MESOS_SANDBOX"], VALUE_DIRECTORY))
+    Runner(socket.socket(fileno=descriptor), number).run()
 
 
-def outlast_sigterm() -> None:
+def outlast_sigterm(on_signal: Callable[[], None]) -> None:
     """Lets a call continue in the grace period of its task. The relay decides when the process ends."""
 
     def ignore(*_: object) -> None:
-        pass
+        on_signal()
 
     def block() -> None:
         signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])

@@ -1,8 +1,7 @@
 """The owner's side of an executor.
 
-One *scheduling thread* changes the pools of all executors in the process, so they need no locks, calls can
-depend on those of another executor, and Ctrl-C cannot interrupt a change. That thread never waits and runs
-none of the user's code. Each executor has a second thread, which unpickles results and runs callbacks.
+The scheduling thread of `_events` makes all decisions. Each executor has a second thread, which unpickles
+results and runs callbacks.
 """
 
 import atexit
@@ -16,48 +15,37 @@ import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from concurrent.futures import Future
-from queue import Empty, SimpleQueue
+from queue import Empty
 from typing import Any, NamedTuple
 
-from meseta._actor import NO_PAYLOAD, Actor, Command, Find, Kill, Spawn, Take
+from meseta import _events
+from meseta._actor import NO_PAYLOAD, Actor, ActorGroup, Command, Find, Kill, Spawn, Take
+from meseta._bridge import Bridge, JobOrder, PoolJob
 from meseta._call import Call, when_resolved
 from meseta._edits import EditWatch
 from meseta._future import DONE, Backlog, CallFuture, Outcome, Reply, is_completing, running_future
+from meseta._group import GroupPool
 from meseta._items import ItemQueue
 from meseta._launch import WorkerTemplate
 from meseta._payload import Payload, serials
 from meseta._pickling import pack
 from meseta._pool import ActorPool, FunctionPool, Pool
-from meseta._slot import Slot, Stage
+from meseta._slot import Slot
 from meseta._stream import Stream
-from meseta._wire import Frame
-from meseta._worker import Loss, Worker
+from meseta._values import Store
 from meseta.errors import ActorDiedError, ActorKilledError, CallAbortedError
 
 logger = logging.getLogger("meseta.executor")
 
 EXIT_CHECK_SECS = 0.2
-# Each worker occupies two of the 512 requests that a master allows one user, and polls with further ones.
-MAX_WORKERS = 200
+CHECK_SECS = 1.0
+# Source: `MAX_POOL_TASKS` in `jobs/actors/src/limits.rs`.
+MAX_WORKERS = 1000
+# Each job occupies one of the 512 requests that a master allows one user.
+MAX_JOBS = 200
 SHUT_DOWN = "the executor was shut down"
 
-Events = SimpleQueue[Callable[[], object]]
-
 _actor_numbers = itertools.count(1)
-_start_lock = threading.Lock()
-
-
-@functools.cache
-def _scheduling_thread(pid: int) -> Events:
-    """Starts the thread of a process, and returns its queue."""
-    events = Events()
-
-    def run() -> None:
-        while True:
-            events.get()()
-
-    threading.Thread(target=run, name="meseta-scheduler", daemon=True).start()
-    return events
 
 
 class PoolLimits(NamedTuple):
@@ -115,12 +103,22 @@ def _close_stream(call: Call, items: ItemQueue) -> None:
 class Address(Recipient):
     """The way from the user's threads to a pool. An actor ends when nothing refers to its address."""
 
-    def __init__(self, pool: Pool, workers: int) -> None:
+    def __init__(self, pool: Pool, workers: int, rank: int | None = None, group: object = None) -> None:
         super().__init__(pool.scheduler)
         self.pool = pool
+        self.rank = rank
+        # The address of a single rank keeps its whole group alive.
+        self._group = group
         self._backlog = Backlog(self._scheduler.limits.max_pending, min_calls=workers + 1)
 
-    def call(self, request: Payload, deadline: float | None = None) -> CallFuture[Any]:
+    def offer_route(self, caller: Slot) -> None:
+        """Lets a worker that receives this address call its actor directly."""
+        if isinstance(self.pool, ActorPool):
+            self.pool.offer_route(caller)
+
+    def call(
+        self, request: Payload, deadline: float | None = None, actor: int | None = None
+    ) -> CallFuture[Any]:
         """Queues a call as soon as there is room, or raises `TimeoutError` at the deadline."""
         self._scheduler.check_process()
         if self._scheduler.is_shut_down:
@@ -150,39 +148,17 @@ class Address(Recipient):
         reply(outcome)
 
 
-class ProjectHolder:
-    """A held job with a lease. The masters may remove an upload to which only ended jobs refer."""
-
-    def __init__(self, scheduler: "Scheduler") -> None:
-        self._scheduler = scheduler
-        self.worker = Worker(scheduler.template, scheduler.template.for_project(), self)
-
-    def on_frames(self, frames: list[Frame]) -> None:
-        """Ignores the event."""
-
-    def on_check(self, delay: str | None) -> None:
-        """Ignores the event."""
-
-    def on_loss(self, loss: Loss) -> None:
-        """Warns the user."""
-        logger.warning("the masters may remove the uploaded project, because %s", loss.message)
-
-    def on_close(self) -> None:
-        """Passes the event to the scheduling thread."""
-        self._scheduler.post(self._scheduler.forget, self)
-
-
 def _has_script_failed() -> bool:
     """Reports whether an exception has ended the main thread. A prompt continues after one."""
     return getattr(sys, "last_value", None) is not None and not hasattr(sys, "ps1")
 
 
 def check_size(workers: int) -> None:
-    """Raises `ValueError` if an executor could use up the requests of its user."""
+    """Raises `ValueError` if one job cannot have that many workers."""
     if workers > MAX_WORKERS:
         raise ValueError(
-            f"max_workers and the actors add up to {workers} workers, but the master's limit on requests "
-            f"allows only {MAX_WORKERS}; use fewer and larger workers, or an array job"
+            f"cannot start {workers} workers, because a pool can have only {MAX_WORKERS}; "
+            "use fewer and larger workers, or an array job"
         )
 
 
@@ -191,6 +167,8 @@ class Scheduler:
 
     def __init__(self, template: WorkerTemplate, limits: PoolLimits, initializer: Payload | None) -> None:
         self.template = template
+        self.bridge = Bridge.acquire(template.client._transport)
+        self.discards_values = False
         self.edits = EditWatch()
         self.limits = limits
         self.is_shut_down = False
@@ -198,19 +176,18 @@ class Scheduler:
         self.functions = FunctionPool(self, initializer)
         self._actors: set[ActorPool] = set()
         self._names: dict[str, Actor] = {}
-        # Includes the workers that have left their pools, until their jobs have ended.
-        self._slots: set[Slot | ProjectHolder] = set()
-        self._actor_submitted: threading.Event | None = None
+        # Includes the workers that have left their pools, until they have handed their values over.
+        self._slots: dict[Slot, None] = {}
+        self._jobs: dict[PoolJob, None] = {}
         self._is_draining = False
         self._is_awaited = False
         self._is_dropped = False
         self._has_ended_pools = False
         self._is_closed = False
         self._finished = threading.Event()
-        self._notifications = Events()
+        self._notifications = _events.Events()
         self._pid = os.getpid()
-        with _start_lock:
-            self._events = _scheduling_thread(self._pid)
+        threading.Thread(target=self._post_checks, name="meseta-timer", daemon=True).start()
         threading.Thread(target=self._notify_user, name="meseta-executor", daemon=False).start()
         # Ctrl-C can interrupt the wait for that thread at the end of a script.
         atexit.register(self.terminate)
@@ -219,14 +196,15 @@ class Scheduler:
 
     def post(self, function: Callable[..., object], *args: object) -> None:
         """Runs a function in the scheduling thread."""
-        self._events.put(functools.partial(self._run_event, function, args))
+        _events.post(self.run, function, *args)
 
     def open(self) -> Address:
         """Returns the address of the functions. The executor ends when that and all actors are unused."""
         address = Address(self.functions, self.limits.max_workers)
         weakref.finalize(address, self.post, self._drop)
         if self.template.has_project:
-            self.post(self._hold_project)
+            # The masters may remove an upload to which only ended jobs refer.
+            self.post(functools.partial(self.job_for, self.functions.order, require_fit=True))
         return address
 
     def check_process(self) -> None:
@@ -255,7 +233,8 @@ class Scheduler:
         self.post(self._drain, cancel_futures)
 
     def terminate(self) -> None:
-        """Aborts all calls, and waits for the end of the workers."""
+        """Aborts all calls, and waits for the end of the workers. Results that only they have are lost."""
+        self.discards_values = True
         self.shut_down(cancel_futures=True)
         self.post(self._end_pools, SHUT_DOWN)
         self.join()
@@ -265,6 +244,10 @@ class Scheduler:
         if not is_completing.get() and os.getpid() == self._pid:
             self.post(self._await_end)
             self._finished.wait()
+
+    def _post_checks(self) -> None:
+        while not self._finished.wait(CHECK_SECS):
+            self.post(self._check)
 
     def _notify_user(self) -> None:
         is_completing.set(True)
@@ -315,19 +298,53 @@ class Scheduler:
         weakref.finalize(address, self.post, _close_stream, call, items)
         return Outcome(pack(Stream[Any](address)))
 
-    def start_worker(self, pool: Pool, *, require_fit: bool) -> Slot:
-        """Queues a job behind those of the earlier actors, which its calls may need."""
-        slot = Slot(pool)
-        slot.worker.start(after=self._actor_submitted, require_fit=require_fit)
-        self._slots.add(slot)
-        if pool in self._actors:
-            self._actor_submitted = slot.worker.submitted
+    def job_for(self, order: JobOrder, *, require_fit: bool) -> PoolJob:
+        """Returns a job that takes another worker."""
+        for job in self._jobs:
+            if job.order == order and not job.has_ended and len(job.workers) < MAX_WORKERS:
+                return job
+        return self.open_job(order, require_fit=require_fit)
+
+    def open_job(self, order: JobOrder, *, require_fit: bool) -> PoolJob:
+        """Submits a job behind those of the earlier actors, which its calls may need."""
+        job = PoolJob(self.bridge, order, self.template.lease_secs, require_fit, self._forget_job)
+        self._jobs[job] = None
+        return job
+
+    def add(self, slot: Slot) -> Slot:
+        """Records a new worker."""
+        self._slots[slot] = None
         return slot
 
-    def forget(self, slot: Slot | ProjectHolder) -> None:
-        """Records the end of a worker's job."""
-        self._slots.remove(slot)
+    def forget(self, slot: Slot) -> None:
+        """Records the end of a worker."""
+        del self._slots[slot]
+        # The successor of the worker may be added in this turn.
+        self.post(self._close_if_unused, slot.worker.job)
+
+    def choose_heir(self) -> Store | None:
+        """Returns the place for a value of an ending worker: the least busy other worker, or the script."""
+        heirs = [slot for slot in self.functions.slots if slot.is_available()]
+        heir = min(heirs, key=lambda slot: len(slot.calls), default=None)
+        return None if heir is None else heir.store
+
+    def _close_if_unused(self, job: PoolJob) -> None:
+        is_kept = job.order == self.functions.order and not (job.has_ended or self._has_ended_pools)
+        if not job.workers and not is_kept:
+            job.close()
         self.close_if_done()
+
+    def _forget_job(self, job: PoolJob) -> None:
+        del self._jobs[job]
+        self.post(self.close_if_done)
+
+    def _check(self) -> None:
+        for slot in list(self._slots):
+            if slot in self._slots:
+                slot.check()
+        for job in list(self._jobs):
+            if job.has_ended and not job.workers:
+                job.close()
 
     def remove_actor(self, pool: ActorPool) -> None:
         """Frees the name of an actor that has ended."""
@@ -345,9 +362,12 @@ class Scheduler:
         )
 
     def may_restart_actor(self) -> bool:
-        """Reports whether an actor with restarts has lost its stream, so its task may have ended."""
+        """Reports whether an actor with restarts may need the room that its ended task has left."""
         slots = (slot for pool in self._actors if pool.options.restarts for slot in pool.slots)
-        return any(slot.stage is not Stage.STARTING and not slot.worker.stream.is_connected for slot in slots)
+        return any(
+            slot.is_failing() or (slot.restarts > 0 and not slot.worker.is_placed and not slot.is_delayed)
+            for slot in slots
+        )
 
     def close_if_done(self) -> None:
         """Advances a shutdown."""
@@ -360,7 +380,8 @@ class Scheduler:
             return
         if not self._has_ended_pools:
             self._end_pools(SHUT_DOWN)
-        elif not self._slots:
+        elif not self._slots and not self._jobs:
+            self.bridge.release()
             self.notify(self._finished.set)
             self._is_closed = True
 
@@ -382,7 +403,8 @@ class Scheduler:
     def _pools(self) -> list[Pool]:
         return [self.functions, *self._actors]
 
-    def _run_event(self, function: Callable[..., object], args: tuple[object, ...]) -> None:
+    def run(self, function: Callable[..., object], *args: object) -> None:
+        """Runs a function, and ends the executor if that fails."""
         try:
             function(*args)
         except Exception as error:
@@ -400,22 +422,28 @@ class Scheduler:
             if not namesake.is_repeated_by(options, spawner):
                 raise ValueError(f"another actor has the name '{options.name}'")
             return self._names[options.name]
-        replicas = sum(pool.options.replicas for pool in self._actors)
-        check_size(self.limits.max_workers + replicas + options.replicas)
-        pool = ActorPool(self, next(_actor_numbers), options, spawner)
+        check_size(options.replicas)
+        pool = (GroupPool if options.is_group else ActorPool)(self, next(_actor_numbers), options, spawner)
+        is_shared = not options.is_group and any(job.order == pool.order for job in self._jobs)
+        if not is_shared and sum(not job.has_ended for job in self._jobs) >= MAX_JOBS:
+            raise ValueError(f"an executor can have at most {MAX_JOBS} groups and kinds or sizes of actors")
         address = Address(pool, options.replicas)
+        pool.address = weakref.ref(address)
         weakref.finalize(address, self.post, pool.end, ActorDiedError, "the actor has no handles")
         actor = Actor(address, pool.number, options.class_name, options.methods)
+        if options.is_group:
+            ranks = tuple(
+                Actor(
+                    Address(pool, 1, rank, address), next(_actor_numbers), options.class_name, options.methods
+                )
+                for rank in range(options.replicas)
+            )
+            actor = ActorGroup(ranks, address, pool.number, options.class_name, options.methods)
         self._actors.add(pool)
         if options.name is not None:
             self._names[options.name] = actor
         when_resolved(Outcome(constructor), pool.start)
         return actor
-
-    def _hold_project(self) -> None:
-        holder = ProjectHolder(self)
-        holder.worker.start(after=None, require_fit=False, hold=True)
-        self._slots.add(holder)
 
     def _drop(self) -> None:
         self._is_dropped = True
@@ -437,7 +465,8 @@ class Scheduler:
         self._has_ended_pools = True
         for pool in self._pools():
             pool.end(CallAbortedError, reason)
-        for slot in self._slots:
-            if isinstance(slot, ProjectHolder):
-                slot.worker.close(is_idle=False)
+        for slot in list(self._slots):
+            self.post(slot.advance_end)
+        for job in list(self._jobs):
+            self.post(self._close_if_unused, job)
         self.close_if_done()

@@ -16,9 +16,11 @@ from contextvars import ContextVar
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 
-from meseta._payload import CACHE_BYTES, Deferred, Payload, unpacking
+from meseta._payload import Deferred, Payload, unpacking
 
+MAX_CLOSURE_BYTES = 128 << 20
 MAX_CLOSURES = 64
+OMITTED = Payload(b"")
 
 
 class Variables(NamedTuple):
@@ -146,12 +148,48 @@ def _unpack_with_variables(descriptions: list[Any], is_call: bool) -> Any:
             Variables._make((*one, payload)) for one, payload in zip(descriptions, payloads, strict=True)
         ]
         with _lock:
-            for group in groups:
-                for name, container in group.containers.items():
-                    script_globals().setdefault(name, container())
+            _create_containers(groups)
             for group in groups:
                 _install(group, _installed, may_replace=is_call)
     return value.unpack()
+
+
+def variables_for_child() -> list[Variables]:
+    """Returns the variables as the script has sent them. Large values and handles have an empty payload."""
+    with _lock:
+        names = {id(group): name for name, group in (_installed or {}).items()}.values()
+        groups = [group for name in names if (group := received_variables(name))]
+    return [
+        group
+        if all(isinstance(part, bytes) for part in group.payload.parts())
+        else group._replace(payload=OMITTED, containers={})
+        for group in groups
+    ]
+
+
+def install_in_child(groups: list[Variables]) -> None:
+    """Sets the variables in a process that a call has spawned."""
+    global _installed
+    _installed = {}
+    _create_containers(groups)
+    if omitted := [name for group in groups if group.payload == OMITTED for name in group.versions]:
+        print(
+            f"a spawned process lacks the global variables {', '.join(omitted)}, which are large or "
+            "contain handles; if it needs them, pass them as arguments",
+            file=sys.stderr,
+        )
+    for group in [group for group in groups if group.payload != OMITTED]:
+        try:
+            _install(group, _installed, may_replace=True)
+        except Exception as error:
+            # The child may not need them, and a pool would restart it for ever.
+            print(f"a child lacks the global variables {', '.join(group.names)}: {error!r}", file=sys.stderr)
+
+
+def _create_containers(groups: list[Variables]) -> None:
+    for group in groups:
+        for name, container in group.containers.items():
+            script_globals().setdefault(name, container())
 
 
 def _install(group: Variables, installed: dict[str, Variables], *, may_replace: bool) -> None:
@@ -208,6 +246,6 @@ def kept_closure(key: bytes, payload: Payload) -> object:
         function = payload.unpack()
         _closures[key] = _Closure(function, payload.size())
         total = sum(closure.size for closure in _closures.values())
-        while len(_closures) > MAX_CLOSURES or (total > CACHE_BYTES and len(_closures) > 1):
+        while len(_closures) > MAX_CLOSURES or (total > MAX_CLOSURE_BYTES and len(_closures) > 1):
             total -= _closures.popitem(last=False)[1].size
         return function

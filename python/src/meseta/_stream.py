@@ -2,7 +2,7 @@
 
 from collections import deque
 from collections.abc import AsyncGenerator, Generator
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from contextlib import aclosing, closing
 from typing import Any, Generic, Self, TypeVar
 
@@ -36,6 +36,7 @@ class Stream(Handle, Generic[T]):
         request = self._request()
         try:
             outcome = request.result()
+            wait(outcome.payload.fetch())
         except BaseException:
             self._requested.append(request)
             raise
@@ -51,6 +52,8 @@ class Stream(Handle, Generic[T]):
         request = self._request()
         try:
             outcome = await asyncio.wrap_future(request)
+            for arrival in outcome.payload.fetch():
+                await asyncio.to_thread(wait, [arrival])
         except BaseException:
             self._requested.append(request)
             raise

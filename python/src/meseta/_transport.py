@@ -6,7 +6,7 @@ import math
 import subprocess
 import threading
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from http import HTTPStatus
 from pathlib import Path
@@ -122,11 +122,8 @@ class Transport:
 
     def run_program(self, arguments: list[str], directory: Path) -> None:
         """Runs `meseta` with this cluster and login, or raises `subprocess.CalledProcessError`."""
-        command = [find_program(), *arguments, f"--master={','.join(self._masters)}"]
-        if context := self._connections.login.context:
-            command.append(f"--context={context}")
         subprocess.run(
-            command,
+            self._command(arguments),
             cwd=directory,
             env=self._environment,
             input="",
@@ -134,6 +131,36 @@ class Transport:
             text=True,
             check=True,
         )
+
+    def start_program(self, arguments: list[str], stdin: int) -> subprocess.Popen[bytes]:
+        """Starts `meseta` with this cluster and login. The signals of the terminal do not reach it."""
+        context = self._connections.login.context
+        return subprocess.Popen(
+            self._command(arguments),
+            # The program reads the context again when its login has expired.
+            env={**self._environment, **({"MESETA_CONTEXT": context} if context else {})},
+            stdin=stdin,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.PIPE,
+            start_new_session=True,
+        )
+
+    def identity(self) -> Hashable:
+        """Returns a value that is equal for transports to the same cluster with the same login."""
+        login = self._connections.login
+        authority = login.tls and login.tls.authority
+        return (
+            frozenset(login.masters),
+            authority,
+            login.context,
+            login.token and login.token.get_secret_value(),
+        )
+
+    def _command(self, arguments: list[str]) -> list[str]:
+        command = [find_program(), *arguments, f"--master={','.join(self._masters)}"]
+        if context := self._connections.login.context:
+            command.append(f"--context={context}")
+        return command
 
     def get(self, path: str, result: type[M], /, **parameters: Parameter) -> M:
         """Requests an object of Meseta's API."""

@@ -94,7 +94,11 @@ class CallAbortedError(CallError):
 
 
 class MessageTooLargeError(MesetaError, ValueError):
-    """An argument or a result exceeds the limit of 1 GB."""
+    """An argument or a result does not fit on the disk of a worker or of the script."""
+
+
+class ValueLostError(MesetaError):
+    """A large result was lost with its worker before it was read, and its call cannot be repeated."""
 
 
 class RemoteError(MesetaError):

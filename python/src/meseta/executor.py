@@ -12,7 +12,7 @@ from contextlib import AbstractContextManager
 from types import ModuleType, TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from meseta._actor import Actor, Find, Kill, Spawn, Target, class_of, has_async_methods
+from meseta._actor import Actor, ActorGroup, Find, Kill, Spawn, Target, class_of, has_async_methods
 from meseta._future import MAX_PENDING_CALLS, CallFuture
 from meseta._payload import Handle, Payload, Reference, Shared
 from meseta._pickling import Function, pack_call, share
@@ -30,8 +30,8 @@ _ASYNC_CONCURRENCY = 1000
 class ClusterExecutor(Executor, Handle):
     """Runs functions on a cluster, as `ProcessPoolExecutor` does on one host, and actors.
 
-    Each worker is a batch job, and runs one call at a time. The agents need this minor version of Python, but
-    neither this package nor a shared file system. Functions and actors can use the executor too.
+    Each worker is a task of a pool, and runs one call at a time. The agents need this minor version of
+    Python, but neither this package nor a shared file system. Functions and actors can use the executor too.
 
     Args:
         max_workers: Maximum number of workers for functions. Calls start as soon as one has room.
@@ -50,11 +50,12 @@ class ClusterExecutor(Executor, Handle):
         project: A directory that is copied to each worker, where uv installs its `uv.lock`.
         modules: Your own modules and packages, which are copied to each worker.
         retries: How often a function or a start is repeated after losing a worker, not after an exception.
+            This includes a function whose large result is lost before it is used.
             A function that a drain or a preemption has interrupted is always repeated.
         max_pending: Number of unfinished calls of functions, or of one actor, at which a further call waits.
         max_tasks_per_child: Number of calls after which a worker is replaced. Default: no limit.
         idle_timeout: Seconds after which an idle worker releases its resources.
-        lease: Seconds after which the cluster stops the workers if this process has died or is cut off.
+        lease: Seconds after which the cluster stops the workers if this host has died or is cut off.
         name: The start of the names of the jobs.
         job_fields: Further fields of the job file, such as `{"time_limit": "2h"}`.
     """
@@ -196,27 +197,57 @@ class ClusterExecutor(Executor, Handle):
         size = _given(cpus=cpus, mem=mem, gpus=gpus)
         counts = _given(replicas=replicas, concurrency=concurrency)
         repetitions = _given(restarts=restarts, retries=retries)
-        if any(count < 1 for count in counts.values()) or any(count < 0 for count in repetitions.values()):
-            raise ValueError(
-                "replicas and concurrency must be at least 1, and restarts and retries at least 0"
-            )
-        _check_constructor(cls, args, kwargs, size | counts | repetitions | _given(name=name))
-        origin = class_of(cls)
-        methods = [key for key, _ in inspect.getmembers(origin, callable) if not key.startswith("__")]
-        shows_methods = inspect.isclass(origin) and not hasattr(origin, "__getattr__")
-        is_async = has_async_methods(cls)
-        command = Spawn(
-            class_name=getattr(origin, "__name__", type(origin).__name__),
-            methods=frozenset(methods) if shows_methods else None,
-            name=name,
-            resources=size,
-            restarts=restarts or 0,
-            retries=retries or 0,
-            replicas=replicas or 1,
-            concurrency=concurrency or (_ASYNC_CONCURRENCY if is_async else 1),
-            is_async=is_async,
-        )
+        command = _describe_actor(cls, args, kwargs, name, size, counts, repetitions)
+        default_concurrency = _ASYNC_CONCURRENCY if command.is_async else 1
+        command = command._replace(replicas=replicas or 1, concurrency=concurrency or default_concurrency)
         return cast(Actor, self._target.begin(command, pack_call(cls, args, kwargs)).result().value())
+
+    def spawn_group(
+        self,
+        cls: Callable[..., object],
+        /,
+        *args: Any,
+        size: int,
+        per_host: int | None = None,
+        name: str | None = None,
+        restarts: int | None = None,
+        retries: int | None = None,
+        cpus: float | None = None,
+        mem: str | None = None,
+        gpus: float | None = None,
+        **kwargs: Any,
+    ) -> ActorGroup:
+        """Creates `size` actors that start together or not at all, for example to train one model.
+
+        Each actor has the variables `RANK`, `WORLD_SIZE`, `LOCAL_RANK`, `LOCAL_WORLD_SIZE`, `MASTER_ADDR` and
+        `MASTER_PORT`, as under `torchrun`. A method of the handle calls all actors, and returns a future of
+        the list of their results. If one actor is lost, all of them end.
+
+        Args:
+            cls: A class, or a function that returns the object.
+            *args: The arguments of each constructor.
+            size: Number of actors.
+            per_host: Number of actors on each host, which must divide `size`. They share one task, and see
+                each other's GPUs. Default: as many as fit.
+            name: A name for `ClusterExecutor.actor`.
+            restarts: How often all actors are created anew after losing one. Default: never. Preemptions and
+                drains do not count.
+            retries: How often an interrupted call is repeated on all its actors. Default: never.
+            cpus: CPUs of each actor. Default: those of the executor.
+            mem: Memory of each actor. Default: that of the executor.
+            gpus: GPUs of each actor. Default: those of the executor.
+            **kwargs: Further arguments of each constructor.
+        """
+        resources = _given(cpus=cpus, mem=mem, gpus=gpus)
+        counts = _given(size=size, per_host=per_host)
+        repetitions = _given(restarts=restarts, retries=retries)
+        command = _describe_actor(cls, args, kwargs, name, resources, counts, repetitions)
+        if size % (per_host or 1):
+            raise ValueError(
+                f"cannot put {per_host} of {size} actors on each host; per_host must divide size"
+            )
+        command = command._replace(replicas=size, is_group=True, per_host=per_host)
+        return cast(ActorGroup, self._target.begin(command, pack_call(cls, args, kwargs)).result().value())
 
     def actor(self, name: str) -> Actor:
         """Returns the living actor that was spawned with this name, or raises `LookupError`."""
@@ -243,7 +274,7 @@ class ClusterExecutor(Executor, Handle):
             self._own_scheduler().join()
 
     def terminate_workers(self) -> None:
-        """Aborts all calls, and shuts the executor down."""
+        """Aborts all calls, and shuts the executor down. Large results that nobody has read are lost."""
         self._own_scheduler().terminate()
 
     def __exit__(
@@ -329,6 +360,7 @@ class _Mapper(Executor):
             self._is_late = True
             # The iterator raises the error when it reaches an unfinished future, and cancels the rest.
             return Future()
+        future.add_done_callback(CallFuture._prefetch)  # type: ignore[arg-type]
         if self._bar is not None:
             self._bar.follow(future, len(arguments[0]) if self._is_chunked else 1)
         return future
@@ -351,6 +383,36 @@ def _pack_initializer(initializer: Callable[..., object] | None, args: Sequence[
     if any(isinstance(part, Call) for part in request.parts()):
         raise TypeError("an initializer cannot use futures; pass their results")
     return request
+
+
+def _describe_actor(
+    cls: Callable[..., object],
+    args: tuple[Any, ...],
+    kwargs: dict[str, Any],
+    name: str | None,
+    resources: dict[str, Any],
+    counts: dict[str, int],
+    repetitions: dict[str, int],
+) -> Spawn:
+    """Checks the options that the user has given, and returns the command for a single object."""
+    for options, minimum in (counts, 1), (repetitions, 0):
+        if invalid := [option for option, count in options.items() if count < minimum]:
+            raise ValueError(f"{invalid[0]} must be at least {minimum}")
+    _check_constructor(cls, args, kwargs, resources | counts | repetitions | _given(name=name))
+    origin = class_of(cls)
+    methods = [key for key, _ in inspect.getmembers(origin, callable) if not key.startswith("__")]
+    shows_methods = inspect.isclass(origin) and not hasattr(origin, "__getattr__")
+    return Spawn(
+        class_name=getattr(origin, "__name__", type(origin).__name__),
+        methods=frozenset(methods) if shows_methods else None,
+        name=name,
+        resources=resources,
+        restarts=repetitions.get("restarts", 0),
+        retries=repetitions.get("retries", 0),
+        replicas=1,
+        concurrency=1,
+        is_async=has_async_methods(cls),
+    )
 
 
 def _check_constructor(

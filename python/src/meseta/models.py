@@ -104,6 +104,35 @@ class ActorList(Model):
     """Number of actors in the selection."""
 
 
+class TaskShards(Model):
+    """The part of an actor service that one task runs."""
+
+    active_actors: int | None = None
+    """Number of actors in the task's memory. Absent if the task does not respond."""
+
+    shards: int
+    """Number of shards that are assigned to the task."""
+
+    task: ActorTask
+    """The task that runs these shards."""
+
+
+class ActorServiceReport(Model):
+    """The shards and the store of an actor service."""
+
+    problems: Sequence[str]
+    """Up to 100 sentences about a store that fails, and about stored messages that cannot be handled."""
+
+    quota_bytes: int | None = None
+    """Size from which calls cannot let the state grow, in bytes. Absent if the state is in PostgreSQL."""
+
+    tasks: Sequence[TaskShards]
+    """Up to 100 tasks with their parts of the service."""
+
+    used_bytes: int
+    """Size of the store, in bytes. It includes the other services of the team, or of the database."""
+
+
 class ActorTypeTotals(Model):
     """The totals of all actors of one type."""
 
@@ -146,6 +175,8 @@ class ActorCensus(Model):
 
     notable: ActorList
     """The most notable of all actors."""
+
+    service: ActorServiceReport | None = None
 
     types: Sequence[ActorTypeTotals]
     """The totals for up to 100 types."""
@@ -196,6 +227,8 @@ class ActorView(Model):
 
     problems: Sequence[str]
     """Sentences about slow handlers, and about tasks that cannot be reached."""
+
+    service: ActorServiceReport | None = None
 
     types: Sequence[ActorTypeTotals]
     """The totals for each type of actor, regardless of the search."""
@@ -350,7 +383,7 @@ class ConditionNotice(Model):
 
     kind: str
     """One of `unreachable`, `disconnected`, `maintenance`, `draining`, `deactivated`, `unhealthy`,
-    `quarantined` and `overdue`."""
+    `quarantined`, `overdue` and `degraded`."""
 
     port: int | None = None
     """The port of the agent. Absent together with `hostname`."""
@@ -1297,7 +1330,8 @@ class ClusterPage(Model):
     """All agents whose hosts do not respond, and that are not yet unreachable."""
 
     used_by_others: Mapping[str, Any]
-    """The resources that other frameworks use in each role that has a quota."""
+    """The resources that other frameworks use in each role that has a quota. A role with a guarantee has an
+    entry, which may be empty, as long as another framework is subscribed to that role or to one below it."""
 
 
 class ClusterSettings(Model):
@@ -1775,6 +1809,10 @@ class FetchSpec(ClosedModel):
 class FileEntry(Model):
     """A file or directory in a task's sandbox."""
 
+    link: str | None = None
+    """The target of a symbolic link. If that is in the sandbox, the size, the time and the mode are those of
+    the target."""
+
     mode: str
     """Type and permissions, as `ls` shows them."""
 
@@ -1786,6 +1824,16 @@ class FileEntry(Model):
 
     size: int
     """Size in bytes."""
+
+
+class FilePart(Model):
+    """A part of a file, which has 4 MiB unless the file ends earlier."""
+
+    index: int
+    """Counts the parts of the file from 0."""
+
+    path: str
+    """Path of the file, relative to the path in the query."""
 
 
 class FilePlace(Model):
@@ -1896,6 +1944,13 @@ class FoundTask(Model):
 
     user: str
     """The account under which the task runs."""
+
+
+class HashRequest(Model):
+    """The parts of files whose hashes a client needs."""
+
+    parts: Sequence[FilePart]
+    """At most 500 parts."""
 
 
 class HoldSummary(Model):
@@ -3419,6 +3474,9 @@ class NodeReport(Model):
     gpu_model: str | None = None
     """The model of the agent's GPUs."""
 
+    gpu_slices: int | None = None
+    """How many of the agent's GPUs are MIG slices, which only tasks with a matching `gpu_type` get."""
+
     host: str
     """The agent's host name."""
 
@@ -3622,6 +3680,14 @@ class ParsedJob(Model):
 
     problems: Sequence[FileProblem]
     """The errors, sorted by line number."""
+
+
+class PartHashes(Model):
+    """The hashes of the requested parts."""
+
+    hashes: Sequence[str]
+    """The SHA-256 hashes in hexadecimal, in the order of the request. The list ends early if the agent has
+    read 64 MiB, or cannot read a part. An agent that is too old causes the error `unknown_endpoint`."""
 
 
 class PermissionAnswer(Model):
