@@ -133,9 +133,11 @@ function maintenanceSummaries(conditions) {
 function summaries(notices) {
   const { quarantines = [], conditions = [] } = notices;
   const overdue = conditions.filter(({ kind }) => kind === 'overdue');
+  const degraded = conditions.filter(({ kind }) => kind === 'degraded');
   return [
     hostSummary(quarantines, 'in quarantine after failed launches'),
     hostSummary(overdue, 'on which a step hangs'),
+    hostSummary(degraded, 'with GPUs out of service'),
     maintenanceSummaries(conditions),
     outageNotices(notices),
   ];

@@ -6,7 +6,7 @@ import { count, duration, number, sentence, sum, words } from '../lib/format.js'
 import { exact, jobsOf, statusOf } from '../lib/jobs.js';
 import { endpoint, first } from '../lib/live.js';
 import { address, taskAddress } from '../lib/routes.js';
-import { actorNotices, actorTab, notableActors, poolFigures } from '../parts/actors.js';
+import { actorNotices, actorTab, hasActors, isActorService, notableActors, poolFigures, shardTable } from '../parts/actors.js';
 import {
   agentLink,
   badge,
@@ -173,14 +173,16 @@ function versions(job) {
   return job.versions.map(one).reverse();
 }
 
-function overview(page, { name, kind, pool }) {
+function overview(page, job) {
+  const { name, kind, pool } = job;
   const query = statusOf(name);
   const addresses = kind === 'service' && !pool ? [endpoint(`/${API}/jobs/endpoints`, { name: exact(name) })] : [];
   return [
     live(page, [query], jobNotices),
-    pool && live(page, [query], actorNotices),
+    hasActors(job) && live(page, [query], actorNotices),
     live(page, [query, ...addresses], pool ? poolFigures : jobFigures),
-    pool && live(page, [query], notableActors),
+    isActorService(job) && live(page, [query], shardTable),
+    hasActors(job) && live(page, [query], notableActors),
     live(page, [query], currentTasks),
     allocationFigures(page, { job: name }),
     columns(
@@ -201,7 +203,7 @@ export async function detail(page, ...path) {
     await tabs(page, {
       overview: () => overview(page, job),
       runs: job.kind === 'scheduled' && (() => runList(page, query)),
-      actors: job.pool && (() => actorTab(page, job.name)),
+      actors: hasActors(job) && (() => actorTab(page, job.name)),
       tasks: () => allTasks(page, job),
       logs,
       events: () => jobEventList(page, job.name),

@@ -1,8 +1,8 @@
-// The actors of a pool, as `meseta status` and `meseta job actors` print them.
+// The actors of a pool or of an actor service, as `meseta status` and `meseta job actors` print them.
 
 import { API } from '../lib/api.js';
 import { debounce, h } from '../lib/dom.js';
-import { count, duration, number, sentence, sum } from '../lib/format.js';
+import { bytes, count, duration, number, sentence, sum } from '../lib/format.js';
 import { exact, hasEnded, statusOf } from '../lib/jobs.js';
 import { endpoint, successiveSignals } from '../lib/live.js';
 import { address } from '../lib/routes.js';
@@ -15,10 +15,15 @@ import { column, table, twoLines } from './list.js';
 const OVERVIEW_ACTORS = 8;
 /** The same as SLOW_HANDLER in protocol/api/src/actors.rs. */
 const SLOW_HANDLER_MS = 15_000;
+/** The same as SERVICE_PORT_NAME in that file. */
+const SERVICE_PORT_NAME = 'meseta-actors';
+
+export const isActorService = ({ spec }) => spec.ports?.some((port) => port.name === SERVICE_PORT_NAME) ?? false;
+export const hasActors = (job) => job.pool || isActorService(job);
 
 const amount = (value) => (value ? number(value) : quiet('0'));
 const total = ({ types }, field) => sum(types.map((type) => type[field]));
-const withoutReport = (job) => empty(hasEnded(job) ? 'The pool has ended.' : 'The program has not reported its actors yet.');
+const withoutReport = (job) => empty(hasEnded(job) ? `The ${job.pool ? 'pool' : 'service'} has ended.` : 'The program has not reported its actors yet.');
 
 export function actorNotices({ actors }) {
   const problems = actors?.problems.map((problem) => h('p', sentence(problem))) ?? [];
@@ -38,6 +43,21 @@ function actorFigures({ actors }) {
 }
 
 export const poolFigures = (job) => h('div.figures.status', instances(job, 'Tasks'), job.actors && actorFigures(job));
+
+export function shardTable({ actors }) {
+  if (!actors?.service) return null;
+  const { tasks, used_bytes, quota_bytes } = actors.service;
+  const columns = [
+    column('Host', null, ({ task }) => [task.host, quiet(` task ${task.index}`)]),
+    column('Shards', null, ({ shards }) => amount(shards), 'numeric'),
+    column('Active actors', null, ({ active_actors }) => (active_actors === null ? quiet('No response') : amount(active_actors)), 'numeric'),
+  ];
+  const store = quota_bytes
+    ? `The state is in the masters. The team's services use ${bytes(used_bytes)} of ${bytes(quota_bytes)}.`
+    : `The state is in PostgreSQL. The services of the database use ${bytes(used_bytes)}.`;
+  const rows = tasks.map((part, position) => ({ ...part, id: position }));
+  return card('Shards', [table('Shards', columns, rows), h('footer', quiet(store))]);
+}
 
 function handlerCell({ handler }) {
   if (!handler) return quiet('Idle');

@@ -35,7 +35,7 @@ use crate::usage::AccountingFlags;
 /// Interval in which the leader reads the addresses and the authority that new jobs receive.
 const CONTACT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Flags for the way in which fair share counts use.
+/// Flags for the way in which fair share counts use, and in which hosts with GPUs are divided.
 #[derive(Clone, Debug, Args)]
 #[command(rename_all = "snake_case")]
 pub struct ShareFlags {
@@ -48,6 +48,10 @@ pub struct ShareFlags {
     /// Fair-share cost of one gigabyte of memory, measured in CPUs (default: 0.25).
     #[arg(long, value_name = "CPUS")]
     share_mem_cost: Option<Scalar>,
+    /// Percentage of a host's CPUs and memory that jobs without GPUs leave for its GPUs while all of them are free; 0
+    /// turns the rule off (default: 90).
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(0..=100))]
+    share_gpu_reserve: Option<u8>,
 }
 
 impl ShareFlags {
@@ -58,6 +62,7 @@ impl ShareFlags {
             half_life: self.share_half_life.unwrap_or(default.half_life),
             gpu_cost: self.share_gpu_cost.unwrap_or(default.gpu_cost),
             gigabyte_cost: self.share_mem_cost.unwrap_or(default.gigabyte_cost),
+            gpu_reserve_percent: self.share_gpu_reserve.unwrap_or(default.gpu_reserve_percent),
         }
     }
 }

@@ -13,8 +13,8 @@ use cli::connection::ConnectionArgs;
 use cli::exit::usage;
 use cli::output::{JsonArgs, Listing, print_progress, units};
 use protocol::wire::convert;
-use protocol::{Resources, Scalar};
-use simulator::{RecordedWorkload, ReplayReport, SimulatedCluster};
+use protocol::{Amounts, Resources, Scalar};
+use simulator::{GpuReport, RecordedWorkload, ReplayReport, SimulatedCluster};
 
 use crate::flags::parsers::duration;
 use crate::scheduler::ShareFlags;
@@ -36,7 +36,7 @@ const SHOWN_TEAMS: usize = 12;
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case")]
 pub struct SimulateFlags {
-    /// A file in the Standard Workload Format, optionally gzipped (default: the history of the cluster).
+    /// A file in the Standard Workload Format, or with a JSON object for each job, optionally gzipped (default: the history of the cluster).
     trace: Option<PathBuf>,
     /// Replay the tasks that have ended within this time (default: 30days).
     #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "trace")]
@@ -54,6 +54,9 @@ pub struct SimulateFlags {
     /// Override a team's weight, such as ml=2; may be repeated.
     #[arg(long, value_name = "TEAM=WEIGHT", value_parser = parse_weight)]
     weight: Vec<TeamWeight>,
+    /// Give a team a guarantee, such as 'ml=gpus:16'; may be repeated.
+    #[arg(long, value_name = "TEAM=RESOURCES", value_parser = parse_guarantee)]
+    guarantee: Vec<TeamGuarantee>,
     #[command(flatten)]
     shares: ShareFlags,
     #[command(flatten)]
@@ -75,6 +78,24 @@ fn parse_weight(text: &str) -> Result<TeamWeight> {
     parsed
         .filter(|one| one.weight > Scalar::ZERO)
         .context("expected a team and a weight above zero, such as ml=2")
+}
+
+#[derive(Clone, Debug)]
+struct TeamGuarantee {
+    team: String,
+    amounts: Amounts,
+}
+
+fn parse_guarantee(text: &str) -> Result<TeamGuarantee> {
+    const FORM: &str = "expected a team and amounts of cpus, mem or gpus, such as 'ml=gpus:16;cpus:64'";
+    let (team, list) = text.split_once('=').context(FORM)?;
+    let mut amounts = Amounts::new();
+    for item in list.split(';') {
+        let (name, amount) = item.split_once(':').context(FORM)?;
+        ensure!(["cpus", "mem", "gpus"].contains(&name), FORM);
+        amounts.insert(name.to_owned(), amount.parse().ok().context(FORM)?);
+    }
+    Ok(TeamGuarantee { team: team.to_owned(), amounts })
 }
 
 fn read_trace(path: &Path) -> Result<String> {
@@ -99,20 +120,28 @@ impl SimulateFlags {
             Some(path) => self.load_trace(path, &mut cluster)?,
             None => self.load_history(&mut cluster)?,
         };
-        for TeamWeight { team, weight } in &self.weight {
+        for team in self.weight.iter().map(|one| &one.team).chain(self.guarantee.iter().map(|one| &one.team))
+        {
             if workload.jobs.iter().all(|job| job.team != *team) {
                 return Err(usage(format!(
-                    "no job belongs to '{team}'; a run without --weight lists the teams"
+                    "no job belongs to '{team}'; a run without --weight and --guarantee lists the teams"
                 )));
             }
+        }
+        for TeamWeight { team, weight } in &self.weight {
             cluster.weights.insert(team.clone(), weight.millis());
+        }
+        for TeamGuarantee { team, amounts } in &self.guarantee {
+            cluster.guarantees.insert(team.as_str().into(), amounts.clone());
         }
         print_progress(
             "cluster simulate",
             &format!("replaying {} jobs on {} agents", workload.jobs.len(), cluster.agents.len()),
         );
         let report = cluster.replay(&workload)?;
-        self.output.print(&report, &[summary(&report), periods(&report), teams(&report)].join("\n"));
+        let mut parts = vec![summary(&report), periods(&report), teams(&report)];
+        parts.extend(report.gpus.as_ref().map(gpu_sizes));
+        self.output.print(&report, &parts.join("\n"));
         Ok(ExitCode::SUCCESS)
     }
 
@@ -120,7 +149,14 @@ impl SimulateFlags {
         let size = self.node_resources.clone().unwrap_or(TRACE_AGENT.parse()?);
         let cpus = (size.cpus().as_f64() as u32).max(1);
         let text = read_trace(path).with_context(|| format!("cannot read {}", path.display()))?;
-        let workload = RecordedWorkload::from_swf(&text, cpus)?;
+        let workload = if text.trim_start().starts_with('{') {
+            if self.nodes.is_none() || self.node_resources.is_none() {
+                return Err(usage("a workload in JSON needs --nodes and --node_resources"));
+            }
+            RecordedWorkload::from_json_lines(&text)?
+        } else {
+            RecordedWorkload::from_swf(&text, cpus)?
+        };
         let nodes = self.nodes.or(workload.processors.map(|processors| processors.div_ceil(cpus)));
         let nodes = nodes.ok_or_else(|| usage("the trace does not state its MaxProcs; add --nodes"))?;
         self.add_agents(cluster, nodes, size)?;
@@ -190,6 +226,13 @@ fn summary(report: &ReplayReport) -> String {
         format!("longest wait:          {:.1} hours", total.waits.longest_wait / 3600.0),
         format!("mean bounded slowdown: {:.1}", total.waits.mean_bounded_slowdown),
     ];
+    if let Some(gpus) = &report.gpus {
+        lines.extend(
+            gpus.utilisation_while_waiting
+                .map(|used| format!("while jobs wait:       {} of the GPUs are in use", percent(used))),
+        );
+        lines.push(format!("preempted runs:        {} of the use of GPUs", percent(gpus.preempted)));
+    }
     if let Some(estimates) = &report.estimates {
         lines.push(format!(
             "estimated starts:      off by {:.1} hours in the median; {} of {} sampled jobs started later",
@@ -222,6 +265,21 @@ fn periods(report: &ReplayReport) -> String {
             bar(&units::duration(wait), wait / longest),
         ];
         listing.push(cells, period);
+    }
+    listing.text()
+}
+
+fn gpu_sizes(report: &GpuReport) -> String {
+    let mut listing = Listing::new(&["CLASS", "GPUS", "JOBS", "MEAN WAIT", "LONGEST WAIT"], &[]);
+    for size in &report.sizes {
+        let cells = [
+            size.class.to_string(),
+            size.gpus.to_string(),
+            size.waits.jobs.to_string(),
+            units::duration(size.waits.mean_wait),
+            units::duration(size.waits.longest_wait),
+        ];
+        listing.push(cells, size);
     }
     listing.text()
 }

@@ -51,8 +51,9 @@ fn every_example_for_users_is_in_a_script() {
         blocks.flat_map(|rest| rest.lines().take_while(|line| *line != "```")).collect();
     examples.retain(|example| !OF_ADMINISTRATORS.contains(&example.split(' ').nth(1).unwrap()));
     assert!(examples.contains(&"meseta up"), "{examples:?}");
-    // These need a Rust program with a pool, so `examples/tests/pools/` runs the command.
+    // These need a Rust program with actors, so `examples/tests/pools/` runs the commands.
     examples.retain(|example| !example.starts_with("meseta job actors "));
+    examples.retain(|example| !example.starts_with("meseta job delete-state "));
     let ends = ["\n", " |", " 2>&1", "'"];
     examples.retain(|example| !ends.iter().any(|end| scripts.contains(&format!("{example}{end}"))));
     assert!(examples.is_empty(), "no script in first_hour/ runs these examples: {examples:#?}");

@@ -34,6 +34,7 @@ mod scheduler;
 mod secrets;
 mod security;
 mod settings;
+mod shared_uploads;
 mod signals;
 mod slurm;
 mod support;

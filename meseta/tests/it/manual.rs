@@ -46,6 +46,30 @@ fn killed_agents_leave_nothing_in_the_network_and_delay_no_withdrawal() {
     run_drill("python3 /tmp/sandbox/crash_drill.py $RANDOM");
 }
 
+#[test]
+#[ignore = "nightly test: needs root, HAProxy, PyTorch and a language model"]
+fn served_model_streams_through_an_update_wakes_up_and_is_downloaded_once() {
+    let model = installed_client("research").join("SmolLM2-135M-Instruct").canonicalize().unwrap();
+    run_lab_drill(&format!("serve {}", model.display()));
+}
+
+#[test]
+#[ignore = "nightly test: needs root and PyTorch"]
+fn elastic_training_shrinks_for_other_work_and_grows_again() {
+    run_lab_drill("elastic");
+}
+
+#[test]
+#[ignore = "nightly test: needs root and PyTorch"]
+fn gang_whose_rank_hangs_resumes_from_its_checkpoint() {
+    run_lab_drill("hang");
+}
+
+fn run_lab_drill(arguments: &str) {
+    let tools = installed_client("research").join("env/bin").canonicalize().unwrap();
+    run_drill(&format!("PATH={}:$PATH python3 /tmp/sandbox/lab_drill.py {arguments}", tools.display()));
+}
+
 fn run_drill(script: &str) {
     let mut sandbox = Command::new(manual::root().join("xtask/manual/sandbox/run.sh"));
     sandbox.args([PROGRAM, script, "root"]);
@@ -119,6 +143,12 @@ fn framework_tutorial_works_as_written() {
 #[ignore = "system test: needs root for its sandbox, and the built examples"]
 fn tutorial_for_rust_actors_works_as_written() {
     follow("docs/tutorials/actors.md");
+}
+
+#[test]
+#[ignore = "system test: needs root for its sandbox, and the built examples"]
+fn tutorial_for_a_bank_works_as_written() {
+    follow("docs/tutorials/bank.md");
 }
 
 #[test]

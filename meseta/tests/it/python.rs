@@ -5,10 +5,19 @@ use std::process::Command;
 
 use crate::support::installed_client;
 
-/// Runs Python in the folder of the package.
 fn python(arguments: &[&str]) {
+    run(&installed_client("python"), arguments);
+}
+
+/// Runs one test of `tests/nightly.py`, with the Python that has PyTorch and Ray.
+fn nightly(test: &str) {
+    run(&installed_client("research").join("env"), &["-m", "pytest", &format!("tests/nightly.py::{test}")]);
+}
+
+/// Runs the Python of an environment in the folder of the package.
+fn run(environment: &Path, arguments: &[&str]) {
     let caches = tempfile::tempdir().unwrap();
-    let output = Command::new(installed_client("python").join("bin/python3"))
+    let output = Command::new(environment.join("bin/python3"))
         .args(arguments)
         .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../python"))
         .env("MESETA_PROGRAM", env!("CARGO_BIN_EXE_meseta"))
@@ -73,7 +82,25 @@ fn package_works_in_all_other_files_of_tests() {
 }
 
 #[test]
-#[ignore = "system test: needs root, and Python with pytest"]
+#[ignore = "system test: needs root, nftables, and Python with pytest"]
 fn package_survives_faults_of_the_cluster() {
     python(&["-m", "pytest", "tests/test_faults.py"]);
+}
+
+#[test]
+#[ignore = "nightly test: needs PyTorch"]
+fn preempted_group_learns_the_weights_of_one_process() {
+    nightly("test_preempted_group_learns_the_weights_of_one_process");
+}
+
+#[test]
+#[ignore = "nightly test: needs PyTorch and a language model"]
+fn actors_embed_text_like_one_process() {
+    nightly("test_actors_embed_text_like_one_process");
+}
+
+#[test]
+#[ignore = "nightly test: needs Ray"]
+fn programs_behave_as_on_a_process_pool_and_on_ray() {
+    nightly("test_programs_behave_as_on_a_process_pool_and_on_ray");
 }

@@ -1,5 +1,10 @@
 //! `meseta auth token` and `meseta host revoke`, with a real master.
 
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::{io, thread};
+
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -46,6 +51,59 @@ fn tokens_are_created_listed_and_revoked() {
     fail(&["auth"], "'meseta auth' needs an action: login");
     let state: Value = serde_json::from_str(&succeed(&["auth", "token", "list", "--json"])).unwrap();
     assert_eq!(state["tokens"], Value::Array(Vec::new()));
+}
+
+/// Forwards connections to a server. Returns its own address, and the number of connections so far.
+fn start_counting_tunnel(server: &str) -> (String, Arc<AtomicUsize>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let connections = Arc::new(AtomicUsize::new(0));
+    let counter = connections.clone();
+    let server = server.to_owned();
+    let forward = |from: &TcpStream, to: &TcpStream| {
+        let mut from = from.try_clone().unwrap();
+        let mut to = to.try_clone().unwrap();
+        thread::spawn(move || {
+            // Either side may reset its connection.
+            io::copy(&mut from, &mut to).ok();
+            to.shutdown(Shutdown::Write).ok();
+        });
+    };
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            counter.fetch_add(1, Ordering::SeqCst);
+            let upstream = TcpStream::connect(&server).unwrap();
+            forward(&client, &upstream);
+            forward(&upstream, &client);
+        }
+    });
+    (address, connections)
+}
+
+#[test]
+fn first_connection_verifies_the_authority_and_carries_a_request() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let (_, token, _) = run(&address, &["auth", "token", "create", "--principal=alice", "--role=admin"]);
+    let (tunnel, connections) = start_counting_tunnel(&address);
+    let cluster = client::Cluster { masters: vec![tunnel.clone()], token: Some(token.parse().unwrap()) };
+
+    client::Client::new(cluster).status_of(&tunnel).unwrap();
+
+    assert_eq!(connections.load(Ordering::SeqCst), 1);
+}
+
+#[test]
+fn token_is_not_sent_to_the_master_of_another_cluster() {
+    let directories = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+    let [(_own, own), (_other, other)] = directories.each_ref().map(|path| start_master(path.path()));
+    let (_, token, _) = run(&own, &["auth", "token", "create", "--principal=alice", "--role=admin"]);
+
+    let (status, _, stderr) =
+        Meseta::start_with(&["host", "list", "--master", &other], &[("MESETA_TOKEN", &token)]).wait();
+
+    assert!(!status.success());
+    assert!(stderr.concat().contains("the peer has another certificate authority"), "{stderr:?}");
 }
 
 #[test]

@@ -25,6 +25,7 @@ mod top;
 mod tui;
 mod ui;
 mod user;
+mod workers;
 
 use std::process::ExitCode;
 
@@ -85,6 +86,9 @@ pub enum UserCommand {
     /// List the completions of a command line
     #[command(name = "__complete", hide = true)]
     Candidates(CandidatesArgs),
+    /// Run a process for the Python package
+    #[command(subcommand, name = meseta_actors::workers::COMMAND, hide = true)]
+    Workers(workers::WorkersVerb),
 }
 
 impl UserCommand {
@@ -109,6 +113,7 @@ impl UserCommand {
                 Ok(ExitCode::SUCCESS)
             }
             Self::Help(arguments) => arguments.run(&(installation.root)(), installation.topics),
+            Self::Workers(verb) => verb.run(),
             Self::Resolve(arguments) => arguments.run(),
             Self::Candidates(arguments) => Ok(arguments.run(&(installation.root)())),
         }

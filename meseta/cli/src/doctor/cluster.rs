@@ -185,7 +185,7 @@ fn is_usable(agent: &KnownAgent) -> bool {
         && !agent.deactivated
         && agent.health_problem.is_none()
         && agent.quarantine.is_none()
-        && agent.conditions.iter().all(|condition| condition.kind == ConditionKind::Overdue)
+        && agent.conditions.iter().all(|condition| !condition.kind.blocks_tasks())
 }
 
 fn check_inventory(inventory: Inventory, diagnosis: &mut Diagnosis) {
@@ -248,6 +248,13 @@ fn check_agent(agent: &KnownAgent, diagnosis: &mut Diagnosis) {
                 single_line(&condition.reason)
             ),
             "Check the mounts and the name service of its host. Meanwhile, jobs prefer other hosts.",
+        );
+    }
+    if let Some(condition) = agent.condition(ConditionKind::Degraded) {
+        findings.warn(
+            format!("has been degraded since {}: {}", date(Some(condition.since)), single_line(&condition.reason)),
+            "Reset or replace a failed GPU, and then run 'meseta host reactivate HOST'. An occupied GPU returns by itself \
+             when the process that 'nvidia-smi' shows has ended.",
         );
     }
     let is_paused = agent.is_registered() && (agent.deactivated || agent.drain.is_some());

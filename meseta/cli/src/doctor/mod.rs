@@ -28,10 +28,11 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
+use serde::Serialize;
 
 use self::bundle::Bundle;
 use self::cluster::ExaminedCluster;
-use self::findings::{Diagnosis, Severity, Topic};
+use self::findings::{Diagnosis, DiagnosisDocument, Severity, Topic};
 pub use self::host::{HostDaemon, ProcessState};
 use crate::connection::ConnectionArgs;
 use crate::exit::{FAILED, not_found};
@@ -46,6 +47,9 @@ pub struct DoctorArgs {
     /// Test the GPUs instead, by running short jobs on each host that has some; give a host to test just one
     #[arg(long, value_name = "HOST", num_args = 0..=1, require_equals = true, conflicts_with_all = ["host", "bundle"])]
     gpus: Option<Option<String>>,
+    /// The image for the test of GPUs; it needs python3, and PyTorch for a test of NCCL [default: python:3-slim]
+    #[arg(long, value_name = "IMAGE", requires = "gpus")]
+    image: Option<String>,
     /// Also save logs and state, without secrets, to an archive for a bug report [default:
     /// meseta-doctor-TIME.tar.gz]
     #[arg(long, value_name = "FILE", num_args = 0..=1, require_equals = true)]
@@ -59,6 +63,18 @@ pub struct DoctorArgs {
     connection: ConnectionArgs,
 }
 
+/// The output of `--gpus --json`.
+#[derive(Serialize)]
+struct GpuDiagnosis<'a> {
+    #[serde(flatten)]
+    diagnosis: DiagnosisDocument<'a>,
+    report: gpus::AcceptanceReport,
+}
+
+fn exit_code(diagnosis: &Diagnosis) -> ExitCode {
+    if diagnosis.severity() == Severity::Failed { ExitCode::from(FAILED) } else { ExitCode::SUCCESS }
+}
+
 impl DoctorArgs {
     /// Prints the findings. The exit code is 1 if a check has failed. `examine_host` returns the daemons of a
     /// work directory, or of the whole host.
@@ -67,11 +83,16 @@ impl DoctorArgs {
     /// The user may not examine the cluster, the host has no daemon, or the archive cannot be written.
     pub fn run(self, examine_host: impl Fn(Option<&Path>) -> Vec<Result<HostDaemon>>) -> Result<ExitCode> {
         let mut diagnosis = Diagnosis::default();
+        if let Some(host) = &self.gpus {
+            let client = self.connection.connect()?;
+            let report = gpus::check(&client, host.as_deref(), self.image.as_deref(), &mut diagnosis)?;
+            let text = format!("{report}{}", diagnosis.text(has_colors()));
+            self.output.print(&GpuDiagnosis { diagnosis: diagnosis.document(), report }, &text);
+            return Ok(exit_code(&diagnosis));
+        }
         let mut cluster = None;
         let mut found = Vec::new();
-        if let Some(host) = &self.gpus {
-            gpus::check(&self.connection.connect()?, host.as_deref(), &mut diagnosis)?;
-        } else if let Some(work_dir) = &self.host {
+        if let Some(work_dir) = &self.host {
             found = examine_host(work_dir.as_deref());
             if found.is_empty() {
                 return Err(not_found(
@@ -107,7 +128,7 @@ impl DoctorArgs {
                 ),
             );
         }
-        Ok(if diagnosis.severity() == Severity::Failed { ExitCode::from(FAILED) } else { ExitCode::SUCCESS })
+        Ok(exit_code(&diagnosis))
     }
 
     /// Returns `None` if no master answers.

@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal, Read, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::task::Poll;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use api::jobs::exit_status::SIGNALED;
@@ -26,6 +27,8 @@ use crate::output::print_progress;
 const DETACH_KEYS: [u8; 2] = [0x10, 0x11];
 /// Maximum size of the response with an exit status, in bytes. Not in Mesos.
 const MAX_RESULT_BYTES: u64 = 1 << 20;
+/// Time that a command gets to end after SIGTERM. Source: `docker stop`.
+const TERMINATION_GRACE: Duration = Duration::from_secs(10);
 /// Signals that a connected command handles.
 const SIGNALS: [Signal; 7] = [
     Signal::SIGWINCH,
@@ -116,6 +119,15 @@ pub async fn run(console: &RemoteConsole, output: impl Read + Send + 'static) ->
             return Ok(ConsoleEnd::Interrupted(signal));
         } else {
             was_interrupted |= interrupts;
+            if signal == Signal::SIGTERM {
+                // Unlike a person at a terminal, a program such as `timeout` does not repeat its signal.
+                let ends = ends.clone();
+                tokio::spawn(async move {
+                    tokio::time::sleep(TERMINATION_GRACE).await;
+                    // Only the first end counts.
+                    drop(ends.try_send(ConsoleEnd::Interrupted(signal)));
+                });
+            }
             let console = console.clone();
             spawn(&ends, move || {
                 forward(&console, signal).err().map(|error| ConsoleEnd::Failed(error.into()))

@@ -22,6 +22,7 @@ mod sandbox;
 mod security;
 pub(crate) mod signing;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -268,7 +269,7 @@ async fn serve(
     let info = ProcessInfo::new(values, flags.log.served_file("agent"));
     let masters = detect_masters(&node, &flags, source, masters, work_dir)?;
     let access = security::keep_certificate(&node, policy, work_dir, masters.native)?;
-    let cluster = FollowedCluster { master: masters.any, access: access.clone() };
+    let cluster = FollowedCluster { master: masters.any, members: masters.members, access: access.clone() };
     let containers = PreparedContainerizer::new(containers)?;
     containers.describe(&mut run.record, &config.info);
     run.serve(&node)?;
@@ -407,6 +408,8 @@ impl PreparedContainerizer {
 pub struct FollowedCluster {
     /// The leading master, of Meseta or of Apache Mesos.
     pub master: watch::Receiver<Option<Leader>>,
+    /// The addresses of all masters of Meseta.
+    pub members: watch::Receiver<BTreeSet<Address>>,
     /// The tokens and the policy that masters of Meseta publish.
     pub access: watch::Receiver<Arc<access::AccessState>>,
 }
@@ -433,7 +436,7 @@ pub fn start(
         uploads,
         network,
     } = containers;
-    uploads.connect(node, cluster.master.clone());
+    uploads.connect(node, cluster.master.clone(), cluster.members);
     if let Some(socket) = domain_socket {
         node.serve_unix(socket.listen().map_err(|error| invalid("domain_socket_location", error))?);
     }

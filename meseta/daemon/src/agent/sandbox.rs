@@ -21,9 +21,9 @@ pub struct FetcherFlags {
     /// Cache for downloaded files (default: 'fetch' in the work directory).
     #[arg(long, value_name = "DIR")]
     fetcher_cache_dir: Option<PathBuf>,
-    /// Maximum size of the cache.
-    #[arg(long, value_name = "SIZE", default_value = "2GB")]
-    fetcher_cache_size: ByteSize,
+    /// Maximum size of the cache of downloads, and of that of uploads (default: 2GB, and a tenth of the disk).
+    #[arg(long, value_name = "SIZE")]
+    fetcher_cache_size: Option<ByteSize>,
     /// Fail a download that receives no data for this long.
     #[arg(long, value_name = "DURATION", default_value = "1mins", value_parser = duration)]
     pub fetcher_stall_timeout: Duration,
@@ -46,7 +46,10 @@ impl FetcherFlags {
     pub fn apply(&self, config: &mut ProcessConfig) {
         let fetcher = &mut config.fetcher;
         fetcher.cache_dir.clone_from(&self.fetcher_cache_dir);
-        fetcher.cache_bytes = self.fetcher_cache_size.bytes();
+        if let Some(size) = self.fetcher_cache_size {
+            fetcher.cache_bytes = size.bytes();
+            fetcher.chunk_bytes = Some(size.bytes());
+        }
         fetcher.stall_timeout = self.fetcher_stall_timeout;
         fetcher.max_bytes = self.fetcher_max_unpacked_size.bytes();
         fetcher.frameworks_home.clone_from(&self.frameworks_home);

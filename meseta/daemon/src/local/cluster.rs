@@ -117,7 +117,9 @@ impl NewAgent {
         };
         let leader = agent::shell::detect(&node, vec![master.into()])?;
         let access = agent::access::follow(&node, leader.clone())?;
-        let cluster = FollowedCluster { master: leader, access };
+        // The only master is the leader.
+        let members = tokio::sync::watch::Sender::default().subscribe();
+        let cluster = FollowedCluster { master: leader, members, access };
         let containers = self.containers.await??;
         let mut record = RunRecord::new(program);
         record.report.rootless = !rootless::is_root_of_host();

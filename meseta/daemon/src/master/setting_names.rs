@@ -85,6 +85,7 @@ pub(super) const OF_TERM: &[&str] = &[
     "roles",
     "service_ports",
     "share_gpu_cost",
+    "share_gpu_reserve",
     "share_half_life",
     "share_mem_cost",
     "smtp_domains",

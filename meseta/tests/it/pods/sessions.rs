@@ -49,6 +49,17 @@ fn exec_has_the_environment_of_the_task_and_passes_streams_signals_and_status() 
 
 #[test]
 #[ignore = "system test: takes too long for every run"]
+fn exec_quits_after_sigterm_although_its_command_ignores_it() {
+    let cluster = PodCluster::start(&[]);
+    let (_run, _task) = cluster.sleeper(&[]);
+    let mut exec = cluster.meseta(&["exec", "-i", "p", "--", "sh", "-c", "trap '' TERM; echo up; sleep 600"]);
+    exec.wait_for("up");
+    exec.signal(Signal::SIGTERM);
+    assert_eq!(exec.wait().0.code(), Some(143));
+}
+
+#[test]
+#[ignore = "system test: takes too long for every run"]
 fn hundred_megabytes_pass_in_order_at_the_pace_of_the_reader() {
     let cluster = PodCluster::start(&[]);
     let (_run, task) = cluster.sleeper(&[]);

@@ -2,12 +2,13 @@
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, chown};
+use std::process::Command;
 
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 use tempfile::TempDir;
 
 use super::{JobsUser, TidyAgent};
-use crate::support::{Meseta, start_agent_with, start_master, wait_until};
+use crate::support::{Meseta, get, start_agent_with, start_master, wait_until};
 
 /// A major number that is reserved for examples, so no driver answers.
 const KFD_MAJOR: u64 = 42;
@@ -75,16 +76,31 @@ impl FakeAmdHost {
         fs::set_permissions(&path, fs::Permissions::from_mode(0o660)).unwrap();
     }
 
+    /// Replaces the files of all GPUs by device files.
+    fn make_devices(&self) {
+        self.make_device("dev/kfd", KFD_MAJOR, 0);
+        for minor in FIRST_MINOR..FIRST_MINOR + 5 {
+            self.make_device(&format!("dev/dri/renderD{minor}"), 226, minor);
+        }
+    }
+
     fn start_agent(&self, master: &str, isolation: &str) -> Meseta {
+        self.start_agent_with(master, isolation, &[])
+    }
+
+    fn start_agent_with(&self, master: &str, isolation: &str, further_flags: &[&str]) -> Meseta {
+        // The agent finds its images in this directory, and so contacts no registry.
+        let registry = format!("--docker_registry={}", self.0.path().display());
         let root = format!("--gpu_root={}", self.0.path().display());
         let isolation = format!("--isolation={isolation}");
         let flags = [
             root.as_str(),
             isolation.as_str(),
+            registry.as_str(),
             "--resources=cpus:8;mem:8192;disk:1024",
             "--gc_disk_headroom=0",
         ];
-        start_agent_with(self.0.path(), master, &flags, &[])
+        start_agent_with(self.0.path(), master, &[&flags, further_flags].concat(), &[])
     }
 }
 
@@ -139,13 +155,46 @@ fn job_with_a_sidecar_gets_its_part_of_a_gpu() {
 }
 
 #[test]
+fn job_waits_for_a_gpu_that_a_foreign_process_has_filled() {
+    let host = FakeAmdHost::new();
+    let (_master, address) = start_master(host.0.path());
+    let _agent = TidyAgent(Some(host.start_agent(&address, "gpu/amd")));
+    let user = JobsUser::of(&address);
+    user.expect(&["run", "--gpus=4", "--", "true"], 0, "");
+    // The scheduler does not know this yet, so the first launch usually fails.
+    host.set(1, "mem_info_vram_used", 60_u64 << 30);
+    user.expect(&["submit", "--name=all", "--gpus=4", "--", "true"], 0, "");
+    wait_until("the host must be degraded", || {
+        let list = get(&address, "/metrics");
+        list.contains("meseta_hosts_with_condition{condition=\"degraded\"} 1")
+    });
+    let others = "GPU-0000000000000003,GPU-0000000000000004";
+    user.expect(&["run", "--gpus=mi210:2", "--", "printenv", "MESETA_GPU_UUIDS"], 0, others);
+    assert_ne!(user.json(&["status", "all", "-o", "json"])["state"], "succeeded");
+    host.set(1, "mem_info_vram_used", 0);
+    user.expect(&["wait", "all"], 0, "succeeded");
+}
+
+#[test]
+fn doctor_names_gpus_that_are_out_of_service_and_does_not_wait_for_a_drained_host() {
+    let host = FakeAmdHost::new();
+    let (_master, address) = start_master(host.0.path());
+    let _agent = TidyAgent(Some(host.start_agent(&address, "gpu/amd")));
+    let user = JobsUser::of(&address);
+    host.set(1, "mem_info_vram_used", 60_u64 << 30);
+    wait_until("the host must be degraded", || {
+        get(&address, "/metrics").contains("meseta_hosts_with_condition{condition=\"degraded\"} 1")
+    });
+    user.expect(&["host", "drain", "S0", "--wait"], 0, "");
+    let output = user.expect(&["doctor", "--gpus"], 1, "the host accepts no test jobs");
+    assert!(output.contains("not all GPUs were tested: 1 of 4 GPUs out of service"), "{output}");
+}
+
+#[test]
 #[ignore = "system test: needs root, cgroups and Python"]
 fn doctor_finds_out_whether_tasks_can_open_only_their_own_gpus() {
     let host = FakeAmdHost::new();
-    host.make_device("dev/kfd", KFD_MAJOR, 0);
-    for minor in FIRST_MINOR..FIRST_MINOR + 5 {
-        host.make_device(&format!("dev/dri/renderD{minor}"), 226, minor);
-    }
+    host.make_devices();
     let (_master, address) = start_master(host.0.path());
     let user = JobsUser::of(&address);
     let agent = TidyAgent(Some(host.start_agent(&address, "cgroups/devices,gpu/amd")));
@@ -154,7 +203,9 @@ fn doctor_finds_out_whether_tasks_can_open_only_their_own_gpus() {
         user.expect(&["run", "--user=nobody", "--gpus=mi210", "--", "sh", "-c", script], 1, "No such device");
     assert!(output.contains("got 0"), "{output}");
     let output = user.expect(&["doctor", "--gpus"], 0, "the GPUs are fakes");
-    assert!(output.contains("tested 4 GPUs"), "{output}");
+    for expected in ["tested 4 GPUs", "no image was tested", "No gang was tested"] {
+        assert!(output.contains(expected), "{output}");
+    }
 
     drop(agent);
     wait_until("the agent must leave", || {
@@ -166,4 +217,31 @@ fn doctor_finds_out_whether_tasks_can_open_only_their_own_gpus() {
     let _agent = TidyAgent(Some(host.start_agent(&address, "gpu/amd")));
     user.expect(&["run", "true"], 0, "");
     user.expect(&["doctor", "--gpus"], 1, "which is not assigned to it");
+}
+
+#[test]
+#[ignore = "system test: needs root, cgroups, BusyBox, psycopg2 and Python"]
+fn doctor_tests_an_image_and_a_gang_and_prints_a_report() {
+    let hosts = [FakeAmdHost::new(), FakeAmdHost::new()];
+    let images = manual::root().join("xtask/manual/sandbox/images.sh");
+    let (_master, address) = start_master(hosts[0].0.path());
+    let mut agents = Vec::new();
+    for (host, name) in hosts.iter().zip(["--hostname=127.0.0.1", "--hostname=127.0.0.2"]) {
+        host.make_devices();
+        assert!(Command::new(&images).arg("python").current_dir(&host.0).status().unwrap().success());
+        let isolation = "cgroups/devices,filesystem/linux,docker/runtime,gpu/amd";
+        let flags = [name, "--image_providers=docker"];
+        agents.push(TidyAgent(Some(host.start_agent_with(&address, isolation, &flags))));
+    }
+    let user = JobsUser::of(&address);
+    user.expect(&["submit", "--wait", "--nodes=2", "--", "true"], 0, "succeeded");
+
+    let output = user.expect(&["doctor", "--gpus=127.0.0.2"], 0, "127.0.0.2: 4 of 4 GPUs tested");
+    for expected in ["127.0.0.2 and 127.0.0.1: ", "MB/s over TCP", "NCCL was not tested"] {
+        assert!(output.contains(expected), "{output}");
+    }
+    // The directory of the fake devices exists only on the host.
+    let rest = output.replace("in the image, the fakes have no device files", "");
+    assert!(!rest.contains("no image was tested") && !rest.contains("in the image, "), "{output}");
+    user.expect(&["doctor", "--gpus=127.0.0.1", "--image=missing"], 1, "failed to run in the image");
 }

@@ -38,3 +38,15 @@ fn sleeping_service_wakes_for_each_protocol_and_loses_no_request() {
 fn access_log_has_the_requests_of_one_service_without_their_queries() {
     drill("access", "root");
 }
+
+#[test]
+#[ignore = "nightly test: needs root, HAProxy and Python"]
+fn only_requests_that_can_be_repeated_share_connections() {
+    drill("reuse", "root");
+}
+
+#[test]
+#[ignore = "system test: needs root, curl, HAProxy and Python"]
+fn unanswered_post_runs_once_and_gets_status_502() {
+    drill("unanswered", "root");
+}

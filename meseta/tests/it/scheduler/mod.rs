@@ -156,12 +156,12 @@ fn gang_gets_ranks_and_volume_keeps_its_data() {
             "--nodes=2",
             "--wait_all_ranks",
             "--wait",
-            "--command=echo $RANK/$WORLD_SIZE $MASTER_ADDR",
+            "--command=echo $RANK/$WORLD_SIZE $MASTER_ADDR $GLOO_SOCKET_IFNAME",
         ],
         0,
         "2 succeeded",
     );
-    user.expect(&["logs", "gang"], 0, "1/2 127.0.0.1");
+    user.expect(&["logs", "gang"], 0, "1/2 127.0.0.1 lo");
     let file = directory.path().join("db.toml");
     let lines = "name='db'\ntype='service'\ncommand='echo >>data/starts; echo start $(wc -l <data/starts); exec sleep 600'";
     std::fs::write(&file, format!("{lines}\nvolumes=[{{path='data',size=10}}]")).unwrap();

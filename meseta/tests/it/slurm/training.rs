@@ -36,6 +36,25 @@ fn torchrun_finds_its_peers_without_flags() {
 }
 
 #[test]
+#[ignore = "nightly test: needs PyTorch"]
+fn torchrun_lets_a_checkpoint_take_the_whole_grace_period() {
+    let program = r#"
+import pathlib, signal, time
+
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+pathlib.Path("started").touch()
+signal.sigwait([signal.SIGTERM])
+time.sleep(35)
+print("the checkpoint is complete", flush=True)
+"#;
+    let script = "meseta submit --name=train --nodes=1 --mem=2GB --kill_grace_period=1m -- torchrun train.py
+        until test -e started; do sleep 0.1; done
+        meseta stop train --wait";
+    let output = train(program, script);
+    assert!(output.contains("the checkpoint is complete"), "{output}");
+}
+
+#[test]
 #[ignore = "nightly test: needs Lightning"]
 fn lightning_starts_its_own_processes_in_a_gang() {
     let output = train(FABRIC, "meseta submit --nodes=2 --wait -- python train.py");

@@ -62,6 +62,27 @@ fn sweep_returns_all_results_and_reports_missing_ones() {
 }
 
 #[test]
+fn changed_file_with_its_old_size_and_time_is_a_result() {
+    let site = Site::start();
+    let script = r#"seq 1000000 >large; cp large same; echo old >small
+        up --name=edit --command='for f in large small; do
+            touch -r $f .time; sed -i "s/^999999$/edited/; s/old/new/" $f; touch -r .time $f; done' >../log
+        meseta job results edit . --into=../back; cd ../back; echo $(ls) $(cat small) $(grep -c edited large)"#;
+    assert_eq!(in_project(&site, script), "large small new 1");
+}
+
+#[test]
+fn unchanged_links_are_no_results_but_lead_to_them() {
+    let site = Site::start();
+    let script = r#"mkdir runs; echo in >input; ln -s input same; ln -s input moved; ln -s runs latest
+        ln -s /etc/passwd outside; ln -s nothing dangling; ln -s .. runs/up
+        up --name=links --command='echo result >latest/x; ln -sf runs/x moved' >../log
+        meseta job results links . --into=../all; meseta job results links latest runs/up/moved --into=../named
+        cd ..; echo $(find all named -type f | sort)"#;
+    assert_eq!(in_project(&site, script), "all/moved all/runs/x named/latest/x named/runs/up/moved");
+}
+
+#[test]
 fn upload_is_unknown_to_other_teams() {
     let site = Site::start();
     let script = r#"echo secret >key; up --name=own true

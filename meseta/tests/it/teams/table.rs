@@ -227,3 +227,22 @@ fn every_endpoint_serves_each_person_according_to_the_table() {
     }
     assert!(problems.is_empty(), "{}", problems.join("\n"));
 }
+
+#[test]
+fn agent_hashes_only_the_files_that_a_person_may_read() {
+    let cluster = University::start();
+    let task = cluster.start_service("hashed", "ml", "echo text > public; umask 077; echo text > private");
+    let field = |name: &str| task[name].as_str().unwrap();
+    let target =
+        format!("/meseta/v1/sandbox/hashes?framework_id={}&task_id={}", field("framework_id"), field("id"));
+    let parts = ["public", "private"].map(|path| json!({ "path": path, "index": 0 }));
+    let request = json!({ "parts": parts }).to_string();
+    let hashes = |token: &str| {
+        let response = send(&cluster.address, token, "POST", &target, &request).text();
+        serde_json::from_str::<Value>(&response).expect(&response)["hashes"].take()
+    };
+    // The output of `echo text | sha256sum`.
+    let hash = "b9e68e1bea3e5b19ca6b2f98b73a54b73daafaa250484902e09982e07a12e733";
+    wait_until("the owner does not get both hashes", || hashes(&cluster.owner) == json!([hash, hash]));
+    assert_eq!(hashes(&cluster.teammate), json!([hash]));
+}

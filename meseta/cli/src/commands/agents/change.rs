@@ -10,7 +10,7 @@ use client::{Client, ClientError};
 use protocol::conditions::ConditionKind;
 use protocol::notation::counted;
 
-use super::inventory::{Inventory, InventoryScope, KnownAgent};
+use super::inventory::{AgentConnection, Inventory, InventoryScope, KnownAgent};
 use crate::exit::not_found;
 use crate::output::{Progress, single_line, units};
 
@@ -26,7 +26,7 @@ pub enum AgentChange {
     },
     /// Stops offering the agent's resources.
     Deactivate,
-    /// Undoes a drain, a deactivation or a quarantine.
+    /// Undoes a drain, a deactivation or a quarantine. Without any of these, returns failed GPUs to service.
     Reactivate,
     /// Marks the agent gone: its tasks are lost, and its ID is not admitted again.
     Gone,
@@ -37,17 +37,25 @@ pub enum AgentChange {
 /// # Errors
 /// Maintenance has ended the agent, the master rejects the change, or no master leads.
 pub fn apply(client: &Client, agent: &KnownAgent, change: AgentChange) -> anyhow::Result<String> {
+    let mut effect = request_change(client, agent, change)?;
+    let is_degraded = agent.condition(ConditionKind::Degraded).is_some();
+    if change == AgentChange::Reactivate && is_degraded && !restores_gpus(agent) {
+        effect += "; a failed GPU returns to service after its reset, or if you repeat this command when the agent is active";
+    }
+    Ok(effect)
+}
+
+fn request_change(client: &Client, agent: &KnownAgent, change: AgentChange) -> anyhow::Result<String> {
     check_maintenance(agent)?;
     if change == AgentChange::Reactivate {
         if agent.quarantine.is_some() {
             client.lift_quarantine(&agent.id).map_err(|error| describe_rejection(agent, error))?;
         }
-        if !agent.deactivated
-            && let Some(problem) = &agent.health_problem
-        {
+        let needs_master = agent.deactivated || restores_gpus(agent);
+        if !needs_master && let Some(problem) = &agent.health_problem {
             bail!("agent {agent} gets tasks again when this problem is solved: {}", single_line(problem));
         }
-        if !agent.deactivated && agent.quarantine.is_some() {
+        if !needs_master && agent.quarantine.is_some() {
             return Ok(format!("agent {agent} is no longer in quarantine"));
         }
     }
@@ -84,6 +92,14 @@ pub fn apply(client: &Client, agent: &KnownAgent, change: AgentChange) -> anyhow
         }
         Err(error) => Err(describe_rejection(agent, error)),
     }
+}
+
+/// Reports whether a reactivation of the agent concerns its GPUs, because it has nothing else to undo.
+fn restores_gpus(agent: &KnownAgent) -> bool {
+    agent.connection == AgentConnection::Active
+        && !agent.deactivated
+        && agent.quarantine.is_none()
+        && agent.condition(ConditionKind::Degraded).is_some()
 }
 
 /// Rejects an agent that maintenance has ended. Its host is still listed, but the master no longer knows the agent.
@@ -147,6 +163,10 @@ fn describe_effect(agent: &KnownAgent, change: AgentChange) -> String {
         AgentChange::Deactivate => {
             format!("agent {agent} is deactivated; its tasks continue, and it gets no new ones")
         }
+        AgentChange::Reactivate if restores_gpus(agent) => format!(
+            "agent {agent} is active, and its GPUs return to service; 'meseta host list' shows any that still do not \
+             respond or are occupied"
+        ),
         AgentChange::Reactivate if agent.drain_phase() == Some(DrainPhase::Draining) => {
             format!("agent {agent} is reactivated; it no longer drains")
         }

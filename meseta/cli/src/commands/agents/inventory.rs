@@ -288,7 +288,12 @@ impl KnownAgent {
             quarantine.map(|notice| format!("until {}: {}", date(Some(notice.until)), notice.reason));
         let reason = self.awaited_move.as_ref().or(self.health_problem.as_ref()).or(quarantine.as_ref());
         let condition = self.conditions.first();
-        reason.or(condition.map(|condition| &condition.reason)).map(|reason| single_line(reason))
+        let reason = reason.or(condition.map(|condition| &condition.reason))?;
+        // Operators drain a host in order to repair its GPU, and still need to know which one.
+        match self.condition(ConditionKind::Degraded).filter(|degraded| degraded.reason != *reason) {
+            Some(degraded) => Some(single_line(&format!("{reason}; {}", degraded.reason))),
+            None => Some(single_line(reason)),
+        }
     }
 
     /// Returns the state that the table shows.
@@ -300,7 +305,8 @@ impl KnownAgent {
             None if self.connection != AgentConnection::Active => None,
             None if self.health_problem.is_some() => Some("unhealthy"),
             None if self.quarantine.is_some() => Some("quarantined"),
-            None => self.condition(ConditionKind::Overdue).map(|_| "active, overdue"),
+            None if self.condition(ConditionKind::Overdue).is_some() => Some("active, overdue"),
+            None => self.condition(ConditionKind::Degraded).map(|_| "active, degraded"),
         };
         let connection = match self.connection {
             AgentConnection::Active => return setting.unwrap_or("active").to_owned(),

@@ -43,7 +43,7 @@ pub enum AgentsVerb {
     Drain(DrainArgs),
     /// Stop placing new tasks on hosts
     Deactivate(AgentTargets),
-    /// Let drained, deactivated or quarantined hosts run tasks again
+    /// Let drained, deactivated or quarantined hosts run tasks again, and return their failed GPUs to service
     Reactivate(AgentTargets),
     /// Remove hosts that are lost for good, and give up their tasks
     Gone(AgentTargets),

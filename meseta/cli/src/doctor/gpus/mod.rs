@@ -1,44 +1,40 @@
 //! `meseta doctor --gpus`: tests the GPUs of each agent from inside ordinary jobs.
 //!
-//! An agent first runs one task for each free GPU, all at once, then one task with all of them, and then one without any.
+//! An agent first runs one task for each free GPU, all at once, then one task with all of them, one without any, and one in an image.
+//! Afterwards, pairs of agents run a gang.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `jobs` | runs `probe.py` in jobs |
+//! | `report` | judges what the tasks have found |
+//! | `acceptance` | the report for the user |
 
+mod acceptance;
+mod jobs;
 mod report;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io::Read as _;
-use std::time::Duration;
+use std::collections::BTreeSet;
 
-use anyhow::{Result, bail};
-use api::job_file::{ALL_AGENTS, CommandLine, JobFile, JobId, JobKind, Workplace};
-use api::jobs::{JobAction, NodeReport, SubmitRequest, TaskReport};
-use client::{Client, SandboxClient, TaskSandbox};
+use anyhow::Result;
+use api::jobs::NodeReport;
+use client::Client;
+use protocol::conditions::ConditionKind;
 use protocol::notation::counted;
-use protocol::{TaskId, TaskState};
 
-use self::report::{GpuProbeReport, GpuProblem};
+pub(super) use self::acceptance::AcceptanceReport;
+use self::acceptance::{TestedHost, TestedPair};
+use self::jobs::{POLL_INTERVAL, ProbeJob, ProbeLayout, ProbeResults, ProbeWait, ProbedTask, TaskGpus};
+use self::report::{GpuProblem, TaskSurroundings};
 use super::findings::{Diagnosis, Topic};
 use crate::commands::common::in_parallel;
-use crate::output::{pause, print_progress};
+use crate::output::{pause, print_progress, single_line};
 
-const PROBE: &str = include_str!("probe.py");
-const REPORT_FILE: &str = "report.json";
-/// Maximum size of a report, in bytes.
-const MAX_REPORT_BYTES: u64 = 1 << 20;
-/// Number of agents that are tested at the same time.
+/// A small image with Python and without CUDA, so the driver in it can only be the host's.
+const DEFAULT_IMAGE: &str = "python:3-slim";
+/// Number of agents, or of their pairs, that are tested at the same time.
 const AGENTS_AT_ONCE: usize = 16;
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Number of polls within which tasks must start and report: about a minute.
-const START_POLLS: u32 = 300;
 /// Number of polls within which the agent must report the load. Drivers average it over up to a second.
 const LOAD_POLLS: u32 = 25;
-/// Time after which the scheduler stops a job if this command has been killed.
-const LEASE: Duration = Duration::from_secs(120);
-
-/// A running task with its report.
-struct ProbedTask {
-    task: TaskReport,
-    report: GpuProbeReport,
-}
 
 /// The test of one agent.
 struct AgentGpuTest<'a> {
@@ -48,108 +44,106 @@ struct AgentGpuTest<'a> {
     pattern: String,
     /// The UUIDs of the tested GPUs.
     tested: BTreeSet<String>,
+    /// The findings of a task with one GPU and no image.
+    on_host: Option<TaskSurroundings>,
+    /// The same in the image.
+    in_image: Option<TaskSurroundings>,
     problems: BTreeSet<GpuProblem>,
 }
 
-impl AgentGpuTest<'_> {
-    fn run(&mut self) -> Result<()> {
+impl<'a> AgentGpuTest<'a> {
+    fn run(client: &'a Client, node: &'a NodeReport, chosen_image: Option<&str>) -> Self {
+        let mut test = Self {
+            client,
+            node,
+            pattern: String::new(),
+            tested: BTreeSet::new(),
+            on_host: None,
+            in_image: None,
+            problems: BTreeSet::new(),
+        };
+        if let Err(error) = test.test_host() {
+            test.problems.insert(GpuProblem::NotRun(format!("{error:#}")));
+        } else if let Err(problem) = test.test_image(chosen_image) {
+            test.problems.insert(problem);
+        }
+        test
+    }
+
+    fn test_host(&mut self) -> Result<()> {
         if let Some(reason) = self.node.reason.as_ref().filter(|_| self.node.state.is_closed()) {
-            self.problems.insert(GpuProblem::Untested(format!("the agent accepts no tasks ({reason})")));
+            self.problems.insert(GpuProblem::ClosedHost(reason.clone()));
             return Ok(());
         }
         if self.node.allocated.gpus > 0.0 {
             self.problems.insert(GpuProblem::Untested("other tasks use some".to_owned()));
         }
-        let free = (self.node.total.gpus - self.node.allocated.gpus) as u32;
-        if free > 0 {
-            self.run_job(free, 1)?;
+        if free_gpus(self.node) > 0 {
+            self.on_host = self.run_job(free_gpus(self.node), TaskGpus::Whole(1), None)?;
         }
         if self.tested.len() > 1 {
-            self.run_job(1, self.tested.len() as u32)?;
+            self.run_job(1, TaskGpus::Whole(self.tested.len() as u32), None)?;
+        }
+        if free_slices(self.node) > 0 {
+            let with_slice = self.run_job(free_slices(self.node), TaskGpus::Slice, None)?;
+            self.on_host = self.on_host.take().or(with_slice);
         }
         if !self.tested.is_empty() {
-            self.run_job(1, 0)?;
+            self.run_job(1, TaskGpus::Whole(0), None)?;
+        }
+        self.problems.extend(self.on_host.iter().flat_map(TaskSurroundings::problems));
+        Ok(())
+    }
+
+    fn test_image(&mut self, chosen_image: Option<&str>) -> Result<(), GpuProblem> {
+        let Some(on_host) = self.on_host.clone() else { return Ok(()) };
+        let image = Some(chosen_image.unwrap_or(DEFAULT_IMAGE));
+        let failure = |error: anyhow::Error| GpuProblem::ImageNotRun(format!("{error:#}"));
+        // Many servers cannot reach the registry of the default image. A task without GPUs tells that from their faults.
+        self.run_job(1, TaskGpus::Whole(0), image).map_err(|error| match chosen_image {
+            Some(_) => failure(error),
+            None => GpuProblem::ImageUntested(format!("{error:#}")),
+        })?;
+        let gpus = if free_gpus(self.node) > 0 { TaskGpus::Whole(1) } else { TaskGpus::Slice };
+        self.in_image = self.run_job(1, gpus, image).map_err(failure)?;
+        if let Some(in_image) = &self.in_image {
+            self.problems.extend(in_image.losses_against(&on_host));
         }
         Ok(())
     }
 
-    fn request(&self, tasks: u32, gpus: u32) -> Result<SubmitRequest> {
-        let mut job = JobFile {
-            kind: Some(JobKind::Batch),
-            command: Some(CommandLine::Words(
-                ["python3", "-c", PROBE, self.pattern.as_str()].map(str::to_owned).into(),
-            )),
-            array: Some(format!("1-{tasks}").parse()?),
-            constraints: vec![format!("hostname == {}", self.node.host).parse()?],
-            time_limit: Some("3m".parse()?),
-            ..JobFile::default()
-        };
-        job.title = Some("doctor-gpus".to_owned());
-        job.network = Some("host".to_owned());
-        job.workplace = Some(Workplace::Sandbox);
-        job.queue.partitions = vec![ALL_AGENTS.to_owned()];
-        job.resources.gpus = gpus.into();
-        job.resources.cpus = "0.25".parse()?;
-        // Each context of a GPU needs memory of the host too.
-        job.resources.mem = (512 * (u64::from(gpus) + 1)).to_string().parse()?;
-        Ok(SubmitRequest {
-            default_user: crate::tasks::own_user(),
-            require_fit: true,
-            ..SubmitRequest::new(job)
-        }
-        .with_lease(LEASE))
-    }
-
-    fn run_job(&mut self, tasks: u32, gpus: u32) -> Result<()> {
-        let name = self.client.submit_job(self.request(tasks, gpus)?)?.name.exact();
-        let judged = self.await_reports(&name, tasks).and_then(|probed| self.judge(&probed, gpus));
-        let stopped = self.client.change_job(&name, JobAction::Stop);
-        judged?;
-        stopped?;
-        Ok(())
-    }
-
-    /// Returns the tasks that have reported in time.
-    fn await_reports(&mut self, name: &JobId, count: u32) -> Result<Vec<ProbedTask>> {
-        let mut files = SandboxClient::new(self.client.clone());
-        let mut probed: BTreeMap<TaskId, ProbedTask> = BTreeMap::new();
-        for remaining in (0..START_POLLS).rev() {
-            let job = self.client.job(name)?;
-            for task in job.tasks.into_iter().filter(|task| task.state != TaskState::Dropped) {
-                if task.state.is_terminal() {
-                    bail!("a task of {} has ended: {}", name.base(), task.message);
-                }
-                if task.state != TaskState::Running || probed.contains_key(&task.id) {
-                    continue;
-                }
-                match read_report(&mut files, &task)? {
-                    Some(report) => drop(probed.insert(task.id.clone(), ProbedTask { task, report })),
-                    None if remaining == 0 => {
-                        bail!("a task of {} hangs while it opens its GPUs", name.base())
-                    }
-                    None => {}
+    /// Returns the surroundings of a task that has reported.
+    fn run_job(
+        &mut self,
+        tasks: u32,
+        gpus: TaskGpus,
+        image: Option<&str>,
+    ) -> Result<Option<TaskSurroundings>> {
+        let pattern = self.pattern.clone();
+        let job =
+            ProbeJob { layout: ProbeLayout::Host { node: self.node, tasks, gpus }, image, pattern: &pattern };
+        job.run(self.client, |ProbeResults { tasks, waiting }| {
+            let mut problems = self.judge(&tasks, gpus.count())?;
+            problems.extend(waiting.map(ProbeWait::problem));
+            for problem in problems {
+                let is_new = !self.problems.contains(&problem);
+                if is_new && image.is_some() {
+                    self.problems.insert(GpuProblem::InImage(Box::new(problem)));
+                } else {
+                    self.problems.insert(problem);
                 }
             }
-            if probed.len() >= count as usize {
-                break;
-            }
-            if remaining == 0 {
-                self.problems.insert(GpuProblem::Untested(format!(
-                    "a task has not started ({})",
-                    job.summary.message
-                )));
-            }
-            pause(POLL_INTERVAL);
-        }
-        Ok(probed.into_values().collect())
+            Ok(tasks.into_iter().next().map(|task| task.report.surroundings))
+        })
     }
 
-    fn judge(&mut self, probed: &[ProbedTask], gpus: u32) -> Result<()> {
+    fn judge(&mut self, probed: &[ProbedTask], gpus: u32) -> Result<Vec<GpuProblem>> {
+        let mut all = Vec::new();
         let mut assigned = BTreeSet::new();
         for ProbedTask { task, report } in probed {
             for uuid in &report.uuids {
                 if !assigned.insert((&task.agent_id, uuid)) {
-                    self.problems.insert(GpuProblem::AssignedTwice(uuid.clone()));
+                    all.push(GpuProblem::AssignedTwice(uuid.clone()));
                 }
                 self.tested.insert(uuid.clone());
             }
@@ -162,79 +156,182 @@ impl AgentGpuTest<'_> {
                 // A task loads several GPUs in turn, and each of them has been tested alone.
                 problems.retain(|one| gpus == 1 || !matches!(one, GpuProblem::SeemsIdle(_)));
                 if remaining == 0 || !problems.iter().any(|one| matches!(one, GpuProblem::SeemsIdle(_))) {
-                    self.problems.extend(problems);
+                    all.extend(problems);
                     break;
                 }
                 pause(POLL_INTERVAL);
             }
         }
-        Ok(())
+        Ok(all)
     }
 }
 
-/// Returns `None` while the task has not written its report.
-fn read_report(files: &mut SandboxClient, task: &TaskReport) -> Result<Option<GpuProbeReport>> {
-    let sandbox = TaskSandbox {
-        framework_id: task.framework_id.clone(),
-        task_id: task.id.clone(),
-        agent_id: task.agent_id.clone(),
-        agent: None,
-        path: String::new(),
+/// Returns the number of whole GPUs that are free, whichever devices the running tasks use.
+fn free_gpus(node: &NodeReport) -> u32 {
+    (node.total.gpus - f64::from(node.gpu_slices) - node.allocated.gpus) as u32
+}
+
+/// Returns the same for MIG slices.
+fn free_slices(node: &NodeReport) -> u32 {
+    (f64::from(node.gpu_slices) - node.allocated.gpus) as u32
+}
+
+/// Returns rounds of pairs, so that each tested host is in a pair, and no host is in two pairs of one round.
+/// Partners have the same model. A host without a partner gets one that has been tested before, or else one of the `others`.
+fn pair_up<'a>(tested: &[&'a NodeReport], others: &[&'a NodeReport]) -> [Vec<[&'a NodeReport; 2]>; 2] {
+    let mut first_round = Vec::new();
+    let mut second_round = Vec::new();
+    for group in tested.chunk_by(|one, other| one.gpu_model == other.gpu_model) {
+        let (pairs, single) = group.as_chunks::<2>();
+        first_round.extend(pairs);
+        let Some(single) = single.first() else { continue };
+        let mut candidates = group.iter().rev().chain(others);
+        let partner =
+            candidates.find(|other| other.host != single.host && other.gpu_model == single.gpu_model);
+        second_round.extend(partner.map(|partner| [*single, *partner]));
+    }
+    [first_round, second_round]
+}
+
+fn test_pair(client: &Client, nodes: [&NodeReport; 2], image: Option<&str>) -> (TestedPair, Vec<GpuProblem>) {
+    let mut pair = TestedPair { hosts: nodes.map(|node| node.host.clone()), exchange: None };
+    let job = ProbeJob { layout: ProbeLayout::Pair(nodes), image, pattern: "" };
+    // The partner may lack the image, and the first task would not wait for the whole pull.
+    let layout = ProbeLayout::Host { node: nodes[1], tasks: 1, gpus: TaskGpus::Whole(0) };
+    let pulled = image.map_or(Ok(()), |_| ProbeJob { layout, ..job }.run(client, |_| Ok(())));
+    let problems = match pulled.and_then(|()| job.run(client, Ok)) {
+        Err(error) => vec![GpuProblem::NotRun(format!("{error:#}"))],
+        Ok(ProbeResults { waiting: Some(wait), .. }) => vec![wait.problem()],
+        Ok(ProbeResults { tasks, waiting: None }) => {
+            let has_infiniband = tasks.iter().all(|task| task.report.surroundings.has_infiniband());
+            let exchanges: Vec<_> = tasks.into_iter().filter_map(|task| task.report.exchange).collect();
+            let problems: BTreeSet<_> =
+                exchanges.iter().filter_map(|one| one.problem(has_infiniband)).collect();
+            pair.exchange = exchanges.into_iter().next();
+            problems.into_iter().collect()
+        }
     };
-    match files.download(&sandbox, REPORT_FILE, MAX_REPORT_BYTES) {
-        Ok(content) => Ok(Some(serde_json::from_reader(content.take(MAX_REPORT_BYTES))?)),
-        Err(error) if error.code() == api::ErrorCode::NotFound => Ok(None),
-        Err(error) => Err(error.into()),
+    (pair, problems)
+}
+
+fn record<'a>(diagnosis: &mut Diagnosis, subject: &str, problems: impl IntoIterator<Item = &'a GpuProblem>) {
+    for problem in problems {
+        diagnosis.about(Topic::Gpus, subject).add(problem.severity(), problem, problem.advice());
     }
 }
 
-/// Tests all agents with GPUs, or the one on a host.
+/// Records the GPUs that no task can get, on all hosts or on one.
+fn record_out_of_service(client: &Client, host: Option<&str>, diagnosis: &mut Diagnosis) -> Result<()> {
+    for notice in client.agent_notices()?.conditions {
+        let hostname = notice.hostname.unwrap_or_default();
+        if notice.kind == ConditionKind::Degraded && host.is_none_or(|host| hostname == host) {
+            record(diagnosis, &hostname, [&GpuProblem::OutOfService(single_line(&notice.reason))]);
+        }
+    }
+    Ok(())
+}
+
+/// Tests all agents with GPUs, or the one on a host. `chosen_image` replaces the default image.
 ///
 /// # Errors
 /// The scheduler does not list its agents.
-pub(super) fn check(client: &Client, host: Option<&str>, diagnosis: &mut Diagnosis) -> Result<()> {
-    let mut nodes = client.job_nodes()?.nodes;
-    nodes.retain(|node| node.total.gpus > 0.0 && host.is_none_or(|host| node.host == host));
+pub(super) fn check(
+    client: &Client,
+    host: Option<&str>,
+    chosen_image: Option<&str>,
+    diagnosis: &mut Diagnosis,
+) -> Result<AcceptanceReport> {
+    let mut report = AcceptanceReport::new(chosen_image.unwrap_or(DEFAULT_IMAGE));
+    let mut all = client.job_nodes()?.nodes;
+    record_out_of_service(client, host, diagnosis)?;
+    all.retain(|node| node.total.gpus > 0.0);
+    // Neighbours form pairs, and a gang needs GPUs of one vendor.
+    all.sort_by(|one, other| (&one.gpu_model, &one.host).cmp(&(&other.gpu_model, &other.host)));
+    let (nodes, mut others): (Vec<_>, Vec<_>) =
+        all.iter().partition(|node| host.is_none_or(|host| node.host == host));
     if nodes.is_empty() {
         let advice =
             "'meseta host list' lists the hosts. At its start, an agent logs why it has found no GPUs.";
         diagnosis.about(Topic::Gpus, host.unwrap_or_default()).fail("no agent offers GPUs", advice);
-        return Ok(());
+        return Ok(report);
     }
+
     print_progress("doctor", &format!("running test jobs on {}", counted(nodes.len(), "agent")));
-    let mut tested = 0;
-    for batch in nodes.iter().collect::<Vec<_>>().chunks(AGENTS_AT_ONCE) {
-        let tests = in_parallel(batch, |&node| {
-            let mut test = AgentGpuTest {
-                client,
-                node,
-                pattern: String::new(),
-                tested: BTreeSet::new(),
-                problems: BTreeSet::new(),
-            };
-            if let Err(error) = test.run() {
-                test.problems.insert(GpuProblem::NotRun(format!("{error:#}")));
-            }
-            test
-        });
-        for test in tests {
-            tested += test.tested.len();
-            for problem in &test.problems {
-                diagnosis.about(Topic::Gpus, &test.node.host).add(
-                    problem.severity(),
-                    problem,
-                    problem.advice(),
-                );
-            }
-        }
+    let mut tests = Vec::new();
+    for batch in nodes.chunks(AGENTS_AT_ONCE) {
+        tests.extend(in_parallel(batch, |&node| AgentGpuTest::run(client, node, chosen_image)));
     }
+    for test in &tests {
+        record(diagnosis, &test.node.host, &test.problems);
+        report.hosts.push(TestedHost {
+            host: test.node.host.clone(),
+            model: test.node.gpu_model.clone(),
+            gpus: test.node.total.gpus as u32,
+            tested_gpus: test.tested.len(),
+            on_host: test.on_host.clone(),
+            in_image: test.in_image.clone(),
+        });
+    }
+    let tested: usize = tests.iter().map(|test| test.tested.len()).sum();
     print_progress("doctor", &format!("tested {}", counted(tested, "GPU")));
     if tested == 0 {
         diagnosis.about(Topic::Gpus, "").fail("no GPU could be tested", "");
+        return Ok(report);
+    }
+
+    let mut working: Vec<_> =
+        tests.iter().filter(|test| !test.tested.is_empty()).map(|test| test.node).collect();
+    // NCCL does not support MIG.
+    working.retain(|node| free_gpus(node) > 0);
+    working.dedup_by(|one, other| one.host == other.host);
+    others.retain(|node| free_gpus(node) > 0 && !node.state.is_closed());
+    // The default image has no PyTorch, but the hosts may have it.
+    for round in pair_up(&working, &others) {
+        for batch in round.chunks(AGENTS_AT_ONCE) {
+            for (pair, problems) in in_parallel(batch, |&nodes| test_pair(client, nodes, chosen_image)) {
+                record(diagnosis, &pair.hosts.join(" and "), &problems);
+                report.pairs.push(pair);
+            }
+        }
     }
     diagnosis.pass(
         Topic::Gpus,
-        "tasks can use exactly their GPUs, under the right numbers, and their load is reported",
+        "tasks and images can use exactly their GPUs, under the right numbers, and their load is reported",
     );
-    Ok(())
+    Ok(report)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pairs(tested: &str, others: &str) -> String {
+        let nodes = |names: &str| -> Vec<NodeReport> {
+            let node = |name: char| NodeReport {
+                host: name.to_string(),
+                gpu_model: Some(if name.is_uppercase() { "mi210" } else { "h100" }.to_owned()),
+                ..NodeReport::default()
+            };
+            names.chars().map(node).collect()
+        };
+        let tested = nodes(tested);
+        let others = nodes(others);
+        let rounds = pair_up(&Vec::from_iter(&tested), &Vec::from_iter(&others));
+        let describe = |[one, other]: [&NodeReport; 2]| format!("{}{}", one.host, other.host);
+        rounds.map(|round| round.into_iter().map(describe).collect::<Vec<_>>().join(" ")).join("/")
+    }
+
+    #[test]
+    fn each_tested_host_gets_a_partner_if_there_is_one() {
+        assert_eq!(pairs("abcd", ""), "ab cd/");
+        assert_eq!(pairs("abc", "x"), "ab/cb");
+        assert_eq!(pairs("a", "xy"), "/ax");
+        assert_eq!(pairs("a", ""), "/");
+    }
+
+    #[test]
+    fn partners_have_the_same_model() {
+        assert_eq!(pairs("aB", ""), "/");
+        assert_eq!(pairs("aBC", "Xy"), "BC/ay");
+    }
 }

@@ -1,18 +1,50 @@
 """The task of `meseta doctor --gpus`: reports the GPUs that it can reach, and then keeps them busy until it is stopped.
 
-The argument is the pattern of the host's device files, for a task without GPUs.
+The first argument is `host`, or `pair` for a gang that tests the way between its two hosts.
+The second argument is the pattern of the host's device files, for a task without GPUs.
 """
 
 import ctypes
 import errno
 import glob
+import importlib.util
 import json
 import os
+import pwd
+import re
+import resource
+import shutil
 import signal
+import socket
+import subprocess
 import sys
+import time
 
 BUFFER_BYTES = ctypes.c_size_t(256 << 20)
 FILLING = 42
+EXCHANGED_MEGABYTES = 64
+# One host may still pull the image while the other one waits.
+MEETING_SECONDS = 150
+EXCHANGE_SECONDS = 30
+COLLECTIVE_SECONDS = 100
+COLLECTIVE = """
+import sys
+
+import torch
+import torch.distributed as dist
+
+# A build for GPUs that cannot use a real one must fail here, and not fall back to the CPUs.
+if sys.argv[1] == "real" and (torch.version.cuda or torch.version.hip):
+    torch.cuda.init()
+has_gpu = torch.cuda.is_available()
+dist.init_process_group("nccl" if has_gpu else "gloo")
+values = torch.full((1 << 22,), dist.get_rank() + 1.0, device="cuda" if has_gpu else "cpu")
+dist.all_reduce(values)
+if not bool((values == 3).all()):
+    raise SystemExit("the sum is wrong")
+print("summed on", values.device.type, flush=True)
+dist.destroy_process_group()
+"""
 
 
 class Runtime:
@@ -43,6 +75,11 @@ class Runtime:
             context = ctypes.c_void_p()
             self.call("DevicePrimaryCtxRetain", ctypes.byref(context), number)
             self.call("CtxSetCurrent", context)
+
+    def version(self):
+        version = ctypes.c_int()
+        self.call("DriverGetVersion", ctypes.byref(version))
+        return version.value
 
     def open_devices(self):
         """Allocates memory on each device. Returns the PCI addresses in the order of the devices' numbers."""
@@ -83,26 +120,156 @@ def is_permitted(path):
     return True
 
 
+def search_file(path, pattern):
+    """Returns the first group of a pattern in a file, or None."""
+    try:
+        with open(path, errors="replace") as file:
+            found = re.search(pattern, file.read())
+    except OSError:
+        return None
+    return found and found.group(1)
+
+
+def is_in_linker_cache():
+    try:
+        with open("/etc/ld.so.cache", "rb") as file:
+            return b"libcuda.so.1" in file.read()
+    except OSError:
+        return False
+
+
+def has_user_name():
+    try:
+        pwd.getpwuid(os.getuid())
+    except KeyError:
+        return False
+    return True
+
+
+def surroundings(is_amd, is_wsl):
+    # To open a file named issm would announce a subnet manager to the whole fabric.
+    rdma_files = glob.glob("/dev/infiniband/uverbs*") + glob.glob("/dev/infiniband/rdma_cm")
+    locked, _ = resource.getrlimit(resource.RLIMIT_MEMLOCK)
+    nvidia = search_file("/proc/driver/nvidia/version", r"  (\d+\.[\d.]+)")
+    return {
+        "system": search_file("/etc/os-release", r'PRETTY_NAME="?([^"(\n]*[^"(\n ])') or "unknown",
+        "kernel": os.uname().release,
+        "driver_version": nvidia or search_file("/sys/module/amdgpu/version", r"(\S+)"),
+        "is_in_linker_cache": is_in_linker_cache(),
+        "has_smi": shutil.which("nvidia-smi") is not None,
+        "has_rdma_hardware": bool(glob.glob("/sys/class/infiniband_verbs/uverbs*")),
+        "is_wsl": is_wsl,
+        "is_amd": is_amd,
+        "infiniband_files": sorted(filter(is_permitted, rdma_files)),
+        "locked_memory_bytes": None if locked == resource.RLIM_INFINITY else locked,
+        "has_user_name": has_user_name(),
+    }
+
+
+def meet_peer():
+    """Returns a connection to the other task, at the address that PyTorch would use."""
+    host = os.environ["MASTER_ADDR"]
+    port = int(os.environ["MASTER_PORT"])
+    if os.environ["RANK"] == "0":
+        with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as listener:
+            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            listener.bind(("", port))
+            listener.listen()
+            listener.settimeout(MEETING_SECONDS)
+            return listener.accept()[0]
+    deadline = time.monotonic() + MEETING_SECONDS
+    while True:
+        try:
+            return socket.create_connection((host, port), EXCHANGE_SECONDS)
+        except ConnectionRefusedError:
+            if time.monotonic() > deadline:
+                raise
+            time.sleep(0.1)
+
+
+def receive(stream, count):
+    data = stream.read(count)
+    if len(data) < count:
+        raise ConnectionError("the other task has closed the connection")
+    return data
+
+
+def run_collective(is_fake):
+    """Uses a further process, because NCCL waits for ever if it cannot connect."""
+    try:
+        process = subprocess.run(
+            [sys.executable, "-c", COLLECTIVE, "fake" if is_fake else "real"],
+            env=dict(os.environ, NCCL_DEBUG="INFO"),
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            timeout=COLLECTIVE_SECONDS,
+        )
+    except subprocess.TimeoutExpired as error:
+        print((error.output or b"").decode(errors="replace"), flush=True)
+        return {"failed": f"no result after {COLLECTIVE_SECONDS} seconds"}
+    log = process.stdout.decode(errors="replace")
+    print(log, flush=True)
+    if process.returncode != 0:
+        errors = re.findall(r".*(?:Error|wrong).*", log) or [f"exit status {process.returncode}"]
+        return {"failed": errors[-1][:300]}
+    if "summed on cpu" in log:
+        return "on_cpus"
+    network = re.search(r"Using network (\S+)", log)
+    return {"on_gpus": network.group(1) if network else "an unknown network"}
+
+
+def exchange(is_fake):
+    """Sends data from the second task to the first, and then lets PyTorch add numbers if both tasks have it."""
+    has_torch = importlib.util.find_spec("torch") is not None
+    try:
+        with meet_peer() as connection, connection.makefile("rb") as stream:
+            connection.settimeout(EXCHANGE_SECONDS)
+            start = time.monotonic()
+            for _ in range(EXCHANGED_MEGABYTES):
+                if os.environ["RANK"] == "0":
+                    receive(stream, 1 << 20)
+                else:
+                    connection.sendall(bytes(1 << 20))
+            connection.sendall(bytes([has_torch]))
+            has_torch &= receive(stream, 1) == bytes([True])
+            speed = int(EXCHANGED_MEGABYTES / (time.monotonic() - start))
+    except OSError as error:
+        return {"unreachable": "{MASTER_ADDR} at port {MASTER_PORT}: ".format_map(os.environ) + str(error)}
+    collective = run_collective(is_fake) if has_torch else "missing"
+    return {"connected": {"megabytes_per_second": speed, "collective": collective}}
+
+
 def main():
+    is_pair = sys.argv[1] == "pair"
     own = listed("MESETA_GPU_FILES")
     is_amd = "ROCR_VISIBLE_DEVICES" in os.environ
-    pattern = own[0].rstrip("0123456789") + "[0-9]*" if own else sys.argv[1]
-    signs = ["/sys/module/amdgpu"] if is_amd else ["/proc/driver/nvidia", "/dev/dxg"]
+    pattern = own[0].rstrip("0123456789") + "[0-9]*" if own else sys.argv[2]
+    signs = ["/sys/module/amdgpu"] if is_amd else ["/proc/driver/nvidia"]
     directory = os.path.dirname(pattern)
     control = os.path.normpath(directory + ("/../kfd" if is_amd else "/nvidiactl"))
+    is_fake = directory not in ("/dev", "/dev/dri") or not any(map(os.path.exists, signs))
+    is_wsl = os.path.exists("/dev/dxg")
+    own_files = own + [control] if own else []
+    files = glob.glob(pattern) + glob.glob(control)
+    if is_wsl:
+        is_fake = False
+        own_files = files = ["/dev/dxg"] if listed("MESETA_GPU_UUIDS") else []
     report = {
-        "is_fake": directory not in ("/dev", "/dev/dri") or not any(map(os.path.exists, signs)),
+        "is_fake": is_fake,
         "uuids": listed("MESETA_GPU_UUIDS"),
         "numbers": listed("CUDA_VISIBLE_DEVICES"),
         "pattern": pattern,
-        "own_files": own + [control] if own else [],
-        "files": {path: is_permitted(path) for path in glob.glob(pattern) + glob.glob(control)},
+        "own_files": own_files,
+        "files": {path: is_permitted(path) for path in files},
         "runtime": "missing",
+        "surroundings": surroundings(is_amd, is_wsl),
+        "exchange": exchange(is_fake) if is_pair else None,
     }
     runtime = None
-    if own:
+    if own_files and not is_pair:
         try:
             runtime = Runtime(is_amd)
+            report["surroundings"]["runtime_version"] = runtime.version()
             report["runtime"] = {"addresses": runtime.open_devices()}
             runtime.work()
         except OSError:
@@ -110,6 +277,7 @@ def main():
         except (RuntimeError, AttributeError) as error:
             report["runtime"] = {"failed": str(error)}
             runtime = None
+    os.chdir(os.environ["MESOS_SANDBOX"])
     with open("report.new", "w") as file:
         json.dump(report, file)
     os.rename("report.new", "report.json")

@@ -1,11 +1,15 @@
 //! Judges what a task has found out about its GPUs.
 
 use std::collections::BTreeMap;
+use std::fmt::{self, Display};
 
 use api::sandboxes::GpuReading;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use crate::doctor::findings::Severity;
+
+/// The least limit for locked memory with which NCCL can register its buffers.
+const MIN_LOCKED_BYTES: u64 = 1 << 30;
 
 /// The result of using the GPUs through CUDA or HIP.
 #[derive(Debug, Deserialize)]
@@ -16,6 +20,122 @@ pub(super) enum RuntimeResult {
     Failed(String),
     /// The PCI addresses of the working devices, in the order of their numbers.
     Addresses(Vec<String>),
+}
+
+/// The software and the limits that a task finds.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(super) struct TaskSurroundings {
+    /// The name of the distribution.
+    pub(super) system: String,
+    pub(super) kernel: String,
+    pub(super) driver_version: Option<String>,
+    /// The version of CUDA or HIP that the driver supports, such as 12040. Absent if the library does not load.
+    pub(super) runtime_version: Option<u32>,
+    /// Whether `ldconfig -p` lists NVIDIA's `libcuda.so.1`. Triton searches the driver in this way.
+    pub(super) is_in_linker_cache: bool,
+    pub(super) has_smi: bool,
+    /// Whether the kernel has a device for RDMA, whether or not the task may use it.
+    pub(super) has_rdma_hardware: bool,
+    /// Whether the GPUs are those of WSL2, which all share one device file.
+    pub(super) is_wsl: bool,
+    /// Whether the GPUs are AMD's. An image for them must bring its own ROCm.
+    pub(super) is_amd: bool,
+    /// The files for RDMA in `/dev/infiniband` that the task may open.
+    pub(super) infiniband_files: Vec<String>,
+    /// Absent if there is no limit.
+    pub(super) locked_memory_bytes: Option<u64>,
+    pub(super) has_user_name: bool,
+}
+
+impl TaskSurroundings {
+    pub(super) fn has_infiniband(&self) -> bool {
+        self.infiniband_files.iter().any(|path| path.contains("uverbs"))
+    }
+
+    /// Returns the problems of a task without an image.
+    pub(super) fn problems(&self) -> Vec<GpuProblem> {
+        let has_little_memory = self.locked_memory_bytes.is_some_and(|bytes| bytes < MIN_LOCKED_BYTES);
+        let mut problems = Vec::new();
+        if self.has_rdma_hardware && !self.has_infiniband() {
+            problems.push(GpuProblem::DeniedInfiniband);
+        } else if self.has_rdma_hardware && has_little_memory {
+            problems.push(GpuProblem::LittleLockedMemory);
+        }
+        problems.extend(self.is_wsl.then_some(GpuProblem::SharedDevice));
+        problems
+    }
+
+    /// Returns what a task in an image lacks, although a task on the host has it.
+    pub(super) fn losses_against(&self, on_host: &Self) -> Vec<GpuProblem> {
+        let locked = |facts: &Self| facts.locked_memory_bytes.unwrap_or(u64::MAX);
+        let has_driver = !on_host.is_amd && on_host.runtime_version.is_some();
+        let losses = [
+            (has_driver && self.runtime_version.is_none(), "NVIDIA's driver"),
+            (has_driver && !self.is_in_linker_cache, "the driver in the linker's cache"),
+            (has_driver && on_host.has_smi && !self.has_smi, "nvidia-smi"),
+            (on_host.has_infiniband() && !self.has_infiniband(), "the InfiniBand devices"),
+            (on_host.has_infiniband() && locked(self) < locked(on_host), "the limit for locked memory"),
+            (on_host.has_user_name && !self.has_user_name, "a name for its user"),
+        ];
+        losses
+            .into_iter()
+            .filter(|(is_lost, _)| *is_lost)
+            .map(|(_, part)| GpuProblem::ImageLacks(part))
+            .collect()
+    }
+}
+
+/// The result of PyTorch's `all_reduce` between two hosts.
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum CollectiveResult {
+    /// One of the tasks has no PyTorch.
+    Missing,
+    Failed(String),
+    /// The sum is right, but PyTorch has found no GPU.
+    OnCpus,
+    /// The sum is right. The text is NCCL's name for the network, such as `IB` or `Socket`.
+    OnGpus(String),
+}
+
+/// The result of the test between two hosts.
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum ExchangeResult {
+    Unreachable(String),
+    Connected { megabytes_per_second: u64, collective: CollectiveResult },
+}
+
+impl ExchangeResult {
+    /// Returns the problem of two hosts, given whether both of them have InfiniBand.
+    pub(super) fn problem(&self, has_infiniband: bool) -> Option<GpuProblem> {
+        match self {
+            Self::Unreachable(error) => Some(GpuProblem::Unreachable(error.clone())),
+            Self::Connected { collective, .. } => match collective {
+                CollectiveResult::Missing | CollectiveResult::OnCpus => Some(GpuProblem::NoCollective),
+                CollectiveResult::Failed(error) => Some(GpuProblem::CollectiveFailed(error.clone())),
+                CollectiveResult::OnGpus(network) => {
+                    (has_infiniband && network == "Socket").then_some(GpuProblem::UnusedInfiniband)
+                }
+            },
+        }
+    }
+}
+
+impl Display for ExchangeResult {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self::Connected { megabytes_per_second, collective } = self else {
+            return f.write_str("no connection");
+        };
+        write!(f, "{megabytes_per_second} MB/s over TCP; all_reduce ")?;
+        match collective {
+            CollectiveResult::Missing => f.write_str("needs PyTorch"),
+            CollectiveResult::Failed(_) => f.write_str("fails"),
+            CollectiveResult::OnCpus => f.write_str("works on CPUs"),
+            CollectiveResult::OnGpus(network) => write!(f, "works with NCCL over {network}"),
+        }
+    }
 }
 
 /// The file that `probe.py` writes.
@@ -32,6 +152,10 @@ pub(super) struct GpuProbeReport {
     /// Whether the task may open each of the host's device files.
     files: BTreeMap<String, bool>,
     runtime: RuntimeResult,
+    #[serde(default)]
+    pub(super) surroundings: TaskSurroundings,
+    /// Present in a gang.
+    pub(super) exchange: Option<ExchangeResult>,
 }
 
 /// A finding about the GPUs of one agent.
@@ -41,6 +165,10 @@ pub(super) enum GpuProblem {
     Fake,
     #[error("not all GPUs were tested: {0}")]
     Untested(String),
+    #[error("not all GPUs were tested: {0}")]
+    OutOfService(String),
+    #[error("the host accepts no test jobs: {0}")]
+    ClosedHost(String),
     #[error("the test has failed to run: {0}")]
     NotRun(String),
     #[error("a task requested {requested} GPUs, and its variables name {named}")]
@@ -65,24 +193,68 @@ pub(super) enum GpuProblem {
     Unmeasured(String),
     #[error("the agent reports {0} as idle while a task keeps it busy")]
     SeemsIdle(String),
+    #[error("no image was tested: {0}")]
+    ImageUntested(String),
+    #[error("the test has failed to run in the image: {0}")]
+    ImageNotRun(String),
+    #[error("in the image, {0}")]
+    InImage(Box<GpuProblem>),
+    #[error("a task in the image lacks {0}")]
+    ImageLacks(&'static str),
+    #[error("the tasks of a gang cannot exchange data: {0}")]
+    Unreachable(String),
+    #[error("NCCL was not tested, because the tasks have no PyTorch that finds their GPUs")]
+    NoCollective,
+    #[error("all_reduce between the hosts fails: {0}")]
+    CollectiveFailed(String),
+    #[error("NCCL uses TCP, although both hosts have InfiniBand devices")]
+    UnusedInfiniband,
+    #[error("the host has InfiniBand or RoCE, but tasks cannot open its devices")]
+    DeniedInfiniband,
+    #[error("tasks may lock too little memory for InfiniBand")]
+    LittleLockedMemory,
+    #[error("in WSL2, only a variable separates the GPUs of different tasks")]
+    SharedDevice,
 }
 
 impl GpuProblem {
     pub(super) fn severity(&self) -> Severity {
-        if matches!(self, Self::Fake | Self::Untested(_) | Self::NoFiles | Self::NoNumbers | Self::NoRuntime)
-        {
-            Severity::Warning
-        } else {
-            Severity::Failed
+        match self {
+            Self::InImage(problem) => problem.severity(),
+            Self::Fake
+            | Self::Untested(_)
+            | Self::OutOfService(_)
+            | Self::ClosedHost(_)
+            | Self::NoFiles
+            | Self::NoNumbers
+            | Self::NoRuntime
+            | Self::ImageUntested(_)
+            | Self::NoCollective
+            | Self::DeniedInfiniband
+            | Self::LittleLockedMemory
+            | Self::SharedDevice
+            | Self::UnusedInfiniband => Severity::Warning,
+            _ => Severity::Failed,
         }
     }
 
     pub(super) fn advice(&self) -> &'static str {
         match self {
-            Self::Fake | Self::NoFiles | Self::NoRuntime => "",
+            Self::Fake | Self::NoFiles | Self::NoRuntime | Self::SharedDevice => "",
+            Self::DeniedInfiniband => {
+                "Check the permissions of the files in /dev/infiniband, and restart the agent."
+            }
+            Self::LittleLockedMemory => "Run the agent as root, or give its service LimitMEMLOCK=infinity.",
             Self::Untested(_) => "Run the test again when the agent is idle.",
+            Self::OutOfService(_) => {
+                "Return these GPUs to service as 'meseta doctor' advises, and run the test again."
+            }
+            Self::ClosedHost(_) => {
+                "The test runs ordinary jobs, so 'meseta host list' must show the host as active. 'meseta host reactivate HOST' \
+                 ends a drain."
+            }
             Self::NotRun(_) => {
-                "The test needs python3 on the agent. 'meseta logs JOB' shows the errors of its jobs."
+                "The test needs python3 on the agent, and in the --image. 'meseta logs JOB' shows the errors of its jobs."
             }
             Self::ForeignFile(_) => {
                 "Run the agent as root with 'cgroups/devices' in --isolation, and list no GPU in --allowed_devices."
@@ -96,8 +268,21 @@ impl GpuProblem {
             Self::Unmeasured(_) | Self::SeemsIdle(_) => {
                 "Compare with nvidia-smi or rocm-smi. Until the values agree, do not let teams end jobs with idle GPUs."
             }
-            Self::WrongCount { .. } | Self::AssignedTwice(_) | Self::WrongDevices { .. } => {
-                "Please report this as a bug, with the archive from 'meseta doctor --bundle'."
+            Self::WrongCount { .. }
+            | Self::AssignedTwice(_)
+            | Self::WrongDevices { .. }
+            | Self::ImageLacks(_) => {
+                "Please report this as a bug, with this output and the archive from 'meseta doctor --bundle'."
+            }
+            Self::InImage(problem) => problem.advice(),
+            Self::ImageUntested(_) | Self::ImageNotRun(_) => {
+                "With --image, name an image that has python3 and that the agents can pull."
+            }
+            Self::Unreachable(_) => "Open all TCP ports between the hosts. NCCL chooses its own ports.",
+            Self::NoCollective => "Run the test again with the --image in which you train.",
+            Self::CollectiveFailed(_) | Self::UnusedInfiniband => {
+                "Check that the image has libibverbs, that 'ibstat' shows active ports, and that no firewall separates the hosts. \
+                 'meseta logs JOB' shows the log of NCCL."
             }
         }
     }
@@ -186,6 +371,46 @@ mod tests {
             ..GpuReading::default()
         };
         serde_json::from_str::<GpuProbeReport>(report).unwrap().problems(1, &[reading])
+    }
+
+    #[test]
+    fn image_must_have_all_that_the_host_has() {
+        let on_host = TaskSurroundings {
+            runtime_version: Some(12040),
+            is_in_linker_cache: true,
+            has_smi: true,
+            infiniband_files: vec!["/dev/infiniband/uverbs0".to_owned()],
+            has_user_name: true,
+            ..TaskSurroundings::default()
+        };
+        let bare = TaskSurroundings { locked_memory_bytes: Some(8 << 20), ..TaskSurroundings::default() };
+        assert_eq!(on_host.losses_against(&on_host), []);
+        assert_eq!(bare.losses_against(&on_host).len(), 6);
+        assert_eq!(on_host.losses_against(&bare), []);
+    }
+
+    #[test]
+    fn unusable_infiniband_is_reported() {
+        let mut facts =
+            TaskSurroundings { locked_memory_bytes: Some(8 << 20), ..TaskSurroundings::default() };
+        assert_eq!(facts.problems(), []);
+        facts.has_rdma_hardware = true;
+        assert_eq!(facts.problems(), [GpuProblem::DeniedInfiniband]);
+        facts.infiniband_files.push("/dev/infiniband/uverbs0".to_owned());
+        assert_eq!(facts.problems(), [GpuProblem::LittleLockedMemory]);
+        facts.locked_memory_bytes = None;
+        assert_eq!(facts.problems(), []);
+    }
+
+    #[test]
+    fn tcp_is_a_problem_only_beside_infiniband() {
+        let exchange = |network: &str| ExchangeResult::Connected {
+            megabytes_per_second: 1,
+            collective: CollectiveResult::OnGpus(network.to_owned()),
+        };
+        assert_eq!(exchange("Socket").problem(true), Some(GpuProblem::UnusedInfiniband));
+        assert_eq!(exchange("Socket").problem(false), None);
+        assert_eq!(exchange("IB").problem(true), None);
     }
 
     #[test]

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use api::actors::{ActorRow, ActorTypeTotals, ActorView};
+use api::actors::{ActorRow, ActorServiceReport, ActorTypeTotals, ActorView};
 use api::jobs::JobId;
 use client::{Client, if_served};
 
-use crate::output::units::optional;
+use crate::output::units::{optional, size};
 use crate::output::{Listing, has_colors, pause, single_line};
 
 /// Number of actors, and of types, in a status without `-o wide`.
@@ -48,6 +48,28 @@ fn types_table<'a>(types: impl Iterator<Item = &'a ActorTypeTotals>) -> Listing 
         );
     }
     listing
+}
+
+/// Returns the table of shards, and the use of the store.
+pub(super) fn service_lines(service: &ActorServiceReport) -> Vec<String> {
+    let mut listing = Listing::new(&["TASK", "HOST", "SHARDS", "ACTIVE_ACTORS"], &[]);
+    for part in &service.tasks {
+        let cells = [
+            part.task.index.to_string(),
+            part.task.host.clone(),
+            part.shards.to_string(),
+            optional(part.active_actors),
+        ];
+        listing.push(cells, part);
+    }
+    let used = size(service.used_bytes);
+    let mut lines = vec![String::new()];
+    lines.extend(listing.lines(false, has_colors()));
+    lines.push(match service.quota_bytes {
+        Some(quota) => format!("store: the masters; the team's services use {used} of {}", size(quota)),
+        None => format!("store: PostgreSQL; the services of the database use {used}"),
+    });
+    lines
 }
 
 pub(super) fn problem_lines(view: &ActorView) -> impl Iterator<Item = String> {

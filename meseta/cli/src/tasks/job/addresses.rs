@@ -1,5 +1,6 @@
 //! The addresses and names at which clients reach a service.
 
+use api::actors::SERVICE_PORT_NAME;
 use api::jobs::JobDetails;
 
 use crate::output::single_line;
@@ -30,8 +31,15 @@ pub(in crate::tasks) fn addresses_of(job: &JobDetails) -> Vec<String> {
         if let Some(number) = port.service_port.filter(|_| job.spec.task.joins_cluster_network()) {
             addresses.extend(published_addresses(job, number, port.loopback));
         } else if !job.spec.task.is_routed(index) {
+            let label = if port.name.as_deref() == Some(SERVICE_PORT_NAME) {
+                " (only for `meseta_actors::connect`)"
+            } else if job.spec.task.serves_actors() {
+                " (HTTP: POST /actors/TYPE/KEY/MESSAGE)"
+            } else {
+                ""
+            };
             let of_tasks = serving().filter_map(|task| {
-                Some(format!("{}:{}", task.host, task.ports.get(index).filter(|number| **number > 0)?))
+                Some(format!("{}:{}{label}", task.host, task.ports.get(index).filter(|number| **number > 0)?))
             });
             addresses.extend(of_tasks.take(SHOWN_INSTANCES));
         }

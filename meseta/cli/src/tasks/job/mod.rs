@@ -1,5 +1,7 @@
 //! `meseta job`: shows and changes services, batch jobs and scheduled jobs. `meseta submit` creates them.
 
+mod actor_rollback;
+mod actor_state;
 mod actors;
 mod addresses;
 mod failure;
@@ -19,6 +21,7 @@ use client::Client;
 use protocol::JobClass;
 use protocol::notation::Span;
 
+use self::actor_rollback::ActorRollback;
 pub(super) use self::addresses::{addresses_of, reach_lines};
 pub(super) use self::failure::{
     culprit, culprit_of_version, last_output, network_advice, output_in, print_last_output, rerun_advice,
@@ -154,9 +157,9 @@ pub enum JobCommand {
         #[command(flatten)]
         view: JobViewArgs,
     },
-    /// List the busiest actors of a pool, or find an actor
+    /// List the busiest actors of a pool or a service, or find an actor
     Actors {
-        /// The job of the pool
+        /// The job of the pool, or the actor service
         #[arg(value_name = "JOB")]
         name: JobId,
         /// List only the actors whose name, type or host contains this text
@@ -247,6 +250,17 @@ pub enum JobCommand {
         volumes: bool,
         #[command(flatten)]
         change: JobChangeArgs,
+    },
+    /// Delete the stored state of a stopped actor service
+    DeleteState {
+        /// The actor service, even if its job was removed
+        #[arg(value_name = "JOB")]
+        name: JobId,
+        /// Delete without asking
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        scheduler: SchedulerArgs,
     },
     /// Write a commented job file to start from
     Init(init::JobInitArgs),
@@ -362,6 +376,9 @@ impl JobCommand {
             Self::Rm { names, volumes, change } => {
                 change.apply(&names, JobAction::Remove { volumes }, "is being removed")
             }
+            Self::DeleteState { name, yes, scheduler } => {
+                actor_state::delete(&scheduler.connect()?, &name, yes)
+            }
             Self::Init(arguments) => arguments.run(),
             Self::File { name, scheduler } => {
                 let client = scheduler.connect()?;
@@ -433,9 +450,13 @@ impl JobChangeArgs {
             let is_removal = matches!(action, JobAction::Remove { .. });
             let name = &if is_removal { name.clone() } else { member_or(&client, name) };
             super::volume::announce_loss_by(&client, name, action)?;
+            let rollback = ActorRollback::of(&client, name, action)?;
             let (target, receipt) = request_change(&client, name, action, &self.detach)?;
             if let Some(warning) = &receipt.warning {
                 print_note(warning);
+            }
+            if let Some(rollback) = rollback {
+                rollback.confirm(&client, &receipt)?;
             }
             if !self.wait {
                 let subject = selected_tasks(&target, &receipt.name, receipt.number)

@@ -174,6 +174,7 @@ pub(super) fn status(client: &Client, name: &JobId, list: &ListArgs) -> anyhow::
     if hidden > 0 {
         notes.push(format!("and {hidden} more; -o wide lists them"));
     }
+    notes.extend(job.actors.iter().flat_map(|view| &view.service).flat_map(actors::service_lines));
     notes.extend(job.actors.iter().flat_map(|view| actors::status_lines(&job.summary.name, view, is_brief)));
     if !job.runs.is_empty() {
         notes.push(String::new());
@@ -192,8 +193,9 @@ pub(super) fn status(client: &Client, name: &JobId, list: &ListArgs) -> anyhow::
     if job.summary.pool {
         notes.push("type: pool of actors".to_owned());
     }
-    // Only the program of a pool can use its port for actors.
-    if !job.summary.pool || job.spec.task.ports.len() > 1 {
+    // Only the library for actors can use the port for actors.
+    let has_actor_port = job.summary.pool || job.spec.task.serves_actors();
+    if !has_actor_port || job.spec.task.ports.len() > 1 {
         notes.extend(network_lines(&job));
     }
     notes.extend(job.addresses.iter().map(crate::tasks::ingress::address_line));

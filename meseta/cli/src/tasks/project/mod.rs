@@ -5,15 +5,19 @@
 //! | `tree` | the files of a directory that are uploaded, and their archive |
 //! | `mounts` | the local files of a volume |
 //! | `permission` | the local files and variables that a job file may read |
+//! | `stamps` | the list of the uploaded files and links |
+//! | `changes` | finds the uploaded files that a task has changed |
 //! | `selection` | the files of a sandbox that are results |
 //! | `destination` | writes results without destroying a local file |
 //! | `results` | `meseta job results`, and the same step at the end of `run` and `submit --wait` |
 
+mod changes;
 mod destination;
 mod mounts;
 mod permission;
 mod results;
 mod selection;
+mod stamps;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -24,15 +28,10 @@ pub(super) use self::results::{RESULTS_INCOMPLETE, ResultsArgs, fetch_in_backgro
 pub(super) use self::selection::ResultPatterns;
 pub(super) use self::tree::{FileTree, TreeKind};
 
-/// The file in a sandbox that has a [`stamp`] for each file of the project.
+/// The file in a sandbox that has the [`stamps`] of the project.
 const STAMPS_FILE: &str = ".meseta-uploaded";
 /// The local directory for the results that cannot have their own path.
 const ASIDE_DIRECTORY: &str = "meseta-results";
-
-/// Returns a line that changes when a task writes the file.
-fn stamp(path: &str, bytes: u64, modified: i64) -> String {
-    format!("{modified} {bytes} {}", path.replace('\n', "\0"))
-}
 
 /// Reports whether Meseta itself uses a name at the top of a project or of a sandbox.
 fn is_reserved(name: &str) -> bool {

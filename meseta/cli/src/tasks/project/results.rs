@@ -15,9 +15,11 @@ use client::{Client, ClientError, SandboxClient, TaskSandbox};
 use protocol::notation::counted;
 use tokio::sync::oneshot;
 
+use super::changes::find_changes;
 use super::destination::{Destination, Placement};
-use super::selection::{MAX_RESULTS, ResultPatterns};
-use super::{Notes, STAMPS_FILE, stamp};
+use super::selection::{LISTED_LINKS, MAX_RESULTS, ResultPatterns};
+use super::stamps::UploadStamps;
+use super::{Notes, STAMPS_FILE};
 use crate::connection::DEFAULT_MASTER_TIMEOUT;
 use crate::exit::usage;
 use crate::output::{Progress, print_note, units};
@@ -132,8 +134,10 @@ struct ResultTransfer<'a> {
     patterns: ResultPatterns,
     destination: Destination,
     /// The stamps of the uploaded files, by the version of the job.
-    stamps: BTreeMap<u64, BTreeSet<String>>,
+    stamps: BTreeMap<u64, UploadStamps>,
     progress: Progress,
+    /// The comparisons that could not use the content. They must not displace the conflicts.
+    doubts: Notes,
     conflicts: Notes,
     problems: Notes,
 }
@@ -163,6 +167,7 @@ impl<'a> ResultTransfer<'a> {
             destination: Destination::new(directory, job.summary.number, job.summary.submitted_at),
             stamps: BTreeMap::new(),
             progress: Progress::transient(),
+            doubts: Notes::default(),
             conflicts: Notes::default(),
             problems: Notes::default(),
         })
@@ -195,6 +200,7 @@ impl<'a> ResultTransfer<'a> {
         }
         self.report_missing(&tasks);
         self.copy_all(&tasks);
+        self.doubts.print();
         self.conflicts.print();
         self.problems.print();
         let is_complete = self.problems.shown.is_empty();
@@ -245,25 +251,39 @@ impl<'a> ResultTransfer<'a> {
             agent: Some(task.agent_address.clone()),
             path: sandbox_path(&task.framework_id, &task.id, (!task.sidecars.is_empty()).then_some(&task.id)),
         };
-        let list = |path: &str| Ok(across_failover(self.client, || self.sandboxes.browse(&sandbox, path))?);
-        let mut files = self.patterns.search(list)?;
         if self.job.spec.task.project.is_some() && !self.stamps.contains_key(&task.version) {
             match across_failover(self.client, || {
                 self.sandboxes.download(&sandbox, STAMPS_FILE, MAX_STAMPS_BYTES)
             }) {
                 Ok(content) => {
                     let text = io::read_to_string(content.take(MAX_STAMPS_BYTES))?;
-                    self.stamps.insert(task.version, text.lines().map(str::to_owned).collect());
+                    self.stamps.insert(task.version, UploadStamps::parse(&text));
                 }
                 // The task has removed the list, so all its files count as new.
                 Err(error) if error.is_not_found() => {}
                 Err(error) => return Err(error.into()),
             }
         }
-        if let Some(uploaded) = self.stamps.get(&task.version) {
-            files.retain(|path, entry| !uploaded.contains(&stamp(path, entry.size, entry.mtime)));
+        let no_upload = UploadStamps::default();
+        let uploaded = self.stamps.get(&task.version).unwrap_or(&no_upload);
+        let list = |path: &str| Ok(across_failover(self.client, || self.sandboxes.browse(&sandbox, path))?);
+        let matching = self.patterns.search(uploaded, list)?;
+        let changes = find_changes(&matching, uploaded, |request| {
+            across_failover(self.client, || self.sandboxes.hashes(&sandbox, request))
+        })?;
+        for path in changes.unread {
+            self.doubts.add(format!(
+                "compared '{path}' of {} only by its size and time, because the agent cannot read it for you",
+                task.id
+            ));
         }
-        Ok(TaskResults { place, sandbox, files })
+        if let Some(error) = changes.failure {
+            self.doubts.add(format!(
+                "compared the uploaded files of {} only by their size and time: {error}",
+                task.id
+            ));
+        }
+        Ok(TaskResults { place, sandbox, files: changes.files })
     }
 
     /// Reports the patterns that match nothing in an element. In a gang, usually only one member writes results.
@@ -317,7 +337,9 @@ impl<'a> ResultTransfer<'a> {
     fn copy(&mut self, task: &TaskResults, path: &str, is_owner: bool) -> anyhow::Result<()> {
         let entry = &task.files[path];
         if !entry.mode.starts_with('-') {
-            bail!("it is a special file, or a link that leaves the sandbox");
+            bail!(
+                "it is a special file, a link that leaves the sandbox, or one of more than {LISTED_LINKS} links in a directory"
+            );
         }
         let content =
             across_failover(self.client, || self.sandboxes.download(&task.sandbox, path, entry.size))?;

@@ -1,12 +1,14 @@
 //! The files of a sandbox that are results. The task and its agent choose all names, and may be hostile.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use anyhow::bail;
 use api::sandboxes::FileEntry;
 use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
 
 use super::is_reserved;
+use super::stamps::UploadStamps;
 use crate::exit::invalid_flag;
 use crate::tasks::cp::{MAX_DEPTH, plain_name};
 
@@ -14,6 +16,9 @@ use crate::tasks::cp::{MAX_DEPTH, plain_name};
 const MAX_DIRECTORIES: usize = 10_000;
 /// Maximum number of result files of one job.
 pub(super) const MAX_RESULTS: usize = 200_000;
+/// Number of links that an agent follows in one directory. It lists further ones as if they led to nothing.
+/// Source: `files::limits::LISTED_LINKS`.
+pub(super) const LISTED_LINKS: usize = 1000;
 
 /// One entry of a job's `results`.
 #[derive(Debug)]
@@ -51,8 +56,55 @@ impl ResultPattern {
         self.names_hidden == path.starts_with('.') && self.files.is_match(path)
     }
 
-    fn enters(&self, path: &str) -> bool {
+    /// Reports whether a file is a result. A file that also matches without the uploaded links comes back only once.
+    fn selects(&self, file: &SearchedPath) -> bool {
+        self.matches(&file.path) && (file.path == file.real || !self.matches(&file.real))
+    }
+
+    /// Reports whether a directory can contain results. The pattern must spell out a link that forms a cycle.
+    fn enters(&self, directory: &SearchedPath) -> bool {
+        let path = &directory.path;
+        if directory.is_cycle() {
+            return Path::new(self.text.trim_start_matches("./")).starts_with(path);
+        }
         self.matches(path) || (self.names_hidden == path.starts_with('.') && self.parents.is_match(path))
+    }
+}
+
+/// A path in a sandbox, which may pass through uploaded links.
+#[derive(Default)]
+struct SearchedPath {
+    path: String,
+    /// The same place without those links.
+    real: String,
+    /// The real paths of the directories above it.
+    above: Vec<String>,
+}
+
+impl SearchedPath {
+    /// Returns the path of an entry of this directory, or `None` for an unchanged link that leads to nothing in the sandbox.
+    /// `links` is the number of links in this directory.
+    fn child(&self, name: &str, entry: &FileEntry, links: usize, uploaded: &UploadStamps) -> Option<Self> {
+        let join =
+            |parent: &str| if parent.is_empty() { name.to_owned() } else { format!("{parent}/{name}") };
+        let mut real = join(&self.real);
+        if uploaded.is_unchanged_link(&real, entry) {
+            let target = uploaded.resolve(&real);
+            if entry.mode.starts_with('l') && (links <= LISTED_LINKS || target.is_none()) {
+                return None;
+            }
+            real = target.unwrap_or(real);
+        }
+        let mut above = Vec::new();
+        if entry.mode.starts_with('d') {
+            above.extend(self.above.iter().chain([&self.real]).cloned());
+        }
+        Some(Self { path: join(&self.path), real, above })
+    }
+
+    /// Reports whether a search of this directory would reach it again.
+    fn is_cycle(&self) -> bool {
+        self.above.iter().any(|directory| Path::new(directory).starts_with(&self.real))
     }
 }
 
@@ -71,30 +123,33 @@ impl ResultPatterns {
     /// Returns the matching entries other than directories, by their paths. `list` reads a directory of the sandbox.
     pub(super) fn search(
         &self,
+        uploaded: &UploadStamps,
         mut list: impl FnMut(&str) -> anyhow::Result<Vec<FileEntry>>,
     ) -> anyhow::Result<BTreeMap<String, FileEntry>> {
         let mut found = BTreeMap::new();
-        let mut pending = vec![String::new()];
+        let mut pending = vec![SearchedPath::default()];
         let mut directories = 0;
         while let Some(directory) = pending.pop() {
-            if directory.split('/').count() > MAX_DEPTH {
-                bail!("{directory} is nested too deeply; do links form a cycle?");
+            if directory.path.split('/').count() > MAX_DEPTH {
+                bail!("{} is nested too deeply; do links form a cycle?", directory.path);
             }
-            for entry in list(&directory)? {
+            let entries = list(&directory.path)?;
+            let links = entries.iter().filter(|entry| entry.link.is_some()).count();
+            for entry in entries {
                 let name = plain_name(&entry)?;
                 // A hook of Git would run on the user's host. Some file systems ignore the case.
                 let folded = name.to_lowercase();
-                if folded == ".git" || (directory.is_empty() && is_reserved(&folded)) {
+                if folded == ".git" || (directory.real.is_empty() && is_reserved(&folded)) {
                     continue;
                 }
-                let path = if directory.is_empty() { name.to_owned() } else { format!("{directory}/{name}") };
+                let Some(child) = directory.child(name, &entry, links, uploaded) else { continue };
                 if entry.mode.starts_with('d') {
-                    if self.0.iter().any(|pattern| pattern.enters(&path)) {
+                    if self.0.iter().any(|pattern| pattern.enters(&child)) {
                         directories += 1;
-                        pending.push(path);
+                        pending.push(child);
                     }
-                } else if self.0.iter().any(|pattern| pattern.matches(&path)) {
-                    found.insert(path, entry);
+                } else if self.0.iter().any(|pattern| pattern.selects(&child)) {
+                    found.insert(child.path, entry);
                 }
             }
             if directories > MAX_DIRECTORIES || found.len() > MAX_RESULTS {

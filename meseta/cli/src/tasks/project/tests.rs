@@ -2,11 +2,18 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
-use api::sandboxes::FileEntry;
+use api::sandboxes::{FileEntry, HashRequest, PartHashes};
+use api::{ApiError, ErrorCode};
+use client::ClientError;
+use protocol::messages::HashedPart;
 use protocol::notation::ByteSize;
+use protocol::upload::ChunkHash;
 use tempfile::TempDir;
 
+use super::changes::{SandboxChanges, find_changes};
 use super::destination::{Destination, Placement};
+use super::selection::LISTED_LINKS;
+use super::stamps::{FileStamp, UploadStamps};
 use super::{FileTree, ResultPatterns, TreeKind};
 
 /// Creates files from words such as `path=content`.
@@ -53,7 +60,8 @@ fn search(pattern: &str, list: fn(&str) -> &'static str) -> anyhow::Result<Strin
     let entry =
         |word: &str| FileEntry { mode: word[..1].into(), name: word[1..].into(), ..FileEntry::default() };
     let patterns = ResultPatterns::parse(&[pattern.to_owned()])?;
-    let found = patterns.search(|path| Ok(list(path).split(' ').map(entry).collect()))?;
+    let found =
+        patterns.search(&UploadStamps::default(), |path| Ok(list(path).split(' ').map(entry).collect()))?;
     Ok(found.into_keys().collect::<Vec<_>>().join(" "))
 }
 
@@ -80,6 +88,102 @@ fn patterns_select_files_and_whole_directories() {
 fn hostile_listing_ends_the_search() {
     assert!(search(".", |_| "-x/../../y").unwrap_err().to_string().contains("invalid name"));
     assert!(search(".", |_| "da db").unwrap_err().to_string().contains("cycle"));
+}
+
+#[test]
+fn stamps_survive_any_name_and_links_resolve_only_inside_the_project() {
+    let mut stamps = UploadStamps::default();
+    let file = FileStamp { modified: 7, bytes: 1, hashes: vec![ChunkHash::of(b"x")] };
+    stamps.files.extend([("= a\n> b\r".to_owned(), file), ("empty".to_owned(), FileStamp::default())]);
+    let links = [("a/up", ".."), ("b", "./a/up/c"), ("out", "../x"), ("root", "/"), ("loop", "loop")];
+    stamps.links.extend(links.map(|(path, target)| (path.to_owned(), target.to_owned())));
+    assert_eq!(UploadStamps::parse(&stamps.to_string()), stamps);
+    assert_eq!(stamps.resolve("b/d").as_deref(), Some("c/d"));
+    assert_eq!(["out", "root/x", "loop"].map(|path| stamps.resolve(path)), [None, None, None]);
+}
+
+#[test]
+fn hostile_stamps_are_ignored() {
+    let hash = ChunkHash::of(b"x");
+    let long = "x".repeat(4097);
+    let deep = "x/".repeat(100);
+    let text =
+        format!("0 1 many\n= {hash} {hash}\n0 9999999 few\n= {hash}\n0 0 a\n> {long}\n0 0 b\n> {deep}\n");
+    assert_eq!(UploadStamps::parse(&text), UploadStamps::default());
+    let growing = UploadStamps::parse(&format!("0 0 a\n> {}\n", &long[1..]));
+    assert_eq!(growing.resolve("a/b"), None);
+}
+
+#[test]
+fn links_that_the_agent_has_not_followed_are_not_dropped() {
+    let found = |count: usize| {
+        let mut stamps = UploadStamps::default();
+        stamps.links.extend((1..count).map(|number| (format!("link{number}"), "data".to_owned())));
+        stamps.links.insert("link0".to_owned(), "/outside".to_owned());
+        let entry = |(name, target): (&String, &String)| FileEntry {
+            name: name.clone(),
+            mode: "l".into(),
+            link: Some(target.clone()),
+            ..FileEntry::default()
+        };
+        let patterns = ResultPatterns::parse(&["link[01]".to_owned()]).unwrap();
+        let found = patterns.search(&stamps, |_| Ok(stamps.links.iter().map(entry).collect()));
+        Vec::from_iter(found.unwrap().into_keys())
+    };
+    assert!(found(LISTED_LINKS).is_empty());
+    assert_eq!(found(LISTED_LINKS + 1), ["link1"]);
+}
+
+/// Compares a sandbox in which all files but `new` have their uploaded size and time.
+fn compare(
+    agent: impl FnMut(&HashRequest) -> Result<PartHashes, ClientError>,
+) -> Result<SandboxChanges, ClientError> {
+    let hash = ChunkHash::of(b"same");
+    let text = format!("0 4 closed\n= {hash}\n0 4 edit\n= {hash}\n0 4 same\n= {hash}\n0 4 without hash\n");
+    let entry = FileEntry { size: 4, ..FileEntry::default() };
+    let files =
+        ["closed", "edit", "new", "same", "without hash"].map(|path| (path.to_owned(), entry.clone()));
+    find_changes(&files.into(), &UploadStamps::parse(&text), agent)
+}
+
+#[test]
+fn unreadable_file_does_not_end_the_comparison() {
+    let changes = compare(|request| {
+        let readable = request.parts.iter().take_while(|part| part.path != "closed");
+        Ok(PartHashes {
+            hashes: readable.map(|part| ChunkHash::of(part.path.as_bytes()).to_string()).collect(),
+        })
+    });
+    let changes = changes.unwrap();
+    assert_eq!(Vec::from_iter(changes.files.keys()), ["edit", "new"]);
+    assert_eq!(changes.unread, ["closed"]);
+}
+
+#[test]
+fn size_and_time_decide_if_a_reachable_cluster_computes_no_hashes() {
+    let rejected = |code: ErrorCode| compare(|_| Err(ApiError::new(code, "no").into()));
+    for (code, is_reported) in [(ErrorCode::UnknownEndpoint, false), (ErrorCode::Forbidden, true)] {
+        let changes = rejected(code).unwrap();
+        assert_eq!(Vec::from_iter(changes.files.keys()), ["new"]);
+        assert_eq!(changes.failure.is_some(), is_reported);
+    }
+    assert!(rejected(ErrorCode::BadGateway).is_err());
+}
+
+#[test]
+fn comparison_of_a_huge_file_ends_at_its_first_difference() {
+    let hashes = vec![ChunkHash::of(b"x"); 900_000];
+    let entry = FileEntry { size: hashes.len() as u64 * HashedPart::BYTES as u64, ..FileEntry::default() };
+    let mut stamps = UploadStamps::default();
+    stamps.files.insert("huge".to_owned(), FileStamp { modified: 0, bytes: entry.size, hashes });
+    stamps.links.extend((0..1000).map(|number| (number.to_string(), "huge".to_owned())));
+    let files = stamps.links.keys().map(|path| (path.clone(), entry.clone())).collect();
+    let mut requests = 0;
+    let changes = find_changes(&files, &stamps, |_| {
+        requests += 1;
+        Ok(PartHashes { hashes: vec![ChunkHash::of(b"y").to_string()] })
+    });
+    assert_eq!((changes.unwrap().files.len(), requests), (1000, 1000));
 }
 
 fn place(root: &Path, submitted_at: f64, path: &str, content: &str) -> Placement {

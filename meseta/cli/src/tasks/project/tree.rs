@@ -13,7 +13,8 @@ use ignore::{DirEntry, Walk, WalkBuilder};
 use protocol::notation::{ByteSize, counted};
 use tar::{Builder, EntryType, Header};
 
-use super::{Notes, STAMPS_FILE, is_reserved, stamp};
+use super::stamps::{FileStamp, HashingReader, UploadStamps};
+use super::{Notes, STAMPS_FILE, is_reserved};
 use crate::exit::usage;
 use crate::output::units;
 
@@ -226,11 +227,12 @@ impl FileTree {
     /// Writes the archive, with all entries below `base`.
     pub(in crate::tasks) fn write_archive(&self, base: &Path, output: impl Write) -> anyhow::Result<()> {
         let mut archive = Builder::new(output);
-        let mut stamps = String::new();
+        let mut stamps = UploadStamps::default();
         for (path, metadata) in &self.entries {
             // Joining an empty path would add a slash to the name of a single file.
             let source: PathBuf = self.root.iter().chain(path).collect();
             let name: PathBuf = base.iter().chain(path).collect();
+            let key = name.to_string_lossy().into_owned();
             let added = if metadata.is_dir() {
                 archive.append_data(
                     &mut header(EntryType::Directory, archived_mode(metadata, self.kind), 0),
@@ -239,10 +241,14 @@ impl FileTree {
                 )
             } else if metadata.is_symlink() {
                 let mut link = header(EntryType::Symlink, 0o777, 0);
-                fs::read_link(&source).and_then(|target| archive.append_link(&mut link, name, target))
+                fs::read_link(&source).and_then(|target| {
+                    stamps.links.insert(key, target.to_string_lossy().into_owned());
+                    archive.append_link(&mut link, name, target)
+                })
             } else {
-                append_file(&mut archive, &source, &name, self.kind)
-                    .map(|stamp| stamps.extend([stamp.as_str(), "\n"]))
+                append_file(&mut archive, &source, &name, self.kind).map(|stamp| {
+                    stamps.files.insert(key, stamp);
+                })
             };
             added.with_context(|| format!("cannot upload {}", source.display()))?;
         }
@@ -250,6 +256,7 @@ impl FileTree {
             archive.append_data(&mut header(*kind, 0o755, 0), base.join(path), io::empty())?;
         }
         if self.kind == TreeKind::Project {
+            let stamps = stamps.to_string();
             archive.append_data(
                 &mut header(EntryType::Regular, 0o644, stamps.len() as u64),
                 STAMPS_FILE,
@@ -284,7 +291,7 @@ fn append_file(
     source: &Path,
     name: &Path,
     kind: TreeKind,
-) -> io::Result<String> {
+) -> io::Result<FileStamp> {
     let file = File::open(source)?;
     let metadata = file.metadata()?;
     // A task can start within the second in which the user has saved a file. Its write must still change the stamp.
@@ -292,9 +299,16 @@ fn append_file(
     let mut header = header(EntryType::Regular, archived_mode(&metadata, kind), metadata.len());
     header.set_mtime(if kind == TreeKind::Mount { 0 } else { modified.unsigned_abs() });
     let mut content = file.take(metadata.len());
-    archive.append_data(&mut header, name, &mut content)?;
+    let hashes = if kind == TreeKind::Project {
+        let mut hashing = HashingReader::new(&mut content);
+        archive.append_data(&mut header, name, &mut hashing)?;
+        hashing.into_hashes()
+    } else {
+        archive.append_data(&mut header, name, &mut content)?;
+        Vec::new()
+    };
     if content.limit() > 0 {
         return Err(io::Error::other("the file has shrunk during the upload; try again"));
     }
-    Ok(stamp(&name.to_string_lossy(), metadata.len(), modified))
+    Ok(FileStamp { modified, bytes: metadata.len(), hashes })
 }

@@ -145,13 +145,11 @@ impl JobLink {
             if job.state.has_ended() {
                 return;
             }
-            // The message of a job that neither waits nor stops is a warning, such as that about an idle session.
+            // The message of a job that neither waits nor stops is a warning in a whole sentence.
             if job.state == JobState::Running && job.waiting.is_none() && job.message != warning {
                 warning.clone_from(&job.message);
                 if !warning.is_empty() {
-                    // Some messages have a subject of their own, such as a host.
-                    let subject = if warning.starts_with("the ") { "" } else { "the job " };
-                    self.report(SessionEvent::Note(format!("{subject}{warning}")));
+                    self.report(SessionEvent::Note(warning.clone()));
                 }
             }
             if !is_stalled(&job) {

@@ -1,6 +1,6 @@
 //! `meseta volume`: lists and changes persistent volumes. The modules `transfer` and `replace` copy their files.
 
-mod replace;
+pub(super) mod replace;
 mod transfer;
 
 use std::process::ExitCode;

@@ -179,7 +179,7 @@ impl VolumeRestoreArgs {
     }
 }
 
-fn confirm() -> anyhow::Result<()> {
+pub(in crate::tasks) fn confirm() -> anyhow::Result<()> {
     if !io::stdin().is_terminal() {
         return Err(usage("nothing was changed; to accept this loss, add --yes"));
     }
