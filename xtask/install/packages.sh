@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# packages.sh system|nightly|chaos|sharing|servers|release: installs the packages of Debian that a level of tests needs, unless their programs exist.
+# packages.sh system|nightly|chaos|bank|sharing|servers|release: installs the packages of Debian that a level of tests needs, unless their programs exist.
 set -euo pipefail
 
 missing=()
@@ -42,7 +42,7 @@ system)
     need golang-github-containers-common test -e /usr/share/containers/seccomp.json
     shop
     # File systems, and kernels that only have cgroup v2.
-    programs mkfs.ext4:e2fsprogs linux.uml:user-mode-linux insmod:kmod qemu-system-x86_64:qemu-system-x86 cpio
+    programs mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs linux.uml:user-mode-linux insmod:kmod qemu-system-x86_64:qemu-system-x86 cpio
     need python3-grpcio /usr/bin/python3 -c 'import grpc'
     need linux-image-cloud-amd64 compgen -G '/boot/vmlinuz-*'
     # Processors with few instructions.
@@ -58,6 +58,10 @@ release)
 chaos)
     programs nft:nftables chattr:e2fsprogs
     need libfaketime compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1'
+    ;;
+bank)
+    programs go:golang-go strip:binutils
+    need postgresql compgen -G '/usr/lib/postgresql/*/bin/initdb'
     ;;
 sharing)
     programs javac:default-jdk-headless curl

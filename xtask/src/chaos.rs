@@ -1,6 +1,9 @@
 //! `cargo xtask chaos`: builds the programs, and runs the one in `integration/chaos`.
 
-use crate::process::{self, cargo};
+use std::path::PathBuf;
+use std::process::Command;
+
+use crate::process::{self, cargo, workspace};
 use crate::{TaskError, install, upgrades};
 
 /// Many clusters share the machine, so the programs are optimized. They keep their assertions.
@@ -13,13 +16,27 @@ pub(crate) fn run(flags: &[&str]) -> Result<(), TaskError> {
     let has_flag = |name: &str| flags.iter().any(|flag| flag.starts_with(name));
     // `cargo run` would not build the program of the tasks.
     process::run(&mut cargo(&["build", PROFILE, "--package", "meseta-chaos"]))?;
+    if has_flag("--bank") {
+        build_checker()?;
+    }
     let mut test = cargo(&["run", PROFILE, "--package", "meseta-chaos", "--"]);
     test.args(flags);
     if !has_flag("--program") {
         process::run(&mut cargo(&["build", PROFILE, "--package", "meseta"]))?;
-        if !has_flag("--other_program") {
+        if !has_flag("--other_program") && !has_flag("--bank") {
             test.arg("--other_program").arg(upgrades::build(&upgrades::baseline()?)?);
         }
     }
     process::run(&mut test)
+}
+
+/// Builds the checker of linearizability beside the chaos test, and returns its path.
+pub(crate) fn build_checker() -> Result<PathBuf, TaskError> {
+    install::packages("bank")?;
+    let checker = process::target_directory().join("simulation/linearizability");
+    let source = workspace().join("integration/linearizability");
+    process::run(
+        Command::new("go").args(["build", "-buildvcs=false", "-o"]).arg(&checker).current_dir(source),
+    )?;
+    Ok(checker)
 }

@@ -26,7 +26,7 @@ usage: cargo xtask COMMAND
                             With filters, run only the tests whose names contain one of them.
   server-tests [FILTER...]  Install the Debian package on servers with systemd, and run the runbooks of the manual there.
   nightly [PART...]         Run the long tests. Parts: seeds, comparison, drills, upgrade, chaos, fuzz, programs, servers,
-                            old-kernel, as-root, libactor, release, benchmarks. The default is all of them.
+                            old-kernel, as-root, actor-services, libactor, release, benchmarks. The default is all of them.
   upgrade-test [REF]        Build an earlier commit, then upgrade and downgrade a cluster under load. The default is the commit
                             that has recorded the newest release. With --program PATH, use that program as the earlier one.
   chaos [FLAG...]           Run the comparison with real processes, as root. Flags: --faults N, --seed N, --clusters N, --program FILE

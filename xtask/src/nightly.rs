@@ -20,6 +20,7 @@ const PARTS: &[NightlyPart] = &[
     NightlyPart { name: "drills", run: drills },
     NightlyPart { name: "upgrade", run: || crate::upgrades::test(&[]) },
     NightlyPart { name: "chaos", run: || crate::chaos::run(&["--faults=1000", "--clusters=16"]) },
+    NightlyPart { name: "actor-services", run: actor_services },
     NightlyPart { name: "fuzz", run: fuzz },
     NightlyPart { name: "programs", run: programs },
     NightlyPart { name: "servers", run: || crate::server_tests::run(&[]) },
@@ -37,8 +38,13 @@ const SEEDS: u64 = 5_000;
 const COMPARED_SEEDS: u64 = 10_000;
 
 /// Filters for the tests that read `MESETA_SIM_SEEDS`.
-const SIMULATIONS: &[&str] =
-    &["simulation::", "replication::tests::random::", "core::chaos::", "every_actor_runs_once"];
+const SIMULATIONS: &[&str] = &[
+    "simulation::",
+    "replication::tests::random::",
+    "core::chaos::",
+    "every_actor_runs_once",
+    "while_gpus_and_daemons_fail",
+];
 
 /// Filters for the slow property tests, of which `cargo test` runs only a few cases.
 const PROPERTIES: &[&str] = &[
@@ -138,6 +144,26 @@ fn comparison() -> Result<(), TaskError> {
     process::run(&mut command)
 }
 
+/// Lets Porcupine judge the simulated histories, including those without a protection, and then injects real faults.
+fn actor_services() -> Result<(), TaskError> {
+    process::require_root()?;
+    let checker = crate::chaos::build_checker()?;
+    let histories = process::target_directory().join("tmp/histories");
+    process::run(Command::new("sh").args(["-c", r#"rm -rf "$0" && mkdir -p "$0""#]).arg(&histories))?;
+    let catalog = Catalog::load()?;
+    let mut command = test_command(RunMode::Simulation, &matching(&catalog, &["service::core::tests::"])?)?;
+    set_default(&mut command, "MESETA_SIM_SEEDS", SEEDS);
+    process::run(command.env("MESETA_HISTORIES", &histories))?;
+    process::run(
+        Command::new("sh")
+            .args(["-c", r#"ls broken-*.json && "$0" *.json"#])
+            .arg(checker)
+            .current_dir(histories),
+    )?;
+    crate::chaos::run(&["--bank=masters", "--faults=300", "--clusters=6"])?;
+    crate::chaos::run(&["--bank=postgres", "--faults=300", "--clusters=6"])
+}
+
 fn drills() -> Result<(), TaskError> {
     process::require_root()?;
     install::packages("nightly")?;
@@ -204,6 +230,7 @@ fn programs() -> Result<(), TaskError> {
         "java-frameworks",
         "apache-mesos",
         "seaweedfs",
+        "nvidia-driver",
         "monitoring",
         "pymesos",
         "dcos",

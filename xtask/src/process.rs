@@ -54,6 +54,11 @@ pub(crate) fn cargo_has(subcommand: &str) -> bool {
     cargo(&[subcommand, "--version"]).output().is_ok_and(|output| output.status.success())
 }
 
+/// Returns the directory into which Cargo builds.
+pub(crate) fn target_directory() -> std::path::PathBuf {
+    workspace().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
+}
+
 pub(crate) fn require_root() -> Result<(), TaskError> {
     let path = Path::new("/proc/self");
     let process = path.metadata().map_err(|error| TaskError::File { path: path.to_owned(), error })?;

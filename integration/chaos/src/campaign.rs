@@ -22,7 +22,10 @@ fn choose_seeds(flags: &ChaosFlags) -> Result<Range<u64>> {
     let mut seeds = first..first;
     let mut faults = 0;
     while faults < flags.faults {
-        faults += seed::scenario(seeds.end, flags.extra_faults).fault_count();
+        faults += match flags.bank {
+            Some(_) => crate::bank::FAULTS_PER_SEED,
+            None => seed::scenario(seeds.end, flags.extra_faults).fault_count(),
+        };
         seeds.end += 1;
     }
     Ok(seeds)
@@ -59,13 +62,14 @@ pub(crate) fn run(flags: &ChaosFlags) -> Result<()> {
             std::thread::sleep(START_INTERVAL);
         }
     });
-    summarize(&reports.into_inner().expect("no thread must panic"))
+    summarize(flags, &reports.into_inner().expect("no thread must panic"))
 }
 
 fn repeat_command(flags: &ChaosFlags, tools: &Toolkit, seed: u64) -> String {
     let mut command =
         format!("cargo xtask chaos --seed={seed} --faults=1 --extra_faults={}", flags.extra_faults);
     command += &format!(" --program={}", tools.program.display());
+    command.extend(flags.bank.map(|store| format!(" --bank={store:?}").to_lowercase()));
     command.extend(tools.other_program.iter().map(|path| format!(" --other_program={}", path.display())));
     command
 }
@@ -117,22 +121,25 @@ fn print_counts<'r>(title: &str, names: impl Iterator<Item = &'r String>) {
 }
 
 /// Prints the counts and the anomalies of a run. Fails if there are anomalies.
-fn summarize(reports: &BTreeMap<u64, SeedOutcome>) -> Result<()> {
+fn summarize(flags: &ChaosFlags, reports: &BTreeMap<u64, SeedOutcome>) -> Result<()> {
     let sum = |count: fn(&SeedOutcome) -> usize| reports.values().map(count).sum::<usize>();
     print_counts("Faults by kind", reports.values().flat_map(|report| &report.faults));
     print_counts("Forms of the kinds that have several", reports.values().flat_map(|report| &report.forms));
-    println!(
-        "\n{} faults in {} seeds. {} began while programs ran, and {} of those hit the masters or the host of a program.",
-        sum(|report| report.faults.len()),
-        reports.len(),
-        sum(|report| report.faults_during_work),
-        sum(|report| report.faults_on_work)
-    );
-    println!(
-        "{} runs of programs and {} writes to the store were checked.",
-        sum(|report| report.runs),
-        sum(|report| report.store_writes)
-    );
+    print!("\n{} faults in {} seeds. ", sum(|report| report.faults.len()), reports.len());
+    if flags.bank.is_some() {
+        println!("{} calls were checked.", sum(|report| report.calls));
+    } else {
+        println!(
+            "{} began while programs ran, and {} of those hit the masters or the host of a program.",
+            sum(|report| report.faults_during_work),
+            sum(|report| report.faults_on_work)
+        );
+        println!(
+            "{} runs of programs and {} writes to the store were checked.",
+            sum(|report| report.runs),
+            sum(|report| report.store_writes)
+        );
+    }
     let anomalies = sum(|report| report.anomalies.len());
     println!("{anomalies} anomalies");
     for (seed, report) in reports {

@@ -5,6 +5,7 @@
 //! | `campaign` | many seeds side by side, and their summary |
 //! | `seed` | the two trials of one seed, in namespaces of their own |
 //! | `testbed`, `faults`, `operations` | the interface for the comparison, the forms of its faults, and the runbooks |
+//! | `bank` | a seed that tests an actor service instead of jobs |
 //! | `counter` | clients that check the store |
 //! | `cluster`, `daemon`, `host` | the processes and their surroundings |
 //! | `requests`, `system` | HTTP, commands and waits |
@@ -14,6 +15,7 @@
     reason = "faults last for a real time, and an outside observer must poll"
 )]
 
+mod bank;
 mod campaign;
 mod cluster;
 mod counter;
@@ -54,6 +56,9 @@ struct ChaosFlags {
     /// Number of short faults that three of four seeds get in addition to those of the simulation.
     #[arg(long, value_name = "N", default_value_t = 7)]
     extra_faults: u64,
+    /// Test an actor service with this store, instead of generated jobs.
+    #[arg(long, value_name = "STORE")]
+    bank: Option<bank::BankStore>,
     /// The directory of one seed. It is set when this program starts itself in new namespaces.
     #[arg(long, hide = true, requires = "seed")]
     inside: Option<PathBuf>,

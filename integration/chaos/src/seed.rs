@@ -57,6 +57,8 @@ pub(crate) struct SeedOutcome {
     pub(crate) faults_on_work: usize,
     pub(crate) runs: usize,
     pub(crate) store_writes: usize,
+    /// Number of calls to an actor service.
+    pub(crate) calls: usize,
     /// One line for each anomaly.
     pub(crate) anomalies: Vec<String>,
     /// The stories of the anomalies.
@@ -145,10 +147,15 @@ impl SeedRun<'_> {
 pub(crate) fn run(flags: &ChaosFlags, seed: u64, directory: &Path) -> Result<()> {
     let tools = Toolkit::find(flags)?;
     tools.install()?;
-    let scenario = scenario(seed, flags.extra_faults);
     let mut run = SeedRun { directory, tools, seed, report: SeedOutcome::default() };
-    let reference = run.observe(&scenario.without_faults(), None);
-    if let Err(error) = reference.and_then(|reference| run.observe(&scenario, Some(&reference))) {
+    let result = if let Some(store) = flags.bank {
+        crate::bank::run(&run.tools, store, seed, directory, &mut run.report)
+    } else {
+        let scenario = scenario(seed, flags.extra_faults);
+        let reference = run.observe(&scenario.without_faults(), None);
+        reference.and_then(|reference| run.observe(&scenario, Some(&reference))).map(drop)
+    };
+    if let Err(error) = result {
         run.report.add_failure(&error);
     }
     Ok(std::fs::write(directory.join(REPORT_FILE), serde_json::to_vec(&run.report)?)?)

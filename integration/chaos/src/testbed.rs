@@ -279,6 +279,10 @@ impl Testbed for RealTestbed {
         self.recorder.now()
     }
 
+    fn unix_time(&self) -> Duration {
+        std::time::UNIX_EPOCH.elapsed().unwrap_or_default()
+    }
+
     fn wait(&mut self, time: Duration) {
         std::thread::sleep(time);
         if let Err(error) = self.supervise() {

@@ -113,6 +113,8 @@ pub(crate) struct StoryLine {
 pub struct Observation {
     /// The features that were in use where and when a fault began.
     pub encounters: BTreeSet<Encounter>,
+    /// The Unix time from which all other times count.
+    pub(crate) origin: Duration,
     pub(crate) runs: Vec<ProgramRun>,
     pub(crate) faults: Vec<InjectedFault>,
     /// The times at which the doctor has first named the faults, by their positions.

@@ -144,6 +144,9 @@ pub trait Testbed {
     /// Returns the time since the start of the cluster.
     fn now(&self) -> Duration;
 
+    /// Returns the time of the cluster's clocks, since the Unix epoch.
+    fn unix_time(&self) -> Duration;
+
     /// Lets some time pass.
     fn wait(&mut self, time: Duration);
 

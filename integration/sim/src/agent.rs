@@ -12,7 +12,7 @@ use libactor::sim::{Context, Host, Incarnation, UNKNOWN_STATUS};
 use libactor::{Machine, Pid, Random, Time, Timers};
 use protocol::conditions::LaunchFault;
 use protocol::messages::AgentEvent;
-use protocol::{ContainerId, Resources, Uuid};
+use protocol::{ContainerId, Resource, Resources, Scalar, Uuid};
 
 use super::Message;
 use super::agent_disk::{AgentDisk, CheckpointWriter, volume_ids};
@@ -24,6 +24,8 @@ use super::testbed::ProgramExecutor;
 
 /// Time after which a hanging launch is given up. Source: the default of the containerizer.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+/// Interval in which an agent with GPUs checks their health.
+const GPU_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Addresses of processes that have terminated themselves. The cluster restarts them.
 pub type TerminatedProcesses = Rc<RefCell<BTreeSet<SocketAddr>>>;
@@ -75,6 +77,12 @@ pub struct AgentHost {
     hanging: BTreeSet<ContainerId>,
     /// Whether the last launch was overdue.
     is_overdue: bool,
+    /// Absent if the agent has no GPUs.
+    next_gpu_check: Option<Time>,
+    /// Whether this process has reported a GPU as out of service.
+    is_degraded: bool,
+    /// The resources that the flags of this process give, while all GPUs are healthy.
+    configured: Resources,
     /// Changes of volumes whose end is not reported yet.
     volume_changes: Timers<Uuid>,
     writer: CheckpointWriter,
@@ -110,12 +118,15 @@ impl AgentHost {
         let agent = Agent::recover(config.clone(), seed, now, setup.disk.records()).or_else(|_| {
             // The running tasks need more than that: the operator starts the agent again with all resources.
             config.info.resources = setup.config.info.resources.clone() + cpus(MORE_CPUS);
-            Agent::recover(config, seed, now, setup.disk.records())
+            Agent::recover(config.clone(), seed, now, setup.disk.records())
         });
         Self {
             agent: agent.expect("an agent must be able to recover with its own configuration"),
             finder: LeaderFinder::new(&setup.masters, false, random.next_u64(), now),
             writer: CheckpointWriter::new(setup.disk.clone(), setup.slowest_disk),
+            next_gpu_check: (!config.gpus.is_empty()).then_some(now),
+            is_degraded: false,
+            configured: config.info.resources,
             setup,
             random,
             launches: Timers::default(),
@@ -171,6 +182,7 @@ impl AgentHost {
                     let container = Container { spec: Some(spec), process: None, destroyed: false };
                     self.containers.insert(container_id, container);
                 }
+                Output::RestoreGpus => self.setup.disk.set_gpu_error(false),
                 Output::DestroyContainer { container_id } => self.destroy(&container_id, cx),
                 Output::Checkpoint(_) if self.disk_is_full() => {
                     cx.note("the agent's disk is full");
@@ -194,6 +206,24 @@ impl AgentHost {
                 }
             }
         }
+    }
+
+    /// Reports a change in the health of the first GPU, as the containerizer does.
+    fn check_gpus(&mut self, now: Time, cx: &mut Context<Message>) {
+        self.next_gpu_check = Some(now + GPU_CHECK_INTERVAL);
+        if self.is_degraded == self.disk().has_gpu_error() {
+            return;
+        }
+        self.is_degraded = !self.is_degraded;
+        let mut total = self.configured.clone();
+        let mut gpus = self.setup.config.gpus.clone();
+        if self.is_degraded {
+            total -= &Resources::from(Resource::scalar("gpus", Scalar::from_units(1)));
+            gpus[0].healthy -= 1;
+        }
+        self.feed(now, Input::ResourcesChanged { total, gpus }, cx);
+        let problem = self.is_degraded.then(|| "a simulated GPU has an error".to_owned());
+        self.feed(now, Input::GpusChecked { problem }, cx);
     }
 
     fn link_ended(&mut self, now: Time, pid: &Pid, input: Input, cx: &mut Context<Message>) {
@@ -385,7 +415,10 @@ impl Host for AgentHost {
     fn deadline(&self) -> Option<Time> {
         let recovering = self.recovering.as_ref().map(|(until, _)| *until);
         let own = [self.agent.deadline(), self.launches.next(), self.writer.deadline(), recovering];
-        own.into_iter().chain([self.finder.deadline(), self.volume_changes.next()]).flatten().min()
+        own.into_iter()
+            .chain([self.finder.deadline(), self.volume_changes.next(), self.next_gpu_check])
+            .flatten()
+            .min()
     }
 
     fn tick(&mut self, now: Time, cx: &mut Context<Message>) {
@@ -396,6 +429,9 @@ impl Host for AgentHost {
         }
         if let Some((_, named)) = self.recovering.take_if(|(until, _)| *until <= now) {
             self.containers_recovered(now, named, cx);
+        }
+        if self.next_gpu_check.is_some_and(|at| at <= now) {
+            self.check_gpus(now, cx);
         }
         let mut out = Vec::new();
         self.agent.tick(now, &mut out);

@@ -26,6 +26,8 @@ struct AgentDiskContent {
     rows: BTreeMap<String, u32>,
     /// IDs of the volumes of each running container.
     mounts: BTreeMap<ContainerId, BTreeSet<String>>,
+    /// Whether a GPU has reported an error that no operator has cleared.
+    has_gpu_error: bool,
 }
 
 /// Returns the IDs of the volumes among some resources.
@@ -70,6 +72,16 @@ impl AgentDisk {
         let mut disk = self.0.borrow_mut();
         let rows = disk.rows.entry(volume.to_owned()).or_default();
         std::mem::replace(rows, *rows + 1)
+    }
+
+    /// Lets a GPU report an error that its task survives, or clears that error.
+    pub fn set_gpu_error(&self, has_error: bool) {
+        self.0.borrow_mut().has_gpu_error = has_error;
+    }
+
+    /// Reports whether a GPU is out of service.
+    pub fn has_gpu_error(&self) -> bool {
+        self.0.borrow().has_gpu_error
     }
 
     /// Removes all records and volumes.

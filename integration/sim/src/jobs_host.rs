@@ -15,7 +15,7 @@ use libactor::detect::Leader;
 use libactor::sim::{Context, Host, Incarnation};
 use libactor::{Machine, Pid, Random, RequestId, Time};
 use protocol::FrameworkId;
-use protocol::store::Transaction;
+use protocol::store::{StoreEntry, Transaction};
 use registry::replication::{self, MembersRequest, ReplicaResponse};
 use registry::{ADMINISTRATORS, State, StoreWrite};
 use scheduler_driver::core::{self as session, Session, SessionConfig};
@@ -45,6 +45,8 @@ pub struct JobsWorld {
     pub programs: Option<testbed::SharedWorld>,
     /// Number of starts from the store.
     pub terms: u64,
+    /// Number of seconds in which a scheduler has run without some of its waiting jobs.
+    pub partial_seconds: u64,
     /// The jobs of which a webhook has accepted an event. It fails at random.
     pub notified: BTreeSet<JobId>,
     /// The requests for single array tasks, and the rows of ended ones.
@@ -56,12 +58,10 @@ pub struct JobsWorld {
 }
 
 /// Reads the records of the scheduler from a registry.
-pub(super) fn load(state: &State) -> (RecordStorage, jobs::core::Tables) {
+fn stored_entries(state: &State) -> Vec<StoreEntry> {
     let page = state.store.get(ADMINISTRATORS).map(|keys| keys.list(PREFIX, "")).unwrap_or_default();
     assert!(!page.more, "the records must fit into a page");
-    let (storage, tables) = RecordStorage::load(page.entries);
-    assert!(tables.are_readable(), "the records must be readable");
-    (storage, tables)
+    page.entries
 }
 
 /// The process of the scheduler.
@@ -76,6 +76,8 @@ pub struct JobsHost {
     /// The pending request to the store, with its deadline.
     request: Option<(RequestId, Time)>,
     next_second: Time,
+    /// Number of the waiting jobs that are decoded in the next second. It doubles each time.
+    portion: usize,
     /// The position in the master's changes of the cluster. Absent until the first update of a term.
     cursor: Option<String>,
     next_query: Time,
@@ -100,6 +102,7 @@ impl JobsHost {
             session: None,
             request: None,
             next_second: incarnation.started_at,
+            portion: 1,
             cursor: None,
             next_query: incarnation.started_at,
             responses: BTreeMap::new(),
@@ -114,7 +117,11 @@ impl JobsHost {
     /// Returns the machine if it belongs to this leader and no write is pending, so that the API would show its state.
     pub(super) fn durable_machine(&self, master: &Pid) -> Option<&Jobs> {
         let is_current = self.leader.as_ref().is_some_and(|leader| leader.pid == *master);
-        self.machine().filter(|_| is_current && self.cursor.is_some() && self.request.is_none())
+        self.machine().filter(|_| is_current && self.serves_requests() && self.request.is_none())
+    }
+
+    fn serves_requests(&self) -> bool {
+        self.cursor.is_some() && self.machine().is_some_and(|jobs| jobs.tables().have_all_jobs())
     }
 
     /// Passes the secrets of a testbed to the machine.
@@ -128,7 +135,8 @@ impl JobsHost {
 
     fn serve(&mut self, now: Time, number: u64, path: &str, body: String, cx: &mut Context<Message>) {
         self.follow_secrets();
-        let Some((jobs, _)) = self.term.as_mut().filter(|_| self.cursor.is_some()) else { return };
+        let serves_requests = self.serves_requests();
+        let Some((jobs, _)) = self.term.as_mut().filter(|_| serves_requests) else { return };
         let result = testbed::respond(jobs.at(now), path, body);
         self.responses.insert(RequestId(number), Message::ApiResponse { number, result });
         self.step(now, Some(Input::Confirm(RequestId(number))), cx);
@@ -183,7 +191,9 @@ impl JobsHost {
         let is_reliable = self.world.borrow().programs.is_some();
         match (response, &mut self.term) {
             (ReplicaResponse::Registry(state), _) => {
-                let (storage, tables) = load(&state);
+                let (storage, tables) = RecordStorage::load_running(stored_entries(&state));
+                assert!(tables.are_readable(), "the records must be readable");
+                self.portion = 1;
                 self.world.borrow_mut().parts.load(&state);
                 self.term =
                     Some((Jobs::recover(tables, 86_400 * SECOND, self.random.next_u64(), now), storage));
@@ -306,16 +316,24 @@ impl JobsHost {
         let file = self.world.borrow().files.front().cloned();
         let files = self.world.borrow().files.len() as u64;
         let Some((jobs, _)) = &mut self.term else { return };
+        if let Some(name) = &self.world.borrow().renewed
+            && jobs.is_active(name)
+        {
+            jobs.at(now).renew(name).expect("the job must have a lease");
+        }
+        // Small and slow portions let messages and faults reach a machine with incomplete tables.
+        if !jobs.tables().have_all_jobs() {
+            jobs.at(now).decode_jobs(self.portion);
+            assert!(jobs.tables().are_readable(), "the records must be readable");
+            self.portion *= 2;
+            self.world.borrow_mut().partial_seconds += 1;
+            return;
+        }
         if let Some(inputs) = &self.world.borrow().services {
             inputs.borrow_mut().act(jobs.at(now), self.world.borrow().terms);
         }
         if let Some(teams) = &self.world.borrow().teams {
             use_jobs(jobs.at(now), &mut teams.borrow_mut(), &mut self.random);
-        }
-        if let Some(name) = &self.world.borrow().renewed
-            && jobs.is_active(name)
-        {
-            jobs.at(now).renew(name).expect("the job must have a lease");
         }
         self.world.borrow_mut().parts.act(jobs.at(now));
         if let Some((_, mut submission)) = file.filter(|(at, _)| *at <= now) {

@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | [`replica::ReplicaHost`] | `registry::replication::Replica` | a [`disk`] with delays, which loses unsynced writes |
 //! | [`master::MasterHost`], [`master::Standby`] | `master::core::Master`, while its replica leads | messages between the two within their process |
-//! | [`agent::AgentHost`] | `agent::core::Agent` | a containerizer whose launches take time and may fail; the HTTP API for executors |
+//! | [`agent::AgentHost`] | `agent::core::Agent` | a containerizer whose launches take time and may fail, and whose GPUs may report errors; the HTTP API for executors |
 //! | [`executor::ExecutorHost`] | `executor::core::Session` | tasks with random durations and results; some executors use HTTP, and their connections break |
 //! | [`jobs_host::JobsHost`] | `jobs::core::Jobs`, in [`SimulatedCluster::with_jobs`] | users who submit files; lost responses of the store |
 //! | [`framework::FrameworkHost`] | `scheduler_driver::core::Session` | a scheduler that accepts, declines, kills, reconciles, suppresses and fails over; some use HTTP ([`scheduler_http`]) |

@@ -124,7 +124,7 @@ impl Containerizer for InProcessContainerizer {
             let status = match running {
                 RunningExecutor::Command(executor) => tokio::select! {
                     status = executor.ended() => status,
-                    _ = hosts.relay_termination(&launch.spec.executor.executor_id, &launch.sandbox) => executor.ended().await,
+                    _ = hosts.relay_termination(&launch.spec.executor.executor_id, &launch.sandbox, launch.clock.clone()) => executor.ended().await,
                 },
                 RunningExecutor::Custom(driver) => driver.ended().await,
             };

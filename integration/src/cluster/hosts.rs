@@ -1,4 +1,4 @@
-//! The hosts of a cluster: the links between them, and the nodes of the pools that run on them.
+//! The hosts of a cluster: the links between them, and the nodes of the pools and actor services that run on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -9,9 +9,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use libactor::Dialer;
 use libactor::sync::lock;
-use meseta_actors::in_process::{TaskNode, TestHosts};
+use libactor::{Clock, Dialer};
+use meseta_actors::ActorTypes;
+use meseta_actors::in_process::{ServiceHost, TaskNode, TestHosts, start_service_task};
 use protocol::{ExecutorId, TaskId};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
@@ -20,6 +21,12 @@ use tokio::sync::{Notify, watch};
 const SERVING_FILE: &str = "serving";
 /// The placeholder creates this file when it receives SIGTERM.
 const TERMINATING_FILE: &str = "terminating";
+/// The placeholder of an actor service writes its environment into this file.
+const ENVIRONMENT_FILE: &str = "environment";
+/// That placeholder exits with the status in this file, if its node cannot start.
+const FAILED_FILE: &str = "failed";
+/// The placeholder of an actor service writes its process ID into this file.
+const PID_FILE: &str = "placeholder.pid";
 const SIGNAL_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Sends a signal such as `STOP` to the processes of an agent, whose arguments or environment name its work directory.
@@ -67,6 +74,11 @@ struct HostLinks {
 }
 
 impl HostLinks {
+    fn masters(&self) -> Vec<String> {
+        let masters = self.hosts.iter().filter(|(_, host)| matches!(host, ClusterHost::Master(_)));
+        masters.map(|(address, _)| address.to_string()).collect()
+    }
+
     fn is_cut(&self, from: ClusterHost, to: SocketAddr) -> bool {
         self.hosts.get(&to).is_some_and(|to| self.cuts.contains(&[from, *to]))
     }
@@ -95,6 +107,8 @@ pub(super) struct ClusterHosts {
     links: watch::Sender<HostLinks>,
     /// The built-in executor has the ID of its task.
     executors: Mutex<BTreeMap<ExecutorId, HostedExecutor>>,
+    /// The programs of the deployed actor services, by their builds.
+    service_builds: watch::Sender<BTreeMap<String, ActorTypes>>,
 }
 
 impl ClusterHosts {
@@ -140,17 +154,67 @@ impl ClusterHosts {
     }
 
     /// Passes SIGTERM from the placeholder of a task to its node, and the end of that node back.
-    pub(super) async fn relay_termination(&self, id: &ExecutorId, sandbox: &Path) -> Option<()> {
+    pub(super) async fn relay_termination(
+        &self,
+        id: &ExecutorId,
+        sandbox: &Path,
+        clock: Clock,
+    ) -> Option<()> {
         let adopted = lock(&self.executors).get(id)?.adopted.clone();
-        adopted.notified().await;
+        let exited = Arc::new(Notify::new());
+        tokio::select! {
+            () = adopted.notified() => {}
+            started = self.start_service(id, sandbox, clock, exited.clone()) => started?,
+        }
         while !sandbox.join(TERMINATING_FILE).exists() {
-            tokio::time::sleep(SIGNAL_POLL_INTERVAL).await;
+            if tokio::time::timeout(SIGNAL_POLL_INTERVAL, exited.notified()).await.is_ok() {
+                return self.kill_task(id, sandbox);
+            }
         }
         let ended = lock(&self.executors).get(id)?.node.as_ref()?.terminate();
         ended.await;
         self.remove_executor(id);
         // Without the file, the placeholder ends by itself. Otherwise, it is killed after its grace period.
         std::fs::remove_file(sandbox.join(SERVING_FILE)).ok()
+    }
+
+    /// Ends the node and the placeholder of a task, unless the test has stopped their host.
+    fn kill_task(&self, id: &ExecutorId, sandbox: &Path) -> Option<()> {
+        let executor = lock(&self.executors).remove(id)?;
+        drop(executor);
+        let kill = format!("kill -s KILL $(cat {PID_FILE})");
+        let killed = Command::new("sh").args(["-c", &kill]).current_dir(sandbox).output();
+        killed.inspect_err(|error| tracing::warn!(%id, %error, "cannot end a placeholder")).ok().map(drop)
+    }
+
+    /// Starts the node of a task once its placeholder shows that it belongs to an actor service.
+    async fn start_service(
+        &self,
+        id: &ExecutorId,
+        sandbox: &Path,
+        clock: Clock,
+        exited: Arc<Notify>,
+    ) -> Option<()> {
+        drop(self.service_builds.subscribe().wait_for(|builds| !builds.is_empty()).await.ok()?);
+        while !sandbox.join(ENVIRONMENT_FILE).exists() {
+            tokio::time::sleep(SIGNAL_POLL_INTERVAL).await;
+        }
+        let environment =
+            String::from_utf8_lossy(&std::fs::read(sandbox.join(ENVIRONMENT_FILE)).ok()?).into_owned();
+        let variables = environment.lines().filter_map(|line| line.split_once('='));
+        let task = TaskId::from(id.as_str());
+        let host = ServiceHost {
+            variables: variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            masters: self.links.borrow().masters(),
+            clock,
+            network: self.task_network(&task)?,
+            exited,
+        };
+        match start_service_task(host, |build| self.service_builds.borrow().get(build).cloned()).await {
+            Ok(node) => self.adopt(&task, node),
+            Err(status) => std::fs::write(sandbox.join(FAILED_FILE), status.to_string()).ok()?,
+        }
+        Some(())
     }
 
     pub(super) fn remove_executor(&self, id: &ExecutorId) {
@@ -170,14 +234,41 @@ impl ClusterHosts {
     }
 }
 
+fn test_is_running() -> String {
+    format!("kill -0 {}", std::process::id())
+}
+
+/// Returns a command that runs `start`, and then waits for SIGTERM. It also ends if the test is killed.
+fn placeholder_with(start: &str) -> String {
+    let has_test = test_is_running();
+    let linger = format!(
+        ": >{TERMINATING_FILE}; while [ -e {SERVING_FILE} ] && {has_test}; do sleep 0.05; done; exit 143"
+    );
+    format!(
+        r#"cd "$MESOS_SANDBOX"; trap '{linger}' TERM; {start}; while {has_test}; do sleep 10 & wait; done"#
+    )
+}
+
 impl TestHosts for ClusterHosts {
-    /// The command also ends if the test is killed.
     fn placeholder(&self) -> String {
-        let has_test = format!("kill -0 {}", std::process::id());
-        let linger = format!(
-            ": >{TERMINATING_FILE}; while [ -e {SERVING_FILE} ] && {has_test}; do sleep 0.05; done; exit 143"
-        );
-        format!(r#"cd "$MESOS_SANDBOX"; trap '{linger}' TERM; while {has_test}; do sleep 10 & wait; done"#)
+        placeholder_with(":")
+    }
+
+    fn service_placeholder(&self) -> String {
+        let publish = format!("env >{ENVIRONMENT_FILE}.new; mv {ENVIRONMENT_FILE}.new {ENVIRONMENT_FILE}");
+        let exit_if_failed = format!("[ -s {FAILED_FILE} ] && exit $(cat {FAILED_FILE})");
+        let has_test = test_is_running();
+        placeholder_with(&format!(
+            "echo $$ >{PID_FILE}; {publish}; while [ ! -e {SERVING_FILE} ] && {has_test}; do {exit_if_failed}; sleep 0.05; done"
+        ))
+    }
+
+    fn readiness_command(&self) -> String {
+        format!(r#"test -e "$MESOS_SANDBOX/{SERVING_FILE}""#)
+    }
+
+    fn add_service_build(&self, build: &str, types: ActorTypes) {
+        self.service_builds.send_modify(|builds| builds.extend([(build.to_owned(), types)]));
     }
 
     fn owner_network(&self) -> Arc<dyn Dialer> {

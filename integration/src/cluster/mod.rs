@@ -9,7 +9,7 @@
 //! A test can pause and advance time ([`Cluster::pause`], [`Cluster::advance`]), drop or observe selected
 //! messages ([`Cluster::drop_messages`], [`Cluster::watch`]), and stop and restart masters and agents.
 //! It can also end the leader ([`Cluster::stop_leader`]), and cut links ([`Cluster::cut_link`]). [`Cluster::client`] submits
-//! jobs, and [`Cluster::program`] starts pools of actors. Jobs have no images, uploads or accounting here.
+//! jobs, and [`Cluster::program`] starts pools and services of actors. Jobs have no images, uploads or accounting here.
 //!
 //! ```
 //! use integration::cluster::{Cluster, ClusterConfig};
@@ -210,7 +210,7 @@ impl Cluster {
             .with_leader_timeout(thread::ELECTION_TIMEOUT)
     }
 
-    /// Starts a program in place of [`Program::start`]. Its pools are jobs of this cluster, and their actors run on threads
+    /// Starts a program in place of [`Program::start`]. Its pools and services are jobs of this cluster, and their actors run on threads
     /// of this process. Drop the program before the cluster.
     ///
     /// # Errors
@@ -289,7 +289,7 @@ impl Cluster {
         self.clock.pause();
     }
 
-    /// Advances the clock, and triggers everything that is due by then.
+    /// Advances the clock, and triggers everything that is due by then, including the reminders of actor services.
     pub fn advance(&self, by: Duration) {
         self.clock.advance(by);
     }

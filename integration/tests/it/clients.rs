@@ -48,7 +48,7 @@ fn clients_of_marathon_and_chronos_manage_jobs() {
 }
 
 /// Returns the directory of a third-party program that `cargo xtask` has installed with `xtask/install/NAME.sh`.
-fn installed_client(name: &str) -> PathBuf {
+pub(crate) fn installed_client(name: &str) -> PathBuf {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("clients").join(name);
     assert!(directory.join("complete").exists(), "{name} is not installed; run 'cargo xtask install {name}'");
     directory

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "these are tests")]
 
+mod actor_services;
 mod agents;
 mod borrowed_volumes;
 mod checks;

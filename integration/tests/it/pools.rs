@@ -378,6 +378,20 @@ async fn tasks_that_start_together_also_restart_together() {
 }
 
 #[libactor::test]
+async fn several_ranks_share_each_task() {
+    let test = PoolTest::start(2).await;
+    let pool = test.program.pool("test", 2, SMALL).together().await.unwrap();
+    let mut ranks = Vec::new();
+    let group = pool.supervise_ranks(3, |rank| {
+        ranks.push(rank);
+        tally(0)
+    });
+    let tasks: Vec<_> = group.await.unwrap().iter().map(|actor| pool.task_of(actor).unwrap()).collect();
+    assert_eq!(tasks, [0, 0, 0, 1, 1, 1]);
+    assert_eq!(ranks[4].variables().map(|(_, value)| value), ["4", "6", "1", "3", "1"]);
+}
+
+#[libactor::test]
 async fn fast_caller_waits_and_delays_no_other_actor() {
     let test = PoolTest::start(1).await;
     let pool = test.program.pool("test", 1, "cpus:2").await.unwrap();

@@ -12,44 +12,44 @@ use crate::http::{Connection, HttpScheduler};
 const SUBSCRIBERS: usize = 4;
 /// Number of tasks in each reconciliation call, which is also the number of events in response.
 const TASKS_PER_CALL: usize = 500;
-/// Number of calls of each subscriber; `MESETA_SUBSCRIBER_CALLS` overrides it. The resulting events exceed
-/// every buffer for a subscriber that does not read.
-const CALLS: usize = 40;
-/// Number of calls after which a test stops waiting for the master to close a stream.
-const MAX_CALLS: usize = 10 * CALLS;
+/// Number of calls after which a test stops waiting for the master to close a stream. The number that is needed
+/// depends on the buffers that the kernel gives to a socket, and is about 40.
+const MAX_CALLS: usize = 400;
 
 #[test]
 fn subscribers_that_do_not_read_do_not_affect_others() {
-    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
-    let subscribers = number("MESETA_SUBSCRIBERS", SUBSCRIBERS);
-    let calls = number("MESETA_SUBSCRIBER_CALLS", CALLS);
+    let subscribers = std::env::var("MESETA_SUBSCRIBERS").map_or(SUBSCRIBERS, |text| text.parse().unwrap());
     let cluster = Cluster::start(ClusterConfig { agents: 0, ..ClusterConfig::default() }).unwrap();
     let master = cluster.master(0);
     let stalled: Vec<StalledSubscriber> =
         (0..subscribers / 2).map(|index| StalledSubscriber::subscribe(master, &framework(index))).collect();
-    let readers: Vec<HttpScheduler> =
+    let mut readers: Vec<HttpScheduler> =
         (0..subscribers / 2).map(|index| HttpScheduler::subscribe(master, framework(index))).collect();
-    std::thread::scope(|threads| {
-        for mut reader in readers {
-            threads.spawn(move || {
-                for call in 0..calls {
-                    reader.call_ok(reconcile_call(call));
-                    for expected in (0..TASKS_PER_CALL).map(|task| task_id(call, task)) {
-                        let status = reader.events.wait_for("UPDATE")["update"]["status"].clone();
-                        assert_eq!(status["task_id"]["value"], expected.as_str());
-                    }
-                }
-            });
-        }
-        threads.spawn(|| {
-            for call in 0..calls {
-                for one in &stalled {
-                    one.reconcile(master, call);
-                }
+    let mut call_with_all = |call: usize| {
+        std::thread::scope(|threads| {
+            for reader in &mut readers {
+                threads.spawn(move || reconcile_and_read(reader, call));
+            }
+            for one in &stalled {
+                one.reconcile(master, call);
             }
         });
+    };
+    let is_closed = (0..MAX_CALLS).any(|call| {
+        call_with_all(call);
+        closed_streams(&cluster) > 0.0
     });
-    assert!(closed_streams(&cluster) > 0.0, "no stream was closed, so the test sends too few events");
+    assert!(is_closed, "no stream was closed after {MAX_CALLS} calls");
+    call_with_all(MAX_CALLS);
+}
+
+/// Makes a reconciliation call, and checks that all its events arrive in order.
+fn reconcile_and_read(reader: &mut HttpScheduler, call: usize) {
+    reader.call_ok(reconcile_call(call));
+    for expected in (0..TASKS_PER_CALL).map(|task| task_id(call, task)) {
+        let status = reader.events.wait_for("UPDATE")["update"]["status"].clone();
+        assert_eq!(status["task_id"]["value"], expected.as_str());
+    }
 }
 
 /// The master drops a connection that takes no data for a minute, together with the reason. This test

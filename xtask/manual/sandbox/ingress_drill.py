@@ -7,16 +7,16 @@ import json
 import os
 import socket
 import ssl
+import struct
 import subprocess
 import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 import grpc
-import websockets
 
 OFFSET = 0 if os.getuid() == 0 else 8000
 HTTP = 80 + OFFSET
@@ -36,6 +36,8 @@ class Echo(http.server.BaseHTTPRequestHandler):
 
 async def serve():
     """Runs one instance, with a port for each protocol."""
+    import websockets  # Only the machines of the nightly tests have this package.
+
     version = os.environ["VERSION"]
 
     async def talk(peer):
@@ -130,6 +132,8 @@ def self_signed(name, host):
 
 
 async def streams():
+    import websockets
+
     routes = [
         {"hosts": ["web.test"], "paths": ["/", "/api"], "strip_path": True, "drain_timeout": "10m"},
         {"hosts": ["web.test"], "paths": ["/socket"]},
@@ -176,6 +180,8 @@ async def streams():
 
 
 async def sleep():
+    import websockets
+
     routes = [{"hosts": ["web.test"]}, {"hosts": ["web.test"], "paths": ["/socket"]}]
     routes.append({"hosts": ["localhost"], "http2": True})
     autoscale = {"min": 0, "max": 2, "requests_per_second": 5, "scale_down_after": "1s"}
@@ -280,4 +286,120 @@ async def access():
     shell("meseta logs --access ingress", "has a route", succeeds=False)
 
 
-asyncio.run({drill.__name__: drill for drill in [serve, streams, sleep, secrets, acme, access]}[sys.argv[1]]())
+class Impatient(http.server.BaseHTTPRequestHandler):
+    """Closes an idle connection at the worst moment: when the next request has just been sent."""
+
+    protocol_version = "HTTP/1.1"
+    posts = []
+
+    def handle(self):
+        self.earlier = 0
+        self.close_connection = False
+        while not self.close_connection:
+            idle_since = time.monotonic()
+            if not self.rfile.peek(1) or (self.earlier > 0 and time.monotonic() - idle_since > 0.05):
+                if len(self.posts) % 4 == 0:
+                    self.connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+                    self.connection.close()
+                return
+            self.handle_one_request()
+            self.earlier += 1
+
+    def do_GET(self):
+        body = json.dumps({"earlier": self.earlier, "posts": self.posts}).encode()
+        self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+
+    def do_POST(self):
+        self.posts.append(int(self.rfile.read(int(self.headers["Content-Length"]))))
+        self.do_GET()
+
+
+async def serve_impatiently():
+    http.server.ThreadingHTTPServer(("", int(os.environ["PORT0"])), Impatient).serve_forever()
+
+
+async def reuse():
+    shell("meseta local start && meseta cluster ingress start")
+    route = {"hosts": ["web.test"], "paths": ["/api"], "certificate": "none"}
+    write_job("v1", [route], command=[sys.executable, __file__, "serve_impatiently"])
+    shell("meseta submit web.json --wait")
+    client = http.client.HTTPConnection("127.0.0.1", HTTP, timeout=30)
+
+    def ask(method, body=None, **headers):
+        client.request(method, "/api", body, {"Host": "web.test", **headers})
+        response = client.getresponse()
+        assert response.status == 200, response.status
+        return json.load(response)
+
+    assert max(ask("GET")["earlier"] for _ in range(100)) > 0, "GET requests must share connections"
+    for number in range(20):
+        ask("GET")
+        time.sleep(0.1)
+        # Java's client offers this upgrade by default, and most servers ignore it.
+        assert ask("POST", str(2 * number), Connection="Upgrade", Upgrade="other")["earlier"] == 0
+        assert ask("POST", str(2 * number + 1))["earlier"] == 0
+    assert ask("GET")["posts"] == list(range(40))
+    # Newer versions of HAProxy reject this host name themselves.
+    assert shell(f"curl -si -H Host:web.test/api localhost:{HTTP}/private").split()[1] in ["400", "404"]
+
+
+class Crashing(http.server.BaseHTTPRequestHandler):
+    """Counts the POST requests, and closes their connections without a response."""
+
+    protocol_version = "HTTP/1.1"
+
+    def do_GET(self):
+        self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+
+    def do_POST(self):
+        self.rfile.read(int(self.headers["Content-Length"]))
+        count_run()
+        self.close_connection = True
+
+
+def count_run():
+    with open(os.environ["RUNS"], "a") as runs:
+        runs.write("x")
+
+
+async def serve_crashing():
+    async def serve_http2(reader, writer):
+        """Does the same in HTTP/2, where only the POST requests have a body."""
+        data, headers, settings, end_stream, end_headers, status_200 = 0, 1, 4, 1, 4, b"\x88"
+
+        def send(kind, flags, stream, payload=b""):
+            writer.write(len(payload).to_bytes(3, "big") + struct.pack(">BBI", kind, flags, stream) + payload)
+
+        with closing(writer), suppress(asyncio.IncompleteReadError, ConnectionError):
+            await reader.readexactly(len("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"))
+            send(settings, 0, 0)
+            while True:
+                length = int.from_bytes(await reader.readexactly(3), "big")
+                kind, flags, stream = struct.unpack(">BBI", await reader.readexactly(6))
+                await reader.readexactly(length)
+                if kind == headers and flags & end_stream:
+                    send(headers, end_stream | end_headers, stream, status_200)
+                elif kind == data and flags & end_stream:
+                    return count_run()
+
+    await asyncio.start_server(serve_http2, "0.0.0.0", int(os.environ["PORT1"]))
+    await asyncio.to_thread(http.server.ThreadingHTTPServer(("", int(os.environ["PORT0"])), Crashing).serve_forever)
+
+
+async def unanswered():
+    shell("meseta local start && meseta cluster ingress start")
+    runs = Path("runs").resolve()
+    routes = [{"hosts": ["web.test"]}, {"hosts": ["http2.test"], "http2": True}]
+    write_job("v1", routes, command=[sys.executable, __file__, "serve_crashing"], env={"RUNS": str(runs)})
+    shell("meseta submit web.json --wait")
+    for host, header in [("web.test", ""), ("web.test", "-HExpect:100-continue"), ("http2.test", "")]:
+        for version in ["--http1.1", "--http2"]:
+            runs.write_text("")
+            request = f"-sk {version} -o/dev/null -w '%{{http_code}} ' --resolve {host}:{HTTPS}:127.0.0.1 https://{host}:{HTTPS}"
+            # Clients repeat a request only on a connection that they have used before.
+            shell(f"curl {request} --next {request} {header} -d order", "200 502")
+            assert runs.read_text() == "x", runs.read_text()
+
+
+DRILLS = [serve, serve_impatiently, serve_crashing, unanswered, streams, sleep, secrets, acme, access, reuse]
+asyncio.run({drill.__name__: drill for drill in DRILLS}[sys.argv[1]]())

@@ -60,12 +60,12 @@ class Cluster:
         token = "" if host == HOSTS[0] else self.token("master")
         self.masters[host] = self.start("master", host, f"--id={HOSTS.index(host) + 1} --peers={peers} {token}")
 
-    def start_agent(self, host):
-        self.spawn_agent(host)
+    def start_agent(self, host, flags=""):
+        self.spawn_agent(host, flags)
         self.wait_for_agent(host)
 
-    def spawn_agent(self, host):
-        self.agents[host] = self.start("agent", host, f"--hostname={host} {self.token('agent')}")
+    def spawn_agent(self, host, flags=""):
+        self.agents[host] = self.start("agent", host, f"--hostname={host} {self.token('agent')} {flags}")
 
     def wait_for_agent(self, host):
         run(f"curl -skf --retry 100 --retry-delay 1 --retry-all-errors https://{host}:5051/ready")

@@ -39,6 +39,12 @@ impl TrialFacts<'_> {
         (!has_worked).then_some(due)
     }
 
+    /// Reports whether the keys of the secrets were lost at a time from a status, in seconds since the Unix epoch.
+    fn lacks_keys(&self, unix_seconds: f64) -> bool {
+        let at = Duration::from_secs_f64(unix_seconds).saturating_sub(self.trial.origin);
+        self.trial.faults.iter().any(|fault| fault.mishap == Mishap::LostKeys && fault.affects(at, at))
+    }
+
     /// Returns the tasks that are still shown as running some time after their host went silent.
     fn stale_after(&self, time: Duration) -> impl Iterator<Item = &StaleTask> {
         let late = self.trial.stale_tasks.iter().filter(move |task| task.fault.span.from + time < task.at);
@@ -108,14 +114,15 @@ pub(super) fn outages(facts: &TrialFacts<'_>) -> Result<(), Breach> {
     let broken = facts.trial.faults.iter().filter(|fault| fault.mishap == Mishap::BrokenAgent);
     let broken: Vec<String> = broken.filter_map(|fault| Some(fault.host?.to_string())).collect();
     let spares_tasks = mishaps().all(|mishap| mishap.is_outage() || mishap == Mishap::HangingHost);
-    let has_lost_secrets = mishaps().any(|mishap| mishap == Mishap::LostKeys);
     for seen in &facts.trial.seen {
         for task in seen.details.tasks.iter().filter(|task| !broken.contains(&task.host)) {
+            let cause = task.cause.as_deref().unwrap_or_default();
             // The values of secrets are lost with the keys, until a person sets them again. That is no outage.
-            if has_lost_secrets && task.message.contains("cannot be decrypted") {
+            let needs_secret = seen.job.has(JobFeature::Secret) || seen.job.has(JobFeature::Template);
+            if cause == "launch_error" && needs_secret && task.ended_at.is_some_and(|at| facts.lacks_keys(at))
+            {
                 continue;
             }
-            let cause = task.cause.as_deref().unwrap_or_default();
             let is_harmed = ["launch_error", "unexcused_fault"].contains(&cause)
                 || (spares_tasks && cause == "agent_lost");
             require(!is_harmed, &seen.job, || {

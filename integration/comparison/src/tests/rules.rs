@@ -286,6 +286,25 @@ fn outage_must_neither_be_charged_to_a_job_nor_end_its_task() {
 }
 
 #[test]
+fn lost_keys_excuse_only_the_launches_with_secrets_at_that_time() {
+    for (feature, at, is_breach) in [
+        (JobFeature::Secret, 55.0, false),
+        (JobFeature::Secret, 190.0, true),
+        (JobFeature::Replicas, 55.0, true),
+    ] {
+        let mut history = MadeUp::new(feature);
+        history.see_end("launch_error");
+        history.trial.origin = Duration::from_secs(1000);
+        history.trial.seen[0].details.tasks[0].ended_at = Some(1000.0 + at);
+        assert_eq!(
+            history.objections(Mishap::LostKeys, 1).contains(&"outages"),
+            is_breach,
+            "{feature:?} {at}"
+        );
+    }
+}
+
+#[test]
 fn broken_agent_must_be_named_after_three_failed_launches_of_sound_jobs() {
     for (failures, named_at, is_breach) in
         [(2, None, false), (3, None, true), (3, Some(31), false), (3, Some(60), true)]

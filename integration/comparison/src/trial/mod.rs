@@ -50,6 +50,7 @@ impl Trial<'_> {
 pub fn run_trial(scenario: &Scenario, cluster: &mut dyn Testbed) -> Observation {
     let start = cluster.now();
     let mut trial = Trial { cluster, record: Observation::default() };
+    trial.record.origin = trial.cluster.unix_time().saturating_sub(start);
     let mut users: Vec<_> = scenario.workload.scripts.iter().map(|script| TrialUser::new(script)).collect();
     let mut operator = TrialOperator::new(scenario);
     let mut is_last_look = false;

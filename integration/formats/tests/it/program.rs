@@ -30,6 +30,7 @@ pub(crate) fn record() -> FormatRecorder {
     executor::formats(&mut list);
     jobs::formats(&mut list);
     master::formats(&mut list);
+    meseta_actors::service::formats(&mut list);
     registry::disk::formats(&mut list);
     registry_content(&mut list);
     protobuf_schemas(&mut list);
@@ -49,6 +50,8 @@ fn shared_types(list: &mut FormatRecorder) {
     list.message::<Event>("meseta.scheduler.Event");
     list.message::<StoreRequest>("meseta.store.Request");
     list.message::<StoreResult>("meseta.store.Request: reply");
+    list.json::<protocol::actor_store::ActorStoreAccess>("request for the state of an actor service");
+    list.json::<protocol::actor_store::ActorStoreResponse>("response with the state of an actor service");
     list.message::<registry::replication::Parcel>("meseta.master.Parcel");
     list.message::<libactor::publish::UpdateOf<access::AccessState>>("libactor.publish.Update");
     list.json::<access::AccessPolicy>("registry: policy");

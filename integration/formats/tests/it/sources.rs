@@ -25,6 +25,8 @@ impl DeclaredType {
         // No library can have the name `core`.
         let library = package.replace("/core", "_core").rsplit('/').next().unwrap().replace('-', "_");
         let modules = file.trim_end_matches(".rs").split('/').filter(|part| !["mod", "lib"].contains(part));
+        // The library in `jobs/actors` has the name `meseta_actors`.
+        let path = path.strip_prefix("meseta_").unwrap_or(path);
         path.split("::").eq([library.as_str()].into_iter().chain(modules).chain([self.name.as_str()]))
     }
 

@@ -44,7 +44,7 @@ pub struct History {
     /// The teams, unless all schedulers are administrators.
     pub teams: Option<Rc<RefCell<super::teams::TeamsWorld>>>,
     /// Subscriptions by master and scheduler.
-    sessions: BTreeMap<(Pid, Pid), Session>,
+    sessions: BTreeMap<(Pid, Pid), ConfirmedSession>,
     /// Subscriptions that a master has received and not confirmed yet.
     requested: BTreeMap<(Pid, Pid), Vec<SubscriptionRequest>>,
     /// Registrations by master and agent.
@@ -65,7 +65,7 @@ pub struct History {
 
 /// A subscription that a master has confirmed.
 #[derive(Clone, Debug)]
-pub struct Session {
+pub struct ConfirmedSession {
     pub framework_id: FrameworkId,
     /// The event stream of a scheduler that uses HTTP.
     stream_id: Option<String>,
@@ -190,7 +190,7 @@ impl History {
             lost_by_failover: false,
         };
         self.contacts.insert(framework_id.clone(), contact);
-        let session = Session {
+        let session = ConfirmedSession {
             framework_id,
             stream_id,
             roles: info.roles,
@@ -294,7 +294,7 @@ impl History {
     }
 
     /// Returns the subscription of a scheduler with a master.
-    pub fn session(&self, master: &Pid, scheduler: &Pid) -> Option<&Session> {
+    pub fn session(&self, master: &Pid, scheduler: &Pid) -> Option<&ConfirmedSession> {
         self.sessions.get(&(master.clone(), scheduler.clone()))
     }
 

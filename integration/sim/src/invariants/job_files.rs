@@ -176,6 +176,7 @@ impl Invariant for JobFiles {
         vec![
             ("tasks of jobs", self.log.launched.len() as u64),
             ("starts of the scheduler of jobs", self.world.borrow().terms),
+            ("seconds of that scheduler with encoded jobs", self.world.borrow().partial_seconds),
         ]
     }
 

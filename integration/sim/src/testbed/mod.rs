@@ -171,6 +171,10 @@ impl Testbed for SimulatedTestbed {
         self.sim.now().since(START_TIME)
     }
 
+    fn unix_time(&self) -> Duration {
+        Duration::from_nanos(self.sim.now().as_nanos())
+    }
+
     fn wait(&mut self, time: Duration) {
         self.sim.run_for(time);
         for process in self.terminated.take() {

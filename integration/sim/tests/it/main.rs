@@ -4,6 +4,7 @@
 
 mod agent_drill;
 mod comparison;
+mod gpus;
 mod other_frameworks;
 mod planted_faults;
 mod scenarios;

@@ -16,30 +16,30 @@ use protocol::gpus::SharedGpus;
 
 /// The CPUs of the tasks at one time.
 #[derive(Clone, Copy, Debug, Default)]
-struct Cpus {
+pub(crate) struct Cpus {
     jobs: u64,
     greedy: u64,
 }
 
-struct Contest {
-    cluster: SimulatedCluster,
+pub(crate) struct Contest {
+    pub(crate) cluster: SimulatedCluster,
     world: Rc<RefCell<JobsWorld>>,
 }
 
 impl Contest {
-    fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         let world = Rc::<RefCell<JobsWorld>>::default();
         Self { cluster: SimulatedCluster::calm_with_jobs(seed, world.clone()), world }
     }
 
-    fn submit(&self, fields: &str) {
+    pub(crate) fn submit(&self, fields: &str) {
         let spec = JobSpec::parse(&format!("type='batch';retries=100;{fields}").replace(';', "\n")).unwrap();
         let submission = Submission { spec, ..Submission::default() };
         self.world.borrow_mut().files.push_back((self.cluster.sim().now(), submission));
     }
 
     /// Runs the cluster, and returns a sample for each second.
-    fn run(&mut self, seconds: usize) -> Vec<Cpus> {
+    pub(crate) fn run(&mut self, seconds: usize) -> Vec<Cpus> {
         let mut samples = vec![Cpus::default(); seconds];
         for sample in &mut samples {
             self.cluster.run_until(self.cluster.sim().now() + Duration::from_secs(1));

@@ -7,8 +7,9 @@ use std::process::Command;
 use protocol::{Reason, TaskState};
 use serde_json::json;
 
-use super::test_cluster::{TestCluster, poll_delay};
+use super::test_cluster::{TestCluster, poll, poll_delay};
 use super::test_framework::TestFramework;
+use crate::daemons::meseta_program;
 use crate::http::{Connection, EventStream};
 
 /// Two GPUs that exist only in the fake library.
@@ -116,6 +117,67 @@ fn tasks_keep_their_gpus_across_agent_crashes_until_a_gpu_fails() {
     }
     assert_eq!(framework.violations(), [""; 0]);
     cluster.wait_until_clean();
+}
+
+/// Runs a command against the cluster, and returns all its output.
+fn meseta(cluster: &TestCluster, words: &[&str]) -> String {
+    let mut command = Command::new(meseta_program());
+    let output = command.args(words).env("MESOS_MASTER", cluster.address.to_string()).output().unwrap();
+    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+}
+
+/// Waits until the only agent offers this number of GPUs, and its row in `meseta host list` contains `part`.
+fn wait_for_host(cluster: &TestCluster, gpus: u32, part: &str) {
+    poll(&format!("the host has {gpus} GPUs and is listed with '{part}'"), || {
+        let agents = Connection::open(cluster.address).request("GET", "/slaves", &[], b"").json();
+        let agent = &agents["slaves"][0];
+        let has_gpus = agent["active"] == true && agent["resources"]["gpus"].as_f64() == Some(gpus.into());
+        let list = meseta(cluster, &["host", "list"]);
+        (has_gpus && list.contains(part) && list.contains("out of service") == (gpus < 2)).then_some(())
+    });
+}
+
+#[test]
+fn failed_gpu_is_a_condition_of_its_host_until_an_operator_reactivates_it() {
+    let mut gpus = FakeGpus::new();
+    let flag = gpus.flag();
+    let mut cluster = TestCluster::start_with(&[&flag]);
+    let agents = Connection::open(cluster.address).request("GET", "/slaves", &[], b"").json();
+    let host = agents["slaves"][0]["id"].as_str().unwrap();
+    gpus.lines.push("event seq=1 gpu=1 type=8 data=119".into());
+    gpus.write();
+    let reason = "1 of 2 GPUs out of service: GPU 1 (Fake, GPU-1): XID 119";
+    wait_for_host(&cluster, 1, reason);
+    let findings = meseta(&cluster, &["doctor"]);
+    assert!(findings.contains("XID 119") && findings.contains("meseta host reactivate"), "{findings}");
+
+    cluster.kill_agent();
+    gpus.lines.pop();
+    gpus.write();
+    cluster.start_agent(&[&flag], &[]);
+    let output = meseta(
+        &cluster,
+        &["run", "--gpus=1", "--cpus=0.1", "--mem=32MB", "--", "printenv", "MESETA_GPU_UUIDS"],
+    );
+    assert!(output.contains("GPU-0"), "{output}");
+    wait_for_host(&cluster, 1, reason);
+    wait_for_host(&cluster, 1, "active, degraded");
+    let output = meseta(&cluster, &["host", "reactivate", host]);
+    assert!(output.contains("its GPUs return to service"), "{output}");
+    wait_for_host(&cluster, 2, "active");
+
+    // An operator drains a host for its repair.
+    gpus.lines.push("event seq=1 gpu=0 type=8 data=74".into());
+    gpus.write();
+    wait_for_host(&cluster, 1, "XID 74");
+    meseta(&cluster, &["host", "drain", host, "--wait"]);
+    let list = meseta(&cluster, &["host", "list"]);
+    assert!(list.contains("drained") && list.contains("XID 74"), "{list}");
+    let output = meseta(&cluster, &["host", "reactivate", host]);
+    assert!(output.contains("if you repeat this command"), "{output}");
+    wait_for_host(&cluster, 1, "active, degraded");
+    meseta(&cluster, &["host", "reactivate", host]);
+    wait_for_host(&cluster, 2, "active");
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! The root file system as a boundary, and the parts of the host that a container gets.
 
 use super::*;
-use crate::agents::gpus::FakeGpus;
 
 #[test]
 #[ignore = "system test: needs root and tools for images"]
@@ -218,39 +217,6 @@ fn seccomp_profiles_apply_with_and_without_an_image() {
 
 #[test]
 #[ignore = "system test: needs root and tools for images"]
-fn images_get_the_driver_and_only_their_gpus() {
-    let gpus = FakeGpus::new();
-    let test = ImageCluster::start("", &[&gpus.flag()]);
-    test.registry.push("second", &json!({"Env": ["NVIDIA_VISIBLE_DEVICES=1,7"]}), &[TarLayer::busybox()]);
-    let run = |id, resources, image, script| {
-        test.launch_with(id, resources, in_image(image, script));
-        let output = test.finished(id);
-        test.wait_until_clean();
-        output
-    };
-    shell("mount -t tmpfs local /usr/local");
-    write("/usr/local/nvidia/lib64/libnvidia-test.so.1", "found");
-    assert_eq!(
-        run(
-            "plain",
-            "gpus:1",
-            "busybox",
-            "ls /dev/nvidia? | wc -l; cat $LD_LIBRARY_PATH/libnvidia-test.so.1"
-        ),
-        "1 found"
-    );
-    shell("mkdir /run/driver; cd /run/driver; echo cuda >libcuda.so.550; ln -s libcuda.so.550 libcuda.so.1");
-    write(
-        "/run/cdi/nvidia.yaml",
-        "kind: nvidia.com/gpu\ncontainerEdits:\n  env:\n  - NVIDIA_VISIBLE_DEVICES=void\n  mounts:\n  - hostPath: /run/driver/libcuda.so.550\n    containerPath: /lib/libcuda.so.550\n",
-    );
-    let script = "echo /dev/nvidia? /dev/nvidiactl* $NVIDIA_VISIBLE_DEVICES; cat /lib/libcuda.so.550 $LD_LIBRARY_PATH/libcuda.so.1";
-    assert_eq!(run("cdi", "gpus:2", "second", script), "/dev/nvidia1 /dev/nvidiactl GPU-1 cuda cuda");
-    assert_eq!(run("none", "", "second", "echo /dev/nvidia* $NVIDIA_VISIBLE_DEVICES"), "/dev/nvidia* void");
-}
-
-#[test]
-#[ignore = "system test: needs root and tools for images"]
 fn ids_of_images_cannot_reach_a_sandbox_from_the_host() {
     let test = ImageCluster::start("", &[]);
     shell(&format!("chmod 755 {}/..", test.cluster.work_dir().display()));
@@ -276,23 +242,5 @@ fn programs_in_an_image_can_open_their_output_again() {
         // The shell traces its commands on the same stream.
         assert!(test.output(name, "stderr.2").lines().any(|line| line == "four"));
         assert!(test.output(name, "stderr").trim_end().ends_with("300000"));
-    }
-}
-
-#[test]
-#[ignore = "system test: needs root and tools for images"]
-fn variables_of_a_task_select_its_gpus_and_retain_the_driver() {
-    let gpus = FakeGpus::new();
-    let test = ImageCluster::start("", &[&gpus.flag()]);
-    shell("mount -t tmpfs local /usr/local");
-    write("/usr/local/nvidia/lib64/libnvidia-test.so.1", "found");
-    let job = r#"image = "busybox"
-        resources.gpus = 2
-        env = { LD_LIBRARY_PATH = "/own", NVIDIA_VISIBLE_DEVICES = "1" }
-        command = 'echo gpus /dev/nvidia? $NVIDIA_VISIBLE_DEVICES $LD_LIBRARY_PATH'"#;
-    for sidecars in ["", "sidecars = [{ name = 's', init = true, command = 'true' }]"] {
-        write("/run/job.toml", format!("{job}\n{sidecars}"));
-        let output = test.meseta("run", "--job_file=/run/job.toml");
-        assert!(output.contains("gpus /dev/nvidia1 GPU-1 /own:/usr/local/nvidia/lib64"), "{output}");
     }
 }

@@ -3,6 +3,7 @@
 use protocol::Reason;
 
 use super::*;
+use crate::agents::gpus::FakeGpus;
 
 const FLAGS: [&str; 1] = ["--containerizers=docker,mesos"];
 
@@ -200,6 +201,22 @@ fn docker_tasks_survive_crashes_and_can_be_killed_while_the_daemon_hangs() {
     test.framework.wait_terminated("abandoned");
     test.wait_until_clean();
     assert_eq!(shell("docker ps -a --format '{{.Names}}'"), "meseta-foreign");
+}
+
+#[test]
+#[ignore = "system test: needs root and Docker"]
+fn docker_containers_find_the_gpu_driver_in_their_library_path() {
+    let gpus = FakeGpus::new();
+    let test = ImageCluster::start("dockerd", &[FLAGS[0], &gpus.flag(), "--gpu_root=/run/host"]);
+    let _containerd = start_containerd();
+    let _dockerd = start_dockerd();
+    write("/run/host/usr/lib64/libcuda.so.550.54.15", "cuda");
+    shell("ln -s libcuda.so.550.54.15 /run/host/usr/lib64/libcuda.so.1");
+    // The daemon would need the device files on the real host.
+    let only_driver = json!([{"name": "NVIDIA_VISIBLE_DEVICES", "value": "none"}]);
+    let task = in_docker(&test, "cat $LD_LIBRARY_PATH/libcuda.so.1");
+    test.launch_with("driver", "gpus:1", task.with("command.environment.variables", only_driver));
+    assert_eq!(test.finished("driver"), "cuda");
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod copies;
 mod costs;
 mod docker;
 mod flags;
+mod gpus;
 mod gvisor;
 mod ipv6;
 mod jobs;

@@ -60,11 +60,13 @@ fn image_uses_a_private_home_that_cannot_map_owners_as_its_account() {
         "mkdir /run/homes; mount -t ramfs homes /run/homes; cd /run/homes; mkdir -p own/project; chown -R nobody: own
         chmod 755 .; chmod 700 own own/project",
     );
-    let task = in_image("busybox", "touch new; not touch /new; grep -c 'NoNewPrivs:.1' /proc/self/status")
+    let script =
+        "touch new; not touch /new; grep -c 'NoNewPrivs:.1' /proc/self/status; id -un; id -gn; id -u app";
+    let task = in_image("busybox", script)
         .with("command.user", "nobody")
         .with("container.mesos.working_dir", "/project")
         .with("container.volumes", [volume("/project", "host_path", "/run/homes/own/project")]);
-    assert_eq!(test.run("home", task), "1");
+    assert_eq!(test.run("home", task), "1 nobody nobody 1000");
     assert_eq!(shell("stat -c %U /run/homes/own/project/new"), "nobody");
     test.wait_until_clean();
 }

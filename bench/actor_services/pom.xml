@@ -1,0 +1,19 @@
+<!-- Only names the libraries of PekkoMeters.java, which run.py compiles. -->
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>meseta</groupId>
+  <artifactId>pekko-meters</artifactId>
+  <version>1</version>
+  <dependencies>
+    <dependency>
+      <groupId>org.apache.pekko</groupId>
+      <artifactId>pekko-cluster-sharding-typed_2.13</artifactId>
+      <version>1.1.3</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.pekko</groupId>
+      <artifactId>pekko-serialization-jackson_2.13</artifactId>
+      <version>1.1.3</version>
+    </dependency>
+  </dependencies>
+</project>
