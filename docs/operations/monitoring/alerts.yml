@@ -78,6 +78,15 @@ groups:
           summary: "{{ $value }} hosts are {{ $labels.condition }}"
           description: "`meseta host list` shows the reasons."
 
+      - alert: MesetaGpusOutOfService
+        expr: max by (job) (meseta_hosts_with_condition{condition="degraded"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} hosts have GPUs that are out of service"
+          description: "`meseta host list` shows the GPUs and their errors. After the repair, run `meseta host reactivate HOST`."
+
       - alert: MesetaLaunchOutage
         expr: max by (job) (meseta_jobs_in_outage) > 0
         for: 5m
