@@ -38,8 +38,11 @@ impl ChatRoom {
         self.knocks.push(reply);
     }
 
+    /// Never returns. The request that discovers a cut link fails at once, and the next one waits.
     async fn visit(&mut self, Visit(other): Visit) {
-        other.ask(Knock, LONG).await.unwrap_err();
+        loop {
+            other.ask(Knock, LONG).await.unwrap_err();
+        }
     }
 }
 
@@ -82,9 +85,11 @@ async fn masters_show_notable_actors_and_cut_links_also_after_a_failover() {
     assert!(job.pool);
     let is_cut =
         |view: &ActorView| view.problems.iter().any(|problem| problem.contains("cannot reach task 1"));
-    let list =
-        wait_for_view(&cluster, &job.name, "", |view, list| is_cut(view) && list.actors[0].waiting == 2)
-            .await;
+    let is_visiting = |list: &ActorList| {
+        list.actors[0].waiting == 2
+            && list.actors[0].handler.as_ref().is_some_and(|handler| handler.waits_for.is_some())
+    };
+    let list = wait_for_view(&cluster, &job.name, "", |view, list| is_cut(view) && is_visiting(list)).await;
     assert_eq!((list.total, list.actors.len()), (402, MAX_LISTED));
     let handler = list.actors[0].handler.clone().unwrap();
     assert!(handler.name == "Visit" && handler.waits_for.as_ref().unwrap().contains("Knock"), "{handler:?}");

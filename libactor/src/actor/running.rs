@@ -79,6 +79,14 @@ impl Turn {
         may_start.then_some(handler)
     }
 
+    /// Frees the room of the earlier messages, and returns the later batches to the mailbox, where other threads can inspect them.
+    fn release_others(&mut self, entry: &ActorEntry) {
+        if self.handled > 1 || self.batches.len() > 1 {
+            release(entry, self.handled - 1, &mut self.batches.split_off(1));
+            self.handled = 1;
+        }
+    }
+
     fn end_handler<A: Actor<Context = Context<A>>>(&mut self, context: &mut Context<A>) {
         context.inherited = context.inherited.saturating_sub(1);
         if self.batches[0].messages.len() == 0 {
@@ -318,17 +326,11 @@ impl<A: Actor<Context = Context<A>>> RunningActor<A> {
         let work = async {
             while !has_waited && let Some(index) = turn.start_next(context) {
                 if let Some(rest) = handlers.by_index[index](actor, &mut *turn.batches[0].messages, context) {
-                    let release_earlier = || {
+                    let release_others = || {
                         has_waited = true;
-                        if turn.handled > 1 {
-                            release(
-                                &entry,
-                                std::mem::replace(&mut turn.handled, 1) - 1,
-                                &mut VecDeque::new(),
-                            );
-                        }
+                        turn.release_others(&entry);
                     };
-                    await_handler(rest, release_earlier).await;
+                    await_handler(rest, release_others).await;
                 }
                 turn.end_handler(context);
             }

@@ -225,6 +225,30 @@ async fn timeout_says_what_the_actor_waits_for() {
 }
 
 #[libactor::test]
+async fn activity_omits_the_flushes_behind_a_waiting_handler() {
+    let node = crate::kit::node().await;
+    let state = cell().0;
+    let actor = node.spawn("cell", state.clone()).unwrap();
+    let await_messages = async |count: usize| {
+        while node.activity("cell").is_none_or(|now| now.handler.is_none() || now.messages != count) {
+            tokio::task::yield_now().await;
+        }
+    };
+    actor.tell(Pass).unwrap();
+    await_messages(1).await;
+    actor.tell(Pass).unwrap();
+    await_messages(2).await;
+    let pid = node.pid("cell");
+    let (flushed, ()) = tokio::join!(node.ask(&pid, libactor::Flush, LONG), async {
+        // The next turn takes both the second message and the flush.
+        state.gate.add_permits(1);
+        await_messages(1).await;
+        state.gate.add_permits(1);
+    });
+    flushed.unwrap();
+}
+
+#[libactor::test]
 async fn actor_that_does_not_await_its_sends_slows_down_too() {
     let node = node().await;
     let state = cell().0;
