@@ -172,13 +172,11 @@ fn instance(part: &GpuHandle<'_>, whole: &Device) -> Result<Device, NvmlError> {
         gpu_instance: raw::gpu_instance(part)?,
         compute_instance: raw::compute_instance(part)?,
     };
-    Ok(Device {
-        uuid: part.uuid()?,
-        name: name(part),
-        memory_bytes: part.memory_info().ok().map(|memory| memory.total),
-        mig: Some(mig),
-        ..whole.clone()
-    })
+    let name = name(part);
+    let memory_bytes = part.memory_info().ok().map(|memory| memory.total);
+    // This call comes last, so that an instance that has just been removed fails instead of getting an unknown model.
+    let uuid = part.uuid()?;
+    Ok(Device { uuid, name, memory_bytes, mig: Some(mig), ..whole.clone() })
 }
 
 /// Returns the NUMA node that the kernel reports. The library only does so on a few hosts.
