@@ -134,7 +134,7 @@ pub(crate) async fn start(
         let setup = match stop.run_until_cancelled(prepared).await.ok_or(io::ErrorKind::Interrupted)? {
             Ok(setup) => setup,
             Err(error) => {
-                publish_failure(&masters, &environment.task_id, &error).await;
+                stop.run_until_cancelled(publish_failure(&masters, &environment.task_id, &error)).await;
                 // An error means that the caller has given up.
                 drop(report.send(error));
                 return Err(io::ErrorKind::Other.into());
