@@ -15,9 +15,6 @@ pub const LISTED_ENTRIES: usize = 20_000;
 /// Maximum total length of the paths and link targets in one list, in bytes: names may be short while the path of their
 /// directory is long.
 pub const LISTED_BYTES: usize = 16 << 20;
-/// Maximum number of symbolic links that are followed in one list; further ones are shown as links. Each may
-/// take many steps.
-pub const LISTED_LINKS: usize = 1000;
 /// Maximum number of users, and of groups, whose names are looked up for one list; further ones are shown by
 /// number. Each may take a request to a directory service.
 pub const LISTED_OWNERS: usize = 256;

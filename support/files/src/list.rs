@@ -8,10 +8,11 @@ use std::path::Path;
 
 use linux::task_dir::{FileKind, FileStatus, Resolver, TaskDir, TaskFile};
 use nix::unistd::{Gid, Group, Uid, User};
+use protocol::limits::MAX_LISTED_LINKS;
 use protocol::wire::v1;
 
 use super::FilesError;
-use super::limits::{LISTED_BYTES, LISTED_ENTRIES, LISTED_LINKS, LISTED_OWNERS};
+use super::limits::{LISTED_BYTES, LISTED_ENTRIES, LISTED_OWNERS};
 use super::roots::ResolvedPath;
 use libactor::http::escape_invalid;
 
@@ -61,7 +62,7 @@ pub(super) fn list(found: &ResolvedPath, resolver: Resolver) -> Result<Vec<FileI
     list_within(
         found,
         resolver,
-        ListLimits { entries: LISTED_ENTRIES, bytes: LISTED_BYTES, links: LISTED_LINKS },
+        ListLimits { entries: LISTED_ENTRIES, bytes: LISTED_BYTES, links: MAX_LISTED_LINKS },
     )
 }
 

@@ -12,12 +12,13 @@ use api::jobs::{JobDetails, JobId, TaskReport};
 use api::sandboxes::FileEntry;
 use clap::{Args, ValueHint};
 use client::{Client, ClientError, SandboxClient, TaskSandbox};
+use protocol::limits::MAX_LISTED_LINKS;
 use protocol::notation::counted;
 use tokio::sync::oneshot;
 
 use super::changes::find_changes;
 use super::destination::{Destination, Placement};
-use super::selection::{LISTED_LINKS, MAX_RESULTS, ResultPatterns};
+use super::selection::{MAX_RESULTS, ResultPatterns};
 use super::stamps::UploadStamps;
 use super::{Notes, STAMPS_FILE};
 use crate::connection::DEFAULT_MASTER_TIMEOUT;
@@ -338,7 +339,7 @@ impl<'a> ResultTransfer<'a> {
         let entry = &task.files[path];
         if !entry.mode.starts_with('-') {
             bail!(
-                "it is a special file, a link that leaves the sandbox, or one of more than {LISTED_LINKS} links in a directory"
+                "it is a special file, a link that leaves the sandbox, or one of more than {MAX_LISTED_LINKS} links in a directory"
             );
         }
         let content =

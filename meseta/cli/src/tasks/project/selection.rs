@@ -6,6 +6,7 @@ use std::path::Path;
 use anyhow::bail;
 use api::sandboxes::FileEntry;
 use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
+use protocol::limits::MAX_LISTED_LINKS;
 
 use super::is_reserved;
 use super::stamps::UploadStamps;
@@ -16,9 +17,6 @@ use crate::tasks::cp::{MAX_DEPTH, plain_name};
 const MAX_DIRECTORIES: usize = 10_000;
 /// Maximum number of result files of one job.
 pub(super) const MAX_RESULTS: usize = 200_000;
-/// Number of links that an agent follows in one directory. It lists further ones as if they led to nothing.
-/// Source: `files::limits::LISTED_LINKS`.
-pub(super) const LISTED_LINKS: usize = 1000;
 
 /// One entry of a job's `results`.
 #[derive(Debug)]
@@ -90,7 +88,7 @@ impl SearchedPath {
         let mut real = join(&self.real);
         if uploaded.is_unchanged_link(&real, entry) {
             let target = uploaded.resolve(&real);
-            if entry.mode.starts_with('l') && (links <= LISTED_LINKS || target.is_none()) {
+            if entry.mode.starts_with('l') && (links <= MAX_LISTED_LINKS || target.is_none()) {
                 return None;
             }
             real = target.unwrap_or(real);

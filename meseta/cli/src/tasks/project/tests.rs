@@ -5,6 +5,7 @@ use std::path::Path;
 use api::sandboxes::{FileEntry, HashRequest, PartHashes};
 use api::{ApiError, ErrorCode};
 use client::ClientError;
+use protocol::limits::MAX_LISTED_LINKS;
 use protocol::messages::HashedPart;
 use protocol::notation::ByteSize;
 use protocol::upload::ChunkHash;
@@ -12,7 +13,6 @@ use tempfile::TempDir;
 
 use super::changes::{SandboxChanges, find_changes};
 use super::destination::{Destination, Placement};
-use super::selection::LISTED_LINKS;
 use super::stamps::{FileStamp, UploadStamps};
 use super::{FileTree, ResultPatterns, TreeKind};
 
@@ -130,8 +130,8 @@ fn links_that_the_agent_has_not_followed_are_not_dropped() {
         let found = patterns.search(&stamps, |_| Ok(stamps.links.iter().map(entry).collect()));
         Vec::from_iter(found.unwrap().into_keys())
     };
-    assert!(found(LISTED_LINKS).is_empty());
-    assert_eq!(found(LISTED_LINKS + 1), ["link1"]);
+    assert!(found(MAX_LISTED_LINKS).is_empty());
+    assert_eq!(found(MAX_LISTED_LINKS + 1), ["link1"]);
 }
 
 /// Compares a sandbox in which all files but `new` have their uploaded size and time.
