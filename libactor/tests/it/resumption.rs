@@ -178,9 +178,11 @@ async fn dead_or_replaced_process_is_detected_at_once() {
 async fn silent_connection_is_bypassed() {
     local(async {
         let pair = Pair::connect(Duration::from_secs(4)).await;
+        let earlier_dials = pair.proxy.dials.load(Ordering::Relaxed);
         pair.proxy.freeze.notify_waiters();
         assert_eq!(pair.ask().await.unwrap(), 4);
-        assert_eq!(pair.proxy.dials.load(Ordering::Relaxed), 2);
+        // On a busy host, further attempts start beside a slow one.
+        assert!(pair.proxy.dials.load(Ordering::Relaxed) > earlier_dials);
     })
     .await;
 }

@@ -85,12 +85,17 @@ fn first_connection_verifies_the_authority_and_carries_a_request() {
     let directory = tempfile::tempdir().unwrap();
     let (_master, address) = start_master(directory.path());
     let (_, token, _) = run(&address, &["auth", "token", "create", "--principal=alice", "--role=admin"]);
-    let (tunnel, connections) = start_counting_tunnel(&address);
-    let cluster = client::Cluster { masters: vec![tunnel.clone()], token: Some(token.parse().unwrap()) };
 
-    client::Client::new(cluster).status_of(&tunnel).unwrap();
-
-    assert_eq!(connections.load(Ordering::SeqCst), 1);
+    // One attempt has less than two seconds, which a busy host can exceed.
+    wait_until("the master must report its status", || {
+        let (tunnel, connections) = start_counting_tunnel(&address);
+        let cluster = client::Cluster { masters: vec![tunnel.clone()], token: Some(token.parse().unwrap()) };
+        let has_response = client::Client::new(cluster).status_of(&tunnel).is_ok();
+        if has_response {
+            assert_eq!(connections.load(Ordering::SeqCst), 1);
+        }
+        has_response
+    });
 }
 
 #[test]

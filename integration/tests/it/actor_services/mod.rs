@@ -1,5 +1,7 @@
 //! Actor services in a cluster inside this process. `jobs/actors/SEMANTICS.md` names these tests.
 
+mod upgrades;
+
 use std::collections::BTreeMap;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
@@ -190,26 +192,6 @@ mod second {
     }
 }
 
-/// A version that has renamed a field.
-mod renamed {
-    use super::*;
-
-    #[message]
-    #[derive(Default)]
-    #[serde(default)]
-    pub(super) struct BankAccount {
-        cents: u64,
-        ballast: String,
-    }
-
-    #[actor]
-    impl BankAccount {
-        fn balance(&self, _: Balance) -> u64 {
-            self.cents
-        }
-    }
-}
-
 fn first_types() -> ActorTypes {
     ActorTypes::new().durable::<BankAccount>().in_memory::<Meter>()
 }
@@ -305,6 +287,8 @@ async fn deploy(program: &Program, tasks: u32) -> Result<ActorService, meseta_ac
     program
         .deploy("bank", tasks, SMALL)
         .with("shutdown_delay = '0s'\nupdate = { min_healthy_time = '0s' }")
+        // A replacement would end the states for which the tests of faults wait.
+        .with("replace_after = '1h'")
         .await
 }
 
@@ -374,197 +358,6 @@ async fn host_that_returns_from_a_suspension_or_a_partition_serves_no_old_state(
         bank.await_report(|view| has_even_shards(view, 2)).await;
     })
     .await;
-}
-
-#[libactor::test]
-async fn upgrade_fails_no_call_and_a_version_that_would_lose_a_field_is_rolled_back() {
-    let bank = Bank::start(2).await;
-    bank.account("ada").ask(Deposit(5), LONG).await.unwrap();
-    let refused =
-        bank.deposit_during(bank.redeploy(ActorTypes::new().durable::<renamed::BankAccount>(), 2)).await;
-    let error = refused.unwrap_err().to_string();
-    assert!(
-        error.contains("BankAccount 'ada': unknown field `balance`") && error.contains("rolled back"),
-        "{error}"
-    );
-    let error = bank.redeploy(ActorTypes::new().in_memory::<Meter>(), 2).await.unwrap_err().to_string();
-    assert!(error.contains("no durable type of that name"), "{error}");
-
-    let second = bank
-        .deposit_during(bank.redeploy(ActorTypes::new().durable::<second::BankAccount>(), 2))
-        .await
-        .unwrap();
-    let ada = second.actor::<second::BankAccount>("ada");
-    assert_eq!(ada.ask(Deposit(1), LONG).await, Ok(6));
-    assert_eq!(ada.ask(second::CountDeposits, LONG).await, Ok(1));
-    let error = bank.redeploy(first_types(), 2).await.unwrap_err().to_string();
-    assert!(error.contains("unknown field `deposits`"), "{error}");
-    assert_eq!(ada.ask(second::CountDeposits, LONG).await, Ok(1));
-}
-
-/// Declares a version of an actor that stores its deposits in a field with this type.
-macro_rules! ledger {
-    ($version:ident, $deposits:ty) => {
-        mod $version {
-            use super::*;
-
-            #[message]
-            #[derive(Default)]
-            pub(super) struct DepositLog {
-                deposits: $deposits,
-            }
-
-            #[actor]
-            impl DepositLog {
-                fn deposit(&mut self, Deposit(sum): Deposit) -> u64 {
-                    self.deposits.extend(sum.to_string().parse().into_iter().collect::<$deposits>());
-                    self.deposits.len() as u64
-                }
-            }
-        }
-    };
-}
-
-ledger!(deposit_list, Vec<u64>);
-ledger!(deposit_set, std::collections::BTreeSet<u64>);
-ledger!(small_deposits, Vec<u8>);
-ledger!(signed_deposits, Vec<i64>);
-
-#[libactor::test]
-async fn version_whose_types_would_lose_stored_values_is_rolled_back() {
-    let cluster = Cluster::start(ClusterConfig::default()).unwrap();
-    let program = cluster.program(ActorTypes::new().durable::<deposit_list::DepositLog>()).await.unwrap();
-    let bank = Bank { service: deploy(&program, 1).await.unwrap(), program, cluster };
-    let ada = bank.service.actor::<deposit_list::DepositLog>("ada");
-    ada.ask(Deposit(300), LONG).await.unwrap();
-    ada.ask(Deposit(300), LONG).await.unwrap();
-    for (types, problem) in [
-        (ActorTypes::new().durable::<deposit_set::DepositLog>(), "`deposits` would keep only 1 of its 2"),
-        (ActorTypes::new().durable::<small_deposits::DepositLog>(), "deposits[0]: invalid value"),
-    ] {
-        let error = bank.redeploy(types, 1).await.unwrap_err().to_string();
-        assert!(error.contains(problem) && error.contains("rolled back"), "{error}");
-    }
-    bank.redeploy(ActorTypes::new().durable::<signed_deposits::DepositLog>(), 1).await.unwrap();
-    assert_eq!(ada.ask(Deposit(1), LONG).await, Ok(3));
-}
-
-/// Declares a version of an actor that reminds itself of a bill with this field, and handles that under this name.
-macro_rules! biller {
-    ($version:ident, $name:literal, $(#[$attribute:meta])* $field:ident) => {
-        mod $version {
-            use super::*;
-
-            #[message(name = $name)]
-            #[derive(Default)]
-            #[serde(default)]
-            struct Bill {
-                $(#[$attribute])*
-                $field: u64,
-            }
-
-            #[message]
-            #[derive(Default)]
-            pub(super) struct Biller(u64);
-
-            #[actor]
-            impl Biller {
-                fn order(&mut self, Deposit(sum): Deposit, ctx: &mut Context<Self>) -> u64 {
-                    ctx.remind("bill", DAY, Bill { $field: sum });
-                    self.0
-                }
-
-                fn bill(&mut self, bill: Bill) {
-                    self.0 += bill.$field;
-                }
-
-                fn balance(&self, _: Balance) -> u64 {
-                    self.0
-                }
-            }
-        }
-    };
-}
-
-biller!(first_bill, "Bill", sum);
-biller!(renamed_field, "Bill", cents);
-biller!(renamed_message, "Invoice", sum);
-biller!(
-    aliased_field,
-    "Bill",
-    #[serde(alias = "sum")]
-    cents
-);
-
-#[libactor::test]
-async fn version_that_would_lose_a_stored_message_or_one_of_its_fields_is_rolled_back() {
-    let cluster = Cluster::start(ClusterConfig::default()).unwrap();
-    let program = cluster.program(ActorTypes::new().durable::<first_bill::Biller>()).await.unwrap();
-    let bank = Bank { service: deploy(&program, 1).await.unwrap(), program, cluster };
-    let ada = bank.service.actor::<first_bill::Biller>("ada");
-    ada.ask(Deposit(5), LONG).await.unwrap();
-    for (types, problem) in [
-        (
-            ActorTypes::new().durable::<renamed_field::Biller>(),
-            "'Bill' that waits in the store for Biller 'ada': unknown field `sum`",
-        ),
-        (
-            ActorTypes::new().durable::<renamed_message::Biller>(),
-            "'Bill' waits in the store for Biller 'ada', and this version has no handler",
-        ),
-    ] {
-        let error = bank.redeploy(types, 1).await.unwrap_err().to_string();
-        assert!(error.contains(problem) && error.contains("rolled back"), "{error}");
-    }
-    bank.redeploy(ActorTypes::new().durable::<aliased_field::Biller>(), 1).await.unwrap();
-    bank.cluster.advance(DAY);
-    while ada.ask(Balance, LONG).await != Ok(5) {
-        pause().await;
-    }
-}
-
-/// The message of an older version, which still posts while the new one starts.
-#[message(name = "Transfer")]
-struct OldTransfer {
-    to: String,
-    sum: u64,
-    fee: u64,
-}
-
-impl libactor::Handles<OldTransfer> for BankAccount {}
-
-#[libactor::test]
-async fn post_with_a_field_that_its_handler_would_lose_is_retained() {
-    #[message]
-    #[derive(Default)]
-    struct OldSender;
-
-    #[actor]
-    impl OldSender {
-        fn tip(&mut self, Tip(key): Tip, ctx: &mut Context<Self>) {
-            ctx.post::<BankAccount>(key, OldTransfer { to: "bob".to_owned(), sum: 0, fee: 1 });
-        }
-
-        fn infect(&mut self, Infect(key): Infect, ctx: &mut Context<Self>) {
-            ctx.post::<Sleeper>(key, Hang);
-        }
-    }
-
-    let cluster = Cluster::start(ClusterConfig::default()).unwrap();
-    let program = cluster.program(first_types().durable::<OldSender>()).await.unwrap();
-    let bank = Bank { service: deploy(&program, 1).await.unwrap(), program, cluster };
-    bank.service.actor::<OldSender>("old").send(Tip("ada".to_owned()), LONG).await.unwrap();
-    let problem = "is retained: BankAccount 'ada' cannot handle 'Transfer': unknown field `fee`";
-    bank.await_report(|view| view.problems.iter().any(|text| text.contains(problem))).await;
-    let unlisted = bank.service.actor::<OldSender>("old").send(Infect("ada".to_owned()), LONG).await;
-    assert_refused(unlisted, RefusalKind::Failed, "cannot post to Sleeper 'ada'");
-
-    let moving = bank.program.deploy("bank", 1, SMALL).with("env.MESETA_ACTORS_POSTGRES = 'host=/missing'");
-    let error = moving.await.unwrap_err().to_string();
-    assert!(error.contains("unknown field `fee`") && error.contains("was rolled back"), "{error}");
-    bank.stop().await;
-    deploy(&bank.program, 1).await.unwrap();
-    assert_eq!(bank.balance("ada").await, 0);
 }
 
 /// The test holds this lock for as long as a handler shall block its thread.
@@ -733,11 +526,9 @@ async fn idle_actors_leave_memory_and_only_durable_ones_keep_their_state() {
     bank.account("ada").send(Tip("bob".to_owned()), LONG).await.unwrap();
     bank.await_balance("bob", 1).await;
     let active = |view: &ActorView| view.list.as_ref().map(|list| list.total);
-    let view = bank.await_report(|view| active(view) == Some(3)).await;
-    assert!(
-        view.service
-            .is_some_and(|service| service.used_bytes > 0 && service.quota_bytes > Some(service.used_bytes))
-    );
+    let has_usage = |view: &ActorView| view.service.as_ref().is_some_and(|service| service.used_bytes > 0);
+    let view = bank.await_report(|view| active(view) == Some(3) && has_usage(view)).await;
+    assert!(view.service.is_some_and(|service| service.quota_bytes > Some(service.used_bytes)));
     bank.cluster.advance(Duration::from_secs(301));
     bank.await_report(|view| active(view) == Some(0)).await;
     assert_eq!(meter.ask(Deposit(1), LONG).await, Ok(1));
@@ -933,6 +724,8 @@ async fn offered_messages_are_json_over_http_for_those_with_the_token() {
     assert_eq!(private.http_addresses().await.unwrap(), []);
     let bank =
         program.deploy("bank", 1, SMALL).with("env.MESETA_ACTORS_HTTP_TOKEN = 'sesame'").await.unwrap();
+    // A response shows that the task has entered the layout, which has the addresses.
+    bank.actor::<BankAccount>("ada").ask(Balance, LONG).await.unwrap();
     let address = bank.http_addresses().await.unwrap()[0];
     let send = |method: &str, path: &str, headers: &[(&str, &str)], body: &str| {
         let headers: BTreeMap<_, _> =
