@@ -42,6 +42,8 @@ impl ChatRoom {
     async fn visit(&mut self, Visit(other): Visit) {
         loop {
             other.ask(Knock, LONG).await.unwrap_err();
+            // At the end of the test, each request fails without waiting.
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

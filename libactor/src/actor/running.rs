@@ -82,7 +82,9 @@ impl Turn {
     /// Frees the room of the earlier messages, and returns the later batches to the mailbox, where other threads can inspect them.
     fn release_others(&mut self, entry: &ActorEntry) {
         if self.handled > 1 || self.batches.len() > 1 {
-            release(entry, self.handled - 1, &mut self.batches.split_off(1));
+            let current = self.batches.pop_front();
+            release(entry, self.handled - 1, &mut self.batches);
+            self.batches.extend(current);
             self.handled = 1;
         }
     }
