@@ -106,7 +106,7 @@ def next_release():
     host("bash", "-ec", f"""
         cd {WORK}
         dpkg-deb --raw-extract {PACKAGE} next
-        sed -i 's/^Version: .*/Version: 0.3.0/' next/DEBIAN/control
+        sed -i 's/^Version: .*/&.1/' next/DEBIAN/control
         find next -name '*.toml' -exec sed -i '$a # A new comment.' {{}} +
         dpkg-deb -Znone --build next meseta_0.3.0_amd64.deb
     """)
