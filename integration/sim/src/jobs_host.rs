@@ -39,6 +39,8 @@ pub(super) fn address() -> Pid {
 pub struct JobsWorld {
     /// Job files with their times. A user repeats the first one until it is acknowledged.
     pub files: VecDeque<(Time, Submission)>,
+    /// Number of the files that have left `files`, and thus the number of the first one there.
+    pub acknowledged_files: u64,
     /// The attached job whose client renews the lease once a second, whenever a scheduler runs.
     pub renewed: Option<JobId>,
     /// Present in a testbed, whose users send requests instead, and whose store loses no responses.
@@ -55,6 +57,16 @@ pub struct JobsWorld {
     pub services: Option<Rc<RefCell<super::service_inputs::ServiceInputs>>>,
     /// The teams whose people send requests once a second.
     pub teams: Option<Rc<RefCell<TeamsWorld>>>,
+}
+
+impl JobsWorld {
+    /// Removes the file with this number, unless the response to an earlier repetition has done so.
+    fn acknowledge_file(&mut self, number: u64) {
+        if number == self.acknowledged_files {
+            self.files.pop_front();
+            self.acknowledged_files += 1;
+        }
+    }
 }
 
 /// Reads the records of the scheduler from a registry.
@@ -255,10 +267,7 @@ impl JobsHost {
                     let response = self.responses.remove(&id).expect("the response must wait");
                     cx.send(&super::operator::address(), response);
                 }
-                Output::Durable(RequestId(remaining)) => {
-                    let files = &mut self.world.borrow_mut().files;
-                    files.drain(..files.len().saturating_sub(remaining as usize));
-                }
+                Output::Durable(RequestId(number)) => self.world.borrow_mut().acknowledge_file(number),
                 Output::Teardown => {
                     assert!(self.world.borrow().programs.is_some(), "the framework must stay");
                     self.drive(now, Some(session::Input::Stop { failover: false }), cx);
@@ -314,7 +323,7 @@ impl JobsHost {
         }
         self.follow_secrets();
         let file = self.world.borrow().files.front().cloned();
-        let files = self.world.borrow().files.len() as u64;
+        let number = self.world.borrow().acknowledged_files;
         let Some((jobs, _)) = &mut self.term else { return };
         if let Some(name) = &self.world.borrow().renewed
             && jobs.is_active(name)
@@ -354,7 +363,7 @@ impl JobsHost {
                     .expect("the file must be valid");
                 self.world.borrow_mut().parts.act(jobs);
             }
-            self.step(now, Some(Input::Confirm(RequestId(files - 1))), cx);
+            self.step(now, Some(Input::Confirm(RequestId(number))), cx);
         }
     }
 }
