@@ -92,7 +92,8 @@ def await_masters(server, count):
 
 def await_task(master, server):
     """Waits until a server runs a new task."""
-    command = f"meseta run --quiet --cpus=0.1 --constraint='hostname == {server.name}' hostname"
+    # Beside a service, the task would join the network `cluster`, and get a host name of its own.
+    command = f"meseta run --quiet --cpus=0.1 --network=host --constraint='hostname == {server.name}' hostname"
     # If a launch is lost, the command says so on standard error, and the task runs again.
     output = master.run(f"timeout 300 {command} 2>notices || {{ cat notices; false; }}")
     assert output == server.name, output
