@@ -211,7 +211,9 @@ class LightServer(Server):
 
     def execute(self, script):
         pid = (self.directory / "pid").read_text().strip()
-        enter = ["nsenter", f"--target={pid}", "--all", "--root", "--wd", "env", "--ignore-environment", *ENVIRONMENT]
+        # A shutdown stops all processes before it kills them. If nsenter forked, it would stop with its child, and never reap it.
+        enter = ["nsenter", f"--target={pid}", "--all", "--root", "--wd", "--no-fork", "setsid", "--fork", "--wait"]
+        enter += ["env", "--ignore-environment", *ENVIRONMENT]
         # A daemon that the script starts would keep a pipe open.
         with tempfile.TemporaryFile() as output:
             streams = {"stdin": subprocess.DEVNULL, "stdout": output, "stderr": output}
