@@ -217,7 +217,10 @@ fn old_majority_gets_no_agents_and_stops_for_good() {
 #[ignore = "nightly test: needs PostgreSQL"]
 fn postgresql_retains_its_process_and_data_through_both_recoveries() {
     let programs = fs::read_dir("/usr/lib/postgresql").unwrap().next().unwrap().unwrap().path().join("bin");
-    let socket = format!("@meseta-test-{}", std::process::id());
+    // The service has a network of its own, which a socket in the file system crosses.
+    let sockets = tempfile::tempdir().unwrap();
+    fs::set_permissions(&sockets, fs::Permissions::from_mode(0o777)).unwrap();
+    let socket = sockets.path().display().to_string();
     let command = format!(
         "PATH={}; initdb -N -D data/db; exec postgres -D data/db -h '' -k {socket}",
         programs.display()
