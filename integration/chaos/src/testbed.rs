@@ -81,7 +81,8 @@ impl RealTestbed {
 
     fn remove_jobs(&self) -> Result<()> {
         let jobs: BTreeSet<_> = self.runs().into_iter().map(|run| run.program.job).collect();
-        for job in jobs {
+        // A scheduled job must be removed before its parent, whose name starts its own.
+        for job in jobs.into_iter().rev() {
             let action = JobAction::Remove { volumes: true };
             let request = json!(ChangeRequest::new(job.as_str().into(), action));
             eventually(|| {
