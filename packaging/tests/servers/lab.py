@@ -172,7 +172,7 @@ class Server:
         """Returns the end of the daemons' logs, for the report of a failed test."""
         try:
             return self.run("journalctl --unit='meseta-*' --lines=25 --output=cat | cut --characters=-300")
-        except (CommandFailed, OSError) as error:
+        except (CommandFailed, OSError, subprocess.TimeoutExpired) as error:
             return str(error)
 
 
@@ -212,6 +212,7 @@ class LightServer(Server):
     def execute(self, script):
         pid = (self.directory / "pid").read_text().strip()
         # A shutdown stops all processes before it kills them. If nsenter forked, it would stop with its child, and never reap it.
+        # Only a child enters the PID namespace, so setsid forks instead, which does not stop with its child.
         enter = ["nsenter", f"--target={pid}", "--all", "--root", "--wd", "--no-fork", "setsid", "--fork", "--wait"]
         enter += ["env", "--ignore-environment", *ENVIRONMENT]
         # A daemon that the script starts would keep a pipe open.
