@@ -148,8 +148,15 @@ export async function openPage(test, browser, url, options) {
   return page;
 }
 
-/** Waits until an element contains a text. */
-export const shows = (page, selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
+/** Waits until an element contains a text. A failure reports what the page shows instead. */
+export async function shows(page, selector, hasText) {
+  try {
+    await page.locator(selector, { hasText }).first().waitFor();
+  } catch (cause) {
+    const texts = await page.locator('main').allInnerTexts();
+    throw new Error(`${cause.message}\nThe page shows:\n${texts.join('\n').slice(0, 3000)}`, { cause });
+  }
+}
 
 /** Clicks an element. The old page stays visible while a link loads, so this also waits until that page is replaced. */
 export async function click(scope, role, name) {
