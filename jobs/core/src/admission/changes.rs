@@ -13,6 +13,7 @@ use super::numbers::JobPart;
 use super::submissions::{Submission, is_scaling};
 use super::{Admission, AdmittedVersions};
 use crate::answers::Refusal;
+use crate::recovery::with_appended_output;
 use crate::store::{JobVersion, LimitDelivery, Mandate, Tables};
 
 impl Tables {
@@ -187,11 +188,8 @@ impl Admission<'_> {
 
     pub(crate) fn restarted(&self, name: &JobId) -> Result<JobVersion, Refusal> {
         let mut submission = Submission::from(&**self.tables.current(name));
-        if let Some(batch) = submission.spec.batch_mut()
-            && let Some(streams) = batch.streams.as_mut().filter(|_| !self.tables.is_active(name))
-        {
-            streams.append = streams.stdout.is_some() || streams.stderr.is_some();
-            streams.truncate = false;
+        if !self.tables.is_active(name) {
+            submission.spec = with_appended_output(submission.spec);
         }
         let version = self.checked(submission)?;
         if version.spec.kind() != JobKind::Service && self.tables.is_active(name) {

@@ -116,10 +116,12 @@ impl Jobs {
 
     pub(super) fn edit_recovery(&mut self, name: &JobId) -> &mut JobRecovery {
         let epoch = self.recovery.epoch();
+        let is_fresh = self.recovery().is_fresh(name);
         let own = self.tables.jobs.edit(name).recovery.get_or_insert_default();
         if own.epoch != epoch {
             **own = JobRecovery {
                 epoch,
+                is_fresh,
                 blocker: own.blocker.take(),
                 awaited_agent: own.awaited_agent.take(),
                 ..JobRecovery::default()

@@ -129,6 +129,11 @@ impl Jobs {
             self.record_adoption(name, format!("learned from the agents: {exits}"));
         }
         self.note_past_starts(name, &findings);
+        if let Some(at) = findings.continued_submission {
+            // Further tasks carry this time, so that the next recovery finds all parts of the execution.
+            let job = self.tables.jobs.edit(name);
+            job.submitted_at = job.submitted_at.min(at);
+        }
         let JobFindings { fate, adoptable, mut past, .. } = findings;
         let followed = past.extract_if(.., |launch| launch.is_followed).collect();
         let mut cancelled: Vec<_> =

@@ -89,6 +89,7 @@ impl Jobs {
         RecoveryView {
             memory: &self.recovery,
             tables: &self.tables,
+            job_numbers: self.indexes.catalog.numbers(),
             fleet: &self.fleet,
             volumes: self.volume_view(),
             policy: &self.policy,

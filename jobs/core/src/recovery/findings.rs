@@ -10,6 +10,7 @@ use protocol::{AgentId, TaskState};
 
 use super::RecoveryView;
 use super::evidence::{ReportedEnd, Stray, suffix_of};
+use super::executions::is_same_execution;
 use super::past_launches::PastLaunch;
 use crate::launch::fingerprint;
 use crate::store::{Attempt, TaskKey, VolumeKey};
@@ -54,6 +55,8 @@ pub(crate) struct JobFindings {
     pub(crate) vanished: Vec<TaskKey>,
     /// The ends of these tasks, and of the tasks of a batch job that have no record.
     pub(crate) past: Vec<PastLaunch>,
+    /// Batch jobs: the time of the submission whose execution the job continues.
+    pub(crate) continued_submission: Option<Time>,
     /// Scheduled jobs: the runs in the order of their numbers.
     pub(crate) runs: Vec<LostRun>,
 }
@@ -73,6 +76,7 @@ impl JobFindings {
 
     /// Discards the results in the ledgers, so that their tasks run again.
     pub(crate) fn discard_results(&mut self) {
+        self.continued_submission = None;
         for launch in &mut self.past {
             launch.has_gap = true;
             launch.ended.retain(|task| task.attempt.is_none());
@@ -213,31 +217,14 @@ impl RecoveryView<'_> {
         if is_changed { JobFate::Changed } else { JobFate::Continues }
     }
 
-    /// Returns the execution that a batch job continues, if the job was created after its original was lost.
-    fn predecessor(&self, name: &JobId) -> Option<&Work> {
-        let version = self.tables.current(name);
-        let is_fresh = |name: &JobId| self.has_flag(name, |own| own.is_fresh);
-        let newest = self.memory.works(name).max_by_key(|work| work.submitted_at)?;
-        let continues = match name.parent().filter(|parent| self.tables.jobs.contains_key(parent)) {
-            // The scheduler can create a run before it learns of the hold.
-            Some(parent) => {
-                self.tables.jobs[name].launched == 0
-                    && (is_fresh(&parent) || submitted_at(newest) >= self.tables.jobs[&parent].submitted_at)
-            }
-            None => {
-                is_fresh(name) && version.lease.is_none() && newest.fingerprint == fingerprint(&version.spec)
-            }
-        };
-        (continues && !newest.is_service).then_some(newest)
-    }
-
     fn compare_batch(&self, name: &JobId, is_restored: bool, findings: &mut JobFindings) {
         let job = &self.tables.jobs[name];
         let version = self.tables.current(name);
-        let predecessor = self.predecessor(name);
-        let tag = predecessor.map_or(&job.tag, |work| &work.tag);
-        let template = predecessor.map_or(version.template, |work| work.template);
-        let is_own = |work: &Work| work.tag == *tag && work.template == template;
+        let predecessor = self.predecessor(name, is_restored);
+        let is_own = |work: &Work| match predecessor {
+            Some(predecessor) => is_same_execution(work, predecessor, &version.spec),
+            None => self.is_recorded_execution(name, work),
+        };
         let is_open = |position: u32| position < version.spec.size() && !job.tally.has_result(position);
         findings
             .adoptable
@@ -250,6 +237,7 @@ impl RecoveryView<'_> {
         if !is_restored && findings.adoptable.is_empty() {
             return;
         }
+        findings.continued_submission = predecessor.map(submitted_at);
         let mut ends = if predecessor.is_some() { self.memory.ends(name) } else { self.new_ends(name) };
         ends.retain(|end| is_own(end.work) && is_open(end.entry.position));
         findings.past = self.past_launches(name, findings, &ends);
@@ -262,9 +250,10 @@ impl RecoveryView<'_> {
         let explained = over.chain(running.iter().map(|position| spec.element(*position))).map(u64::from);
         let mut unexplained = self.tables.open_elements(name);
         unexplained.subtract(&explained.map(|element| (element, element)).collect());
-        let is_fresh = self.has_flag(name, |own| own.is_fresh);
+        let is_fresh = self.is_fresh(name) || self.follows_lost_execution(name);
         let was_killed = findings.past.iter().any(|launch| launch.was_cancelled(spec));
-        let is_successor = |work: &Work| !is_own(work) && self.is_newer_version(name, work);
+        let newest = self.memory.works(name).max_by_key(|work| (work.epoch, work.last_number, work.version));
+        let has_successor = newest.is_some_and(|work| !is_own(work) && self.is_later_submission(name, work));
         let is_unreported = |task: &Attempt| {
             let agent = self.memory.agents.get(&task.agent_id);
             !task.is_stopping() && agent.is_none_or(|agent| agent.inventory.ledger.is_none())
@@ -282,7 +271,7 @@ impl RecoveryView<'_> {
             JobFate::Stopped
         } else if !is_restored || unexplained.is_empty() {
             JobFate::Continues
-        } else if !is_fresh && self.memory.works(name).any(is_successor) {
+        } else if !is_fresh && has_successor {
             JobFate::Superseded
         } else if !is_fresh && was_killed && running.is_empty() {
             JobFate::Stopped
@@ -326,11 +315,11 @@ impl RecoveryView<'_> {
 
     fn compare_schedule(&self, name: &JobId, findings: &mut JobFindings) {
         let job = &self.tables.jobs[name];
-        let is_fresh = self.has_flag(name, |own| own.is_fresh);
+        let is_fresh = self.is_fresh(name);
         for run in self.memory.runs_of(name) {
             let number = run.rsplit(':').next().and_then(|number| number.parse::<u32>().ok()).map(u64::from);
             let Some(number) = number.filter(|number| *number > job.launched) else { continue };
-            let newest = self.memory.works(&run).max_by_key(|work| work.submitted_at);
+            let newest = self.last_execution(&run);
             if let Some(work) = newest.filter(|work| is_fresh || submitted_at(work) >= job.submitted_at) {
                 let is_running = self.memory.survivors(&run).next().is_some();
                 findings.runs.push(LostRun { number, work: work.clone(), is_running });

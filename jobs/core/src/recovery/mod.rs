@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `evidence` | the reports of the agents, by job |
 //! | `findings` | their comparison with the records |
+//! | `executions` | the choice among the batch jobs that have had one name |
 //! | `adoption` | the records for adopted tasks |
 //! | `past_launches` | the ends that the records lack, in their order |
 //! | `grants` | the disks, secrets and files that tasks have got since the restored state |
@@ -17,6 +18,7 @@
 
 mod adoption;
 mod evidence;
+mod executions;
 mod findings;
 mod found_volumes;
 mod grants;
@@ -25,6 +27,8 @@ mod past_launches;
 mod report;
 #[cfg(test)]
 mod tests;
+
+use std::collections::BTreeMap;
 
 use access::AccessPolicy;
 use api::job_file::JobId;
@@ -35,6 +39,7 @@ use protocol::recovery::RecoveryHold;
 
 pub(super) use adoption::{AdoptedTask, UNKNOWN_TEMPLATE};
 pub(super) use evidence::{RecoveryMemory, Stray};
+pub(super) use executions::with_appended_output;
 pub(super) use findings::{JobFate, JobFindings, LostRun, submitted_at};
 pub(super) use origins::TaskOrigins;
 pub(super) use past_launches::{PastLaunch, PastTask};
@@ -50,6 +55,8 @@ use super::volumes::VolumeView;
 pub struct RecoveryView<'v> {
     pub(super) memory: &'v RecoveryMemory,
     pub(super) tables: &'v Tables,
+    /// The jobs by their first numbers.
+    pub(super) job_numbers: &'v BTreeMap<u64, JobId>,
     pub(super) fleet: &'v Fleet,
     pub(super) volumes: VolumeView<'v>,
     pub(super) policy: &'v AccessPolicy,

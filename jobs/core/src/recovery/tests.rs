@@ -16,7 +16,8 @@ impl<'v> RecoveryView<'v> {
     pub(crate) fn sample(memory: &'v RecoveryMemory, sites: Sites<'v>, inputs: QueueInputs<'v>) -> Self {
         let Sites { tables, fleet, volumes, .. } = sites;
         let QueueInputs { policy, subscription, now, .. } = inputs;
-        Self { memory, tables, fleet, volumes, policy, subscription, framework: None, now }
+        let job_numbers = const { &std::collections::BTreeMap::new() };
+        Self { memory, tables, job_numbers, fleet, volumes, policy, subscription, framework: None, now }
     }
 }
 

@@ -35,6 +35,7 @@ mod placement;
 mod pods;
 mod queue;
 mod recovery;
+mod reused_names;
 mod reviews;
 pub(super) mod sample;
 mod scheduled;
