@@ -3,6 +3,9 @@
 import { API, post } from './api.js';
 import { endpoint } from './live.js';
 
+/** The port of an actor service that receives calls. The same as SERVICE_PORT_NAME in protocol/api/src/actors.rs. */
+export const SERVICE_PORT_NAME = 'meseta-actors';
+
 /** Adds the team to a name. Without it, the name could also stand for the job of another team. */
 export const exact = (name) => (name.includes('@') ? name : name.replace(/:|$/, '@default$&'));
 

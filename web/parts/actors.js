@@ -3,7 +3,7 @@
 import { API } from '../lib/api.js';
 import { debounce, h } from '../lib/dom.js';
 import { bytes, count, duration, number, sentence, sum } from '../lib/format.js';
-import { exact, hasEnded, statusOf } from '../lib/jobs.js';
+import { SERVICE_PORT_NAME, exact, hasEnded, statusOf } from '../lib/jobs.js';
 import { endpoint, successiveSignals } from '../lib/live.js';
 import { address } from '../lib/routes.js';
 import { agentLink, card, empty, link, live, notice, quiet } from './basics.js';
@@ -15,8 +15,6 @@ import { column, table, twoLines } from './list.js';
 const OVERVIEW_ACTORS = 8;
 /** The same as SLOW_HANDLER in protocol/api/src/actors.rs. */
 const SLOW_HANDLER_MS = 15_000;
-/** The same as SERVICE_PORT_NAME in that file. */
-const SERVICE_PORT_NAME = 'meseta-actors';
 
 export const isActorService = ({ spec }) => spec.ports?.some((port) => port.name === SERVICE_PORT_NAME) ?? false;
 export const hasActors = (job) => job.pool || isActorService(job);

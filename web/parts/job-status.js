@@ -3,7 +3,7 @@
 import { now } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { count, duration, number, sentence } from '../lib/format.js';
-import { hasEnded } from '../lib/jobs.js';
+import { SERVICE_PORT_NAME, hasEnded } from '../lib/jobs.js';
 import { badge, code, link, notice, quiet, tags, time, withTimes } from './basics.js';
 import { figure, segments } from './charts.js';
 import { estimatedStart } from './why.js';
@@ -66,8 +66,8 @@ function route({ url, state, message }) {
   return h('div.addresses', link, quiet(message ? `${verdict}: ${message}` : verdict));
 }
 
-const portLink = (target, isTcp) =>
-  isTcp ? h('a', { href: `http://${target}/`, target: '_blank', rel: 'noreferrer' }, target) : h('span', target);
+const portLink = (target, mayServeHttp) =>
+  mayServeHttp ? h('a', { href: `http://${target}/`, target: '_blank', rel: 'noreferrer' }, target) : h('span', target);
 
 /** The addresses of a service in the network 'cluster', which needs no declared ports. */
 function clusterAddresses({ addresses, network, spec, tasks }) {
@@ -94,12 +94,14 @@ function addresses(job, endpoints) {
   if (!job.spec.ports?.length)
     return panel('Address', quiet('This service has no ports. To give it an address, add ', code('ports'), ' to its file.'));
   const port = ({ name, addresses, tcp, explicit, service_port }, index, all) => {
-    const one = (target) => portLink(target, tcp);
+    const isForActors = name === SERVICE_PORT_NAME;
+    const one = (target) => portLink(target, tcp && !isForActors);
     return h(
       'div.addresses',
       all.length > 1 && quiet(name ?? `Port ${index}`),
       addresses.length ? addresses.slice(0, MAX_ADDRESSES).map(one) : quiet('No instance is ready for requests.'),
       addresses.length > MAX_ADDRESSES && quiet(`and ${number(addresses.length - MAX_ADDRESSES)} more`),
+      isForActors && quiet('Only for ', code('meseta_actors::connect')),
       explicit && quiet(`Port ${service_port} answers only where a load balancer runs.`),
     );
   };

@@ -105,7 +105,10 @@ fn rollback_to_a_version_that_cannot_read_the_state_fails_and_changes_nothing() 
     assert_contains(&status, &["(only for `meseta_actors::connect`)", "(HTTP: POST /actors/"]);
     cluster.run_as_administrator(BANK, &["ada", "deposits", "100"]).exits_with(0);
     let refused = cluster.run_as_administrator(meseta(), &["rollback", "bank"]).exits_with(1);
-    assert_contains(&refused, &["stays as it was", "Account 'ada': unknown field `deposits`"]);
+    assert_contains(
+        &refused,
+        &["returns to its last working version", "Account 'ada': unknown field `deposits`"],
+    );
     cluster.run_as_administrator(meseta(), &["wait", "bank"]).exits_with(0);
     assert_contains(&cluster.run_as_administrator(BANK, &["ada", "balance"]).exits_with(0), &["ada has 100"]);
     // The running tasks belong to that version already.

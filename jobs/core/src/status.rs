@@ -157,6 +157,9 @@ impl Explainer<'_> {
                 format!("no further instance became ready in {deadline} ({})", self.cause_of_stall(name))
             }
             RolloutFailure::Exhausted(cause) => cause.clone(),
+            RolloutFailure::Unsuitable => {
+                format!("its task has refused to start; 'meseta logs {name}' shows why")
+            }
             RolloutFailure::Preparation(problem) => format!("its task before the update {problem}"),
             RolloutFailure::LatePreparation(run) => {
                 format!("its task before the update did not start in {deadline}: it {}", self.explain(run))

@@ -1,4 +1,4 @@
-// A large pool with a handler that hangs. The test plays the pool's owner.
+// A large pool with a handler that hangs, and the page of an actor service. The tests play their programs.
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -39,6 +39,29 @@ it('names the problems of a pool, and finds an actor', async (test) => {
     await shows(page, 'tbody', /attic.*Idle/);
     assert.deepEqual(await accessibilityProblems(page), []);
     assert.equal(await cluster.command('job', 'actors', 'chat', 'attic', '--output=name'), 'attic');
+  } finally {
+    await browser.close();
+  }
+});
+
+it('links the HTTP port of an actor service, but not its port for actors', async (test) => {
+  const cluster = new Cluster();
+  test.after(() => cluster.stop());
+  await cluster.master('master');
+  await cluster.agent('node1', '--resources=cpus:4;mem:4096;disk:1024');
+  const ports = [{ name: 'meseta-actors' }, { name: 'http' }];
+  const job = { name: 'bank', type: 'service', command: 'sleep 1000', network: 'host', ports };
+  await cluster.post('/meseta/v1/jobs/submit', { job });
+  await cluster.command('wait', 'bank');
+
+  const browser = await launchBrowser();
+  try {
+    const page = await openPage(test, browser, `http://${cluster.address}/#/jobs/bank`);
+    await shows(page, '.addresses', /meseta-actors.*:\d+/);
+    const links = (port) => page.locator('.addresses', { hasText: port }).getByRole('link').count();
+    assert.equal(await links(/^meseta-actors/), 0);
+    assert.equal(await links(/^http/), 1);
+    await shows(page, '.addresses', 'Only for meseta_actors::connect');
   } finally {
     await browser.close();
   }

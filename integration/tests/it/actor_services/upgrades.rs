@@ -33,6 +33,11 @@ async fn upgrade_fails_no_call_and_a_version_that_would_lose_a_field_is_rolled_b
         error.contains("BankAccount 'ada': unknown field `balance`") && error.contains("rolled back"),
         "{error}"
     );
+    let summary = bank.cluster.client().job_summary(&"bank".into()).unwrap();
+    assert!(
+        summary.version == 3 && summary.update_failure.is_some(),
+        "only the scheduler rolls back: {summary:?}"
+    );
     let error = bank.redeploy(ActorTypes::new().in_memory::<Meter>(), 2).await.unwrap_err().to_string();
     assert!(error.contains("no durable type of that name"), "{error}");
 
@@ -46,6 +51,26 @@ async fn upgrade_fails_no_call_and_a_version_that_would_lose_a_field_is_rolled_b
     let error = bank.redeploy(first_types(), 2).await.unwrap_err().to_string();
     assert!(error.contains("unknown field `deposits`"), "{error}");
     assert_eq!(ada.ask(second::CountDeposits, LONG).await, Ok(1));
+}
+
+#[libactor::test]
+async fn rollback_through_the_api_that_cannot_read_the_state_fails_no_call_and_is_undone_at_once() {
+    let bank = Bank::start(2).await;
+    let second = bank.redeploy(ActorTypes::new().durable::<second::BankAccount>(), 2).await.unwrap();
+    let ada = second.actor::<second::BankAccount>("ada");
+    ada.ask(Deposit(5), LONG).await.unwrap();
+    let client = bank.cluster.client();
+    let job = || client.job(&"bank".into()).unwrap();
+    let rollback = client.change_job(&"bank".into(), JobAction::Rollback { version: None }).unwrap();
+    bank.deposit_during(async {
+        while job().summary.version == rollback.version || job().summary.state != JobState::Running {
+            pause().await;
+        }
+    })
+    .await;
+    assert!(job().summary.update_failure.unwrap().contains("has refused to start"));
+    assert_eq!(ada.ask(Deposit(1), LONG).await, Ok(6));
+    assert_eq!(ada.ask(second::CountDeposits, LONG).await, Ok(2));
 }
 
 /// Declares a version of an actor that stores its deposits in a field with this type.

@@ -318,12 +318,14 @@ impl Update {
             Err(UpdateFailure::Task(task)) if !receipt.changed => self.explain(&job, &task).await?,
             Err(UpdateFailure::Task(task)) => {
                 let reason = self.explain(&job, &task).await?;
-                let has_moved =
-                    self.store.read_keys(&[LOCATION_KEY]).await?.version(0) != location.version(0);
-                format!(
-                    "{reason}; {}",
+                let outcome = if let Some(outcome) = self.follow_scheduler(&job, &receipt, &task).await? {
+                    outcome
+                } else {
+                    let has_moved =
+                        self.store.read_keys(&[LOCATION_KEY]).await?.version(0) != location.version(0);
                     self.undo(&job, earlier.map(|earlier| earlier.summary), has_moved).await?
-                )
+                };
+                format!("{reason}; {outcome}")
             }
         };
         Err(Error::FailedStart(format!("cannot deploy {}: {reason}", receipt.name)))
@@ -340,7 +342,33 @@ impl Update {
         renewed.map_err(|error| Error::FailedStart(format!("cannot deploy {job}: {error}")))
     }
 
-    /// Returns to the state before a failed deployment as far as possible, and describes the result.
+    /// Describes the scheduler's reaction to a failed task. Returns `None` if it leaves the failed version in place: it
+    /// has no ready version to return to, or it retries the task until the deadline of the update.
+    async fn follow_scheduler(
+        &self,
+        job: &JobId,
+        receipt: &JobReceipt,
+        task: &TaskReport,
+    ) -> Result<Option<&'static str>, Error> {
+        let fails_update = task.exit_status == Some(UNSUITABLE_STATUS);
+        let decided = |JobUpdate { summary, .. }| {
+            (!fails_update || progress_of(&summary, receipt.version).is_some()).then_some(summary)
+        };
+        let summary = self.watch(job, decided).await?;
+        Ok(if summary.state == JobState::Stopping || summary.state.has_ended() {
+            Some("the service was stopped")
+        } else if summary.version == receipt.version {
+            (summary.overdue && summary.state == JobState::Paused)
+                .then_some("the update is paused; 'meseta rollback' undoes it")
+        } else if summary.update_failure.is_some() {
+            let rollback = JobReceipt { version: summary.version, ..receipt.clone() };
+            Some(self.await_rollback(job, &rollback).await?)
+        } else {
+            Some("another change has replaced this version")
+        })
+    }
+
+    /// Undoes a failed deployment that the scheduler leaves in place, as far as possible, and describes the result.
     async fn undo(
         &self,
         job: &JobId,
@@ -355,7 +383,11 @@ impl Update {
             return Ok("the state is in PostgreSQL now, so the earlier version cannot return");
         }
         let receipt = self.change(job, JobAction::Rollback { version: Some(earlier.version) }).await?;
-        Ok(match self.await_version(job, &receipt).await? {
+        self.await_rollback(job, &receipt).await
+    }
+
+    async fn await_rollback(&self, job: &JobId, receipt: &JobReceipt) -> Result<&'static str, Error> {
+        Ok(match self.await_version(job, receipt).await? {
             Ok(()) => "the service was rolled back",
             Err(_) => "the rollback has failed too; see 'meseta status'",
         })

@@ -18,6 +18,8 @@ pub(crate) const MAX_TURN_BYTES: usize = 384 << 10;
 pub(crate) const MAX_COMMIT_BYTES: usize = 1800 << 10;
 /// Size that a key or a waiting message needs besides its content, in bytes.
 pub(crate) const ENTRY_OVERHEAD: usize = 208;
+/// Size by which a trial, a later due time and the count of failures can enlarge a stored message, in bytes.
+pub(crate) const TRIAL_BYTES: usize = 102;
 /// Maximum number of reminders of one actor.
 pub(crate) const MAX_REMINDERS: usize = 100;
 /// Maximum number of requests that one actor remembers.
@@ -40,6 +42,8 @@ pub(crate) const INBOX_WINDOW: u32 = 256;
 pub(crate) const ACTIVATION_BYTES: usize = 3 << 10;
 /// Maximum number of actors whose failing messages a task reports.
 pub(crate) const MAX_PROBLEMS: usize = 20;
+/// Maximum number of failing messages that a task counts.
+pub(crate) const MAX_COUNTED_FAILURES: usize = 100_000;
 /// Number of tasks that may be lost during the trials of a stored message, before that message is set aside.
 pub(crate) const MAX_FAULTS: u32 = 3;
 /// Number of stored messages that a task runs at once after they were on trial in a lost task.

@@ -149,10 +149,23 @@ pub(crate) struct TaskCensus {
     /// An [`ActorCensus`] as JSON, because the HTTP API may give that type further fields.
     pub(crate) actors: String,
     pub(crate) problems: Vec<String>,
+    pub(crate) retained: RetainedMessages,
+}
+
+/// The numbers of the messages that stay in the store because their handlers fail.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RetainedMessages {
+    pub(crate) total: u64,
+    /// The part of the total whose handlers hang or end their tasks.
+    pub(crate) set_aside: u64,
 }
 
 impl TaskCensus {
-    pub(crate) fn new(actors: &ActorCensus, problems: Vec<String>) -> Self {
-        Self { actors: serde_json::to_string(actors).expect("a census must have a JSON form"), problems }
+    pub(crate) fn new(actors: &ActorCensus, problems: Vec<String>, retained: RetainedMessages) -> Self {
+        Self {
+            actors: serde_json::to_string(actors).expect("a census must have a JSON form"),
+            problems,
+            retained,
+        }
     }
 }

@@ -3,7 +3,7 @@
 //! | key | value |
 //! |---|---|
 //! | `a/TYPE/KEY` | the [`ActorRecord`] of a durable actor |
-//! | `m/SHARD/DUE/ID` | a [`StoredMessage`] for an actor of that shard |
+//! | `m/SHARD/DUE/ID` | a [`StoredMessage`] for an actor of that shard, followed by padding |
 //! | `s/SHARD` | the [`ShardRecord`] |
 
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use libactor::codec::named;
 use protocol::actor_store::{ACTOR_PREFIX, KeyRange};
 use serde::{Deserialize, Serialize};
 
-use super::limits::{INBOX_WINDOW, MAX_KEY_BYTES, MAX_NAME_BYTES, RECEIPT_LIFETIME};
+use super::limits::{INBOX_WINDOW, MAX_KEY_BYTES, MAX_NAME_BYTES, RECEIPT_LIFETIME, TRIAL_BYTES};
 
 /// The start of the keys of stored messages.
 pub(crate) const MESSAGE_PREFIX: &str = "m/";
@@ -218,6 +218,23 @@ impl StoredMessage {
         self.slot.store_key(self.to.shard())
     }
 
+    /// Returns the value for the store. Its padding makes its size independent of failures and trials, because a full store
+    /// accepts only changes that take no room. The decoder ignores the padding.
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut value = Vec::from(encode_record(self));
+        value.resize(self.stored_bytes().max(value.len()), 0);
+        value.into()
+    }
+
+    /// Returns the size of the value for the store, in bytes.
+    pub(crate) fn stored_bytes(&self) -> usize {
+        if self.message().is_none() {
+            return encode_record(self).len();
+        }
+        let slot = InboxSlot { due: ClusterTime(0), ..self.slot };
+        encode_record(&Self { slot, failures: 0, trial: None, ..self.clone() }).len() + TRIAL_BYTES
+    }
+
     /// Returns the time from which on a task may have run the message.
     pub(crate) fn ready_since(&self) -> ClusterTime {
         self.slot.due.max(self.sent_at)
@@ -345,6 +362,29 @@ mod tests {
         assert_eq!(ActorAddress::from_store_key(&address.store_key()), Some(address.clone()));
         let slot = InboxSlot { due: ClusterTime(255), id: MessageId { stamp: 1, origin: 2 } };
         assert_eq!(slot.store_key(address.shard()), "m/4c/00000000000000ff/00000000000000010000000000000002");
+    }
+
+    #[test]
+    fn size_of_a_stored_message_does_not_depend_on_its_failures() {
+        let new = StoredMessage {
+            slot: InboxSlot { due: ClusterTime(0), id: MessageId { stamp: 1, origin: 2 } },
+            to: ActorAddress::new("Account", "ada"),
+            content: StoredContent::Post(EncodedMessage { name: "Pay".to_owned(), body: Bytes::new() }),
+            sent_at: ClusterTime(1),
+            failures: 0,
+            trial: None,
+        };
+        let end = ClusterTime(u64::MAX);
+        for stage in [
+            TrialStage::Running { last_loss: end, origin: u64::MAX },
+            TrialStage::SetAside { until: end, fault: HandlerFault::NeverReturns },
+        ] {
+            let trial = Some(TrialRecord { faults: u32::MAX, generation: u64::MAX, stage });
+            let slot = InboxSlot { due: end, ..new.slot };
+            let failed = StoredMessage { slot, failures: u32::MAX, trial, ..new.clone() };
+            assert_eq!(failed.encode().len(), new.encode().len());
+            assert_eq!(named::decode::<StoredMessage>(&failed.encode()).unwrap(), failed);
+        }
     }
 
     #[test]

@@ -244,7 +244,7 @@ fn verify_value<T: Message>(stored: &[u8], check: ValueCheck) -> Result<(), Deco
     let LocatedValue::<T>(value) = decode_strictly(stored)?;
     // A type may read a variant that it no longer writes. The commit refuses a state that still has such a variant.
     let Ok(Ok(converted)) = panics::contain(|| named::encode(&value, usize::MAX)) else { return Ok(()) };
-    match find_loss(stored, &converted)? {
+    match panics::contain(|| find_loss(stored, &value, &converted))?? {
         Some(loss) => Err(loss.into()),
         None => Ok(()),
     }

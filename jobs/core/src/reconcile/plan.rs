@@ -103,6 +103,8 @@ pub(crate) enum RolloutFailure {
     Stalled,
     /// An instance has used up its restarts, as this sentence describes.
     Exhausted(String),
+    /// A task of an actor service has refused the stored state.
+    Unsuitable,
     /// The task before the update has not succeeded. The text ends a sentence about that task.
     Preparation(String),
     /// That task, which is this run, has not started before the deadline.

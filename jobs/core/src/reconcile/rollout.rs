@@ -6,6 +6,7 @@
 //!                      no progress until the deadline ──► rollback, or paused with the stable version as a substitute
 //! ```
 
+use api::actors::UNSUITABLE_STATUS;
 use api::job_file::UpdatePolicy;
 
 use super::JobView;
@@ -52,11 +53,26 @@ impl JobView<'_> {
         if self.record.rollout.as_ref() != Some(&rollout) {
             plan.steps.push(PlanStep::AdvanceRollout(rollout));
         }
-        if can_fail && let Some(cause) = self.describe_exhaustion() {
+        if can_fail && self.has_refused_state() {
+            plan.steps.push(PlanStep::FailRollout(RolloutFailure::Unsuitable));
+        } else if can_fail && let Some(cause) = self.describe_exhaustion() {
             plan.steps.push(PlanStep::FailRollout(RolloutFailure::Exhausted(cause)));
         } else if can_fail && settled < goal && is_late {
             plan.steps.push(PlanStep::FailRollout(RolloutFailure::Stalled));
         }
+    }
+
+    /// Reports whether a new task of an actor service has refused the stored state. Retries would not help, and the old
+    /// task may have stopped to make room. Refusals from before a promotion do not count.
+    fn has_refused_state(&self) -> bool {
+        let Some(rollout) = &self.record.rollout else { return false };
+        self.spec.task.serves_actors()
+            && self.tables.ended.of(self.name).any(|(_, task)| {
+                task.template == self.version.template
+                    && task.exit_status == Some(UNSUITABLE_STATUS)
+                    && task.has_failed()
+                    && task.ended_at().is_some_and(|at| at >= rollout.progress_at)
+            })
     }
 
     /// Returns the number of canaries of an update that has not been promoted.

@@ -1,3 +1,4 @@
+use api::actors::SERVICE_PORT_NAME;
 use protocol::{Reason, TaskState};
 
 use super::{ModelCluster, command, id, submission, variable};
@@ -55,6 +56,43 @@ fn no_instance_makes_room_in_vain_or_below_an_explicit_minimum() {
         web(cluster, "v2", more, 30);
         assert_eq!(cluster.extremes(), (1, 1));
         cluster.assert_explains("web", reason);
+    }
+}
+
+/// Starts a version of a service that fills an agent, and whose port has this name.
+fn bank(cluster: &mut ModelCluster, command: &str, port: &str, more: &str, seconds: u64) {
+    let lines = format!("command='{command}';ports=[{{name='{port}'}}];resources.cpus=4;{more}");
+    cluster.submit("bank", "service", &lines, seconds);
+}
+
+#[test]
+fn actor_service_is_rolled_back_as_soon_as_a_task_refuses_the_state() {
+    for (port, program, version) in
+        [(SERVICE_PORT_NAME, "exit 78", 3), (SERVICE_PORT_NAME, "exit 1", 2), ("http", "exit 78", 2)]
+    {
+        let cluster = &mut ModelCluster::new(1);
+        bank(cluster, "v1", port, "", 5);
+        bank(cluster, program, port, "", 20);
+        let job = &cluster.jobs.tables.jobs["bank"];
+        assert_eq!(job.version, version, "{port}, {program}");
+        if version == 3 {
+            assert!(job.update_failure.as_ref().unwrap().contains("has refused to start"));
+            assert_eq!((job.stable, cluster.census(command).as_str()), (Some(3), "v1"));
+        }
+    }
+}
+
+#[test]
+fn actor_service_without_automatic_rollback_pauses_and_tries_again_when_it_is_promoted() {
+    let cluster = &mut ModelCluster::new(1);
+    bank(cluster, "v1", SERVICE_PORT_NAME, "", 5);
+    bank(cluster, "exit 78", SERVICE_PORT_NAME, "update.auto_rollback=false", 20);
+    for tries in [1, 2] {
+        assert!(cluster.jobs.tables.jobs["bank"].is_overdue());
+        assert_eq!(cluster.census(command), "v1");
+        assert_eq!(cluster.launched.iter().filter(|task| command(task) == "exit 78").count(), tries);
+        cluster.jobs.at(cluster.now).promote(&id("bank")).unwrap();
+        cluster.run(20);
     }
 }
 

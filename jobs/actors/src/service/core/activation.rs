@@ -9,11 +9,12 @@ use bytes::Bytes;
 use libactor::Time;
 use libactor::codec::named;
 
+use super::problems::{MessageFailure, describe_fault};
 use super::{ActivationId, ActorKind, Effect, HandlerTurn, Output, TurnOutput};
 use crate::service::limits::{
     ACTIVATION_BYTES, ENTRY_OVERHEAD, HANDLER_TIMEOUT, MAX_IN_MEMORY_REPLY_BYTES, MAX_RECEIPTS,
     MAX_REDELIVERY_DELAY, MAX_REMEMBERED_REPLY_BYTES, MAX_REMINDERS, MAX_TURN_BYTES, MAX_WAITING_MESSAGES,
-    RECEIPT_LIFETIME, UNSWEPT_RECEIPT_BYTES, redelivery_delay,
+    RECEIPT_LIFETIME, TRIAL_BYTES, UNSWEPT_RECEIPT_BYTES, redelivery_delay,
 };
 use crate::service::messages::{Call, CallContent, CallOutcome, Copies, Refusal, RefusalKind};
 use crate::service::records::{
@@ -57,8 +58,8 @@ pub(super) struct TurnContext {
     pub(super) full_until: Time,
     /// Size of all waiting messages, in bytes.
     pub(super) waiting_bytes: usize,
-    /// The stored message of the present actor that has just failed.
-    pub(super) failure: Option<MessageFailure>,
+    /// The stored messages of the present actor that have just failed.
+    pub(super) failures: Vec<MessageFailure>,
     /// The stored messages of the present actor that must wait for a newer version of the program.
     pub(super) held: Vec<InboxSlot>,
 }
@@ -67,13 +68,6 @@ impl TurnContext {
     pub(super) fn is_store_full(&self) -> bool {
         self.now < self.full_until
     }
-}
-
-#[derive(Debug)]
-pub(super) struct MessageFailure {
-    pub(super) message: MessageId,
-    /// A sentence for `meseta status`.
-    pub(super) text: String,
 }
 
 #[derive(Debug)]
@@ -106,7 +100,7 @@ pub(super) enum InboxChange {
 
 impl InboxChange {
     fn add(message: &StoredMessage) -> Self {
-        Self::Add { to: message.to.clone(), slot: message.slot, value: encode_record(message) }
+        Self::Add { to: message.to.clone(), slot: message.slot, value: message.encode() }
     }
 
     fn bytes(&self) -> usize {
@@ -129,6 +123,8 @@ pub(super) struct FinishedTurn<R> {
     pub(super) adds_data: bool,
     /// Size of the stored message that the turn removes, in bytes.
     pub(super) freed_bytes: usize,
+    /// Whether a durable actor sets a message aside. No later turn may share its commit, which a full store could then refuse.
+    sets_aside: bool,
 }
 
 impl<R> FinishedTurn<R> {
@@ -140,12 +136,13 @@ impl<R> FinishedTurn<R> {
             changes_record: false,
             adds_data: false,
             freed_bytes: 0,
+            sets_aside: false,
         };
         match work {
             Work::Call(_, caller) => turn.response = Some((caller, outcome)),
             Work::Stored(stored) => {
                 turn.consumed = Some(stored.slot);
-                turn.freed_bytes = ENTRY_OVERHEAD + encode_record(&stored).len();
+                turn.freed_bytes = ENTRY_OVERHEAD + stored.stored_bytes();
                 turn.inbox.push(InboxChange::Remove(stored.slot));
             }
         }
@@ -301,6 +298,7 @@ impl<R> Activation<R> {
         while self.running.is_none()
             && self.record.is_some()
             && self.uncommitted_bytes < MAX_TURN_BYTES
+            && self.uncommitted.back().is_none_or(|turn| !turn.sets_aside)
             && let Some(work) = self.dequeue(context)
         {
             self.start(work, context, out);
@@ -434,39 +432,21 @@ impl<R> Activation<R> {
         context: &mut TurnContext,
         out: &mut Vec<Output<R>>,
     ) {
-        let handler = format!(
-            "the handler of '{}' in {}",
-            work.message().map_or("", |message| &message.name),
-            self.address
-        );
-        let reason = match fault {
-            HandlerFault::EndsTask => {
-                format!("{handler} seems to end the whole process, because tasks keep dying while it runs")
-            }
-            HandlerFault::NeverReturns => {
-                format!("{handler} has not returned within {HANDLER_TIMEOUT:?}, and has changed nothing")
-            }
-        };
         let turn = match work {
-            Work::Stored(stored) => self.postpone(
-                stored,
-                format!("a stored message is set aside, and is retained: {reason}"),
-                context,
-            ),
+            Work::Stored(stored) => {
+                context.failures.push(MessageFailure::set_aside(&stored, fault));
+                FinishedTurn { sets_aside: self.is_durable(), ..self.postpone(stored, context) }
+            }
             Work::Call(..) => {
+                let reason = describe_fault(fault, work.message(), &self.address);
                 FinishedTurn::of(work, CallOutcome::Refused(Refusal::new(RefusalKind::Failed, reason)))
             }
         };
         self.finish(turn, out);
     }
 
-    /// Gives a stored message a later due time, and reports the reason.
-    fn postpone(
-        &mut self,
-        stored: StoredMessage,
-        text: String,
-        context: &mut TurnContext,
-    ) -> FinishedTurn<R> {
+    /// Gives a stored message a later due time.
+    fn postpone(&mut self, stored: StoredMessage, context: &TurnContext) -> FinishedTurn<R> {
         let due = context.time.max(stored.slot.due).after(redelivery_delay(stored.failures));
         let slot = InboxSlot { due, ..stored.slot };
         let postponed = StoredMessage {
@@ -476,7 +456,6 @@ impl<R> Activation<R> {
             trial: stored.trial.filter(|_| stored.fault().is_some()),
             ..stored.clone()
         };
-        context.failure = Some(MessageFailure { message: slot.id, text });
         let mut turn = FinishedTurn::of(Work::Stored(stored), CallOutcome::Replied(Bytes::new()));
         turn.inbox.push(InboxChange::add(&postponed));
         // The cancellation of a reminder must find it at its new place.
@@ -501,9 +480,8 @@ impl<R> Activation<R> {
             Work::Stored(stored) if awaits_upgrade => return self.hold_stored(stored.slot, context),
             Work::Stored(stored) => {
                 let attempt = stored.failures.saturating_add(1);
-                let text =
-                    format!("a stored message has failed in attempt {attempt}, and is retained: {refusal}");
-                self.postpone(stored, text, context)
+                context.failures.push(MessageFailure::in_attempt(&stored, attempt, refusal));
+                self.postpone(stored, context)
             }
             Work::Call(..) if awaits_upgrade => {
                 FinishedTurn::of(work, CallOutcome::Postponed(refusal.message))
@@ -678,7 +656,9 @@ impl<R> Activation<R> {
                 }
             }
         }
-        let bytes: usize = planned.inbox.iter().map(InboxChange::bytes).sum();
+        let added = planned.inbox.iter().filter(|change| matches!(change, InboxChange::Add { .. })).count();
+        // The padding does not count against the handler's limit.
+        let bytes = planned.inbox.iter().map(InboxChange::bytes).sum::<usize>() - added * TRIAL_BYTES;
         let problem = if bytes > MAX_TURN_BYTES {
             format!(
                 "a handler of {} stores {bytes} bytes of messages, and the limit is {MAX_TURN_BYTES}; let it post a message to itself for the rest",

@@ -177,7 +177,7 @@ impl<R> ShardHost<R> {
         epochs.retain(|shard, epoch| self.epoch(*shard) == Some(*epoch));
         let parts = match content {
             CommitContent::Turns(parts) => parts,
-            // In a full store, the messages run without their marks, because they may free room.
+            // A full disk can refuse even the marks. The messages then run without them, because they may free room.
             CommitContent::Marks if matches!(result, Ok(CommitOutcome::Stored | CommitOutcome::Full(_))) => {
                 for stored in self.inboxes.trials.finish_marks() {
                     self.deliver(stored.to.clone(), Work::Stored(stored), out);

@@ -9,15 +9,17 @@ use libactor::{Time, Timers};
 use protocol::actor_store::RangePage;
 
 use super::activation::Work;
-use super::problems::ProblemSubject;
+use super::problems::{MessageFailure, ProblemSubject};
 use super::shards::ShardHost;
 use super::trials::Trials;
 use super::{Output, StoreRequest};
-use crate::service::limits::{HANDLER_TIMEOUT, POLL_INTERVAL, redelivery_delay};
+use crate::service::limits::{HANDLER_TIMEOUT, MAX_REDELIVERY_DELAY, POLL_INTERVAL, redelivery_delay};
 use crate::service::records::{ActorAddress, ClusterTime, Epoch, InboxSlot, ShardId, StoredMessage};
 
 #[derive(Debug, Default)]
 struct ShardInbox {
+    /// Set by the first scan since the task has got the shard.
+    is_scanned: bool,
     /// The messages that actors have received, and that are still in the store.
     delivered: BTreeSet<InboxSlot>,
     /// The number of messages that the last scan has returned, if it has ended at a limit.
@@ -177,7 +179,15 @@ impl<R> ShardHost<R> {
         }
         // The messages that are due before the next regular scan determine its time.
         let horizon = self.context.time.after(POLL_INTERVAL);
-        let ranges = shards.iter().map(|(shard, _)| InboxSlot::due_by(*shard, horizon)).collect();
+        let range_of = |shard: ShardId| {
+            if self.inboxes.inboxes.get(&shard).is_some_and(|inbox| inbox.is_scanned) {
+                InboxSlot::due_by(shard, horizon)
+            } else {
+                // The first scan also finds the messages that the previous owner has postponed.
+                InboxSlot::due_by(shard, horizon.after(MAX_REDELIVERY_DELAY))
+            }
+        };
+        let ranges = shards.iter().map(|(shard, _)| range_of(*shard)).collect();
         out.push(Output::Store(StoreRequest::Scan(ranges)));
         self.inboxes.open = Some(OpenScan { shards, stale: BTreeSet::new(), disturbed: BTreeSet::new() });
     }
@@ -197,7 +207,17 @@ impl<R> ShardHost<R> {
                 continue;
             };
             self.inboxes.schedule(shard, regular);
+            if !std::mem::replace(&mut self.inboxes.inboxes.entry(shard).or_default().is_scanned, true) {
+                self.report_earlier_failures(&page, now, out);
+            }
             self.deliver_page(shard, page, &scan.stale, now, out);
+        }
+    }
+
+    fn report_earlier_failures(&mut self, page: &RangePage, now: Time, out: &mut Vec<Output<R>>) {
+        let messages = page.entries.iter().filter_map(|entry| named::decode(&entry.value).ok());
+        for failure in messages.filter_map(|stored| MessageFailure::recorded_in(&stored)) {
+            self.problems.report_failure(failure, now, out);
         }
     }
 
@@ -220,6 +240,7 @@ impl<R> ShardHost<R> {
                 self.problems.report(ProblemSubject::DamagedMessage(entry.key), problem, now, out);
                 continue;
             };
+            self.problems.renew_failure(stored.slot.id, now);
             if stored.slot.due > self.context.time {
                 return self.announce(shard, stored.slot.due, now);
             }

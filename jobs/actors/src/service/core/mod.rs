@@ -52,7 +52,7 @@ use self::layout::{Layout, Member};
 use self::membership::Membership;
 use self::shards::ShardHost;
 use super::limits::HANDLER_TIMEOUT;
-use super::messages::{Call, CallOutcome, MemberId, PeerProbe, ProbeAnswer, Refusal, Wake};
+use super::messages::{Call, CallOutcome, MemberId, PeerProbe, ProbeAnswer, Refusal, RetainedMessages, Wake};
 use super::records::{ActorAddress, ClusterTime, EncodedMessage, Epoch, ShardId};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -276,6 +276,10 @@ impl<R> ServiceTask<R> {
     /// Returns sentences about a failing store, about blocked threads, and about stored messages that fail.
     pub(crate) fn problems(&self) -> Vec<String> {
         self.shards.problems()
+    }
+
+    pub(crate) fn retained_messages(&self) -> RetainedMessages {
+        self.shards.problems.retained_messages()
     }
 
     fn thread_blocked(&mut self, blocked: &BlockedThread, now: Time, out: &mut Vec<Output<R>>) {

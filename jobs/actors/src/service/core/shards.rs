@@ -71,7 +71,7 @@ impl<R> ShardHost<R> {
             last_loss: ClusterTime::default(),
             full_until: now,
             waiting_bytes: 0,
-            failure: None,
+            failures: Vec::new(),
             held: Vec::new(),
         };
         Self {
@@ -310,9 +310,8 @@ impl<R> ShardHost<R> {
         if activation.is_idle() && self.releasing.contains_key(&shard) {
             self.discard(which, true, |_| CallOutcome::Postponed(MOVING.to_owned()), out);
         }
-        if let Some(failure) = self.context.failure.take() {
-            let subject = ProblemSubject::FailedMessage(which.actor.clone(), failure.message);
-            self.problems.report(subject, failure.text, self.context.now, out);
+        for failure in std::mem::take(&mut self.context.failures) {
+            self.problems.report_failure(failure, self.context.now, out);
         }
         for slot in std::mem::take(&mut self.context.held) {
             self.inboxes.hold(&which.actor, slot);

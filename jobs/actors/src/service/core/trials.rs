@@ -21,9 +21,7 @@ use super::activation::TurnContext;
 use crate::service::limits::{
     ENTRY_OVERHEAD, FIRST_SET_ASIDE, MAX_COMMIT_BYTES, MAX_FAULTS, MAX_REPEATED_TRIALS, MAX_SET_ASIDE,
 };
-use crate::service::records::{
-    HandlerFault, InboxSlot, ShardId, StoredMessage, TrialRecord, TrialStage, encode_record,
-};
+use crate::service::records::{HandlerFault, InboxSlot, ShardId, StoredMessage, TrialRecord, TrialStage};
 
 impl StoredMessage {
     /// Decides whether a message from the store needs a trial, or must be set aside.
@@ -138,7 +136,7 @@ impl Trials {
                 if taken + weight.max(1) > MAX_REPEATED_TRIALS {
                     break;
                 }
-                let value = encode_record(&queued.stored);
+                let value = queued.stored.encode();
                 bytes += ENTRY_OVERHEAD + value.len();
                 if bytes > MAX_COMMIT_BYTES {
                     return marks;

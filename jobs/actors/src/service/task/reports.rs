@@ -13,7 +13,7 @@ use crate::owner::blocking;
 use crate::process::request;
 use crate::service::core::layout::{Layout, Member};
 use crate::service::limits::PROBE_TIMEOUT;
-use crate::service::messages::{Inspect, MemberId, gateway_at};
+use crate::service::messages::{Inspect, MemberId, RetainedMessages, TaskCensus, gateway_at};
 use crate::service::store::{MastersStore, StateStore, StoreUse};
 
 pub(super) struct Reporter {
@@ -50,7 +50,7 @@ async fn take_census(node: &Node, layout: &Layout, searches: &[String], usage: S
         let inspect = Inspect { searches: searches.to_vec() };
         let part =
             timeout(PROBE_TIMEOUT, request(node, &gateway_at(member.address), inspect)).await.ok()?.ok()?;
-        Some((serde_json::from_slice::<ActorCensus>(part.actors.as_bytes()).ok()?, part.problems))
+        Some((serde_json::from_slice::<ActorCensus>(part.actors.as_bytes()).ok()?, part))
     };
     let mut members: Vec<&Member> = layout.members.values().collect();
     members.sort_by_key(|member| (member.index, member.generation));
@@ -58,19 +58,34 @@ async fn take_census(node: &Node, layout: &Layout, searches: &[String], usage: S
     for member in &members {
         requests.push(ask(member));
     }
-    let parts = join_all(requests).await;
+    combine(&members, join_all(requests).await, searches, usage)
+}
+
+/// `parts` has the response of each member, with its decoded actors.
+fn combine(
+    members: &[&Member],
+    parts: Vec<Option<(ActorCensus, TaskCensus)>>,
+    searches: &[String],
+    usage: StoreUse,
+) -> ActorCensus {
+    let mut retained = RetainedMessages::default();
     let mut census = CensusBuilder::new(searches, MAX_LISTED);
     let mut service = ActorServiceReport {
         used_bytes: usage.used,
         quota_bytes: usage.quota,
         ..ActorServiceReport::default()
     };
-    for (member, part) in members.into_iter().zip(parts) {
+    for (member, part) in members.iter().zip(parts) {
         let task = ActorTask { index: member.index, host: member.host.clone() };
         let active_actors = part.as_ref().map(|(actors, _)| actors.notable.total);
-        let (actors, problems) =
-            part.unwrap_or_else(|| (ActorCensus::default(), vec![format!("{task} does not respond")]));
-        census.merge(&actors);
+        let problems = if let Some((actors, part)) = part {
+            census.merge(&actors);
+            retained.total += part.retained.total;
+            retained.set_aside += part.retained.set_aside;
+            part.problems
+        } else {
+            vec![format!("{task} does not respond")]
+        };
         for problem in problems {
             if !service.problems.contains(&problem) {
                 service.problems.push(problem);
@@ -78,7 +93,34 @@ async fn take_census(node: &Node, layout: &Layout, searches: &[String], usage: S
         }
         service.tasks.push(TaskShards { task, shards: member.shards.len() as u32, active_actors });
     }
+    if let RetainedMessages { total: total @ 2.., set_aside } = retained {
+        let count = format!("{total} stored messages have failed, and are retained ({set_aside} set aside)");
+        // The list of jobs shows only the first problem, which names a cause. A status shows the first three.
+        service.problems.insert(service.problems.len().min(1), count);
+    }
     service.tasks.truncate(MAX_LISTED);
     service.problems.truncate(MAX_LISTED);
     ActorCensus { service: Some(service), ..census.finish() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn second_problem_counts_the_retained_messages_of_all_tasks() {
+        let member = Member::for_test(([10, 0, 0, 1], 1).into(), 1);
+        let part = |problem: &str, total, set_aside| {
+            let retained = RetainedMessages { total, set_aside };
+            let census = TaskCensus::new(&ActorCensus::default(), vec![problem.to_owned()], retained);
+            Some((ActorCensus::default(), census))
+        };
+        let problems =
+            |parts| combine(&[&member, &member], parts, &[], StoreUse::default()).service.unwrap().problems;
+        assert_eq!(
+            problems(vec![part("ada", 30, 25), part("bob", 2, 1)]),
+            ["ada", "32 stored messages have failed, and are retained (26 set aside)", "bob"]
+        );
+        assert_eq!(problems(vec![part("ada", 1, 1)]), ["ada"]);
+    }
 }

@@ -136,7 +136,7 @@ impl Gateway {
             for row in task.active_actors(now) {
                 census.add(&row);
             }
-            reply.send(TaskCensus::new(&census.finish(), task.problems()));
+            reply.send(TaskCensus::new(&census.finish(), task.problems(), task.retained_messages()));
         };
         self.0.send(ShellInput::Inspect(Box::new(count))).await;
     }

@@ -2,7 +2,7 @@
 
 use anyhow::bail;
 use api::actors::{AWAITS_STOP_STATUS, UNSUITABLE_STATUS};
-use api::jobs::{JobAction, JobId, JobReceipt, JobSummary};
+use api::jobs::{JobAction, JobId, JobReceipt, JobState, JobSummary};
 use client::{Client, if_found};
 use protocol::TaskId;
 
@@ -30,18 +30,21 @@ impl ActorRollback {
         }))
     }
 
-    /// Waits until a task of the earlier version has read the state. If that version refuses it, this undoes the rollback,
-    /// and fails with the reason.
+    /// Waits until a task of the earlier version has read the state. If that version refuses it, this fails with the reason
+    /// once the rollback is undone.
     pub(super) fn confirm(self, client: &Client, receipt: &JobReceipt) -> anyhow::Result<()> {
         let name = receipt.name.exact();
         print_note("waiting until the earlier version has read the state of the actors");
         let mut watch = JobWatch::new(client.clone(), name.clone(), REFRESH_INTERVAL).with_tasks();
-        loop {
+        let (status, mut summary) = loop {
             let update = watch.next()?;
             let of_version = || update.tasks.iter().filter(|task| task.version == receipt.version);
             let tasks = || of_version().filter(|task| !self.earlier_tasks.contains(&task.id));
-            if tasks().any(|task| matches!(task.exit_status, Some(UNSUITABLE_STATUS | AWAITS_STOP_STATUS))) {
-                break;
+            let mut statuses = tasks().filter_map(|task| task.exit_status);
+            if let Some(status) =
+                statuses.find(|status| matches!(*status, UNSUITABLE_STATUS | AWAITS_STOP_STATUS))
+            {
+                break (status, update.summary);
             }
             let status = exit_status(&update.summary);
             let is_replaced = update.summary.version != receipt.version;
@@ -58,16 +61,48 @@ impl ActorRollback {
             if is_replaced || status.is_some() {
                 bail!("the earlier version has not started; see 'meseta job history {}'", receipt.name);
             }
+        };
+        // The scheduler fails the update after this status, but perhaps only in its next review.
+        while status == UNSUITABLE_STATUS
+            && summary.version == receipt.version
+            && exit_status(&summary).is_none()
+        {
+            summary = watch.next()?.summary;
         }
+        let outcome = self.undo_if_needed(client, receipt, &summary)?;
         let advice = format!("'meseta logs {}' shows why", receipt.name);
         let reason = match client.actor_service_failure(&name, receipt.version) {
             Ok(reason) => reason.unwrap_or(advice),
             Err(error) => format!("{advice} (cannot read the stored reason: {error})"),
         };
+        bail!("cannot roll back {}, so {outcome}: {}", receipt.name, single_line(&reason))
+    }
+
+    /// Undoes a refused rollback that the scheduler leaves in place, such as that of a stopped service. Describes the result.
+    fn undo_if_needed(
+        &self,
+        client: &Client,
+        receipt: &JobReceipt,
+        summary: &JobSummary,
+    ) -> anyhow::Result<&'static str> {
+        if summary.state == JobState::Stopping || summary.state.has_ended() {
+            return Ok("it is stopped");
+        }
+        if summary.version != receipt.version {
+            return Ok(if summary.update_failure.is_some() {
+                "it returns to its last working version"
+            } else {
+                "it continues with a later change"
+            });
+        }
+        if summary.overdue && summary.state == JobState::Paused {
+            return Ok("its update is paused");
+        }
+        let name = receipt.name.exact();
         client.change_job(&name, JobAction::Rollback { version: Some(self.before.version) })?;
         if self.before.state.has_ended() {
             client.change_job(&name, JobAction::Stop)?;
         }
-        bail!("cannot roll back {}, so it stays as it was: {}", receipt.name, single_line(&reason))
+        Ok("it stays as it was")
     }
 }

@@ -21,7 +21,9 @@ use crate::service::core::{
     VersionedLayout,
 };
 use crate::service::limits::{FIRST_SET_ASIDE, HANDLER_TIMEOUT, MAX_REDELIVERY_DELAY, RECEIPT_LIFETIME};
-use crate::service::messages::{Call, CallContent, CallOutcome, Copies, MemberId, Refusal, RefusalKind};
+use crate::service::messages::{
+    Call, CallContent, CallOutcome, Copies, MemberId, Refusal, RefusalKind, RetainedMessages,
+};
 use crate::service::records::{
     ActorAddress, ClusterTime, EncodedMessage, Epoch, InboxSlot, MESSAGE_PREFIX, MessageId, RequestId,
     ShardId, ShardRecord, StoredContent, StoredMessage, encode_record,
@@ -40,15 +42,18 @@ fn account(key: &str) -> ActorAddress {
     ActorAddress::new(TYPE, key)
 }
 
-fn new_task(generation: u64, now: Time) -> ServiceTask<u64> {
-    let config = TaskConfig {
+fn task_config(generation: u64) -> TaskConfig {
+    TaskConfig {
         id: MemberId(generation),
         member: Member::for_test(([10, 0, 0, 1], 1).into(), generation),
         kinds: [(TYPE.into(), ActorKind::Durable), (METER.into(), ActorKind::InMemory)].into(),
         idle_after: Duration::from_secs(300),
         memory_bytes: 64 << 20,
-    };
-    ServiceTask::new(config, now)
+    }
+}
+
+fn new_task(generation: u64, now: Time) -> ServiceTask<u64> {
+    ServiceTask::new(task_config(generation), now)
 }
 
 struct LoneTask {
@@ -63,6 +68,8 @@ struct LoneTask {
     stuck: Vec<HandlerTurn>,
     /// Whether all handlers return, and none panics.
     is_fixed: bool,
+    /// Present while the store delays its responses.
+    delayed: Option<Vec<StoreRequest>>,
     has_left: bool,
 }
 
@@ -77,6 +84,7 @@ impl LoneTask {
             runs: Vec::new(),
             stuck: Vec::new(),
             is_fixed: false,
+            delayed: None,
             has_left: false,
         };
         lone.wait(SECOND);
@@ -127,7 +135,10 @@ impl LoneTask {
                 let result = Err(Refusal::new(RefusalKind::Failed, "cancelled"));
                 return Some(Input::Executed { actor, activation, result });
             }
-            Output::Store(request) => return Some(Input::Store(self.serve(request))),
+            Output::Store(request) => match &mut self.delayed {
+                Some(delayed) => delayed.push(request),
+                None => return Some(Input::Store(self.serve(request))),
+            },
             Output::ReadLayout => {
                 return Some(Input::Layout(LayoutResponse::Read(self.world.layout.clone(), self.time())));
             }
@@ -233,7 +244,23 @@ impl LoneTask {
         let content = StoredContent::Post(message(name));
         let stored =
             StoredMessage { slot, to: to.clone(), content, sent_at: self.time(), failures: 0, trial: None };
-        self.world.keys.insert(stored.store_key(), encode_record(&stored));
+        self.world.keys.insert(stored.store_key(), stored.encode());
+    }
+
+    /// Lets the store refuse even the marks and the postponement of its messages, as a full disk does.
+    fn fill_disk(&mut self) {
+        self.quota = 0;
+        for (_, value) in self.world.keys.iter_mut().filter(|(key, _)| key.starts_with(MESSAGE_PREFIX)) {
+            *value = encode_record(&named::decode::<StoredMessage>(value).unwrap());
+        }
+    }
+
+    /// Replaces the task with a new process of the same generation, as after a crash.
+    fn crash(&mut self) {
+        self.stuck.clear();
+        self.last_number += 1;
+        let config = TaskConfig { id: MemberId(100 + self.last_number), ..task_config(1) };
+        self.task = ServiceTask::new(config, self.world.now);
     }
 
     /// Records in the layout that some other task was just lost, and waits until this task has read that.
@@ -327,10 +354,102 @@ fn repeated_posts_that_hang_delay_no_other_post_and_wait_longer_each_time() {
 }
 
 #[test]
-fn post_that_hangs_in_a_full_store_waits_longer_each_time() {
+fn post_that_ends_its_tasks_is_set_aside_in_a_full_store() {
+    let mut lone = LoneTask::start();
+    lone.post(&account("ada"), "Block");
+    lone.quota = lone.used_bytes();
+    for _ in 0..10 {
+        lone.wait(TWO_SWEEPS);
+        if !lone.stuck.is_empty() {
+            lone.crash();
+        }
+    }
+    assert_eq!(lone.count_runs("Block"), 4);
+    assert!(lone.has_problem("'Block' in Model 'ada' seems to end the whole process"));
+}
+
+#[test]
+fn post_that_hangs_is_set_aside_in_a_full_store() {
     let mut lone = LoneTask::start();
     lone.post(&account("ada"), "Hang");
-    lone.quota = 0;
+    lone.post(&account("ada"), "Read");
+    lone.quota = lone.used_bytes();
+    lone.wait(HANDLER_TIMEOUT + FIRST_SET_ASIDE);
+    assert_eq!(lone.runs, ["Hang", "Read"]);
+    assert_eq!(lone.count_keys(MESSAGE_PREFIX), 1);
+}
+
+#[test]
+fn refused_call_does_not_undo_the_setting_aside_of_a_post() {
+    let mut lone = LoneTask::start();
+    lone.call(&account("bob"), "Read");
+    lone.post(&account("ada"), "Hang");
+    lone.wait(HANDLER_TIMEOUT - 2 * SECOND);
+    // The open commit of another actor lets the turns of the hanging one accumulate.
+    lone.delayed = Some(Vec::new());
+    lone.call(&account("bob"), "Read");
+    lone.call(&account("bob"), "Open");
+    lone.wait(TWO_SWEEPS);
+    assert!(lone.stuck.is_empty());
+    lone.call(&account("ada"), "Grow");
+    lone.quota = lone.used_bytes();
+
+    let delayed = lone.delayed.take().unwrap();
+    lone.execute(delayed.into_iter().map(Output::Store).collect());
+    lone.wait(FIRST_SET_ASIDE / 2);
+
+    assert_eq!(lone.count_runs("Grow"), 1);
+    assert_eq!(lone.count_runs("Hang"), 1);
+}
+
+#[test]
+fn retained_message_is_counted_while_it_waits_behind_another_one() {
+    let mut lone = LoneTask::start();
+    lone.post(&account("ada"), "Hang");
+    lone.post(&account("ada"), "Hang");
+    lone.wait(HANDLER_TIMEOUT + 3 * MAX_REDELIVERY_DELAY);
+    assert_eq!(lone.task.retained_messages(), RetainedMessages { total: 1, set_aside: 1 });
+}
+
+#[test]
+fn retained_messages_are_counted_until_they_succeed() {
+    let mut lone = LoneTask::start();
+    for number in 0..30 {
+        lone.post(&account(&number.to_string()), "Hang");
+    }
+    lone.post(&account("ada"), "Panic");
+    lone.post(&account("ada"), "Panic");
+    lone.wait(HANDLER_TIMEOUT + 3 * MAX_REDELIVERY_DELAY);
+    assert_eq!(lone.task.retained_messages(), RetainedMessages { total: 32, set_aside: 30 });
+    lone.is_fixed = true;
+    lone.wait(MAX_REDELIVERY_DELAY + SECOND);
+    assert_eq!(lone.task.retained_messages(), RetainedMessages { total: 30, set_aside: 30 });
+}
+
+#[test]
+fn new_owner_reports_retained_messages_before_they_are_due() {
+    let mut lone = LoneTask::start();
+    lone.post(&account("ada"), "Hang");
+    lone.post(&account("bob"), "Panic");
+    lone.wait(HANDLER_TIMEOUT + 3 * MAX_REDELIVERY_DELAY);
+    lone.runs.clear();
+    lone.task = new_task(2, lone.world.now);
+    lone.wait(SECOND);
+    assert!(lone.runs.is_empty(), "{:?}", lone.runs);
+    assert!(lone.has_problem("is set aside, and is retained: the handler of 'Hang' in Model 'ada'"));
+    assert!(lone.has_problem("is retained: the handler of 'Panic' in Model 'bob' runs again"));
+    assert_eq!(lone.task.retained_messages(), RetainedMessages { total: 2, set_aside: 1 });
+    lone.is_fixed = true;
+    lone.wait(MAX_REDELIVERY_DELAY);
+    assert_eq!(lone.task.problems(), Vec::<String>::new());
+    assert_eq!(lone.task.retained_messages(), RetainedMessages::default());
+}
+
+#[test]
+fn post_that_hangs_on_a_full_disk_waits_longer_each_time() {
+    let mut lone = LoneTask::start();
+    lone.post(&account("ada"), "Hang");
+    lone.fill_disk();
     while lone.count_runs("Hang") < 6 || !lone.stuck.is_empty() {
         lone.wait(SECOND);
     }
@@ -432,7 +551,7 @@ fn failed_post_to_an_actor_in_memory_stays_in_a_full_store_and_others_pass_it() 
     let mut lone = LoneTask::start();
     let meter = ActorAddress::new(METER, "gate");
     lone.post(&meter, "Panic");
-    lone.quota = 0;
+    lone.fill_disk();
     lone.wait(2 * MAX_REDELIVERY_DELAY);
     assert!((5..=8).contains(&lone.count_runs("Panic")), "{:?}", lone.runs);
     assert!(lone.has_problem("is retained") && lone.count_keys(MESSAGE_PREFIX) == 1);

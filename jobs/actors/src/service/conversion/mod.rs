@@ -3,16 +3,23 @@
 //! Serde rounds numbers that it reads as floats, and drops the duplicates of a list that it reads as a set. So the check of an
 //! upgrade encodes each value again, and compares both encodings field by field. The order within a list does not count,
 //! because that of a hash set changes at every run. A field that only one encoding has was added, renamed or skipped on purpose.
+//! That does not apply to the entries of a map, which only the new type can distinguish from fields.
+
+mod types;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use libactor::codec::named::{self, NamedError};
 use serde::de::{DeserializeSeed, MapAccess, SeqAccess, Visitor};
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
+
+use self::types::TypeRecorder;
 
 /// The name under which all elements of a list are summarized, and all values of a map that cannot be a struct.
 const ELEMENTS: &str = "*";
+/// The name under which the keys of a map are summarized.
+const KEYS: &str = "(keys)";
 /// Number of entries above which a map is no struct. A summary for each of its keys would take too much memory.
 const MAX_FIELDS: usize = 128;
 
@@ -20,10 +27,14 @@ const MAX_FIELDS: usize = 128;
 enum LossKind {
     #[error("would keep only {kept} of its {stored} elements")]
     Elements { stored: usize, kept: usize },
+    #[error("would keep only {kept} of its {stored} entries")]
+    Entries { stored: usize, kept: usize },
     #[error("was stored as a list or as bytes, and its new type is neither")]
     Shape,
     #[error("has a number that its new type would round")]
     Rounding,
+    #[error("has a negative number, and its new type is unsigned")]
+    Sign,
 }
 
 /// The first part of a stored value that a new type does not retain.
@@ -73,7 +84,15 @@ struct ValueSummary {
     fields: usize,
     /// Total length of the lists and the byte strings.
     elements: usize,
+    /// Number of the values that are encoded as maps, which includes structs.
+    maps: usize,
+    /// Total length of those maps.
+    entries: usize,
+    /// Number of the values whose types are maps. Only [`TypeRecorder`] sets it.
+    collections: usize,
     numbers: BTreeSet<ExactNumber>,
+    /// The negative numbers that have the same bits as a `u128` with this path. Only [`TypeRecorder`] sets it.
+    wrapped: BTreeSet<i64>,
     /// The first string, which is the name of a field if the value is a key.
     text: Option<String>,
     parts: BTreeMap<String, ValueSummary>,
@@ -91,6 +110,14 @@ impl ValueSummary {
         }
         if converted.elements < self.elements {
             return here(LossKind::Elements { stored: self.elements, kept: converted.elements });
+        }
+        let has_only_collections = converted.collections > 0 && converted.collections == converted.maps;
+        if has_only_collections && converted.entries < self.entries {
+            return here(LossKind::Entries { stored: self.entries, kept: converted.entries });
+        }
+        let mut wrapped = converted.wrapped.iter().map(|number| ExactNumber::Whole((*number).into()));
+        if wrapped.any(|number| self.numbers.contains(&number) && !converted.numbers.contains(&number)) {
+            return here(LossKind::Sign);
         }
         let mut missing = self.numbers.difference(&converted.numbers);
         if missing.any(|number| number.roundings().iter().any(|near| converted.numbers.contains(near))) {
@@ -178,7 +205,12 @@ impl<'de> Visitor<'de> for &mut ValueSummary {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         let may_be_struct = map.size_hint().is_some_and(|entries| entries <= MAX_FIELDS);
+        self.maps += 1;
         while let Some(key) = map.next_key::<ValueSummary>()? {
+            self.entries += 1;
+            if let Some(negative @ ExactNumber::Whole(..0)) = key.numbers.first() {
+                self.part(KEYS).numbers.insert(*negative);
+            }
             let name = key.text.filter(|_| may_be_struct);
             let part = self.part(name.as_deref().unwrap_or(ELEMENTS));
             part.fields += usize::from(name.is_some());
@@ -188,23 +220,28 @@ impl<'de> Visitor<'de> for &mut ValueSummary {
     }
 }
 
-/// Compares a stored encoding with that of the value which a new version has read from it.
+/// Compares a stored encoding with the value that a new version has read from it. `converted` is the encoding of that value.
 ///
 /// # Errors
 /// One of both is no encoding of a value.
-pub(super) fn find_loss(stored: &[u8], converted: &[u8]) -> Result<Option<ConversionLoss>, NamedError> {
+pub(super) fn find_loss(
+    stored: &[u8],
+    value: &impl Serialize,
+    converted: &[u8],
+) -> Result<Option<ConversionLoss>, NamedError> {
     if stored == converted {
         return Ok(None);
     }
     let stored: ValueSummary = named::decode(stored)?;
-    Ok(stored.loss_in(&named::decode(converted)?))
+    let mut converted: ValueSummary = named::decode(converted)?;
+    value.serialize(TypeRecorder(&mut converted))?;
+    Ok(stored.loss_in(&converted))
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::HashSet;
 
-    use serde::Serialize;
     use serde::de::DeserializeOwned;
 
     use super::*;
@@ -224,7 +261,7 @@ mod tests {
     fn loss_as<T: Serialize + DeserializeOwned>(field: impl Serialize) -> Option<String> {
         let stored = named::encode(&Device { field }, usize::MAX).unwrap();
         let read: Device<T> = named::decode(&stored).unwrap();
-        let loss = find_loss(&stored, &named::encode(&read, usize::MAX).unwrap()).unwrap();
+        let loss = find_loss(&stored, &read, &named::encode(&read, usize::MAX).unwrap()).unwrap();
         loss.map(|loss| loss.to_string())
     }
 
@@ -241,6 +278,60 @@ mod tests {
         assert!(loss_as::<Swapped>((1, 2)).unwrap().contains("was stored as a list"));
         let nested = loss_as::<BTreeMap<u8, Vec<f32>>>(BTreeMap::from([(7, [0.5, 0.1])]));
         assert!(nested.unwrap().starts_with("`field.*.*` has a number"));
+    }
+
+    /// A map that drops its zeros when it is read.
+    #[derive(Serialize)]
+    struct Stock<K>(BTreeMap<K, u8>);
+
+    impl<'de, K: Deserialize<'de> + Ord> Deserialize<'de> for Stock<K> {
+        fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+            let mut counts = BTreeMap::<K, u8>::deserialize(deserializer)?;
+            counts.retain(|_, count| *count > 0);
+            Ok(Self(counts))
+        }
+    }
+
+    #[test]
+    fn dropped_entries_of_a_map_are_found() {
+        let dropped = |path: &str| Some(format!("`{path}` would keep only 1 of its 2 entries"));
+        let stock = BTreeMap::from([("nails", 0), ("screws", 3)]);
+        assert_eq!(loss_as::<Stock<String>>(&stock), dropped("field"));
+        assert_eq!(loss_as::<Stock<u8>>(BTreeMap::from([(1, 0), (2, 3)])), dropped("field"));
+        let nested = BTreeMap::from([("shed", [Ok::<_, u8>(&stock)])]);
+        let loss = loss_as::<BTreeMap<String, Vec<Result<Stock<String>, u8>>>>(nested);
+        assert_eq!(loss, dropped("field.shed.*.Ok"));
+        let large: BTreeMap<String, u8> = (0..=MAX_FIELDS as u8).map(|n| (n.to_string(), n)).collect();
+        assert!(loss_as::<Stock<String>>(large).unwrap().contains("128 of its 129 entries"));
+    }
+
+    #[test]
+    fn skipped_field_is_no_dropped_entry() {
+        #[derive(Serialize, Deserialize)]
+        struct Reduced {
+            x: u8,
+            #[serde(rename = "y", skip_serializing)]
+            _removed: u8,
+        }
+        #[derive(Serialize, Deserialize)]
+        struct Flattened {
+            #[serde(flatten)]
+            inner: Reduced,
+        }
+        assert_eq!(loss_as::<Reduced>(Swapped { x: 1, y: 2 }), None);
+        assert_eq!(loss_as::<Flattened>(Swapped { x: 1, y: 2 }), None);
+        assert_eq!(loss_as::<Stock<String>>(Swapped { x: 1, y: 2 }), None);
+    }
+
+    #[test]
+    fn negative_number_that_is_read_as_u128_is_found() {
+        let sign = |path: &str| Some(format!("`{path}` has a negative number, and its new type is unsigned"));
+        assert_eq!(loss_as::<u128>(-5), sign("field"));
+        assert_eq!(loss_as::<Vec<Option<u128>>>([7, i64::MIN]), sign("field.*"));
+        assert_eq!(loss_as::<BTreeMap<u128, u8>>(BTreeMap::from([(-1, 0)])), sign("field.(keys)"));
+        assert_eq!(loss_as::<i128>(-5), None);
+        assert_eq!(loss_as::<(u128, i128)>((u128::MAX, -5)), None);
+        assert_eq!(loss_as::<(u128, i64)>((u128::MAX, -1)), None);
     }
 
     #[test]
