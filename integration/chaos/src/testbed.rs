@@ -79,21 +79,25 @@ impl RealTestbed {
         }
     }
 
+    /// Removes all jobs in rounds, because the cluster refuses to remove a parent before its scheduled children.
     fn remove_jobs(&self) -> Result<()> {
-        let jobs: BTreeSet<_> = self.runs().into_iter().map(|run| run.program.job).collect();
-        // A scheduled job must be removed before its parent, whose name starts its own.
-        for job in jobs.into_iter().rev() {
-            let action = JobAction::Remove { volumes: true };
-            let request = json!(ChangeRequest::new(job.as_str().into(), action));
-            eventually(|| {
-                self.cluster.find_leader()?;
+        let mut remaining: BTreeSet<_> = self.runs().into_iter().map(|run| run.program.job).collect();
+        eventually(|| {
+            self.cluster.find_leader()?;
+            let mut failures = Vec::new();
+            for job in remaining.clone() {
+                let action = JobAction::Remove { volumes: true };
+                let request = json!(ChangeRequest::new(job.as_str().into(), action));
                 match self.cluster.send(Method::POST, api::jobs::CHANGE, &request.to_string()) {
-                    Ok(_) | Err(RequestFailure::NotFound) => Ok(()),
-                    Err(failure) => Err(failure.into()),
+                    Ok(_) | Err(RequestFailure::NotFound) => {
+                        remaining.remove(&job);
+                    }
+                    Err(failure) => failures.push(format!("{job}: {failure}")),
                 }
-            })?;
-        }
-        Ok(())
+            }
+            ensure!(failures.is_empty(), "cannot remove jobs: {}", failures.join("; "));
+            Ok(())
+        })
     }
 
     fn check_emptiness(&self) -> Result<()> {

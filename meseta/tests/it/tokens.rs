@@ -90,11 +90,13 @@ fn first_connection_verifies_the_authority_and_carries_a_request() {
     wait_until("the master must report its status", || {
         let (tunnel, connections) = start_counting_tunnel(&address);
         let cluster = client::Cluster { masters: vec![tunnel.clone()], token: Some(token.parse().unwrap()) };
-        let has_response = client::Client::new(cluster).status_of(&tunnel).is_ok();
-        if has_response {
-            assert_eq!(connections.load(Ordering::SeqCst), 1);
+        let status = client::Client::new(cluster).status_of(&tunnel);
+        if matches!(status, Err(client::ConnectionError::Timeout(_))) {
+            return false;
         }
-        has_response
+        status.unwrap();
+        assert_eq!(connections.load(Ordering::SeqCst), 1);
+        true
     });
 }
 

@@ -97,7 +97,7 @@ sg chemists -c 'srun -Q sh groups; salloc -Q srun sh groups'
 sg chemists -c 'sbatch -Q -W -o outer --wrap="sbatch -Q -W -o inner --wrap=\"sh groups\""; cat inner'
 
 ## other_settings_of_the_submitter
-# The last seven digits are the signals 1 to 28. Whether glibc's own signals are ignored depends on how the daemons were started.
-echo 'echo $(umask) $(nice) $(cat /proc/self/oom_score_adj | grep -cx 77) $(grep SigIgn /proc/self/status | tail -c 8)' >settings
+# Whether glibc's own signals 32 and 33 are ignored depends on how the daemons were started, so the mask omits them.
+echo 'echo $(umask) $(nice) $(cat /proc/self/oom_score_adj | grep -cx 77) $((0x$(grep SigIgn /proc/self/status | cut -f2) & ~0x180000000))' >settings
 (umask 027; trap '' USR1 HUP; echo 77 >/proc/self/oom_score_adj; renice 5 $BASHPID >/dev/null
  batch <<<'sh settings; umask 077; srun sh settings'; srun -Q sh settings)
