@@ -38,7 +38,9 @@ pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// | 20 | `CpusetState::is_ingress` |
 /// | 21 | the messages and records of actor services |
 /// | 22 | `InspectionTarget::Hashes` |
-pub const PROTOCOL: u32 = 22;
+/// | 23 | `Work::submitted_fingerprint` |
+/// | 24 | `JobVersion::submitted_fingerprint` |
+pub const PROTOCOL: u32 = 24;
 
 /// The protocol version of the oldest release that can be in one cluster with this program.
 pub const OLDEST_PROTOCOL: u32 = 1;

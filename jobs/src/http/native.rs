@@ -194,6 +194,8 @@ impl Caller<'_> {
                 // An update retains a network that may need a grant.
                 self.authorize(&submission.spec)?;
             }
+        } else {
+            submission.record_named_network();
         }
         if request.require_fit {
             self.jobs.admission(&self.requester).require_fit(&submission)?;

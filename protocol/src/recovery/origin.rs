@@ -37,6 +37,9 @@ pub struct Work {
     /// The time for which a run of a schedule was due. The run may have been created much later.
     #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
     pub scheduled_at: HintSince<4, Option<UnixTime>>,
+    /// The fingerprint of the job file before the scheduler chose a network or a size, if that is another one.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    pub submitted_fingerprint: HintSince<23, Option<u64>>,
 }
 
 impl Work {

@@ -189,6 +189,7 @@ impl Admission<'_> {
     pub(crate) fn restarted(&self, name: &JobId) -> Result<JobVersion, Refusal> {
         let mut submission = Submission::from(&**self.tables.current(name));
         if !self.tables.is_active(name) {
+            submission.record_fingerprint();
             submission.spec = with_appended_output(submission.spec);
         }
         let version = self.checked(submission)?;

@@ -56,14 +56,16 @@ impl Admission<'_> {
             kept.task.network.clone_from(&old.network);
             kept.task.extra_networks.clone_from(&old.extra_networks);
             if kept.validate().is_ok() {
+                submission.record_fingerprint();
                 submission.spec = kept;
                 return;
             }
         }
-        if !is_member && !self.needs_names(submission) {
+        if !is_member && !self.needs_names(submission) && !self.recovery.had_joined_network(spec) {
             return;
         }
         let mut joined = submission.clone();
+        joined.record_joined_network();
         for port in &mut joined.spec.task.ports {
             // Clients expect such a port on its host. With a route, they could bypass the paths and TLS there.
             port.on_host |= port.container_port.is_none() && port.host_port.is_none() && port.route.is_none();

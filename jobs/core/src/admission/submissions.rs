@@ -32,6 +32,8 @@ pub struct Submission {
     pub environment: Option<Box<EnvironmentReference>>,
     /// Whether the scheduler chooses the CPUs and the memory that the job file leaves out.
     pub is_size_open: bool,
+    /// The fingerprint of the file before the scheduler's choices; absent while it is that of `spec`.
+    pub submitted_fingerprint: Option<u64>,
     /// Attaches a new job to its client. An update of an attached job needs no lease, and retains the present
     /// one.
     pub lease: Option<Duration>,
@@ -48,6 +50,7 @@ impl From<&JobVersion> for Submission {
             sets_image_user: version.sets_image_user,
             environment: version.environment.clone(),
             is_size_open: version.is_size_open,
+            submitted_fingerprint: version.submitted_fingerprint.0,
             lease: None,
             is_derived: true,
         }
@@ -151,6 +154,7 @@ impl Admission<'_> {
             return;
         };
         submission.environment.clone_from(&old.environment);
+        submission.record_fingerprint();
         let size = &mut submission.spec.task.resources;
         if submission.is_size_open && size.cpus.is_default() {
             size.cpus = old.spec.task.resources.cpus.clone();
@@ -325,6 +329,11 @@ impl Admission<'_> {
             Some(_) => format!("scaled to {}", submission.spec.size()),
             None => "submitted".to_owned(),
         };
+        // All tasks of an execution report one fingerprint, and an update without a file retains it too.
+        let submitted_fingerprint = continued
+            .filter(|_| submission.is_derived || submission.spec.kind() == JobKind::Batch)
+            .map_or(submission.submitted_fingerprint, |continued| continued.submitted_fingerprint.0)
+            .filter(|hash| *hash != launch::fingerprint(&submission.spec));
         JobVersion {
             number,
             template: continued.map_or(number, |continued| continued.template),
@@ -341,6 +350,7 @@ impl Admission<'_> {
             sets_image_user: submission.sets_image_user,
             environment: submission.environment,
             is_size_open: submission.is_size_open,
+            submitted_fingerprint: submitted_fingerprint.into(),
             digests,
             parsed_needs: Default::default(),
         }

@@ -66,6 +66,10 @@ impl Jobs {
             self.tables.jobs.edit(name).launched += 1;
             return Ok(run);
         }
+        if !arguments.is_empty() {
+            // This run has another command than the file of its schedule.
+            submission.submitted_fingerprint = None;
+        }
         let spec = &mut submission.spec;
         spec.name = run.clone();
         spec.task.env.insert(SCHEDULED_AT.to_owned(), format_time(due));

@@ -346,7 +346,7 @@ impl Jobs {
         let Some(schedule) = version.spec.schedule().filter(|_| self.is_active(name)) else { return };
         for (index, run) in runs.iter().enumerate() {
             let is_needed = run.is_running || (index + 1 == runs.len() && confirmation.is_some());
-            if is_needed && run.work.fingerprint == fingerprint(&version.spec) {
+            if is_needed && version.describes(&run.work) {
                 self.tables.jobs.edit(name).launched = run.number - 1;
                 // Tasks of release 0.2.0 carry only the time at which their run was created.
                 let created_at = submitted_at(&run.work).min(self.clock.now());

@@ -12,7 +12,7 @@ use protocol::Scalar;
 use super::Sites;
 use super::placer::Placer;
 use crate::fleet::{Host, Load};
-use crate::launch::size_of_task;
+use crate::launch::{fingerprint, size_of_task};
 use crate::limits::DIVIDED_PERCENT;
 use crate::store::JobVersion;
 
@@ -110,6 +110,9 @@ impl Sites<'_> {
             && (version.spec.kind() == JobKind::Batch || version.counts_workers())
             && let Some(size) = self.fair_size(&Arc::new(version.clone()))
         {
+            if version.spec.kind() == JobKind::Batch {
+                version.submitted_fingerprint.0.get_or_insert_with(|| fingerprint(&version.spec));
+            }
             version.spec.task.resources = size;
             version.is_size_open = false;
         }

@@ -11,7 +11,6 @@ use super::RecoveryView;
 use super::evidence::Stray;
 use super::findings::is_storable;
 use crate::fleet::ip_of;
-use crate::launch::fingerprint;
 use crate::store::{Attempt, TaskKey};
 
 /// The template of an adopted task whose description is lost. Real ones count from 1.
@@ -82,7 +81,7 @@ impl RecoveryView<'_> {
         let work = &task.origin.work;
         let stored =
             self.tables.find_version(name, work.version).filter(|_| work.tag == self.tables.jobs[name].tag);
-        let stored = stored.filter(|version| fingerprint(&version.spec) == work.fingerprint);
+        let stored = stored.filter(|version| version.describes(work));
         let version = stored.unwrap_or(self.tables.current(name));
         let key = self.free_key(self.key_for(name, work, task.origin.serial));
         let is_identified = stored.is_some() || !work.is_service;
@@ -151,7 +150,7 @@ impl RecoveryView<'_> {
         let runs = self.memory.runs_of(name).into_iter().filter(|run| !self.tables.is_active(run));
         runs.flat_map(|run| self.strays(&run)).find(|stray| {
             let awaits_adoption =
-                self.hold().is_some() && stray.task.origin.work.fingerprint == fingerprint(spec);
+                self.hold().is_some() && self.tables.current(name).describes(&stray.task.origin.work);
             !awaits_adoption && self.could_run_on(spec, &stray.agent_id)
         })
     }

@@ -9,18 +9,24 @@ use protocol::recovery::{Epoch, HoldCause, Work};
 use super::RecoveryView;
 use super::findings::submitted_at;
 use crate::launch::fingerprint;
+use crate::store::JobVersion;
 
-/// Reports whether a task belongs to the execution that a job with this description continues.
-pub(super) fn is_same_execution(work: &Work, predecessor: &Work, spec: &JobSpec) -> bool {
-    (work.fingerprint == predecessor.fingerprint || has_run(work, spec))
+/// Reports whether a task belongs to the execution that a job with this version continues.
+pub(super) fn is_same_execution(work: &Work, predecessor: &Work, version: &JobVersion) -> bool {
+    let has_same_file = has_hint(work) && work.submitted_fingerprint == predecessor.submitted_fingerprint;
+    (work.fingerprint == predecessor.fingerprint || has_same_file || has_run(work, version))
         && (work.submitted_at == predecessor.submitted_at
             || (work.tag == predecessor.tag && work.last_number == predecessor.last_number))
 }
 
-/// Reports whether a task has run a description. The restart of an ended job changes the mode of its output files.
-fn has_run(work: &Work, spec: &JobSpec) -> bool {
-    work.fingerprint == fingerprint(spec)
-        || work.fingerprint == fingerprint(&with_appended_output(spec.clone()))
+/// Reports whether a report has the fingerprint of the submitted file. An agent of release 0.2.0 drops it.
+fn has_hint(work: &Work) -> bool {
+    work.submitted_fingerprint.is_some()
+}
+
+/// Reports whether a task has run a version. A restart that appends to the output has another plain hash.
+fn has_run(work: &Work, version: &JobVersion) -> bool {
+    version.describes(work) || work.fingerprint == fingerprint(&with_appended_output(version.spec.clone()))
 }
 
 /// Returns the description with which an ended job starts again, so that it retains its earlier output.
@@ -75,7 +81,9 @@ impl RecoveryView<'_> {
             job.is_some_and(|job| work.tag == job.tag && work.submitted_at.0 == job.submitted_at.as_nanos())
         };
         let works = self.memory.works(name);
-        works.max_by_key(|work| (is_present(work), work.epoch, work.last_number, work.submitted_at))
+        works.max_by_key(|work| {
+            (is_present(work), work.epoch, work.last_number, work.submitted_at, has_hint(work))
+        })
     }
 
     /// Reports whether a task belongs to the execution that the records of its job describe.
@@ -85,8 +93,8 @@ impl RecoveryView<'_> {
         work.tag == job.tag
             && work.template == version.template
             && work.last_number == version.last_number()
-            // The hash alone would miss a job whose size was chosen after the backup.
-            && (submitted_at(work) == job.submitted_at || has_run(work, &version.spec))
+            // The hash alone would miss a job whose size release 0.2.0 has chosen after the backup.
+            && (submitted_at(work) == job.submitted_at || has_run(work, version))
             && !self.was_lost_before_submission(name, work)
     }
 
@@ -96,10 +104,8 @@ impl RecoveryView<'_> {
         let last = self.last_execution(name)?;
         // An older copy and the lost state number their jobs independently in one epoch, so only the time orders these.
         let of_epoch = self.memory.works(name).filter(|work| work.epoch == last.epoch);
-        let latest = of_epoch.max_by_key(|work| work.submitted_at);
-        let last = latest
-            .filter(|work| has_run(work, &version.spec) && !has_run(last, &version.spec))
-            .unwrap_or(last);
+        let latest = of_epoch.max_by_key(|work| (work.submitted_at, has_hint(work)));
+        let last = latest.filter(|work| has_run(work, version) && !has_run(last, version)).unwrap_or(last);
         let continues = match name.parent().filter(|parent| self.tables.jobs.contains_key(parent)) {
             // The scheduler can create a run before it learns of the hold.
             Some(parent) => {
@@ -110,7 +116,7 @@ impl RecoveryView<'_> {
             None => {
                 (self.is_fresh(name) || (is_restored && self.was_lost_before_submission(name, last)))
                     && version.lease.is_none()
-                    && has_run(last, &version.spec)
+                    && has_run(last, version)
             }
         };
         // The backup of a hold lacks the confirmation at which the job has inherited an earlier time.

@@ -222,7 +222,7 @@ impl RecoveryView<'_> {
         let version = self.tables.current(name);
         let predecessor = self.predecessor(name, is_restored);
         let is_own = |work: &Work| match predecessor {
-            Some(predecessor) => is_same_execution(work, predecessor, &version.spec),
+            Some(predecessor) => is_same_execution(work, predecessor, version),
             None => self.is_recorded_execution(name, work),
         };
         let is_open = |position: u32| position < version.spec.size() && !job.tally.has_result(position);
@@ -326,10 +326,7 @@ impl RecoveryView<'_> {
             }
         }
         findings.runs.sort_by_key(|run| run.number);
-        let differs = findings
-            .runs
-            .last()
-            .is_some_and(|run| run.work.fingerprint != fingerprint(&self.tables.current(name).spec));
+        let differs = findings.runs.last().is_some_and(|run| !self.tables.current(name).describes(&run.work));
         if differs && !self.has_flag(name, |own| own.is_submitted) {
             findings.fate = JobFate::Changed;
         }

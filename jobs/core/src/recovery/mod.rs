@@ -9,6 +9,7 @@
 //! | `evidence` | the reports of the agents, by job |
 //! | `findings` | their comparison with the records |
 //! | `executions` | the choice among the batch jobs that have had one name |
+//! | `identity` | the fingerprint of a job file, before the choices of the scheduler |
 //! | `adoption` | the records for adopted tasks |
 //! | `past_launches` | the ends that the records lack, in their order |
 //! | `grants` | the disks, secrets and files that tasks have got since the restored state |
@@ -22,6 +23,7 @@ mod executions;
 mod findings;
 mod found_volumes;
 mod grants;
+mod identity;
 mod origins;
 mod past_launches;
 mod report;

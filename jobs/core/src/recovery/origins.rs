@@ -38,11 +38,12 @@ impl TaskOrigins {
             epoch: recovery.epoch(),
             last_number: version.last_number(),
             scheduled_at: Default::default(),
+            submitted_fingerprint: version.submitted_fingerprint.0.into(),
         };
         let due = version.spec.task.env.get(SCHEDULED_AT).and_then(|text| parse_time(text));
         *work.scheduled_at = due.map(|time| protocol::UnixTime(time.as_nanos()));
         if work != self.last_work {
-            work.fingerprint = tables.submitted_fingerprint(&version.spec);
+            work.fingerprint = tables.reported_fingerprint(&version.spec);
             self.last_work = work.clone();
         }
         let claims = named_keys(&version.spec).into_iter().filter_map(|volume| tables.volumes.get(&volume));

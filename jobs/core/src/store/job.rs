@@ -93,6 +93,9 @@ pub struct JobVersion {
     /// Whether the scheduler has yet to choose the CPUs and the memory that the job file leaves out.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_size_open: bool,
+    /// The fingerprint of the submitted file, if it is not that of `spec`; see `recovery/identity.rs`. Services have none.
+    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    pub(crate) submitted_fingerprint: HintSince<24, Option<u64>>,
     /// Services: whether the preceding version never became ready.
     #[serde(default, skip_serializing_if = "is_default")]
     pub follows_failure: bool,

@@ -351,28 +351,124 @@ fn job_with_a_changed_time_limit_retains_its_results() {
     assert_eq!((cluster.launches_of("work"), cluster.result("sim")), (10, Some(JobResult::Succeeded)));
 }
 
-/// The second case is in `docs/explanations/known-limits.md`.
 #[test]
-fn job_with_an_open_size_continues_only_if_it_gets_the_same_size() {
-    for (awaits_agents, launches) in [(true, 1), (false, 2)] {
+fn job_with_an_open_size_continues_with_another_size_unless_its_file_sets_one() {
+    for (awaits_agents, change, launches) in [(true, "", 1), (false, "", 1), (false, "resources.mem=200", 2)]
+    {
         let cluster = &mut ModelCluster::new(2);
         cluster.agents.values_mut().last().unwrap().resources += Resources::parse("cpus:4").unwrap();
         cluster.submit("other", "batch", "command='exit 3'", 3);
         let backup = cluster.store.clone();
-        let submit = |cluster: &mut ModelCluster| {
-            let mut job = submission("sim", "batch", "command='exit 0';workplace='shared';resources.cpus=2");
-            job.is_size_open = true;
+        let submit = |cluster: &mut ModelCluster, change: &str| {
+            let file = format!("command='exit 0';workplace='shared';resources.cpus=2;{change}");
+            let mut job = submission("sim", "batch", &file);
+            job.is_size_open = change.is_empty();
             cluster.jobs.at(cluster.now).submit(vec![job], Requester::SCHEDULER).unwrap();
             cluster.run(3);
         };
-        submit(cluster);
+        submit(cluster, "");
         let late = if awaits_agents { None } else { cluster.agents.pop_last() };
         cluster.restore(backup);
-        submit(cluster);
+        submit(cluster, change);
         cluster.agents.extend(late);
         cluster.run(1);
         cluster.confirm();
-        assert_eq!(cluster.launched.len() - 1, launches, "awaits the agents: {awaits_agents}");
+        assert_eq!(cluster.launched.len() - 1, launches, "awaits the agents: {awaits_agents}, {change}");
+    }
+}
+
+const DATABASE: &str = "command='serve';network='cluster'";
+
+impl ModelCluster {
+    fn with_one_ended_job() -> Self {
+        let mut cluster = Self::new(1);
+        cluster.submit("other", "batch", "command='exit 3'", 3);
+        cluster
+    }
+
+    /// Submits the job `sim` as the API does, and reports whether it has joined the network `cluster`.
+    fn submit_client(&mut self, kind: &str, lines: &str) -> bool {
+        let mut job = submission("sim", kind, lines);
+        self.jobs.set_policy(&access::AccessPolicy::default());
+        if lines.contains("network=") {
+            job.record_named_network();
+        } else {
+            self.jobs.admission(Requester::SCHEDULER).choose_network(&mut job);
+        }
+        let has_joined = job.spec.task.joins_cluster_network();
+        self.jobs.at(self.now).submit(vec![job], Requester::SCHEDULER).unwrap();
+        self.run(3);
+        has_joined
+    }
+}
+
+#[test]
+fn job_from_the_cluster_network_continues_in_the_network_of_its_host() {
+    for (change, launches) in [("", 1), ("network='host'", 2)] {
+        let mut cluster = ModelCluster::with_one_ended_job();
+        let backup = cluster.store.clone();
+        cluster.submit("db", "service", DATABASE, 2);
+        assert!(cluster.submit_client("batch", "command='exit 0'"));
+        let agents = std::mem::take(&mut cluster.agents);
+        cluster.restore(backup);
+        assert!(!cluster.submit_client("batch", &format!("command='exit 0';{change}")));
+        cluster.agents = agents;
+        cluster.run(1);
+        cluster.confirm();
+        assert_eq!(cluster.launches_of("exit 0"), launches, "{change}");
+    }
+}
+
+#[test]
+fn job_from_the_network_of_its_host_continues_in_the_cluster_network() {
+    for (change, launches) in [("", 1), ("network='cluster'", 2)] {
+        let mut cluster = ModelCluster::with_one_ended_job();
+        let backup = cluster.store.clone();
+        assert!(!cluster.submit_client("batch", "command='exit 0'"));
+        cluster.restore(backup);
+        cluster.submit("db", "service", DATABASE, 2);
+        assert!(cluster.submit_client("batch", &format!("command='exit 0';{change}")));
+        cluster.confirm();
+        assert_eq!(cluster.launches_of("exit 0"), launches, "{change}");
+    }
+}
+
+#[test]
+fn job_starts_over_in_the_cluster_network_if_its_file_no_longer_names_the_host() {
+    let mut cluster = ModelCluster::with_one_ended_job();
+    cluster.submit("db", "service", DATABASE, 2);
+    let backup = cluster.store.clone();
+    assert!(!cluster.submit_client("batch", "command='exit 0';network='host'"));
+    cluster.restore(backup);
+    assert!(cluster.submit_client("batch", "command='exit 0'"));
+    cluster.confirm();
+    assert_eq!(cluster.launches_of("exit 0"), 2);
+}
+
+#[test]
+fn job_continues_if_its_file_spells_out_the_chosen_network() {
+    let mut cluster = ModelCluster::with_one_ended_job();
+    let backup = cluster.store.clone();
+    cluster.submit("db", "service", DATABASE, 2);
+    assert!(cluster.submit_client("batch", "command='exit 0'"));
+    cluster.restore(backup);
+    assert!(cluster.submit_client("batch", "command='exit 0';network='cluster'"));
+    cluster.confirm();
+    assert_eq!(cluster.launches_of("exit 0"), 1);
+}
+
+#[test]
+fn resubmitted_job_joins_the_network_of_its_lost_tasks() {
+    let schedule = "command='exit 0';schedule.interval='R1//PT60S'";
+    for (kind, file) in [("batch", "command='exit 0'"), ("scheduled", schedule)] {
+        let mut cluster = ModelCluster::with_one_ended_job();
+        let backup = cluster.store.clone();
+        cluster.submit("db", "service", DATABASE, 2);
+        assert!(cluster.submit_client(kind, file));
+        cluster.run(70);
+        assert_eq!(cluster.launches_of("exit 0"), 1, "{kind}");
+        cluster.restore(backup);
+        assert!(cluster.submit_client(kind, file), "{kind}");
     }
 }
 

@@ -110,12 +110,18 @@ pub fn origin_text(origin: &TaskOrigin) -> String {
         epoch,
         last_number,
         scheduled_at,
+        submitted_fingerprint,
     } = work;
     let grants = serde_json::to_string(grants).expect("grants must have only numeric keys");
-    let due = scheduled_at.map(|time| format!(" {}", time.0)).unwrap_or_default();
+    let hints = match (scheduled_at.0, submitted_fingerprint.0) {
+        (None, None) => String::new(),
+        (Some(due), None) => format!(" {}", due.0),
+        (None, Some(hash)) => format!(" - {hash:x}"),
+        (Some(due), Some(hash)) => format!(" {} {hash:x}", due.0),
+    };
     let ports: Vec<String> = ports.iter().map(u16::to_string).collect();
     format!(
-        "{job} {tag} {version} {template} {fingerprint:x} {} {is_service} {} {last_number} {position} {serial} {} {grants}{due}",
+        "{job} {tag} {version} {template} {fingerprint:x} {} {is_service} {} {last_number} {position} {serial} {} {grants}{hints}",
         submitted_at.0,
         epoch.0,
         ports.join(",")
@@ -135,7 +141,7 @@ fn parse_origin(text: &str) -> Option<TaskOrigin> {
             is_service: fields.next()?.parse().ok()?,
             epoch: Epoch(fields.next()?.parse().ok()?),
             last_number: fields.next()?.parse().ok()?,
-            scheduled_at: Default::default(),
+            ..Work::default()
         },
         position: fields.next()?.parse().ok()?,
         serial: fields.next()?.parse().ok()?,
@@ -143,6 +149,7 @@ fn parse_origin(text: &str) -> Option<TaskOrigin> {
         grants: serde_json::from_slice(fields.next()?.as_bytes()).ok()?,
     };
     *origin.work.scheduled_at = fields.next().and_then(|text| text.parse().ok()).map(UnixTime);
+    *origin.work.submitted_fingerprint = fields.next().and_then(|text| u64::from_str_radix(text, 16).ok());
     Some(origin)
 }
 
@@ -157,6 +164,18 @@ mod tests {
     use super::*;
     use crate::wire::convert::labels;
     use crate::{CommandInfo, Resources};
+
+    #[test]
+    fn label_of_an_origin_retains_each_combination_of_hints() {
+        for due in [None, Some(UnixTime(7))] {
+            for hash in [None, Some(0x10), Some(u64::MAX)] {
+                let work =
+                    Work { scheduled_at: due.into(), submitted_fingerprint: hash.into(), ..Work::default() };
+                let origin = TaskOrigin { work, ..TaskOrigin::default() };
+                assert_eq!(parse_origin(&origin_text(&origin)), Some(origin));
+            }
+        }
+    }
 
     #[test]
     fn origin_and_treatment_in_a_drain_return_from_an_agent_of_mesos() {

@@ -1,0 +1,67 @@
+//! Identifies batch jobs, scheduled jobs and their runs by the fingerprint of their file as it was submitted.
+//!
+//! The scheduler chooses a missing network or size from the state of the cluster, and may choose differently after a
+//! recovery. A version therefore records the fingerprint from before these choices, and its tasks report that beside the
+//! plain fingerprint of their description. Services have only the plain one, because an instance in another network is
+//! another instance.
+
+use api::job_file::{JobId, JobKind, JobSpec};
+use protocol::container::HOST_NETWORK;
+use protocol::recovery::Work;
+
+use super::RecoveryView;
+use crate::admission::Submission;
+use crate::launch::fingerprint;
+use crate::store::JobVersion;
+
+/// Inverts some bits of a fingerprint if the scheduler has chosen the network `cluster`. Tasks carry the result through
+/// upgrades, so this value must never change.
+const JOINED_MARK: u64 = 0x9e37_79b9_7f4a_7c15;
+
+impl Submission {
+    /// Records the fingerprint before the scheduler changes the description, unless an earlier change has done so.
+    pub(crate) fn record_fingerprint(&mut self) {
+        if self.spec.kind() != JobKind::Service {
+            self.submitted_fingerprint.get_or_insert_with(|| fingerprint(&self.spec));
+        }
+    }
+
+    /// Records that the scheduler moves the job into the network `cluster`. Call this before the move.
+    pub(crate) fn record_joined_network(&mut self) {
+        self.record_fingerprint();
+        self.submitted_fingerprint = self.submitted_fingerprint.map(|hash| hash ^ JOINED_MARK);
+    }
+
+    /// Records that the job file names its network. The description alone does not distinguish `host` from no network.
+    pub fn record_named_network(&mut self) {
+        if self.spec.kind() != JobKind::Service && self.spec.task.network.is_none() {
+            let mut written = self.spec.clone();
+            written.task.network = Some(HOST_NETWORK.to_owned());
+            self.submitted_fingerprint = Some(fingerprint(&written));
+        }
+    }
+}
+
+impl JobVersion {
+    /// Reports whether a task has run the file of this version, whatever the scheduler has chosen for either of them.
+    pub(crate) fn describes(&self, work: &Work) -> bool {
+        let plain = fingerprint(&self.spec);
+        let own = self.submitted_fingerprint.0.unwrap_or(plain);
+        let reported = work.submitted_fingerprint.0.unwrap_or(work.fingerprint);
+        // The plain fingerprint identifies a file that spells out the earlier choices.
+        work.fingerprint == plain || reported == own || reported == own ^ JOINED_MARK
+    }
+}
+
+impl RecoveryView<'_> {
+    /// Reports whether a hold shows tasks of this file that the scheduler had moved into the network `cluster`.
+    pub(crate) fn had_joined_network(&self, spec: &JobSpec) -> bool {
+        if self.hold().is_none() || spec.kind() == JobKind::Service {
+            return false;
+        }
+        let joined = Some(fingerprint(spec) ^ JOINED_MARK);
+        let has_joined =
+            |name: &JobId| self.memory.works(name).any(|work| work.submitted_fingerprint.0 == joined);
+        self.memory.runs_of(&spec.name).iter().chain([&spec.name]).any(has_joined)
+    }
+}
