@@ -8,13 +8,13 @@ use protocol::recovery::{Epoch, HoldCause, Work};
 
 use super::RecoveryView;
 use super::findings::submitted_at;
+use super::identity::have_same_file;
 use crate::launch::fingerprint;
 use crate::store::JobVersion;
 
 /// Reports whether a task belongs to the execution that a job with this version continues.
 pub(super) fn is_same_execution(work: &Work, predecessor: &Work, version: &JobVersion) -> bool {
-    let has_same_file = has_hint(work) && work.submitted_fingerprint == predecessor.submitted_fingerprint;
-    (work.fingerprint == predecessor.fingerprint || has_same_file || has_run(work, version))
+    (have_same_file(work, predecessor) || has_run(work, version))
         && (work.submitted_at == predecessor.submitted_at
             || (work.tag == predecessor.tag && work.last_number == predecessor.last_number))
 }

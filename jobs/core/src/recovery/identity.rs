@@ -18,6 +18,20 @@ use crate::store::JobVersion;
 /// upgrades, so this value must never change.
 const JOINED_MARK: u64 = 0x9e37_79b9_7f4a_7c15;
 
+/// Returns the fingerprint of the file that a task has run. Without a hint, this is the plain one.
+fn file_fingerprint(work: &Work) -> u64 {
+    work.submitted_fingerprint.0.unwrap_or(work.fingerprint)
+}
+
+fn is_same_file(one: u64, other: u64) -> bool {
+    one == other || one == other ^ JOINED_MARK
+}
+
+/// Reports whether two tasks have run the same file, whatever the scheduler has chosen for either of them.
+pub(super) fn have_same_file(one: &Work, other: &Work) -> bool {
+    one.fingerprint == other.fingerprint || is_same_file(file_fingerprint(one), file_fingerprint(other))
+}
+
 impl Submission {
     /// Records the fingerprint before the scheduler changes the description, unless an earlier change has done so.
     pub(crate) fn record_fingerprint(&mut self) {
@@ -47,9 +61,8 @@ impl JobVersion {
     pub(crate) fn describes(&self, work: &Work) -> bool {
         let plain = fingerprint(&self.spec);
         let own = self.submitted_fingerprint.0.unwrap_or(plain);
-        let reported = work.submitted_fingerprint.0.unwrap_or(work.fingerprint);
         // The plain fingerprint identifies a file that spells out the earlier choices.
-        work.fingerprint == plain || reported == own || reported == own ^ JOINED_MARK
+        work.fingerprint == plain || is_same_file(file_fingerprint(work), own)
     }
 }
 

@@ -177,7 +177,7 @@ impl Tables {
     }
 
     /// Returns the fingerprint of a job. That of a run omits its chosen size, because a recovery compares it with
-    /// the schedule.
+    /// the schedule. Only daemons of release 0.2.0 need this, because they drop the fingerprint of the submitted file.
     pub(crate) fn reported_fingerprint(&self, spec: &JobSpec) -> u64 {
         let schedule = spec.name.parent().and_then(|parent| self.find_current(&parent));
         match schedule.filter(|schedule| schedule.is_size_open) {

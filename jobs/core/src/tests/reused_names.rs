@@ -514,3 +514,44 @@ fn execution_of_an_older_copy_is_continued_although_a_lost_one_has_a_higher_numb
 
     assert_eq!((cluster.launches_of("exit 0"), cluster.result("sim")), (1, Some(JobResult::Succeeded)));
 }
+
+#[test]
+fn array_continues_if_an_older_agent_has_run_its_last_task() {
+    let file = "command='work';array='0-1%1'";
+    let mut cluster = ModelCluster::with_one_ended_job();
+    let backup = cluster.store.clone();
+    cluster.submit("web", "service", DATABASE, 2);
+    assert!(cluster.submit_client("batch", file));
+    cluster.finish_tasks(1);
+    let last = cluster.first_task();
+    let origin = cluster.running.get_mut(&last).unwrap().info.supervision.origin.as_mut().unwrap();
+    *origin.work.submitted_fingerprint = None;
+    cluster.finish_tasks(1);
+    let agents = std::mem::take(&mut cluster.agents);
+
+    cluster.restore(backup);
+    assert!(!cluster.submit_client("batch", file));
+    cluster.agents = agents;
+    cluster.run(1);
+    cluster.confirm();
+
+    assert_eq!((cluster.launches_of("work"), cluster.result("sim")), (2, Some(JobResult::Succeeded)));
+}
+
+#[test]
+fn array_retains_the_results_from_both_of_its_networks() {
+    let mut cluster = ModelCluster::with_one_ended_job();
+    let backup = cluster.store.clone();
+    assert!(!cluster.submit_client("batch", ARRAY));
+
+    for change in ["", "network='cluster'"] {
+        cluster.finish_tasks(3);
+        cluster.restore(backup.clone());
+        cluster.submit("web", "service", DATABASE, 2);
+        assert!(cluster.submit_client("batch", &format!("{ARRAY};{change}")));
+        cluster.confirm();
+    }
+    cluster.finish_tasks(4);
+
+    assert_eq!((cluster.launches_of("work"), cluster.result("sim")), (10, Some(JobResult::Succeeded)));
+}
