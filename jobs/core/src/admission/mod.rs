@@ -15,6 +15,7 @@
 //! | `claims`, `routes`, `listings` | host names, ports and names in DNS |
 //! | `environments`, `numbers` | the submitter's variables, and the number of a job |
 //! | `networks` | the network of a job that names none |
+//! | `fingerprints` | the hash of a file, before the scheduler chooses its network or size |
 //! | `requester` | the caller of a change |
 //! | `previews` | the effect that a submission would have |
 //! | `catalog`, `history` | the lists of jobs, and the records that may be removed |
@@ -28,6 +29,7 @@ mod children;
 mod claims;
 mod detachments;
 mod environments;
+mod fingerprints;
 mod history;
 mod listings;
 mod networks;

@@ -6,17 +6,15 @@
 //! another instance.
 
 use api::job_file::{JobId, JobKind, JobSpec};
-use protocol::container::HOST_NETWORK;
 use protocol::recovery::Work;
 
 use super::RecoveryView;
-use crate::admission::Submission;
 use crate::launch::fingerprint;
 use crate::store::JobVersion;
 
 /// Inverts some bits of a fingerprint if the scheduler has chosen the network `cluster`. Tasks carry the result through
 /// upgrades, so this value must never change.
-const JOINED_MARK: u64 = 0x9e37_79b9_7f4a_7c15;
+pub(crate) const JOINED_MARK: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// Returns the fingerprint of the file that a task has run. Without a hint, this is the plain one.
 fn file_fingerprint(work: &Work) -> u64 {
@@ -30,30 +28,6 @@ fn is_same_file(one: u64, other: u64) -> bool {
 /// Reports whether two tasks have run the same file, whatever the scheduler has chosen for either of them.
 pub(super) fn have_same_file(one: &Work, other: &Work) -> bool {
     one.fingerprint == other.fingerprint || is_same_file(file_fingerprint(one), file_fingerprint(other))
-}
-
-impl Submission {
-    /// Records the fingerprint before the scheduler changes the description, unless an earlier change has done so.
-    pub(crate) fn record_fingerprint(&mut self) {
-        if self.spec.kind() != JobKind::Service {
-            self.submitted_fingerprint.get_or_insert_with(|| fingerprint(&self.spec));
-        }
-    }
-
-    /// Records that the scheduler moves the job into the network `cluster`. Call this before the move.
-    pub(crate) fn record_joined_network(&mut self) {
-        self.record_fingerprint();
-        self.submitted_fingerprint = self.submitted_fingerprint.map(|hash| hash ^ JOINED_MARK);
-    }
-
-    /// Records that the job file names its network. The description alone does not distinguish `host` from no network.
-    pub fn record_named_network(&mut self) {
-        if self.spec.kind() != JobKind::Service && self.spec.task.network.is_none() {
-            let mut written = self.spec.clone();
-            written.task.network = Some(HOST_NETWORK.to_owned());
-            self.submitted_fingerprint = Some(fingerprint(&written));
-        }
-    }
 }
 
 impl JobVersion {

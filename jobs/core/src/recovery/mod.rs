@@ -43,6 +43,7 @@ pub(super) use adoption::{AdoptedTask, UNKNOWN_TEMPLATE};
 pub(super) use evidence::{RecoveryMemory, Stray};
 pub(super) use executions::with_appended_output;
 pub(super) use findings::{JobFate, JobFindings, LostRun, submitted_at};
+pub(super) use identity::JOINED_MARK;
 pub(super) use origins::TaskOrigins;
 pub(super) use past_launches::{PastLaunch, PastTask};
 
