@@ -244,6 +244,7 @@ impl MasterEdge {
 impl Edge<Master> for MasterEdge {
     fn started(&mut self, shell: &ShellHandle<Input>) {
         self.api.begin(shell);
+        self.wire.begin();
         libactor::task::spawn(sampling::sample(self.api.clone()));
         self.shell = Some(shell.clone());
         // The machine also needs the present values of these two.

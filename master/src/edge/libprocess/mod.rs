@@ -18,6 +18,7 @@ use protocol::wire::convert::EventContext;
 use protocol::wire::convert::libprocess::schedulers::{self, DriverContext};
 use protocol::wire::convert::libprocess::{self as convert, Packet, pack, short_name};
 use protocol::wire::v1::internal;
+use tokio::sync::SetOnce;
 
 use super::scheduler::rate_limits;
 use super::{Api, LARGE_BODIES};
@@ -40,6 +41,8 @@ pub(crate) struct MasterWire {
     authenticate_agents: Option<bool>,
     peers: Mutex<WirePeers>,
     challenges: Mutex<login::Challenges>,
+    /// The endpoint exists before the machine runs. A call that failed in between would end the queue of its rate limit.
+    term_start: SetOnce<()>,
 }
 
 impl MasterWire {
@@ -52,7 +55,13 @@ impl MasterWire {
             authenticate_agents: config.authenticate_agents,
             peers: Mutex::default(),
             challenges: Mutex::default(),
+            term_start: SetOnce::new(),
         })
+    }
+
+    /// Passes on the messages, which wait until the machine takes inputs.
+    pub(crate) fn begin(&self) {
+        self.term_start.set(()).expect("a machine must start only once");
     }
 
     pub(crate) fn link(&self, pid: &Pid) {
@@ -96,7 +105,7 @@ impl MasterWire {
     }
 
     async fn feed(&self, input: Input) {
-        // An error means that the term has not begun or is over. Peers repeat their registrations.
+        // An error means that the term is over. Peers repeat their registrations.
         let _ = self.api.feed_in_turn(input).await;
     }
 
@@ -184,6 +193,7 @@ async fn decode<T: Send + 'static, E: Display + Send + 'static>(
 impl Receiver for MasterWire {
     fn receive(&self, message: ReceivedMessage) -> Handling<'_, Result<(), DropReason>> {
         Box::pin(async move {
+            self.term_start.wait().await;
             match short_name(&message.name) {
                 name if convert::agents::NAMES.contains(&name) => self.receive_from_agent(&message).await,
                 name if name.starts_with("Authenticat") => self.authenticate(&message),
