@@ -80,8 +80,11 @@ end)
 /// If an instance closes its connection without a response, HAProxy often signals that the request was not processed, and
 /// the client repeats it. These rules run earlier, and respond with 502. They wait until the status or the end arrives.
 /// An instance's `100 Continue` would end that wait, so HAProxy sends this response itself.
+/// Version 2.6.12 skips the rules if the connection ends while it sends the body, so a body that fits into its buffer
+/// goes out together with the headers.
 const UNANSWERED_REQUESTS: &str = ".if feature(LUA)
   http-request set-var(txn.runs_once) bool(1) unless METH_GET
+  http-request wait-for-body time 1m if { var(txn.runs_once) -m found } { req.hdr_val(content-length) 1:15000 }
   http-request wait-for-body time 15s at-least 1 if { var(txn.runs_once) -m found } { req.hdr(expect) -m found }
   tcp-response inspect-delay 24d
   tcp-response content accept if !{ var(txn.runs_once) -m found } || { status gt 0 }

@@ -352,7 +352,8 @@ class Crashing(http.server.BaseHTTPRequestHandler):
         self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
 
     def do_POST(self):
-        self.rfile.read(int(self.headers["Content-Length"]))
+        if self.path != "/unread":
+            self.rfile.read(int(self.headers["Content-Length"]))
         count_run()
         self.close_connection = True
 
@@ -399,6 +400,11 @@ async def unanswered():
             # Clients repeat a request only on a connection that they have used before.
             shell(f"curl {request} --next {request} {header} -d order", "200 502")
             assert runs.read_text() == "x", runs.read_text()
+    runs.write_text("")
+    # The pause would let the instance close its connection before the body arrives.
+    request = f"-sk --http2 -o/dev/null -w '%{{http_code}}' --resolve web.test:{HTTPS}:127.0.0.1 https://web.test:{HTTPS}/unread"
+    shell(f"(sleep 1; printf order) | curl {request} -XPOST -T- -HContent-Length:5 -HTransfer-Encoding: -HExpect:", "502")
+    assert runs.read_text() == "x", runs.read_text()
 
 
 DRILLS = [serve, serve_impatiently, serve_crashing, unanswered, streams, sleep, secrets, acme, access, reuse]
