@@ -83,6 +83,41 @@ fn unchanged_links_are_no_results_but_lead_to_them() {
 }
 
 #[test]
+fn times_within_one_second_retain_their_order() {
+    let site = Site::start();
+    // The first task unpacks the archive, and the later ones copy the agent's tree. The long name needs a second header.
+    let script = r#"long=$(printf %0120d 0); touch -d @1700000000.000000002 $long
+        touch -d @1700000000 a; touch -d @1700000000.3 b
+        for run in 1 2 3; do up --name=run$run --command='echo $(stat -c %.9Y a 00* b)'; done | uniq
+        meseta job results run3 . 2>&1 | grep -c 'written no file' || true"#;
+    assert_eq!(
+        in_project(&site, script),
+        "1699999999.000000000 1699999999.000000002 1699999999.300000000\n1"
+    );
+}
+
+#[test]
+fn cyclic_links_do_not_block_the_other_results() {
+    let site = Site::start();
+    let script = r#"up --results=r --command='mkdir -p r/sub s data; echo 1 >r/model; echo 2 >data/x
+        ln -s . r/latest; ln -s ../.. r/sub/top; ln -s $PWD/r r/absolute; ln -s ../r s/back; ln -s ../s/back r/chain
+        ln -s ../data r/copy; ln -s $PWD/data r/copy2' || echo status $? $(find r -type f | sort)"#;
+    let output = in_project(&site, script);
+    assert!(output.ends_with("status 74 r/copy/x r/copy2/x r/model"), "{output}");
+    assert_eq!(output.matches("which forms a cycle").count(), 4, "{output}");
+}
+
+#[test]
+fn dangling_links_and_escaped_names_are_reported() {
+    let site = Site::start();
+    let script = r#"up --name=odd --command='mkdir r; ln -s nothing r/link; touch r/caf%C3%A9 r/$(printf "bad\377")'
+        meseta job results odd r 2>&1 || echo status $?"#;
+    let output = in_project(&site, script);
+    assert!(output.contains("a link to 'nothing', whose target is missing"), "{output}");
+    assert!(output.contains("'r/bad%FF' may have another name") && !output.contains("caf"), "{output}");
+}
+
+#[test]
 fn upload_is_unknown_to_other_teams() {
     let site = Site::start();
     let script = r#"echo secret >key; up --name=own true

@@ -8,11 +8,13 @@
 //! | `stamps` | the list of the uploaded files and links |
 //! | `changes` | finds the uploaded files that a task has changed |
 //! | `selection` | the files of a sandbox that are results |
+//! | `links` | finds the directories to which the links of a sandbox lead |
 //! | `destination` | writes results without destroying a local file |
 //! | `results` | `meseta job results`, and the same step at the end of `run` and `submit --wait` |
 
 mod changes;
 mod destination;
+mod links;
 mod mounts;
 mod permission;
 mod results;

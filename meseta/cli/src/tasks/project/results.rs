@@ -12,6 +12,7 @@ use api::jobs::{JobDetails, JobId, TaskReport};
 use api::sandboxes::FileEntry;
 use clap::{Args, ValueHint};
 use client::{Client, ClientError, SandboxClient, TaskSandbox};
+use libactor::http::{escape_invalid, unescape_invalid};
 use protocol::limits::MAX_LISTED_LINKS;
 use protocol::notation::counted;
 use tokio::sync::oneshot;
@@ -306,6 +307,7 @@ impl<'a> ResultTransfer<'a> {
         let mut copied = 0;
         let mut bytes = 0;
         let mut common = None;
+        let mut renamed = Notes::default();
         for task in tasks {
             for (path, entry) in &task.files {
                 self.progress.update("copying the results", copied as u64, total);
@@ -321,12 +323,18 @@ impl<'a> ResultTransfer<'a> {
                 copied += 1;
                 bytes += entry.size;
                 common = common.or((!is_owner).then_some(path));
+                if may_be_escaped(path) {
+                    renamed.add(format!(
+                        "'{path}' may have another name in the sandbox: bytes that are not valid UTF-8 arrive as %XX"
+                    ));
+                }
             }
         }
         self.progress.erase();
         if copied > 0 {
             print_note(&format!("brought back {} ({})", counted(copied, "file"), units::size(bytes)));
         }
+        renamed.print();
         if let Some(path) = common {
             let aside = self.destination.aside.display();
             print_note(&format!(
@@ -338,9 +346,7 @@ impl<'a> ResultTransfer<'a> {
     fn copy(&mut self, task: &TaskResults, path: &str, is_owner: bool) -> anyhow::Result<()> {
         let entry = &task.files[path];
         if !entry.mode.starts_with('-') {
-            bail!(
-                "it is a special file, a link that leaves the sandbox, or one of more than {MAX_LISTED_LINKS} links in a directory"
-            );
+            bail!(obstacle(entry));
         }
         let content =
             across_failover(self.client, || self.sandboxes.download(&task.sandbox, path, entry.size))?;
@@ -363,6 +369,27 @@ impl<'a> ResultTransfer<'a> {
         }
         Ok(())
     }
+}
+
+/// Returns the reason why a result that is no regular file cannot be copied.
+fn obstacle(entry: &FileEntry) -> String {
+    // Masters and agents of release 0.2.0 report no targets.
+    let link = entry.link.as_ref().map_or("a link".to_owned(), |target| format!("a link to '{target}'"));
+    match entry.mode.chars().next() {
+        Some('d') => format!("it is {link}, which forms a cycle"),
+        Some('l') => format!(
+            "it is {link}, whose target is missing or outside the sandbox, or its directory has more than {MAX_LISTED_LINKS} links"
+        ),
+        _ => "it is a special file".to_owned(),
+    }
+}
+
+/// Reports whether the agent may have escaped bytes of a path. A name that really contains `%FF` looks the same.
+fn may_be_escaped(path: &str) -> bool {
+    path.split('/').any(|name| {
+        let bytes = unescape_invalid(name);
+        bytes != name.as_bytes() && escape_invalid(&bytes) == name
+    })
 }
 
 /// Returns for each path the task whose file gets that path: the lowest rank, unless several elements have the path.

@@ -9,6 +9,7 @@ use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
 use protocol::limits::MAX_LISTED_LINKS;
 
 use super::is_reserved;
+use super::links::{LinkResolver, join};
 use super::stamps::UploadStamps;
 use crate::exit::invalid_flag;
 use crate::tasks::cp::{MAX_DEPTH, plain_name};
@@ -59,23 +60,30 @@ impl ResultPattern {
         self.matches(&file.path) && (file.path == file.real || !self.matches(&file.real))
     }
 
-    /// Reports whether a directory can contain results. The pattern must spell out a link that forms a cycle.
+    /// Reports whether a directory can contain results.
+    fn leads_through(&self, path: &str) -> bool {
+        self.matches(path) || (self.names_hidden == path.starts_with('.') && self.parents.is_match(path))
+    }
+
+    /// Reports whether a directory is searched. The pattern must spell out a link that forms a cycle.
     fn enters(&self, directory: &SearchedPath) -> bool {
         let path = &directory.path;
         if directory.is_cycle() {
             return Path::new(self.text.trim_start_matches("./")).starts_with(path);
         }
-        self.matches(path) || (self.names_hidden == path.starts_with('.') && self.parents.is_match(path))
+        self.leads_through(path)
     }
 }
 
-/// A path in a sandbox, which may pass through uploaded links.
+/// A path in a sandbox, which may pass through links.
 #[derive(Default)]
 struct SearchedPath {
     path: String,
-    /// The same place without those links.
+    /// The same place without the uploaded links.
     real: String,
-    /// The real paths of the directories above it.
+    /// For a directory: the same place without any links, as far as they can be resolved.
+    physical: String,
+    /// The physical paths of the directories above it.
     above: Vec<String>,
 }
 
@@ -83,9 +91,7 @@ impl SearchedPath {
     /// Returns the path of an entry of this directory, or `None` for an unchanged link that leads to nothing in the sandbox.
     /// `links` is the number of links in this directory.
     fn child(&self, name: &str, entry: &FileEntry, links: usize, uploaded: &UploadStamps) -> Option<Self> {
-        let join =
-            |parent: &str| if parent.is_empty() { name.to_owned() } else { format!("{parent}/{name}") };
-        let mut real = join(&self.real);
+        let mut real = join(&self.real, name);
         if uploaded.is_unchanged_link(&real, entry) {
             let target = uploaded.resolve(&real);
             if entry.mode.starts_with('l') && (links <= MAX_LISTED_LINKS || target.is_none()) {
@@ -95,14 +101,14 @@ impl SearchedPath {
         }
         let mut above = Vec::new();
         if entry.mode.starts_with('d') {
-            above.extend(self.above.iter().chain([&self.real]).cloned());
+            above.extend(self.above.iter().chain([&self.physical]).cloned());
         }
-        Some(Self { path: join(&self.path), real, above })
+        Some(Self { path: join(&self.path, name), real, physical: join(&self.physical, name), above })
     }
 
     /// Reports whether a search of this directory would reach it again.
     fn is_cycle(&self) -> bool {
-        self.above.iter().any(|directory| Path::new(directory).starts_with(&self.real))
+        self.above.iter().any(|directory| Path::new(directory).starts_with(&self.physical))
     }
 }
 
@@ -118,7 +124,8 @@ impl ResultPatterns {
         Ok(Self(texts.iter().map(parse).collect::<anyhow::Result<_>>()?))
     }
 
-    /// Returns the matching entries other than directories, by their paths. `list` reads a directory of the sandbox.
+    /// Returns the matching entries by their paths. The only directories among them are new links that form a cycle.
+    /// `list` reads a directory of the sandbox.
     pub(super) fn search(
         &self,
         uploaded: &UploadStamps,
@@ -127,6 +134,7 @@ impl ResultPatterns {
         let mut found = BTreeMap::new();
         let mut pending = vec![SearchedPath::default()];
         let mut directories = 0;
+        let mut resolver = LinkResolver::default();
         while let Some(directory) = pending.pop() {
             if directory.path.split('/').count() > MAX_DEPTH {
                 bail!("{} is nested too deeply; do links form a cycle?", directory.path);
@@ -140,11 +148,23 @@ impl ResultPatterns {
                 if folded == ".git" || (directory.real.is_empty() && is_reserved(&folded)) {
                     continue;
                 }
-                let Some(child) = directory.child(name, &entry, links, uploaded) else { continue };
+                let Some(mut child) = directory.child(name, &entry, links, uploaded) else { continue };
                 if entry.mode.starts_with('d') {
+                    if !self.0.iter().any(|pattern| pattern.leads_through(&child.path)) {
+                        continue;
+                    }
+                    let is_new_link =
+                        entry.link.is_some() && !uploaded.is_unchanged_link(&child.physical, &entry);
+                    if let Some(target) = &entry.link
+                        && let Some(physical) = resolver.resolve(&directory.physical, target, &mut list)
+                    {
+                        child.physical = physical;
+                    }
                     if self.0.iter().any(|pattern| pattern.enters(&child)) {
                         directories += 1;
                         pending.push(child);
+                    } else if is_new_link && self.0.iter().any(|pattern| pattern.selects(&child)) {
+                        found.insert(child.path, entry);
                     }
                 } else if self.0.iter().any(|pattern| pattern.selects(&child)) {
                     found.insert(child.path, entry);

@@ -20,7 +20,7 @@ use protocol::upload::ChunkHash;
 use crate::tasks::cp::MAX_DEPTH;
 
 /// Maximum length of a path, and of the target of a link, in bytes. Source: Linux.
-const MAX_PATH_BYTES: usize = 4096;
+pub(super) const MAX_PATH_BYTES: usize = 4096;
 /// Maximum number of links in one path. Source: Linux.
 const MAX_LINKS: usize = 40;
 

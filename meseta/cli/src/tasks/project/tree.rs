@@ -7,6 +7,7 @@ use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Context as _;
 use ignore::{DirEntry, Walk, WalkBuilder};
@@ -285,6 +286,14 @@ fn archived_mode(metadata: &Metadata, kind: TreeKind) -> u32 {
     }
 }
 
+/// Returns the time of a file in the archive, since 1970. All files move back equally, so `make` sees their order.
+fn archived_time(metadata: &Metadata) -> io::Result<Duration> {
+    let modified = metadata.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
+    // Stamps have whole seconds, and a task can start within the second in which the user has saved a file. Its write
+    // must still change the stamp.
+    Ok(modified.saturating_sub(Duration::from_secs(1)).min(Duration::from_secs(u32::MAX.into())))
+}
+
 /// Adds a regular file, and returns its stamp.
 fn append_file(
     archive: &mut Builder<impl Write>,
@@ -294,10 +303,15 @@ fn append_file(
 ) -> io::Result<FileStamp> {
     let file = File::open(source)?;
     let metadata = file.metadata()?;
-    // A task can start within the second in which the user has saved a file. Its write must still change the stamp.
-    let modified = metadata.mtime().saturating_sub(1).clamp(0, u32::MAX.into());
+    let modified = if kind == TreeKind::Mount { Duration::ZERO } else { archived_time(&metadata)? };
+    // An attachment keeps the digest that release 0.2.0 gave it, so that an unchanged job stays unchanged.
+    if kind == TreeKind::Project && modified.subsec_nanos() > 0 {
+        // The header has only whole seconds. Agents of release 0.2.0 ignore this record.
+        let exact = format!("{}.{:09}", modified.as_secs(), modified.subsec_nanos());
+        archive.append_pax_extensions([("mtime", exact.as_bytes())])?;
+    }
     let mut header = header(EntryType::Regular, archived_mode(&metadata, kind), metadata.len());
-    header.set_mtime(if kind == TreeKind::Mount { 0 } else { modified.unsigned_abs() });
+    header.set_mtime(modified.as_secs());
     let mut content = file.take(metadata.len());
     let hashes = if kind == TreeKind::Project {
         let mut hashing = HashingReader::new(&mut content);
@@ -310,5 +324,5 @@ fn append_file(
     if content.limit() > 0 {
         return Err(io::Error::other("the file has shrunk during the upload; try again"));
     }
-    Ok(FileStamp { modified, bytes: metadata.len(), hashes })
+    Ok(FileStamp { modified: modified.as_secs().cast_signed(), bytes: metadata.len(), hashes })
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use nix::sys::stat::futimens;
 use nix::sys::time::TimeSpec;
-use tar::{Archive, EntryType};
+use tar::{Archive, Entry, EntryType};
 
 use super::{ArchiveEntry, ArchiveError, Extractor};
 use crate::provisioner::image::layer::Rationed;
@@ -34,7 +34,7 @@ pub(super) fn unpack(from: impl Read, extractor: &mut Extractor<'_, '_>) -> Resu
                     extractor.directory(&entry, 0o755)?;
                     continue;
                 }
-                let modified = next.header().mtime().unwrap_or_default();
+                let modified = modification_time(&mut next);
                 let file = extractor.file(&entry, mode, &mut next)?;
                 ration.set(u64::MAX);
                 let length = file.metadata().map_err(|error| entry.not_created(error))?.len();
@@ -48,7 +48,7 @@ pub(super) fn unpack(from: impl Read, extractor: &mut Extractor<'_, '_>) -> Resu
                 if next.path_bytes().starts_with(protocol::upload::MOUNT_PREFIX.as_bytes()) {
                     continue;
                 }
-                let time = TimeSpec::from_duration(Duration::from_secs(modified.min(u64::from(u32::MAX))));
+                let time = TimeSpec::from_duration(modified);
                 futimens(&file, &time, &time).map_err(|error| entry.not_created(error.into()))?;
             }
             EntryType::Directory => extractor.directory(&entry, mode)?,
@@ -70,4 +70,20 @@ pub(super) fn unpack(from: impl Read, extractor: &mut Extractor<'_, '_>) -> Resu
         }
     }
     Ok(())
+}
+
+/// Returns the time of an entry since 1970. Only a PAX record has the fraction of a second, which `make` compares too.
+fn modification_time(entry: &mut Entry<'_, impl Read>) -> Duration {
+    let records = entry.pax_extensions().ok().flatten().into_iter().flatten();
+    let record = records.map_while(Result::ok).find(|record| record.key_bytes() == b"mtime");
+    let exact = record.and_then(|record| parse_pax_time(record.value().ok()?));
+    let time = exact.unwrap_or_else(|| Duration::from_secs(entry.header().mtime().unwrap_or_default()));
+    time.min(Duration::from_secs(u32::MAX.into()))
+}
+
+/// Parses a decimal number of seconds. A float would lose the nanoseconds.
+fn parse_pax_time(text: &str) -> Option<Duration> {
+    let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let nanos = format!("{fraction:0<9.9}").parse().ok()?;
+    Some(Duration::new(seconds.parse().ok()?, nanos))
 }
