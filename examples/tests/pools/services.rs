@@ -109,7 +109,9 @@ fn rollback_to_a_version_that_cannot_read_the_state_fails_and_changes_nothing() 
         &refused,
         &["returns to its last working version", "Account 'ada': unknown field `deposits`"],
     );
-    cluster.run_as_administrator(meseta(), &["wait", "bank"]).exits_with(0);
+    // As after any update that the scheduler has undone, the command reports that failure.
+    let settled = cluster.run_as_administrator(meseta(), &["wait", "bank"]).exits_with(1);
+    assert_contains(&settled, &["2/2 ready", "version 3 failed"]);
     assert_contains(&cluster.run_as_administrator(BANK, &["ada", "balance"]).exits_with(0), &["ada has 100"]);
     // The running tasks belong to that version already.
     let unchecked = cluster.run_as_administrator(meseta(), &["rollback", "bank", "2"]).exits_with(0);
