@@ -1,5 +1,15 @@
 set -eux
 
+# The cluster ends with the sandbox, so a failed script must print what is needed to find the cause.
+describe_cluster() {
+    set +e
+    timeout 20 meseta status
+    ps -efH | cut -c 1-200
+    ss --tcp --all --numeric --processes
+    find ~/.local/state/meseta/local -path '*/log/*' -type f -exec tail --verbose --lines=40 {} +
+}
+trap '[ $? = 0 ] || describe_cluster >&2' EXIT
+
 # has PATTERN: fails unless a line of the input matches.
 has() {
     local input
