@@ -182,13 +182,31 @@ pub(super) fn enable(version: IpVersion) -> io::Result<()> {
     if version == IpVersion::V6 {
         keep_router_advertisements()?;
     }
-    fs::write(setting(version), "1")
+    fs::write(setting(version), "1")?;
+    follow_switch(version)
 }
 
-/// Installs the rules if the record demands them. Removes them if the operator has deleted the record.
+/// Lets all interfaces forward, if the switch of the whole host is on but has not reached them.
+///
+/// If two processes set the switch of IPv4 at once, the kernel can store its value, and report success to both, without
+/// changing any interface. Source: `devinet_sysctl_forward` in Linux, which compares the old value without a lock.
+fn follow_switch(version: IpVersion) -> io::Result<()> {
+    let default = card_setting("default", "forwarding");
+    if version != IpVersion::V4 || fs::read_to_string(&default)?.trim() != "0" {
+        return Ok(());
+    }
+    // An interface that is too new for the list inherits this setting.
+    fs::write(default, "1")?;
+    for name in interface_names()? {
+        if_present(fs::write(card_setting(&name, "forwarding"), "1"))?;
+    }
+    Ok(())
+}
+
+/// Installs the rules and the settings that the record demands. Removes the rules if the operator has deleted the record.
 fn follow_record(version: IpVersion) -> io::Result<()> {
     match ForwardingRecord::read()?.filter(|record| record.covers(version)) {
-        Some(record) => record.guard(version),
+        Some(record) => record.guard(version).and_then(|()| follow_switch(version)),
         None if has_rules(version, TABLE, Chain::FORWARD)? => replace_table(version, TABLE, &[]),
         None => Ok(()),
     }

@@ -73,6 +73,27 @@ fn host_forwards_only_for_containers_also_after_restarts_and_reloads() {
 
 #[test]
 #[ignore = "system test: needs root, ip, nft and iptables"]
+fn cards_forward_although_the_kernel_has_changed_only_the_switch_of_the_host() {
+    let mut site = TestSwitch::new(&[0]);
+    site.hosts[0].shell(SWITCH_OFF);
+    site.router.serve(ROUTER, PORT, "outside");
+    let stranger = add_neighbor(&site, 1, None);
+    let earlier = site.start(0, "shop", "earlier");
+    site.apply();
+    // Two agents that switch forwarding on at the same moment can leave this state.
+    site.hosts[0].shell(
+        "cd /proc/sys/net/ipv4/conf; for card in *; do [ $card = all ] || echo 0 >$card/forwarding; done",
+    );
+
+    site.apply();
+
+    assert_eq!(earlier.call(ROUTER), "outside");
+    assert_eq!(site.start(0, "shop", "later").call(ROUTER), "outside");
+    assert!(!is_forwarded(&site, &stranger));
+}
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
 fn bridge_opens_the_host_for_later_guests_but_not_for_later_cards() {
     let site = TestSwitch::new(&[0]);
     site.hosts[0].shell(SWITCH_OFF);
