@@ -195,9 +195,19 @@ fn follow_switch(version: IpVersion) -> io::Result<()> {
     if version != IpVersion::V4 || fs::read_to_string(&default)?.trim() != "0" {
         return Ok(());
     }
-    // An interface that is too new for the list inherits this setting.
+    // Another process may have switched forwarding off meanwhile, which also clears the default.
+    if fs::read_to_string(setting(version))?.trim() == "0" {
+        return Ok(());
+    }
+    // The default comes after the interfaces, so that an interrupted repair is repeated.
+    let_interfaces_forward()?;
     fs::write(default, "1")?;
-    for name in interface_names()? {
+    // An interface may have inherited the previous default in between.
+    let_interfaces_forward()
+}
+
+fn let_interfaces_forward() -> io::Result<()> {
+    for name in interface_names()?.into_iter().filter(|name| name != "all" && name != "default") {
         if_present(fs::write(card_setting(&name, "forwarding"), "1"))?;
     }
     Ok(())
