@@ -6,12 +6,13 @@ use std::sync::Arc;
 use protocol::messages::AgentEvent;
 use protocol::validate::Invalid;
 use protocol::version::NodeVersion;
-use protocol::{AgentId, AgentInfo, ExecutorId, FrameworkId, Task};
+use protocol::{AgentId, AgentInfo, ExecutorId, ExecutorInfo, FrameworkId, Task};
 
 use super::maintenance::MACHINE_IS_DOWN;
 use super::register::{AGENT_LIMIT, REPLACED};
 use super::removal::MARKED_GONE;
 use super::reregistration::Reregistration;
+use super::takeover::ReturnKind;
 use super::{Agent, Rival, validate};
 use crate::core::turn::Turn;
 use crate::core::{Change, Master, Timer};
@@ -159,7 +160,11 @@ impl Master {
 
     /// Updates an agent that registers again while this master has it as registered.
     fn registered_agent_returned(&mut self, turn: &mut Turn<'_>, id: &AgentId, returned: Reregistration) {
-        self.rescind_offers_of_agent(turn, id);
+        let is_repetition = self.agents.connected(id).is_some_and(|agent| agent.is_described_by(&returned));
+        let kind = if is_repetition { ReturnKind::Repeated } else { ReturnKind::Changed };
+        if !is_repetition {
+            self.rescind_offers_of_agent(turn, id);
+        }
         if self.agents.connected(id).is_none_or(|agent| agent.pid != returned.pid) {
             if let Some(pid) = self.agents.move_to(id, returned.pid.clone()) {
                 turn.unlink(pid);
@@ -186,9 +191,8 @@ impl Master {
             self.remove_orphan(turn, id, &key);
         }
         self.timers.cancel(&Timer::Reregister(id.clone()));
-        self.allocator.remove_agent(id);
         turn.changed(Change::AgentUpdated(id.clone()));
-        self.take_over(turn, id, returned, false);
+        self.take_over(turn, id, returned, kind);
     }
 
     /// Returns the custom executors that the running tasks of an agent need.
@@ -244,11 +248,25 @@ impl Master {
         agent.responded = true;
         self.agents.register(agent);
         turn.changed(Change::AgentAdded(id.clone()));
-        self.take_over(turn, &id, returned, true);
+        self.take_over(turn, &id, returned, ReturnKind::New);
     }
 }
 
 impl Agent {
+    /// Reports whether a return has the known address and description, and names only known tasks and executors.
+    fn is_described_by(&self, returned: &Reregistration) -> bool {
+        let knows_task =
+            |task: &Task| self.tasks.contains(&(task.framework_id.clone(), task.task_id.clone()));
+        let knows_executor = |(framework_id, executor): &(FrameworkId, ExecutorInfo)| {
+            self.executors.contains_key(&(framework_id.clone(), executor.executor_id.clone()))
+        };
+        self.pid == returned.pid
+            && *self.info == returned.info
+            && self.version == returned.version
+            && returned.tasks.iter().all(knows_task)
+            && returned.executors.iter().all(knows_executor)
+    }
+
     /// Resets the health of an agent that has registered again.
     fn reregister(&mut self, version: NodeVersion, turn: &Turn<'_>) {
         self.connected = true;

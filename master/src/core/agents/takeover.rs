@@ -39,6 +39,18 @@ const UNKNOWN_TO_AGENT: Loss<'static> = Loss {
     unreachable_since: None,
 };
 
+/// What this master knew about an agent that returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ReturnKind {
+    /// The agent was not registered with this master.
+    New,
+    /// The agent was disconnected, or reports something that this master did not know. It has no offers.
+    Changed,
+    /// The agent is connected and reports nothing new, for example because its call has crossed the answer to an earlier
+    /// one. Its offers and their filters remain valid.
+    Repeated,
+}
+
 /// Tasks and executors that an agent must kill, because their frameworks were told that they have terminated.
 #[derive(Default)]
 struct Kills {
@@ -75,9 +87,18 @@ impl Agents {
 }
 
 impl Master {
-    /// Adopts what a returning agent runs, and answers the agent. The allocator must not have the agent at
-    /// this point. `new`: this master did not have the agent as registered either.
-    pub(super) fn take_over(&mut self, turn: &mut Turn<'_>, id: &AgentId, agent: Reregistration, new: bool) {
+    /// Adopts what a returning agent runs, and answers the agent.
+    pub(super) fn take_over(
+        &mut self,
+        turn: &mut Turn<'_>,
+        id: &AgentId,
+        agent: Reregistration,
+        kind: ReturnKind,
+    ) {
+        if kind == ReturnKind::Changed {
+            self.allocator.remove_agent(id);
+        }
+        let new = kind == ReturnKind::New;
         let Reregistration { pid, executors, tasks, frameworks, operations, .. } = agent;
         tracing::info!(agent_id = %id, %pid, tasks = tasks.len(), "agent reregistered");
         let mut removed: BTreeSet<FrameworkId> = BTreeSet::new();
@@ -109,8 +130,10 @@ impl Master {
             // Insertions in ascending order leave the nodes of a tree half empty.
             agent.tasks = std::mem::take(&mut agent.tasks).into_iter().collect();
         }
-        let used = self.agents.used_on(&self.frameworks, id);
-        self.start_allocation(id, &used);
+        if kind != ReturnKind::Repeated {
+            let used = self.agents.used_on(&self.frameworks, id);
+            self.start_allocation(id, &used);
+        }
         if new {
             self.apply_settings(turn, id, &OperatorSettings::default());
         }
