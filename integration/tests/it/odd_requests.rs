@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use integration::cluster::{Cluster, ClusterConfig};
 use libactor::Clock;
@@ -97,8 +98,12 @@ fn replay(row: &Value, address: SocketAddr) -> Result<(), String> {
             return Err(format!("the second response is {second:?}"));
         }
     }
-    if connection.is_open() != row["keeps_open"].as_bool().unwrap() {
-        return Err(format!("the connection is open: {}", connection.is_open()));
+    let keeps_open = row["keeps_open"].as_bool().unwrap();
+    // A busy server can take long to close the connection.
+    let patience = if keeps_open { Duration::from_millis(50) } else { crate::http::TIMEOUT };
+    let is_open = connection.stays_open(patience);
+    if is_open != keeps_open {
+        return Err(format!("the connection is open: {is_open}"));
     }
     Ok(())
 }

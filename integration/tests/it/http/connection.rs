@@ -123,14 +123,13 @@ impl Connection {
         (length > 0).then_some(chunk)
     }
 
-    /// Whether the peer has left the connection open. Call this only if no more data is expected.
-    pub(crate) fn is_open(&mut self) -> bool {
-        let stream = self.stream.get_mut();
-        stream.set_read_timeout(Some(Duration::from_millis(50))).expect("the timeout must be valid");
-        let open =
-            matches!(self.stream.fill_buf(), Err(error) if error.kind() == std::io::ErrorKind::WouldBlock);
+    /// Whether the connection is still open and silent after this time. Call this only if no more data is expected.
+    pub(crate) fn stays_open(&mut self, duration: Duration) -> bool {
+        self.stream.get_mut().set_read_timeout(Some(duration)).expect("the timeout must be valid");
+        // Unlike `fill_buf`, this continues after a signal.
+        let read = self.stream.read_exact(&mut [0]);
         self.stream.get_mut().set_read_timeout(Some(TIMEOUT)).expect("the timeout must be valid");
-        open
+        read.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
     }
 
     pub(crate) fn try_clone(&self) -> TcpStream {
