@@ -149,7 +149,7 @@ class Framework(Scheduler):
         self.states.pop(name, None)
         agent = self.accept(launch, lambda offer: not offer.executor_ids)
         wait_for('the launch of ' + name, lambda: self.states.get(name) in (state, pb.TASK_LOST))
-        # A repeated registration has rescinded the offer.
+        # The master has rescinded the offer, for example after a repeated subscription.
         if self.states[name] == pb.TASK_LOST:
             return self.launch(name, command, state)
         self.agents[name] = agent

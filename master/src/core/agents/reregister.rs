@@ -160,9 +160,11 @@ impl Master {
 
     /// Updates an agent that registers again while this master has it as registered.
     fn registered_agent_returned(&mut self, turn: &mut Turn<'_>, id: &AgentId, returned: Reregistration) {
-        let is_repetition = self.agents.connected(id).is_some_and(|agent| agent.is_described_by(&returned));
-        let kind = if is_repetition { ReturnKind::Repeated } else { ReturnKind::Changed };
-        if !is_repetition {
+        let kind = match self.agents.connected(id) {
+            Some(agent) if agent.is_described_by(&returned) => ReturnKind::Repeated,
+            _ => ReturnKind::Changed,
+        };
+        if kind == ReturnKind::Changed {
             self.rescind_offers_of_agent(turn, id);
         }
         if self.agents.connected(id).is_none_or(|agent| agent.pid != returned.pid) {
@@ -254,9 +256,12 @@ impl Master {
 
 impl Agent {
     /// Reports whether a return has the known address and description, and names only known tasks and executors.
+    /// Nothing is adopted from such a return, so it cannot take resources that are offered.
     fn is_described_by(&self, returned: &Reregistration) -> bool {
-        let knows_task =
-            |task: &Task| self.tasks.contains(&(task.framework_id.clone(), task.task_id.clone()));
+        let knows_task = |task: &Task| {
+            let key = (task.framework_id.clone(), task.task_id.clone());
+            self.tasks.contains(&key) || self.orphans.contains_key(&key)
+        };
         let knows_executor = |(framework_id, executor): &(FrameworkId, ExecutorInfo)| {
             self.executors.contains_key(&(framework_id.clone(), executor.executor_id.clone()))
         };
