@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use integration::cluster::{Cluster, ClusterConfig};
 use libactor::Clock;
+use libactor::limits::HTTP_HEAD_TIMEOUT;
 use serde_json::Value;
 
 use crate::http::{Connection, RawResponse};
@@ -99,8 +100,8 @@ fn replay(row: &Value, address: SocketAddr) -> Result<(), String> {
         }
     }
     let keeps_open = row["keeps_open"].as_bool().unwrap();
-    // A busy server can take long to close the connection.
-    let patience = if keeps_open { Duration::from_millis(50) } else { crate::http::TIMEOUT };
+    // A busy server can take long to close the connection. After the full timeout, it closes every idle one.
+    let patience = if keeps_open { Duration::from_millis(50) } else { HTTP_HEAD_TIMEOUT / 2 };
     let is_open = connection.stays_open(patience);
     if is_open != keeps_open {
         return Err(format!("the connection is open: {is_open}"));

@@ -44,10 +44,10 @@ const UNKNOWN_TO_AGENT: Loss<'static> = Loss {
 pub(super) enum ReturnKind {
     /// The agent was not registered with this master.
     New,
-    /// The agent was disconnected, or has another description or unknown work. Its offers were rescinded.
+    /// The agent was disconnected, or has another address, another description or unknown work. Its offers were rescinded.
     Changed,
-    /// The agent is connected, and has the same description and no unknown work, for example because its call has crossed
-    /// the answer to an earlier one. It stays in the allocator, with its offers and their filters.
+    /// The agent is connected, and has the same address and description and no unknown work, for example because its call
+    /// has crossed the answer to an earlier one. It stays in the allocator, with its offers and their filters.
     Repeated,
 }
 
