@@ -160,6 +160,25 @@ with meseta.ClusterExecutor(1) as executor:
     assert "killed" not in result.stderr
 
 
+def test_worker_runs_its_callbacks_and_prints_unread_errors_before_it_exits() -> None:
+    result = run_script("""
+import meseta, time
+
+def slow_callback(future):
+    time.sleep(1)
+    print("callback has ended")
+
+def submit_and_return():
+    executor.submit(int).add_done_callback(slow_callback)
+    executor.submit(lambda: 1 / 0)
+
+with meseta.ClusterExecutor(1) as executor:
+    executor.submit(submit_and_return)
+""")
+    assert "callback has ended" in result.stdout
+    assert "ZeroDivisionError" in result.stderr
+
+
 @pytest.mark.parametrize(
     "start", ["with meseta.ClusterExecutor() as e:", "if e := meseta.ClusterExecutor():"]
 )

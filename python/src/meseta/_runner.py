@@ -128,7 +128,7 @@ class Runner:
         self._pid = os.getpid()
         self._helpers = Helpers(self)
         self._calls: SimpleQueue[tuple[int, int, Payload]] = SimpleQueue()
-        self._responses: SimpleQueue[tuple[CallFuture[Any], Outcome]] = SimpleQueue()
+        self._completions: SimpleQueue[Callable[[], None]] = SimpleQueue()
         self._requests: dict[int, Reply] = {}
         # The owner gives positive numbers to its references.
         self._request_numbers = itertools.count(-1, -1)
@@ -153,6 +153,7 @@ class Runner:
             start_thread(duty)
         while self._run_next():
             pass
+        self._await_completions()
         self._actor = None
         self._helpers.end()
 
@@ -261,12 +262,18 @@ class Runner:
             start_thread(self._run_call, *call)
 
     def _complete_later(self, future: CallFuture[Any], outcome: Outcome) -> None:
-        self._responses.put((future, outcome))
+        self._completions.put(functools.partial(future._complete, outcome))
 
     def _complete_futures(self) -> None:
         is_completing.set(True)
         while True:
-            CallFuture._complete(*self._responses.get())
+            self._completions.get()()
+
+    def _await_completions(self) -> None:
+        """Waits until the responses so far have run their callbacks, and have printed their unread errors."""
+        reached = threading.Event()
+        self._completions.put(reached.set)
+        reached.wait()
 
     def _release_unused(self) -> None:
         while True:
