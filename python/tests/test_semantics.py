@@ -179,6 +179,25 @@ with meseta.ClusterExecutor(1) as executor:
     assert "ZeroDivisionError" in result.stderr
 
 
+def test_stuck_callback_does_not_keep_a_worker_from_its_exit_handlers() -> None:
+    result = run_script("""
+import atexit, meseta, threading
+
+def wait_forever(future):
+    # The callback of a future that is already done runs within the call.
+    if threading.current_thread() is not threading.main_thread():
+        threading.Event().wait()
+
+def submit_and_return():
+    atexit.register(print, "exit handler has run")
+    executor.submit(int).add_done_callback(wait_forever)
+
+with meseta.ClusterExecutor(1) as executor:
+    executor.submit(submit_and_return)
+""")
+    assert "exit handler has run" in result.stdout
+
+
 @pytest.mark.parametrize(
     "start", ["with meseta.ClusterExecutor() as e:", "if e := meseta.ClusterExecutor():"]
 )

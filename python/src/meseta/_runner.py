@@ -48,6 +48,8 @@ if TYPE_CHECKING:
 
 MIN_PENDING_CALLS = 8
 RELEASE_INTERVAL_SECS = 1.0
+# The owner does not respond to a closed worker, so a callback can wait forever.
+COMPLETION_SECS = 5.0
 # The shell of a worker passes the socket to the relay under this number.
 RELAY_DESCRIPTOR = 3
 MISSING_MODULE_ADVICE = (
@@ -273,7 +275,8 @@ class Runner:
         """Waits until the responses so far have run their callbacks, and have printed their unread errors."""
         reached = threading.Event()
         self._completions.put(reached.set)
-        reached.wait()
+        if not reached.wait(COMPLETION_SECS):
+            print("the worker exits although a callback of a future has not returned", file=sys.stderr)
 
     def _release_unused(self) -> None:
         while True:

@@ -379,11 +379,17 @@ class Scheduler:
                 self._cut_stalled_streams()
             return
         if not self._has_ended_pools:
-            self._end_pools(SHUT_DOWN)
+            # The responses to the last nested calls are still queued, and must reach their workers first.
+            self.post(self._end_pools_if_idle)
         elif not self._slots and not self._jobs:
             self.bridge.release()
             self.notify(self._finished.set)
             self._is_closed = True
+
+    def _end_pools_if_idle(self) -> None:
+        # The end of a call that has arrived meanwhile resumes the shutdown.
+        if not self._has_ended_pools and not any(pool.unfinished for pool in self._pools()):
+            self._end_pools(SHUT_DOWN)
 
     def _await_end(self) -> None:
         self._is_awaited = True
