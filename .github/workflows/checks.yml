@@ -1,10 +1,14 @@
-# The checks of .ci/run, as far as GitHub's machines can run them. docs/internals/releases.md says what has been tried.
+# The checks of .ci/run, as far as GitHub's machines can run them, and all system tests every night and before a release.
+# docs/internals/releases.md says what has been tried.
 name: Checks
 
 on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
   workflow_call:
 
 permissions:
@@ -72,3 +76,6 @@ jobs:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run
+      - name: Run all system tests, of which .ci/run has only the core
+        if: ${{ !cancelled() && (github.event_name != 'push' || github.ref_type == 'tag') }}
+        run: sudo --preserve-env env "PATH=$PATH" cargo xtask system-tests

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# packages.sh system|nightly|chaos|bank|sharing|servers|release: installs the packages of Debian that a level of tests needs, unless their programs exist.
+# packages.sh core|system|nightly|chaos|bank|sharing|servers|release: installs the packages of Debian that a level of tests needs, unless their programs exist.
 set -euo pipefail
 
 missing=()
@@ -25,19 +25,29 @@ open_mpi() {
     need libopenmpi-dev compgen -G '/usr/lib/*/openmpi/include/mpi.h'
 }
 is_static() { [ -x "$1" ] && ! ldd "$1"; }
+# The programs for the tests in .config/core-system-tests.txt.
+core() {
+    programs node:nodejs npm chromium curl
+    # Images and networks, also without root.
+    programs skopeo docker-registry openssl iptables nft:nftables newuidmap:uidmap slirp4netns
+    need busybox-static is_static /bin/busybox
+}
 
 programs ip:iproute2 pgrep:procps python3
 need python3-venv python3 -c 'import ensurepip, venv'
 case $1 in
+core)
+    core
+    ;;
 system)
-    # Third-party clients, browsers, service discovery and monitoring.
-    programs node:nodejs npm chromium curl perl haproxy dig:bind9-dnsutils promtool:prometheus
+    core
+    # Service discovery and monitoring.
+    programs perl haproxy dig:bind9-dnsutils promtool:prometheus
     # The command line and the packages.
     programs tmux zsh fish groff:groff-base dpkg-deb:dpkg systemctl:systemd shellcheck
     # Images and networks. The tests start the daemons themselves.
-    programs skopeo umoci buildah podman runc docker-registry dockerd:docker.io getfattr:attr iptables nft:nftables openssl
-    programs newuidmap:uidmap slirp4netns runsc nginx ssh:openssh-client make script:bsdutils
-    need busybox-static is_static /bin/busybox
+    programs umoci buildah podman runc dockerd:docker.io getfattr:attr
+    programs runsc nginx ssh:openssh-client make script:bsdutils
     need containernetworking-plugins test -x /usr/lib/cni/bridge
     need golang-github-containers-common test -e /usr/share/containers/seccomp.json
     shop

@@ -80,6 +80,21 @@ impl Catalog {
         let selected = self.0.iter().filter(|(name, level)| levels.contains(level) && matches(name));
         selected.map(|(name, _)| name.as_str()).collect()
     }
+
+    /// Returns the system tests of the core. Each entry is the full name of a test, or a module with a final `::`.
+    ///
+    /// # Errors
+    /// Fails if an entry matches no system test, so that a renamed test does not leave the core unnoticed.
+    pub(crate) fn select_core(&self, entries: &[String]) -> Result<Vec<&str>, TaskError> {
+        let matches =
+            |entry: &str, test: &str| test == entry || (entry.ends_with("::") && test.starts_with(entry));
+        let mut tests = self.select(&[Level::System], &[]);
+        tests.retain(|test| entries.iter().any(|entry| matches(entry, test)));
+
+        let mut unmatched = entries.to_vec();
+        unmatched.retain(|entry| !tests.iter().any(|test| matches(entry, test)));
+        if unmatched.is_empty() { Ok(tests) } else { Err(TaskError::UnmatchedCoreEntries(unmatched)) }
+    }
 }
 
 fn listed_names(list: &str) -> impl Iterator<Item = &str> {
@@ -103,6 +118,27 @@ mod tests {
         assert_eq!(catalog.select(&[Level::Ordinary, Level::System], &[]), ["a::mounts", "a::plain"]);
         assert_eq!(catalog.select(&[Level::Ordinary, Level::System], &["mount", "b::"]), ["a::mounts"]);
         assert_eq!(catalog.select(&[Level::Nightly], &[]), ["b::spark"]);
+    }
+
+    fn catalog_with_modules() -> Catalog {
+        let system = ["a::mounts", "a::mounts_twice", "b::a::nested", "b::pulls"];
+        let mut levels = BTreeMap::from(system.map(|test| (test.to_owned(), Level::System)));
+        levels.insert("b::plain".to_owned(), Level::Ordinary);
+        Catalog(levels)
+    }
+
+    #[test]
+    fn core_has_the_named_tests_and_the_system_tests_of_named_modules() {
+        let entries = ["a::mounts", "b::"].map(str::to_owned);
+        let catalog = catalog_with_modules();
+        assert_eq!(catalog.select_core(&entries).unwrap(), ["a::mounts", "b::a::nested", "b::pulls"]);
+    }
+
+    #[test]
+    fn entry_of_the_core_that_matches_no_system_test_is_an_error() {
+        let entries = ["a::", "a::mount", "pulls", "b::plain", "c::"].map(str::to_owned);
+        let error = catalog_with_modules().select_core(&entries).unwrap_err();
+        assert!(matches!(error, TaskError::UnmatchedCoreEntries(unmatched) if unmatched == entries[1..]));
     }
 
     #[test]

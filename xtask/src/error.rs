@@ -19,6 +19,7 @@ pub(crate) enum TaskError {
     File { path: PathBuf, error: io::Error },
     UnknownLevel { test: String },
     AmbiguousLevel { test: String },
+    UnmatchedCoreEntries(Vec<String>),
     PartsFailed(Vec<&'static str>),
 }
 
@@ -59,6 +60,12 @@ impl fmt::Display for TaskError {
             Self::AmbiguousLevel { test } => {
                 write!(f, "two tests of different levels are named {test}; rename one of them")
             }
+            Self::UnmatchedCoreEntries(entries) => write!(
+                f,
+                "these lines of {} match no system test; correct or remove them: {}",
+                crate::system_tests::CORE_LIST,
+                entries.join(", ")
+            ),
             Self::PartsFailed(parts) => write!(f, "these parts have failed: {}", parts.join(", ")),
         }
     }

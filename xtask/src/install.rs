@@ -7,7 +7,7 @@ use std::{fs, io};
 use crate::TaskError;
 use crate::process::{self, workspace};
 
-/// Installs the missing packages of a level, `system` or `nightly`.
+/// Installs the missing packages of a level, such as `core`, `system` or `nightly`.
 pub(crate) fn packages(level: &str) -> Result<(), TaskError> {
     process::run(Command::new(script("packages")).arg(level))
 }

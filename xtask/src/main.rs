@@ -6,6 +6,7 @@ mod chaos;
 mod dist;
 mod error;
 mod install;
+mod list_file;
 mod manual;
 mod nightly;
 mod process;
@@ -24,6 +25,7 @@ usage: cargo xtask COMMAND
 
   system-tests [FILTER...]  Install packages and clients, then run the system tests, and the ordinary tests that root affects.
                             With filters, run only the tests whose names contain one of them.
+  system-tests --core       Run only the system tests in .config/core-system-tests.txt, and install only what they need.
   server-tests [FILTER...]  Install the Debian package on servers with systemd, and run the runbooks of the manual there.
   nightly [PART...]         Run the long tests. Parts: seeds, comparison, drills, upgrade, chaos, fuzz, programs, servers,
                             old-kernel, as-root, actor-services, libactor, release, benchmarks. The default is all of them.
@@ -39,7 +41,7 @@ usage: cargo xtask COMMAND
                             symbols, dependencies, wheel, crates. The default is all of them.
                             With --program PATH, package that program instead of building one.
   install [CLIENT...]       Install third-party clients for tests: xtask/install/ has a script for each. The default is
-                            the packages and clients of the system tests.
+                            the packages and clients of the system tests, or with --core those of their core.
 
 MESETA_SIM_SEEDS sets the number of simulated seeds, and MESETA_FUZZ_SECONDS the time for each fuzz target.";
 
@@ -61,6 +63,8 @@ fn run(arguments: &[&str]) -> Result<(), TaskError> {
         return Ok(());
     }
     match arguments {
+        ["system-tests", "--core"] => system_tests::run_core(),
+        ["system-tests", filters @ ..] if filters.contains(&"--core") => Err(TaskError::Usage),
         ["system-tests", filters @ ..] => system_tests::run(filters),
         ["server-tests", filters @ ..] => server_tests::run(filters),
         ["nightly", parts @ ..] => nightly::run(parts),
@@ -71,6 +75,7 @@ fn run(arguments: &[&str]) -> Result<(), TaskError> {
         ["record-formats", options @ ..] => upgrades::record_formats(options),
         ["dist", arguments @ ..] => dist::run(arguments),
         ["install"] => system_tests::prepare(),
+        ["install", "--core"] => system_tests::prepare_core(),
         ["install", clients @ ..] => install::clients(clients),
         _ => Err(TaskError::Usage),
     }

@@ -4,10 +4,16 @@ use std::path::Path;
 
 use crate::catalog::{Catalog, Level};
 use crate::runner::{NEXTEST, RunMode, filtered_test_command};
-use crate::{TaskError, install, process};
+use crate::{TaskError, install, list_file, process};
 
-const CLIENTS: &[&str] =
-    &[NEXTEST, "pymesos", "marathon", "mesos-framework", "playwright", "oidc-provider", "mdbook", "python"];
+/// The list of the system tests that `.ci/run` runs.
+pub(crate) const CORE_LIST: &str = ".config/core-system-tests.txt";
+
+/// The clients that the tests of the core need.
+const CORE_CLIENTS: &[&str] = &[NEXTEST, "pymesos", "playwright", "oidc-provider", "python"];
+
+/// The clients that only the other system tests need.
+const OTHER_CLIENTS: &[&str] = &["marathon", "mesos-framework", "mdbook"];
 
 /// The ordinary tests that also run as root, as a filterset of nextest. They start real agents, containers or executors,
 /// which isolate tasks in other ways as root, or they test code that depends on the user.
@@ -25,7 +31,23 @@ const GPU_DEVICE: &str = "/dev/nvidiactl";
 pub(crate) fn prepare() -> Result<(), TaskError> {
     process::require_root()?;
     install::packages("system")?;
-    install::clients(CLIENTS)
+    install::clients(CORE_CLIENTS)?;
+    install::clients(OTHER_CLIENTS)
+}
+
+/// Installs the packages and clients that the core of the system tests needs.
+pub(crate) fn prepare_core() -> Result<(), TaskError> {
+    process::require_root()?;
+    install::packages("core")?;
+    install::clients(CORE_CLIENTS)
+}
+
+/// Runs the system tests in [`CORE_LIST`].
+pub(crate) fn run_core() -> Result<(), TaskError> {
+    let entries = list_file::read(CORE_LIST)?;
+    prepare_core()?;
+    let catalog = Catalog::load()?;
+    run_in_private_networks(&catalog.select_core(&entries)?, "all()")
 }
 
 pub(crate) fn run(filters: &[&str]) -> Result<(), TaskError> {
