@@ -33,9 +33,9 @@ jobs:
         with:
           persist-credentials: false
       - uses: docker://rhysd/actionlint:1.7.12
-      - run: shellcheck packaging/*.sh packaging/tests/*.sh packaging/debian/*
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       - run: cargo fmt --all --check
+      - run: cargo xtask lint
       - run: cargo clippy --locked --workspace --all-targets --all-features -- -D warnings
 
   tests:

@@ -20,6 +20,7 @@ pub(crate) enum TaskError {
     UnknownLevel { test: String },
     AmbiguousLevel { test: String },
     UnmatchedCoreEntries(Vec<String>),
+    StaleExemptions(Vec<String>),
     PartsFailed(Vec<&'static str>),
 }
 
@@ -65,6 +66,12 @@ impl fmt::Display for TaskError {
                 "these lines of {} match no system test; correct or remove them: {}",
                 crate::system_tests::CORE_LIST,
                 entries.join(", ")
+            ),
+            Self::StaleExemptions(paths) => write!(
+                f,
+                "these lines of {} name no script; remove them: {}",
+                crate::lint::EXEMPT_LIST,
+                paths.join(", ")
             ),
             Self::PartsFailed(parts) => write!(f, "these parts have failed: {}", parts.join(", ")),
         }

@@ -1,4 +1,5 @@
-//! `cargo xtask` runs the levels of tests above `cargo test`, and builds releases. CONTRIBUTING.md describes the levels.
+//! `cargo xtask` runs the linters of scripts and the levels of tests above `cargo test`, and builds releases.
+//! CONTRIBUTING.md describes the levels.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "this program reports its progress")]
 
 mod catalog;
@@ -6,6 +7,7 @@ mod chaos;
 mod dist;
 mod error;
 mod install;
+mod lint;
 mod list_file;
 mod manual;
 mod nightly;
@@ -23,6 +25,8 @@ use error::TaskError;
 const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
+  lint                      Check Python, JavaScript and shell scripts with Ruff, Mypy, ESLint, TypeScript and ShellCheck.
+                            The files in .config/lint-exempt.txt are exempt.
   system-tests [FILTER...]  Install packages and clients, then run the system tests, and the ordinary tests that root affects.
                             With filters, run only the tests whose names contain one of them.
   system-tests --core       Run only the system tests in .config/core-system-tests.txt, and install only what they need.
@@ -63,6 +67,7 @@ fn run(arguments: &[&str]) -> Result<(), TaskError> {
         return Ok(());
     }
     match arguments {
+        ["lint"] => lint::run(),
         ["system-tests", "--core"] => system_tests::run_core(),
         ["system-tests", filters @ ..] if filters.contains(&"--core") => Err(TaskError::Usage),
         ["system-tests", filters @ ..] => system_tests::run(filters),
