@@ -28,6 +28,11 @@
 //! ExecutorDriver::with_actor(Quick)?.run();
 //! # Ok::<(), executor::EnvironmentError>(())
 //! ```
+//!
+//! Every task has an executor, even a short one, so that there is only one way to start, end and recover a task. The
+//! executor also works while the agent is down: it enforces time limits and grace periods, and holds the result for
+//! up to `--recovery_timeout`. Checks, steps and rendered files need a process inside the container, and custom
+//! executors need the protocol in any case.
 
 #![warn(missing_docs)]
 

@@ -1,6 +1,9 @@
 //! Runs a session over the socket that the agent passed to the process: without a node or a connection, until the agent
 //! exits. An executor in a network of its own then waits until the next agent process connects to it.
 //! Without checkpointing, the session needs no further agent, and ends here.
+//!
+//! A node with two connections would take a fifth of the CPU time of a short task. The inherited socket also proves
+//! the executor's identity.
 
 use std::collections::VecDeque;
 use std::io;

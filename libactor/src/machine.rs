@@ -3,6 +3,9 @@
 //! A machine cannot wait, read a clock, generate random numbers or access a file. The [shell](crate::shell)
 //! feeds it from an actor's mailbox and executes its outputs. Tests feed it from scripts, and the simulator
 //! runs a whole cluster of machines from one seed.
+//!
+//! A machine has its own timers, and reports only when the next one is due. Timers as outputs and inputs would need
+//! cancellation on both sides.
 
 use std::time::Duration;
 

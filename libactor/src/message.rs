@@ -3,6 +3,8 @@
 //! A message is any serde value whose container has a name: `#[serde(rename = "cluster.Note")] struct Note {
 //! .. }`. This is its name on the wire. It is determined by deserializing the type with a deserializer that
 //! records the name and then returns an error.
+//!
+//! So a crate that only defines messages needs nothing from this one.
 
 use std::fmt;
 

@@ -1,4 +1,7 @@
 //! Converts the events of the session to messages for the user's actor.
+//!
+//! The session keeps its own node, with the framework's certificate, and feeds the actor within the process. An
+//! address for calls on the user's node would let each peer of that node use the framework's login.
 
 use driver::{EventTarget, TypedMessage, notify};
 use libactor::{ActorFeed, Behavior, Node, NotHandled};

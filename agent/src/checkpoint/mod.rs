@@ -8,6 +8,10 @@
 //! Whatever [`DiskStore`] has reported as durable survives a crash of the process and of the host. Damage is detected
 //! when the store is opened, and reported as a [`CheckpointError`] that tells the operator how to continue. Only an
 //! incomplete last record, which was never reported as durable, is dropped with a warning.
+//!
+//! All records are in one journal, so a group of changes is stored completely or not at all, with one sync. A tree of
+//! files, as in Mesos, would need a sync for each file. As in Mesos, only frameworks that checkpoint have records.
+//! The executors of other frameworks end with their agent.
 
 pub(crate) mod codec;
 mod disk;

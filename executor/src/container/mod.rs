@@ -9,6 +9,10 @@
 //!
 //! The supervisor makes no decisions: [`crate::task`] gives the orders. The supervisor of a lone command runs in the
 //! process of its executor. In a pod, each container has a process for its supervisor, which starts at [`main`].
+//!
+//! Files, streams, checks and steps need a process with the mounts and the user of their command. Lone commands and
+//! pods use the same supervisor, so each feature is written once. Its orders do not pass through the agent, and so
+//! also arrive while the agent restarts.
 
 mod client_input;
 pub(crate) mod config_files;

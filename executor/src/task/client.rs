@@ -1,6 +1,9 @@
 //! Calls of the agent's v1 API, over its socket for default executors.
 //!
 //! [`EXECUTOR_SOCKET`] describes the records of a connection.
+//!
+//! The socket carries the calls without HTTP. The agent's port is unreachable from some container networks, and can
+//! change with a restart.
 
 use std::convert::Infallible;
 use std::io;

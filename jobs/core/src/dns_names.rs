@@ -1,4 +1,7 @@
 //! The labels of jobs and teams in DNS names.
+//!
+//! A slash in a job's name becomes a hyphen, because host names allow no slashes. Task IDs do the same, because they
+//! are names of directories.
 
 use api::job_file::{JobId, JobSpec};
 use protocol::TeamName;

@@ -1,4 +1,7 @@
 //! Other APIs on the same jobs, such as Marathon's.
+//!
+//! A standby forwards these requests to the leader, because Marathon's clients drop their login after a redirect to
+//! another host.
 
 use std::net::SocketAddr;
 

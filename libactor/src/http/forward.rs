@@ -2,6 +2,9 @@
 //!
 //! The forwarding node authenticates the client, and names it in a header. The client's password or token stays behind. The other
 //! node accepts the header only from nodes that its [`Policy`](crate::security::Policy::accepts_forwarded) names.
+//!
+//! Passing on the header `Authorization` would not work for clients that are known by a certificate, a session or
+//! their local account. A forwarded request is never forwarded again.
 
 use std::io;
 use std::net::SocketAddr;

@@ -1,4 +1,6 @@
 //! Validation of request heads, before the HTTP server reads them, so that errors get a helpful response.
+//!
+//! hyper itself would answer a malformed request with an empty response.
 
 use hyper::{StatusCode, Uri};
 

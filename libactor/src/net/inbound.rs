@@ -1,4 +1,7 @@
 //! The accepting side of a connection: reads messages and delivers them to mailboxes.
+//!
+//! Messages are decoded here, on the thread of the connections. An invalid frame then takes no room in a mailbox, and
+//! the actor's thread, which is usually the busiest, has less work.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;

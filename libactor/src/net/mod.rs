@@ -7,6 +7,13 @@
 //! Each side of a connection starts with a preface ([`frame`]); everything else is HTTP. All timeouts of
 //! sockets use the real time, also if the node has a manual clock, so a test that advances the clock by an
 //! hour does not close connections.
+//!
+//! With one connection for each direction, two nodes that dial each other at once need no tie-break. A node that
+//! considers a peer dead also closes the connection that the peer has dialed. Otherwise a peer that was suspended
+//! would keep talking to a node that has already removed it.
+//!
+//! One port serves libactor's frames, HTTP and libprocess, with and without TLS. So this module accepts the
+//! connections itself, and passes only HTTP requests on to a server.
 
 mod accept;
 pub(crate) mod activity;

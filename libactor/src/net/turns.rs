@@ -2,6 +2,9 @@
 //!
 //! All connections of a node share one thread. Thousands of TLS handshakes at once, as after the election of a leader, would
 //! otherwise delay every message by seconds, including the heartbeats that prevent the next election.
+//!
+//! A handshake needs a turn only while it computes, so silent clients cannot use up the turns. Clients are spread
+//! over many queues by their addresses, so a storm from one host keeps out only the clients that share its queue.
 
 use std::future::poll_fn;
 use std::hash::{BuildHasher, RandomState};

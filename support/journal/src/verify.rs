@@ -11,6 +11,8 @@
 //!   verify_with ── starts ──────────────────► verify: opens the journal, reads all of it, exits
 //!      │ ◄── 0: safe to open ── otherwise: stderr says what is damaged ──┘
 //! ```
+//!
+//! Catching the panic instead would not help, because sled's other threads would then wait for each other.
 
 use std::fs::{self, File};
 use std::io;

@@ -1,6 +1,9 @@
 //! Unary gRPC calls over HTTP/2 without TLS, each on a connection of its own.
 //!
 //! Callers define the few messages that they need with `prost`, so the build needs no `protoc`.
+//!
+//! tonic's `Channel` is not used, because it reconnects and queues calls, and so would hide what a health check
+//! tests.
 
 use std::error::Error;
 use std::net::SocketAddr;

@@ -2,6 +2,9 @@
 //!
 //! Containers with images mount the directory of the socket, so that they also find the socket of the next agent
 //! process. The directory must contain nothing else, which is why the operator's own location is only a link.
+//!
+//! Clients of this socket get no rights from their Unix user and must log in, because root in a container may be a
+//! task.
 #![expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
 
 use std::fs::{self, Permissions};

@@ -4,6 +4,9 @@
 //!
 //! The agent registers only after the recovery. So the recovery logs its progress, and waits only for a limited time for
 //! processes that the kernel blocks.
+//!
+//! Each work directory has its own directory of cgroups, and its lock excludes other agents. So an unknown container
+//! there can be killed without asking the operator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

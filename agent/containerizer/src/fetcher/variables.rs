@@ -1,4 +1,7 @@
 //! The environment variables through which a task gives credentials to its downloads.
+//!
+//! Variables can hold secrets in every format of a job, and a team can use only its own secrets. Credentials of the
+//! agent would be shared by all teams.
 
 use std::collections::BTreeMap;
 use std::fmt;

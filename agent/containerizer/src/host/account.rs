@@ -1,4 +1,8 @@
 //! User accounts of this host.
+//!
+//! The first lookup in a process loads the host's name service, which takes up to a millisecond. So the agent looks
+//! up the account of a container, and sends it to the logger and the main process. A lookup in the launcher would
+//! leave its connections to the name service in every container.
 
 use std::collections::BTreeMap;
 use std::ffi::CString;

@@ -1,4 +1,8 @@
 //! Access control lists of files. Source: `linux/posix_acl_xattr.h`.
+//!
+//! Shared volumes use an inherited list, at the cost of one walk through the volume for each new user. A group for
+//! each volume would need a range of IDs and a mapping into each user namespace, and with the usual umask its members
+//! still could not change each other's files.
 
 use std::collections::BTreeMap;
 use std::ffi::CStr;

@@ -1,4 +1,8 @@
 //! Namespaces without a process: those of threads, and those that only a descriptor holds.
+//!
+//! A command can move into a user namespace of its own, and mount anything there. So nested containers join the
+//! namespaces of their parent's first process, which belongs to Meseta, and the launcher checks who owns a mount
+//! namespace after it has joined it.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};

@@ -2,6 +2,9 @@
 //!
 //! The path of the work directory cannot do that: agents in different mount namespaces may have the same path. The ID of a
 //! container cannot do it either, because clients choose the IDs of standalone containers.
+//!
+//! The identity is therefore a hash of the directory's path, device and inode. Unlike a random ID in a file, it
+//! differs in a copy of the directory.
 
 use std::fmt;
 use std::fs;

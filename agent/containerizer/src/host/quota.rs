@@ -1,5 +1,9 @@
 //! Project quotas of XFS and ext4. A project is a number that new files inherit from their directory, and the file system
 //! limits the space of all files with the same number.
+//!
+//! The file system is the only record of project IDs. An ID is free if no file has it, so neither a crash nor the
+//! removal of a sandbox can leak one. An attribute that only root can write names the project of each tree. Otherwise
+//! a task could move its volume into another project, and make the agent change that project's limit.
 
 use std::ffi::CStr;
 use std::fs::File;

@@ -1,5 +1,7 @@
 //! `namespaces/pid` and `namespaces/ipc`: hide the processes and shared memory of other containers and of the
 //! host.
+//!
+//! Unlike in Mesos, containers get a PID namespace by default, because other teams must not see their command lines.
 
 use std::io;
 use std::sync::Arc;

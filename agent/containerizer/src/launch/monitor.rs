@@ -10,6 +10,8 @@
 //!
 //! The agent sends a [`MonitorSpec`] as JSON, with the three standard streams of a session. The reply is the ID of the
 //! first process, or a negative error number, in four bytes.
+//!
+//! The tasks of a pod cannot simply be children of their executor, because the executor has no privileges.
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};

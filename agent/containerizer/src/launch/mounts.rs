@@ -3,6 +3,9 @@
 //!
 //! Paths in the sandbox are resolved component by component without following symbolic links: the task
 //! controls what lies there, and the mounting process may be root.
+//!
+//! Sources are opened first, and then mounted through their descriptors (`open_tree`, `move_mount`). Read-only mounts
+//! use `mount_setattr`, which is recursive, unlike the remounting of a bind mount.
 
 use std::collections::BTreeMap;
 use std::fs::File;

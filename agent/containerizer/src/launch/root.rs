@@ -2,6 +2,14 @@
 //!
 //! The order of the steps is the protection. Sources of mounts are opened first. Every path in the image is resolved when the
 //! mount namespace has no mount of the host any more, and before `/proc` is mounted, whose links would lead back to it.
+//!
+//! Copying the host's mounts and removing them again costs time for each mount of the host. So the agent prepares an
+//! empty mount namespace once, and a container mounts its image over the root of a copy. Volumes that need mounts
+//! before the image is entered, and older kernels, still use a copy of the host's namespace.
+//!
+//! Containers share neither an overlay nor their `/dev`, although that would be faster. A task can pass a descriptor
+//! of its root to another process, which could then change the files of the next container. A shared `/dev` would let
+//! containers watch each other's use of `/dev/tty`.
 
 use std::fs::{self, File};
 use std::io;

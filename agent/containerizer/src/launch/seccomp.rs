@@ -1,4 +1,6 @@
 //! Filters of system calls: the default profile, and profiles in Docker's JSON format.
+//!
+//! The compiler of filters is our own, because seccompiler cannot express Docker's profiles.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

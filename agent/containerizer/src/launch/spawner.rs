@@ -8,6 +8,9 @@
 //!
 //! All three give up the agent's privileges before the executor starts. The executor cannot be the spawner, because the
 //! kernel denies threads to a process whose children get another PID namespace. [`SpawnRequest`] describes the messages.
+//!
+//! In the outer namespace, the executor is out of reach of the task's `kill -1`, and outlives the command to report
+//! its exit status.
 
 use std::io::{self, PipeWriter, Read, Write};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};

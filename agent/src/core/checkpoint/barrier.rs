@@ -2,6 +2,9 @@
 //!
 //! The changes of a turn are emitted as one batch, at once. The other outputs of that turn and of later ones are held,
 //! in order, until the batch is durable. Several batches may be in progress.
+//!
+//! Even outputs that depend on no record wait, so that no other code must consider their order. Many turns share one
+//! sync.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,4 +1,8 @@
 //! The nodes of a job, which the first node collects as they join it.
+//!
+//! The nodes join, instead of receiving a list, so that the launch of a node has the same size in every large job. A
+//! list for each node would grow with the square of the job, and 10,000 long host names exceed the size of a
+//! variable. The price is that the first node can name a missing node only by its rank.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,4 +1,7 @@
 //! The effects that a submission would have, and the test whether it could ever start.
+//!
+//! A job that cannot run yet is accepted with a warning, because agents and secrets come and go, and a cluster that
+//! grows on demand needs the waiting job. `meseta job plan` is the strict check.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

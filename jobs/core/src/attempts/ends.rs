@@ -1,4 +1,8 @@
 //! The one decision why an attempt has ended.
+//!
+//! Features read the recorded cause, and never infer it from messages or side effects, so they cannot disagree. If no
+//! reason of Mesos is precise enough, the agent adds a `StatusCause` to the update, because Mesos's clients would
+//! reject further reasons. The agent removes that cause from the updates of executors that a task may control.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
 //! Warnings about jobs that need a feature which all agents lack. Placement does not depend on them.
+//!
+//! An agent's report can be out of date, for example after somebody has installed slirp4netns, so it must not block a
+//! job.
 
 use api::job_file::JobSpec;
 use protocol::container::{BRIDGE_NETWORK, HOST_NETWORK};

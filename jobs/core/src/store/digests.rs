@@ -6,6 +6,9 @@
 //!
 //! Agents resolve tags because only they have the logins, the mirrors and a route to the registries. All
 //! versions of a template have the same digests, so scaling and rollbacks retain the build.
+//!
+//! The other tasks wait for the first one, instead of being replaced if they got another build, because a batch task
+//! must not run twice.
 
 use std::sync::Arc;
 

@@ -12,6 +12,8 @@
 //! ```
 //! A record is stored completely or not at all. Records are read in order: later values replace earlier ones, and
 //! entries replace the log from the first of them on.
+//!
+//! A record contains many log entries, because each value costs about 20 µs in sled.
 
 use bytes::Bytes;
 use journal::Fault;

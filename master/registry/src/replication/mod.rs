@@ -17,6 +17,9 @@
 //! - a follower's responses to appends and votes are sent only after the [`Input::Persisted`] that covers them;
 //! - a leader's appends are sent at once, and its own copy counts only after [`Input::Persisted`];
 //! - an operation is reported as [`Output::Committed`] when a majority has it, and only in the term that proposed it.
+//!
+//! The replica is a machine, and not a thread behind channels: a write is an output, and its completion is an input.
+//! One simulation can therefore contain the disks, the network and the whole cluster.
 
 mod config;
 mod convert;

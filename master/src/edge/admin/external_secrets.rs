@@ -2,6 +2,9 @@
 //!
 //! The shell cannot wait for a program when it sends a task to an agent. So the values are fetched while the launch waits
 //! for the hooks, and remain in memory for a moment. The shell looks them up by the owner that the machine has authorized.
+//!
+//! Delaying the message to the agent instead would let a kill or a reregistration overtake it. Agents do not call the
+//! resolver, because each would need a credential for all teams.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};

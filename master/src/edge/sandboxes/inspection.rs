@@ -2,6 +2,9 @@
 //!
 //! The master reads them over its own connection to the agent, one part at a time. Both apply the policy to
 //! the client. A client that does reach an agent requests a ticket for it here.
+//!
+//! The master passes on the client's identity, never its token. Commands try the agent first, so that the master
+//! carries only the output that has no other way.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! The endpoints that find and kill tasks.
+//!
+//! Killing a task needs the permission to remove its framework. A new kind of ACL would be permissive in existing
+//! configurations, and would let operators kill the tasks that `teardown_frameworks` protects from them.
 
 use std::sync::Arc;
 use std::time::Duration;

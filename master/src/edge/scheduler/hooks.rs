@@ -3,6 +3,9 @@
 //!
 //! A hook delays only the framework whose tasks it is called for. Connections over HTTP and libprocess wait for it before they
 //! read their next call, and the calls of native drivers wait in [`DriverQueues`].
+//!
+//! A hook refuses a task by setting `TaskInfo::refusal`, and the machine rejects that task as unauthorized. So
+//! offers, task groups and gangs need no second path for rejections.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -2,6 +2,8 @@
 //!
 //! A browser exchanges its login for a session, so that it stores no password or token. It sends the session in the header
 //! `Authorization`. A cookie would also be sent to tasks that listen on other ports of the master's host.
+//!
+//! Sessions are not replicated: for a browser, another master is another site, with a storage of its own.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

@@ -18,6 +18,9 @@
 //! | `values` | values with their origins, and their conversion to a struct |
 //! | `command_line`, `sources`, `config_file`, `packaged` | the readers of the sources |
 //! | `load` | the order in which the sources are read |
+//!
+//! clap does not read these sources itself: it knows neither variables in any case, directories of flags nor
+//! `--no-NAME`, and its errors cannot name the file that a value came from.
 
 mod command_line;
 mod config_file;

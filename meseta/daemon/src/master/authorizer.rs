@@ -1,5 +1,9 @@
-//! A program that supplies the ACLs of a cluster: `--authorizers`. `docs/decisions/plugins.md` explains why it is not
-//! called for each decision.
+//! A program that supplies the ACLs of a cluster: `--authorizers`.
+//!
+//! The program prints all ACLs instead of making single decisions. `access::decide` is pure: machines call it, and
+//! one page of state calls it for every task, so it cannot wait for a program. The ACLs reach the agents through the
+//! registry, as those of `--acls` do. While the program keeps failing, everything is denied except the registration
+//! of agents, because a rejected agent ends its tasks.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,8 @@
 //! Bounds the memory that the C library's allocator keeps after large requests.
+//!
+//! The whole program uses that allocator. Every container has processes of this program, and each would touch more
+//! pages with mimalloc. Turning off mimalloc's huge pages would also change a setting of the kernel that tasks
+//! inherit.
 #![allow(unsafe_code, reason = "neither std nor nix wraps mallopt")]
 
 /// Size from which on each allocation is a memory mapping of its own, in bytes: the initial value of glibc.

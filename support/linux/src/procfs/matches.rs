@@ -1,4 +1,8 @@
 //! Signalling all processes of a kind, even if they fork or exec to escape.
+//!
+//! Processes exit and leave children behind while `/proc` is read, and the kernel's lists of children can skip
+//! entries while others are reaped. Process IDs are assigned in sequence, so a scan also visits every ID that was
+//! assigned during it.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -21,6 +21,11 @@
 //! a task. Only the methods that open an existing file need the `/proc` of the host.
 //!
 //! The file `attacks.rs` runs every attack against every method. Add a new method to its table.
+//!
+//! The `clippy.toml` of the agent and of the containerizer forbid the functions that take a path. Two places use
+//! plain paths in an image on purpose, because they must follow its links: the thread that unpacks a layer, and the
+//! process that creates mount points. Both have the image as their root directory. The crate cap-std would not
+//! suffice, because it follows links that stay beneath a directory, and opens FIFOs and devices.
 
 #[cfg(test)]
 mod attacks;

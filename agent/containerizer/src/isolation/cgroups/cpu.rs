@@ -1,4 +1,7 @@
 //! `cgroups/cpu`: CPU shares, and with `--cgroups_enable_cfs` a hard limit of CPUs.
+//!
+//! One CPU has the kernel's default weight in both versions. The usual formula for converting shares to weights would
+//! round a tenth of a CPU to nothing.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,6 @@
 //! Finds the cgroup hierarchy that has a controller: cgroup v1, cgroup v2, or a mix of both.
+//!
+//! The detection of cgroups-rs is not used, because it silently skips half of the controllers on a hybrid host.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,4 +1,6 @@
 //! `cgroups/mem`: limits the memory of containers, and kills those that exceed it.
+//!
+//! A limit is never set below the current usage: cgroup v1 rejects that, and v2 would kill processes.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -12,6 +12,9 @@
 //! In each hierarchy the cgroup of a container is `<mount>/<IsolatorContext.cgroup>/<container ID>`. In
 //! cgroup v2 the launcher uses the same directory to track the container's processes. Both create it and both
 //! remove it; the second one finds that there is nothing left to do.
+//!
+//! A nested container with its own limits has cgroups beside its parent's, because cgroup v2 cannot limit the
+//! children of a cgroup that has processes. The parent's limits shrink by the child's resources.
 #![expect(clippy::disallowed_methods, reason = "the kernel controls the paths of cgroups")]
 
 pub mod blkio;

@@ -11,6 +11,11 @@
 //! | `hold` | lets an attached container wait for its reader |
 //! | `kill_notice` | explains in a job's own output file why the agent has killed the job |
 //! | `reader` | answers requests for output |
+//!
+//! Tasks do not append to the files themselves, because `>/dev/stderr` would truncate a file, and nothing could slow
+//! a task down. On a full disk, the logger counts and drops output: blocking the task would let one user's files stop
+//! the services of all others. When a container ends, the agent kills the logger last, so that the content of the
+//! pipes is not lost.
 
 pub(super) mod hold;
 pub(crate) mod kill_notice;

@@ -1,4 +1,7 @@
 //! Copies an image for a container, on hosts without overlayfs.
+//!
+//! The layers are merged once by the same confined code that unpacks them, so the copy needs no knowledge of
+//! whiteouts. Hard links to the store would let one container change the files of another.
 #![expect(
     clippy::disallowed_methods,
     reason = "no task can change either tree yet, and only real directories are entered"

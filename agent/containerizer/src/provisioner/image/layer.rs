@@ -2,6 +2,9 @@
 //!
 //! A thread mounts an overlay of the layers below, and makes it its root directory. The kernel then confines all names and
 //! links of the archive to the image, and records deletions in its own format.
+//!
+//! So no check of a single path protects the host. Such checks are where other runtimes have had most of their
+//! faults.
 #![expect(
     clippy::disallowed_methods,
     reason = "the image is the root directory here, so the kernel confines every path"

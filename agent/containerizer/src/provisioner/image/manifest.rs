@@ -1,4 +1,7 @@
 //! Manifests, indexes and configurations. Source: the OCI image specification, which Docker's schema 2 matches.
+//!
+//! The crate oci-spec is not used: it rejects `null` for the lists of layers, and configurations without an
+//! architecture, although Docker runs such images.
 
 use std::collections::BTreeMap;
 use std::io;

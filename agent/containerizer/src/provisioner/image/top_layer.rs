@@ -2,6 +2,8 @@
 //!
 //! It hides links that an image has at these paths. Layers must not change while they are mounted, so new files of the host
 //! give a new layer. The store removes the old one when no container uses it.
+//!
+//! One layer for each version of these files costs less than three bind mounts for each container.
 
 use std::fs::{self, Permissions};
 use std::io;

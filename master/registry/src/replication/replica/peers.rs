@@ -1,4 +1,7 @@
 //! The other masters: addresses, identities, and rejections.
+//!
+//! A master is identified by its disk. A known ID with another disk is rejected until an operator replaces it,
+//! because that disk has lost the master's votes.
 
 use libactor::Pid;
 use raft::SnapshotStatus;

@@ -11,6 +11,9 @@
 //! | `interactive` | the terminal and the input of the first task |
 //! | `foreground`, `queue_wait` | the jobs of `srun` and `salloc` |
 //! | `attached` | the loop that reacts to all of these |
+//!
+//! The command is no framework of its own, so there is one scheduler and one parser, and each flag has the meaning
+//! that it has in `meseta submit`. That costs one write to the registry.
 
 mod attached;
 mod foreground;
