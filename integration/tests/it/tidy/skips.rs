@@ -2,7 +2,7 @@
 
 use super::{Source, assert_no_problems, sources};
 
-/// The word with which tests used to report a skip. It is split so that this file does not contain it.
+/// The word with which a test would report a skip. It is split so that this file does not contain it.
 const SKIP_MARK: &str = concat!("\"SKIP", "PED");
 
 fn indentation(line: &str) -> usize {

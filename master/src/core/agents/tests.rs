@@ -141,7 +141,7 @@ fn key_of_an_agent_is_stored_when_it_first_proves_one() {
     assert_eq!(master.registry.node(&id).unwrap().ip, Some(other.address().ip()));
 }
 
-/// Found by simulation: the new process took over the ID of the previous one, and was registered twice.
+/// Otherwise the new process would take over the ID of the previous one, and be registered twice.
 #[test]
 fn pending_return_does_not_apply_to_the_next_process_at_the_address() {
     let mut master = master();
@@ -175,7 +175,7 @@ fn agent_that_exits_during_its_admission_is_removed() {
     assert!(master.agents().is_empty());
 }
 
-/// Found by simulation: TASK_FINISHED by reconciliation, and then TASK_STARTING by the task's updates.
+/// Otherwise a framework could get TASK_FINISHED by reconciliation, and then TASK_STARTING by the task's updates.
 #[test]
 fn reconciliation_does_not_run_ahead_of_status_updates() {
     let mut master = master();

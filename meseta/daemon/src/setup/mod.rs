@@ -2,6 +2,20 @@
 //!
 //! Both commands only do what an operator could do by hand, and keep no state of their own. The keys in the work directories
 //! show which cluster a host belongs to, so both can be repeated after a failure or an interruption.
+//!
+//! The commands add no protocol and no state. They edit the configuration files, call `systemctl`, and use the
+//! existing tokens and the existing call that adds a master. The keys in the work directories show whether a host
+//! belongs to a cluster. The commands never delete a work directory.
+//!
+//! The address stays readable. `TOKEN@HOST:PORT` is one word to copy, and works with every join token. The token
+//! names the certificate authority of the cluster, so `meseta host join` verifies the master before it changes the
+//! host.
+//!
+//! The printed token expires after a day, unlike the tokens in the work directory of a master. A joining host stores
+//! it only until its daemon is ready.
+//!
+//! The daemon redeems the token. A trial by the command would consume one of the token's limited uses. The command
+//! therefore shows the daemon's warnings while it waits.
 
 mod init;
 mod join;

@@ -341,7 +341,7 @@ fn master_ignores_the_removal_of_its_previous_disk() {
     group.assert_settled(&[1, 2, 3]);
 }
 
-/// A master that was offline knows the leader by the disk that it had before, and used to ignore it.
+/// A master that was offline knows the leader only by its previous disk, and must not ignore it.
 #[test]
 fn returning_master_follows_a_leader_with_a_new_disk() {
     let mut group = Group::new(5, 5, 0, PACE);
@@ -363,8 +363,8 @@ fn returning_master_follows_a_leader_with_a_new_disk() {
     group.assert_settled(&[1, 2, 3, 4, 5]);
 }
 
-/// A leader started to remove another master, which then became the leader itself. It used to stop once its removal was
-/// committed, while the remaining master waited for its vote.
+/// A leader starts to remove another master, which then becomes the leader itself. That master must not stop as soon as its
+/// removal is committed, because the remaining master waits for its vote.
 #[test]
 fn leader_that_inherits_its_own_removal_runs_until_others_know() {
     let mut inherited = 0;
