@@ -1,4 +1,4 @@
-//! `cargo xtask chaos`: runs the [`comparison`] on clusters of real processes. See `docs/internals/chaos.md`.
+//! `cargo xtask chaos`: runs the [`comparison`] on clusters of real processes. See `docs/internals/testing.md`.
 //!
 //! | module | content |
 //! |---|---|

@@ -1,7 +1,7 @@
 //! Runs random jobs once without faults and once with them, and compares what their users see.
 //!
 //! The crate knows a cluster only as a [`Testbed`], which can be simulated or consist of real processes.
-//! `docs/internals/comparison.md` explains how to run and to extend the comparison.
+//! `docs/internals/testing.md` explains how to run and to extend the comparison.
 //!
 //! | module | content |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! Compares the manual with the real program: see `docs/internals/manual.md`.
+//! Compares the manual with the real program: see `docs/internals/testing.md`.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Builds and checks the manual. `docs/internals/manual.md` explains how to use it.
+//! Builds and checks the manual. `docs/internals/testing.md` explains how to use it.
 //!
 //! This is a tool for contributors, whose errors only people read. It is not part of the program `meseta`.
 

@@ -54,7 +54,7 @@ impl Walkthrough {
                 }
                 // The package of the examples compiles these blocks as its documentation tests.
                 ("rust,no_run", []) if page.path == Path::new("README.md") => {}
-                _ => bail!("{position}: no test covers this block; see docs/internals/manual.md"),
+                _ => bail!("{position}: no test covers this block; see docs/internals/testing.md"),
             }
         }
         ensure!(!steps.is_empty(), "{} has no commands", page.path.display());

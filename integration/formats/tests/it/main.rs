@@ -1,5 +1,5 @@
 //! Compares all messages and stored records with those of the releases in `integration/formats/releases/`.
-//! "Change a message or a stored record" in CONTRIBUTING.md says what to do when one of these tests fails.
+//! `docs/internals/upgrades.md` says what to do when one of these tests fails.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "these are tests")]
 
@@ -37,7 +37,7 @@ fn entries(name: &str) -> Vec<String> {
 fn assert_no_problems(problems: &[String]) {
     assert!(
         problems.is_empty(),
-        "\n{}\n\nSee 'Change a message or a stored record' in CONTRIBUTING.md.",
+        "\n{}\n\nSee 'Change a message' and 'Change a stored record' in docs/internals/upgrades.md.",
         problems.join("\n")
     );
 }

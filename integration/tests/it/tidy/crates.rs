@@ -133,7 +133,7 @@ fn indirect_dependencies_are_found() {
 #[test]
 fn every_library_has_a_documented_reason() {
     let manifest = std::fs::read_to_string(root().join("Cargo.toml")).unwrap();
-    let document = std::fs::read_to_string(root().join("docs/internals/dependencies.md")).unwrap();
+    let document = std::fs::read_to_string(root().join("docs/internals/build.md")).unwrap();
     assert_eq!(undocumented_libraries(&manifest, &document), [""; 0]);
     assert!(undocumented_libraries(&manifest, "").contains(&"sled"));
 }

@@ -1,4 +1,4 @@
-//! The durable state of the scheduler. Other releases read these records: CONTRIBUTING.md explains how to add a field.
+//! The durable state of the scheduler. `docs/internals/upgrades.md` explains how to change these records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -3,9 +3,8 @@
 //! Both commands only do what an operator could do by hand, and keep no state of their own. The keys in the work directories
 //! show which cluster a host belongs to, so both can be repeated after a failure or an interruption.
 //!
-//! The commands add no protocol and no state. They edit the configuration files, call `systemctl`, and use the
-//! existing tokens and the existing call that adds a master. The keys in the work directories show whether a host
-//! belongs to a cluster. The commands never delete a work directory.
+//! They edit the configuration files, call `systemctl`, and use the existing tokens and the existing call that adds a
+//! master. They never delete a work directory.
 //!
 //! The address stays readable. `TOKEN@HOST:PORT` is one word to copy, and works with every join token. The token
 //! names the certificate authority of the cluster, so `meseta host join` verifies the master before it changes the

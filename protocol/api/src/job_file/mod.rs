@@ -1,7 +1,7 @@
 //! The job file, which describes a service, a batch job or a scheduled job.
 //!
 //! A [`JobFile`] is what users write. [`JobFile::to_spec`] converts it into a [`JobSpec`], in which each kind of job has
-//! its own type. CONTRIBUTING.md lists the steps for a new field.
+//! its own type. `docs/internals/checklists.md` lists the steps for a new field.
 //!
 //! ```
 //! use api::job_file::JobSpec;
