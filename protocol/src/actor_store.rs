@@ -1,7 +1,7 @@
 //! The part of the masters' store that holds the state of actor services. Not in Mesos.
 //!
 //! The services of a team share one quota, and each has keys of its own. Clients reach them through the scheduler of jobs,
-//! which decides who may use a service. `docs/internals/actor-services.md` explains what the keys contain.
+//! which decides who may use a service. `jobs/actors/src/service/store/masters.rs` lists the keys.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

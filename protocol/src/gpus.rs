@@ -1,4 +1,15 @@
-//! Models of GPUs, and parts of a GPU. Not in Mesos. `docs/internals/gpus.md` has the design.
+//! Models of GPUs, and parts of a GPU. Not in Mesos.
+//!
+//! # The scheduler chooses models, and the agent chooses devices
+//! An agent reports a `GpuStock` for each of its models. If a job cannot take just any unused GPUs, or the agent has
+//! several models or shared devices, the scheduler puts a `GpuPlan` into the task. The plan has a number of devices
+//! for each model. For a part, it also has the number of a *share*: tasks with the same number use the same device.
+//! The agent selects the devices by their topology, and stores the plan with the container.
+//!
+//! The plan names no devices, because the tasks of other frameworks get their devices from the agent, and the
+//! scheduler would race with them. Counts conflict only on an agent with several models. There, the GPUs of other
+//! frameworks count against each model until the agent has reported which one they use, which takes up to ten
+//! seconds. A launch can still fail if it crosses such a task on its way to the agent.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -1,5 +1,14 @@
 //! The conventions between the command line and a container for shells, forwarded ports and file transfers.
 //! Not in Mesos.
+//!
+//! The shell of `meseta run -it` is the task itself, with `tty`, so it survives a restart of its agent. The table
+//! `session` carries the size of the terminal, and makes the terminal retain its first output for the client. Without
+//! a terminal, the input arrives through a named pipe in the sandbox.
+//!
+//! Each forwarded connection and each SSH channel is a session, as for `meseta exec`, so the agent has no further
+//! endpoint or permission. The commands of these sessions (`protocol::interactive::SessionTool`) are part of the
+//! launcher, which runs them inside the container after it has become the task's user. The agent must not connect by
+//! itself: masters identify local clients by the owner of their socket.
 
 use serde::{Deserialize, Serialize};
 

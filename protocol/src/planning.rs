@@ -1,4 +1,26 @@
-//! The API for frameworks that choose their agents themselves. Not in Mesos. `docs/internals/queue.md` has the design.
+//! The API for frameworks that choose their agents themselves. Not in Mesos.
+//!
+//! An ordinary Mesos framework waits until the master offers it resources. That does not suit a queue. The master
+//! chooses the role that gets an offer by what each role holds now, whereas the queue must choose a job by past use,
+//! and only then an agent. Offers also do not show when resources will become free, and seeing the whole cluster
+//! would take one offer for each agent.
+//!
+//! So the scheduler has its own copy of the cluster's state, plans on that copy, and lets the master check each
+//! decision. Source: the shared-state scheduling of Omega (Schwarzkopf and others, EuroSys 2013).
+//!
+//! Any framework can work in this way if it sets `FrameworkInfo::planning`, or the label `meseta.planning=true` in a
+//! client for Mesos. The types are here and in `api::cluster`. Such a *planning framework* can do the following:
+//!
+//! 1. **Follow the cluster.** Each `ClusterUpdate` reports the agents that have changed, the resources that other
+//!    frameworks use there, and the settings of the roles.
+//! 2. **Launch directly.** An ACCEPT call names `direct:AGENT/ROLE` in place of an offer. The master checks the
+//!    quotas, and applies all operations of the call or none. If the framework's copy was outdated, the tasks end
+//!    with TASK_DROPPED and a `LaunchConflict`.
+//! 3. **Reserve resources.** A REQUEST call lists resources on named agents. Until another list replaces it, the
+//!    master offers these resources to no other framework. The framework itself may use them in any role.
+//! 4. **Move tasks before a drain.** If a task has `OnDrain::Move` or the label `meseta.movable`, a drain waits until
+//!    the framework has replaced and killed that task. The operator can set a time limit for this wait.
+//! 5. **Reserve space for a volume without a size limit** (`ClaimKind::Unlimited`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

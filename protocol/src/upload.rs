@@ -1,7 +1,25 @@
 //! Files that users upload to the masters for their jobs. Not in Mesos.
 //!
 //! An upload is a sequence of *chunks*. One further chunk, the *index*, consists of their hashes, and its hash names
-//! the upload. `docs/internals/uploads.md` has the design.
+//! the upload.
+//!
+//! # An upload is a tar archive in chunks
+//! The command line (`meseta/cli/src/tasks/project/`, with `protocol/client/src/chunks.rs`) writes a project as a tar
+//! archive with sorted entries, and splits the archive with FastCDC into chunks of about 256 KB. The content
+//! determines the boundaries, so an edit changes one or two chunks. Another chunk, the index, lists their hashes, and
+//! the job stores only the hash of that index.
+//!
+//! Storing each file by its own hash would cost the masters a sync and an inode for every small file, and would send
+//! a large file again after any change. With chunks, the masters parse nothing but the index, and agents unpack the
+//! project with the fetcher's existing protection against hostile archives.
+//!
+//! A tar header has only whole seconds, but `make` compares nanoseconds. A PAX record before each file of a project
+//! therefore has the exact time, which adds 1 KB per file to the archive.
+//!
+//! # Mounts and images are uploads too
+//! Each volume with `local` is an archive of its own without modification times, so its hash changes only with its
+//! content. An image is the archive of its builder. The image store reads its chunks directly, and includes the team
+//! in the key of the cached image.
 
 use std::fmt;
 use std::str::FromStr;

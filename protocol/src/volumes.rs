@@ -1,4 +1,4 @@
-//! Extensions of persistent volumes. Not in Mesos. `docs/internals/volumes.md` has the design.
+//! Extensions of persistent volumes. Not in Mesos.
 
 use std::sync::Arc;
 

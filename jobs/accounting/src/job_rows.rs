@@ -1,4 +1,13 @@
 //! The table of ended batch jobs and array tasks. All functions block.
+//!
+//! A task's record does not show whether another attempt follows, and a job that is cancelled in the queue has no
+//! task. So the scheduler also writes one `JobRow` for each batch job or array task with a final state, below
+//! `accounting/jobs/`. Tasks that are cancelled while they wait share a row. The rows reach the database in the same
+//! way as the records of tasks, and go into the table `jobs`. A row includes the records of its steps. They count
+//! towards the team's space, and a page with many steps has fewer rows.
+//!
+//! The scheduler lists only unfinished rows, and a row enters the outbox in the write that ends it. A client that
+//! asks the scheduler first and accounting second therefore misses none.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;

@@ -1,4 +1,14 @@
 //! The values that many records have in common. Each is stored once, and records refer to its ID.
+//!
+//! These values include the submitter, the resources, the directory, the final state and the agent. The table
+//! `shared` stores each combination once, and counts the records that use it. A trigger removes the combination with
+//! its last record. The tables `attempts` and `jobs` contain only names, numbers, times and measurements. The view
+//! `tasks` joins the parts again for operators. Reports bypass the view and cache the decoded combinations, which is
+//! faster. The IDs of shared values are local to one database, so masters exchange whole records.
+//!
+//! Indexes take almost half of the space. They find the tasks of a job or a team, and the rows with a number, an
+//! array index or a title. A query for only a user scans the requested period. This crate's `tests/costs.rs` checks
+//! the size of a task, and counts the pages that queries read.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

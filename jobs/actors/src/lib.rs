@@ -33,7 +33,7 @@
 //! ```
 //!
 //! The *owner* is the program that the user starts. A *pool* is a job whose tasks run the owner's executable, and a *run*
-//! is one start of such a task. `SEMANTICS.md` lists the guarantees, and `docs/internals/actors.md` explains the design.
+//! is one start of such a task. `SEMANTICS.md` lists the guarantees.
 //!
 //! | module | content |
 //! |---|---|

@@ -1,4 +1,8 @@
 //! The metrics of jobs and teams. They are computed on request, for the client that asks.
+//!
+//! The series come from `Node::collect_labeled_metrics`. Nothing is registered, so nothing has to be removed when a
+//! job ends. The leader reads its catalog, and each agent measures its own containers. No measurement passes through
+//! a master.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,8 @@
 //! Sends notifications by HTTP and SMTP. The machine decides when, and repeats what fails.
+//!
+//! Each delivery is one attempt. For members of teams, the resolver discards private addresses and those of the host,
+//! and the client connects only to what the resolver returns. It follows no redirect and uses no proxy, because
+//! either would avoid that check.
 
 mod addresses;
 mod formats;

@@ -2,6 +2,33 @@
 //!
 //! Every user who submits jobs chooses host names and paths. [`api::job_file::PortBalancing`] has validated them, so
 //! none can add words or lines of its own.
+//!
+//! # A request costs the same for any number of routes
+//! HAProxy finds the backend in a map of host names and paths. While two jobs claim the same route, its host name
+//! gets rules instead, because the job with instances then has precedence. So does a route with more than 128
+//! combinations of host names and paths. `meseta cluster lb --print` prints rules for all routes, so that its output
+//! needs no second file.
+//!
+//! Requests share the connections to an instance only if HAProxy can repeat them: GET and HEAD without a body. Any
+//! other request gets a new connection, because a server may close an idle connection just as a request arrives, and
+//! nobody could tell whether it has processed that request.
+//!
+//! Each line `server` names its pools itself, because many versions of HAProxy lose that setting when a server
+//! inherits it.
+//!
+//! # Instances that close their connections
+//! If an instance closes its connection without a response, HAProxy closes the client's connection too, or sends
+//! `REFUSED_STREAM`, and the client repeats the request. Versions before 2.6.18 do so unless the request is the first
+//! one of an HTTP/1 connection, and later ones if the connection to the instance was reused. No setting prevents
+//! that. But the rules `tcp-response content` run before that decision, so for requests other than GET and HEAD they
+//! wait for the status, and call a Lua action that responds with 502 if there is none. No Lua runs for a request that
+//! gets a response. An informational response ends the wait. HAProxy therefore sends `100 Continue` itself, and only
+//! an instance that fails after `103 Early Hints` escapes the rules.  `docs/explanations/known-limits.md` lists all
+//! exceptions.
+//!
+//! Version 2.6.12 runs no rule if the connection ends while it still sends the body. That happens when an instance
+//! answers without reading the body, as a simple webhook does. A request of up to about 15 kB therefore waits in
+//! HAProxy's buffer for at most a minute until its body is complete, and goes out in one piece.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,9 @@
 //! Charges the reloads of HAProxy to the teams that cause them. Each reload can leave a process behind.
+//!
+//! A reload is caused by the teams whose parts of the configuration have changed. A team can cause ten reloads at
+//! once, and then one in ten seconds; the team `default` has no limit. If the previous processes are more than 128,
+//! or use more than 3 GB, the team that has caused the most of them pays. The copy first kills a process that has
+//! only that team's streams, and otherwise a recent process.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

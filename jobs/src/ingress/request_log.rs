@@ -1,4 +1,8 @@
 //! Collects the lines that HAProxy logs for the requests of routes, until the next report takes them.
+//!
+//! HAProxy writes a line for each request to a pipe, and the copy adds the lines to its next report. The leader holds
+//! them in memory, where it can check a reader's team; the output of a copy would mix all teams. The copies and the
+//! leader use the same bounded store, in which the largest team makes room.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, PipeReader, PipeWriter, Read};

@@ -2,6 +2,8 @@
 //!
 //! Each room is the backup server of a backend, so HAProxy uses it exactly when no instance is up. The room then
 //! copies bytes, whatever their protocol is.
+//!
+//! The room is in the process of `meseta cluster lb`, so its connections survive a reload of HAProxy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

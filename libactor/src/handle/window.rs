@@ -1,4 +1,7 @@
 //! The messages that a queue has sent, and that their actor may not have handled yet.
+//!
+//! A handle waits for a `Flush` after each window of messages. A window holds about two seconds of work, so a mailbox
+//! can be emptied within a grace period.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};

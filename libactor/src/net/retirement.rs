@@ -3,6 +3,8 @@
 //! Closing them all would look like the failure of every peer. Leaving them open would let a forged certificate outlive its
 //! authority. So a node inspects each peer at the peer's address, which also prompts the peer to replace its certificate.
 //! The connection stays open once the peer shows a certificate of the new authority for the same key and identity.
+//!
+//! A peer that shows no such certificate within a minute is disconnected.
 
 use std::future::pending;
 use std::net::SocketAddr;

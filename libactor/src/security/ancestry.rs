@@ -2,6 +2,9 @@
 //!
 //! When an authority is replaced, it *endorses* its successor: it issues a certificate for a reserved name that contains
 //! the successor's fingerprint. Trust follows endorsements forwards, and never back.
+//!
+//! Nodes present this chain in the handshake of the join protocol. A node never returns to an authority that it has
+//! left, even if its join token names one.
 
 use pem::Pem;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,22 @@
-//! Keeps a master on the settings in its registry. `docs/internals/settings.md` explains the design.
+//! Keeps a master on the settings in its registry.
+//!
+//! A setting is a flag of `meseta master` whose name is in `meseta/daemon/src/master/setting_names.rs`. The registry
+//! stores the values as texts, in one key of the store. So a setting has one parser and one description.
+//!
+//! 1. The command reads the file, and any files that its values name. A master never opens a path from a setting.
+//! 2. The leader checks the values together with the flags of its own host, and commits them
+//!    (`master/src/group/settings_api.rs`).
+//! 3. Each master notices the new version on the thread of its replica, before it can start a term.
+//! 4. `meseta/daemon/src/master/settings.rs` parses the combined flags, and publishes the parts for rules, logins,
+//!    backups, uploads and accounting.
+//! 5. If a setting of the master machine or of the scheduler has changed, the leader stands for a new term at once.
+//!
+//! The last step reuses the failover, which the simulation tests with every seed. So running machines need no second
+//! way to change each of fifty values.
+//!
+//! A master that cannot use the values, for example because its program lacks a custom allocator, still follows the
+//! rules and the limits, and uses its own flags for the master machine. For a single value that it cannot parse, it
+//! keeps the one that it has used so far. In both cases, it logs an error, and `meseta doctor` fails.
 
 use std::fmt::Debug;
 use std::sync::Arc;

@@ -1,6 +1,9 @@
 //! The format of a backup: a tar archive, compressed by gzip and encrypted by age.
 //!
 //! age authenticates each block and the end of the file, so a reader that reaches the end has verified every byte.
+//!
+//! The archive has `manifest.json`, `registry` (encoded as in a snapshot), the files of `security/`, and
+//! `accounting.db`. The public key is never published, so somebody who can write to the bucket cannot forge a backup.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

@@ -1,4 +1,13 @@
 //! The keys that encrypt backups, and their place in the registry.
+//!
+//! Backups must work without configuration, so the leader creates the key and stores it under `backup/keys` in the
+//! administrators' part of the store. That gives administrators no new power, because they can already add a master.
+//! No default can put the key into a safe place outside the cluster. Instead, the cluster records whether somebody
+//! has saved the key, and warns until then.
+//!
+//! A key that was derived from the authority would not do, because a rotation would silently outdate the operator's
+//! copy. The agents do not get the key, because one stolen agent could then read all secrets. If a passphrase were
+//! required, clusters without that setting would have no backups at all.
 
 use std::str::FromStr;
 

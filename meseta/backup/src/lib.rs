@@ -1,4 +1,4 @@
-//! Backups of a cluster. `docs/internals/backups.md` has the design.
+//! Backups of a cluster.
 //!
 //! | module | content |
 //! |---|---|

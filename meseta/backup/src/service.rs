@@ -1,4 +1,14 @@
 //! Writes the backups of one master: on a schedule, and on request.
+//!
+//! A master collects the parts in this order:
+//!
+//! 1. It reads the key files, then the registry behind Raft's read barrier, and then the key files again. If they
+//!    have changed, it tries again later.
+//! 2. It waits for the archivist of accounting, and copies the database. If that fails, the backup has no history,
+//!    and records a warning.
+//! 3. It writes a temporary file, reads it back, and renames it. Only then does it remove expired backups.
+//!
+//! Each master follows the schedule on its own, so the schedule needs no replicated state. Only the leader uploads.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -10,6 +10,24 @@
 //! | `tables` | the formats of the output |
 //! | `commands` | one module for each command |
 //! | `frontend` | the services of Meseta's own command line, which depends on this crate |
+//!
+//! # The model has the features, and Slurm's commands only translate
+//! Everything that `sbatch` can request is a field of `JobFile`, so job files, flags and the Python package have it
+//! too.
+//!
+//! | in Slurm | in Meseta |
+//! |---|---|
+//! | job ID | the job's number, which the scheduler assigns; each task of an array has one too |
+//! | job name | the job's `title`, which may repeat. The job's `name` stays unique. |
+//! | partition | a named set of agents |
+//! | account | team |
+//! | QOS | `queue.qos`, or else the class |
+//! | allocation and batch script | a job with the table `steps` |
+//! | step | processes that the job's step servers start |
+//!
+//! `meseta submit` reads `#SBATCH` lines with this crate, so `meseta/cli` depends on it, and passes its logins and
+//! sessions in through the trait `Frontend`. The table in `meseta/slurm/src/options/table.rs` decides for every
+//! option whether it works, causes a warning or is refused.
 
 #![warn(missing_docs)]
 

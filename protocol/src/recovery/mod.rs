@@ -1,5 +1,37 @@
 //! The facts from which a cluster with an outdated state learns what has happened since. Not in Mesos.
-//! `docs/internals/recovery.md` has the design.
+//!
+//! A restored state is older than the cluster that it describes. Acting on it would repeat finished work and kill
+//! newer tasks. So the cluster *holds*, compares its state with the reports of the agents, and *settles* the
+//! differences when an operator confirms.
+//!
+//! # The marker
+//! The key `recovery/hold` in the administrators' store has a `RecoveryHold`. `meseta cluster master recover` sets it
+//! offline. Each recovery starts an *epoch*.
+//!
+//! The master and the scheduler are separate machines, so each has its own hold. The master's lasts while the key
+//! exists. The scheduler's lasts until its table `recoveries` has the present epoch, which it writes together with
+//! the corrected records. `meseta cluster recovery confirm` calls the scheduler, and then the master. Both calls can
+//! be repeated.
+//!
+//! # The evidence
+//! - The *origin* is in the record of a task, or in its label `meseta.origin` on an agent of Mesos. It has the job
+//!   with its team, the version, the position, the serial number, the ports, the epoch, the job number and a hash of
+//!   the job file. It also has the *grants*: named volumes, the network disk, the times of secrets, and the signed
+//!   hash of the token.
+//! - The *instance* is in the `VolumeTag` of a reservation, or in its label `meseta.volume` in Mesos's messages. It
+//!   has the job with its team, and the position.
+//! - The *ledger* is in the agent's records. It has the last status and the network disk of each ended task with an
+//!   origin, in 4,096 pages of up to 16 tasks of one job.
+//! - The *stamp* is in the agent's memory, and in its records when it works. It has the epoch and the revision of the
+//!   scheduler's last write, signed by the masters.
+//!
+//! An agent adds a task to its ledger in the batch that removes the task's record, so the ledger costs no further
+//! sync. A full ledger drops the oldest pages of the team with the most, and notes their time. The master requests
+//! ledgers only during a hold and for a week after a restore. It passes them to the scheduler with the changes of the
+//! cluster, together with the running tasks of earlier epochs.
+//!
+//! Only frameworks without a principal count, which need an administrator's login. A reservation counts only in a
+//! role of the job's team.
 
 mod ledger;
 mod origin;

@@ -100,7 +100,7 @@ impl ContainerNeeds {
     }
 }
 
-/// A disk that the scheduler has attached to the agent of a task. `docs/internals/disks.md` has the design.
+/// A disk that the scheduler has attached to the agent of a task. `jobs/core/src/volumes/disks/` has the design.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskAttachment {
     /// The result of the attachment, which the CSI plugin on the agent needs.

@@ -1,4 +1,4 @@
-//! Teams: the owners of everything on a cluster. Not in Mesos. `docs/internals/teams.md` has the design.
+//! Teams: the owners of everything on a cluster. Not in Mesos.
 
 mod class;
 mod name;

@@ -1,4 +1,24 @@
-//! The keys that all masters share, and the steps of their rotation. docs/internals/keys.md has the design.
+//! The keys that all masters share, and the steps of their rotation.
+//!
+//! Each master has `security/keyring.json` with the authority, its predecessors' certificates, and the keys of the
+//! secrets. The file is replaced atomically, and `authority.crt`, `authority.key` and the join tokens are derived
+//! from it. A master without the file imports the first two. The registry has no record of keys before the first
+//! rotation.
+//!
+//! # The steps of a rotation
+//! Each step is one `KeyChange` in the registry, which only applies to the generation for which it was prepared.
+//! `master/src/group/rotation.rs` derives the next step from the registry alone, so any leader continues.
+//!
+//! 1. **Start.** The leader commits the new keyring, encrypted once for the old authority and once for the new one.
+//!    Each master that applies the entry writes the keyring to its disk, and then trusts only the new authority.
+//! 2. **Encrypt again.** The leader replaces the values of the secrets in batches. A secret that was set meanwhile is
+//!    skipped.
+//! 3. **Finish.** When all masters and all peers of the leader show new certificates, the leader commits the keyring
+//!    without the old keys.
+//!
+//! There is no period in which both authorities are trusted. It would keep a stolen key useful for as long as the
+//! slowest host is away, and hosts that miss it would need a second mechanism anyway. The price is that a new
+//! connection to an agent can fail in the moment before the agent has its new certificate.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,4 +1,7 @@
 //! The admission of tasks. Each task passes [`authorize_task`], whichever scheduler, adapter or framework has made it.
+//!
+//! That function also refuses the framework of an owner who has limits in the queue, because only the built-in
+//! scheduler can apply them.
 
 use super::container_rights::{ContainerRight, requests};
 use super::queue_bypass::check_queue_bypass;

@@ -3,6 +3,14 @@
 //! The patterns here and in [`container_rights`](super::container_rights) name every field, and have no `..`. A new field
 //! therefore does not compile until someone has decided who may use it. A field that everybody may use has a comment
 //! with the reason.
+//!
+//! Ask three questions about a new field:
+//!
+//! - Does it give the task a right, such as a path of the host, a capability or a network? Then the owner's team
+//!   needs a grant.
+//! - Is it a decision that affects other tasks, such as the service in the network `cluster` or the number of a
+//!   shared GPU? Then the scheduler needs `act_for_others`.
+//! - Does it concern only the task itself, like its name or its checks? Then everybody may set it.
 
 use protocol::container_options::ContainerOptions;
 use protocol::directory::ServiceMembership;

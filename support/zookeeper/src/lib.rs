@@ -1,5 +1,4 @@
 //! The read-only part of ZooKeeper's protocol with which clients of Mesos find the leading master.
-//! `docs/internals/zookeeper.md` explains the design.
 //!
 //! | module | content |
 //! |---|---|
@@ -9,6 +8,12 @@
 //! | `server` | the sockets of a master |
 //! | `url`, `lookup` | `zk://` addresses, and the client that reads the masters behind one |
 //! | `source` | the value of `--master` for agents and drivers |
+//!
+//! A Mesos client finds the leader in three steps. It lists a directory in ZooKeeper, reads the child
+//! `json.info_NUMBER` with the lowest number, and watches the directory for changes.
+//!
+//! The Rust libraries for ZooKeeper are clients. The server needs its own encoder and decoder, and with those the
+//! lookup takes about a hundred lines.
 
 mod limits;
 mod lookup;

@@ -1,4 +1,8 @@
 //! Reads the masters behind a `zk://` address, from Meseta's masters or from a real ZooKeeper.
+//!
+//! Agents, commands and drivers read the list of masters, close the session, and detect the leader with Meseta's own
+//! protocol. They check a master's identity in the same way as for an address in `--master`. If the directory has no
+//! data, as in a real ZooKeeper, they read the masters from its children.
 
 use std::io;
 

@@ -1,4 +1,9 @@
 //! The sockets of a master. They have their own thread, so that a flood of requests cannot block the thread of Raft.
+//!
+//! # A master without a leader does not answer
+//! Such a master may be cut off from a healthy majority. An empty directory would make its clients abandon a working
+//! leader, and the old node could be wrong. So the master holds all requests for three seconds, which is enough for a
+//! normal election. It then closes the connections, and the clients try another master.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,4 +1,11 @@
 //! Answers the requests of one client, without I/O.
+//!
+//! Clients cannot create nodes, so a session owns nothing and never needs to expire. A master continues any session
+//! that a client presents. A client that reconnects sends its watches and the last transaction ID that it has seen.
+//! If that ID is not the current one, all those watches fire.
+//!
+//! A master records watches only for nodes that exist, which bounds the memory of a session. `limits.rs` has the
+//! other bounds.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,16 @@
 //! The nodes that a master presents: a chain of directories, with the node of the leader at its end.
+//!
+//! Each leader records its address and the start of its term in the registry. Every master derives the same tree from
+//! that record, so nothing else is stored or replicated:
+//!
+//! | node | data |
+//! |---|---|
+//! | `/`, and each directory down to `--zk_path` | the addresses of all masters, separated by commas |
+//! | `json.info_NUMBER` in that directory | the leader's `MasterInfo`, as JSON |
+//!
+//! Only the leader has a node, because Raft has no order of succession that the numbers could express. `NUMBER`
+//! follows from the time at which the term started. A master that is elected again therefore gets a new node, and its
+//! clients register again. The number of the term would not do, because it can repeat after a recovery from a backup.
 
 use std::collections::BTreeMap;
 use std::fmt;

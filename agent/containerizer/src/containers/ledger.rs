@@ -1,4 +1,11 @@
 //! The resources that the container of each executor has consumed, together with the containers in it.
+//!
+//! The ledger reads the kernel's counters of CPU time and peak memory when a task ends, and before it removes a
+//! cgroup. Every five seconds, it also takes samples of what the kernel does not count: GPUs, Docker containers, and
+//! containers without cgroups.
+//!
+//! The agent adds the totals to the terminal update, in its field `usage`. The agent stores that update, and repeats
+//! it until the scheduler acknowledges it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

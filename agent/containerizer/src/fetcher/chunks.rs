@@ -2,6 +2,9 @@
 //!
 //! Each team has a directory of its own, so no team can detect the chunks of another. The files are the whole state:
 //! a read verifies its chunk, and the time of a file is that of its last use. All functions block.
+//!
+//! The chunks may fill a tenth of the disk, or `--fetcher_cache_size` if the operator has set that, and are at most
+//! 100,000 files. They are the first data that the agent removes when its disk gets full.
 #![expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 
 use std::collections::BTreeMap;

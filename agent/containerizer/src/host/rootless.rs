@@ -1,6 +1,39 @@
 //! Containers without root: an ordinary user becomes root of a user namespace, in which it can mount images.
 //!
-//! A namespace belongs to the whole process, so its description is global too. `docs/internals/rootless.md` has the design.
+//! A namespace belongs to the whole process, so its description is global too.
+//!
+//! # The whole cluster enters one user namespace
+//! Before it starts a thread, `meseta local` becomes root of a new user namespace. The code that unpacks layers,
+//! reads logs and deletes sandboxes then works as it does for real root. With a namespace for each container only,
+//! every such access would need a helper process. Entering cannot be undone, so a child process tries it first.
+//!
+//! | Process | With subordinate IDs | Without them |
+//! |---|---|---|
+//! | master, agents, launcher | ID 0, which is the user | the same |
+//! | task without an image | a nested namespace shows the user's real ID | the same |
+//! | task with an image | IDs 0 to 65535 of the cluster's namespace | a nested namespace shows ID 0 as the container's user |
+//!
+//! The user is mapped to 0 rather than to their own ID. The kernel reports all other users of the host as 65534, so a
+//! cluster that the user `nobody` started would otherwise trust everybody.
+//!
+//! With a single ID, we do not fake the success of `setuid` with seccomp. An entry point that switches users and then
+//! runs itself again, as PostgreSQL's does, would loop forever. Images run as `nobody` instead.
+//!
+//! A user namespace cannot create devices or a bridge. Containers get bind mounts of the host's standard devices and
+//! of `/sys`, and one slirp4netns process each if they request the network `bridge`. For the network `cluster`, the
+//! agents share a network namespace that takes the place of the host, with the ordinary links and rules. One
+//! slirp4netns connects that namespace to the host, and forwards the published ports. The namespace is mounted in the
+//! work directory. Other processes cannot rely on the cluster's entries in `/proc`, because the kernel closes those
+//! as soon as one thread acts as another user, as each pull does. The cluster reopens them a moment later, so that
+//! commands find a temporary cluster on any port.
+//!
+//! `meseta agent` does not enter a namespace. Its tasks survive a restart, and a new process would have no rights in
+//! the old namespace. Teams could not get separate IDs either. Cgroups that systemd delegates to a user are not used
+//! yet.
+//!
+//! An agent without cgroups normally rejects a task with `limits`. A local cluster without root runs the task, so
+//! that people can try the job files of their servers. The summary at the start and `meseta doctor` both state that
+//! limits are not enforced.
 #![expect(clippy::disallowed_methods, reason = "the kernel and the host's administrator control these paths")]
 
 use std::ffi::CStr;

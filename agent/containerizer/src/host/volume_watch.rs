@@ -1,4 +1,8 @@
 //! Notifies exports and imports of other uses of their volumes. A launch never waits for a transfer: the transfer fails.
+//!
+//! A transfer first registers a watch, and then checks that no executor has the volume. Each later launch marks the
+//! watch before it opens the directory, and the exchange happens under the same lock. So a container has either the
+//! old files, and the import fails, or the new ones.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,8 @@
 //! Brings the edits of an uploaded directory into the volume that it has filled, either all of them or none.
 //! `docs/jobs/files-and-secrets.md` has the rules. After a crash, the next launch applies the remaining edits.
+//!
+//! For a volume with `local`, `volumes/uploaded/` has the hashes of the last applied upload. They tell the user's
+//! edits from the changes of containers. Without this record, no file is replaced.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::Permissions;

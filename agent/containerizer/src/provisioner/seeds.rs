@@ -1,4 +1,8 @@
 //! Gives named volumes and scratch directories their first content and owner.
+//!
+//! The provisioner fills an empty volume under a lock, in a hidden directory whose name says whether the copy is
+//! complete. The files have the IDs of the team's range for images, and are mounted without a mapping. So containers
+//! with different users see the same owners, as under Docker.
 
 use std::io::{self, Seek, SeekFrom, Write};
 use std::os::unix::ffi::OsStrExt;

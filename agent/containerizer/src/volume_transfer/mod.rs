@@ -1,4 +1,4 @@
-//! Exports persistent volumes as tar archives, and imports them. `docs/internals/volumes.md` has the design.
+//! Exports persistent volumes as tar archives, and imports them.
 //!
 //! The agent is root, and neither the files nor the archives are trusted, so all access goes through [`TaskDir`].
 //!
@@ -6,6 +6,28 @@
 //! |---|---|
 //! | `export`, `import` | write and read archives |
 //! | `owners` | translates between the owners in an archive and those on this host |
+//!
+//! Clients connect to the agent with a ticket for one volume, or else through the master's relay. The agent decides
+//! by the team of the volume's role.
+//!
+//! Each item names a threat, and the defence against it.
+//!
+//! - Links, `..`, FIFOs, and renames by a running task: all access goes through `TaskDir`.
+//! - A task has moved a private file of another user into its volume: the export fails, unless the client may run
+//!   tasks as root.
+//! - An archive names foreign owners, or has set-ID programs: owners are limited to the volume's account and its
+//!   range for images; the bits are removed.
+//! - Bombs, huge headers, endless or deep entries: the size of the volume, with at least 4 KB for each entry; 4 MB
+//!   for headers; 100 levels; the free space of the disk.
+//! - A cut stream looks complete: a failed export writes no end marker and aborts its response; an import requires
+//!   the marker.
+//! - A crash during an import: the files are unpacked into `volumes/imports`, synced, and exchanged by one
+//!   `renameat2`; the next start deletes leftovers.
+//! - Slow or many clients: two transfers for each principal on an agent, and five minutes without progress.
+//!
+//! A new volume has no account yet, and accounts have other numbers on each host. So an archive marks the files of
+//! the account by a name. An import into an unused volume gives these files to a reserved ID, and the first launch
+//! passes them on to its user.
 
 mod export;
 mod import;

@@ -1,4 +1,19 @@
 //! The message that hosts exchange.
+//!
+//! An announcement is a UDP datagram. It names the version of the sender's list, and carries the list, in pages,
+//! until the receiver has acknowledged that version. A change is sent at once, and repeated every 100 ms. If the peer
+//! does not respond, the interval grows to two seconds. A new process, and a host with a new topic, contact all peers
+//! in a *sweep* of about 5,000 hosts a second.
+//!
+//! An announcement is valid for 1.4 seconds from the moment at which it was *sent*. The hosts need no common clock
+//! for that: each announcement echoes the last reading of the receiver's clock, plus the time for which the sender
+//! has held that reading. A delayed or replayed datagram thus extends nothing.
+//!
+//! After 0.7 seconds without news from a host whose instances it uses, the receiver requests an announcement, and
+//! also connects to the agent's TCP port. A kernel accepts or refuses that connection however busy its processes are.
+//! If only the kernel responds, the host's instances are unconfirmed for up to a minute, so an overloaded host does
+//! not lose the only instance of a database. If the kernel does not respond either, the instances are removed. A
+//! receiver that has itself not run for a while gives its peers another 400 ms.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;

@@ -19,6 +19,13 @@
 //! | `gate` | the peers for which a new process or a new container waits |
 //! | `announcement`, `channel` | the message between hosts, and its delivery |
 //! | `view` | the result, from which `names` answers DNS, and `desired` derives the state of the kernel |
+//!
+//! # Connections with a dead host are reset
+//! Missing announcements alone end no connection, because TCP survives a short outage. Once the scheduler has given
+//! up a host, the directory lists the subnet of that host as lost. Each host that has not heard from that host for
+//! ten seconds either then refuses all packets for the subnet. A host that is cut off only from the masters thus
+//! keeps its connections. Between hosts without heartbeats, the ten seconds start when the directory arrives.
+//! `half_open.rs` in the containerizer explains how a connection ends that sends no packets.
 
 mod announcement;
 mod catalog;

@@ -1,6 +1,9 @@
 //! The sockets inside each container: its name server, and the socket for its executor.
 //!
 //! Only the container can reach them, so the socket tells who asks, and no address can be forged.
+//!
+//! The host needs no free port 53. Queries run on a thread of their own. Names outside the cluster are forwarded from
+//! the host's namespace, where a resolver on 127.0.0.53 is reachable.
 
 use std::collections::BTreeMap;
 use std::io;

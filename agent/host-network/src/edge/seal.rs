@@ -2,6 +2,9 @@
 //!
 //! A datagram has an HMAC-SHA256, the first address of the sender's subnet, and the encoded announcement. Each direction
 //! between two hosts has its own key, which follows from their X25519 keys. So no host can speak for a third one.
+//!
+//! The public keys reach the hosts in the directory. A receiver accepts only addresses in the sender's subnet, and
+//! counts a container as an instance only of its own team's services. Announcements are not encrypted.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -1,5 +1,5 @@
 //! The evidence with which an agent helps masters that have lost their state: the last stamp of that state, and the
-//! ledger of ended tasks. `docs/internals/recovery.md` has the design.
+//! ledger of ended tasks.
 
 use protocol::Task;
 use protocol::recovery::{Epoch, Ledger, LedgerChange, LedgerPage, StateStamp};

@@ -1,4 +1,9 @@
 //! Measures the memory of tasks by samples from `/proc`, because the processes of a job may not create cgroups.
+//!
+//! Each supervisor reads the resident memory of its descendants from `/proc`, more often near the step's limit,
+//! normally with at most 2% of a CPU. Only if that sum exceeds the limit does it read the proportional sizes, which
+//! decide about the kill. `wait4` adds the peaks that fall between two samples. The limit guards against mistakes;
+//! the container's cgroup protects other jobs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,11 @@
 //! Maintains the file with the records of the job's steps.
+//!
+//! The client adds up the measurements, and sends the result to the first server before it exits. At each start and
+//! end of a step, that server replaces the file `.meseta-steps` in its sandbox. The agent reads the file with the
+//! task's last measurement, so the records survive a kill of the container. From there they follow the task's usage
+//! into the job's row. The user controls the file, so the agent ignores one that exceeds the bounds in
+//! `protocol/src/step_history.rs`. A job that starts no step has no file, and `sacct` derives the row of its script
+//! from the job's row.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};

@@ -7,7 +7,7 @@ const TABLES: [(&str, &str); 4] = [
     ("jobs/actors/SEMANTICS.md", "| rule |"),
     ("docs/internals/invariants.md", "| invariant |"),
     ("docs/internals/known-vulnerabilities.md", "| class |"),
-    ("docs/internals/mesos-tests.md", "| Mesos |"),
+    ("integration/tests/mesos-tests.md", "| Mesos |"),
 ];
 
 /// Returns the quoted words in the last column of all tables with a header.

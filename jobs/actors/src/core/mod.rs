@@ -13,6 +13,24 @@
 //!
 //! Callers get the route to a run only when it is ready. The owner gives a run up only while the masters respond, because
 //! otherwise its own network may be at fault. `W` is a request that waits for its answer.
+//!
+//! The machine has the initial state of each actor, and sends all of them to each new run of their task. It then
+//! publishes the run's address in the pool's *view*, of which each calling process has a copy. So a restart changes
+//! one entry of the view, however many actors exist.
+//!
+//! A panic needs no owner: `Node::supervise_in_place` replaces the state, and keeps the mailbox. With a new mailbox,
+//! one panic would fail the requests of all callers.
+//!
+//! # An actor has one copy
+//! The supervisor gives an actor to another run only if the old one has confirmed its end, its agent has reported its
+//! exit, or its permission to run has expired. A refused connection is no proof, because a firewall can cause one.
+//!
+//! A run answers each heartbeat with the uptime of its host. The next heartbeat allows it to run until that reading
+//! plus 14 seconds, and the owner waits 15 seconds from the arrival of the answer. So neither a delayed heartbeat nor
+//! different clocks extend the permission. Each actor reads the clock before each handler.
+//!
+//! The masters have no part in this. Only the owner replaces actors, and a task that reaches the masters cannot
+//! conclude that its owner has not given it up.
 
 mod placement;
 mod roster;

@@ -8,6 +8,9 @@
 //! 3. A run without actors gives the owner the messages that it could not send, and is released.
 //!
 //! The order covers all pools, because their actors may call one another. As the grace period passes, the [`Urgency`] rises.
+//!
+//! Pausing all callers of an ending task would block it: its actors may wait for actors elsewhere, which wait for
+//! other ending actors. That is why the owner collects who waits for whom, and lets those calls pass.
 
 mod caller;
 mod plan;

@@ -11,6 +11,30 @@
 //! | `drain` | leads the orderly end of runs |
 //! | `network` | the certificates of the runs, and the connections to them |
 //! | `reception` | the actor that receives the requests of all handles |
+//!
+//! # The owner and its tasks
+//! ```text
+//!  owner                                       masters                  task
+//!    PoolJob ── submit, watch, renew ────────► scheduler ─ launches ──► the owner's executable
+//!       │                                                                 ▲
+//!    supervisor ── 1. certificate, through a session ─────────────────────┤
+//!       │     └─── 2. actors to start and to stop, with TLS ──────────► ActorHost
+//!       ▼ view                                                            ▼
+//!    handles ───── 3. messages, directly or through a tunnel ─────────► actors ◄──► other tasks
+//! ```
+//!
+//! # A pool is a service with a lease
+//! Services already scale, restart their instances without a limit, and move them off draining agents. An array
+//! cannot grow, because it has reserved a job number for each task. So a pool is a service, and its lease makes the
+//! queue treat it as batch work (`JobVersion::is_pool`). A pool whose tasks start together is a batch gang with a
+//! lease and unlimited retries.
+//!
+//! The scheduler never replaces the unreachable task of a job with a lease, because the owner may still reach that
+//! task. Instead, each renewal lists the tasks that the owner has given up. That list needs no acknowledgement, and
+//! survives a failover.
+//!
+//! A pool that is a service may have a `time_limit`. It applies to each task, which is then replaced without a delay
+//! or a failure, and the queue uses it for backfilling.
 
 mod drain;
 mod job;

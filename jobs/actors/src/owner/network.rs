@@ -1,4 +1,21 @@
 //! The certificates of the runs, and the owner's connections to them: direct ones if possible, and otherwise tunnels.
+//!
+//! The certificates of the cluster name roles rather than jobs. The owner therefore creates an authority in memory,
+//! and passes each run a certificate through a session like that of `meseta exec`. The cluster's permissions thus
+//! decide who can become a task's owner.
+//!
+//! The owner listens only on its loopback address, and opens all connections itself. A task's connection to the owner
+//! travels inside the owner's requests (`backchannel.rs`). It thus works whenever the other direction does, and needs
+//! no second session.
+//!
+//! # Connections outlive their sockets
+//! A reset by a NAT gateway or the end of a tunnel must not fail calls between two living processes. So TLS runs on a
+//! resumable byte stream (`libactor/src/net/resume/`). Each side retains the bytes that the other side has not
+//! acknowledged. The dialing side opens a new socket or tunnel, and both sides repeat those bytes. Handles, links and
+//! the backchannel notice nothing, so none of them needs its own detection of duplicates.
+//!
+//! The connection ends after 15 seconds of silence. It ends at once if the port refuses the new socket and no tunnel
+//! opens, or if another process listens there.
 
 use std::collections::BTreeMap;
 use std::io::{self, Cursor};

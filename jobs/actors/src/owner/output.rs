@@ -1,4 +1,9 @@
 //! Prints the output of a task on the owner's terminal, with its origin before each line.
+//!
+//! The owner reads each task's output from its agent. To spare hundreds of idle tasks a request every second, a run's
+//! response to a heartbeat has an *output mark*, which changes with the size and the time of the task's `stdout` and
+//! `stderr`. When a task has gone quiet, the owner waits for another mark, or at most 30 seconds. A task that cannot
+//! see those files sends no mark, and is polled every second.
 
 use std::collections::VecDeque;
 use std::io::{self, Write as _};

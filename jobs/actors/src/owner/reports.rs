@@ -1,4 +1,13 @@
 //! Reports the actors of a pool to the masters, and prints their problems.
+//!
+//! Every 2 to 5 seconds, the owner asks each run for a *census* (`census.rs`): the totals for each type, and the most
+//! notable actors. The run reads the actors' records on its node's thread, so a blocked handler cannot delay the
+//! response. The owner merges the results, and posts them to the leader. The types in `protocol/api/src/actors.rs` do
+//! not depend on Rust's pools, and any client that may change a job can report for it.
+//!
+//! The leader holds the last report of each job in memory, within a limit for each team (`jobs/core/src/actors.rs`).
+//! It cannot call the owner, so the response to a report carries the searches of users, and the next report answers
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;

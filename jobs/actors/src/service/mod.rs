@@ -45,7 +45,7 @@
 //! }
 //! ```
 //!
-//! `docs/programming/actor-services.md` is the guide, and `docs/internals/actor-services.md` explains the design.
+//! `docs/programming/actor-services.md` is the guide.
 //!
 //! | module | content |
 //! |---|---|

@@ -5,6 +5,12 @@
 //! | `a/TYPE/KEY` | the [`ActorRecord`] of a durable actor |
 //! | `m/SHARD/DUE/ID` | a [`StoredMessage`] for an actor of that shard, followed by padding |
 //! | `s/SHARD` | the [`ShardRecord`] |
+//!
+//! In PostgreSQL, each key is a row of `meseta_state`.
+//!
+//! A full store accepts only changes that take no room. So each post and reminder is stored with about 100 bytes of
+//! padding, which its mark, its postponement and its setting aside then use. Only a full disk of PostgreSQL can
+//! refuse those writes. The message then runs without its mark.
 
 use std::collections::BTreeMap;
 use std::fmt;

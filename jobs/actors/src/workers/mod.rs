@@ -7,7 +7,7 @@
 //! ```
 //!
 //! These pools have the same jobs, supervisor, lease and connections as those of Rust's actors. The script keeps its queue
-//! of calls, and decides how many workers it needs. `docs/internals/python.md` explains the design.
+//! of calls, and decides how many workers it needs. `python/DESIGN.md` explains the design.
 //!
 //! | module | content |
 //! |---|---|

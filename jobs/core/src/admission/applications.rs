@@ -1,4 +1,21 @@
 //! Applications. They have no record of their own: an application consists of the jobs that name it.
+//!
+//! The application `shop` consists of the jobs `shop/db`, `shop/api` and so on, and each of them records that it
+//! belongs to the application. The command line reads an application file or a Compose file into one type,
+//! substitutes the variables, and sends all jobs in one request. The scheduler accepts all of them or none. The order
+//! of the jobs is their `after`.
+//!
+//! The Compose adapter only translates. Whatever Compose needs is a field of the job file, which every user can
+//! write.
+//!
+//! A request names the jobs to remove, so a client never removes a job that it has not seen. To follow a moved tag,
+//! the command line first runs a tiny batch job with the image, because only agents can reach the registries, and
+//! passes its digest in the request. The scheduler replaces tasks only if the digest differs.
+//!
+//! # Data outlives jobs
+//! A volume with a `name` belongs to the application instead of a job. It is a persistent volume that is created on
+//! first use, and jobs that mount the same name run on the same agent. Only an explicit command removes it. Files of
+//! the project and built images reach the agents through the upload store, so a cluster needs no registry.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,8 @@
 //! Retention of ended jobs, tasks and versions.
+//!
+//! `meseta status` and `meseta logs` read the scheduler's own records. Once a minute, the scheduler reduces each
+//! team's ended batch jobs and tasks to the newest 4 MB, besides those of the last ten minutes. The `HistoryIndex`
+//! finds them without a scan of the waiting jobs.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! The log of events, and the notifications about them. `docs/internals/events.md` has the design.
+//! The log of events, and the notifications about them.
 //!
 //! ```text
 //!   a change ──► events ──► notices of each receiver ──► Output::Deliver ──► Input::Delivered ──► removed, or tried again
@@ -12,6 +12,29 @@
 //! |---|---|
 //! | `receivers` | the rules of teams and jobs, and the choice of those that get an event |
 //! | `deliveries`, `mailboxes` | the order of messages, their retries, and the limit of mails |
+//!
+//! # The log
+//! The scheduler writes an event together with its cause, as it does with the records of accounting. No response and
+//! no notification leaves before that write is durable, so a failover neither loses an event nor takes one back. A
+//! very large write has several transactions. Events come first in it, so an interruption can repeat an event under a
+//! new ID.
+//!
+//! An ID is the time in microseconds, or the previous ID plus one if that is higher. A client's position is only this
+//! number, which is valid at every leader.
+//!
+//! When the log is full, the team with the most events loses its oldest ones. Each event names the previous event of
+//! its team. So the oldest remaining event shows whether a client has missed any. A waiting batch job has no event,
+//! no receiver and no series.
+//!
+//! # Deliveries
+//! A *receiver* is a rule of a team, or a recipient that the jobs of one owner share. A *notice* is a copy of an
+//! event for one receiver, so it outlasts both its job and the log. Notices and receivers count towards the stored
+//! bytes of their team.
+//!
+//! This part decides about order, batches, pauses and limits. A receiver has one message under way at most. Teams
+//! take turns, and half of all deliveries are reserved for teams that have none under way. A notice is removed after
+//! the receiver has accepted it. Pauses are not stored: a new leader tries at once. The simulation checks that a
+//! webhook learns of every success, whatever fails.
 
 mod deliveries;
 mod mailboxes;

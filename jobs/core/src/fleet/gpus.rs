@@ -1,7 +1,9 @@
-//! Models of GPUs and shared devices. `docs/internals/gpus.md` has the design.
+//! Models of GPUs and shared devices.
 //!
 //! Reservations, preemption and plans all add the resources of bookings to those that are free. So the queue counts each
 //! model and each shared device as one more scalar resource, an *entry*. Entries never leave the scheduler.
+//!
+//! A shared GPU counts as whole again once all its parts are free.
 
 use protocol::gpus::{GpuModel, GpuPlan, GpuStock, PlannedGpus};
 use protocol::{Resource, Resources, Scalar, TeamName};

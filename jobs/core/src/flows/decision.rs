@@ -26,7 +26,7 @@
 //! 5. The later jobs repeat steps 2 to 4, but must not delay an earlier reservation. Only a few of them reserve agents too.
 //!    Starting ahead of a waiting job in this way is called *backfill*.
 //!
-//! `docs/internals/queue.md` has an example, and explains how a pass avoids trying every job.
+//! `queue/mod.rs` has an example, and explains how a pass avoids trying every job.
 
 use crate::alarms::Alarm;
 use crate::queue::run_pass;

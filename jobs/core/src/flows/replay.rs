@@ -1,4 +1,10 @@
 //! Passes the ends that have happened before a recovery to the code that handles every end.
+//!
+//! This module turns each task of a ledger into an attempt, and ends it like any other one, launch by launch.
+//! Retries, gangs, results and accounting follow from that. Only two facts are added. A kill whose reason was lost is
+//! a fault of the cluster, also if its grace period ends only after the restore. A launch gives its element no result
+//! if the element was launched again, or if a member has left no trace. A recorded task that is missing from a
+//! complete ledger has never reached its agent, so it starts again without a hold of its job.
 
 use api::job_file::{JobId, JobKind};
 use libactor::Time;

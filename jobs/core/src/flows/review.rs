@@ -1,4 +1,18 @@
 //! The review of a job: requests its plans from the reconciler, and carries them out.
+//!
+//! A job can have thousands of tasks, and is reviewed whenever one of them ends. Most reviews therefore visit only
+//! the tasks that need attention: those that are starting, being stopped or unreachable. The table of tasks lists
+//! these tasks, and merely counts the others. That suffices for a batch job, for a service that has no instance to
+//! stop, and for the summary of a job. `Jobs::visits` counts the visits, and the tests in
+//! `jobs/core/src/tests/costs.rs` limit them.
+//!
+//! Three more indexes avoid scans. In tests, the invariants compare each index with a full scan.
+//!
+//! - `placement/roster.rs`: for a service that runs on every agent: the agents that have changed since its last
+//!   review.
+//! - `fleet/task_counts.rs`: the number of a job's tasks in each rack, zone or host, for `UNIQUE`, `MAX_PER`,
+//!   `CLUSTER` and `GROUP_BY`.
+//! - `store/version_index.rs`: the jobs that use a volume, a secret or a segment, or that request backups.
 
 use api::events::EventKind;
 use api::job_file::{JobId, JobKind, Workload};

@@ -2,6 +2,10 @@
 //!
 //! The master accepts launches and reservations only in the roles of the framework, and limits their number. So the roles
 //! are a cache: the framework always has those that the last pass has used, and as many others as fit. No job waits for a role.
+//!
+//! The scheduler subscribes to at most 900 roles, and one pass may use up to 450 roles, subscribed or not. Before the
+//! scheduler sends the launches of a pass, it adds their roles to its subscription, and drops other roles if it needs
+//! room.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,17 @@
-//! The keys and tokens of jobs with steps, of actor services and of the ingress. `docs/internals/research.md` has the design.
+//! The keys and tokens of jobs with steps, of actor services and of the ingress.
+//!
+//! The containers of one run of a job share a key. Step servers accept only that key, so a job can enter its own
+//! containers and no others. The job also gets a token with which it can inspect, signal, requeue and stop itself at
+//! the masters.
+//!
+//! The scheduler derives both from a random secret of its term, and sends them as secret variables with values. They
+//! have no name by which another task could request them. The key is stored only in the job's sandboxes. The task's
+//! record, which is written before the launch anyway, holds the hash of the token. So a token depends on no key of
+//! the cluster, and ends with that record.
+//!
+//! `jobs/src/shell/logins.rs` verifies tokens on the leader, and lists the paths that accept them.
+//! `jobs/src/http/own_job.rs` then narrows the submitter's rights to the job. A standby master responds with 503, so
+//! the client tries the others.
 
 use api::job_file::{JobKind, JobSpec};
 use libactor::login::{Fingerprint, Token};

@@ -3,6 +3,14 @@
 //! Libraries choose their way to start by a single variable, and then rely on all others of its kind. So a plain gang
 //! has only those of PyTorch, and a job with steps only those of Slurm. Only jobs of up to 1,000 nodes get the variables
 //! that list all nodes from here. The step server of the first node gives them to the script and the steps of any job.
+//!
+//! # The peers of a service
+//! The instances of a service are placed one by one. Each instance receives the agents that hold the service's
+//! volumes at that moment. This needs no additional state, and suffices for systems in which a new node joins through
+//! any existing node.
+//!
+//! Such a service does not start as a gang, because scaling and replacements must add single instances anyway. It
+//! cannot rely on `meseta cluster dns`, because that server is optional and omits tasks that are not ready.
 
 use api::allocation::{ALLOCATION_VARIABLE, AllocatedNode, Allocation};
 use api::host_list::{HostList, format_counts};

@@ -1,4 +1,15 @@
 //! The directory, the files and the inherited variables of a job's command.
+//!
+//! With a shared file system, the command line records the current directory and the submitter's environment in the
+//! job. An environment often contains passwords, so only the task receives it.
+//!
+//! The environment is a field of the request and not of `JobFile`, so no view of a job can show it. The scheduler
+//! stores it by content in a table of its own (`jobs/core/src/admission/environments.rs`), and gives it to tasks as
+//! secret variables. The command executor, which has only the rights of the task, enters the directory and opens the
+//! job's output files.
+//!
+//! Clients apply the cluster's default workplace, because only they have the directory. The scheduler chooses the
+//! default CPUs and memory (`jobs/core/src/placement/fair_size.rs`), because only it has the agents.
 
 use std::collections::BTreeSet;
 

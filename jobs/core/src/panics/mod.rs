@@ -1,4 +1,4 @@
-//! Jobs that have made the scheduler panic. `docs/internals/panics.md` has the design.
+//! Jobs that have made the scheduler panic.
 //!
 //! ```text
 //!   panic ──► JobFocus names the job ──► the machine is discarded ──► PanicMark is stored ──► the job is frozen
@@ -23,6 +23,46 @@
 //! | `marks` | the description of a panic, and the marks that freeze jobs |
 //! | `refusals` | the choice between refusing a version and marking its job |
 //! | `frozen` | the explanation that users see, and the thaw |
+//!
+//! # From the panic to the next term
+//! The scheduler runs within `libactor::panics::contain`. A stack overflow or a lack of memory still aborts the
+//! process.
+//!
+//! 1. Code that works on one job holds a guard from `JobFocus::on`. During unwinding, the innermost guard records its
+//!    job. Add a guard to each new loop over jobs.
+//! 2. `SupervisedServer` drops the machine with its unwritten changes and its held outputs. Waiting clients get the
+//!    status 503.
+//! 3. The next term loads the records, and stores a `PanicMark` before it creates the machine. The fence in the store
+//!    orders this write and any write of the old term, as after a failover.
+//! 4. The new machine freezes the job as if its records were unreadable. A run of a scheduled job freezes that job
+//!    too.
+//!
+//! The next term starts after 0.1 seconds. With each further panic, the delay doubles: up to one second if the panic
+//! names a job, because each of many faulty jobs needs a term of its own, and otherwise up to 30 seconds.
+//!
+//! # A marked job
+//! The job retains its records, tasks, routes, bookings and data. A new version or the removal of the job deletes the
+//! mark.
+//!
+//! - **Loading and indexing** run in steps of `Jobs::work_on`. If such a step panics for a marked job, the machine
+//!   skips the step and continues. The job then lacks the result of that step, such as the end time of a booking. A
+//!   panic of an unmarked job within the step still restarts the scheduler. A record whose decoding panics needs no
+//!   mark: it counts as unreadable.
+//! - **The end of a task** only takes the task out of the routes. The update is not acknowledged, so the agent
+//!   repeats it. Other updates change the task in memory. The thaw applies the deferred ends, and reconciles all
+//!   tasks of the job. Until then, Marathon's clients still see an ended task as running and healthy.
+//! - **A stop** kills the tasks, and records their ends without counting results or retries. Its events and
+//!   accounting records are steps of `work_on`.
+//!
+//! A panic without a guard, or one of a marked job outside of `work_on`, restarts the scheduler each time.
+//!
+//! # Requests
+//! A request that panics gets the status 500. If it has changed nothing, the machine continues, and no job is marked.
+//! The native lists of jobs and endpoints read each job through `Jobs::try_view`, and show a placeholder or omit the
+//! endpoints.
+//!
+//! If a version panics before its write, the leader rejects that description for ten minutes. The stored job is
+//! marked only if the same description panics again in that time.
 
 mod frozen;
 mod marks;

@@ -2,6 +2,24 @@
 //!
 //! Each pass makes the reservations again, in the order of the queue. The agents of the previous pass are always among
 //! the candidates, and no task was started that outlasts their reserved time. So that time can only become earlier.
+//!
+//! A reservation names a job, some agents, and the time at which these agents will have room. The queue computes that
+//! time from the time limits of the running tasks.
+//!
+//! While the reserved agents are still full, a reservation costs nothing, so the next pass may give the agents to a
+//! job that fair share now prefers. Once resources stand idle for a reservation, it becomes *firm*, and its job stays
+//! at the front of its tier. For this, the reservation must have a known start time, and the pass must not have
+//! skipped a job ahead of it in the same tier. The job's record stores this fact, so it survives a failover. The
+//! first firm reservation is never postponed. The others can lose agents to a reservation ahead of them in the queue,
+//! but never to backfill.
+//!
+//! The queue sometimes suspends all promotions except the first of each owner. A firm reservation would keep a job in
+//! front nevertheless. So if an owner's second promoted job needs only one agent, its reservation becomes firm only
+//! when a reservation behind it does.
+//!
+//! Only a few jobs get reservations, because each reservation hinders backfill. So further reservations for the same
+//! kind of agents may cover at most an eighth of the agents, unless they are firm. One member gets at most four
+//! reservations in a tier.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

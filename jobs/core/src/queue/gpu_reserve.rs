@@ -6,6 +6,11 @@
 //! The reserve must not keep a job waiting for ever in an idle cluster. If no agent without GPUs suits a task, each agent
 //! therefore accepts one large batch task beside small ones, and one instance of each service or pool, whatever their
 //! sizes are.
+//!
+//! The rule is a part of the test whether an agent has room, now or after some tasks have ended, so reservations,
+//! preemption and forecasts all respect it. Unlike other conditions, it can become false when a task ends, because
+//! that task's GPUs become free. The stored answer to whether a job can ever fit therefore ignores the reserve, and
+//! the reserved start of a job without GPUs can move back.
 
 use api::job_file::JobKind;
 use protocol::gpus::WHOLE_GPU;

@@ -7,6 +7,19 @@
 //!
 //! The master counts a MIG slice as a GPU. A job gets a slice only on request, so the queue keeps whole GPUs for a guarantee:
 //! free slices are no part of the headroom of a job that may get a whole GPU.
+//!
+//! A scavenger may use the headroom only if the jobs of every guaranteed role can preempt it. Its resources do not
+//! count as a use of its own role's guarantee.
+//!
+//! The master does not know the classes of tasks. If a launch fits only because of loans, the scheduler therefore
+//! names its agents as `loan:AGENT/ROLE`, and the master checks only the limits of quotas, and the guarantees of
+//! custom resources. Only the built-in scheduler may do this. A mark on each task would not do, because a job can
+//! change its class while it runs. Other launches are checked in full, because they can race with the offers to other
+//! frameworks.
+//!
+//! `ClusterUpdate::used_by_others` lists the guaranteed roles to which other frameworks are subscribed. Scavengers
+//! must leave that part of the headroom, and each pass first preempts those that are in it. A new leader first waits
+//! for its agents, because the guarantee may be free on one of them.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

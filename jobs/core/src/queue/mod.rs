@@ -1,5 +1,4 @@
 //! The queue of all teams: it decides when and where the tasks start that the reviews of jobs want.
-//! `docs/internals/queue.md` has the design.
 //!
 //! ```text
 //!   demand ──► group ──► its turn in a pass ──► fits, and delays no reservation ──► launch ──► booking
@@ -36,6 +35,64 @@
 //! | `gpus`, `partitions`, `whole_agents`, `fitting` | jobs that depend on the kinds and sizes of agents |
 //! | `conflicts`, `other_frameworks` | refused launches, and the turns of other frameworks |
 //! | `causes`, `forecast`, `plan`, `timeline`, `agent_demand` | explanations and estimates for users |
+//!
+//! # Follow a job through the queue
+//! Whenever a job changes, the scheduler *reviews* it: it compares the tasks that the job has with the tasks that it
+//! should have. The missing tasks are the job's *demand*. The queue holds the demands of all teams.
+//!
+//! After a change that could let a job start, such as a submission or the end of a task, the queue runs a *pass*. The
+//! pass visits the waiting jobs in order, and starts each job that fits. It *books* the resources of each new task at
+//! once, so that the next job sees what is left.
+//!
+//! For example, take one agent with 8 CPUs. At 12:00, a running task uses 4 of them, and its time limit ends at
+//! 13:00. Three jobs wait:
+//!
+//! | order | job | needs | decision of the pass |
+//! |---|---|---|---|
+//! | 1 | `large` | 8 CPUs for 2 hours | It does not fit. It gets a *reservation* of the agent from 13:00 on. |
+//! | 2 | `long` | 2 CPUs for 3 hours | It fits, but would still run at 13:00 and delay `large`. It waits. |
+//! | 3 | `short` | 2 CPUs for 30 minutes | It fits, and ends before 13:00. It starts now, which is called *backfill*. |
+//!
+//! When both running tasks have ended, the next pass starts `large`. Without the reservation, small jobs could keep
+//! the agent busy forever.
+//!
+//! # Avoid trying every job
+//! A pass cannot try a million jobs each time a task ends. But if one job does not fit, similar jobs rarely fit
+//! either. Three indexes use this fact, and each builds on the previous one:
+//!
+//! - A *group* has the jobs of one owner with the same *shape*: equal resources and constraints. If there is no room,
+//!   a pass tries its first job, and its shortest job for backfill.
+//! - An *equivalence class* has the groups that differ only in memory and disk space. A pass tries its first four
+//!   groups, its smallest job and its shortest job.
+//! - An *owner ranking* has the equivalence classes that differ only in their owners, sorted by fair share. A pass
+//!   tries its first 32 teams, and the candidates that `owner_rankings.rs` lists.
+//!
+//! For example, a workflow tool submits 10,000 jobs that each request a different amount of memory. They form 10,000
+//! groups, but only one equivalence class. On a full cluster, a pass tries six of them.
+//!
+//! These shortcuts can overlook a job that could be backfilled or promoted. So once a minute, after the periodic
+//! cleanup that the code calls the *sweep*, one pass tries all groups.
+//!
+//! # Costs
+//! - A pass: The cost grows with the owner rankings, the equivalence classes that wait at a limit, the roles with
+//!   guarantees, and the groups that fit no agent. Once a minute, it grows with all groups. An expensive pass delays
+//!   the next pass.
+//! - A start: The cost grows with the logarithm of the number of agents. With `LIKE`, `UNLIKE`, `UNIQUE`, `MAX_PER`
+//!   or custom resources, the search skips unsuitable agents one by one, and 64 starts of a job share one search.
+//!   `GROUP_BY` also visits each value of its attribute.
+//! - A reservation: The cost grows with the size of the job. On a large cluster, the queue compares only a sample of
+//!   the agents.
+//! - The forecast for one job: It simulates the first 2,000 jobs. It uses only the agents that have room first, up to
+//!   2,000 with GPUs and as many without. It also visits the tasks that count against the limits of these jobs, and
+//!   the candidates of a pass. Explaining the first 32 groups can still visit all agents.
+//! - The forecast for the list of the queue: It simulates the first 20,000 jobs on all agents. A page behind these
+//!   jobs sorts the remaining jobs once. The result is reused for up to 30 s.
+//! - The test whether a job can ever fit: It visits the agents that have changed. It visits all agents if a change
+//!   contradicts the last result, or if the job has volumes, uses the network `cluster`, or has constraints that
+//!   count tasks.
+//! - A handover: It visits all groups, and the agents for each large job that it considers.
+//! - A start in a role that the framework lacks: It visits all groups, as long as the framework has room for more
+//!   roles.
 
 mod agent_demand;
 mod agent_reservations;

@@ -1,4 +1,23 @@
 //! The order of the queue. A pass and a forecast both draw their jobs from a [`QueueOrder`], so that they agree.
+//!
+//! A job's *owner* is the team member who is charged for it. A *role* is the account in which the master counts a
+//! team's resources, and a *QOS* (quality of service) is a named set of limits and a priority, as in Slurm.
+//!
+//! The queue compares two jobs by these rules, until one rule decides:
+//!
+//! 1. The higher *tier* goes first. A tier combines the priority of the team's role, the job's class (such as
+//!    `urgent`), and the priority of its QOS.
+//! 2. A job with a *firm* reservation goes first (see `agent_reservations.rs`).
+//! 3. A *promoted* job goes first. The queue promotes a limited number of jobs that have waited for more than a day.
+//! 4. *Fair share* decides: the team with the lower *level* goes first. A level is the recent use of the cluster,
+//!    relative to the team's weight. Within a team, the role with the higher priority goes first, and then the member
+//!    with the lower level.
+//! 5. Among the jobs of one owner, the higher priority goes first, and then the older job.
+//!
+//! Each start raises the levels of the job's owner and team, so the order changes during a pass.
+//!
+//! Backfill follows the same order. Ordering it by predicted run times would override fair share whenever any job has
+//! a reservation.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

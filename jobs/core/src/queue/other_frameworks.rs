@@ -1,5 +1,12 @@
 //! The division of the cluster with other frameworks. The scheduler launches without offers, but an offer shows that
 //! the master's shares have given it a turn, and keeps the resources from the others until the next pass.
+//!
+//! While other frameworks are connected, the scheduler requests offers for the roles in which jobs wait. It declines
+//! each offer after the next pass.
+//!
+//! The scheduler reports a reservation to the master only after such an offer, so that a long queue cannot starve the
+//! other frameworks. A job that may preempt their tasks needs no offer for this. While owner rankings are in use, a
+//! pass does not see all waiting roles. A role then continues to request offers until the next sweep.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -9,6 +9,24 @@
 //! decay and the use by running tasks since the last sweep. Source: Slurm's periodic calculation of priorities.
 //!
 //! Each pass also tries all *unranked* classes: those that have changed, and those that wait for something other than room.
+//!
+//! # The candidates of a pass
+//! The queue uses owner rankings only while more than 256 members have waiting jobs. The owners in one ranking must
+//! be able to use the same resources. A role for which the master has set resources aside therefore has rankings of
+//! its own, and so does a team that needs parts of GPUs.
+//!
+//! A pass tries the owners that are next by fair share, those whose jobs may fit into a gap, and those whose levels
+//! have changed. In detail, it selects from each ranking these candidates:
+//!
+//! - the first 32 teams, and the first 32 equivalence classes with promoted jobs;
+//! - after each start, the next member and the next team;
+//! - more members of the selected teams, until 32 equivalence classes have found no room;
+//! - the equivalence classes with the smallest and the shortest job, both in the whole ranking and in each selected
+//!   team;
+//! - each member whose task has started or ended, and the first equivalence class of that member's team.
+//!
+//! If the pass after a sweep reaches its bound on work, the next pass continues with the equivalence classes that
+//! were not tried.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

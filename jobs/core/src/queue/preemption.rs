@@ -1,5 +1,11 @@
 //! Preemption is a part of a reservation: a task that the job may preempt counts as ending after its notice. The task
 //! gets its signal only when the reserved start is that close, and only if the job cannot start without its resources.
+//!
+//! A job may preempt a task of a lower tier if their classes or the priorities of their roles allow it, and no
+//! guarantee protects the task.
+//!
+//! A job that gets no reservation can still preempt tasks if that lets it start at once. The job then *borrows* the
+//! agents until these tasks have ended.
 
 use std::cmp::Reverse;
 use std::sync::Arc;

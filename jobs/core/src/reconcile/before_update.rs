@@ -1,6 +1,9 @@
 //! The task before an update. It is a batch job with the name `SERVICE:VERSION`, like the run of a schedule, and its
 //! success is the last condition for the release of the version. The service records the run in the same write that
 //! creates it, so a failover does not repeat it.
+//!
+//! As a batch job, the task has a place in the queue, retries, logs and accounting without further code. Until it has
+//! succeeded, the stable version fills any gaps.
 
 use api::job_file::{JobId, ServiceSpec, UpdatePolicy};
 

@@ -1,6 +1,10 @@
 //! Stops idle sessions, and batch jobs that leave their GPUs idle.
 //!
 //! Nothing here is stored: agents repeat their reports, and a new leader warns again before it stops a job.
+//!
+//! Once a task has been idle for half of a limit, its agent reports the idle times as framework messages. The
+//! scheduler combines the reports of a gang, warns, and stops the job as a user would. A lost message, a restart or a
+//! failover can only delay a stop.
 
 use std::time::Duration;
 

@@ -6,6 +6,23 @@
 //!
 //! A new leader reviews its waiting and ended batch jobs in portions, between which it serves requests. Before the
 //! last waiting job, a pass starts only services, so no other job starts ahead of one that is not in the queue yet.
+//!
+//! # Expensive reviews
+//! A review still visits all tasks of its job in these cases:
+//!
+//! - An agent of the job is drained, or the job is being stopped.
+//! - A service is being updated. This includes its first start, scaling, and the wait for the promotion of canaries.
+//! - A batch job gets a new time limit, or the late result of a task that was lost.
+//! - A service rewrites the files of its tasks, or is named in a template.
+//!
+//! After a review with more than 2,000 visits, the job's next review waits for up to half a second. All changes
+//! during this pause share that next review. A new version of the job ends the pause early, and so does a change that
+//! removes the job's bookings.
+//!
+//! A pass needs current demands, so it waits for at most one pause, and then forces the postponed reviews. The update
+//! of a very large service can thus limit all teams to one pass in each pause. A pass does not wait for an ordinary
+//! service that cannot affect it: one that has no demand, has released no resources, and has no place to book for a
+//! restarting instance.
 
 use std::collections::{BTreeMap, BTreeSet};
 

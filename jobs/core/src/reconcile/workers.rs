@@ -1,4 +1,13 @@
 //! Pools of workers. Their client chooses the tasks to release, so their size is a count, and their positions have holes.
+//!
+//! Such a pool, as the Python package uses it, has a port named `meseta-workers` instead of `actors`, and its tasks
+//! get `$MESETA_PROGRAM`. If it is a service, `instances` is a count rather than a range of indices: the client
+//! scales the job, and then gives up the tasks that it no longer wants. While the job has fewer tasks than that
+//! count, including those that are stopping, the scheduler starts tasks at the lowest free indices. It never stops a
+//! surplus task, and a drain stops a task before its replacement starts. Only a failure delays a replacement. Scaling
+//! is complete at once, and the pool may be larger than the cluster, because only one task has to fit. Workers get
+//! the default time, the grace period, the default size and the QOS of batch tasks, and a changed secret does not
+//! restart them.
 
 use super::JobView;
 use super::plan::{Plan, PlanStep};

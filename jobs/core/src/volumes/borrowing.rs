@@ -1,4 +1,12 @@
 //! Batch jobs that mount the volumes of another job, the *lender*. The volumes stay among the lender's resources.
+//!
+//! A shared volume in Mesos's sense must be created as such, cannot grow, and does not keep a second copy of a
+//! database out. Instead, a command task names volumes in its field `needs.borrowed_volumes`.
+//!
+//! 1. The master requires that the volumes have the role of the launch, which the task's team must own.
+//! 2. The agent looks the volumes up in its resources, and adds them to the container. The usual isolators mount
+//!    them, but change no owners.
+//! 3. The agent refuses to destroy a volume that a container has.
 
 use std::collections::BTreeMap;
 

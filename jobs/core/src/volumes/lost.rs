@@ -3,6 +3,14 @@
 //!
 //! A host that joins again after the removal of its agent has a new agent ID, but still has its volumes. Their claims then
 //! pass to the new agent.
+//!
+//! A claim passes to the new agent if all of these hold:
+//!
+//! - The master reports the old agent as unknown or gone, and the end of each of its tasks is recorded. An
+//!   unreachable agent may still run the instance.
+//! - Exactly one agent with the claim's host name has volumes with the claim's ID and role. Moves, restores and
+//!   replacements create new IDs, so their leftovers never match.
+//! - The claim is neither released nor being replaced, and the cluster is not on hold after a recovery.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Persistent volumes, named volumes and network disks. `docs/internals/volumes.md` has the design.
+//! Persistent volumes, named volumes and network disks.
 //!
 //! A *claim* records which agent or plugin has a volume. A [`VolumeView`] answers where the volumes of a job are. A
 //! [`VolumeEditor`] changes claims, and returns the consequences for other parts as [`VolumeEffect`]s.
@@ -12,6 +12,11 @@
 //! | `first_start` | whether a service may start with empty volumes |
 //! | `lost` | volumes on agents that have left, and their return under a new agent ID |
 //! | `backups`, `replacement` | the schedule and the results of backups; new volumes for a move or a restore |
+//!
+//! # Agents have the truth
+//! An agent records its volumes among its resources. The scheduler of jobs stores only *claims*, which bind the
+//! volumes of an instance to a job. `jobs/core/src/volumes/inventory.rs` joins the two for each request, so a volume
+//! stays visible when all masters have lost their state. The runs of a scheduled job share the claim of that job.
 
 mod backups;
 mod borrowing;

@@ -1,4 +1,9 @@
 //! Named volumes. Their claims belong to no job, and every task borrows them.
+//!
+//! The claim of a named volume has the key `VolumeKey::Named`, so the removal of a job never touches it. The first
+//! launch reserves and creates the volume in the same call, and other tasks wait until the agent reports it. A volume
+//! without a size reserves 1 MB, and its tag exempts it from quotas. Before the first volume of a job is placed, this
+//! module follows the chain of shared volumes through the application, and chooses an agent for all these jobs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

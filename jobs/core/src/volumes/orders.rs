@@ -1,5 +1,14 @@
 //! The growth and removal of single volumes. An *order* waits until the framework has the volume's role, and is then sent
 //! once. Orders are not stored: the agent records the result, and the client waits for it.
+//!
+//! An order is checked again when it is sent. Requests name the final size, so a client can repeat them.
+//!
+//! # Growth needs no restart
+//! Mesos's GROW_VOLUME needs an unused volume. Restarting a database only to change a number would be harmful, and a
+//! quota might then keep it from starting. So the volume of a job grows by an *addition*: a further reservation whose
+//! `VolumeTag` names the volume. The size of a volume is its own plus that of its additions, which are released with
+//! it. The agent gives that size to new containers, and sends running ones an update. For a command task, the update
+//! consists only of volumes and reaches only the isolators for disks, so the task retains its other limits.
 
 use std::sync::Arc;
 

@@ -2,6 +2,11 @@
 //!
 //! Only the last step changes a record, and no task gets the old or the new volumes until then. So if the client, an agent
 //! or the leader fails, the jobs continue with their old volumes.
+//!
+//! A restore and a move are the same *replacement*. The scheduler creates new volumes, and keeps tasks from the old
+//! ones. The client imports the files, and then asks the scheduler to exchange the claims. Nothing is stored before
+//! that exchange, so a new leader, or the restore of the masters' own backup, can never destroy the wrong copy. The
+//! price is an `unclaimed` volume if the leader changes during a copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

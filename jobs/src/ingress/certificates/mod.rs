@@ -1,5 +1,15 @@
 //! The leader obtains and renews the certificates of all routes, so each name has one order for the whole cluster.
 //! The machine learns only their public facts.
+//!
+//! `CertificateManager` runs beside the machine during each term. It stores the authority, the ACME account and the
+//! ordered certificates as secrets. Certificates from the cluster's authority are cheap, so each leader issues its
+//! own. An order starts only when all copies have confirmed a revision with its host name. The delays after failed
+//! orders are not durable.
+//!
+//! A copy lets HAProxy check each new certificate before it enters the configuration, and binds each certificate to
+//! one host name. So a team's certificate can neither block a reload nor answer for another team's name. Each text is
+//! checked once, and one round runs HAProxy at most 17 times. After a rejection, the team's other certificates wait
+//! for two seconds, and come after those of other teams.
 
 mod acme;
 mod material;

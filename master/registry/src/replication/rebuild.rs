@@ -1,4 +1,36 @@
-//! Builds a new cluster from the registry of one that has lost its majority. `docs/internals/backups.md` has the design.
+//! Builds a new cluster from the registry of one that has lost its majority.
+//!
+//! # A recovery creates the next generation
+//! `meseta cluster master recover` works on the directory of a stopped master. From a survivor, it applies the whole
+//! log, because the lost leader may have acknowledged entries that the survivor does not know as committed.
+//! `Recovered::rebuilt` then creates a replica with these changes:
+//!
+//! - The cluster gets a new ID. Its first half, the *origin*, stays. Its second half is the *generation*: the time of
+//!   the recovery, and at least one more than any known generation. So the later of two recoveries from one backup
+//!   wins, provided that the clocks are roughly right.
+//! - This master is the only voter. The others are learners, and the leader promotes each of them when it has caught
+//!   up. A master with an empty disk asks its `--peers` for their cluster first, so that two empty masters do not
+//!   found another one.
+//! - The revisions of the store advance to the time of the recovery in microseconds, so that a version which a client
+//!   has seen after the backup does not return with another value.
+//!
+//! The command also sets the hold that lasts until `meseta cluster recovery confirm`. One rename commits all new
+//! files (`meseta/daemon/src/master/staging.rs`).
+//!
+//! # Old masters are fenced three times
+//! Raft's terms cannot order two generations: a backup has an old term, and two old masters can continue to hold
+//! elections.
+//!
+//! - Masters: A master that receives any message from a later generation marks its disk, exits, and never starts with
+//!   that registry again. The test is `old_majority_stops_when_it_meets_the_recovered_master`.
+//! - Agents and drivers: The detector ignores earlier generations once it has seen a later one. An agent stores that
+//!   in `lineage.json`. The test is `old_majority_gets_no_agents_and_stops_for_good`.
+//! - Commands: A client drops the answers of earlier generations. If a leader misses one of its members, the client
+//!   waits 250 ms for further answers. The test is `leader_from_before_a_recovery_is_ignored_despite_its_term`.
+//!
+//! A part of the network that has never had contact with the new generation cannot know of it. There, an old majority
+//! continues to serve. Fencing protects against accidents. A stolen master still has the authority, which must be
+//! replaced.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,9 @@
 //! Keeps the unused rests of shared GPUs from being offered or launched as whole ones. Not in Mesos.
+//!
+//! A task's resource `gpus` is its real fraction, so quotas, fair share and accounting need nothing special. But
+//! three parts of 0.6 occupy three GPUs, and leave a remainder of 1.2 that no task can use as a device. The master
+//! computes that remainder from the plans, and the allocator withholds it and offers only whole numbers. The master
+//! also refuses a direct launch for which the agent has too few devices.
 
 use protocol::gpus::{GpuStock, MAX_MODEL_BYTES, MAX_MODELS, SharedGpus};
 use protocol::{AgentId, FrameworkId, Operation, Resources, Scalar};

@@ -1,4 +1,4 @@
-//! The hold of a cluster whose state was restored. `docs/internals/recovery.md` has the design.
+//! The hold of a cluster whose state was restored.
 //!
 //! ```text
 //!   a restore sets the marker ──────────┐

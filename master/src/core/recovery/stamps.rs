@@ -1,5 +1,20 @@
 //! Stamps, by which the masters recognize that somebody has replaced their state by an older one. They are signed, so
 //! that a stolen agent cannot put a healthy cluster on hold.
+//!
+//! A copy of the work directories has no marker. But the leader sends all agents a stamp after the scheduler has
+//! written, at most twice a second and at most 100 messages a second. The master sets the marker if a returning agent
+//! has a stamp that is newer than the state with which the term began.
+//!
+//! No launch or kill is possible before an agent has returned, and that agent is admitted only after the marker is
+//! committed. The same transaction changes the scheduler's fence. Every launch, and every kill of an unknown task,
+//! needs a write first. That write now fails, and the next scheduler starts with the hold.
+//!
+//! The signing key is in the registry. Masters that have never had both a job and an agent have no key. They believe
+//! any stamp, which is how wholly new masters detect their situation.
+//!
+//! A copy stays undetected until an agent with a newer stamp returns. An idle agent that has restarted may have an
+//! older one. The copy stays undetected for good if it has more writes than were lost, and then a failover, before
+//! any such agent returns. A cluster without jobs has no stamps.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

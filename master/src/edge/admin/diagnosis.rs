@@ -1,6 +1,33 @@
 //! The condition and the logs of all daemons, which any master collects for an operator. Not in Mesos.
 //!
-//! `docs/internals/diagnosis.md` explains the design.
+//! Diagnosis is needed most while something is broken, so it depends on no leader, no machine, and no free disk.
+//! Daemons report facts, and the command judges them.
+//!
+//! ```text
+//! meseta doctor ── HTTP ──► any master ── meseta.master.Diagnose ──► actor `diagnosis` of each master and agent
+//! meseta doctor --host ── files ──► <work_dir>/log/
+//! ```
+//!
+//! | part | code |
+//! |---|---|
+//! | the facts and the paths | `protocol/api/src/diagnosis.rs` |
+//! | measures the facts, and answers masters | `meseta/daemon/src/node/diagnosis.rs` |
+//! | authorizes the client, and asks the daemons | `master/src/edge/admin/diagnosis.rs` |
+//! | finds the daemons of a host | `meseta/daemon/src/doctor.rs` |
+//! | checks, advice and the archive | `meseta/cli/src/doctor/` |
+//!
+//! To add a check, add its fact to `DaemonReport`, measure it in `RunRecord::measure`, and judge it in
+//! `meseta/cli/src/doctor/rules.rs`. It then works for a cluster and for a host.
+//!
+//! - **Scale.** A master asks 200 agents at the same time over its existing connections, and waits five seconds at
+//!   most. The client requests page after page.
+//! - **No leader.** The registry has no IP addresses of agents, so a master that does not lead resolves their host
+//!   names.
+//! - **Clocks.** A measurement is an interval whose width is the round trip. Only the distance between two intervals
+//!   counts, so load causes no false alarm.
+//! - **Trust.** Clients need the role `operator` and the action `access_mesos_logs`. Only masters may send
+//!   `Diagnose`. Clients name a daemon by its ID, and never by an address. The texts of daemons are escaped before
+//!   they reach a terminal.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};

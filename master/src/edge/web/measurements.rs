@@ -1,6 +1,11 @@
 //! The CPUs, the memory and the GPUs that the containers have really used in the last hour.
 //!
 //! Agents store no history, so the leader asks them in rounds. It does so only if somebody has looked at a chart recently.
+//!
+//! The leader asks each busy agent every ten seconds, and less often in a cluster of more than 200 agents. It keeps
+//! one sample for each container, so that the same filters and permissions apply as for tasks. The history holds
+//! 500,000 samples, which is less than an hour if more than 1,400 containers run. Agents do not push reports, because
+//! every cluster would pay for them, even if nobody opens a page.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::hash::{BuildHasher, RandomState};

@@ -12,6 +12,22 @@
 //! | [`live`], [`topics`], [`patch`] | send results and their changes |
 //! | [`timeline`], [`history`], [`sampling`] | recent events, and the main figures of the last hour |
 //! | [`measurements`] | the real use of CPUs and memory |
+//!
+//! # The browser and the master
+//! **The scheduler validates and plans, and the browser only shows the result.** The editor sends its text to
+//! `/jobs/parse` and `/jobs/plan`, so its errors are those of the command line. It plans again just before it
+//! submits, and stops if the changes differ from the ones on the screen. The two requests are not atomic. The editor
+//! itself is a text area, because a library such as CodeMirror would need a build step.
+//!
+//! **The browser merges logs.** It polls `/sandbox/output` for each task, with at most three requests at a time, and
+//! sorts the lines by the times that the agents have recorded. The master therefore holds no buffers for readers, and
+//! authorizes each request as it does for `meseta logs`.
+//!
+//! **The timeline shows the scheduler's bookings, and not its forecast.** The forecast assigns no agents. A waiting
+//! job therefore appears only once it has a reservation.
+//!
+//! **The master asks the scheduler for quarantines** while somebody watches the agents. The master filters, counts
+//! and pages that list, so a browser could not correct the states afterwards.
 
 pub(super) mod assets;
 mod audit;

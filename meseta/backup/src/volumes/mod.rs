@@ -7,6 +7,12 @@
 //! | `masters`, `directory` | the storage of a cluster without a bucket |
 //! | `audit` | checks which backups still exist, and copies them to new masters |
 //! | `http` | serves the backups to their teams |
+//!
+//! The scheduler stores the results of backups in the claims. The master calls the agent in the name of the job's
+//! submitter, so a backup can do nothing that this person could not do with `meseta exec` and an export. Once the
+//! submitter has left, it calls as the principal `team:NAME`, which has the right `deploy` in that team and no
+//! account of its own. `audit.rs` compares the claims with the storage, and copies backups to the masters that lack
+//! them.
 
 mod audit;
 mod bridge;

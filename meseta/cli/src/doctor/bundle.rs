@@ -1,4 +1,8 @@
 //! The archive for a bug report. All its content passes [`redact`].
+//!
+//! The command never requests job files, secrets, tokens, keys, sandboxes, the registry or the audit log for the
+//! archive. Daemons must not log the environment, the arguments or the secrets of tasks. The test
+//! `bundles_contain_no_planted_secret` checks this with an agent that logs at the level `TRACE`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

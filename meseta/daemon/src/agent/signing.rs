@@ -1,4 +1,8 @@
 //! The key with which an agent signs tickets and the tokens of executors. It survives restarts, because executors do.
+//!
+//! The registry has only the time at which the agents' signing keys were last rotated. An agent that sees a new time
+//! generates a key. The token of an executor cannot change, so the agent keeps each old key with the list of
+//! containers that ran then, and accepts it for nothing else.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

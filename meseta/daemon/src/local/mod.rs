@@ -2,6 +2,15 @@
 //!
 //! `cluster` starts the daemons in a `directory`, and the `summary` describes them to the user. `background` has the
 //! verbs `start`, `status` and `stop`, and `remembered` keeps the flags of `start`.
+//!
+//! # A stop is a reboot
+//! An agent that unregisters loses its ID, to which the volumes of jobs are tied. So a cluster with kept state simply
+//! ends, and its executors stop their tasks after a recovery timeout of one second. Each start has a new boot ID, so
+//! schedulers replace those tasks without counting a failure. `meseta local stop`, `kill -9` and a real reboot thus
+//! share one path of recovery.
+//!
+//! The files with the address and the process ID count only while the cluster holds a lock on them, so they cannot
+//! become stale.
 
 mod background;
 mod cluster;

@@ -1,4 +1,18 @@
 //! Decides which nodes get a certificate of the cluster.
+//!
+//! After a rotation, masters do not believe old certificates. Such a certificate only opens the join protocol, and
+//! only proves that the client has the private key in it.
+//!
+//! The role decides what gets the client a new certificate:
+//!
+//! - Agent: The registry has its key together with its name. Without the name, a revoked agent with the old key could
+//!   choose another one.
+//! - Master: The rotation is unfinished, and a connection to the address of a member reaches the same key. This needs
+//!   no leader.
+//! - Framework, person: Its login is checked again.
+//!
+//! Clients follow the endorsements of authorities, and never return to an earlier one. Only the file that
+//! `meseta cluster keys trust` writes overrules that.
 
 use std::future::Future;
 use std::pin::Pin;

@@ -1,6 +1,7 @@
 //! `meseta cluster master recover`: makes a new cluster from a backup, or from the work directory of one master.
 //!
-//! The command only changes the work directory. `docs/internals/backups.md` describes what happens when the master starts.
+//! The command only changes the work directory. `master/registry/src/replication/rebuild.rs` describes what happens
+//! when the master starts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::ToSocketAddrs;

@@ -2,6 +2,19 @@
 //!
 //! A crashed thread may hold any lock, so a report bypasses `tracing`. The handler of a signal first writes
 //! its line without locks and allocations. The backtrace needs both, so an alarm ends the process if it hangs.
+//!
+//! The handler starts on the alternative stack of the thread, which survives an overflow but is too small for a
+//! backtrace, and moves to a static stack of 1 MiB. The crashed thread may hold the lock of `malloc`, so the
+//! `CrashSafeAllocator` of a release then serves memory without it. Finally the original signal ends the process, so
+//! core dumps still work. A jump to an invalid address leaves only the line.
+//!
+//! All builds unwind, but the panic hook aborts the process before any unwinding starts. `meseta::main` installs the
+//! hook first, so it also applies to commands, helpers and forked children. libmesos aborts too. The only exception
+//! is code within `libactor::panics::contain`: the scheduler of jobs, and custom allocators and sorters. Their panics
+//! are logged as `contained panic` with a backtrace, and leave no crash file.
+//!
+//! Launchers, executors and other helpers report panics, but handle no fatal signals, because tasks can send those to
+//! them.
 #![allow(unsafe_code, reason = "handlers of fatal signals have no safe interface")]
 
 use std::backtrace::Backtrace;

@@ -3,6 +3,10 @@
 //! Threads append lines in memory, and a thread of its own moves them to files in the work directory. A slow or
 //! full disk thus never delays the daemon, and the newest lines stay readable. A file is named after the offset
 //! of its first byte, so that a reader can continue after a rotation or a restart.
+//!
+//! The buffer holds 4 MiB, and there are four files of 8 MiB. The log never takes the last space from the journal. An
+//! offset counts all bytes that were ever logged in the work directory. Readers poll with an offset, so the servers
+//! keep no state, and a reader can continue through any master.
 
 use std::collections::VecDeque;
 use std::fs::{self, File, OpenOptions};

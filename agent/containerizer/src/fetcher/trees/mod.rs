@@ -1,4 +1,4 @@
-//! Unpacks the same uploads once for all containers of a team and a user. `docs/internals/uploads.md` has the design.
+//! Unpacks the same uploads once for all containers of a team and a user.
 //!
 //! A *project* consists of the uploads at the start of a container's URIs. Its first container unpacks it in its sandbox,
 //! because most projects run only once. The second one unpacks it into a *tree*, from which it and all later ones get copies.
@@ -6,6 +6,27 @@
 //!
 //! Only the memory of the agent lists the trees. So no container gets a tree that a crash has left incomplete, and trees need
 //! no sync.
+//!
+//! Jobs with sidecars share nothing. On XFS and Btrfs, the copies are reflinks, and take no space. When a container
+//! ends, the agent compares the content of its files first, and visits only the paths of the tree.
+//!
+//! A file that takes clearly more space than its original counts as changed. The agent does not merge a sandbox whose
+//! cleanup has failed, because a process that has survived could write to a shared file. Without cgroups, the agent
+//! may not detect such a process. The first sandbox is merged only when the next task ends, and retains its
+//! modification time, which records the end of its run.
+//!
+//! A sandbox is thus an ordinary directory at every moment. Volumes, `fsync`, disk limits and the files API need no
+//! knowledge of trees. An overlay on the tree would also save the copies of running tasks on ext4. But it must either
+//! ignore `fsync` or sync the whole disk at the end of each task, it cannot hold the storage of a container engine,
+//! and each reader on the host would have to merge two layers.
+//!
+//! No sandbox depends on its tree, so a tree is a cache. The agent retains idle trees up to `--fetcher_cache_size`,
+//! removes them first when its disk gets full, and removes all trees when it starts. The size of a tree includes the
+//! shared files, to which it has hard links. A task that outlives a restart of its agent therefore keeps its own
+//! copy. The hard links never lead to the tree, so an edit in an ended sandbox reaches no later task.
+//!
+//! The disk ledger charges a running task with its copy, as without a tree. It charges the team once with the tree,
+//! and once with the files that its ended sandboxes share.
 
 mod tree;
 

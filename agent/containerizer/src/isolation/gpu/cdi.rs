@@ -1,6 +1,22 @@
 //! Reads the description of GPUs from a specification of the Container Device Interface (CDI).
 //!
 //! Hooks are never run, because they would work on an untrusted image as root. Those of NVIDIA's toolkit become edits.
+//!
+//! # The fields of a specification
+//! - `kind`, `devices`: Done for `nvidia.com/gpu`. Entries are found by UUID or index, or by the name `all` if it is
+//!   the only one. Other kinds are declined, because Meseta does not schedule such devices.
+//! - `env`: Done. Meseta's own variables for GPUs take precedence.
+//! - `deviceNodes`: Done. The numbers of the host's present file replace those in the specification, because some
+//!   change with each boot. For the same reason, the agent finds the files in `/dev/dri` itself. A missing optional
+//!   file, such as `nvidia-modeset`, is left out.
+//! - `fileMode`, `uid`, `gid` and `permissions` of a node; `additionalGids`: Declined. Every user of the container
+//!   can open its device files, so it needs no group.
+//! - `mounts`: Done for bind mounts and `tmpfs`. A bind mount is read-only unless it has the option `rw`.
+//! - `hooks`: Never run. `create-symlinks` and `update-ldcache` become edits, except in containers of the Docker
+//!   daemon. `enable-cuda-compat` always applies, and `chmod` and `disable-device-node-modification` are not needed.
+//!   Others cause a warning.
+//! - `intelRdt`, `netDevices`: Declined with an error. NVIDIA's specifications have neither.
+//! - `annotations`, `cdiVersion`: Ignored, because they do not change a container.
 #![expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
 
 use std::fs;
@@ -24,7 +40,7 @@ use crate::plan::{DeviceFile, Mount};
 /// Directories of specifications, by descending priority.
 const DIRECTORIES: [&str; 2] = ["/var/run/cdi", "/etc/cdi"];
 const KIND: &str = "nvidia.com/gpu";
-/// Hooks that need no edit. `docs/internals/gpus.md` has the reasons.
+/// Hooks that need no edit. The text at the top of this file has the reasons.
 const IMPLIED_HOOKS: [&str; 3] = ["chmod", "disable-device-node-modification", "enable-cuda-compat"];
 
 /// Reason why a specification cannot be applied.

@@ -1,4 +1,16 @@
 //! Tracks the health of GPUs from their events and indicators. Plain data, without a clock.
+//!
+//! Events and counters become problems of devices, and `xid.rs` has NVIDIA's advice for each XID. The agent stores
+//! errors in `gpu_health.json` with the boot ID, together with the counters by which its next process detects a
+//! reset. It reports the devices that are out of service as the condition `degraded`, and offers fewer GPUs. The
+//! masters store that condition like any other. `REACTIVATE_AGENT` sends `RestoreGpus` to a degraded agent that is
+//! active already, which then forgets the errors of the GPUs that respond.
+//!
+//! A GPU whose task survives an error counts for the agent's total until that task ends. A launch that overtakes the
+//! agent's next report fails, and is repeated.
+//!
+//! The agent notices when a GPU is reset, so no command clears a single GPU. A drain clears no errors, because hosts
+//! are also drained for other reasons.
 
 use std::collections::{BTreeMap, BTreeSet};
 

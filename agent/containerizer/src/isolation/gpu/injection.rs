@@ -3,6 +3,51 @@
 //! The agent always discovers the device files itself, because they must match its assignment. The host's CDI specification,
 //! if there is one, adds to them and describes the driver. In an image, the libraries and programs of the driver also
 //! appear in `/usr/local/nvidia`, as in Mesos.
+//!
+//! A specification that would give a container another GPU is rejected as out of date.
+//!
+//! No program runs on an image as root, neither a hook nor `ldconfig`: NVIDIA's toolkit has had several escapes from
+//! containers there. The launcher makes the links and edits the linker's cache itself, after it has made the image
+//! its root directory, and before it mounts anything of the host.
+//!
+//! # Compared with NVIDIA's container toolkit
+//! Each item says what the toolkit does, and then whether Meseta does the same.
+//!
+//! - Adds `/dev/nvidiaN`, `nvidiactl`, `nvidia-uvm`, `nvidia-uvm-tools`, and the capabilities of a MIG instance:
+//!   Done.
+//! - Adds `nvidia-modeset`, and the GPU's files in `/dev/dri` with their links in `by-path`: Done. `nvidia-modeset`
+//!   and `card*` control displays, so our own discovery adds them only if every user of the host may open them.
+//!   Containers of the Docker daemon get no links.
+//! - Adds `gdrdrv`, `nvidia-fs*` and `/dev/infiniband` if `NVIDIA_GDRCOPY`, `NVIDIA_GDS` or `NVIDIA_MOFED` is set:
+//!   Done without the variables, for the files that every user of the host may open. InfiniBand needs the host's
+//!   network, and lifts the limit for locked memory.
+//! - Mounts the libraries of the running driver's version: Done. Those for 32-bit programs only if a specification
+//!   names them.
+//! - Mounts `nvidia-smi` and the other programs, the GSP firmware, and the sockets of `nvidia-persistenced` and the
+//!   fabric manager: Done.
+//! - Mounts the files by which EGL, Vulkan, OpenCL and OptiX find the driver: Done.
+//! - Links sonames, `libcuda.so`, `libGLX_indirect.so.0` and the GBM back end: Done. Containers of the Docker daemon
+//!   have these names only in `/usr/local/nvidia`, and no GBM back end.
+//! - Updates the linker's cache, and adds a file to `ld.so.conf.d`: Done. Declined for containers of the Docker
+//!   daemon, whose files the agent cannot edit. They have `LD_LIBRARY_PATH`, as have images with musl.
+//! - Prefers newer libraries in `/usr/local/cuda/compat`: Done, except on desktop GPUs, which do not support them,
+//!   and for containers of the Docker daemon.
+//! - Selects GPUs by `NVIDIA_VISIBLE_DEVICES`: Done, but only among the assigned GPUs.
+//! - Selects libraries by `NVIDIA_DRIVER_CAPABILITIES`: Declined. A container gets all of them, as with CDI.
+//! - Rejects an image whose `NVIDIA_REQUIRE_*` the driver does not meet: Declined, as with CDI. Many such images
+//!   work, and CUDA itself reports a driver that is too old.
+//! - Mounts the modules and the configuration of an X server: Only from a specification. EGL and Vulkan render
+//!   without a server.
+//! - Mounts `/etc/cufile.json` and `/run/udev` for GPUDirect Storage: Only from a specification, because they
+//!   describe the storage of the whole host.
+//! - Mounts the pipes of MPS in `/tmp/nvidia-mps`: Declined. Any user could create that directory, and one server of
+//!   MPS would join the tasks of different teams.
+//! - Adds NVSwitch devices, IMEX channels, and the capabilities to configure or monitor MIG: Declined for our own
+//!   discovery, because they reach beyond a task's GPUs. A specification can add the first two.
+//! - Hides other GPUs in `/proc/driver/nvidia`, and keeps the driver from creating device files: Declined. The
+//!   devices cgroup denies access to other GPUs, whatever files a container has.
+//! - Supports Tegra through CSV files, and WSL2 through DXCore: Only through a specification that `nvidia-ctk` has
+//!   generated. Neither has been tried on a real host.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -2,6 +2,13 @@
 //!
 //! Most steps are no MPI programs, and the library takes long to start. The tasks therefore get the address of a port of
 //! the supervisor. Only when a task connects does the supervisor load the library, and relay connections to it.
+//!
+//! The supervisor loads the copy of the library that the task uses, or else the host's copy. A crash of the library
+//! ends only one step. The library's own port accepts only the supervisor, because both ends sign their TCP segments
+//! with a random key.
+//!
+//! Fences always pass through the client. Fetching a rank's data on demand (*direct modex*) and spawning are not
+//! implemented.
 
 mod library;
 mod private_port;

@@ -1,6 +1,20 @@
 //! Reads the due messages of each shard from the store, and passes each to its actor once.
 //!
 //! A scan always starts with the first message of a shard, so it cannot miss an earlier message of a sender and find a later one.
+//!
+//! A post or a reminder is a key that the sender's commit adds, and that the receiver's commit removes. It thus takes
+//! effect once without any list of IDs, however late it arrives. An outbox in the sender would need such a list at
+//! the receiver, and that list could never expire.
+//!
+//! The key starts with the shard and the due time. Each task scans its shards every second, and at once when a sender
+//! wakes it. A message whose handler fails gets a later due time. A scan reads the first 256 due messages of a shard,
+//! or 1 MB of them, so an actor that hangs with that many delays the other posts to its shard.
+//!
+//! If a full store refuses the result of a stored message, the task pauses that actor's messages in its memory,
+//! because a later due time would change their order.
+//!
+//! Each task counts the failing messages of its shards, and the reporting task adds these numbers up. The first scan
+//! of a shard reads one minute ahead, so a new owner reports such messages before they are due again.
 
 use std::collections::{BTreeMap, BTreeSet};
 

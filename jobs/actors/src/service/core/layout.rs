@@ -1,4 +1,7 @@
 //! The members of a service, and their shards. It is one value in the masters' store, which any member can replace.
+//!
+//! A member replaces the layout with a conditional write, and a pure function evens out the shards. So no task has to
+//! be elected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

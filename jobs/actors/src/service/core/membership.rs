@@ -3,6 +3,13 @@
 //! Members probe one another. A member that misses a peer marks it as suspected in the layout, and removes it if it does not
 //! object in time (as in SWIM, Das and others 2002). Objections pass through the masters, so a broken link between two tasks
 //! removes neither. An idle service writes nothing, and no shard moves while the masters are away.
+//!
+//! The tasks probe one another every second. After five seconds of silence, a task marks its peer as suspected. A
+//! living peer sees that mark within a second, and removes it. Otherwise, it loses its shards after three more
+//! seconds. A new owner waits until the others have released a shard, or for six seconds. That wait only keeps two
+//! copies of an actor from running at once.
+//!
+//! A task that reaches the masters but not PostgreSQL keeps its shards, and their calls wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

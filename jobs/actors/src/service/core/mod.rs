@@ -23,6 +23,33 @@
 //! | `trials` | finds the stored messages whose handlers end their tasks |
 //! | `problems` | the warnings for `meseta status` |
 //! | `attempts` | the caller's side: when to repeat a request |
+//!
+//! # The service as a whole
+//! ```text
+//!  client ── call ──► task that owns the shard ── one commit for many actors ──► store of the state
+//!     │                  │        ▲                                              (the masters, or PostgreSQL)
+//!     │                  │        └── probes and wake-ups of the other tasks
+//!     └──── layout ──────┴──► masters' store
+//! ```
+//!
+//! A service is an ordinary job, and the scheduler knows nothing about shards. Each active actor is an ordinary actor
+//! of libactor. The task delivers one encoded message to it, and then reads its state
+//! (`libactor/src/actor/stepped.rs`). So the same `#[actor]` code runs in a pool and in a service, and the list of
+//! types decides whether it is durable.
+//!
+//! # The store alone decides about safety
+//! A task *claims* a shard in the store of the state, which gives the shard a new *epoch*. Each commit names the
+//! epochs of its shards, and the store refuses it within the same transaction if one has changed. A reply that has
+//! only read the state waits for such a confirmation too. No decision about safety uses a clock, a lease or the
+//! layout.
+//!
+//! If a commit has no response, it may still take effect later. The task therefore discards the actors of its shards,
+//! and claims those shards again. That claim fences the task's own commit. If a commit is refused, the task gives the
+//! shard up until the masters assign it again. A task that is cut off from the masters thus cannot fight with its
+//! successor.
+//!
+//! An actor starts its next handler while the last one's commit is open, and only the responses wait. The next commit
+//! takes all that has finished meanwhile.
 
 mod activation;
 pub(crate) mod attempts;

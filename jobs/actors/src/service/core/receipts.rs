@@ -1,4 +1,18 @@
 //! Recognizes repeated requests. The receipts are a part of the actor's record, so they commit together with its state.
+//!
+//! A call has the ID of its client and a number. If the call changes something, its reply is stored in the actor's
+//! record, until the client reports that it has that reply, or for ten minutes. The record also remembers the latest
+//! time of a request whose receipt has expired, and refuses older requests. A clock that jumps can therefore fail a
+//! call, but cannot make it take effect twice. A deleted actor keeps its record until its receipts have expired. The
+//! record of its shard then inherits that time, for all actors without a record. In a full store, a deletion drops
+//! the receipts at once, except those of keys for idempotence. It needs no room, unless such a receipt and its sweep
+//! are larger than the deleted record. After a jump of the clock, requests can have times in the future. Their
+//! receipts expire ten minutes after the last one was written.
+//!
+//! A call that changes nothing needs no receipt, unless it is a repetition. Its first copy could otherwise arrive
+//! later, and succeed after the client has learned of a failure.
+//!
+//! All times are those of the leading master, which each reading of the layout returns.
 
 use bytes::Bytes;
 

@@ -12,6 +12,11 @@
 //!
 //! Without a loss, no message is marked. A trial does not change the order of the messages.
 //! A message that has hung needs no trial, because the timeout and the watchdog name their culprit.
+//!
+//! A handler that ends its process cannot report that, and a write before each handler would halve the throughput. So
+//! the layout records the time at which a task was last suspected or removed, and only messages that were due by then
+//! get a trial. An owner counts no fault for a mark that it has written itself. Drains and upgrades cause no trials.
+//! A message that was set aside because it hangs gets an ordinary trial only if a task was lost while it was due.
 
 use std::collections::{BTreeMap, VecDeque};
 

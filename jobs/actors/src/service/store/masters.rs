@@ -1,4 +1,22 @@
 //! The keys of a service in the masters' store. They always hold its coordination, and by default its state too.
+//!
+//! The keys of a team's services form one keyspace with the quota `--store_quota`. Handlers may fill 80 % of it, and
+//! deletions 95 %, so the tasks can still coordinate. Requests take turns with those of other members, and each team
+//! has a rate (`master/src/edge/store/actor_services.rs`). A request passes the scheduler, which checks the login,
+//! but does not wait for its writes.
+//!
+//! | key | value |
+//! |---|---|
+//! | `control/location` | the store of the state |
+//! | `control/layout` | the layout |
+//! | `control/authority` | the certificate authority of the service, with its key |
+//! | `control/program` | the last build that has read the whole state |
+//! | `control/failure` | the reason why the last task could not start |
+//! | `epoch/SHARD` | nothing; its version is the epoch |
+//!
+//! Each task has a token of its job. That token can write the keys of its own service, read the layout and the
+//! authority of the team's other services, and report the actors. Clients use their ordinary login. Whoever may read
+//! the keys issues a certificate for itself with the service's authority, and tasks accept only those certificates.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,22 @@
 //! The steps before a task joins its service: it finds the state, checks that it can read all of it, and moves it if necessary.
+//!
+//! Before the first task of a build opens its port, it decodes all states and stored messages, and refuses unknown
+//! fields. It also encodes each value again, and refuses one that has lost elements, entries of a map, digits or a
+//! sign (`conversion/`). The readiness check of the job thus keeps a bad version from replacing a good one. A task
+//! that refuses the state exits with status 78. The scheduler then fails the update at once, and rolls it back
+//! (`jobs/core/src/reconcile/rollout.rs`). `deploy` and `meseta rollback` wait for that decision. They only undo a
+//! version that the scheduler leaves in place: the service has no ready version to return to, or its tasks fail with
+//! another status. Old tasks continue to write, so each state and each stored message is decoded as strictly when it
+//! is used. The layout records the generation that has served last. If that is the last checked build, it starts
+//! again without a check, so its own messages cannot lock it out. Each checked build gets a higher *generation*.
+//! Shards never move to a lower generation while a higher one runs, and an outdated task asks its callers to repeat
+//! what it does not understand.
+//!
+//! When a deployment first names PostgreSQL, the state must move, and only tasks can read the address of the
+//! database. While the layout has members, a new task therefore only reads the state, tries the database, and exits
+//! with status 75. The deployment then stops the service, and submits it again. To move the state, a task claims all
+//! shards, copies the keys into rows with a new ID, and names that ID as the location, unless another task has
+//! claimed a shard meanwhile.
 
 use std::sync::Arc;
 

@@ -1,4 +1,10 @@
 //! Detects the worker threads that are blocked, and the actors that block them.
+//!
+//! The machine cancels a handler after five minutes. A watchdog on the node's thread checks each second that the
+//! worker threads respond, and asks libactor which actor occupies one that does not. An actor also counts as that
+//! occupant while its `Default` runs, or its state or message is decoded. The time of the other actors on that thread
+//! does not count. Nothing can stop a thread, so after five minutes the task fails that turn, leaves the layout, and
+//! exits.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

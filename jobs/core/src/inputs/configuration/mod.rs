@@ -8,6 +8,13 @@
 //! | `secrets` | the times of the secrets' values, and the jobs that use a secret |
 //! | `templates` | the files of a task with the addresses of services |
 //! | `rewrites` | new files for running tasks |
+//!
+//! The record of a service has the times of its secrets, and hashes of the addresses in its templates. When they
+//! change, the scheduler rolls out an ordinary update, or has the executors rewrite the files and signal their tasks.
+//!
+//! A template can allocate any amount of memory, so only the executor of its task evaluates it. The containerizer
+//! mounts an empty file in memory at each path, and the executor fills it. Rendered files thus reach neither the
+//! registry nor an API.
 
 mod rewrites;
 mod secrets;

@@ -7,6 +7,24 @@
 //! | `services` | names and virtual addresses |
 //! | `ports` | the ports that the tasks of teams cannot bind |
 //! | `publication` | the delivery of the directory |
+//!
+//! # Slow facts and fast facts
+//! The leader decides the slow facts, and stores them: each agent's subnet, and each service's names, virtual address
+//! and permitted teams. They travel as a *directory*, which agents keep on their disks. The agent of each instance
+//! decides the fast facts: the instance's address, and whether it is ready. These travel directly between the hosts.
+//!
+//! So traffic, names and changes of readiness need no leader. On each host, one process combines both kinds of facts,
+//! answers DNS, and brings the kernel to the resulting state. It outlives its agent, as tasks do, so that a restart
+//! of the agent interrupts nothing. The kernel carries all traffic: WireGuard between hosts that both have it, VXLAN
+//! between the others, and nftables for virtual addresses and for the separation of teams.
+//!
+//! A virtual address forwards all ports, because Compose files rarely declare them. A port takes a port of the host
+//! only if something outside the network needs it. An explicit `service_port` is served by every agent, as in Docker
+//! Swarm.
+//!
+//! The scheduler builds the directory once the first job uses the network, and sends the agents only the differences.
+//! After a restore, it sends nothing until the recovery is confirmed. The search for a free subnet or address starts
+//! at the hash of a name, so a restored cluster repeats its lost choices unless two names had collided.
 
 mod ports;
 mod publication;

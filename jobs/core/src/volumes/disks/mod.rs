@@ -1,4 +1,4 @@
-//! Network disks: volumes of CSI plugins that follow their instances. `docs/internals/disks.md` has the design.
+//! Network disks: volumes of CSI plugins that follow their instances.
 //!
 //! ```text
 //!   claim ── Create ──► detached ── Attach ──► attached ──► launch ──► end of the task
@@ -12,6 +12,48 @@
 //! | `steps` | the next call for a disk, and the launch that waits for it |
 //! | `adoption` | the disks that agents report after a recovery |
 //! | `listing` | disks in the list of volumes, and their removal |
+//!
+//! # The scheduler calls the controller
+//! A disk must be detached from a dead agent, and deleted when no agent has it. The scheduler of jobs has durable
+//! records and knows every task, so it makes these calls: `jobs/core/src/volumes/disks/` decides, and
+//! `jobs/src/shell/controller.rs` speaks CSI. Agents only mount disks, and need no credentials for the cloud. They
+//! report their node ID and topology as attributes, which the masters pin.
+//!
+//! Mesos's CREATE_DISK and DESTROY_DISK would not do, because they convert a resource of one agent, whose disks
+//! cannot move.
+//!
+//! # A launch waits for its disk
+//! The queue places and books a task as usual, but the scheduler holds back the launch until the disk is attached.
+//! The master does not know such a task, so the scheduler neither reconciles it nor sends kills for it. After a
+//! failover, reconciliation ends the task like any launch that was lost.
+//!
+//! The launch has an ordinary `CSI_VOLUME` and a `DiskAttachment`. The attachment exempts that volume from the
+//! privilege for plugins, so only the scheduler of an administrator may set it. A job file can contain neither an
+//! attachment nor the ID of a volume.
+//!
+//! # A disk has one writer
+//! Each item names a danger, and the protection against it.
+//!
+//! - A crash during a creation: The claim is stored first, and the plugin recognizes the repeated name.
+//! - A crash during an attachment: The node is stored first, and is cleared only by a confirmed detachment. No other
+//!   node is attached before that.
+//! - A lost reply to a creation: `RESOURCE_EXHAUSTED` drops a claim only in reply to its first call.
+//! - A deletion that a restored backup repeats: A disk's name depends on the number of disks that its instance has
+//!   released.
+//! - A deposed leader: Each call follows a write to the store, and the end of a term cancels the calls.
+//! - A detachment before cached data is written: The agent holds back the terminal update until it has unmounted the
+//!   disk, for at most two minutes.
+//! - A replaced task whose agent returns: The queue avoids that agent until the task has ended. The agent also
+//!   refuses to mount a disk twice.
+//! - A restored backup: No call is made during the hold. The last task of each instance, running or ended, corrects
+//!   the recorded node, or rebuilds the claim.
+//!
+//! These gaps remain:
+//!
+//! - CSI has no fencing tokens. Only the plugin's own check of `SINGLE_NODE_WRITER` stops a call of a deposed leader
+//!   that is already on its way.
+//! - The kill of a task that has not reached its executor is reported at once, so the detachment can interrupt the
+//!   mount.
 
 mod adoption;
 mod listing;

@@ -1,4 +1,4 @@
-//! Sends local files along with a job, and brings its results back. `docs/internals/uploads.md` has the design.
+//! Sends local files along with a job, and brings its results back.
 //!
 //! | module | subject |
 //! |---|---|
@@ -11,6 +11,34 @@
 //! | `links` | finds the directories to which the links of a sandbox lead |
 //! | `destination` | writes results without destroying a local file |
 //! | `results` | `meseta job results`, and the same step at the end of `run` and `submit --wait` |
+//!
+//! # Results come from the sandboxes
+//! Results do not use the masters' disks. The command line lists and reads them as `meseta task cp` does. The archive
+//! ends with the file `.meseta-uploaded`, which has the size, the time and the hashes of each uploaded file, and the
+//! target of each link. An unchanged file is not a result, so the output of an earlier run cannot pass for a new one.
+//! Uploaded files are dated exactly one second back, because the list and the agent's listings have whole seconds,
+//! and a task may rewrite a file within the second in which the user has saved it.
+//!
+//! A result is dated at its download. Its time in the sandbox comes from the agent's clock, and the time of the
+//! submission from the master's, so neither can be ordered among the user's files.
+//!
+//! A task can also change a file and retain its size and its time. The inode cannot reveal that, because a merge and
+//! a change of the owner alter it too. For each such file that matches a pattern, the command line therefore asks the
+//! agent for the hashes of its parts of 4 MiB. If the file cannot be read, the size and the time decide.
+//!
+//! The agent caches the hashes of files with several hard links by their inode and its time of change
+//! (`support/files/src/hashes.rs`), so the merged sandboxes of a sweep cost one read. Each merge or removal of a
+//! sandbox changes that time, and the next request reads the file again.
+//!
+//! The search follows an unchanged link, because a task may write through it. It skips the link if that leads out of
+//! the sandbox or forms a cycle, and skips a file behind it if the same pattern also matches the file's real path.
+//!
+//! The search also follows the links that a task has created. Listings have no inode numbers, so the command line
+//! resolves each link to a directory through the listings (`links.rs`). A link forms a cycle if its target contains a
+//! directory through which the search has come. The command line reports such a new link, and does not enter it.
+//!
+//! The command line finds the sandboxes in the job's list of ended tasks, which has 1,000 entries. The scheduler
+//! therefore rejects a larger array with results, and removes the last attempts from that list last.
 
 mod changes;
 mod destination;
