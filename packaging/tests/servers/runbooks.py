@@ -58,10 +58,10 @@ class Operator:
 
     def set_up(self, first, *others):
         """Sets up a cluster with one master."""
-        self.follow("start/install.md", "Start the first host", first)
+        self.follow("operations/servers.md", "Start the first host", first)
         if others:
-            self.follow("start/install.md", "Add more hosts", list(others))
+            self.follow("operations/servers.md", "Add more hosts", list(others))
 
     def set_up_three_masters(self, first, second, third):
         self.set_up(first)
-        self.follow("start/install.md", "Add masters to survive a failure", first, second, third)
+        self.follow("operations/servers.md", "Add masters to survive a failure", first, second, third)

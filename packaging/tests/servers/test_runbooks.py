@@ -31,10 +31,10 @@ class Routine(ServerTest):
         first.run("meseta stop db; meseta job rm db --volumes")
         eventually(lambda: not second.run("find /var/lib/meseta/agent/volumes/roles -mindepth 2"))
 
-        operator.follow("start/install.md", "Remove a host", second)
+        operator.follow("operations/servers.md", "Remove a host", second)
         self.assertEqual(second.run(FOOTPRINT), before)
         self.assertNotIn(second.name, first.run("meseta host list"))
-        operator.follow("start/install.md", "Add more hosts", second)
+        operator.follow("operations/servers.md", "Add more hosts", second)
         await_web(first, second)
 
     def test_host_without_a_certificate_does_not_leave_under_running_tasks(self):
@@ -63,7 +63,7 @@ class Routine(ServerTest):
         first, second, third = self.start(1, 2, 3)
         operator = Operator()
         operator.set_up_three_masters(first, second, third)
-        operator.follow("start/install.md", "Remove a host", [first, third])
+        operator.follow("operations/servers.md", "Remove a host", [first, third])
         await_masters(second, 1)
         await_task(second, second)
         self.assertIn("last master", second.fail("meseta host leave"))
@@ -76,7 +76,7 @@ class Routine(ServerTest):
         operator.set_up_three_masters(*servers)
         start_database(first, second)
         start_web(first, third)
-        [reboot] = operator.commands("start/install.md", "Reboot a server")
+        [reboot] = operator.commands("operations/servers.md", "Reboot a server")
         second.await_boot(second.begin_reboot(reboot))
         await_database(second, "start end start")
 
@@ -150,7 +150,7 @@ class Disasters(ServerTest):
         self.first, self.second, self.third, self.worker = self.start(1, 2, 3, 4)
         self.operator = Operator()
         self.operator.set_up(self.first, self.worker)
-        self.operator.follow("start/install.md", "Add masters to survive a failure", self.first, self.second, self.third)
+        self.operator.follow("operations/servers.md", "Add masters to survive a failure", self.first, self.second, self.third)
         start_database(self.first, self.worker)
 
     def recover(self, page, heading, *places):
@@ -321,6 +321,6 @@ class Administration(ServerTest):
         operator.set_up(server)
         start_database(server, server)
         server.run("""echo 'resources = "cpus:777"' >>/etc/meseta/agent.toml""")
-        operator.follow("start/install.md", "Change the settings", server, server)
+        operator.follow("operations/servers.md", "Change the settings", server, server)
         server.run("timeout 300 meseta run --cpus=700 true")
         await_database(server, "start")

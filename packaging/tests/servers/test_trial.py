@@ -28,7 +28,7 @@ class Trial(ServerTest):
         start_web(first, third)
         self.assert_healthy(servers, "start")
 
-        [reboot] = operator.commands("start/install.md", "Reboot a server")
+        [reboot] = operator.commands("operations/servers.md", "Reboot a server")
         for server in servers:
             server.await_boot(server.begin_reboot(reboot))
             self.assert_healthy(servers, "start" if server is first else "start end start")

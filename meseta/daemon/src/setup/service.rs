@@ -33,7 +33,7 @@ const REQUIRE_INIT: &str = "require_init";
 /// Interval at which a starting daemon is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The place that explains how to start over.
-pub const RESET_GUIDE: &str = "'Remove a host' in 'meseta help start/install'";
+pub const RESET_GUIDE: &str = "'Remove a host' in 'meseta help operations/servers'";
 
 /// A master or an agent that systemd runs. Changes of its settings take effect with [`Self::start`].
 pub struct HostService<'a> {
