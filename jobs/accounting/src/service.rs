@@ -169,12 +169,12 @@ impl Accounting {
         &self.config.path
     }
 
-    /// Writes a consistent copy of the database into a new or empty file. Blocks.
+    /// Writes a consistent copy of a database, which may be in use, into a new or empty file. Blocks.
     ///
     /// # Errors
     /// The database cannot be read, or the copy cannot be written.
-    pub fn copy_to(&self, target: &Path) -> std::io::Result<()> {
-        Database::copy(self.path(), target).map_err(std::io::Error::other)
+    pub fn copy_database(path: &Path, target: &Path) -> std::io::Result<()> {
+        Database::copy(path, target).map_err(std::io::Error::other)
     }
 
     /// Reads a snapshot of the database on another thread.

@@ -203,7 +203,10 @@ impl State {
             Operation::FoundCluster { cluster } => {
                 self.cluster.get_or_insert(*cluster);
             }
-            Operation::StartTerm { leader } => self.leader = Some(leader.clone()),
+            Operation::StartTerm { leader, format } => {
+                self.leader = Some(leader.clone());
+                self.format = self.format.max(*format);
+            }
             Operation::AddMaster { id, address } => {
                 self.masters.entry(*id).or_insert_with(|| Member::new(address));
             }
@@ -212,10 +215,9 @@ impl State {
                 self.remove_master(*old);
                 self.masters.insert(*new, Member::new(address));
             }
-            Operation::IdentifyMaster { id, disk, version } => {
+            Operation::IdentifyMaster { id, disk } => {
                 if let Some(member) = self.masters.get_mut(id) {
                     member.disk.get_or_insert(*disk);
-                    member.version = *version;
                 }
             }
             _ => {}

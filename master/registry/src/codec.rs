@@ -3,9 +3,11 @@
 //! value that was ever applied: if a later version validates more strictly, masters must still be able to
 //! read their logs.
 //!
-//! Three numbers decide who can read what: the format of an entry, the [`version`](Operation::version) of
-//! each operation, and the version of a state. Readers skip unknown fields. Data that must not be skipped is
-//! [`Unreadable`].
+//! Each operation and each state has a version, which names its [`DataFormat`]. Readers skip unknown fields. Data of a
+//! newer format is [`Unreadable`].
+//!
+//! A state of an old format must be encoded so that the old release can read it, because an upgrade writes a backup for
+//! that release. So a new field is omitted while it has its default.
 
 mod access;
 mod agents;
@@ -22,12 +24,30 @@ mod tests;
 use protocol::wire::registry as stored;
 use protocol::wire::{decode_stored, encode_stored};
 
-use super::{Operation, State, VERSION};
+use super::{DataFormat, Operation, State};
 
 pub use snapshot::{StateDecoder, StateReader, state_parts};
 
 /// Layout of log entries.
 const FORMAT: u32 = 1;
+
+/// The highest version that belongs to [`DataFormat::OLDEST`]. Each later format has the next version.
+const LAST_VERSION_OF_OLDEST_FORMAT: u32 = 24;
+
+/// The version of the operations that this program writes, and the newest one that it reads.
+const VERSION: u32 = version_of(DataFormat::CURRENT);
+
+/// Returns the lowest version of a format, which all its releases read.
+const fn version_of(format: DataFormat) -> u32 {
+    match format.0 - DataFormat::OLDEST.0 {
+        0 => 1,
+        later => LAST_VERSION_OF_OLDEST_FORMAT + later,
+    }
+}
+
+fn format_of(version: u32) -> DataFormat {
+    DataFormat(DataFormat::OLDEST.0 + version.saturating_sub(LAST_VERSION_OF_OLDEST_FORMAT))
+}
 
 /// Version of this program.
 const PROGRAM: &str = env!("CARGO_PKG_VERSION");
@@ -94,7 +114,7 @@ pub fn decode_operations(bytes: &[u8]) -> Result<Vec<Operation>, Unreadable> {
     let entry: stored::Entry = decode_stored(bytes).map_err(corrupt)?;
     let decode = |operation: stored::Operation| match operation.operation {
         None => Err(newer("there is an unknown operation of the registry".to_owned(), &head.writer)),
-        Some(operation) => operations::from_stored(operation).map_err(corrupt),
+        Some(kind) => operations::from_stored(kind, format_of(operation.version)).map_err(corrupt),
     };
     entry.operations.into_iter().map(decode).collect()
 }

@@ -144,7 +144,7 @@ fn extension(state: &State) -> dump::Extension {
         id: id.0,
         address: member.address.clone(),
         disk: member.disk.map(|disk| disk.short()),
-        version: member.version,
+        version: protocol::version::PROTOCOL,
     });
     let former = state.former_masters.iter();
     let former = former.map(|(id, disk)| FormerMaster { id: id.0, disk: disk.map(|disk| disk.short()) });

@@ -22,6 +22,7 @@ mod apply;
 pub mod codec;
 pub mod disk;
 mod dump;
+mod format;
 mod hosts;
 mod keys;
 pub mod limits;
@@ -48,6 +49,7 @@ pub use access_size::{AccessTooLarge, MeasuredAccess};
 pub use agent_node::AgentNode;
 pub use apply::{Outcome, Previous};
 pub use dump::{drain_info, json, machine_id, quota_config, schedule};
+pub use format::{DataFormat, RegistryMigrations};
 pub use hosts::{
     AgentHosts, AssignedAttributes, DescriptionRejection, HostChange, HostKey, MAX_ASSIGNED_ATTRIBUTES,
 };
@@ -60,12 +62,11 @@ pub use recovery::RecoveryRecord;
 pub use secrets::{MAX_SECRETS, MAX_SECRETS_BYTES, SealedValue, Secret, SecretId, Secrets};
 pub use store::{ACTOR_SERVICES, ADMINISTRATORS, Keyspace, StoreWrite};
 
-/// Newest version of operations and states that this program understands.
-pub const VERSION: u32 = protocol::version::PROTOCOL;
-
 /// The replicated state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
+    /// The format of the newest release that has led.
+    pub format: DataFormat,
     /// Set by the cluster's first leader.
     pub cluster: Option<ClusterId>,
     /// Voters and learners. Raft knows which master is which.
@@ -163,12 +164,6 @@ pub struct Subscribed {
 }
 
 impl State {
-    /// Returns the newest protocol version that this program and all masters understand, including the stopped ones.
-    pub fn common_protocol(&self) -> u32 {
-        let known = self.masters.values().map(|member| member.version).filter(|version| *version > 0);
-        known.fold(VERSION, u32::min)
-    }
-
     /// Returns the operator settings of an agent that is admitted or unreachable.
     pub fn settings(&self, agent_id: &AgentId) -> Option<&OperatorSettings> {
         let admitted = self.admitted.get(agent_id).map(|agent| &agent.settings);

@@ -68,15 +68,12 @@ pub struct Member {
     pub address: String,
     /// Absent until the master has contacted a leader.
     pub disk: Option<DiskId>,
-    /// Newest version of operations that the master understands. Zero until the master has contacted a
-    /// leader.
-    pub version: u32,
 }
 
 impl Member {
     /// Returns a member that has not contacted a leader yet.
     pub(super) fn new(address: &str) -> Self {
-        Self { address: address.to_owned(), disk: None, version: 0 }
+        Self { address: address.to_owned(), disk: None }
     }
 }
 

@@ -7,7 +7,7 @@ use protocol::{AgentId, AgentInfo, FrameworkId, FrameworkInfo, Role, UnixTime};
 
 use super::access::AccessChange;
 use super::member::{ClusterId, DiskId, LeaderInfo, MemberId};
-use super::{AgentNode, Drain, MachineId, MaintenanceWindow, Quota, StoreWrite};
+use super::{AgentNode, DataFormat, Drain, MachineId, MaintenanceWindow, Quota, StoreWrite};
 
 /// A change of the registry, as a value that can be replicated.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize)]
@@ -101,9 +101,10 @@ pub enum Operation {
     FoundCluster {
         cluster: ClusterId,
     },
-    /// Records the master that leads from this term on.
+    /// Records the master that leads from this term on. All further operations have the format of its release.
     StartTerm {
         leader: LeaderInfo,
+        format: DataFormat,
     },
     /// Adds a master. Committed together with the change of Raft's membership. `address` is `host:port`.
     AddMaster {
@@ -120,33 +121,13 @@ pub enum Operation {
         new: MemberId,
         address: String,
     },
-    /// Records the disk of a master, and the newest version of operations that it understands.
+    /// Records the disk of a master.
     IdentifyMaster {
         id: MemberId,
         disk: DiskId,
-        version: u32,
     },
     /// Changes tokens or revoked nodes.
     ChangeAccess(AccessChange),
     /// Changes keys of the store, if they have the expected versions.
     WriteStore(StoreWrite),
-}
-
-impl Operation {
-    /// The ID of a token whose creation stands for an operation of a later version, as long as no real one exists.
-    #[cfg(test)]
-    pub(crate) const NEWER_TOKEN: &str = "of-a-later-version";
-
-    /// Returns the version that introduced this operation. A leader proposes it only when every member
-    /// understands that version.
-    pub fn version(&self) -> u32 {
-        match self {
-            #[cfg(test)]
-            Self::ChangeAccess(AccessChange::CreateToken { id, .. }) if id == Self::NEWER_TOKEN => {
-                crate::VERSION + 1
-            }
-            Self::ChangeAccess(change) => protocol::version::required_protocol(change),
-            _ => protocol::version::BASELINE_PROTOCOL,
-        }
-    }
 }

@@ -1,4 +1,4 @@
-//! The settings of the cluster. They are one key of the store, so that earlier releases keep them without reading them.
+//! The settings of the cluster. They are one key of the store.
 
 use protocol::store::{StoreEntry, Transaction};
 

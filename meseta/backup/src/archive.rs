@@ -17,18 +17,17 @@ use age::{DecryptError, Decryptor, Encryptor};
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
-use registry::State;
 use registry::codec::{StateDecoder, StateReader};
 use registry::replication::limits::{MAX_SNAPSHOT_BYTES, PIECE_BYTES};
+use registry::{DataFormat, State};
 use serde::{Deserialize, Serialize};
 
 use crate::error::failed;
 use crate::limits::MAX_SMALL_FILES_BYTES;
-use crate::volumes::{ShelfRequest, ShelfResponse};
 use crate::{BackupError, BackupKeys};
 
-/// Version of the layout. Versions 1 to 4 belong to development builds, and are refused.
-pub(crate) const FORMAT: u32 = 5;
+/// The format of the backups of a running cluster.
+pub(crate) const FORMAT: u32 = DataFormat::CURRENT.0;
 const MANIFEST: &str = "manifest.json";
 const REGISTRY: &str = "registry";
 const SECURITY: &str = "security/";
@@ -37,7 +36,7 @@ const HISTORY: &str = "accounting.db";
 /// The first file of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupManifest {
-    /// Version of the layout.
+    /// The [`DataFormat`] of the content.
     pub format: u32,
     /// Version of the program that wrote the backup.
     pub version: String,
@@ -194,7 +193,7 @@ fn read_state(
 
 fn parse_manifest(json: &[u8]) -> Result<BackupManifest, BackupError> {
     let manifest: BackupManifest = serde_json::from_slice(json).map_err(damaged)?;
-    if manifest.format < FORMAT {
+    if manifest.format < DataFormat::OLDEST.0 {
         return Err(BackupError::Earlier);
     }
     if manifest.format > FORMAT {
@@ -207,6 +206,4 @@ fn parse_manifest(json: &[u8]) -> Result<BackupManifest, BackupError> {
 pub fn formats(list: &mut impl libactor::codec::FormatList) {
     list.constant("backup: files", &format!("{FORMAT} {MANIFEST} {REGISTRY} {SECURITY} {HISTORY}"));
     list.json::<BackupManifest>("backup: manifest");
-    list.message::<ShelfRequest>("meseta.master.VolumeBackups");
-    list.message::<ShelfResponse>("meseta.master.VolumeBackups: reply");
 }

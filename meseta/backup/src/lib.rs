@@ -7,6 +7,7 @@
 //! | `catalog` | the names of the files, and which of them are retained |
 //! | `bucket` | copies in S3-compatible storage; the only user of `object_store` |
 //! | `service`, `http` | writes backups on a master, and serves them to administrators |
+//! | `upgrade` | the backup that precedes an upgrade |
 //! | `volumes` | the backups of the volumes of jobs |
 
 #![warn(missing_docs)]
@@ -21,6 +22,7 @@ mod limits;
 mod service;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 mod volumes;
 
 pub use archive::{Archive, BackupManifest, formats};
@@ -30,4 +32,5 @@ pub use error::BackupError;
 pub use http::openapi;
 pub use keys::{BackupKeys, KEY_FILE};
 pub use service::{BackupConfig, BackupSchedule, Backups};
+pub use upgrade::{StoppedMaster, UpgradeBackup};
 pub use volumes::VolumeBackups;

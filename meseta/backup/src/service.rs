@@ -204,7 +204,7 @@ impl Backups {
         // A backup with a wrong date in the future must not suspend the schedule.
         let newest = all.into_iter().rfind(|name| name.cluster == cluster && name.time <= self.now());
         lock(&self.progress).newest = newest;
-        let security = self.on_thread(Self::read_security).await?;
+        let security = self.security_files().await?;
         let has_new_keys = *lock(&self.progress).security.get_or_insert_with(|| security.clone()) != security;
         let interval = self.schedule().interval;
         let delay = if newest.is_some() { interval } else { interval.min(FIRST_BACKUP_DELAY) };
@@ -288,10 +288,10 @@ impl Backups {
         let turn = self.writing.clone().lock_owned().await;
         let keys = self.keys(&BackupKeyRequest::default()).await?;
         let facts = self.facts().await?;
-        let security = self.on_thread(Self::read_security).await?;
+        let security = self.security_files().await?;
         let name = BackupName { time: self.now(), cluster: facts.tag };
         let state = self.registry().await?;
-        if self.on_thread(Self::read_security).await? != security {
+        if self.security_files().await? != security {
             return Err(BackupError::Unavailable("its keys are being replaced".to_owned()));
         }
         // Afterwards the database has every record that has left the outbox of that registry.
@@ -334,16 +334,8 @@ impl Backups {
         let key_file = self.config.security.join(KEY_FILE);
         libactor::security::write_private(&key_file, keys.file().text.as_bytes())
             .map_err(failed("write", &key_file))?;
-        let partial = directory.join(format!(".partial-{}", self.config.id));
-        remove(&partial)?;
-        // The previous backups stay until this one is verified.
-        if let Err(error) = self.write_verified(&mut archive, keys, &partial) {
-            return remove(&partial).and(Err(error));
-        }
-        fs::rename(&partial, directory.join(name.to_string())).map_err(failed("rename", &partial))?;
-        File::open(directory)
-            .and_then(|directory| directory.sync_all())
-            .map_err(failed("sync", directory))?;
+        let path = directory.join(name.to_string());
+        write_file(&mut archive, self.accounting.path(), keys, self.config.id, directory, &path)?;
         let warnings = archive.manifest.warnings;
         let mut progress = lock(&self.progress);
         progress.newest = Some(name);
@@ -356,57 +348,8 @@ impl Backups {
         Ok(CreatedBackup { backup: self.describe(name)?, warnings })
     }
 
-    fn write_verified(
-        &self,
-        archive: &mut Archive,
-        keys: &BackupKeys,
-        path: &Path,
-    ) -> Result<(), BackupError> {
-        let registry_bytes = registry::codec::StateReader::size_of(&archive.state);
-        require_space(&self.config.directory, registry_bytes)?;
-        let mut history: Box<dyn io::Read> = Box::new(io::empty());
-        match self.copy_history(registry_bytes) {
-            Ok(copy) => {
-                archive.manifest.history_bytes =
-                    copy.metadata().map_err(failed("copy", self.accounting.path()))?.len();
-                history = Box::new(copy);
-            }
-            // The registry is what a recovery cannot do without.
-            Err(error) => {
-                archive.manifest.warnings.push(format!("the backup has no accounting history: {error}"))
-            }
-        }
-        let mut file = File::create_new(path).map_err(failed("create", path))?;
-        archive
-            .write(&mut history, keys, &mut file)
-            .and_then(|()| file.sync_all())
-            .map_err(failed("write", path))?;
-        Archive::verify(&mut File::open(path).map_err(failed("open", path))?, keys)
-    }
-
-    /// Returns a copy of the accounting database, as a file without a name. It is not encrypted, so it stays in the
-    /// work directory.
-    fn copy_history(&self, registry_bytes: u64) -> Result<File, BackupError> {
-        let database = self.accounting.path();
-        let path = database.with_extension("copy");
-        remove(&path)?;
-        let bytes = fs::metadata(database).map_err(failed("read", database))?.len();
-        require_space(database, bytes)?;
-        let copy = self.accounting.copy_to(&path).and_then(|()| File::open(&path));
-        remove(&path)?;
-        require_space(&self.config.directory, registry_bytes + bytes)?;
-        copy.map_err(failed("copy", database))
-    }
-
-    fn read_security(&self) -> Result<BTreeMap<String, Vec<u8>>, BackupError> {
-        let mut files = BTreeMap::new();
-        for name in catalog::file_names(&self.config.security)? {
-            if name != KEY_FILE && !name.ends_with(".new") {
-                let path = self.config.security.join(&name);
-                files.insert(name, fs::read(&path).map_err(failed("read", &path))?);
-            }
-        }
-        Ok(files)
+    async fn security_files(self: &Arc<Self>) -> Result<BTreeMap<String, Vec<u8>>, BackupError> {
+        self.on_thread(|backups| read_security(&backups.config.security)).await
     }
 
     fn describe(&self, name: BackupName) -> Result<StoredBackup, BackupError> {
@@ -429,6 +372,76 @@ impl Backups {
         thread.map_err(BackupError::Thread)?;
         result.await.map_err(|error| BackupError::Thread(io::Error::other(error)))?
     }
+}
+
+/// Writes a backup with the history in `database` to a `path` in `directory`. The file appears after it is verified.
+pub(crate) fn write_file(
+    archive: &mut Archive,
+    database: &Path,
+    keys: &BackupKeys,
+    writer: MemberId,
+    directory: &Path,
+    path: &Path,
+) -> Result<(), BackupError> {
+    let partial = directory.join(format!(".partial-{writer}"));
+    remove(&partial)?;
+    if let Err(error) = write_verified(archive, database, keys, directory, &partial) {
+        return remove(&partial).and(Err(error));
+    }
+    fs::rename(&partial, path).map_err(failed("rename", &partial))?;
+    File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed("sync", directory))
+}
+
+fn write_verified(
+    archive: &mut Archive,
+    database: &Path,
+    keys: &BackupKeys,
+    directory: &Path,
+    path: &Path,
+) -> Result<(), BackupError> {
+    let registry_bytes = registry::codec::StateReader::size_of(&archive.state);
+    require_space(directory, registry_bytes)?;
+    let mut history: Box<dyn io::Read> = Box::new(io::empty());
+    match copy_history(database, directory, registry_bytes) {
+        Ok(copy) => {
+            archive.manifest.history_bytes = copy.metadata().map_err(failed("copy", database))?.len();
+            history = Box::new(copy);
+        }
+        // The registry is what a recovery cannot do without.
+        Err(error) => {
+            archive.manifest.warnings.push(format!("the backup has no accounting history: {error}"))
+        }
+    }
+    let mut file = File::create_new(path).map_err(failed("create", path))?;
+    archive
+        .write(&mut history, keys, &mut file)
+        .and_then(|()| file.sync_all())
+        .map_err(failed("write", path))?;
+    Archive::verify(&mut File::open(path).map_err(failed("open", path))?, keys)
+}
+
+/// Returns a copy of the accounting database, as a file without a name. It is not encrypted, so it stays in the
+/// work directory.
+fn copy_history(database: &Path, directory: &Path, registry_bytes: u64) -> Result<File, BackupError> {
+    let path = database.with_extension("copy");
+    remove(&path)?;
+    let bytes = fs::metadata(database).map_err(failed("read", database))?.len();
+    require_space(database, bytes)?;
+    let copy = Accounting::copy_database(database, &path).and_then(|()| File::open(&path));
+    remove(&path)?;
+    require_space(directory, registry_bytes + bytes)?;
+    copy.map_err(failed("copy", database))
+}
+
+pub(crate) fn read_security(security: &Path) -> Result<BTreeMap<String, Vec<u8>>, BackupError> {
+    let mut files = BTreeMap::new();
+    for name in catalog::file_names(security)? {
+        if name != KEY_FILE && !name.ends_with(".new") {
+            let path = security.join(&name);
+            files.insert(name, fs::read(&path).map_err(failed("read", &path))?);
+        }
+    }
+    Ok(files)
 }
 
 fn unavailable(response: ReplicaResponse) -> BackupError {

@@ -1,16 +1,12 @@
-//! The types of this crate that other releases read.
+//! The types of this crate that later releases read.
 
 use libactor::codec::FormatList;
 
 use crate::login::host::VouchedAccount;
-use crate::master::rejoin::ClusterIdRequest;
 
-/// Lists the messages and records of this crate, for the tests of compatibility.
+/// Lists the records of this crate, for the tests of compatibility.
 pub fn formats(list: &mut impl FormatList) {
     backup::formats(list);
-    list.constant("format of work directories", &crate::process::state_format::STATE_FORMAT.to_string());
-    list.message::<ClusterIdRequest>("meseta.master.ClusterIdRequest");
-    list.message::<Option<registry::ClusterId>>("meseta.master.ClusterIdRequest: reply");
     list.json::<VouchedAccount>("account for which an agent vouches");
     list.json::<access::keyring::StoredKeyring>("keyring of a master");
     list.json::<access::keyring::ClusterKeys>("keys in the registry");

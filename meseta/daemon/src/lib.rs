@@ -5,7 +5,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `flags` | reads the flags of a daemon from Mesos's sources into its struct |
-//! | `process`, `program` | runtime, signals, log and work directory; what the program contributes |
+//! | `process`, `migrations`, `program` | runtime, signals, log and work directory; the data of earlier releases; what the program contributes |
 //! | `node` | socket, logins and permissions, which masters and agents have in common |
 //! | `backups` | `meseta cluster backup`, and the flags for scheduled backups |
 //! | `monitoring` | the flags for notifications, and the targets of Prometheus |
@@ -39,6 +39,7 @@ mod local;
 mod login;
 mod master;
 mod migrate;
+mod migrations;
 mod monitoring;
 mod mount_check;
 mod node;

@@ -1,4 +1,4 @@
-//! State of a build before the first release is refused, and stays as it is.
+//! State of a build before the first release, or of a newer release, is refused, and stays as it is.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -45,13 +45,21 @@ fn state_of_an_earlier_build_is_refused_and_not_changed() {
         ("local start --port=0", "--work_dir", "local-master/replica/journal/db"),
     ] {
         let directory = directory_with(file);
-        let before = snapshot(directory.path());
         let line = format!("{command} {flag}={}", directory.path().display());
-        let (status, _, stderr) = Meseta::start(&Vec::from_iter(line.split(' '))).wait();
-        let error = stderr.concat();
-        assert_eq!(status.code(), Some(1), "{line}: {error}");
+        let refusal = || {
+            let before = snapshot(directory.path());
+            let (status, _, stderr) = Meseta::start(&Vec::from_iter(line.split(' '))).wait();
+            assert_eq!(status.code(), Some(1), "{line}: {stderr:?}");
+            assert_eq!(snapshot(directory.path()), before, "{line}");
+            stderr.concat()
+        };
+        let error = refusal();
         assert!(error.contains("state of an earlier build") && error.contains(flag), "{line}: {error}");
-        assert_eq!(snapshot(directory.path()), before, "{line}");
+        for kind in ["master", "agent", "runtime", "local"] {
+            fs::write(directory.path().join(format!("{kind}.format")), "999\n").unwrap();
+        }
+        let error = refusal();
+        assert!(error.contains("format 999, which a newer release of Meseta has written"), "{line}: {error}");
     }
 }
 

@@ -7,8 +7,6 @@ use std::io;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Component, Path, PathBuf};
 
-use crate::plan::layout;
-
 /// Access mode of a sandbox. Mesos lets the group read it, but on many hosts all people have the same group.
 const SANDBOX_MODE: u32 = 0o700;
 /// Access mode of the directories above sandboxes. Source: Mesos, with the usual umask.
@@ -70,16 +68,6 @@ pub(crate) fn close(sandbox: &Path) -> io::Result<()> {
     sandbox.parent().map_or(Ok(()), |runs| fs::set_permissions(runs, fs::Permissions::from_mode(0o700)))
 }
 
-/// Hides the names of tasks in the directories that release 0.2.0 has created for everyone to read.
-pub(crate) fn hide_task_names(work_dir: &Path) {
-    for directory in layout::executor_lists(work_dir).filter(|directory| directory.exists()) {
-        // An agent must also start on a disk that has become read-only, to report that.
-        if let Err(error) = fs::set_permissions(&directory, fs::Permissions::from_mode(UNLISTED_MODE)) {
-            tracing::warn!(?directory, %error, "cannot hide the names of tasks from other users");
-        }
-    }
-}
-
 /// Creates the directories above a sandbox. Users of tasks can pass them, whatever the agent's umask is, because
 /// tasks use the absolute path of their sandbox. Returns whether the lowest one is new.
 fn create_parents(work_dir: &Path, relative: &Path) -> io::Result<bool> {
@@ -133,18 +121,6 @@ mod tests {
             let expected = if parent.ends_with("executors") { 0o711 } else { 0o755 };
             assert_eq!(mode, expected, "{}", parent.display());
         }
-    }
-
-    #[test]
-    fn other_users_cannot_list_the_tasks_in_new_or_old_directories() {
-        let directory = tempfile::tempdir().unwrap();
-        create(directory.path(), Path::new("slaves/s/frameworks/f/executors/e/runs/one")).unwrap();
-        let executors = directory.path().join("slaves/s/frameworks/f/executors");
-        let mode = || fs::metadata(&executors).unwrap().permissions().mode() & 0o777;
-        assert_eq!(mode(), 0o711);
-        fs::set_permissions(&executors, fs::Permissions::from_mode(0o755)).unwrap();
-        hide_task_names(directory.path());
-        assert_eq!(mode(), 0o711);
     }
 
     #[test]

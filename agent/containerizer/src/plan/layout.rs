@@ -13,14 +13,9 @@ pub(crate) fn directories(work_dir: &Path, container_id: &ContainerId) -> [PathB
 
 /// Scans a work directory for `slaves/*/frameworks/*/executors/*`, which have the sandboxes in `runs`. May block.
 pub(crate) fn executor_directories(work_dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    executor_lists(work_dir).flat_map(|executors| files::directories(&executors))
-}
-
-/// Returns the path `slaves/*/frameworks/*/executors` for each framework in a work directory. May block.
-pub(crate) fn executor_lists(work_dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     let agents = files::directories(&work_dir.join("slaves"));
     let frameworks = agents.flat_map(|agent| files::directories(&agent.join("frameworks")));
-    frameworks.map(|framework| framework.join("executors"))
+    frameworks.flat_map(|framework| files::directories(&framework.join("executors")))
 }
 
 /// Returns the directory that names everything which the containers of an agent hold outside its work directory.

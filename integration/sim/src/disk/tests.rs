@@ -120,7 +120,6 @@ fn snapshots_are_read_in_chunks_and_allow_compaction() {
         from: MemberId(1),
         disk: DiskId(Uuid::from_random(1)),
         to: MemberId(2),
-        version: 1,
         body: Body::Pull { index, offset: 0 },
     };
     writer.read_piece(later(1_500), to.clone(), parcel(6), 6, 0);

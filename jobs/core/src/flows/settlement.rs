@@ -348,7 +348,7 @@ impl Jobs {
             let is_needed = run.is_running || (index + 1 == runs.len() && confirmation.is_some());
             if is_needed && version.describes(&run.work) {
                 self.tables.jobs.edit(name).launched = run.number - 1;
-                // Tasks of release 0.2.0 carry only the time at which their run was created.
+                // The due time is optional in a report. Without it, the creation of the run is the closest time.
                 let created_at = submitted_at(&run.work).min(self.clock.now());
                 let due = run.work.scheduled_at.map_or(created_at, |time| libactor::Time::from_nanos(time.0));
                 match self.start_run(name, due, "", requester) {

@@ -19,7 +19,8 @@ pub(super) fn is_same_execution(work: &Work, predecessor: &Work, version: &JobVe
             || (work.tag == predecessor.tag && work.last_number == predecessor.last_number))
 }
 
-/// Reports whether a report has the fingerprint of the submitted file. An agent of release 0.2.0 drops it.
+/// Reports whether a report has the fingerprint of the submitted file. Of two reports for one execution, that one
+/// identifies it better. An agent retains a report as it was made, and lacks the job file to complete it.
 fn has_hint(work: &Work) -> bool {
     work.submitted_fingerprint.is_some()
 }
@@ -93,7 +94,7 @@ impl RecoveryView<'_> {
         work.tag == job.tag
             && work.template == version.template
             && work.last_number == version.last_number()
-            // The hash alone would miss a job whose size release 0.2.0 has chosen after the backup.
+            // The hash alone would miss a job whose size was chosen after the backup, if the report has no hint.
             && (submitted_at(work) == job.submitted_at || has_run(work, version))
             && !self.was_lost_before_submission(name, work)
     }

@@ -5,7 +5,7 @@ use protocol::recovery::{TaskGrants, TaskOrigin, Work};
 use protocol::stable_hash;
 
 use super::RecoveryMemory;
-use crate::launch::SCHEDULED_AT;
+use crate::launch::{SCHEDULED_AT, fingerprint};
 use crate::store::{Attempt, JobVersion, Tables, TaskKey};
 use crate::time::parse_time;
 use crate::volumes::named_keys;
@@ -38,12 +38,12 @@ impl TaskOrigins {
             epoch: recovery.epoch(),
             last_number: version.last_number(),
             scheduled_at: Default::default(),
-            submitted_fingerprint: version.submitted_fingerprint.0.into(),
+            submitted_fingerprint: version.submitted_fingerprint,
         };
         let due = version.spec.task.env.get(SCHEDULED_AT).and_then(|text| parse_time(text));
-        *work.scheduled_at = due.map(|time| protocol::UnixTime(time.as_nanos()));
+        work.scheduled_at = due.map(|time| protocol::UnixTime(time.as_nanos()));
         if work != self.last_work {
-            work.fingerprint = tables.reported_fingerprint(&version.spec);
+            work.fingerprint = fingerprint(&version.spec);
             self.last_work = work.clone();
         }
         let claims = named_keys(&version.spec).into_iter().filter_map(|volume| tables.volumes.get(&volume));

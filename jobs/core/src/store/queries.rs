@@ -12,7 +12,6 @@ use super::job::{JobRecord, JobResult, JobVersion};
 use super::keys::{TaskKey, VersionKey};
 use super::positions::{elements_at, free_positions};
 use super::records::Tables;
-use crate::launch::fingerprint;
 
 impl JobRecord {
     /// Returns the elements for which the tally has no result. `spec` is the current description of the job.
@@ -174,20 +173,6 @@ impl Tables {
     pub(crate) fn launch_bytes(&self, version: &JobVersion) -> u64 {
         let stored = self.versions.bytes_of(&VersionKey::new(&version.spec.name, version.number));
         stored.max(1) * (1 + version.spec.task.sidecars.len() as u64) + self.environment_bytes(version)
-    }
-
-    /// Returns the fingerprint of a job. That of a run omits its chosen size, because a recovery compares it with
-    /// the schedule. Only daemons of release 0.2.0 need this, because they drop the fingerprint of the submitted file.
-    pub(crate) fn reported_fingerprint(&self, spec: &JobSpec) -> u64 {
-        let schedule = spec.name.parent().and_then(|parent| self.find_current(&parent));
-        match schedule.filter(|schedule| schedule.is_size_open) {
-            Some(schedule) => {
-                let mut submitted = spec.clone();
-                submitted.task.resources = schedule.spec.task.resources.clone();
-                fingerprint(&submitted)
-            }
-            None => fingerprint(spec),
-        }
     }
 
     /// Returns the number of instances that the autoscaler has chosen, unless the job is no active service with one.

@@ -1,8 +1,8 @@
-//! The networks of the services that release 0.2.0 has stored, or that its command line submits.
+//! The networks of the services whose submission names none.
 
 use super::*;
 
-/// Submits a service as that command line does. It names the bridge for a `container_port`, but never the host's network.
+/// Submits a service through the HTTP API, as a script does.
 fn submit(cluster: &mut ModelCluster, lines: &str) -> Value {
     let body = serde_json::to_vec(&job(&format!("type='service';command='serve';{lines}"))).unwrap();
     let mut request = model::request(&format!("POST {}", jobs::SUBMIT), body).unwrap();
@@ -27,7 +27,7 @@ fn network(cluster: &ModelCluster) -> Option<&str> {
 fn stored_service_without_a_network_stays_on_its_host() {
     for lines in ["ports=[]", "ports=[{}]", "ports=[{service_port=8080}]"] {
         let cluster = &mut ModelCluster::new(1);
-        // The record then has no network, like those of 0.2.0.
+        // The host's network is stored as no network.
         submit(cluster, &format!("{lines};network='host'"));
         cluster.fail_over();
         cluster.run(10);
@@ -45,7 +45,7 @@ fn stored_service_without_a_network_stays_on_its_host() {
 }
 
 #[test]
-fn new_service_of_the_old_command_line_joins_the_cluster_unless_it_maps_a_port() {
+fn new_service_joins_the_cluster_unless_it_maps_a_port() {
     for (lines, expected) in [
         ("ports=[{service_port=8080}]", "cluster"),
         ("network='bridge';ports=[{service_port=8080,container_port=80}]", "bridge"),

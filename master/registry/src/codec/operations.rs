@@ -10,13 +10,18 @@ use super::access::{change_to_stored, changed_policy, created, from_json, revoke
 use super::agents::{agent, agent_to_stored, drain, drain_to_stored};
 use super::frameworks::{framework, framework_to_stored};
 use super::resources::{amounts, amounts_to_stored, duration, duration_to_stored, uuid, uuid_to_stored};
-use super::{Decoded, secrets, store};
+use super::{Decoded, VERSION, secrets, store, version_of};
 use crate::{
-    AccessChange, ClusterId, DiskId, LeaderInfo, MachineId, MaintenanceWindow, MemberId, Operation, Quota,
+    AccessChange, ClusterId, DataFormat, DiskId, LeaderInfo, MachineId, MaintenanceWindow, MemberId,
+    Operation, Quota,
 };
 
 pub(super) fn to_stored(operation: &Operation) -> stored::Operation {
-    stored::Operation { version: operation.version(), operation: Some(kind_to_stored(operation)) }
+    let version = match operation {
+        Operation::StartTerm { format, .. } => version_of(*format),
+        _ => VERSION,
+    };
+    stored::Operation { version, operation: Some(kind_to_stored(operation)) }
 }
 
 fn kind_to_stored(operation: &Operation) -> Stored {
@@ -72,7 +77,7 @@ fn kind_to_stored(operation: &Operation) -> Stored {
         Operation::FoundCluster { cluster } => {
             Stored::FoundCluster(stored::FoundCluster { cluster: uuid_to_stored(cluster.0) })
         }
-        Operation::StartTerm { leader } => Stored::StartTerm(leader_to_stored(leader)),
+        Operation::StartTerm { leader, .. } => Stored::StartTerm(leader_to_stored(leader)),
         Operation::AddMaster { id, address } => {
             Stored::AddMaster(stored::AddMaster { id: id.0, address: address.clone() })
         }
@@ -81,16 +86,16 @@ fn kind_to_stored(operation: &Operation) -> Stored {
             let address = address.clone();
             Stored::ReplaceMaster(stored::ReplaceMaster { old: old.0, new: new.0, address })
         }
-        Operation::IdentifyMaster { id, disk, version } => {
+        Operation::IdentifyMaster { id, disk } => {
             let disk = uuid_to_stored(disk.0);
-            Stored::IdentifyMaster(stored::IdentifyMaster { id: id.0, disk, version: *version })
+            Stored::IdentifyMaster(stored::IdentifyMaster { id: id.0, disk, version: 0 })
         }
         Operation::ChangeAccess(change) => change_to_stored(change),
         Operation::WriteStore(write) => Stored::WriteStore(store::write_to_stored(write)),
     }
 }
 
-pub(super) fn from_stored(stored: Stored) -> Decoded<Operation> {
+pub(super) fn from_stored(stored: Stored, format: DataFormat) -> Decoded<Operation> {
     let ids = |list: Vec<String>| list.into_iter().map(AgentId::from).collect();
     Ok(match stored {
         Stored::AdmitAgent(info) => {
@@ -136,7 +141,7 @@ pub(super) fn from_stored(stored: Stored) -> Decoded<Operation> {
         Stored::StartMaintenance(all) => Operation::StartMaintenance { machines: machines(all.machines) },
         Stored::StopMaintenance(all) => Operation::StopMaintenance { machines: machines(all.machines) },
         Stored::FoundCluster(found) => Operation::FoundCluster { cluster: ClusterId(uuid(&found.cluster)?) },
-        Stored::StartTerm(stored) => Operation::StartTerm { leader: leader(stored) },
+        Stored::StartTerm(stored) => Operation::StartTerm { leader: leader(stored), format },
         Stored::AddMaster(stored::AddMaster { id, address }) => {
             Operation::AddMaster { id: MemberId(id), address }
         }
@@ -144,8 +149,8 @@ pub(super) fn from_stored(stored: Stored) -> Decoded<Operation> {
         Stored::ReplaceMaster(stored::ReplaceMaster { old, new, address }) => {
             Operation::ReplaceMaster { old: MemberId(old), new: MemberId(new), address }
         }
-        Stored::IdentifyMaster(stored::IdentifyMaster { id, disk, version }) => {
-            Operation::IdentifyMaster { id: MemberId(id), disk: DiskId(uuid(&disk)?), version }
+        Stored::IdentifyMaster(stored::IdentifyMaster { id, disk, .. }) => {
+            Operation::IdentifyMaster { id: MemberId(id), disk: DiskId(uuid(&disk)?) }
         }
         Stored::CreateToken(token) => Operation::ChangeAccess(created(token)?),
         Stored::RevokeToken(token) => Operation::ChangeAccess(AccessChange::RevokeToken { id: token.id }),

@@ -12,8 +12,8 @@ use protocol::AgentId;
 use protocol::wire::registry as stored;
 use protocol::wire::{decode_stored, encode_stored};
 
-use super::{Unreadable, corrupt, newer, state, store};
-use crate::{Admitted, Keyspace, State, VERSION};
+use super::{Unreadable, VERSION, corrupt, newer, state, store};
+use crate::{Admitted, Keyspace, State};
 
 /// Number of the field `admitted` of the message `State`.
 const ADMITTED_FIELD: u64 = 6;

@@ -12,16 +12,10 @@ use super::operations::{
     quotas_to_stored, weights, weights_to_stored, windows, windows_to_stored,
 };
 use super::resources::{uuid, uuid_to_stored};
-use super::{Decoded, access, secrets};
+use super::{Decoded, access, format_of, secrets, version_of};
 use crate::{
     Admitted, ClusterId, DiskId, Host, Maintenance, Member, MemberId, State, Subscribed, Unreachable,
 };
-
-/// Returns the oldest version whose programs can read a state. The content decides, not the writer, so that
-/// masters of two versions can exchange snapshots until a newer feature is used.
-fn version_of(state: &State) -> u32 {
-    protocol::version::required_protocol(&(&state.access, &state.hosts))
-}
 
 /// Converts everything except the store.
 pub(super) fn to_stored(state: &State) -> stored::State {
@@ -51,11 +45,12 @@ pub(super) fn to_stored(state: &State) -> stored::State {
         id: id.0,
         address: member.address.clone(),
         disk: disk(&member.disk),
-        version: member.version,
+        // Unused, but the releases of the oldest format require the field.
+        version: 0,
     });
     let former = state.former_masters.iter();
     let mut stored = stored::State {
-        version: version_of(state),
+        version: version_of(state.format),
         leader: state.leader.as_ref().map(leader_to_stored),
         cluster: state.cluster.map(|cluster| uuid_to_stored(cluster.0)),
         masters: masters.collect(),
@@ -82,7 +77,7 @@ pub(super) fn from_stored(mut stored: stored::State) -> Decoded<State> {
     let access = Arc::new(access::take_from_stored(&mut stored)?);
     let disk = |bytes: Option<bytes::Bytes>| bytes.map(|bytes| uuid(&bytes).map(DiskId)).transpose();
     let master = |stored: stored::Member| {
-        let member = Member { address: stored.address, disk: disk(stored.disk)?, version: stored.version };
+        let member = Member { address: stored.address, disk: disk(stored.disk)? };
         Ok((MemberId(stored.id), member))
     };
     let frameworks = stored.frameworks.into_iter().map(subscribed);
@@ -90,6 +85,7 @@ pub(super) fn from_stored(mut stored: stored::State) -> Decoded<State> {
     let removed = stored.removed_frameworks.into_iter();
     let former = stored.former_masters.into_iter().map(|of| Ok((MemberId(of.id), disk(of.disk)?)));
     Ok(State {
+        format: format_of(stored.version),
         cluster: stored.cluster.map(|bytes| uuid(&bytes).map(ClusterId)).transpose()?,
         masters: stored.masters.into_iter().map(master).collect::<Decoded<_>>()?,
         former_masters: former.collect::<Decoded<_>>()?,

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use libactor::Pid;
 
+use crate::RegistryMigrations;
+
 /// Settings of a replica. The defaults suit a network with round trips of a few milliseconds: the loss of a leader is
 /// detected after 250 to 500 ms.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct ReplicaConfig {
     /// Pid of the replica's actor, `masters@ip:port`.
     pub pid: Pid,
@@ -16,8 +18,8 @@ pub struct ReplicaConfig {
     pub hostname: String,
     /// Version of the program.
     pub version: String,
-    /// Newest version of operations that this replica proposes. Tests raise it to simulate a later release.
-    pub protocol: u32,
+    /// Converts the registry of an earlier release.
+    pub migrations: RegistryMigrations,
     /// Duration of a Raft tick.
     pub tick: Duration,
     /// A follower starts an election after this many to twice as many ticks without a message from a leader.
@@ -40,7 +42,7 @@ impl ReplicaConfig {
             master,
             hostname: "localhost".to_owned(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            protocol: crate::VERSION,
+            migrations: RegistryMigrations::NONE,
             tick: Duration::from_millis(25),
             election_ticks: 10,
             heartbeat_ticks: 2,

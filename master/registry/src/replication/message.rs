@@ -18,8 +18,6 @@ pub struct Parcel {
     pub disk: DiskId,
     /// The intended receiver.
     pub to: MemberId,
-    /// Newest version of registry operations that the sender understands: [`crate::VERSION`].
-    pub version: u32,
     pub body: Body,
 }
 

@@ -41,7 +41,7 @@ use super::{
     Entry, EntryKind, HardState, Identity, Membership, Recovered, Snapshot, SnapshotPosition, convert,
 };
 use crate::codec::{self, Unreadable};
-use crate::{Member, MemberId, Operation, State};
+use crate::{Member, MemberId, Operation, RegistryMigrations, State};
 
 /// Revisions of the store for each millisecond of the generation; no cluster writes that fast. Clients may hold versions
 /// from after a backup, which must never name another value. etcd has `--bump-revision` for that.
@@ -57,7 +57,7 @@ impl Recovered {
     ///
     /// # Errors
     /// An entry is missing, corrupt, or of a newer version.
-    pub fn into_newest_state(self) -> Result<State, Unreadable> {
+    pub fn into_newest_state(self, migrations: RegistryMigrations) -> Result<State, Unreadable> {
         let start = self.snapshot.position.index;
         let mut state = Arc::unwrap_or_clone(self.snapshot.state);
         for (expected, entry) in
@@ -67,7 +67,7 @@ impl Recovered {
                 return Err(Unreadable::Corrupt(format!("the log has no entry {expected}")));
             }
             for operation in operations(entry)? {
-                state.apply(&operation);
+                migrations.apply(&mut state, &operation);
             }
         }
         Ok(state)

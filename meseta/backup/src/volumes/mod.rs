@@ -37,7 +37,6 @@ use libactor::{Node, SpawnError};
 use protocol::TeamName;
 use registry::replication::Leadership;
 
-pub(crate) use directory::{ShelfRequest, ShelfResponse};
 pub(crate) use http::openapi;
 pub(crate) use shelf::{FOLDER, Shelf, ShelfUpload};
 

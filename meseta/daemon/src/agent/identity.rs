@@ -21,8 +21,8 @@ use agent::checkpoint;
 use agent::containerizer::{has_running_containers, provisioner};
 use anyhow::{Result, anyhow, bail};
 
+use crate::migrations::StateKind;
 use crate::process::random_seed;
-use crate::process::state_format::StateKind;
 use crate::process::work_dir::{WorkDir, WorkDirError};
 
 /// Name of the file in the work directory.
@@ -102,7 +102,8 @@ impl Claim {
                 other.directory.display()
             );
         }
-        let written = StateKind::Runtime.record(path).and_then(|()| self.identity.write(path));
+        StateKind::Runtime.record(path)?;
+        let written = self.identity.write(path);
         written.map_err(|error| anyhow!("cannot write to {}: {error}", path.display()))?;
         Ok(lock)
     }

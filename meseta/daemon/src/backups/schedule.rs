@@ -47,10 +47,15 @@ impl BackupScheduleFlags {
     ) -> io::Result<BackupConfig> {
         Ok(BackupConfig {
             id,
-            directory: self.backup_dir.clone().unwrap_or_else(|| work_dir.join("backups")),
+            directory: self.directory(work_dir),
             security: security_directory(work_dir)?,
             schedule,
         })
+    }
+
+    /// Returns the directory for the backups of a master.
+    pub fn directory(&self, work_dir: &Path) -> PathBuf {
+        self.backup_dir.clone().unwrap_or_else(|| work_dir.join("backups"))
     }
 
     /// Returns the part that all masters share.

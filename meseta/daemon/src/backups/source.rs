@@ -4,9 +4,13 @@ use std::fs::File;
 use std::io::{self, Read, Seek};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use backup::{Archive, BackupError, BackupKeys, BucketUrl};
+use registry::DataFormat;
+
+use crate::migrations;
 
 /// Number of bytes that are read of a key file. An operator may name a backup by mistake.
 const MAX_KEY_FILE_BYTES: u64 = 1 << 20;
@@ -34,7 +38,7 @@ impl FromStr for BackupSource {
 }
 
 impl BackupSource {
-    /// Reads the backup as [`Archive::read`] does. A download needs space in the directory `scratch`.
+    /// Reads the backup as [`Archive::read`] does, and upgrades its registry. A download needs space in the directory `scratch`.
     ///
     /// # Errors
     /// There is no such backup, it is damaged, or no key fits.
@@ -54,8 +58,9 @@ impl BackupSource {
                 url.to_string()
             }
         };
-        let archive =
+        let mut archive =
             Archive::read(&mut file, keys, history).with_context(|| format!("cannot use {location}"))?;
+        migrations::REGISTRY.convert(Arc::make_mut(&mut archive.state), DataFormat::CURRENT);
         Ok(OpenedBackup { location, archive })
     }
 }

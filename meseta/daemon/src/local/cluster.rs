@@ -25,16 +25,16 @@ use protocol::resources::{Ranges, Value};
 use protocol::{AgentInfo, Attributes, Resource, Resources, Role, Scalar};
 use tokio::task::{JoinHandle, JoinSet};
 
-use super::directory::{agent_directory, master_directory};
+use super::directory::{agent_directory, existing_agents, master_directory};
 use super::flags::LocalFlags;
 use crate::agent::{ACTOR, FollowedCluster, PreparedContainerizer};
 use crate::master::{start_parameters, start_single, web};
+use crate::migrations;
 use crate::node::diagnosis::RunRecord;
 use crate::node::listen::ListenConfig;
 use crate::node::report::{ProcessInfo, adjust_log_over_http};
 use crate::process::log_store::LogDirectory;
 use crate::process::logging::LogControl;
-use crate::process::state_format::StateKind;
 use crate::process::work_dir::create_public;
 use crate::process::{journal, random_seed};
 use crate::program::Program;
@@ -163,8 +163,7 @@ impl LocalCluster {
         let master_dir = &master_directory(directory);
         fs::create_dir_all(master_dir)?;
         if flags.work_dir.is_some() {
-            // `meseta cluster master log` can read this directory.
-            StateKind::Master.record(master_dir)?;
+            migrations::upgrade_local(directory, master_dir, &Vec::from_iter(existing_agents(directory)))?;
         }
         RunRecord::new(program).serve(&master, master_dir, LogDirectory::new(master_dir, "master"))?;
         // Other threads prepare the next agent while this one starts the master or the previous agent.

@@ -23,9 +23,9 @@ use linux::if_present;
 use linux::task_dir::TaskDir;
 
 use super::summary::LocalSummary;
+use crate::migrations::StateKind;
 use crate::process::log_store::{LogDirectory, STORE};
 use crate::process::random_seed;
-use crate::process::state_format::StateKind;
 use crate::process::work_dir::WorkDir;
 
 /// The file that [`WorkDir`] locks.
@@ -47,7 +47,7 @@ pub(super) fn agent_directory(cluster: &Path, index: u64) -> PathBuf {
     cluster.join(format!("agent-{index}"))
 }
 
-fn existing_agents(cluster: &Path) -> impl Iterator<Item = PathBuf> {
+pub(super) fn existing_agents(cluster: &Path) -> impl Iterator<Item = PathBuf> {
     (0..u64::MAX).map(|index| agent_directory(cluster, index)).take_while(|path| path.exists())
 }
 

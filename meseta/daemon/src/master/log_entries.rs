@@ -10,7 +10,7 @@ use cli::output::{print, printable};
 use registry::replication::{Entry, EntryKind};
 use registry::{AccessChange, Operation, codec, disk};
 
-use crate::process::state_format::StateKind;
+use crate::migrations::StateKind;
 
 /// Print the entries of the replicated log of a stopped master on this host.
 #[derive(Debug, Args)]
@@ -91,11 +91,13 @@ fn describe(operation: &Operation) -> String {
         Operation::StartMaintenance { machines } => format!("start maintenance of {} hosts", machines.len()),
         Operation::StopMaintenance { machines } => format!("stop maintenance of {} hosts", machines.len()),
         Operation::FoundCluster { cluster } => format!("create cluster {cluster}"),
-        Operation::StartTerm { leader } => format!("start the term of master {} ({})", leader.id, leader.pid),
+        Operation::StartTerm { leader, .. } => {
+            format!("start the term of master {} ({})", leader.id, leader.pid)
+        }
         Operation::AddMaster { id, address } => format!("add master {id} at {address}"),
         Operation::RemoveMaster { id } => format!("remove master {id}"),
         Operation::ReplaceMaster { old, new, .. } => format!("replace master {old} with {new}"),
-        Operation::IdentifyMaster { id, version, .. } => format!("record protocol {version} for master {id}"),
+        Operation::IdentifyMaster { id, .. } => format!("record the disk of master {id}"),
         Operation::ChangeAccess(change) => describe_access(change),
         Operation::WriteStore(write) => {
             format!("write keys {}", list(write.transaction.writes.iter().map(|(key, _)| key)))

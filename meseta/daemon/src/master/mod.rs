@@ -67,12 +67,12 @@ use self::settings::{MasterSettings, master_config};
 use self::storage::OpenedRegistry;
 use crate::flags::{FlagError, FlagSources, FlagValues, InvalidFlag};
 use crate::login::LoginService;
+use crate::migrations::{self, StateKind};
 use crate::node::diagnosis::{RecordedRun, RunRecord};
 use crate::node::listen::ListenConfig;
 use crate::node::report::{self, ProcessInfo};
 use crate::process::memory::return_large_allocations;
 use crate::process::signals::{SurvivedSignals, TerminationSignals};
-use crate::process::state_format::StateKind;
 use crate::process::work_dir::WorkDir;
 use crate::process::{self, random_seed};
 use crate::program::Program;
@@ -205,6 +205,7 @@ async fn serve(
     node.readiness().set_starting(true);
     report::adjust_log_over_http(&node, log);
     rejoin::prepare(&node, work_dir.path())?;
+    migrations::upgrade_master(work_dir.path(), &flags.backups.directory(work_dir.path()))?;
     check_founding(&flags, &membership, work_dir.path(), join_token.is_some())?;
     run.serve(&node)?;
     let token = join_token.clone();
@@ -344,7 +345,8 @@ pub fn start_single(node: &Node, master: MasterStart, work_dir: Option<&Path>) -
 }
 
 fn replica_config(node: &Node) -> ReplicaConfig {
-    ReplicaConfig::new(node.pid(replication::NAME), node.pid(master::NAME))
+    let config = ReplicaConfig::new(node.pid(replication::NAME), node.pid(master::NAME));
+    ReplicaConfig { migrations: migrations::REGISTRY, ..config }
 }
 
 fn start_group(

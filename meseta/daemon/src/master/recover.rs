@@ -28,8 +28,8 @@ use super::membership::{format_members, member_id, peers};
 use super::staging;
 use super::storage::new_disk_id;
 use crate::backups::{BackupSource, RegistrySummary, read_keys};
+use crate::migrations::{self, StateKind};
 use crate::node::security_directory;
-use crate::process::state_format::StateKind;
 use crate::process::work_dir::WorkDir;
 use crate::process::{self, journal};
 use crate::usage::DATABASE;
@@ -98,6 +98,10 @@ impl RecoverFlags {
         if self.dry_run {
             print("\nNothing was changed, because of --dry_run.\n");
             return Ok(ExitCode::SUCCESS);
+        }
+        // The registry of a backup has the current format now. That of a survivor is upgraded when its master starts.
+        if self.from.is_some() && !self.keys_only {
+            StateKind::Master.record(&self.work_dir)?;
         }
         if let Some(retained) = staging::commit(&self.work_dir)? {
             print(&format!("\nThe previous data was moved to {}.\n", retained.display()));
@@ -190,7 +194,7 @@ impl RecoverFlags {
         let last = recovered.entries.last();
         let term = last.map_or(start.term, |entry| entry.term);
         let index = last.map_or(start.index, |entry| entry.index);
-        let state = recovered.into_newest_state().with_context(advice)?;
+        let state = recovered.into_newest_state(migrations::REGISTRY).with_context(advice)?;
         print(&format!(
             "Registry:  {}, up to term {term}, entry {index}\n{}",
             directory.display(),

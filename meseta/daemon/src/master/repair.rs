@@ -23,7 +23,7 @@ use registry::{MemberId, disk};
 use super::membership::member_id;
 use super::storage::new_disk_id;
 use crate::flags::parsers::positive_duration;
-use crate::process::state_format::StateKind;
+use crate::migrations::StateKind;
 use crate::process::work_dir::WorkDir;
 
 /// Time for which the repair waits for a leader.

@@ -7,7 +7,6 @@ pub mod log_store;
 pub mod logging;
 pub mod memory;
 pub mod signals;
-pub mod state_format;
 pub mod work_dir;
 
 use std::io;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use nix::sys::stat::{Mode, umask};
 
-use super::state_format::{StateFormatError, StateKind};
+use crate::migrations::{StateFormatError, StateKind};
 
 #[derive(Debug, thiserror::Error)]
 pub enum WorkDirError {
@@ -37,11 +37,11 @@ impl WorkDir {
     /// of tasks and other secrets.
     ///
     /// # Errors
-    /// See [`WorkDirError`]. A directory with state in another format is not changed.
+    /// See [`WorkDirError`]. A directory with state in another format is not changed: the caller upgrades it.
     pub fn lock(path: &Path, kind: StateKind) -> Result<Self, WorkDirError> {
         kind.check(path)?;
         let locked = Self::lock_any_format(path, kind)?;
-        kind.record(path).map_err(|error| WorkDirError::NotWritable { path: path.to_owned(), error })?;
+        kind.record_if_new(path)?;
         Ok(locked)
     }
 

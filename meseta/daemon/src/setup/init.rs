@@ -45,7 +45,7 @@ impl InitFlags {
             self.check_founding(&master, &agent)?;
         }
         self.host.set_master_address(&mut master, DISTANT_ADDRESS)?;
-        // Release 0.2.0 has written this flag, which must not contradict the setting.
+        // `meseta host join` or an operator may have written this flag, which must not contradict the setting.
         if master.has_flag(WORKPLACE) {
             self.host.set_workplace(&mut master)?;
         }

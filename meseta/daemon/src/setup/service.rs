@@ -22,9 +22,9 @@ use super::settings::with_setting;
 use super::systemd::ServiceUnit;
 use crate::config::DaemonKind;
 use crate::doctor::configured;
+use crate::migrations::StateKind;
 use crate::node::diagnosis::RunRecord;
 use crate::process::log_store::LogDirectory;
-use crate::process::state_format::StateKind;
 use crate::program::Program;
 
 const CONFIG_DIRECTORY: &str = "/etc/meseta";

@@ -69,6 +69,13 @@ fn newer_data_is_reported_with_the_version_to_run() {
 }
 
 #[test]
+fn version_of_a_state_names_its_format() {
+    let format = |version| decode_state(&field(1, Number(version))).map(|state| state.format.0).ok();
+    assert_eq!([1, 24, 25].map(format), [Some(5), Some(5), Some(6)]);
+    assert_eq!(format(u64::from(VERSION) + 1), None);
+}
+
+#[test]
 fn unknown_fields_are_skipped() {
     let extra = [field(77, Number(1)), field(78, Bytes(b"more"))].concat();
     let remove_master = field(24, Bytes(&[field(1, Number(7)), extra.clone()].concat()));

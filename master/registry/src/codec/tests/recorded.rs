@@ -79,11 +79,11 @@ fn operations() -> Vec<Operation> {
     let address = || "10.0.0.1:5050".to_owned();
     vec![
         Operation::FoundCluster { cluster: ClusterId(uuid(1)) },
-        Operation::StartTerm { leader },
+        Operation::StartTerm { leader, format: DataFormat::OLDEST },
         Operation::AddMaster { id: MemberId(1), address: address() },
         Operation::AddMaster { id: MemberId(2), address: address() },
         Operation::AddMaster { id: MemberId(3), address: address() },
-        Operation::IdentifyMaster { id: MemberId(1), disk: DiskId(uuid(2)), version: 1 },
+        Operation::IdentifyMaster { id: MemberId(1), disk: DiskId(uuid(2)) },
         Operation::RemoveMaster { id: MemberId(2) },
         Operation::ReplaceMaster { old: MemberId(3), new: MemberId(4), address: address() },
         Operation::AdmitAgent { agent: agent("S0"), node: None },
@@ -204,9 +204,6 @@ fn data_of_version_1_is_readable() {
     // The host of an unreachable agent is optional, and the recorded state has none.
     applied.unreachable.values_mut().for_each(|agent| agent.host = None);
     assert_eq!(state, applied);
-    // Until a newer feature is used, the encoding stays the same, so that masters of both versions hold the
-    // same bytes.
-    assert_eq!(encode_state(&state), STATE);
 }
 
 #[test]
@@ -222,6 +219,8 @@ fn recorded_operations_cover_every_kind() {
 #[test]
 fn json_has_the_form_of_mesos() {
     let shown: serde_json::Value = serde_json::from_str(&crate::json(&decode_state(STATE).unwrap())).unwrap();
-    let expected: serde_json::Value = serde_json::from_str(include_str!("../recorded/state-1.json")).unwrap();
+    let release = format!("\"version\": {}", protocol::version::PROTOCOL);
+    let expected = include_str!("../recorded/state-1.json").replace("\"version\": 0", &release);
+    let expected: serde_json::Value = serde_json::from_str(&expected).unwrap();
     assert_eq!(shown, expected);
 }

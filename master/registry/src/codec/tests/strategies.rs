@@ -132,7 +132,8 @@ fn master_operation() -> impl Strategy<Value = Operation> {
     );
     prop_oneof![
         uuid().prop_map(|id| Operation::FoundCluster { cluster: ClusterId(id) }),
-        leader.prop_map(|leader| Operation::StartTerm { leader }),
+        (leader, prop::sample::select(vec![crate::DataFormat::OLDEST, crate::DataFormat::CURRENT]))
+            .prop_map(|(leader, format)| Operation::StartTerm { leader, format }),
         (member(), text()).prop_map(|(id, address)| Operation::AddMaster { id, address }),
         member().prop_map(|id| Operation::RemoveMaster { id }),
         (member(), member(), text()).prop_map(|(old, new, address)| Operation::ReplaceMaster {
@@ -140,11 +141,7 @@ fn master_operation() -> impl Strategy<Value = Operation> {
             new,
             address
         }),
-        (member(), uuid(), any::<u32>()).prop_map(|(id, disk, version)| Operation::IdentifyMaster {
-            id,
-            disk: DiskId(disk),
-            version
-        }),
+        (member(), uuid()).prop_map(|(id, disk)| Operation::IdentifyMaster { id, disk: DiskId(disk) }),
     ]
 }
 

@@ -23,14 +23,8 @@ struct Fetching<S> {
 impl<S: Storage> Fetching<S> {
     fn ask(&mut self, index: u64, offset: u64) {
         let to: Pid = "masters@127.0.0.1:1".parse().unwrap();
-        let parcel = Parcel {
-            cluster: None,
-            from: MemberId(1),
-            disk: DISK,
-            to: MemberId(2),
-            version: 1,
-            body: Body::Hello,
-        };
+        let parcel =
+            Parcel { cluster: None, from: MemberId(1), disk: DISK, to: MemberId(2), body: Body::Hello };
         self.storage.read_piece(to, parcel, index, offset);
     }
 

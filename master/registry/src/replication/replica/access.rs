@@ -13,9 +13,6 @@ impl Replica {
     ) {
         let response = if self.leader_term.as_ref().is_none_or(|leader_term| !leader_term.announced) {
             ReplicaResponse::NotLeading { leader: self.leading_replica() }
-        } else if operation.version() > self.common_version() {
-            let why = "a master runs an older version, which does not support this change: upgrade all masters first";
-            ReplicaResponse::Rejected(why.to_owned())
         } else if self.propose_entry(&[operation], Some(request_id)) {
             return;
         } else {

@@ -76,12 +76,12 @@ impl Replica {
         let state = Arc::make_mut(&mut self.state);
         let mut outcome = Outcome::default();
         for operation in operations {
-            outcome = state.apply(operation);
+            outcome = self.config.migrations.apply(state, operation);
         }
         for operation in operations {
             match operation {
                 Operation::FoundCluster { .. } => self.learn_cluster(out),
-                Operation::StartTerm { leader } => self.term_is_applied(leader.id, leader.term, out),
+                Operation::StartTerm { leader, .. } => self.term_is_applied(leader.id, leader.term, out),
                 Operation::IdentifyMaster { id, .. } => {
                     if let Some(leader_term) = &mut self.leader_term {
                         leader_term.pending_identities.remove(id);

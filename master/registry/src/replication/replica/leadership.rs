@@ -11,7 +11,7 @@ use crate::replication::limits::{
     ENTRY_BYTES, FULL_REGISTRY_BYTES, MAX_OPERATION_BYTES, MAX_OPERATIONS_PER_ENTRY, MAX_WAITING_OPERATIONS,
     MAX_WATCHERS,
 };
-use crate::{ClusterId, LeaderInfo, MemberId, Operation, VERSION, codec};
+use crate::{ClusterId, DataFormat, LeaderInfo, MemberId, Operation, codec};
 
 impl Replica {
     /// Reacts to a change of Raft's role.
@@ -71,12 +71,12 @@ impl Replica {
             let cluster = ClusterId(Uuid::from_random(self.random.next_u128()));
             operations.push(Operation::FoundCluster { cluster });
         }
-        operations.push(Operation::StartTerm { leader });
+        operations.push(Operation::StartTerm { leader, format: DataFormat::CURRENT });
         let proposed = self.propose_entry(&operations, None);
         if let (true, Some(leader_term)) = (proposed, &mut self.leader_term) {
             leader_term.proposed = true;
         }
-        self.identify(self.identity.id, self.identity.disk, VERSION);
+        self.identify(self.identity.id, self.identity.disk);
     }
 
     pub(super) fn term_is_applied(&mut self, id: MemberId, term: u64, out: &mut Vec<Output>) {
@@ -92,7 +92,6 @@ impl Replica {
     }
 
     pub(super) fn on_propose(&mut self, term: u64, operations: Vec<Operation>, out: &mut Vec<Output>) {
-        let understood = self.common_version();
         let full = self.snapshots.bytes >= FULL_REGISTRY_BYTES;
         let Some(leader_term) =
             self.leader_term.as_mut().filter(|leader_term| leader_term.term == term && leader_term.announced)
@@ -100,13 +99,7 @@ impl Replica {
             return;
         };
         for operation in operations {
-            let version = operation.version();
-            let reason = if version > understood {
-                format!(
-                    "the operation needs registry version {version}, but a master supports only {understood}: \
-                     upgrade all masters first"
-                )
-            } else if full && grows(&operation) {
+            let reason = if full && grows(&operation) {
                 "the registry is full: remove frameworks and agents that are no longer used".to_owned()
             } else if leader_term.waiting.len() >= MAX_WAITING_OPERATIONS {
                 "the registry is overloaded: its disks or the other masters are too slow".to_owned()
@@ -116,14 +109,6 @@ impl Replica {
             };
             out.push(Output::Rejected { term, operation, reason });
         }
-    }
-
-    /// Returns the newest version of operations that all known members understand.
-    pub(in crate::replication) fn common_version(&self) -> u32 {
-        // The registry may not show yet that this master was upgraded.
-        let others = self.state.masters.iter().filter(|(id, _)| **id != self.identity.id);
-        let versions = others.map(|(_, member)| member.version).filter(|version| *version > 0);
-        versions.fold(self.config.protocol, u32::min)
     }
 
     /// Proposes the waiting operations in as few entries as possible.

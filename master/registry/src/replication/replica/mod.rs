@@ -165,7 +165,7 @@ struct LeaderTerm {
     /// Proposals that are not applied yet.
     proposals: VecDeque<Proposal>,
     /// Identities that are proposed but not applied yet.
-    pending_identities: BTreeMap<MemberId, (DiskId, u32)>,
+    pending_identities: BTreeMap<MemberId, DiskId>,
 }
 
 /// An entry that was proposed in this term.

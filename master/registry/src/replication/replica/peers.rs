@@ -12,14 +12,14 @@ use crate::replication::NAME;
 use crate::replication::input::Output;
 use crate::replication::limits::{LET_GO_ELECTIONS, MAX_MEMBERS, MAX_REASON_BYTES, MAX_REJECTED};
 use crate::replication::message::{Body, Parcel};
-use crate::{DiskId, MemberId, Operation, VERSION};
+use crate::{DiskId, MemberId, Operation};
 
 impl Replica {
     /// Returns a parcel from this replica.
     pub(super) fn parcel(&self, to: MemberId, body: Body) -> Parcel {
         let from = self.identity.id;
         let disk = self.identity.disk;
-        Parcel { cluster: self.identity.cluster, from, disk, to, version: VERSION, body }
+        Parcel { cluster: self.identity.cluster, from, disk, to, body }
     }
 
     /// Sends a message if the receiver's address is known, and links to the receiver.
@@ -165,7 +165,7 @@ impl Replica {
                 out.push(Output::Unlink { pid });
             }
         }
-        self.identify(parcel.from, parcel.disk, parcel.version);
+        self.identify(parcel.from, parcel.disk);
         match parcel.body {
             Body::Raft(messages) => self.on_raft(parcel.from, known, messages, out),
             Body::Pull { index, offset } => self.on_pull(parcel.from, index, offset, out),
@@ -176,22 +176,17 @@ impl Replica {
         }
     }
 
-    /// Records a master's disk and version in the registry, if this replica leads.
-    pub(super) fn identify(&mut self, id: MemberId, disk: DiskId, version: u32) {
-        let Some(member) = self.state.masters.get(&id) else { return };
-        if member.disk.is_some_and(|registered| registered != disk) {
-            return;
-        }
-        let known = member.disk.is_some() && member.version == version;
+    /// Records a master's disk in the registry, if this replica leads and the master has none yet.
+    pub(super) fn identify(&mut self, id: MemberId, disk: DiskId) {
+        let is_unknown = self.state.masters.get(&id).is_some_and(|member| member.disk.is_none());
         let Some(leader_term) = &mut self.leader_term else { return };
-        if known || !leader_term.proposed || leader_term.pending_identities.get(&id) == Some(&(disk, version))
-        {
+        if !is_unknown || !leader_term.proposed || leader_term.pending_identities.get(&id) == Some(&disk) {
             return;
         }
-        if self.propose_entry(&[Operation::IdentifyMaster { id, disk, version }], None)
+        if self.propose_entry(&[Operation::IdentifyMaster { id, disk }], None)
             && let Some(leader_term) = &mut self.leader_term
         {
-            leader_term.pending_identities.insert(id, (disk, version));
+            leader_term.pending_identities.insert(id, disk);
         }
     }
 

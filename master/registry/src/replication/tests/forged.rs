@@ -11,7 +11,7 @@ use super::group::{Group, disk_id};
 use super::host::{SimMessage, pid};
 use crate::replication::message::RaftMessage;
 use crate::replication::{Body, NAME, Parcel};
-use crate::{ClusterId, MemberId, VERSION};
+use crate::{ClusterId, MemberId};
 
 const PACE: Duration = Duration::from_millis(200);
 /// Raft's kind of a heartbeat.
@@ -39,7 +39,7 @@ impl Host for Forger {
 fn forge(group: &mut Group, port: u16, cluster: Option<ClusterId>, from: u64, to: u64, body: Body) {
     let at = Pid::new(NAME, SocketAddr::from(([10, 0, 2, 1], port)));
     let disk = disk_id(99, 99);
-    let parcel = Parcel { cluster, from: MemberId(from), disk, to: MemberId(to), version: VERSION + 1, body };
+    let parcel = Parcel { cluster, from: MemberId(from), disk, to: MemberId(to), body };
     let sent = vec![(pid(to), parcel)];
     group
         .sim

@@ -23,3 +23,4 @@ mod rejections;
 mod scenarios;
 mod snapshots;
 mod stalls;
+mod upgrades;

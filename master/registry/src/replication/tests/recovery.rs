@@ -8,13 +8,13 @@ use protocol::UnixTime;
 use super::group::{Group, blank, disk_id};
 use super::host::address;
 use crate::replication::{Identity, Recovered};
-use crate::{ClusterId, MemberId};
+use crate::{ClusterId, MemberId, RegistryMigrations};
 
 /// Crashes all masters, and recovers the cluster on the disk of one of them.
 fn recover(group: &mut Group, survivor: u64) {
     (1..=3).for_each(|id| group.crash(id));
     let id = MemberId(survivor);
-    let state = group.disks.borrow()[&id].recovered().into_newest_state().unwrap();
+    let state = group.disks.borrow()[&id].recovered().into_newest_state(RegistryMigrations::NONE).unwrap();
     let cluster = state.cluster.map(|old| old.successor(UnixTime(0)));
     let masters = (1..=3).map(|id| (MemberId(id), address(id))).collect();
     group.wipe(

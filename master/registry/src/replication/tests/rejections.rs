@@ -178,14 +178,8 @@ fn no_message_makes_a_replica_panic() {
                 _ => Body::Raft(messages),
             };
             let from = 2 + random.below(2);
-            let parcel = Parcel {
-                cluster: None,
-                from: MemberId(from),
-                disk: disk_id(from, 1),
-                to: MemberId(1),
-                version: 1,
-                body,
-            };
+            let parcel =
+                Parcel { cluster: None, from: MemberId(from), disk: disk_id(from, 1), to: MemberId(1), body };
             replica.handle(now, Input::Peer { from: pid(from), parcel }, &mut out);
             replica.tick(now, &mut out);
             replica.check();
@@ -302,14 +296,7 @@ fn announcement_of_a_newer_snapshot_does_not_discard_a_complete_one() {
     let (mut replica, now) = alone(founders(1, 1, 3));
     let mut out = Vec::new();
     for body in [announce(10), piece, announce(11)] {
-        let parcel = Parcel {
-            cluster: None,
-            from: MemberId(2),
-            disk: disk_id(2, 1),
-            to: MemberId(1),
-            version: 1,
-            body,
-        };
+        let parcel = Parcel { cluster: None, from: MemberId(2), disk: disk_id(2, 1), to: MemberId(1), body };
         replica.handle(now, Input::Peer { from: pid(2), parcel }, &mut out);
     }
     replica.tick(now, &mut out);

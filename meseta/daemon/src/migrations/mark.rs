@@ -1,7 +1,7 @@
 //! The file that names the format of a directory's state, such as `master.format`.
 //!
 //! Opening a database changes its files, and an agent removes containers whose records it cannot read. So a process
-//! reads this file first, and leaves state in any other format untouched. Early development builds wrote no such
+//! reads this file first, and leaves state in an unknown format untouched. Early development builds wrote no such
 //! file, and the version numbers within their records have other meanings.
 
 use std::fs;
@@ -9,10 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use libactor::security::write_private;
-
-/// The format that this program reads and writes. Raise it only for a change that makes all existing state unusable;
-/// compatible additions raise the protocol version instead.
-pub const STATE_FORMAT: u32 = 5;
+use registry::DataFormat;
 
 /// The kind of state in a directory. Several kinds can share one directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,15 +34,21 @@ pub enum StateFormatError {
     #[error("{path} belongs to an agent of Apache Mesos; choose another --runtime_dir")]
     Mesos { path: PathBuf },
     #[error(
-        "{path} contains state in format {format}, which a newer release of Meseta has written; run that release"
+        "{path} contains state in format {format}, which a newer release of Meseta has written. This program has not changed \
+         it; run that release, or see 'meseta help operations/upgrades' for the way back"
     )]
-    Newer { path: PathBuf, format: u32 },
+    Newer { path: PathBuf, format: DataFormat },
     #[error(
-        "{file} is damaged; if this release has written the directory, write the number {STATE_FORMAT} into that file"
+        "{file} is damaged; if this release has written the directory, write the number {} into that file",
+        DataFormat::CURRENT
     )]
     Damaged { file: PathBuf },
     #[error("cannot read {file}: {error}; choose another directory or fix its permissions")]
     Unreadable { file: PathBuf, error: io::Error },
+    #[error(
+        "cannot write to {directory}: {error}; choose another directory, or fix its permissions or its disk"
+    )]
+    Unwritable { directory: PathBuf, error: io::Error },
 }
 
 impl StateKind {
@@ -91,15 +94,15 @@ impl StateKind {
         }
     }
 
-    /// Checks that a directory has no state of this kind, or state in the format of this program. Changes nothing.
+    /// Checks that a directory has no state of this kind, or state that this program can use or upgrade. Changes nothing.
     ///
     /// # Errors
     /// See [`StateFormatError`].
     pub fn check(self, directory: &Path) -> Result<(), StateFormatError> {
         let path = directory.to_owned();
         match self.read_format(directory)? {
-            Some(STATE_FORMAT) => Ok(()),
-            Some(format) if format > STATE_FORMAT => Err(StateFormatError::Newer { path, format }),
+            Some(format) if format > DataFormat::CURRENT => Err(StateFormatError::Newer { path, format }),
+            Some(format) if format >= DataFormat::OLDEST => Ok(()),
             // In a runtime directory of Meseta, this entry is a file.
             None if self == Self::Runtime && directory.join("containers").is_dir() => {
                 Err(StateFormatError::Mesos { path })
@@ -109,13 +112,19 @@ impl StateKind {
         }
     }
 
-    fn read_format(self, directory: &Path) -> Result<Option<u32>, StateFormatError> {
+    /// Checks a directory, and returns its format if it needs an upgrade.
+    pub(super) fn outdated_format(self, directory: &Path) -> Result<Option<DataFormat>, StateFormatError> {
+        self.check(directory)?;
+        Ok(self.read_format(directory)?.filter(|format| *format < DataFormat::CURRENT))
+    }
+
+    fn read_format(self, directory: &Path) -> Result<Option<DataFormat>, StateFormatError> {
         let file = self.format_file(directory);
         match fs::read(&file) {
             Ok(bytes) => String::from_utf8_lossy(&bytes)
                 .trim()
                 .parse()
-                .map(Some)
+                .map(|number| Some(DataFormat(number)))
                 .map_err(|_| StateFormatError::Damaged { file }),
             Err(error) if is_missing(&error) => Ok(None),
             Err(error) => Err(StateFormatError::Unreadable { file, error }),
@@ -135,17 +144,29 @@ impl StateKind {
         Ok(false)
     }
 
-    /// Records the format durably in a directory that has passed [`Self::check`], before it gets any state. A later
-    /// call writes nothing, so that a daemon can restart with a full disk.
+    /// Like [`Self::record`], but leaves the format of existing state, which an upgrade may still need.
     ///
     /// # Errors
-    /// The directory cannot be written.
-    pub fn record(self, directory: &Path) -> io::Result<()> {
-        let path = self.format_file(directory);
-        if path.try_exists()? {
+    /// As [`Self::record`].
+    pub fn record_if_new(self, directory: &Path) -> Result<(), StateFormatError> {
+        if self.read_format(directory)?.is_some() { Ok(()) } else { self.record(directory) }
+    }
+
+    /// Records the current format durably, before a directory gets any state in it. A later call writes nothing, so that
+    /// a daemon can restart with a full disk.
+    ///
+    /// # Errors
+    /// The directory cannot be read or written.
+    pub fn record(self, directory: &Path) -> Result<(), StateFormatError> {
+        if self.read_format(directory)? >= Some(DataFormat::CURRENT) {
             return Ok(());
         }
-        write_private(&path, format!("{STATE_FORMAT}\n").as_bytes())
+        self.write_format(directory, DataFormat::CURRENT)
+    }
+
+    pub(super) fn write_format(self, directory: &Path, format: DataFormat) -> Result<(), StateFormatError> {
+        write_private(&self.format_file(directory), format!("{format}\n").as_bytes())
+            .map_err(|error| StateFormatError::Unwritable { directory: directory.to_owned(), error })
     }
 }
 
@@ -164,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn state_is_accepted_only_with_the_format_of_this_program() {
+    fn state_is_accepted_only_with_a_known_format() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path();
         let kind = StateKind::Master;
