@@ -12,6 +12,7 @@ mod list_file;
 mod manual;
 mod nightly;
 mod process;
+mod releases;
 mod runner;
 mod server_tests;
 mod sharing;
@@ -33,14 +34,15 @@ usage: cargo xtask COMMAND
   server-tests [FILTER...]  Install the Debian package on servers with systemd, and run the runbooks of the manual there.
   nightly [PART...]         Run the long tests. Parts: seeds, comparison, drills, upgrade, chaos, fuzz, programs, servers,
                             old-kernel, as-root, actor-services, libactor, release, benchmarks. The default is all of them.
-  upgrade-test [REF]        Build an earlier commit, then upgrade and downgrade a cluster under load. The default is the commit
+  upgrade-test [REF]        Build an earlier commit, then upgrade a cluster of it under load. The default is the commit
                             that has recorded the newest release. With --program PATH, use that program as the earlier one.
   chaos [FLAG...]           Run the comparison with real processes, as root. Flags: --faults N, --seed N, --clusters N, --program FILE
-                            Hosts change to the newest recorded release and back, or to --other_program PATH.
   sharing [FLAG...]         Replay one workload on static partitions and on a shared cluster, as root, and draw the result in
                             target/sharing. For debugging: --program FILE, --tenants NAME,..., --runs static|shared, --quick
   manual                    Build the manual as a site in target/manual. Needs mdbook, or micromamba to install it.
   record-formats            Record the messages and stored records of this release. --replace overwrites an earlier recording.
+  record-release            Save the work directories and a backup of this release in meseta/tests/releases, as root. With
+                            --program PATH, those of that program.
   dist [PART...]            Build the files of a release into target/dist, or into --output DIRECTORY. Parts: archive, deb, rpm, image,
                             symbols, dependencies, wheel, crates. The default is all of them.
                             With --program PATH, package that program instead of building one.
@@ -78,6 +80,7 @@ fn run(arguments: &[&str]) -> Result<(), TaskError> {
         ["sharing", flags @ ..] => sharing::run(flags),
         ["manual"] => manual::build(),
         ["record-formats", options @ ..] => upgrades::record_formats(options),
+        ["record-release", options @ ..] => releases::record(options),
         ["dist", arguments @ ..] => dist::run(arguments),
         ["install"] => system_tests::prepare(),
         ["install", "--core"] => system_tests::prepare_core(),

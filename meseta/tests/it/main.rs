@@ -30,6 +30,7 @@ mod pods;
 mod processors;
 mod python;
 mod recipes;
+mod releases;
 mod scheduler;
 mod secrets;
 mod security;
