@@ -27,7 +27,7 @@ if [ "$1" = 1 ]; then
         [ -e "/etc/meseta/$file" ] || install -m 644 "/usr/share/meseta/$file" /etc/meseta
     done
 fi
-# An upgrade restarts the services that run; their tasks continue.
+# An upgrade restarts the services that run.
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload
     systemctl try-restart meseta-master.service meseta-agent.service

@@ -369,6 +369,7 @@ impl Edge<Agent> for AgentEdge {
                 self.sandboxes.detach(&framework_id, &executor_id, &sandbox, last_run);
             }
             Output::RestoreGpus => self.containerizer.restore_gpus(),
+            Output::TerminateExecutor { container_id } => self.containerizer.terminate(&container_id),
             Output::DestroyContainer { container_id } => self.containerizer.destroy(&container_id),
             Output::UpdateContainer { container_id, resources } => {
                 self.containerizer.update(&container_id, &resources);

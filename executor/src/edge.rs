@@ -132,7 +132,7 @@ pub(crate) fn node_config(config: &SessionConfig) -> NodeConfig {
     NodeConfig {
         listen: SocketAddr::new(config.ip.unwrap_or(config.agent.address().ip()), 0),
         security: config.token.clone().map_or_else(Security::open, Security::with_login),
-        protocols: protocol::version::PROTOCOLS,
+        protocols: protocol::version::FRAMEWORK_PROTOCOLS,
         ..NodeConfig::default()
     }
 }

@@ -1,9 +1,8 @@
-//! The types of this crate that other releases read.
+//! The types of this crate that later releases read.
 
 use api::job_file::JobSpec;
 use libactor::codec::FormatList;
 use protocol::recovery::{TaskOrigin, Work};
-use protocol::upload::{ChunkReply, FetchChunk};
 
 use crate::core::StoredRecord;
 use crate::core::Tables;
@@ -11,15 +10,10 @@ use crate::core::TaskKey;
 use crate::core::VersionKey;
 use crate::core::VolumeKey;
 use crate::storage::PREFIX;
-use crate::uploads::{ChunkRequest, ChunkResponse};
 
-/// Lists the messages and records of this crate, for the tests of compatibility.
+/// Lists the records of this crate, for the tests of compatibility.
 pub fn formats(list: &mut impl FormatList) {
     list.json::<StoredRecord>("jobs: record");
-    list.message::<ChunkRequest>("meseta.master.Chunks");
-    list.message::<ChunkResponse>("meseta.master.Chunks: reply");
-    list.message::<FetchChunk>("meseta.agent.FetchChunk");
-    list.message::<ChunkReply>("meseta.agent.FetchChunk: reply");
     for table in Tables::NAMES {
         list.constant(&format!("jobs: table {table}"), &format!("{PREFIX}{table}/"));
     }

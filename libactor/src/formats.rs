@@ -13,10 +13,6 @@ pub fn formats(list: &mut impl FormatList) {
     list.message::<Watch>("libactor.detect.Watch");
     list.message::<LeaderAnnouncement>("libactor.detect.Leads");
     #[cfg(feature = "tls")]
-    list.message::<crate::publish::Subscribe>("libactor.publish.Subscribe");
-    #[cfg(feature = "http")]
-    list.json::<crate::http::forward::OriginalClient>("client of a forwarded request");
-    #[cfg(feature = "tls")]
     list.json::<crate::security::join::JoinRequest>("request for a certificate");
     #[cfg(feature = "tls")]
     list.json::<crate::security::join::JoinReply>("request for a certificate: reply");

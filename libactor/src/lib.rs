@@ -182,7 +182,7 @@ pub use {
     machine::{Machine, Random},
     message::{Rejection, RequestOf},
     net::Dialer,
-    node::LogLevelError,
+    node::{LogLevelError, RefusedPeer},
     pending::{PendingRequests, RequestError, RequestId},
     rate_limiter::RateLimiter,
     shell::{Accept, Edge, ShellHandle},

@@ -97,7 +97,6 @@ pub(crate) fn start(begin: MachineStart<'_>) -> Result<RunningMachine, SpawnErro
     let metrics_period = lock(&metrics).period();
     let edge = MasterEdge {
         hosts: site.hosts.subscribe(),
-        masters_protocol: site.masters_protocol.subscribe(),
         master_addresses: site.master_addresses.subscribe(),
         scheduler_revision: site.scheduler_revision.subscribe(),
         wire,
@@ -159,7 +158,6 @@ fn follow<T: Clone + Send + Sync + 'static>(
 }
 
 struct MasterEdge {
-    masters_protocol: watch::Receiver<u32>,
     master_addresses: watch::Receiver<Vec<String>>,
     scheduler_revision: watch::Receiver<u64>,
     hosts: watch::Receiver<Arc<AgentHosts>>,
@@ -247,14 +245,13 @@ impl Edge<Master> for MasterEdge {
         self.wire.begin();
         libactor::task::spawn(sampling::sample(self.api.clone()));
         self.shell = Some(shell.clone());
-        // The machine also needs the present values of these two.
-        self.masters_protocol.mark_changed();
+        // The machine also needs the present value of this one.
         self.scheduler_revision.mark_changed();
         let wrote = |revision| Input::SchedulerWrote { revision };
         self.watchers.extend([
             libactor::task::spawn(follow_directory(self.api.clone(), shell.clone())),
+            libactor::task::spawn(crate::edge::refusals::follow(shell.clone())),
             follow(self.hosts.clone(), shell.clone(), Input::Hosts),
-            follow(self.masters_protocol.clone(), shell.clone(), Input::MastersProtocol),
             follow(self.master_addresses.clone(), shell.clone(), Input::MasterAddresses),
             follow(self.scheduler_revision.clone(), shell.clone(), wrote),
         ]);

@@ -31,6 +31,8 @@ pub enum ConditionKind {
     Maintenance,
     /// Some GPUs are out of service. The other GPUs and the rest of the host still run tasks.
     Degraded,
+    /// The masters refuse the agent, because it runs another release. The host is alive, so its tasks are not replaced.
+    OtherRelease,
 }
 
 impl std::fmt::Display for ConditionKind {
@@ -41,7 +43,7 @@ impl std::fmt::Display for ConditionKind {
 
 impl ConditionKind {
     /// All kinds, the most serious one last.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Degraded,
         Self::Overdue,
         Self::Quarantined,
@@ -51,6 +53,7 @@ impl ConditionKind {
         Self::Maintenance,
         Self::Disconnected,
         Self::Unreachable,
+        Self::OtherRelease,
     ];
 
     /// Reports whether the agent detects this condition itself. The masters decide about the others.
@@ -67,6 +70,7 @@ impl ConditionKind {
             | Self::Draining
             | Self::Disconnected
             | Self::Unreachable
+            | Self::OtherRelease
             | Self::Maintenance => true,
             Self::Overdue | Self::Degraded => false,
         }

@@ -99,7 +99,7 @@ pub enum SeedSource {
 }
 
 /// A directory that an image declares as a `VOLUME`, and at which its container mounts nothing. The agent reports it in a
-/// line at the start of the task's standard error. `meseta up` reads that line, also from older agents, so its words are fixed.
+/// line at the start of the task's standard error. `meseta up` reads that line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnmountedVolume<'a> {
     /// The directory as the image names it.

@@ -9,7 +9,6 @@ use std::net::{Ipv4Addr, SocketAddr};
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
-use crate::version::HintSince;
 use crate::{AgentId, TeamName};
 
 /// The receiver of updates, and the sender of receipts. No real executor has a slash in its ID.
@@ -239,8 +238,8 @@ pub struct DirectoryReceipt {
     /// The digest of the directory that the agent has now. Absent if it could not apply the update.
     pub digest: Option<u64>,
     /// The published ports that do not lead to their services on the agent's host.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub blocked_ports: HintSince<2, BTreeSet<u16>>,
+    #[serde(default)]
+    pub blocked_ports: BTreeSet<u16>,
 }
 
 impl DirectoryUpdate {

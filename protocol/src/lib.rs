@@ -17,7 +17,7 @@
 //! | [`validate`] | validation of single values, which does not depend on the state of the cluster |
 //! | [`messages`] | messages between components, such as [`messages::SchedulerCall`] and [`messages::Event`] |
 //! | [`store`] | the key-value store that masters offer to frameworks |
-//! | [`version`] | protocol versions, and fields that later releases add |
+//! | [`version`] | the release, which nodes compare when they connect |
 //! | [`wire`] | Mesos's protobuf and JSON messages, and their conversion |
 //!
 //! ```

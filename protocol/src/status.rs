@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 use crate::conditions::LaunchFault;
 use crate::container::{ResolvedImage, is_digest};
 use crate::task::{StatusCause, TaskUsage};
-use crate::version::HintSince;
 use crate::{
     AgentId, Carried, CheckStatus, ExecutorId, FrameworkId, Label, TaskId, TaskState, UnixTime, Uuid, wire,
 };
@@ -54,8 +53,8 @@ pub struct TaskStatus {
     /// The result of the task's check, the status of its container, and the resource limit that it exceeded.
     pub details: Option<Carried<wire::v1::TaskStatus>>,
     /// Refines the reason `ContainerLaunchFailed`. Only the agent sets it. Not in Mesos.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub launch_fault: HintSince<3, Option<LaunchFault>>,
+    #[serde(default)]
+    pub launch_fault: Option<LaunchFault>,
 }
 
 /// Returns the message about a command that has exited, if there is nothing else to report. Source: Mesos.
@@ -85,7 +84,7 @@ impl TaskStatus {
             usage: None,
             images: Vec::new(),
             details: None,
-            launch_fault: HintSince::default(),
+            launch_fault: None,
         }
     }
 

@@ -1,8 +1,7 @@
-//! The versions of Meseta's messages and records. `docs/internals/upgrades.md` explains how they are used.
+//! The release of this program, and the description of an agent's program.
 
 use std::ops::RangeInclusive;
 
-pub use libactor_codec::{HintSince, Since};
 use serde::{Deserialize, Serialize};
 
 use crate::features::MissingFeatures;
@@ -11,55 +10,23 @@ use crate::gpus::GpuStock;
 /// The release of this program.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
-/// The newest protocol version that this program understands. Each addition to a message or a record
-/// raises it by one.
-///
-/// | version | addition |
-/// |---|---|
-/// | 1 | the formats of release 0.2.0 |
-/// | 2 | `DirectoryReceipt::blocked_ports`; the frames of libactor's typed handles, which no daemon sends |
-/// | 3 | `AgentCall::Conditions`, `TaskStatus::launch_fault` |
-/// | 4 | `Work::scheduled_at` |
-/// | 5 | `JobRecord::proven_need` |
-/// | 6 | `account` in the input of the fetcher |
-/// | 7 | `AccountEntry::home` |
-/// | 8 | `ClusterUpdate::impaired_hosts` |
-/// | 9 | `JoinRequest::password`, `JoinReply::PasswordStep` |
-/// | 10 | `ContainerNeeds::primary_group` |
-/// | 11 | `SubmitterEnvironment::group` |
-/// | 12 | `EnvironmentReference::group` |
-/// | 13 | `LaunchPlan::primary_group` |
-/// | 14 | `JobRecord::is_first_start` |
-/// | 15 | `JobRow::awaits_outage` |
-/// | 16 | `ClusterUpdate::down_machines`, `ConditionKind::Maintenance` |
-/// | 17 | pools of workers, and `time_limit` in a pool |
-/// | 18 | `ConditionKind::Degraded`, `AgentEvent::RestoreGpus`, `LaunchPlan::image_edits`, the record of the health of GPUs |
-/// | 19 | `Execution::spares_descendants` |
-/// | 20 | `CpusetState::is_ingress` |
-/// | 21 | the messages and records of actor services |
-/// | 22 | `InspectionTarget::Hashes` |
-/// | 23 | `Work::submitted_fingerprint` |
-/// | 24 | `JobVersion::submitted_fingerprint` |
-pub const PROTOCOL: u32 = 24;
+/// The release as a number, such as 1,002,003 for 1.2.3. Nodes compare it when they connect, and nowhere else.
+pub const PROTOCOL: u32 = number(env!("CARGO_PKG_VERSION_MAJOR")) * 1_000_000
+    + number(env!("CARGO_PKG_VERSION_MINOR")) * 1_000
+    + number(env!("CARGO_PKG_VERSION_PATCH"));
 
-/// The protocol version of the oldest release that can be in one cluster with this program.
-pub const OLDEST_PROTOCOL: u32 = 1;
+/// The releases with which a daemon works: only its own.
+pub const DAEMON_PROTOCOLS: RangeInclusive<u32> = PROTOCOL..=PROTOCOL;
 
-/// The versions that a node offers when it connects to another one.
-pub const PROTOCOLS: RangeInclusive<u32> = OLDEST_PROTOCOL..=PROTOCOL;
+/// The releases with which a scheduler or an executor works: that of its library and all later ones, because its messages
+/// name their fields. An earlier daemon would ignore the fields that it lacks.
+pub const FRAMEWORK_PROTOCOLS: RangeInclusive<u32> = PROTOCOL..=u32::MAX;
 
-/// The protocol version of all fields that are not declared as [`Since`].
-pub const BASELINE_PROTOCOL: u32 = 1;
-
-/// Returns the oldest protocol version whose programs understand everything that is set in a value.
-pub fn required_protocol(value: &impl Serialize) -> u32 {
-    libactor_codec::required_version(value).max(BASELINE_PROTOCOL)
-}
-
-/// Reports whether a program with this protocol version understands a value. It inspects the value only for an older
-/// program.
-pub fn understands(protocol: u32, value: &impl Serialize) -> bool {
-    protocol >= PROTOCOL || protocol >= required_protocol(value)
+const fn number(digits: &str) -> u32 {
+    match u32::from_str_radix(digits, 10) {
+        Ok(number) => number,
+        Err(_) => panic!("Cargo must supply the parts of a version as numbers"),
+    }
 }
 
 /// The program that an agent runs.
@@ -80,8 +47,6 @@ pub struct NodeVersion {
     pub mesos: String,
     /// The release of Meseta. Absent for an agent of Apache Mesos.
     pub release: Option<String>,
-    /// The newest protocol version that the agent understands.
-    pub protocol: u32,
     /// The features that the agent's host or flags rule out.
     pub missing_features: MissingFeatures,
     /// The agent's GPUs by model.
@@ -106,7 +71,6 @@ impl NodeVersion {
         Self {
             mesos,
             release: None,
-            protocol: BASELINE_PROTOCOL,
             missing_features: MissingFeatures::default(),
             gpus: Vec::new(),
             network: None,
@@ -117,7 +81,7 @@ impl NodeVersion {
 /// Describes this program, given the version of Mesos that it shows.
 impl From<&str> for NodeVersion {
     fn from(mesos: &str) -> Self {
-        Self { release: Some(RELEASE.to_owned()), protocol: PROTOCOL, ..Self::of_mesos(mesos.to_owned()) }
+        Self { release: Some(RELEASE.to_owned()), ..Self::of_mesos(mesos.to_owned()) }
     }
 }
 
@@ -129,12 +93,5 @@ mod tests {
     fn agent_of_mesos_writes_no_files_of_tasks() {
         assert!(!NodeVersion::of_mesos("1.11.0".to_owned()).writes_task_files());
         assert!(NodeVersion::from("1.11.0").writes_task_files());
-    }
-
-    #[test]
-    fn added_field_raises_the_required_protocol_only_if_it_is_set() {
-        type NextField = Since<{ PROTOCOL + 1 }, bool>;
-        assert_eq!(required_protocol(&NextField::from(false)), BASELINE_PROTOCOL);
-        assert_eq!(required_protocol(&NextField::from(true)), PROTOCOL + 1);
     }
 }

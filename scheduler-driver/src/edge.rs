@@ -9,7 +9,7 @@ use libactor::shell::{Accept, Edge, ShellHandle};
 use libactor::{EnvironmentError, Gauge, Me, Node, NodeConfig, Pid, Time};
 use protocol::Uuid;
 use protocol::messages::{Call, Event};
-use protocol::version::PROTOCOLS;
+use protocol::version::FRAMEWORK_PROTOCOLS;
 use tokio::sync::watch;
 use zookeeper::MasterSource;
 
@@ -138,7 +138,7 @@ pub(crate) async fn node_config(
     };
     let security =
         security::of_scheduler(login, &targets, config.advertise.unwrap_or(config.listen).ip()).await;
-    Ok(NodeConfig { protocols: PROTOCOLS, security, ..config })
+    Ok(NodeConfig { protocols: FRAMEWORK_PROTOCOLS, security, ..config })
 }
 
 /// Runs the session until it is over.

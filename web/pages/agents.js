@@ -45,7 +45,7 @@ const STATES = {
   draining: 'The services of this host move away, and then its other tasks are killed. It gets no new ones.',
   drained: 'This host is empty and ready for maintenance. Reactivate it afterwards.',
   deactivated: 'This host gets no new tasks. Its running tasks continue.',
-  disconnected: 'The connection to this host has ended. It becomes unreachable unless it returns soon.',
+  disconnected: 'The connection to this host has ended. It becomes unreachable unless it shows a sign of life soon.',
   unreachable: 'This host has stopped responding. Its tasks may still run.',
   recovered: 'This host has not registered with the new leading master yet.',
 };
@@ -136,6 +136,7 @@ function summaries(notices) {
   const degraded = conditions.filter(({ kind }) => kind === 'degraded');
   return [
     hostSummary(quarantines, 'in quarantine after failed launches'),
+    hostSummary(conditions.filter(({ kind }) => kind === 'other_release'), 'with another release than the masters'),
     hostSummary(overdue, 'on which a step hangs'),
     hostSummary(degraded, 'with GPUs out of service'),
     maintenanceSummaries(conditions),

@@ -13,7 +13,7 @@ const REDRAW_MS = 10_000;
 const TONES = {
   good: 'running active leader elected subscribed accepted reachable healthy ready current in_use',
   info: 'staging starting updating scheduled sent follower submitted started',
-  warn: 'pending waiting stopping killing draining drained deactivated maintenance paused held recovered learner unhealthy overdue quarantined not_ready degraded rolled_back run_missed unclaimed removing',
+  warn: 'pending waiting stopping killing draining drained deactivated maintenance paused held recovered learner other_release unhealthy overdue quarantined not_ready degraded rolled_back run_missed unclaimed removing',
   bad: 'failed failing error lost dropped gone unreachable disconnected denied down task_failed update_failed agent_lost undelivered missing never_fits',
 };
 

@@ -28,6 +28,8 @@ is_static() { [ -x "$1" ] && ! ldd "$1"; }
 # The programs for the tests in .config/core-system-tests.txt.
 core() {
     programs node:nodejs npm chromium curl
+    # For `cargo xtask lint`.
+    programs git shellcheck
     # Images and networks, also without root.
     programs skopeo docker-registry openssl iptables nft:nftables newuidmap:uidmap slirp4netns
     need busybox-static is_static /bin/busybox

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use crate::process::{self, cargo, workspace};
-use crate::{TaskError, install, upgrades};
+use crate::{TaskError, install};
 
 /// Many clusters share the machine, so the programs are optimized. They keep their assertions.
 const PROFILE: &str = "--profile=simulation";
@@ -23,9 +23,6 @@ pub(crate) fn run(flags: &[&str]) -> Result<(), TaskError> {
     test.args(flags);
     if !has_flag("--program") {
         process::run(&mut cargo(&["build", PROFILE, "--package", "meseta"]))?;
-        if !has_flag("--other_program") && !has_flag("--bank") {
-            test.arg("--other_program").arg(upgrades::build(&upgrades::baseline()?)?);
-        }
     }
     process::run(&mut test)
 }

@@ -43,7 +43,7 @@ impl fmt::Display for TaskError {
             Self::AlreadyRecorded(path) => write!(
                 f,
                 "{} exists, and the formats of a published release must never change; raise the version in Cargo.toml, \
-                 or add --replace if nobody runs this release yet",
+                 or delete that file and the release's folder in meseta/tests/releases if nobody runs this release yet",
                 path.display()
             ),
             Self::NotEmpty(path) => write!(f, "{} is not empty; choose another --output", path.display()),

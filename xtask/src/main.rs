@@ -40,9 +40,8 @@ usage: cargo xtask COMMAND
   sharing [FLAG...]         Replay one workload on static partitions and on a shared cluster, as root, and draw the result in
                             target/sharing. For debugging: --program FILE, --tenants NAME,..., --runs static|shared, --quick
   manual                    Build the manual as a site in target/manual. Needs mdbook, or micromamba to install it.
-  record-formats            Record the messages and stored records of this release. --replace overwrites an earlier recording.
-  record-release            Save the work directories and a backup of this release in meseta/tests/releases, as root. With
-                            --program PATH, those of that program.
+  record-release            Save the formats, the work directories and a backup of this release for the tests, as root. With
+                            --program PATH, save only the directories and the backup, as that program writes them.
   dist [PART...]            Build the files of a release into target/dist, or into --output DIRECTORY. Parts: archive, deb, rpm, image,
                             symbols, dependencies, wheel, crates. The default is all of them.
                             With --program PATH, package that program instead of building one.
@@ -79,7 +78,6 @@ fn run(arguments: &[&str]) -> Result<(), TaskError> {
         ["chaos", flags @ ..] => chaos::run(flags),
         ["sharing", flags @ ..] => sharing::run(flags),
         ["manual"] => manual::build(),
-        ["record-formats", options @ ..] => upgrades::record_formats(options),
         ["record-release", options @ ..] => releases::record(options),
         ["dist", arguments @ ..] => dist::run(arguments),
         ["install"] => system_tests::prepare(),

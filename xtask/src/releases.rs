@@ -12,14 +12,14 @@ const RECORDER: &str = "releases::recording::record_the_data_of_a_release";
 /// Gives the cluster a host name and a network of its own, so that its records say nothing about this machine.
 const ISOLATE: &str = "hostname release && ip link set lo up && exec \"$@\"";
 
-/// Records the present program, or the one that `--program` names.
+/// Records the formats and the data of the present program, or only the data of the one that `--program` names.
 pub(crate) fn record(options: &[&str]) -> Result<(), TaskError> {
     process::require_root()?;
     // With `--package`, cargo would select other features of the libraries, and compile everything again.
     let test = ["test", "--workspace", "--test", "it", "--", "--ignored", "--exact", RECORDER];
     let mut recorder = Command::new("unshare");
     match options {
-        [] => {}
+        [] => crate::upgrades::record_formats()?,
         ["--program", path] => {
             let program = Path::new(path).canonicalize();
             let program = program.map_err(|error| TaskError::File { path: path.into(), error })?;

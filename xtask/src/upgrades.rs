@@ -1,4 +1,4 @@
-//! `cargo xtask upgrade-test` and `cargo xtask record-formats`.
+//! `cargo xtask upgrade-test`, and the recording of formats.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,7 +9,7 @@ use crate::process::{self, cargo, workspace};
 /// The folder with one file for each recorded release.
 const RELEASES: &str = "integration/formats/releases";
 
-/// Upgrades a cluster from an earlier program to the present one, and back.
+/// Upgrades a cluster from an earlier program to the present one.
 pub(crate) fn test(earlier: &[&str]) -> Result<(), TaskError> {
     let program = match earlier {
         [] => build(&baseline()?)?,
@@ -19,17 +19,15 @@ pub(crate) fn test(earlier: &[&str]) -> Result<(), TaskError> {
         [reference] if !reference.starts_with('-') => build(reference)?,
         _ => return Err(TaskError::Usage),
     };
-    let mut test = helper_test("upgrades::cluster_is_upgraded_and_downgraded_under_load")?;
+    let mut test = helper_test("upgrades::cluster_is_upgraded_under_load")?;
     process::run(test.env("MESETA_EARLIER_PROGRAM", program))
 }
 
 /// Writes the formats of the present program into the file of its release.
-pub(crate) fn record_formats(options: &[&str]) -> Result<(), TaskError> {
+pub(crate) fn record_formats() -> Result<(), TaskError> {
     let path = Path::new(RELEASES).join(concat!(env!("CARGO_PKG_VERSION"), ".json"));
-    match options {
-        [] if workspace().join(&path).exists() => return Err(TaskError::AlreadyRecorded(path)),
-        [] | ["--replace"] => {}
-        _ => return Err(TaskError::Usage),
+    if workspace().join(&path).exists() {
+        return Err(TaskError::AlreadyRecorded(path));
     }
     process::run(helper_test("record_the_formats_of_this_release")?.env("MESETA_RECORD_FORMATS", "1"))?;
     println!("recorded {}; its commit becomes the baseline of 'cargo xtask upgrade-test'", path.display());
@@ -53,7 +51,7 @@ fn git(arguments: &[&str]) -> Result<String, TaskError> {
 }
 
 /// Returns the last commit that has written a release's file. Unlike a tag or a hash, this survives a rebase.
-pub(crate) fn baseline() -> Result<String, TaskError> {
+fn baseline() -> Result<String, TaskError> {
     let found = git(&["log", "-1", "--no-renames", "--diff-filter=AM", "--format=%H %P", "--", RELEASES])?;
     // The oldest commit of a shallow clone has no parent, and seems to add every file.
     let (commit, _parents) = found.split_once(' ').ok_or(TaskError::NoBaseline)?;
@@ -61,7 +59,7 @@ pub(crate) fn baseline() -> Result<String, TaskError> {
 }
 
 /// Builds the program of a commit below `target/upgrade-test/`, and returns its path. Later builds reuse the libraries.
-pub(crate) fn build(reference: &str) -> Result<PathBuf, TaskError> {
+fn build(reference: &str) -> Result<PathBuf, TaskError> {
     let commit = git(&["rev-parse", "--verify", &format!("{reference}^{{commit}}")])?;
     println!("the earlier program is that of {}", git(&["log", "-1", "--format=%h (%s)", &commit])?);
     let directory = workspace().join("target/upgrade-test");

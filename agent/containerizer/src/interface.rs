@@ -37,6 +37,8 @@ pub trait Containerizer: Send + 'static {
     fn update(&mut self, _container_id: &ContainerId, _resources: &Resources) {}
     /// Kills all processes of a container.
     fn destroy(&mut self, container_id: &ContainerId);
+    /// Sends SIGTERM to the executor of a container. The agent destroys the container if it does not end by itself.
+    fn terminate(&mut self, _container_id: &ContainerId) {}
 
     /// Returns the GPUs to service that have reported errors, as far as they respond.
     fn restore_gpus(&mut self) {}

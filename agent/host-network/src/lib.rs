@@ -72,6 +72,5 @@ pub const COMMAND: &str = "network-process";
 
 /// Lists the messages and records of this crate, for the tests of compatibility.
 pub fn formats(list: &mut impl libactor::codec::FormatList) {
-    list.message::<crate::core::HostAnnouncement>("meseta.network.Announcement");
     list.json::<files::StoredDirectory>("stored directory of the network");
 }

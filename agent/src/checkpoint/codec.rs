@@ -1,5 +1,4 @@
-//! Encoding of records. Fields are encoded with their names, so that newer versions can read the records of older ones,
-//! and older versions skip fields that they don't know. They retain records of unknown kinds without reading them.
+//! Encoding of records. Fields are encoded with their names, so that a record can gain fields that have defaults.
 //!
 //! ```text
 //! group  = version u8, MessagePack of { first, changes: [{ key, record }], continued, earlier_parts }
@@ -9,8 +8,7 @@
 use bytes::Bytes;
 use journal::{Fault, StoredRecord};
 use libactor::codec::{CustomCodec, FormatList};
-use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use crate::core::checkpoint::{Record, RecordKey};
 
@@ -53,21 +51,10 @@ pub(super) fn clear_incomplete(records: &mut [StoredRecord<Group>]) {
 
 #[derive(Debug, Deserialize, Serialize)]
 pub(super) struct Entry {
-    #[serde(serialize_with = "write_key", deserialize_with = "read_key")]
     pub(super) key: RecordKey,
     /// The encoded record, or `None` if the key is removed.
     #[serde(default)]
     pub(super) record: Option<Bytes>,
-}
-
-fn write_key<S: Serializer>(key: &RecordKey, serializer: S) -> Result<S::Ok, S::Error> {
-    let RecordKey::Unknown(json) = key else { return key.serialize(serializer) };
-    serde_json::from_slice::<Value>(json.as_bytes()).map_err(ser::Error::custom)?.serialize(serializer)
-}
-
-fn read_key<'de, D: Deserializer<'de>>(deserializer: D) -> Result<RecordKey, D::Error> {
-    let key = Value::deserialize(deserializer)?;
-    Ok(RecordKey::deserialize(&key).unwrap_or_else(|_| RecordKey::Unknown(key.to_string())))
 }
 
 /// Lists the formats of the journal.
@@ -77,7 +64,7 @@ pub(crate) fn formats(list: &mut impl FormatList) {
     list.custom::<Group>("agent journal: group", groups);
     let keys = CustomCodec {
         encode: |key| encode(key).ok().map(Vec::from),
-        decode: |bytes| read_key(&mut rmp_serde::Deserializer::new(bytes)).ok(),
+        decode: |bytes| rmp_serde::from_slice(bytes).ok(),
     };
     list.custom::<RecordKey>("agent journal: key", keys);
     let records = CustomCodec {

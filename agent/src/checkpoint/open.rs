@@ -79,9 +79,7 @@ fn replace_damaged(
 /// Writes the first record of a journal, with the records that are already there.
 fn initialize(directory: &Path, journal: Journal, index: RecordIndex) -> Result<Opened, CheckpointError> {
     let (records, unreadable) = decode_records(&index);
-    let readable = index
-        .records()
-        .filter(|(key, _)| records.0.contains_key(key) || matches!(key, RecordKey::Unknown(_)));
+    let readable = index.records().filter(|(key, _)| records.0.contains_key(key));
     let changes = readable.map(|(key, bytes)| Entry { key: key.clone(), record: Some(bytes.clone()) });
     let group = Group::new(changes.collect());
     let mut writer = Writer::new(directory, journal, RecordIndex::default());
@@ -152,10 +150,6 @@ fn decode_records(index: &RecordIndex) -> (Records, Vec<(RecordKey, String)>) {
     let mut records = Records::default();
     let mut unreadable = Vec::new();
     for (key, bytes) in index.records() {
-        if let RecordKey::Unknown(key) = key {
-            tracing::warn!(key, "retaining a record of a newer release without reading it");
-            continue;
-        }
         match codec::decode(key, bytes) {
             Ok(record) => drop(records.0.insert(key.clone(), record)),
             Err(reason) => unreadable.push((key.clone(), reason)),

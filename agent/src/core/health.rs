@@ -1,7 +1,6 @@
 //! Reports the conditions of the host. An unhealthy agent accepts no tasks, and its running tasks continue.
 
 use libactor::Time;
-use protocol::conditions::ConditionKind;
 use protocol::messages::AgentCall;
 use protocol::{ContainerId, TaskState};
 
@@ -61,10 +60,6 @@ impl Agent {
     pub(super) fn report_conditions(&self, out: &mut Vec<Output>) {
         if self.registration.is_registered() {
             self.registration.send(AgentCall::Conditions(self.conditions.all().cloned().collect()), out);
-            // During an upgrade, the leader may be of release 0.2.0, which understands only this call.
-            let unhealthy = self.conditions.all().find(|one| one.kind == ConditionKind::Unhealthy);
-            self.registration
-                .send(AgentCall::Health { problem: unhealthy.map(|one| one.reason.clone()) }, out);
         }
     }
 }

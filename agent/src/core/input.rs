@@ -148,6 +148,8 @@ pub enum Output {
     LaunchContainer(Box<ContainerSpec>),
     /// Kill all processes of a container now; [`Input::ContainerExited`] follows.
     DestroyContainer { container_id: ContainerId },
+    /// Send SIGTERM to a built-in executor that has no connection, so that it stops its tasks and exits.
+    TerminateExecutor { container_id: ContainerId },
     /// Return the GPUs to service that have reported errors; [`Input::GpusChecked`] follows if that changes anything.
     RestoreGpus,
     /// Protect the sandbox of a run in which a task has failed from being displaced by those of successful tasks.

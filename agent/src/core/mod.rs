@@ -274,7 +274,7 @@ impl Agent {
                 self.executor_registration_timed_out(&container_id, out)
             }
             Timer::ExecutorReregistration(container_id) => {
-                self.executor_reregistration_timed_out(&container_id, out)
+                self.executor_reregistration_timed_out(now, &container_id, out)
             }
             Timer::CommandStart(container_id) => self.command_start_timed_out(now, &container_id, out),
             Timer::Heartbeat(container_id) => self.send_heartbeat(now, container_id, out),

@@ -91,7 +91,7 @@ impl Agent {
             add_container_status(&mut status, executor, address, ip6);
             // A task may control any executor but that of a pod, which passes on the causes that the agent has stated.
             status.cause.take_if(|_| !executor.info.is_default());
-            *status.launch_fault = executor.launch_fault.filter(|_| is_failed_launch);
+            status.launch_fault = executor.launch_fault.filter(|_| is_failed_launch);
         }
         if changes_state && status.state != TaskState::Starting {
             self.command_start_ended(now, container_id, out);
@@ -242,7 +242,7 @@ impl Agent {
         status.uuid = Some(Uuid::from_random(self.random.next_u128()));
         status.usage = termination.usage.cloned().map(Box::new);
         status.cause = termination.cause;
-        *status.launch_fault = termination.launch_fault;
+        status.launch_fault = termination.launch_fault;
         self.shorten_update(&self.team_of_task(framework_id, task_id), &mut status);
         if let Some(limitation) = termination.limitation {
             status.add_limitation(limitation);
@@ -288,6 +288,7 @@ impl Agent {
         out: &mut Vec<Output>,
     ) {
         self.explain_by_host_shutdown(&mut status);
+        self.explain_by_restart(framework_id, &mut status);
         status.agent_id = self.id.clone();
         status.timestamp.get_or_insert(UnixTime(now.as_nanos()));
         let task_id = status.task_id.clone();

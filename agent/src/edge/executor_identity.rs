@@ -18,7 +18,7 @@ pub(crate) fn may_send(identity: &Identity, call: &ExecutorCall) -> bool {
     identity.role() != EXECUTOR || identity.principal() == Some(&run())
 }
 
-/// Checks that a client may act for an executor. An executor has a token for its own run. Older executor libraries do not send
+/// Checks that a client may act for an executor. An executor has a token for its own run. The executor libraries of Mesos do not send
 /// it, so a process without a token may act for the executor in whose container it runs, but not from a nested container.
 ///
 /// # Errors

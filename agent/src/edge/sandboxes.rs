@@ -211,7 +211,7 @@ fn is_private(framework: &Framework, executor: &Executor) -> bool {
     let recorded =
         active.chain(executor.completed_tasks.iter().map(|task| &**task)).map(|task| &task.supervision);
     let first = waiting.map(|task| &task.supervision).chain(recorded).next();
-    let is_built_in = executor.command_executor || executor.info.is_default();
+    let is_built_in = executor.is_built_in();
     first.map_or(is_built_in, |supervision| supervision.is_private)
 }
 

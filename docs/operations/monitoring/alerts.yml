@@ -78,6 +78,15 @@ groups:
           summary: "{{ $value }} hosts are {{ $labels.condition }}"
           description: "`meseta host list` shows the reasons."
 
+      - alert: MesetaUpgradeUnfinished
+        expr: max by (job) (meseta_hosts_with_condition{condition="other_release"}) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} hosts run another release than the masters, and get no tasks"
+          description: "`meseta host list` names them."
+
       - alert: MesetaGpusOutOfService
         expr: max by (job) (meseta_hosts_with_condition{condition="degraded"}) > 0
         for: 5m

@@ -182,7 +182,7 @@ impl CommandSupervisor {
         }
         let pid = self.process.pid;
         match &self.site.context.runtime {
-            TaskRuntime::Host | TaskRuntime::Image(_) if *self.task.execution.spares_descendants => {
+            TaskRuntime::Host | TaskRuntime::Image(_) if self.task.execution.spares_descendants => {
                 process::terminate_first(pid, None)
             }
             TaskRuntime::Host => process::terminate(pid, &self.site.scope, None),

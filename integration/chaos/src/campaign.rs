@@ -70,7 +70,6 @@ fn repeat_command(flags: &ChaosFlags, tools: &Toolkit, seed: u64) -> String {
         format!("cargo xtask chaos --seed={seed} --faults=1 --extra_faults={}", flags.extra_faults);
     command += &format!(" --program={}", tools.program.display());
     command.extend(flags.bank.map(|store| format!(" --bank={store:?}").to_lowercase()));
-    command.extend(tools.other_program.iter().map(|path| format!(" --other_program={}", path.display())));
     command
 }
 

@@ -20,8 +20,8 @@ const BRIEF_FAULT_MS: Range<u64> = 1100..5000;
 pub(crate) enum FaultForm {
     Kill,
     Freeze,
-    /// The daemon stops in an orderly way, and changes to the other program or back.
-    Upgrade,
+    /// The daemon stops in an orderly way.
+    Stop,
     ClockJump,
     FullDisk,
     LockedSandboxes,
@@ -96,19 +96,16 @@ impl FaultInjector {
         use FaultForm::*;
         let partitions =
             [PacketLoss::All, PacketLoss::All, PacketLoss::Inbound, PacketLoss::Outbound].map(Partition);
-        let upgrade = cluster.tools.other_program.is_some().then_some(Upgrade);
         let has_peers = cluster.masters().len() > 1;
         // The runbooks start from a whole cluster.
         let is_whole = || self.brief.is_empty() && cluster.check_nodes().is_ok();
         let mut lots = Vec::new();
         match family {
-            FaultFamily::AgentRestart => {
-                lots.extend([Kill, Kill, Freeze, ClockJump].into_iter().chain(upgrade))
-            }
+            FaultFamily::AgentRestart => lots.extend([Kill, Kill, Freeze, ClockJump, Stop]),
             FaultFamily::BrokenAgent => lots.extend([LockedSandboxes, FullDisk]),
             FaultFamily::Partition => lots.extend(partitions),
             FaultFamily::NewLeader => {
-                lots.extend([Kill, Kill, Kill, Freeze, FullDisk].into_iter().chain(upgrade));
+                lots.extend([Kill, Kill, Kill, Freeze, FullDisk, Stop]);
                 lots.extend((!self.has_schedule).then_some(ClockJump));
                 lots.extend(self.random.pick(&partitions));
                 lots.extend(has_peers.then_some(CutLink));
@@ -134,11 +131,7 @@ impl FaultInjector {
         match form {
             Kill => daemon.kill()?,
             Freeze => daemon.signal(Signal::SIGSTOP)?,
-            Upgrade => {
-                daemon.stop()?;
-                let other = cluster.tools.other_program.as_ref().filter(|other| **other != daemon.program);
-                daemon.program = other.unwrap_or(&cluster.tools.program).clone();
-            }
+            Stop => daemon.stop()?,
             ClockJump => {
                 let seconds = self.number(CLOCK_JUMP_SECS) as i64;
                 daemon.set_clock(if self.random.chance(500) { seconds } else { -seconds })?;
@@ -159,7 +152,7 @@ impl FaultInjector {
         }
         let is_brief = match form {
             FullDisk | CutLink => true,
-            Kill | Freeze | Upgrade | ClockJump | Partition(_) => kind == LabRole::Master,
+            Kill | Freeze | Stop | ClockJump | Partition(_) => kind == LabRole::Master,
             LockedSandboxes | ReplaceMaster | RemoveAndAddMaster | RotateKeys | RestoreBackup
             | RestoreSurvivor => false,
         };

@@ -41,9 +41,6 @@ struct ChaosFlags {
     /// The program to test (default: the meseta beside this program).
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
-    /// Another release, to which daemons change and from which they return. Without it, there are no upgrades.
-    #[arg(long, value_name = "FILE")]
-    other_program: Option<PathBuf>,
     /// Run consecutive seeds until they have this number of faults.
     #[arg(long, value_name = "N", default_value_t = 100)]
     faults: usize,

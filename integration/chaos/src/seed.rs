@@ -20,7 +20,6 @@ const PROGRAM_DIRECTORY: &str = "/usr/local/sbin";
 #[derive(Clone)]
 pub(crate) struct Toolkit {
     pub(crate) program: PathBuf,
-    pub(crate) other_program: Option<PathBuf>,
     pub(crate) libfaketime: PathBuf,
     task_program: PathBuf,
 }
@@ -32,7 +31,6 @@ impl Toolkit {
         let own = std::env::current_exe()?;
         Ok(Self {
             program: find(flags.program.clone().unwrap_or_else(|| own.with_file_name("meseta")))?,
-            other_program: flags.other_program.clone().map(find).transpose()?,
             libfaketime: system::find_libfaketime()?,
             task_program: find(own.with_file_name(PROGRAM_NAME))?,
         })

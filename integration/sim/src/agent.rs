@@ -183,7 +183,9 @@ impl AgentHost {
                     self.containers.insert(container_id, container);
                 }
                 Output::RestoreGpus => self.setup.disk.set_gpu_error(false),
-                Output::DestroyContainer { container_id } => self.destroy(&container_id, cx),
+                Output::DestroyContainer { container_id } | Output::TerminateExecutor { container_id } => {
+                    self.destroy(&container_id, cx)
+                }
                 Output::Checkpoint(_) if self.disk_is_full() => {
                     cx.note("the agent's disk is full");
                     self.setup.terminated.borrow_mut().insert(cx.me().address());

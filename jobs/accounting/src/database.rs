@@ -338,7 +338,6 @@ fn insert_tasks(
 }
 
 /// Returns the values that many tasks have in common, in the order of [`TaskSettings`] and of the view `tasks`.
-/// Older releases reject a longer array, so a further value needs a table of its own.
 fn settings_of(task: &EndedTask) -> impl Serialize {
     serde_json::json!([
         &task.submitter,

@@ -1,7 +1,7 @@
 //! The labels of jobs and teams in DNS names.
 //!
-//! A slash in a job's name becomes a hyphen, because host names allow no slashes. Task IDs do the same, because they
-//! are names of directories.
+//! Host names and task IDs, which are names of directories, allow no slashes. So Meseta's own job `shop/web` becomes
+//! `shop-web` in both. As in Marathon, an app has its name reversed in DNS, and `shop_web` in the IDs of its tasks.
 
 use api::job_file::{JobId, JobSpec};
 use protocol::TeamName;

@@ -295,8 +295,6 @@ pub struct Jobs {
     /// The schedules of each team that the runs of their parents have notified.
     dependent_runs: RateBudgets<TeamName>,
     stored_bytes: u64,
-    /// The newest protocol version that all masters understand.
-    masters_protocol: u32,
 }
 
 impl Jobs {
@@ -348,7 +346,6 @@ impl Jobs {
             is_due: true,
             dependent_runs: RateBudgets::default(),
             stored_bytes: 0,
-            masters_protocol: protocol::version::PROTOCOL,
             tables,
         };
         jobs.derive_from_records();

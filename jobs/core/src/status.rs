@@ -139,7 +139,7 @@ impl Explainer<'_> {
         }
         let mut row = common.clone();
         row.waiting = self.queue.reason_in_queue(name).or_else(|| Some(self.why_waiting(name)?.reason));
-        *row.awaits_outage = self.queue.sites.faults.outage_symptom(name).is_some();
+        row.awaits_outage = self.queue.sites.faults.outage_symptom(name).is_some();
         row.queue = self.queue.queue_place(name);
         row.dependencies.extend(job.unmet_dependencies().take(MAX_LIST_ITEMS).map(|one| job.by_number(one)));
         if spec.placement.queue.singleton && !job.record.released {

@@ -37,7 +37,7 @@ pub struct RecordStorage {
 }
 
 impl RecordStorage {
-    /// Decodes all entries below [`PREFIX`]. A record that is damaged, missing, or of a newer release affects only its
+    /// Decodes all entries below [`PREFIX`]. A record that is damaged or missing affects only its
     /// own job: see [`Tables::is_unreadable`](crate::Tables::is_unreadable).
     pub fn load(entries: Vec<StoreEntry>) -> (Self, Tables) {
         let (storage, records) = Self::measure(entries);

@@ -79,11 +79,7 @@ impl Caller<'_> {
         let text = file
             .to_toml()
             .map_err(|error| Refusal::Conflict(format!("cannot write the job '{name}' as TOML: {error}")))?;
-        Ok(StoredJobText {
-            text,
-            version: query.for_update.then_some(version.number),
-            in_other_team: query.for_update && name.team() != requested.team(),
-        })
+        Ok(StoredJobText { text, version: version.number, in_other_team: name.team() != requested.team() })
     }
 
     pub(super) fn summary(&self, name: &JobId) -> Result<JobSummary, Refusal> {

@@ -5,7 +5,7 @@
 //!
 //! Each backend has spare servers, which get their addresses through HAProxy's runtime API. A backend without spare
 //! servers needs a reload too. The copy owns the listening sockets, and retires the previous process only when the
-//! new one responds. A previous process lives as long as its connections.
+//! new one responds.
 //!
 //! HAProxy refuses to change the servers of a stopping process. While such a process has idle connections, which can
 //! each bring one more request, the copy therefore reports all its instances as in use.

@@ -27,7 +27,7 @@ mod store;
 mod tests;
 mod upkeep;
 
-pub(crate) use messages::{ChunkRequest, ChunkResponse, TeamUploads};
+pub(crate) use messages::{ChunkResponse, TeamUploads};
 pub(crate) use quorum::Quorum;
 pub(crate) use service::Uploads;
 pub use service::{PeerList, UploadConfig};

@@ -15,9 +15,10 @@ use protocol::notation::ByteSize;
 use protocol::upload::{ChunkHash, UploadError, write_index};
 use tempfile::TempDir;
 
+use super::messages::ChunkRequest;
 use super::quorum::ChunkHolder;
 use super::store::ChunkStore;
-use super::{ChunkRequest, ChunkResponse, Quorum, TeamUploads, UploadLimits};
+use super::{ChunkResponse, Quorum, TeamUploads, UploadLimits};
 use crate::core::{Jobs, Requester, Submission, Tables};
 use crate::limits::MIN_CHUNK_CHARGE_BYTES;
 

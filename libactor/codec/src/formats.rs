@@ -1,4 +1,4 @@
-//! A way for a crate to name the types that other versions of its program read.
+//! A way for a crate to name the types that later releases must read.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -12,8 +12,8 @@ pub struct CustomCodec<T> {
     pub decode: fn(&[u8]) -> Option<T>,
 }
 
-/// Receives the outermost types of a crate's messages and records, so that a test can compare them with those of an
-/// earlier release. The types can stay private, and a program that has no such test contains no code for them.
+/// Receives the outermost types of a crate's stored records, and of the messages of programs that users build, so that a test
+/// can compare them with those of an earlier release. The types can stay private, and a program that has no such test contains no code for them.
 ///
 /// A name identifies a format across releases, so it must never change.
 pub trait FormatList {

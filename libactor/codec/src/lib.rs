@@ -1,23 +1,17 @@
 //! The encoding of libactor's messages. This is the only file that uses bincode.
 //!
-//! The format of bincode is positional, so a struct cannot simply get another field. A later version of a program
-//! declares such a field as [`Since`] or [`HintSince`]. Its value then travels behind the message, where older
-//! programs can recognize it:
+//! The format of bincode is positional, so both sides need the same definition of a type. Lengths from outside are limited,
+//! and trailing bytes are an error.
 //!
-//! ```text
-//! message  = bincode of the value without its added fields, [ 0xAD, bincode of a list of additions ]
-//! addition = version of the field, number of its occurrence in the value, whether it is required, message
-//! ```
-//!
-//! Lengths from outside are limited, and any other trailing bytes are an error.
-//!
-//! This format suits protocols whose changes are reviewed and tested. The messages of typed handles use [`named`] instead.
+//! Messages between programs that are built at different times use [`named`] instead. Typed handles do that by themselves,
+//! and [`self_describing!`] does it for a message to a plain address.
 
 #![warn(missing_docs)]
 
-mod added;
 mod formats;
 pub mod named;
+#[doc(hidden)]
+pub mod self_describing;
 
 use std::cell::RefCell;
 
@@ -27,14 +21,10 @@ use bincode::error::{DecodeError, EncodeError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub use added::{AddedField, HintSince, Since, required_version};
 pub use formats::{CustomCodec, FormatList};
 
 /// Maximum size of a frame between two nodes, and thus of a decoded value, in bytes.
 pub const MAX_FRAME_BYTES: usize = 16 << 20;
-
-/// The byte between a value and its additions.
-const ADDITIONS_MARK: u8 = 0xAD;
 
 const CONFIG: Configuration<LittleEndian, Varint, Limit<MAX_FRAME_BYTES>> =
     bincode::config::standard().with_limit::<MAX_FRAME_BYTES>();
@@ -59,11 +49,6 @@ pub enum DecodeFailure {
     /// This many bytes follow the value.
     #[error("{0} trailing bytes")]
     Trailing(usize),
-    /// The sender has set a [`Since`] field of this version, which the receiver lacks.
-    #[error(
-        "the message uses a feature of protocol version {0}, which this program lacks: upgrade this program"
-    )]
-    Newer(u32),
 }
 
 /// Capacity up to which the memory for encoded values is kept, in bytes.
@@ -109,14 +94,8 @@ pub fn measure<T: Serialize>(value: &T) -> Result<usize, EncodeError> {
 /// The value is too large, or its type cannot be encoded. `out` is unchanged then.
 pub fn encode<T: Serialize>(value: &T, out: &mut Vec<u8>, limit: usize) -> Result<(), EncodeFailure> {
     let before = out.len();
-    let mut writer = Bounded { out, end: before.saturating_add(limit) };
-    let scope = added::CodecScope::for_message(Vec::new());
-    let mut result = bincode::serde::encode_into_writer(value, &mut writer, CONFIG);
-    let additions = scope.finish();
-    if result.is_ok() && !additions.is_empty() {
-        result = bincode::serde::encode_into_writer((ADDITIONS_MARK, additions), writer, CONFIG);
-    }
-    result.map_err(|error| {
+    let writer = Bounded { out, end: before.saturating_add(limit) };
+    bincode::serde::encode_into_writer(value, writer, CONFIG).map_err(|error| {
         out.truncate(before);
         match error {
             // Only the writer returns this error.
@@ -155,30 +134,13 @@ pub fn with_encoded<T: Serialize, R>(
 /// Decodes a value that fills `bytes`.
 ///
 /// # Errors
-/// The bytes are not such a value, or have a required field that this program lacks.
+/// The bytes are not such a value.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeFailure> {
-    let _scope = added::CodecScope::for_message(Vec::new());
     let (value, used) = decode_front(bytes)?;
-    if used == bytes.len() {
-        return Ok(value);
-    }
-    // Only the first pass can find the start of the additions.
-    drop(value);
-    let scope = added::CodecScope::for_message(decode_additions(&bytes[used..])?);
-    let (value, _) = decode_front(bytes)?;
-    match scope.finish().iter().find(|unknown| unknown.is_required) {
-        Some(unknown) => Err(DecodeFailure::Newer(unknown.place.version)),
-        None => Ok(value),
-    }
+    if used == bytes.len() { Ok(value) } else { Err(DecodeFailure::Trailing(bytes.len() - used)) }
 }
 
-fn decode_additions(rest: &[u8]) -> Result<Vec<added::Addition>, DecodeFailure> {
-    let list = rest.strip_prefix(&[ADDITIONS_MARK]).ok_or(DecodeFailure::Trailing(rest.len()))?;
-    let (additions, used) = decode_front(list)?;
-    if used == list.len() { Ok(additions) } else { Err(DecodeFailure::Trailing(list.len() - used)) }
-}
-
-/// Decodes a value without added fields from the start of `bytes`. Also returns its length.
+/// Decodes a value from the start of `bytes`. Also returns its length.
 ///
 /// # Errors
 /// The bytes do not start with such a value.

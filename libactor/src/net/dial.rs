@@ -81,9 +81,9 @@ pub(super) async fn shake_hands(
     let handshake = async {
         stream.write_all(&preface).await?;
         stream.flush().await?;
-        frame::read_preface(&[ACCEPT_MAGIC, TLS_MAGIC], protocols, stream).await
+        frame::read_preface(&[ACCEPT_MAGIC, TLS_MAGIC], stream).await
     };
-    let (magic, _) =
-        timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(|_| ConnectionError::Handshake)??;
-    if magic == TLS_MAGIC { Err(ConnectionError::TlsRequired) } else { Ok(()) }
+    let preface = timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(|_| ConnectionError::Handshake)??;
+    preface.check_protocols(protocols)?;
+    if preface.magic == TLS_MAGIC { Err(ConnectionError::TlsRequired) } else { Ok(()) }
 }

@@ -137,9 +137,9 @@ pub(crate) enum ConnectionError {
 
 fn mismatch(is_peer_older: bool) -> &'static str {
     if is_peer_older {
-        "the peer runs a release that is too old to work with this one: upgrade the peer"
+        "the peer runs an older release than this program: upgrade the peer"
     } else {
-        "the peer runs a release that is too new to work with this one: upgrade this program"
+        "the peer runs a newer release than this program: upgrade this program"
     }
 }
 
@@ -159,13 +159,30 @@ pub(crate) fn put_preface(
     out.put_u32_le(*protocols.end());
 }
 
-/// Reads a preface with one of these magics and one of these protocol versions. Returns the magic, and the address
-/// in the preface.
+/// The first bytes that a peer has sent.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Preface {
+    pub(crate) magic: [u8; 8],
+    /// The address at which the peer claims to listen.
+    pub(crate) address: SocketAddr,
+    pub(crate) protocols: RangeInclusive<u32>,
+}
+
+impl Preface {
+    /// Checks that the peer supports one of these protocol versions.
+    pub(crate) fn check_protocols(&self, own: &RangeInclusive<u32>) -> Result<(), ConnectionError> {
+        if self.protocols.start().max(own.start()) > self.protocols.end().min(own.end()) {
+            return Err(ConnectionError::Protocols { peer: self.protocols.clone(), own: own.clone() });
+        }
+        Ok(())
+    }
+}
+
+/// Reads a preface with one of these magics.
 pub(crate) async fn read_preface<R: AsyncRead + Unpin>(
     allowed: &[[u8; 8]],
-    protocols: &RangeInclusive<u32>,
     read: &mut R,
-) -> Result<([u8; 8], SocketAddr), ConnectionError> {
+) -> Result<Preface, ConnectionError> {
     let mut head = [0u8; 12];
     read.read_exact(&mut head[..8]).await.map_err(|_| ConnectionError::BadPreface)?;
     let magic = *head.first_chunk::<8>().ok_or(ConnectionError::BadPreface)?;
@@ -186,10 +203,8 @@ pub(crate) async fn read_preface<R: AsyncRead + Unpin>(
     let text = std::str::from_utf8(&address[..length]).map_err(|_| ConnectionError::BadPreface)?;
     let oldest = read.read_u32_le().await.map_err(|_| ConnectionError::BadPreface)?;
     let newest = read.read_u32_le().await.map_err(|_| ConnectionError::BadPreface)?;
-    if oldest.max(*protocols.start()) > newest.min(*protocols.end()) {
-        return Err(ConnectionError::Protocols { peer: oldest..=newest, own: protocols.clone() });
-    }
-    Ok((magic, text.parse().map_err(|_| ConnectionError::BadPreface)?))
+    let address = text.parse().map_err(|_| ConnectionError::BadPreface)?;
+    Ok(Preface { magic, address, protocols: oldest..=newest })
 }
 
 /// Appends a frame.
@@ -307,22 +322,18 @@ mod tests {
         let address = "[fe80::1%1]:5050".parse().unwrap();
         put_preface(DIAL_MAGIC, address, &(5..=7), &mut out);
         assert_eq!(out, b"\x93lactor\n\x03\0\x10\0[fe80::1%1]:5050\x05\0\0\0\x07\0\0\0");
-        assert_eq!(
-            read_preface(&[DIAL_MAGIC], &(7..=9), &mut &out[..]).await.unwrap(),
-            (DIAL_MAGIC, address)
-        );
+        let preface = read_preface(&[DIAL_MAGIC], &mut &out[..]).await.unwrap();
+        assert_eq!(preface, Preface { magic: DIAL_MAGIC, address, protocols: 5..=7 });
         assert!(matches!(
-            read_preface(&[ACCEPT_MAGIC], &(7..=9), &mut &out[..]).await,
+            read_preface(&[ACCEPT_MAGIC], &mut &out[..]).await,
             Err(ConnectionError::BadPreface)
         ));
+        preface.check_protocols(&(7..=9)).unwrap();
         for (own, advice) in [(8..=9, "upgrade the peer"), (1..=4, "upgrade this program")] {
-            let error = read_preface(&[DIAL_MAGIC], &own, &mut &out[..]).await.unwrap_err();
+            let error = preface.check_protocols(&own).unwrap_err();
             assert!(error.to_string().contains(advice), "{error}");
         }
         out[8] = 9;
-        assert!(matches!(
-            read_preface(&[DIAL_MAGIC], &(7..=9), &mut &out[..]).await,
-            Err(ConnectionError::Version(9))
-        ));
+        assert!(matches!(read_preface(&[DIAL_MAGIC], &mut &out[..]).await, Err(ConnectionError::Version(9))));
     }
 }

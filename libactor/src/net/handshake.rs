@@ -7,13 +7,13 @@ use tokio::time::timeout;
 #[cfg(feature = "tls")]
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
-use super::frame::{self, ACCEPT_MAGIC, ConnectionError, DIAL_MAGIC, LOGIN_MAGIC, TLS_MAGIC};
+use super::frame::{self, ACCEPT_MAGIC, ConnectionError, DIAL_MAGIC, LOGIN_MAGIC, Preface, TLS_MAGIC};
 use super::{AcceptedConnection, Stream, claims};
 use crate::incident::Incident;
 use crate::limits::{HANDSHAKE_TIMEOUT, MAX_LOGIN_BYTES};
 use crate::net::host::is_local;
 use crate::security::{CertifiedIdentity, HeldAddress, Policy, local};
-use crate::{Identity, Node};
+use crate::{Identity, Node, RefusedPeer};
 
 /// Verified certificate of a peer.
 pub(crate) struct PeerCertificate {
@@ -83,9 +83,29 @@ async fn identify(
     socket: SocketAddr,
     certificate: Option<&PeerCertificate>,
 ) -> Result<Peer, ConnectionError> {
-    let (magic, claimed) =
-        frame::read_preface(&[DIAL_MAGIC, LOGIN_MAGIC], &node.config().protocols, stream).await?;
-    let login = if magic == LOGIN_MAGIC { Some(read_login(stream).await?) } else { None };
+    let preface = frame::read_preface(&[DIAL_MAGIC, LOGIN_MAGIC], stream).await?;
+    let own = &node.config().protocols;
+    let peer = authenticate(node, stream, socket, certificate, &preface).await;
+    if let Err(mismatch) = preface.check_protocols(own) {
+        // Only a peer that would otherwise be accepted is reported, so that nobody can pose as another host.
+        if let Ok(Peer { address, identity, .. }) = peer {
+            let is_older = preface.protocols.end() < own.start();
+            node.report_refusal(RefusedPeer { address, identity, is_older });
+        }
+        return Err(mismatch);
+    }
+    peer
+}
+
+async fn authenticate(
+    node: &Node,
+    stream: &mut Stream,
+    socket: SocketAddr,
+    certificate: Option<&PeerCertificate>,
+    preface: &Preface,
+) -> Result<Peer, ConnectionError> {
+    let claimed = preface.address;
+    let login = if preface.magic == LOGIN_MAGIC { Some(read_login(stream).await?) } else { None };
     let (identity, is_logged_in) = match node.security().policy() {
         None => (Identity::Trusted, false),
         Some(policy) => {

@@ -4,7 +4,7 @@
 //! authority. So a node inspects each peer at the peer's address, which also prompts the peer to replace its certificate.
 //! The connection stays open once the peer shows a certificate of the new authority for the same key and identity.
 //!
-//! A peer that shows no such certificate within a minute is disconnected.
+//! A node that shows no such certificate within a minute is disconnected, and an HTTP client after two seconds.
 
 use std::future::pending;
 use std::net::SocketAddr;

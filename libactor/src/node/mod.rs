@@ -9,6 +9,7 @@ mod in_place;
 mod lease;
 mod links;
 mod log_level;
+mod refusals;
 mod send;
 mod shutdown;
 mod spawn;
@@ -27,7 +28,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -38,6 +39,7 @@ pub use in_place::InPlace;
 pub use lease::ActorLease;
 pub use log_level::LogLevelError;
 use log_level::LogLevelHook;
+pub use refusals::RefusedPeer;
 pub(crate) use send::AwaitedFrame;
 pub(crate) use spawn::Naming;
 use workers::Workers;
@@ -166,6 +168,7 @@ struct Inner {
     accepted: Mutex<HashMap<SocketAddr, BTreeMap<u64, CancellationToken>>>,
     asks: Mutex<HashMap<u64, Pending>>,
     filter: RwLock<Option<Filter>>,
+    refusals: Mutex<Option<mpsc::Sender<RefusedPeer>>>,
     #[cfg(feature = "http")]
     hooks: http::HttpHooks,
     log_level: RwLock<Option<LogLevelHook>>,
@@ -234,6 +237,7 @@ impl Node {
             accepted: Mutex::default(),
             asks: Mutex::default(),
             filter: RwLock::default(),
+            refusals: Mutex::default(),
             #[cfg(feature = "http")]
             hooks: http::HttpHooks::new(&config),
             log_level: RwLock::default(),

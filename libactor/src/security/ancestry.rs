@@ -4,7 +4,7 @@
 //! the successor's fingerprint. Trust follows endorsements forwards, and never back.
 //!
 //! Nodes present this chain in the handshake of the join protocol. A node never returns to an authority that it has
-//! left, even if its join token names one.
+//! left, even if its join token names one. Only an operator can overrule that.
 
 use pem::Pem;
 use serde::{Deserialize, Serialize};

@@ -9,7 +9,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use libactor_codec::HintSince;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -56,8 +55,8 @@ pub struct JoinRequest {
     /// Public key of the node: a point of P-256 without compression.
     public_key: Vec<u8>,
     /// Present if the node logs in with a password.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    password: HintSince<9, Option<PasswordStart>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    password: Option<PasswordStart>,
 }
 
 impl JoinRequest {
@@ -423,7 +422,7 @@ pub(super) async fn request_for(
             token: node.token.as_ref().filter(|_| own.is_none()).map(ToString::to_string),
             names: node.names.clone(),
             public_key: key.public(),
-            password: None.into(),
+            password: None,
         };
         let exchange = exchange(address, node, own, &request);
         let within = CONNECT_TIMEOUT + HANDSHAKE_TIMEOUT;

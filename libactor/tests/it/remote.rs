@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use libactor::{AskError, Context, Rejection, SendError};
+use libactor::{AskError, Context, Identity, Node, NodeConfig, RefusedPeer, Rejection, SendError};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 
@@ -23,6 +23,29 @@ async fn messages_between_nodes_arrive_in_order() {
             assert_eq!(events.recv().await, Some(Event::Note(None, number)));
         }
         here.shutdown().await;
+        there.shutdown().await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn peer_without_a_common_protocol_is_refused_and_reported() {
+    local(async {
+        let bind = |protocols| Node::bind(NodeConfig { protocols, ..NodeConfig::default() });
+        let there = bind(5..=5).await.unwrap();
+        let (pid, mut events) = witness(&there, "a");
+        for (protocols, is_older) in [(1..=4, true), (6..=6, false)] {
+            let mut refusals = there.watch_refusals(8);
+            let here = bind(protocols).await.unwrap();
+            here.tell(&pid, note(1)).unwrap();
+            let expected = RefusedPeer { address: here.address(), identity: Identity::Trusted, is_older };
+            assert_eq!(refusals.recv().await, Some(expected));
+            here.shutdown().await;
+        }
+        let framework = bind(4..=u32::MAX).await.unwrap();
+        framework.tell(&pid, note(2)).unwrap();
+        assert_eq!(events.recv().await, Some(Event::Note(None, 2)));
+        framework.shutdown().await;
         there.shutdown().await;
     })
     .await;

@@ -238,8 +238,8 @@ impl Master {
             is_complete,
             recovery,
             agents,
-            impaired_hosts: self.impaired_hosts(position).into(),
-            down_machines: down_machines.into(),
+            impaired_hosts: self.impaired_hosts(position),
+            down_machines,
             silent_agents: self.silent_hosts.stages(),
             roles: has_new_roles.then(|| self.role_policy()),
             used_by_others: self.feed.quota_use_of_others(
@@ -248,7 +248,7 @@ impl Master {
                 &self.registry.quotas,
                 own,
             ),
-            masters_protocol: Some(self.masters_protocol),
+            masters_protocol: Some(protocol::version::PROTOCOL),
             has_rivals: self.frameworks().values().any(|other| other.pid.is_some() && Some(&other.id) != own),
         }
     }
@@ -285,7 +285,7 @@ impl Master {
         AgentCapacity {
             info: agent.info.clone(),
             address: agent.pid.address().to_string(),
-            protocol: agent.version.protocol,
+            protocol: protocol::version::PROTOCOL,
             program: agent.version.program(),
             missing_features: agent.version.missing_features,
             gpus: agent.gpu_stocks(),

@@ -60,8 +60,8 @@ pub enum Input {
     Whitelist { hosts: BTreeSet<String> },
     /// The registry has pinned a host, or committed a change of assigned attributes.
     Hosts(std::sync::Arc<registry::AgentHosts>),
-    /// The newest protocol version that all masters understand has changed.
-    MastersProtocol(u32),
+    /// These peers have just tried to connect, and were refused because they run another release.
+    Refused(Vec<super::agents::RefusedAgent>),
     /// The masters have changed, and now have these addresses of the form `host:port`.
     MasterAddresses(Vec<String>),
     /// The registry has committed a change of teams or users.

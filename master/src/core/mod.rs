@@ -80,7 +80,7 @@ pub mod tasks;
 mod turn;
 mod view;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use access::{AccessPolicy, Subject};
@@ -118,10 +118,9 @@ pub struct Master {
     permissions: Permissions,
     /// Newer than the table in `registry`, which lacks the changes of administrators.
     hosts: Arc<registry::AgentHosts>,
-    /// The newest protocol version that all masters understand.
-    masters_protocol: u32,
     /// Newer than the masters in `registry`, which lacks those that have joined in this term.
     master_hosts: MasterHosts,
+    refused_agents: BTreeMap<AgentId, agents::OtherRelease>,
     next_ticket: Ticket,
     requests: PendingRequests,
     agents: Agents,
@@ -165,8 +164,10 @@ enum Timer {
     Reregister(AgentId),
     /// End of the time in which recovered agents may return to a new master.
     Recovery,
-    /// End of the time in which one recovered agent may return. Set if its process exits during a return.
+    /// End of the time in which one recovered agent may return. Set if its process exits during a return, or is refused.
     Return(AgentId),
+    /// A refused agent has stopped its attempts to connect.
+    RefusalExpiry(AgentId),
     /// A silent host reaches its next stage.
     Silence(AgentId),
     /// The next agent may become unreachable.
@@ -204,8 +205,8 @@ impl Master {
             started_at: now,
             registry: Arc::default(),
             hosts: Arc::default(),
-            masters_protocol: protocol::version::PROTOCOL,
             master_hosts: MasterHosts::default(),
+            refused_agents: BTreeMap::new(),
             permissions: Permissions::new(AccessPolicy {
                 rules: config.rules.clone(),
                 ..AccessPolicy::default()
@@ -242,7 +243,6 @@ impl Master {
         self.permissions.set_directory(registry.access.policy.directory.clone());
         self.agents.recover(&registry);
         self.hosts = registry.hosts.clone();
-        self.masters_protocol = registry.common_protocol();
         self.master_hosts = MasterHosts::new(registry.masters.values().map(|member| &member.address));
         if !registry.admitted.is_empty() {
             self.timers.set(Timer::Recovery, now + self.config.agent_reregister_timeout);
@@ -327,7 +327,7 @@ impl Machine for Master {
             }
             Input::SchedulerWrote { revision } => self.scheduler_wrote(now, revision),
             Input::Hosts(hosts) => self.update_hosts(turn, hosts),
-            Input::MastersProtocol(version) => self.masters_protocol = version,
+            Input::Refused(peers) => self.agents_refused(now, peers),
             Input::MasterAddresses(addresses) => self.master_hosts = MasterHosts::new(addresses.iter()),
             Input::Whitelist { hosts } => self.update_whitelist(turn, hosts),
             Input::Rules(rules) => self.permissions.set_rules(rules),
@@ -354,6 +354,7 @@ impl Machine for Master {
                 Timer::Reregister(id) => self.reregister_due(turn, &id),
                 Timer::Recovery => self.recovery_due(turn),
                 Timer::Return(id) => self.return_due(turn, &id),
+                Timer::RefusalExpiry(id) => self.refusal_due(now, &id),
                 Timer::Moves(id) => self.check_drain_later(&id),
                 Timer::Silence(id) => self.silence_due(turn, &id),
                 Timer::Removal => self.removal_due(turn),

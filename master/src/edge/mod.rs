@@ -13,6 +13,7 @@
 //! | [`routes`], [`own_api`] | the routes of Mesos's endpoints, and the router of Meseta's own API |
 //! | [`access`](mod@self::access), [`subject`], [`view_rights`] | identities and permissions of clients |
 //! | [`libprocess`] | drivers and agents of Apache Mesos |
+//! | [`refusals`] | agents that run another release |
 //! | [`metrics`] | metrics of the master, its frameworks and its allocator |
 //! | [`undelivered`] | messages that could not be sent |
 
@@ -32,6 +33,7 @@ pub(crate) mod operator;
 pub(crate) mod own_api;
 pub(crate) mod pages;
 pub(crate) mod process_info;
+pub(crate) mod refusals;
 #[cfg(test)]
 mod response_structure;
 pub(crate) mod responses;
@@ -97,8 +99,6 @@ pub(crate) struct MasterContext {
     pub(crate) process_info: Arc<ProcessInfo>,
     /// The hosts of agents, as the replica of this master has them.
     pub(crate) hosts: watch::Sender<Arc<registry::AgentHosts>>,
-    /// The newest protocol version that all masters understand.
-    pub(crate) masters_protocol: watch::Sender<u32>,
     /// The addresses of all masters, as `host:port`.
     pub(crate) master_addresses: watch::Sender<Vec<String>>,
     /// The revision of the built-in scheduler's last write.
@@ -133,7 +133,6 @@ impl MasterContext {
         let process_info = Arc::new(process_info);
         Self {
             node: node.clone(),
-            masters_protocol: watch::Sender::new(protocol::version::PROTOCOL),
             master_addresses: watch::Sender::default(),
             hosts: watch::Sender::default(),
             scheduler_revision: watch::Sender::default(),

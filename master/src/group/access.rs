@@ -59,8 +59,6 @@ impl AccessPublisher {
         if !Arc::ptr_eq(&state.hosts, &self.site.hosts.borrow()) {
             self.site.hosts.send_replace(state.hosts.clone());
         }
-        let common = state.common_protocol();
-        self.site.masters_protocol.send_if_modified(|known| std::mem::replace(known, common) != common);
         let addresses = state.masters.values().map(|member| &member.address);
         if !addresses.clone().eq(self.site.master_addresses.borrow().iter()) {
             self.site.master_addresses.send_replace(addresses.cloned().collect());

@@ -18,8 +18,6 @@ use utoipa::OpenApi;
 use super::handle::GroupHandle;
 use super::settings::{SettingsReader, stored_values};
 
-/// The first protocol version whose masters follow the stored settings.
-const SETTINGS_PROTOCOL: u32 = 2;
 /// Pause after a failed attempt to store the first values.
 const FIRST_VALUES_RETRY: Duration = Duration::from_secs(1);
 
@@ -43,7 +41,6 @@ struct StoredSettings {
     version: u64,
     /// Absent before the first write.
     values: Option<SettingValues>,
-    are_masters_upgraded: bool,
 }
 
 impl GroupHandle {
@@ -100,22 +97,14 @@ impl GroupHandle {
 impl SettingsStore {
     async fn read(&self) -> Result<StoredSettings, ApiError> {
         match self.master.request(MembersRequest::Registry).await {
-            ReplicaResponse::Registry(state) => Ok(StoredSettings {
-                version: state.settings_version(),
-                values: stored_values(&state),
-                are_masters_upgraded: state.common_protocol() >= SETTINGS_PROTOCOL,
-            }),
+            ReplicaResponse::Registry(state) => {
+                Ok(StoredSettings { version: state.settings_version(), values: stored_values(&state) })
+            }
             other => Err(ApiError::new(ErrorCode::Unavailable, other.into_store_error())),
         }
     }
 
     async fn write(&self, replaced: &StoredSettings, values: &SettingValues) -> Result<(), ApiError> {
-        if !replaced.are_masters_upgraded {
-            return Err(ApiError::new(
-                ErrorCode::Conflict,
-                "a master of release 0.2.0 would ignore the settings; upgrade all masters first",
-            ));
-        }
         let json = serde_json::to_vec(values).expect("a map of texts must be valid JSON");
         let write = StoreWrite::of_settings(replaced.version, json);
         write.transaction.validate().map_err(|error| ApiError::new(ErrorCode::InvalidRequest, error))?;

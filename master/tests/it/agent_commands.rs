@@ -64,8 +64,13 @@ impl Script {
                 status: status.parse().map_err(|_| "expected a status")?,
             },
             ["unregister"] => AgentCall::Unregister,
-            ["unhealthy", problem] => AgentCall::Health { problem: Some((*problem).to_owned()) },
-            ["healthy"] => AgentCall::Health { problem: None },
+            ["unhealthy", problem] => {
+                let kind = protocol::conditions::ConditionKind::Unhealthy;
+                let condition =
+                    protocol::conditions::HostCondition::new(kind, problem, protocol::UnixTime(0));
+                AgentCall::Conditions(vec![condition])
+            }
+            ["healthy"] => AgentCall::Conditions(Vec::new()),
             ["resources", total] => {
                 AgentCall::UpdateResources { total: commands::resources(total)?, gpus: Vec::new() }
             }

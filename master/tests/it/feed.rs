@@ -23,7 +23,7 @@ impl Follower {
         }
         self.picture.agents.extend(update.agents);
         self.picture.agents.retain(|_, agent| agent.is_some());
-        self.picture.impaired_hosts.extend(update.impaired_hosts.0);
+        self.picture.impaired_hosts.extend(update.impaired_hosts);
         self.picture.impaired_hosts.retain(|_, host| host.is_some());
         self.picture.roles = update.roles.or(self.picture.roles.take());
         let complete = master.cluster_changes(&ClusterQuery { after: None, ..query });
@@ -45,6 +45,14 @@ pub(crate) fn update_lines(update: &ClusterUpdate) -> Vec<String> {
         update.has_rivals
     )];
     lines.extend(update.silent_agents.iter().map(|(id, silence)| format!("  {id} {silence:?}")));
+    for (id, host) in &update.impaired_hosts {
+        let conditions = host.iter().flat_map(|host| &host.conditions);
+        let refusals = conditions.filter(|one| one.kind == protocol::conditions::ConditionKind::OtherRelease);
+        lines.extend(
+            refusals
+                .map(|one| format!("  {id} {}", one.reason.replace(protocol::version::RELEASE, "RELEASE"))),
+        );
+    }
     for (id, agent) in &update.agents {
         lines.push(match agent {
             Some(agent) => format!(

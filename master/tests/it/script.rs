@@ -31,6 +31,7 @@ use access::{Acls, Subject};
 use allocator::Hierarchical;
 use api::cluster::ClusterQuery;
 use libactor::{Machine, Pid, Time};
+use master::core::agents::{AgentClaim, OtherRelease, RefusedAgent};
 use master::core::explain::Question;
 use master::core::observer::Observer;
 use master::core::{Bounds, Input, Master, MasterConfig, Output, RequestId, Response, Ticket};
@@ -184,6 +185,11 @@ impl Script {
             ["whitelist", hosts @ ..] => {
                 let hosts = hosts.iter().map(ToString::to_string).collect();
                 self.input(Input::Whitelist { hosts })
+            }
+            ["refused", id, age] => {
+                let release = if *age == "older" { OtherRelease::Older } else { OtherRelease::Newer };
+                let claim = AgentClaim::Id(self.full(id).into());
+                self.input(Input::Refused(vec![RefusedAgent { claim, release }]))
             }
             ["masters", addresses @ ..] => {
                 self.input(Input::MasterAddresses(addresses.iter().map(ToString::to_string).collect()))

@@ -204,6 +204,6 @@ fn parse_manifest(json: &[u8]) -> Result<BackupManifest, BackupError> {
 
 /// Lists the formats of a backup, for the tests of compatibility.
 pub fn formats(list: &mut impl libactor::codec::FormatList) {
-    list.constant("backup: files", &format!("{FORMAT} {MANIFEST} {REGISTRY} {SECURITY} {HISTORY}"));
+    list.constant("files of a backup", &format!("{MANIFEST} {REGISTRY} {SECURITY} {HISTORY}"));
     list.json::<BackupManifest>("backup: manifest");
 }

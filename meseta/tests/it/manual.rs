@@ -193,7 +193,7 @@ fn messages_name_only_pages_that_the_program_can_show() {
         if ![".rs", ".js", ".md", ".toml"].iter().any(|end| path.ends_with(end)) {
             continue;
         }
-        let is_page = path.ends_with(".md") && !path.starts_with("docs/decisions/");
+        let is_page = path.ends_with(".md");
         let text = manual::read(&file).unwrap();
         for line in text.lines().filter(|line| line.contains("docs/") || line.contains("meseta help ")) {
             let is_shown = is_shown_to_users(path, line);

@@ -1,4 +1,4 @@
-//! Upgrades a cluster host by host under load, and downgrades it again, as `docs/operations/upgrades.md` describes.
+//! Upgrades a cluster host by host under load, as `docs/operations/upgrades.md` describes.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -6,16 +6,21 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
+use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use crate::support::{Meseta, processes_with, wait_until, wait_until_gone};
+use crate::support::{Meseta, wait_until, wait_until_gone};
 
 const MASTERS: usize = 3;
 const AGENTS: usize = 2;
+/// Number of tasks that run throughout the upgrade.
+const LONG_TASKS: usize = AGENTS + 2;
 /// Number of tasks of each array in the load.
 const ARRAY_SIZE: usize = 4;
+/// Longer than the silence after which the masters replace the services of a host.
+const PAUSE_OF_UPGRADE: Duration = Duration::from_secs(45);
 
 /// A daemon with its own installation of the program.
 struct UpgradedHost {
@@ -27,7 +32,7 @@ struct UpgradedHost {
 }
 
 impl UpgradedHost {
-    /// Replaces the program as a package manager does. A running agent starts its helpers from the new file.
+    /// Replaces the program as a package manager does.
     fn install(&self, program: &Path) {
         let temporary = self.installed.with_extension("new");
         fs::hard_link(program, &temporary).unwrap();
@@ -39,24 +44,23 @@ impl UpgradedHost {
         self.process = Some(Meseta::start_as(Command::new(&self.installed), &arguments, &[]));
     }
 
+    fn upgrade(&mut self, program: &Path) {
+        self.install(program);
+        self.stop();
+        self.start();
+    }
+
     fn wait_until_joined(&mut self) {
         self.process.as_mut().unwrap().wait_for(self.joined);
     }
 
     /// Stops the daemon, which must have understood all messages and records.
-    fn stop(&mut self, signal: Signal) {
+    fn stop(&mut self) {
         let process = self.process.take().unwrap();
-        process.signal(signal);
+        process.signal(Signal::SIGTERM);
         let (_, _, log) = process.wait();
-        let signs = [
-            "undecodable",
-            "version_mismatch",
-            "unreadable",
-            "cannot decode",
-            "invalid call",
-            "damaged container",
-            "panicked",
-        ];
+        let signs =
+            ["undecodable", "unreadable", "cannot decode", "invalid call", "damaged container", "panicked"];
         let problems = Vec::from_iter(log.iter().filter(|line| signs.iter().any(|sign| line.contains(sign))));
         assert!(problems.is_empty(), "{}: {problems:#?}", self.installed.display());
     }
@@ -65,7 +69,7 @@ impl UpgradedHost {
 /// The users of the cluster. Their tasks record each start in a file.
 struct UpgradeUsers<'a> {
     directory: &'a Path,
-    /// The command line, which is upgraded last.
+    /// The command line.
     program: &'a Path,
     master_flag: String,
 }
@@ -91,16 +95,24 @@ impl UpgradeUsers<'_> {
         fs::read_to_string(self.directory.join(name)).unwrap_or_default().lines().map(str::to_owned).collect()
     }
 
-    /// Starts a service with a volume on each agent.
-    fn start_service(&self, name: &str) {
-        let command = "echo start >> $RECORDS/services; echo kept > data/file; cat data/file; \
-                       exec env SERVICE_OF=$RECORDS sleep 3600";
-        let job = json!({
+    /// Starts a service with a volume on each agent, one without, and a batch job that has no retry and waits for a file.
+    fn start_long_jobs(&self) {
+        let record = |name| {
+            format!("trap 'echo {name} >> $RECORDS/stops; exit 1' TERM; echo {name} >> $RECORDS/starts")
+        };
+        let command = format!("{}; echo kept >> data/file; cat data/file; sleep 3600 & wait", record("db"));
+        let database = json!({
             "type": "service", "instances": AGENTS, "constraints": ["hostname UNIQUE"], "command": command,
             "volumes": [{ "path": "data", "size": 1 }], "health": { "command": "test -s data/file", "interval": "2s" },
         });
-        self.submit(name, job);
-        self.succeed(&["wait", name]);
+        self.submit("db", database);
+        self.submit(
+            "web",
+            json!({ "type": "service", "command": format!("{}; sleep 3600 & wait", record("web")) }),
+        );
+        let command = format!("{}; until test -e $RECORDS/go; do sleep 0.2; done", record("long"));
+        self.submit("long", json!({ "type": "batch", "retries": 0, "command": command }));
+        wait_until("the long jobs must start", || self.lines("starts").len() == LONG_TASKS);
     }
 
     /// Runs one array after the other, until the channel is closed. Returns their number.
@@ -119,23 +131,20 @@ impl UpgradeUsers<'_> {
         count
     }
 
-    /// Checks that each agent can launch a task, that the schedule continues, and that no service has restarted.
-    fn check(&self, step: &str, services: &[&str]) {
-        let runs = self.lines("runs").len();
-        self.submit(step, json!({ "type": "batch", "nodes": AGENTS, "command": "true" }));
-        self.succeed(&["wait", step]);
-        wait_until("the schedule must continue", || self.lines("runs").len() > runs);
-        let processes = processes_with(&format!("SERVICE_OF={}", self.directory.display()));
-        assert_eq!(processes.len(), services.len() * AGENTS, "{step}: a service has lost its process");
-        assert_eq!(self.lines("services").len(), processes.len(), "{step}: a service has restarted");
-        for service in services {
-            assert_eq!(self.succeed(&["logs", service]).matches("kept").count(), AGENTS, "{step}");
-        }
+    /// Returns the number of hosts that `host list` asks to upgrade.
+    fn refused_hosts(&self) -> usize {
+        self.succeed(&["host", "list"]).matches("runs an older release than the masters").count()
+    }
+
+    fn masters_have_caught_up(&self) -> bool {
+        let status: Value =
+            serde_json::from_str(&self.succeed(&["cluster", "master", "list", "--json"])).unwrap();
+        status["masters"].as_array().unwrap().iter().all(|master| master["lag"] == 0)
     }
 }
 
 /// Describes the masters, and then the agents. Also returns the flag that names the masters.
-fn plan_hosts(directory: &Path) -> (Vec<UpgradedHost>, String) {
+fn plan_hosts(directory: &Path, security: &[&str]) -> (Vec<UpgradedHost>, String) {
     let free: Vec<_> = (0..MASTERS + AGENTS).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
     let addresses: Vec<_> = free.iter().map(|listener| listener.local_addr().unwrap()).collect();
     let masters: Vec<String> = addresses[..MASTERS].iter().map(ToString::to_string).collect();
@@ -157,38 +166,23 @@ fn plan_hosts(directory: &Path) -> (Vec<UpgradedHost>, String) {
         let flags = format!("{own} --ip=127.0.0.1 --port={}", address.port());
         let mut arguments: Vec<String> = flags.split(' ').map(str::to_owned).collect();
         arguments.push(format!("--work_dir={}", home.join("work").display()));
+        arguments.extend(security.iter().map(ToString::to_string));
         let joined = if id <= MASTERS { "connected to the cluster" } else { "registered agent_id=" };
         hosts.push(UpgradedHost { installed: home.join("meseta"), arguments, joined, process: None });
     }
     (hosts, master_flag)
 }
 
-fn change_hosts<'a>(
-    hosts: impl Iterator<Item = &'a mut UpgradedHost>,
-    program: &Path,
-    users: &UpgradeUsers<'_>,
-    services: &[&str],
-) {
-    for (number, host) in hosts.enumerate() {
-        let step = format!("{}-{number}", program.file_name().unwrap().display());
-        host.install(program);
-        users.check(&format!("{step}-installed"), services);
-        host.stop(if number % 2 == 0 { Signal::SIGTERM } else { Signal::SIGKILL });
-        host.start();
-        host.wait_until_joined();
-        wait_until("all masters must have caught up", || {
-            let status: Value =
-                serde_json::from_str(&users.succeed(&["cluster", "master", "list", "--json"])).unwrap();
-            status["masters"].as_array().unwrap().iter().all(|master| master["lag"] == 0)
-        });
-        users.check(&format!("{step}-restarted"), services);
-    }
-}
-
 #[test]
 #[ignore = "helper: 'cargo xtask upgrade-test' starts it with an earlier program"]
-#[allow(clippy::print_stdout, reason = "reports the size of the load")]
-fn cluster_is_upgraded_and_downgraded_under_load() {
+fn cluster_is_upgraded_under_load() {
+    // The masters recognize a refused agent by its certificate, or else by the ID that it reports.
+    upgrade_cluster(&[]);
+    upgrade_cluster(&["--insecure"]);
+}
+
+#[allow(clippy::disallowed_methods, reason = "nothing may happen during the pause of the upgrade")]
+fn upgrade_cluster(security: &[&str]) {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
     let earlier = directory.join("earlier");
@@ -196,7 +190,7 @@ fn cluster_is_upgraded_and_downgraded_under_load() {
     fs::copy(std::env::var_os("MESETA_EARLIER_PROGRAM").expect("run 'cargo xtask upgrade-test'"), &earlier)
         .unwrap();
     fs::copy(env!("CARGO_BIN_EXE_meseta"), &present).unwrap();
-    let (mut hosts, master_flag) = plan_hosts(directory);
+    let (mut hosts, master_flag) = plan_hosts(directory, security);
     for group in hosts.chunks_mut(MASTERS) {
         for host in group.iter_mut() {
             host.install(&earlier);
@@ -204,8 +198,10 @@ fn cluster_is_upgraded_and_downgraded_under_load() {
         }
         group.iter_mut().for_each(UpgradedHost::wait_until_joined);
     }
+    // The scripts of users continue with the earlier command line.
     let users = &UpgradeUsers { directory, program: &earlier, master_flag: master_flag.clone() };
-    users.start_service("before");
+    let operator = &UpgradeUsers { directory, program: &present, master_flag };
+    users.start_long_jobs();
     let command = "echo $MESETA_SCHEDULED_AT >> $RECORDS/runs";
     users
         .submit("tick", json!({ "type": "scheduled", "schedule": { "interval": "2s" }, "command": command }));
@@ -213,26 +209,55 @@ fn cluster_is_upgraded_and_downgraded_under_load() {
     let arrays = std::thread::scope(|scope| {
         let (load, running) = sync_channel(0);
         let arrays = scope.spawn(move || users.run_arrays(&running));
-        change_hosts(hosts.iter_mut(), &present, users, &["before"]);
-        // The earlier program must take over this service's records, executors and loggers.
-        UpgradeUsers { directory, program: &present, master_flag }.start_service("between");
-        change_hosts(hosts.iter_mut().rev(), &earlier, users, &["before", "between"]);
+        let (masters, agents) = hosts.split_at_mut(MASTERS);
+        masters.iter_mut().for_each(|master| master.upgrade(&present));
+        masters.iter_mut().for_each(UpgradedHost::wait_until_joined);
+        wait_until("all masters must have caught up", || operator.masters_have_caught_up());
+        wait_until("the agents must be named", || operator.refused_hosts() == AGENTS);
+        agents[0].upgrade(&present);
+        agents[0].wait_until_joined();
+        wait_until("only one agent must be named", || operator.refused_hosts() == 1);
+        let (_, findings, _) =
+            Meseta::start_as(Command::new(&present), &["doctor", &operator.master_flag], &[]).wait();
+        assert!(findings.iter().any(|line| line.contains("runs an older release")), "{findings:#?}");
+        let paused_at = Instant::now();
+        while paused_at.elapsed() < PAUSE_OF_UPGRADE {
+            assert_eq!(operator.refused_hosts(), 1);
+            assert!(
+                users.lines("starts").len() <= LONG_TASKS + users.lines("stops").len(),
+                "a task was replaced"
+            );
+            std::thread::sleep(Duration::from_secs(1));
+        }
+        agents[1].upgrade(&present);
+        wait_until("the long jobs must restart", || users.lines("starts").len() == 2 * LONG_TASKS);
         drop(load);
         arrays.join().unwrap()
     });
 
-    users.succeed(&["stop", "before", "between", "tick"]);
+    assert_eq!(users.lines("stops").len(), LONG_TASKS, "each task must get its stop signal");
+    fs::write(directory.join("go"), "").unwrap();
+    users.succeed(&["wait", "long"]);
+    users.succeed(&["wait", "db"]);
+    assert_eq!(
+        users.succeed(&["logs", "db"]).matches("kept").count(),
+        2 * AGENTS,
+        "a volume has lost its data"
+    );
+    let runs = users.lines("runs").len();
+    wait_until("the schedule must continue", || users.lines("runs").len() > runs);
+    assert_eq!(users.lines("starts").len(), 2 * LONG_TASKS, "a task has restarted more than once");
+    users.succeed(&["stop", "db", "web", "tick"]);
     wait_until_gone(&format!("RECORDS={}", directory.display()));
     for host in hosts.iter_mut().rev() {
-        host.stop(Signal::SIGTERM);
+        host.stop();
     }
+    assert_eq!(BTreeSet::from_iter(users.lines("arrays")).len(), arrays * ARRAY_SIZE, "a task has not run");
+    // Only the tasks that ran when their agent was upgraded start again.
     for starts in [users.lines("arrays"), users.lines("runs")] {
-        assert_eq!(BTreeSet::from_iter(&starts).len(), starts.len(), "a task has run twice: {starts:?}");
+        assert!(
+            starts.len() <= BTreeSet::from_iter(&starts).len() + ARRAY_SIZE,
+            "tasks have run twice: {starts:?}"
+        );
     }
-    assert_eq!(users.lines("arrays").len(), arrays * ARRAY_SIZE, "a task has not run");
-    println!(
-        "{} tasks of arrays and {} scheduled runs have run once",
-        arrays * ARRAY_SIZE,
-        users.lines("runs").len()
-    );
 }

@@ -108,9 +108,9 @@ def next_release():
         dpkg-deb --raw-extract {PACKAGE} next
         sed -i 's/^Version: .*/&.1/' next/DEBIAN/control
         find next -name '*.toml' -exec sed -i '$a # A new comment.' {{}} +
-        dpkg-deb -Znone --build next meseta_0.3.0_amd64.deb
+        dpkg-deb -Znone --build next meseta_0.4.0_amd64.deb
     """)
-    return WORK / "meseta_0.3.0_amd64.deb"
+    return WORK / "meseta_0.4.0_amd64.deb"
 
 
 def url_of(path):

@@ -7,7 +7,6 @@ use protocol::conditions::ConditionKind;
 use protocol::features::MissingFeatures;
 use protocol::gpus::GpuStock;
 use protocol::planning::RolePolicy;
-use protocol::version::HintSince;
 use protocol::{AgentId, AgentInfo, FrameworkId, Resources, Role, Unavailability, UnixTime};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -41,9 +40,9 @@ pub struct ClusterUpdate {
     pub agents: BTreeMap<AgentId, Option<AgentCapacity>>,
     /// The hosts that have conditions or are away. A host that has recovered or was removed is null, unless the update is
     /// complete. Only Meseta's own scheduler reads them.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(ignore, value_type = Object)]
-    pub impaired_hosts: HintSince<8, BTreeMap<AgentId, Option<ImpairedHost>>>,
+    pub impaired_hosts: BTreeMap<AgentId, Option<ImpairedHost>>,
     /// All agents whose hosts do not respond, and that are not yet unreachable.
     #[serde(default)]
     #[schema(value_type = BTreeMap<String, Silence>)]
@@ -57,7 +56,7 @@ pub struct ClusterUpdate {
     pub used_by_others: BTreeMap<Role, Resources>,
     /// Whether any other framework is connected.
     pub has_rivals: bool,
-    /// The newest protocol version that all masters understand.
+    /// The release of the masters as a number, such as 4000 for 0.4.0.
     pub masters_protocol: Option<u32>,
     /// Tasks that predate a recovery, for use by the built-in scheduler. Null unless the client is an
     /// administrator.
@@ -65,9 +64,9 @@ pub struct ClusterUpdate {
     pub recovery: Option<protocol::recovery::RecoveryUpdate>,
     /// The machines that are down for maintenance. Empty unless the update is complete, which it is after each change of them.
     /// Only Meseta's own scheduler reads them.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(ignore, value_type = Vec<Object>)]
-    pub down_machines: HintSince<16, Vec<DownMachine>>,
+    pub down_machines: Vec<DownMachine>,
 }
 
 impl Eq for ClusterUpdate {}
@@ -123,7 +122,7 @@ pub struct AgentCapacity {
     pub info: Arc<AgentInfo>,
     /// The address of the agent as `ip:port`.
     pub address: String,
-    /// The newest protocol version that the agent understands.
+    /// The release with which the agent works as a number, such as 4000 for 0.4.0.
     pub protocol: u32,
     /// The program that the agent runs.
     #[serde(default)]

@@ -26,7 +26,7 @@ pub struct MasterStatus {
     pub id: MemberId,
     /// The release that this master runs.
     pub version: String,
-    /// The newest protocol version that this master understands.
+    /// The release of this master as a number, such as 4000 for 0.4.0.
     pub protocol: u32,
     /// The ID of the cluster. Absent until the master belongs to one.
     #[serde(with = "crate::text::optional_uuid")]

@@ -92,7 +92,7 @@ pub struct FilePart {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PartHashes {
     /// The SHA-256 hashes in hexadecimal, in the order of the request. The list ends early if the agent has read 64 MiB,
-    /// or cannot read a part. An agent that is too old causes the error `unknown_endpoint`.
+    /// or cannot read a part.
     pub hashes: Vec<String>,
 }
 

@@ -13,7 +13,7 @@ use crate::{Client, ClientError, Request, if_served};
 
 /// Time for a response. A task whose leader hangs must find the next one before its callers give up.
 const TIMEOUT: Duration = Duration::from_secs(5);
-const NO_SERVICES: &str = "the masters serve no actor services; upgrade them, or remove their flag --no-jobs";
+const NO_SERVICES: &str = "the masters serve no actor services; remove their flag --no-jobs";
 
 impl Client {
     /// Reads or writes the keys of an actor service.

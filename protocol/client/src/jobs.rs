@@ -79,7 +79,7 @@ impl Client {
     /// Returns that file together with its version.
     ///
     /// # Errors
-    /// As for [`Self::job_file`]. A master of release 0.2.0 rejects the request.
+    /// As for [`Self::job_file`].
     pub fn job_file_for_update(&self, name: &JobId) -> Result<jobs::StoredJobText, ClientError> {
         let query = jobs::JobFileQuery { name: self.qualified(name), for_update: true };
         self.ask_scheduler(&Request::get(jobs::FILE).with_query(&query))
@@ -309,7 +309,7 @@ impl Client {
     /// Reports the actors of a job, and returns the searches that the next report should answer.
     ///
     /// # Errors
-    /// The code is `unknown_endpoint` if the leader has release 0.2.0.
+    /// See [`Client::send`].
     pub fn report_actors(&self, name: &JobId, census: ActorCensus) -> Result<ActorSearches, ClientError> {
         self.ask_scheduler(&Request::post(
             actors::REPORT,

@@ -152,8 +152,7 @@ impl SandboxClient {
     /// Lets the agent compute the hashes of some parts of files. It may answer for only the first ones.
     ///
     /// # Errors
-    /// [`ClientError::is_not_found`] if the sandbox does not exist. [`ErrorCode::UnknownEndpoint`] if the master or the
-    /// agent is too old.
+    /// [`ClientError::is_not_found`] if the sandbox does not exist.
     pub fn hashes(
         &mut self,
         sandbox: &TaskSandbox,

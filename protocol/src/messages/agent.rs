@@ -88,11 +88,6 @@ pub enum AgentCall {
         /// Tasks whose terminal update is acknowledged.
         tasks: Vec<Task>,
     },
-    /// Reports the result of the health program. Agents of release 0.2.0 send it in place of [`Self::Conditions`].
-    Health {
-        /// The reason why the agent accepts no tasks; absent if it is healthy.
-        problem: Option<String>,
-    },
     /// Answers the event [`AgentEvent::ReportLedger`].
     Ledger(Ledger),
     /// Replaces the conditions that the agent has reported. A registration clears them, so the agent then repeats any

@@ -10,7 +10,7 @@ use crate::{
 
 /// A call of an executor to its agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename = "meseta.executor.Call")]
+#[serde(rename = "meseta.executor.Call", remote = "Self")]
 pub struct ExecutorCall {
     /// The framework of the executor.
     pub framework_id: FrameworkId,
@@ -43,7 +43,7 @@ pub enum ExecutorCallKind {
 
 /// An event that the agent sends to an executor. Source: Mesos `executor::Event`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename = "meseta.executor.Event")]
+#[serde(rename = "meseta.executor.Event", remote = "Self")]
 pub enum ExecutorEvent {
     /// The agent has accepted the subscription.
     Subscribed {

@@ -79,8 +79,6 @@ impl HashedPart {
     pub const MAX_COUNT: usize = 500;
     /// Number of bytes after which an agent reads no further part, so that a slow disk still answers in time.
     pub const MAX_TOTAL_BYTES: u64 = 64 << 20;
-    /// The first protocol version whose agents compute hashes.
-    pub const PROTOCOL: u32 = 22;
 }
 
 /// A path in the sandbox of an executor, which may have terminated.

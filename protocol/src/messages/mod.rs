@@ -22,6 +22,12 @@ pub use inspection::{
 };
 pub use scheduler::{Call, Event, MasterInfo, ReconcileOperation, ReconcileTask, Request, SchedulerCall};
 
+// Users build frameworks and their executors once, and run them with all later releases.
+libactor_codec::self_describing!(SchedulerCall);
+libactor_codec::self_describing!(Event);
+libactor_codec::self_describing!(ExecutorCall);
+libactor_codec::self_describing!(ExecutorEvent);
+
 /// The name of the actors that announce the leading master. There is one beside each master.
 pub const MASTERS: &str = "masters";
 
@@ -106,6 +112,14 @@ mod tests {
         });
         let update = StatusUpdate { framework_id: "f1".into(), status, latest_state: TaskState::Failed };
         survives_bincode(AgentCall::Update(update));
+    }
+
+    /// Validation limits the memory of tasks, which must therefore cover the names of their fields.
+    #[test]
+    fn task_in_a_message_is_no_larger_than_in_memory() {
+        let task = TaskInfo::command("t", "S".into(), Resources::new(), CommandInfo::shell("x"));
+        let size = libactor_codec::named::encode(&task, usize::MAX).unwrap().len();
+        assert!(size <= size_of::<TaskInfo>(), "{size} > {}", size_of::<TaskInfo>());
     }
 
     #[test]

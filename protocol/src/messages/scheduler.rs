@@ -13,7 +13,7 @@ use crate::{
 
 /// A call of a scheduler to the master.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename = "meseta.scheduler.Call")]
+#[serde(rename = "meseta.scheduler.Call", remote = "Self")]
 pub struct SchedulerCall {
     /// The framework that makes the call. Absent only in the first [`Call::Subscribe`] of a framework.
     pub framework_id: Option<FrameworkId>,
@@ -226,7 +226,7 @@ pub struct MasterInfo {
 
 /// An event that the master sends to a scheduler. Source: Mesos `scheduler::Event`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename = "meseta.scheduler.Event")]
+#[serde(rename = "meseta.scheduler.Event", remote = "Self")]
 pub enum Event {
     /// The master has accepted the subscription.
     Subscribed {

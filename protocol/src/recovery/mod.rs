@@ -30,8 +30,8 @@
 //! ledgers only during a hold and for a week after a restore. It passes them to the scheduler with the changes of the
 //! cluster, together with the running tasks of earlier epochs.
 //!
-//! Only frameworks without a principal count, which need an administrator's login. A reservation counts only in a
-//! role of the job's team.
+//! Only the tasks of the built-in scheduler count as evidence (`FrameworkInfo::is_built_in`). Its framework has no
+//! principal, which needs an administrator's login. A reservation counts only in a role of the job's team.
 
 mod ledger;
 mod origin;

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::Epoch;
-use crate::version::HintSince;
 use crate::{FrameworkInfo, Task, UnixTime};
 
 /// Maximum length of the name of a job together with its tag, in bytes.
@@ -35,11 +34,11 @@ pub struct Work {
     /// The highest number that the job or a task of its array has in the cluster.
     pub last_number: u64,
     /// The time for which a run of a schedule was due. The run may have been created much later.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub scheduled_at: HintSince<4, Option<UnixTime>>,
+    #[serde(default)]
+    pub scheduled_at: Option<UnixTime>,
     /// The fingerprint of the job file before the scheduler chose a network or a size, if that is another one.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub submitted_fingerprint: HintSince<23, Option<u64>>,
+    #[serde(default)]
+    pub submitted_fingerprint: Option<u64>,
 }
 
 impl Work {

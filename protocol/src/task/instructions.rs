@@ -13,7 +13,6 @@ use crate::pod::MemberPolicy;
 use crate::recovery::TaskOrigin;
 use crate::setup::TaskSetup;
 use crate::time_limit::WarningSignal;
-use crate::version::HintSince;
 use crate::volumes::BorrowedVolume;
 
 /// The instructions that masters and agents need for as long as a container runs.
@@ -74,8 +73,8 @@ pub struct ContainerNeeds {
     /// The directory and the umask of `meseta exec` and other sessions in the container.
     pub session_start: SessionStart,
     /// The ID of the group that replaces the primary one of the container's user, if that user is a member.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub primary_group: HintSince<10, Option<u32>>,
+    #[serde(default)]
+    pub primary_group: Option<u32>,
 }
 
 impl ContainerNeeds {
@@ -84,7 +83,7 @@ impl ContainerNeeds {
         Self {
             awaits_client: false,
             session_start: SessionStart::default(),
-            primary_group: None.into(),
+            primary_group: None,
             ..self.clone()
         } == Self::default()
     }
@@ -124,6 +123,6 @@ pub struct Execution {
     /// statuses of the check that mean ready; without any, 200 to 399 do.
     pub serving_statuses: Option<Vec<u32>>,
     /// Whether the stop signal goes only to the command's first process, so that its descendants can finish their work.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub spares_descendants: HintSince<19, bool>,
+    #[serde(default)]
+    pub spares_descendants: bool,
 }

@@ -1,4 +1,6 @@
 //! Teams: the owners of everything on a cluster. Not in Mesos.
+//!
+//! `support/access/src/lib.rs` has the design.
 
 mod class;
 mod name;

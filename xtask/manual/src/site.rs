@@ -14,7 +14,7 @@ use crate::page::MarkdownPage;
 use crate::{files, is_page, read, root};
 
 /// Pages for contributors and lists of names, which would crowd the index.
-const NOT_INDEXED: [&str; 4] = ["internals/", "decisions/", "reference/", "SUMMARY"];
+const NOT_INDEXED: [&str; 3] = ["internals/", "reference/", "SUMMARY"];
 
 /// Builds the site in `DIRECTORY/manual`, and returns that path. Replaces `DIRECTORY/manual-source` too.
 ///

@@ -63,7 +63,8 @@ pub(crate) fn run() -> Result<(), TaskError> {
 /// Returns the scripts of the working tree, including those that are not committed yet.
 fn find_scripts() -> Result<Vec<ScriptFile>, TaskError> {
     let mut git = Command::new("git");
-    git.args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"]).current_dir(workspace());
+    git.args(["-c", "safe.directory=*", "ls-files", "-z", "--cached", "--others", "--exclude-standard"])
+        .current_dir(workspace());
     let mut scripts = Vec::new();
     for name in process::read(&mut git)?.split_terminator('\0') {
         let file = workspace().join(name);

@@ -58,6 +58,11 @@ impl Service for ContainerActor {
                     control.kill();
                 }
             }
+            ContainerMessage::Terminate(container_id) => {
+                if let Some(control) = self.containers.get(&container_id) {
+                    control.terminate();
+                }
+            }
             ContainerMessage::Limit { container_id, limitation } => {
                 if let Some(control) = self.containers.get(&container_id) {
                     control.kill_for(limitation);

@@ -12,6 +12,8 @@ use crate::plan::Limitation;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Requests {
     pub(super) kill: bool,
+    /// Whether the executor is to get SIGTERM.
+    pub(super) terminate: bool,
     /// The first limit that the container has exceeded; it is killed for this reason.
     pub(super) limitation: Option<Limitation>,
     /// New resources of the container, if they have changed.
@@ -43,6 +45,11 @@ impl Control {
         self.change(|requests| requests.kill = true);
     }
 
+    /// Requests that the executor get SIGTERM.
+    pub(super) fn terminate(&self) {
+        self.change(|requests| requests.terminate = true);
+    }
+
     /// Requests that the container be killed because it has exceeded a limit.
     pub(super) fn kill_for(&self, limitation: Limitation) {
         self.change(|requests| requests.limitation = requests.limitation.take().or(Some(limitation)));
@@ -53,11 +60,12 @@ impl Control {
         self.change(|requests| requests.update = Some(resources));
     }
 
-    /// Returns the pending requests and clears the update. A request to kill remains pending.
+    /// Returns the pending requests and clears them. Only a request to kill remains pending.
     pub(super) fn take(&self) -> Requests {
         let mut requests = lock(&self.requests);
         let taken = requests.clone();
         requests.update = None;
+        requests.terminate = false;
         taken
     }
 

@@ -91,7 +91,6 @@ impl ProcessContainerizer {
     pub fn new(config: ProcessConfig) -> Result<(Self, mpsc::Receiver<ContainerEvent>), ContainerizerError> {
         let in_work_dir = |source| ContainerizerError::WorkDir { path: config.work_dir.clone(), source };
         std::fs::create_dir_all(&config.work_dir).map_err(in_work_dir)?;
-        super::sandbox::hide_task_names(&config.work_dir);
         let owner = Owner::of(&config.work_dir).map_err(in_work_dir)?;
         let tree = ProcessTree::choose(config.kind, &config.cgroups_root, owner)?;
         let records = ContainerRecords::open(&config.runtime_dir)
@@ -277,6 +276,10 @@ impl Containerizer for ProcessContainerizer {
 
     fn destroy(&mut self, container_id: &ContainerId) {
         self.parts.actor.tell(ContainerMessage::Destroy(container_id.clone()));
+    }
+
+    fn terminate(&mut self, container_id: &ContainerId) {
+        self.parts.actor.tell(ContainerMessage::Terminate(container_id.clone()));
     }
 
     fn restore_gpus(&mut self) {

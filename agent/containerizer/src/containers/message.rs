@@ -27,6 +27,7 @@ pub(super) enum ContainerMessage {
         resources: Resources,
     },
     Destroy(ContainerId),
+    Terminate(ContainerId),
     /// Kills a container that has exceeded a limit.
     Limit {
         container_id: ContainerId,

@@ -210,7 +210,7 @@ fn fork(
         first_id: 0,
         agent_directory: is_default.then(|| parts.config.work_dir.clone()),
     };
-    launch.plan.primary_group = (*spec.needs.primary_group).into();
+    launch.plan.primary_group = spec.needs.primary_group;
     expose_domain_socket(parts, &container, &mut launch);
     super::program::expose(parts, &container, &mut launch)?;
     share_cgroups(parts, &spec, &mut launch.plan);

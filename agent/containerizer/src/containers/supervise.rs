@@ -6,6 +6,7 @@ use protocol::conditions::LaunchFault;
 use protocol::{Carried, ContainerId, Reason, Resources};
 
 use super::control::Control;
+use super::family::inherit::command_process;
 use super::family::lifecycle;
 use super::family::origin::ContainerKind;
 use super::main_process::MainProcess;
@@ -15,8 +16,8 @@ use super::start::start;
 use super::steps::ContainerStep;
 use super::teardown::{MainState, exit_status, tear_down};
 use crate::event::ContainerEvent;
-use crate::host::crash_points;
 use crate::host::process_tree::identity;
+use crate::host::{crash_points, os};
 use crate::isolation::error::IsolationError;
 use crate::plan::{ContainerReport, ContainerSpec, Limitation, PreparationError};
 
@@ -126,6 +127,12 @@ async fn serve_requests(
         let requests = control.take();
         if requests.must_kill() {
             return EndCause::KillRequested;
+        }
+        // The main process may be an init, which would not pass the signal on.
+        if requests.terminate
+            && let Some(executor) = command_process(&process.record)
+        {
+            os::terminate(executor);
         }
         if let Some(resources) = requests.update {
             update(parts, process, resources, control).await;

@@ -198,7 +198,7 @@ impl Fetch {
         };
         let pinned = self.request.user.as_deref().and_then(PinnedAccount::current);
         let job = Job {
-            account: pinned.and_then(|pinned| pinned.account()).map(|account| account.numbers()).into(),
+            account: pinned.and_then(|pinned| pinned.account()).map(|account| account.numbers()),
             user: self.request.user.clone(),
             source: None,
             target,

@@ -12,7 +12,6 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use net_client::blocking::CERTIFICATES_VARIABLE;
-use protocol::version::HintSince;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, Command};
@@ -43,8 +42,8 @@ pub(crate) struct Job {
     /// User to run as. Absent for the agent's own user.
     pub(super) user: Option<String>,
     /// The account of that user, if the launch has looked it up.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub(super) account: HintSince<6, Option<UserIds>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) account: Option<UserIds>,
     /// Absent to read the standard input.
     pub(super) source: Option<Source>,
     pub(super) target: Target,

@@ -2,7 +2,7 @@
 //! so it pipes the content to the fetcher process.
 //!
 //! A task names an upload as `upload://HASH`. The agent requests the chunks over its authenticated connections to the
-//! masters, with the team of the container, and pipes them into the fetcher process. Each team has its own directory
+//! masters, with the team of the container. Each team has its own directory
 //! on the masters, so the hash of another team's upload behaves like a hash that does not exist.
 //!
 //! The hash of a chunk selects the master that the agent asks first, so all masters share the load. If that master

@@ -16,7 +16,6 @@ use libactor::sync::lock;
 use libactor::{Clock, Time};
 use linux::task_dir::TaskDir;
 use nix::unistd::{self, Gid, Uid, User};
-use protocol::version::HintSince;
 use serde::{Deserialize, Serialize};
 
 use super::namespace::{ID_COUNT, on_own_thread};
@@ -106,13 +105,13 @@ impl PinnedAccount {
 pub(crate) struct AccountEntry {
     pub(crate) name: String,
     ids: UserIds,
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    home: HintSince<7, Option<String>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    home: Option<String>,
 }
 
 impl From<Account> for AccountEntry {
     fn from(account: Account) -> Self {
-        Self { ids: account.numbers(), name: account.name, home: account.home.into() }
+        Self { ids: account.numbers(), name: account.name, home: account.home }
     }
 }
 

@@ -56,6 +56,11 @@ pub(crate) fn stop(pid: i32) {
     let _ = signal::kill(Pid::from_raw(pid), Signal::SIGSTOP);
 }
 
+/// Sends SIGTERM to a process. Does nothing if the process does not exist.
+pub(crate) fn terminate(pid: i32) {
+    let _ = signal::kill(Pid::from_raw(pid), Signal::SIGTERM);
+}
+
 /// Sends SIGKILL to a process. Does nothing if the process does not exist.
 pub(crate) fn kill(pid: i32) {
     let _ = signal::kill(Pid::from_raw(pid), Signal::SIGKILL);

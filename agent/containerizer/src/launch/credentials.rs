@@ -66,7 +66,7 @@ pub(super) fn apply(
         None
     } else {
         // The choice comes first, because the user is no member of the groups of devices.
-        let user = user.map(|user| user.with_primary_group(*plan.primary_group));
+        let user = user.map(|user| user.with_primary_group(plan.primary_group));
         let user = user.map(|user| user.with_groups(&plan.device_groups));
         plan.confinement.user.as_ref().map(|user| Account::from_numbers(user, 0)).or(user)
     };

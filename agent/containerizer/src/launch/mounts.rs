@@ -5,7 +5,7 @@
 //! controls what lies there, and the mounting process may be root.
 //!
 //! Sources are opened first, and then mounted through their descriptors (`open_tree`, `move_mount`). Read-only mounts
-//! use `mount_setattr`, which is recursive, unlike the remounting of a bind mount.
+//! use `mount_setattr`, which is recursive. Before Linux 5.12, `detached_mount` remounts each inner mount instead.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -5,7 +5,8 @@
 //!
 //! Copying the host's mounts and removing them again costs time for each mount of the host. So the agent prepares an
 //! empty mount namespace once, and a container mounts its image over the root of a copy. Volumes that need mounts
-//! before the image is entered, and older kernels, still use a copy of the host's namespace.
+//! before the image is entered still use a copy of the host's namespace. So do agents without root, and kernels before
+//! Linux 6.8, or before 6.15 for ID-mapped layers.
 //!
 //! Containers share neither an overlay nor their `/dev`, although that would be faster. A task can pass a descriptor
 //! of its root to another process, which could then change the files of the next container. A shared `/dev` would let

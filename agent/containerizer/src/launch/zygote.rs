@@ -3,8 +3,8 @@
 //! The launcher is a *zygote*, a small process that only exists to fork others. It starts and stops with the
 //! containerizer. If it has been killed, the next launch of a container starts it again.
 //!
-//! The agent, with its threads and its memory, therefore never forks, and the command executor needs no `exec`. An
-//! OCI runtime could not replace the launcher: it is a separate program, and has no nested containers.
+//! With a zygote, a launch does not fork the agent with its threads and its memory, and the command executor needs no
+//! `exec`. OCI runtimes could not replace the launcher: they are separate programs, and have no nested containers.
 
 use std::ffi::OsString;
 use std::fs::File;

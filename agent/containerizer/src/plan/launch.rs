@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use protocol::Command;
 use protocol::container::TaskRuntime;
 use protocol::interactive::SessionStart;
-use protocol::version::HintSince;
 use protocol::wire::v1::r_limit_info::r_limit;
 use serde::{Deserialize, Serialize};
 
@@ -61,14 +60,14 @@ pub struct LaunchPlan {
     #[serde(default, skip_serializing_if = "is_default")]
     pub device_groups: Vec<u32>,
     /// The group that replaces the primary one of a user of the host who is a member.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub primary_group: HintSince<13, Option<u32>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub primary_group: Option<u32>,
     /// The options of a container with an image.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tuning: KernelTuning,
     /// Changes to the files of the image, which precede all mounts.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub image_edits: HintSince<18, ImageEdits>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub image_edits: ImageEdits,
     /// The NUMA node of each GPU, for the isolator that chooses CPUs. The launcher does not receive them.
     #[serde(skip)]
     pub gpu_nodes: Vec<u32>,

@@ -3,7 +3,7 @@
 //! The team `default` has the first range. A range is never given to another team, because files in volumes and in paths
 //! of the host may still have its IDs.
 //!
-//! Each container with an image has a user namespace, which protects its processes, and the ranges separate the files
+//! A container with an image normally has a user namespace, which protects its processes, and the ranges separate the files
 //! on the host. A range belongs to a team and not to a container, because volumes outlast containers. Layers are
 //! stored with the IDs of the team `default`, so the store has no program of the real root, and other teams get
 //! ID-mapped mounts. Tasks without an image keep their real accounts, which network file systems need.

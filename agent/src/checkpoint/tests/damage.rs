@@ -41,28 +41,6 @@ fn unreadable_records_are_reported_or_set_aside() {
 }
 
 #[test]
-fn records_of_unknown_kinds_are_retained_through_compactions() {
-    use super::super::codec::{Entry, Group};
-    let root = tempfile::tempdir().unwrap();
-    let open_strictly = || super::super::open::open(root.path(), true, &|_| Ok(())).unwrap();
-    let key = RecordKey::Unknown(r#"{"Snapshot":["db",7]}"#.to_owned());
-    let record = Bytes::from_static(b"\x81\xa8Snapshot\x01");
-    let mut writer = open_strictly().writer;
-    let changes = vec![Entry { key: key.clone(), record: Some(record.clone()) }];
-    writer.write(Group::new(changes)).unwrap();
-    writer.sync().unwrap();
-    drop(writer);
-    let mut store = open(root.path()).unwrap();
-    for _ in 0..10 {
-        store.write(vec![put(task("large", 100_000))]);
-    }
-    drop(store);
-    let opened = open_strictly();
-    assert_eq!((opened.errors, opened.records.0.len()), (0, 1));
-    assert!(opened.writer.index().records().any(|stored| stored == (&key, &record)));
-}
-
-#[test]
 fn checkpoint_of_a_newer_version_is_rejected_and_not_modified() {
     let root = tempfile::tempdir().unwrap();
     let directory = root.path().join("checkpoint");

@@ -1,6 +1,4 @@
-//! The encoding of records, and records of newer releases.
-
-use serde::Serialize;
+//! The encoding of records.
 
 use super::super::codec::{self, Entry, Group};
 use super::*;
@@ -26,26 +24,6 @@ fn records_of_every_kind_are_decoded() {
     let mut expected = Records::default();
     all_kinds().into_iter().for_each(|record| expected.apply(put(record)));
     assert_eq!(records, expected);
-}
-
-#[test]
-fn unknown_fields_of_newer_versions_are_skipped() {
-    #[derive(Serialize)]
-    struct Newer {
-        info: AgentInfo,
-        boot_id: String,
-        colour: Option<Vec<u8>>,
-    }
-    #[derive(Serialize)]
-    enum NewerRecord {
-        Agent(Newer),
-    }
-    let Record::Agent(AgentRecord { info, boot_id, .. }) = agent() else {
-        panic!("expected the agent's record")
-    };
-    let newer = NewerRecord::Agent(Newer { info, boot_id, colour: Some(vec![1, 2]) });
-    let bytes = codec::encode(&newer).unwrap();
-    assert_eq!(codec::decode(&RecordKey::Agent, &bytes).unwrap(), agent());
 }
 
 #[test]

@@ -62,9 +62,6 @@ pub enum RecordKey {
     Witness,
     /// A page of the ledger of ended tasks, with its number.
     LedgerPage(u64),
-    /// The key of a record of a newer release, as JSON. The journal retains the record, and the machine never sees it.
-    #[serde(skip)]
-    Unknown(String),
 }
 
 /// A record. Each variant belongs to the [`RecordKey`] of the same name.

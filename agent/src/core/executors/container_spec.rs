@@ -350,6 +350,7 @@ mod tests {
             delivered: Default::default(),
             pending_kills: Default::default(),
             reregistration_timeout: Default::default(),
+            is_awaited_since_restart: false,
             task_resources: Default::default(),
             volumes: Default::default(),
             borrowed: Default::default(),

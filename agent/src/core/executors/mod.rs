@@ -176,7 +176,12 @@ impl Agent {
         let timeout = self.config.executor_registration_timeout;
         let message = format!("Executor did not register within {}", Span(timeout));
         tracing::warn!(%container_id, timeout = %Span(timeout), "executor did not register in time; destroying its container");
-        self.destroy_executor(container_id.clone(), Reason::ExecutorRegistrationTimeout, message, out);
+        let executor = self.workloads.executor_in(container_id);
+        let has_missed_restart =
+            executor.is_some_and(|one| one.is_awaited_since_restart && one.is_built_in());
+        let reason =
+            if has_missed_restart { Reason::AgentRestarted } else { Reason::ExecutorRegistrationTimeout };
+        self.destroy_executor(container_id.clone(), reason, message, out);
     }
 
     pub(super) fn container_exited(

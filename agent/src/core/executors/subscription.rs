@@ -12,6 +12,9 @@
 //! recovery timeout, which the executor also uses for its attempts, or `--executor_reregistration_timeout` after a
 //! restart of the agent. Otherwise it is the executor's shutdown grace period, because the executor is told to exit
 //! instead of reconnecting.
+//!
+//! A built-in executor that does not return after a restart, as after an upgrade, first gets SIGTERM and its grace period. Its
+//! tasks are not to blame, so they end with `REASON_AGENT_RESTARTED`.
 
 use std::time::Duration;
 
@@ -19,7 +22,7 @@ use libactor::{Pid, Time};
 use protocol::messages::{ExecutorCallKind, ExecutorEvent};
 use protocol::notation::Span;
 use protocol::validate;
-use protocol::{ContainerId, ExecutorId, FrameworkId, Reason, TaskInfo};
+use protocol::{ContainerId, ExecutorId, FrameworkId, Reason, TaskInfo, TaskState, TaskStatus};
 
 use crate::core::limits::EXECUTOR_HEARTBEAT_INTERVAL;
 use crate::core::parts::{ExecutorState, Timer, Unacknowledged};
@@ -73,6 +76,7 @@ impl Agent {
             _ => ExecutorState::Running(from.clone()),
         };
         let previous = std::mem::replace(&mut executor.state, state);
+        executor.is_awaited_since_restart = false;
         let first = !std::mem::replace(&mut executor.subscribed, true);
         // Executors with an actor follow the agent to its new address. Clients over HTTP only know the first one.
         let followed = from.stream_id().is_none() && executor.agent_address != address;
@@ -228,14 +232,35 @@ impl Agent {
     /// The executor has not reconnected in time. Its tasks get a terminal update once the container has exited.
     pub(in crate::core) fn executor_reregistration_timed_out(
         &mut self,
+        now: Time,
         container_id: &ContainerId,
         out: &mut Vec<Output>,
     ) {
         let Some(executor) = self.workloads.executor_mut(container_id) else { return };
         let timeout = Span(executor.reregistration_timeout);
+        if executor.is_awaited_since_restart && executor.is_built_in() {
+            tracing::warn!(%container_id, %timeout, "executor did not reconnect after the restart; stopping it");
+            let message =
+                "The agent has restarted, and the task's executor could not reconnect to it".to_owned();
+            executor.termination_reason = Some((Reason::AgentRestarted, message));
+            out.push(Output::TerminateExecutor { container_id: container_id.clone() });
+            return self.shutdown_container(now, container_id, out);
+        }
         tracing::warn!(%container_id, %timeout, "executor did not reconnect in time; destroying its container");
         let message = format!("Executor did not reregister within {timeout}");
         self.destroy_executor(container_id.clone(), Reason::ExecutorReregistrationTimeout, message, out);
+    }
+
+    /// Gives a reason to the kill of a task whose executor has reconnected after it got SIGTERM for being too late.
+    pub(in crate::core) fn explain_by_restart(&self, framework_id: &FrameworkId, status: &mut TaskStatus) {
+        if !matches!(status.state, TaskState::Killing | TaskState::Killed) {
+            return;
+        }
+        let task = self.workloads.task(framework_id, &status.task_id);
+        let executor = task.and_then(|task| self.workloads.executor(framework_id, &task.executor_id));
+        if let Some((Reason::AgentRestarted, _)) = executor.and_then(|one| one.termination_reason.as_ref()) {
+            status.reason.get_or_insert(Reason::AgentRestarted);
+        }
     }
 
     /// Keeps an idle connection to an executor open.

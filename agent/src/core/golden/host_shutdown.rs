@@ -24,11 +24,7 @@ fn with_task(launch: &str, executor: &str) -> ScriptRunner {
 fn host_shutdown_kills_tasks_and_blames_the_restart() {
     let mut runner = with_task("M run C T1 command sleep 1", "T1");
     let trace = run(&mut runner, &["host-shutdown", "host-shutdown"]);
-    let expected = [
-        "M <- conditions [Unhealthy: its host is shutting down]",
-        r#"M <- health Some("its host is shutting down")"#,
-        "e1 <- kill T1 grace=None",
-    ];
+    let expected = ["M <- conditions [Unhealthy: its host is shutting down]", "e1 <- kill T1 grace=None"];
     assert_eq!(Vec::from_iter(trace.lines()), expected);
     let trace = run(&mut runner, &["e1 update C T1 c1 T1 KILLED #b", "container-exited c1 0"]);
     assert!(trace.contains("TASK_KILLED #b by Executor executor=T1 REASON_AGENT_RESTARTED"), "{trace}");

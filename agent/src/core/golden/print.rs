@@ -35,6 +35,9 @@ pub(super) fn output(runner: &mut ScriptRunner, output: &Output) -> String {
             }
             text.replace(spec.container_id.as_str(), &container(runner, &spec.container_id))
         }
+        Output::TerminateExecutor { container_id } => {
+            format!("terminate {}", container(runner, container_id))
+        }
         Output::DestroyContainer { container_id } => format!("destroy {}", container(runner, container_id)),
         Output::RestoreGpus => "restore-gpus".to_owned(),
         Output::RetainFailure { container_id } => {
@@ -81,7 +84,6 @@ fn change(change: &Change) -> String {
 fn key(key: &RecordKey) -> String {
     match key {
         RecordKey::Agent => "agent".to_string(),
-        RecordKey::Unknown(json) => json.clone(),
         RecordKey::Witness => "witness".to_string(),
         RecordKey::LedgerPage(number) => format!("ledger:{number}"),
         RecordKey::Drain => "drain".to_string(),
@@ -173,7 +175,6 @@ fn agent_call(runner: &mut ScriptRunner, call: &AgentCall) -> String {
                 conditions.iter().map(|condition| format!("{:?}: {}", condition.kind, condition.reason));
             format!("conditions [{}]", Vec::from_iter(each).join("; "))
         }
-        AgentCall::Health { problem } => format!("health {problem:?}"),
         AgentCall::UpdateResources { total, .. } => format!("update-resources {total}"),
         AgentCall::OperationStatus { result, total } => {
             let OperationResult { uuid, outcome, message, .. } = result;

@@ -52,7 +52,7 @@ impl ReceivedDirectory {
 
     fn receipt(&self, digest: Option<u64>) -> Option<AgentCall> {
         let framework_id = self.scheduler.clone()?;
-        let receipt = DirectoryReceipt { digest, blocked_ports: self.blocked_ports.clone().into() };
+        let receipt = DirectoryReceipt { digest, blocked_ports: self.blocked_ports.clone() };
         let data = serde_json::to_vec(&receipt).expect("a receipt must be valid JSON").into();
         Some(AgentCall::Message { framework_id, executor_id: DIRECTORY_EXECUTOR.into(), data })
     }

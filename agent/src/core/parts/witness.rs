@@ -1,5 +1,7 @@
 //! The evidence with which an agent helps masters that have lost their state: the last stamp of that state, and the
 //! ledger of ended tasks.
+//!
+//! `protocol/src/recovery/mod.rs` has the design.
 
 use protocol::Task;
 use protocol::recovery::{Epoch, Ledger, LedgerChange, LedgerPage, StateStamp};

@@ -167,6 +167,7 @@ impl Agent {
         let registration = now + self.config.executor_registration_timeout;
         let Some(executor) = self.workloads.executor_mut(container_id) else { return };
         executor.os_pid = Some(os_pid);
+        executor.is_awaited_since_restart = true;
         match executor.state {
             // All its tasks were killed during the launch.
             ExecutorState::Registering if executor.queued.is_empty() => {
@@ -198,8 +199,7 @@ impl Agent {
         let Some(executor) = self.workloads.executor_mut(container_id) else { return };
         if executor.subscribed || end != ContainerEnd::default() {
             // These executors wait for their agent, so they have died with it, or have given up on it.
-            let is_built_in = executor.command_executor || executor.info.is_default();
-            if is_built_in && end.status.is_none() && executor.kill_deadline.is_none() {
+            if executor.is_built_in() && end.status.is_none() && executor.kill_deadline.is_none() {
                 let message = "The container has vanished while the agent was not running".to_owned();
                 executor.termination_reason.get_or_insert((Reason::AgentRestarted, message));
             }

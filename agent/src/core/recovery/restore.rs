@@ -22,7 +22,6 @@ impl Agent {
                 RecordKey::Agent
                 | RecordKey::Drain
                 | RecordKey::Framework(_)
-                | RecordKey::Unknown(_)
                 | RecordKey::Resources
                 | RecordKey::Witness
                 | RecordKey::LedgerPage(_)

@@ -44,8 +44,7 @@ impl Agent {
         let framework = self.workloads.framework_mut(&framework_id).expect("the framework has the task");
         let Some(executor) = framework.executors.get_mut(&executor_id) else { return };
         // An interruption does not undo a final kill. Only the tasks of a built-in executor share their fate.
-        let is_final = (executor.command_executor || executor.info.is_default())
-            && executor.is_interrupted == Some(false);
+        let is_final = executor.is_built_in() && executor.is_interrupted == Some(false);
         executor.is_interrupted = Some(is_interruption && !is_final);
         if let Some(queued) = executor.dequeue(&task_id) {
             // Without queued tasks, an executor that has not subscribed has nothing to do: none was delivered to it.

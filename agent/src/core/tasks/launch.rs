@@ -550,13 +550,13 @@ mod tests {
                 agent.workloads.executor_mut(&container_id).unwrap().queued.clear();
                 let mut status = TaskStatus::new("t".into(), TaskState::Failed, Source::Executor);
                 status.reason = Some(Reason::ContainerLaunchFailed);
-                *status.launch_fault = Some(Overdue);
+                status.launch_fault = Some(Overdue);
                 agent.handle_status_update(now, &container_id, status, out);
             } else {
                 agent.container_launched(now, &container_id, Err("no user".into()), out);
             }
             let task = agent.workloads.task(&"F".into(), &"t".into()).unwrap();
-            assert_eq!(*task.statuses[0].launch_fault, observed);
+            assert_eq!(task.statuses[0].launch_fault, observed);
         }
     }
 

@@ -1,75 +1,66 @@
 //! The comparison accepts compatible changes of a type, and finds the others.
 
-use libactor::codec::{FormatList, HintSince, Since};
-use serde::de::DeserializeOwned;
+use std::collections::BTreeSet;
+
+use libactor::codec::FormatList;
 use serde::{Deserialize, Serialize};
 
-use crate::compare::{Differences, compare};
+use crate::compare::compare;
+use crate::program::EVENTS_FOR_FRAMEWORKS;
 use crate::recorder::FormatRecorder;
 
-/// Records a type deep within a message and a record.
-fn recorded<T: Serialize + DeserializeOwned + 'static>(protocol: u32) -> FormatRecorder {
-    let mut list = FormatRecorder::default();
-    list.release.protocol = protocol;
-    list.message::<Result<(), Vec<Option<T>>>>("message");
-    list.json::<Result<(), Vec<Option<T>>>>("record");
-    list
-}
-
-/// Compares two definitions of a type, of the protocol versions 5 and 7.
+/// Compares two definitions of a type, deep within a format with this encoding and this name.
 macro_rules! change {
-    ($kind:tt $old:tt => $new:tt) => {{
+    ($encoding:ident $name:expr, $kind:tt $old:tt => $new:tt) => {{
         #[derive(Serialize, Deserialize)]
         $kind Before $old
         #[derive(Serialize, Deserialize)]
         $kind After $new
-        compare(&recorded::<Before>(5).release, &recorded::<After>(7))
+        let mut before = FormatRecorder::default();
+        before.$encoding::<Result<(), Vec<Option<Before>>>>($name);
+        let mut after = FormatRecorder::default();
+        after.$encoding::<Result<(), Vec<Option<After>>>>($name);
+        compare(&before.release, &after)
     }};
 }
 
 #[track_caller]
-fn assert_breaks(found: &Differences, part: &str) {
-    assert!(found.breaks.iter().any(|problem| problem.contains(part)), "{found:#?}");
+fn assert_breaks(found: &BTreeSet<String>, part: &str) {
+    assert!(found.iter().any(|problem| problem.contains(part)), "{found:#?}");
 }
 
 #[test]
-fn added_fields_and_renamed_types_are_compatible() {
-    let found = change!(struct { a: u32, b: String } => {
+fn records_can_gain_fields_and_variants() {
+    let found = change!(json "record", struct { a: u32, b: String } => {
         #[serde(rename = "a")] renamed: u32,
-        #[serde(default, skip_serializing_if = "Since::is_omitted")] c: Since<6, Option<String>>,
+        #[serde(default)] c: u64,
         b: Box<str>,
-        #[serde(default, skip_serializing_if = "HintSince::is_omitted")] d: HintSince<7, u64>,
     });
-    assert!(found.breaks.is_empty() && found.additions.is_empty(), "{found:#?}");
+    assert!(found.is_empty(), "{found:#?}");
+    assert!(change!(json "record", enum { A, B(u8) } => { C { c: bool }, A, B(u8) }).is_empty());
 }
 
 #[test]
-fn variant_at_the_end_is_an_addition() {
-    let found = change!(enum { A, B(u8) } => { A, B(u8), C { c: bool } });
-    assert!(found.breaks.is_empty(), "{found:#?}");
-    assert_eq!(Vec::from_iter(found.additions), ["After.C"]);
-}
-
-#[test]
-fn incompatible_changes_are_found() {
-    assert_breaks(&change!(struct { a: u32 } => { a: u32, #[serde(default)] b: u32 }), "After.b is new");
-    assert_breaks(&change!(struct { a: u32, b: u32 } => { b: u32, a: u32 }), "After.a has moved");
-    assert_breaks(&change!(struct { a: u32, b: u32 } => { a: u32 }), "After.b was removed");
-    assert_breaks(&change!(struct { a: u32 } => { a: u64 }), "After.a has changed its type");
-    assert_breaks(&change!(enum { A, B } => { A, C, B }), "After.B has moved");
-    assert_breaks(&change!(enum { A, B { b: u8 } } => { A, B { b: i8 } }), "After::B.b has changed its type");
-    let omitted = change!(struct { a: Vec<u8> } => { #[serde(default, skip_serializing_if = "Vec::is_empty")] a: Vec<u8> });
+fn changes_that_lose_stored_data_are_found() {
+    assert_breaks(&change!(json "record", struct {} => { a: u8 }), "'record' cannot be read");
+    assert_breaks(&change!(json "record", struct { a: u32, b: u32 } => { a: u32 }), "After.b was removed");
+    assert_breaks(&change!(json "record", struct { a: u64 } => { a: u32 }), "After.a has changed its type");
+    let grown = change!(json "registry: hosts", struct {} => { #[serde(default)] a: u8 });
+    assert_breaks(&grown, "'registry: hosts' is written differently");
+    let omitted = change!(json "record", struct { a: Vec<u8> } => { #[serde(default, skip_serializing_if = "Vec::is_empty")] a: Vec<u8> });
     assert_breaks(&omitted, "'record' is written differently");
 }
 
 #[test]
-fn mistakes_with_added_fields_are_found() {
-    assert_breaks(&change!(struct {} => { a: Since<6, u8> }), "'record' cannot be read");
+fn changes_that_break_the_programs_of_users_are_found() {
     assert_breaks(
-        &change!(struct {} => { #[serde(default)] a: Since<6, u8> }),
-        "'record' is written differently",
+        &change!(message "m", struct { a: u32 } => { a: u32, b: Option<u32> }),
+        "After has a new field",
     );
-    assert_breaks(&change!(struct {} => { a: Since<5, u8> }), "with a new protocol version");
-    assert_breaks(&change!(struct {} => { a: Since<8, u8> }), "needs PROTOCOL = 8");
-    assert_breaks(&change!(struct {} => { a: Since<6, u8>, b: Since<6, u8> }), "need different versions");
+    assert_breaks(
+        &change!(message "m", struct { a: u32, b: u32 } => { b: u32, a: u32 }),
+        "After.a has moved",
+    );
+    assert_breaks(&change!(message "m", enum { A, B } => { A, C, B }), "After.B has moved");
+    assert_breaks(&change!(json EVENTS_FOR_FRAMEWORKS[0], enum { A } => { A, B }), "After has a new variant");
 }

@@ -1,82 +1,78 @@
-//! Decides whether the present program and an earlier release can read each other's formats.
+//! Decides whether the present program reads the formats of an earlier release without a loss.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use crate::program::REGISTRY_SCHEMA;
+use serde_json::Value;
+
+use crate::program::{EVENTS_FOR_FRAMEWORKS, OPERATION};
 use crate::recorder::FormatRecorder;
 use crate::schema::{FormatKind, Release, TypeDefinition, TypeMember, ValueShape, short_name};
 
-#[derive(Debug, Default)]
-pub(crate) struct Differences {
-    /// Changes that are never compatible.
-    pub(crate) breaks: BTreeSet<String>,
-    /// The names of new variants, messages and fields of the registry, which the earlier release must not receive.
-    pub(crate) additions: BTreeSet<String>,
-}
+/// The formats that must omit a new field while it has its default, because the previous release reads them in a backup.
+const EXACT_FORMATS: [&str; 4] =
+    ["registry: policy", "registry: hosts", "keys in the registry", "keyring of a master"];
+/// The field with a job file, which must omit such fields too, because stored fingerprints hash its JSON.
+const JOB_FILE: &str = "spec";
 
-pub(crate) fn compare(old: &Release, present: &FormatRecorder) -> Differences {
+/// Returns the incompatible changes.
+pub(crate) fn compare(old: &Release, present: &FormatRecorder) -> BTreeSet<String> {
     let new = &present.release;
-    let mut found = Differences::default();
+    let mut found = BTreeSet::new();
     for (name, format) in &old.formats {
         let Some(now) = new.formats.get(name).filter(|now| now.kind == format.kind) else {
-            found.breaks.insert(format!("'{name}' was removed, or has another encoding"));
+            found.insert(format!("'{name}' was removed, or has another encoding"));
             continue;
         };
-        let is_positional = format.kind == FormatKind::Message;
-        let mut walk = ShapeWalk { old, new, is_positional, visited: BTreeSet::new(), found: &mut found };
+        let mut walk = ShapeWalk {
+            old,
+            new,
+            is_positional: format.kind == FormatKind::Message,
+            has_old_readers: EVENTS_FOR_FRAMEWORKS.contains(&name.as_str()),
+            visited: BTreeSet::new(),
+            found: &mut found,
+        };
         walk.shapes(name, &format.shape, &now.shape);
-        found.breaks.extend(old.samples[name].iter().find_map(|sample| check_sample(present, name, sample)));
+        found.extend(old.samples[name].iter().find_map(|sample| check_sample(present, name, sample)));
     }
     for (name, text) in &old.constants {
         if new.constants.get(name) != Some(text) {
-            found.breaks.insert(format!("'{name}' must stay '{text}'"));
+            found.insert(format!("'{name}' must stay '{text}'"));
         }
     }
-    let is_new_field = |name: &&String| {
-        let has_old_message =
-            name.rsplit_once('.').is_some_and(|(message, _)| old.constants.contains_key(message));
-        name.starts_with(REGISTRY_SCHEMA) && has_old_message && !old.constants.contains_key(*name)
-    };
-    found.additions.extend(new.constants.keys().filter(is_new_field).cloned());
-    found.additions.extend(new.formats.keys().filter(|name| !old.formats.contains_key(*name)).cloned());
-    found.breaks.extend(misnumbered_fields(new));
     found
 }
 
-/// The present program must read a sample, and write the same bytes, which the earlier release can thus read.
+/// The present program must read a sample, and write all of it again. Only a format with names may gain fields.
 fn check_sample(present: &FormatRecorder, name: &str, sample: &str) -> Option<String> {
-    match present.rewrite(name, sample) {
-        Ok(rewritten) if rewritten == sample => None,
-        Ok(rewritten) => {
-            let common = rewritten.chars().zip(sample.chars()).take_while(|(new, old)| new == old).count();
-            let excerpt =
-                |text: &str| text.chars().skip(common.saturating_sub(20)).take(70).collect::<String>();
-            Some(format!(
-                "'{name}' is written differently: {} has become {}",
-                excerpt(sample),
-                excerpt(&rewritten)
-            ))
-        }
-        Err(error) => Some(format!("a recorded '{name}' cannot be read: {error}")),
-    }
+    let rewritten = match present.rewrite(name, sample) {
+        Ok(rewritten) => rewritten,
+        Err(error) => return Some(format!("a recorded '{name}' cannot be read: {error}")),
+    };
+    let json = |text: &str| serde_json::from_slice::<Value>(text.as_bytes()).unwrap();
+    let is_whole = match present.release.formats[name].kind {
+        FormatKind::Message => rewritten == sample,
+        FormatKind::Json if EXACT_FORMATS.contains(&name) => rewritten == sample,
+        FormatKind::Json => contains(&json(&rewritten), &json(sample)),
+        // An entry names the format of its writer, and is never written again. The snapshots show what it has stored.
+        FormatKind::Custom if name == OPERATION => true,
+        // The comparison of the structures finds the fields that a longer encoding has lost.
+        FormatKind::Custom => rewritten == sample || rewritten.len() > sample.len(),
+    };
+    (!is_whole).then(|| format!("'{name}' is written differently: {sample:.300} has become {rewritten:.300}"))
 }
 
-fn misnumbered_fields(release: &Release) -> Vec<String> {
-    let mut problems = Vec::new();
-    let mut owners = BTreeMap::new();
-    for (name, TypeDefinition::Struct(members) | TypeDefinition::Enum(members)) in &release.types {
-        for member in members {
-            let ValueShape::Added { version, .. } = member.shape else { continue };
-            let place = format!("{}.{}", short_name(name), member.name);
-            if version > release.protocol {
-                problems.push(format!("{place} needs PROTOCOL = {version} in protocol/src/version.rs"));
-            }
-            if let Some(other) = owners.insert(version, place.clone()) {
-                problems.push(format!("{place} and {other} need different versions"));
-            }
+/// Reports whether two values differ at most in further fields of the new one.
+fn contains(new: &Value, old: &Value) -> bool {
+    match (new, old) {
+        (Value::Object(new), Value::Object(old)) => {
+            new.get(JOB_FILE) == old.get(JOB_FILE)
+                && old.iter().all(|(name, old)| new.get(name).is_some_and(|new| contains(new, old)))
         }
+        (Value::Array(new), Value::Array(old)) => {
+            new.len() == old.len() && new.iter().zip(old).all(|(new, old)| contains(new, old))
+        }
+        _ => new == old,
     }
-    problems
 }
 
 /// Compares the types of one format by their structure, so that they can be renamed and moved.
@@ -84,14 +80,16 @@ struct ShapeWalk<'a> {
     old: &'a Release,
     new: &'a Release,
     is_positional: bool,
+    /// Whether programs of the earlier release receive this format.
+    has_old_readers: bool,
     /// The pairs of an old and a new type.
     visited: BTreeSet<[&'a str; 2]>,
-    found: &'a mut Differences,
+    found: &'a mut BTreeSet<String>,
 }
 
 impl<'a> ShapeWalk<'a> {
     fn report(&mut self, problem: String) {
-        self.found.breaks.insert(problem);
+        self.found.insert(problem);
     }
 
     fn shapes(&mut self, place: &str, old: &'a ValueShape, new: &'a ValueShape) {
@@ -108,10 +106,7 @@ impl<'a> ShapeWalk<'a> {
                     self.shapes(place, old, new);
                 }
             }
-            (
-                Added { version, is_required, value: old },
-                Added { version: now, is_required: is_now, value: new },
-            ) if version == now && is_required == is_now => self.shapes(place, old, new),
+            (Added { value: old }, _) => self.shapes(place, old, new),
             _ => self.report(format!("{place} has changed its type from {old:?} to {new:?}")),
         }
     }
@@ -123,26 +118,24 @@ impl<'a> ShapeWalk<'a> {
         let owner = short_name(new);
         match (&self.old.types[old], &self.new.types[new]) {
             (TypeDefinition::Struct(old), TypeDefinition::Struct(new)) => {
-                let (known, added): (Vec<_>, Vec<_>) = new.iter().partition(|field| has_member(old, field));
-                self.members(&owner, old, &known);
-                for field in added {
-                    if !matches!(field.shape, ValueShape::Added { version, .. } if version > self.old.protocol)
-                    {
-                        let name = &field.name;
-                        self.report(format!("{owner}.{name} is new: declare it as Since or HintSince, with a new protocol version"));
-                    }
+                self.members(&owner, old, new);
+                if self.is_positional && new.len() > old.len() {
+                    self.report(format!("{owner} has a new field, which a positional message cannot get"));
                 }
             }
             (TypeDefinition::Enum(old), TypeDefinition::Enum(new)) => {
-                self.members(&owner, old, &Vec::from_iter(new));
-                let added = new.iter().filter(|variant| !has_member(old, variant));
-                self.found.additions.extend(added.map(|variant| format!("{owner}.{}", variant.name)));
+                self.members(&owner, old, new);
+                if self.has_old_readers && new.len() > old.len() {
+                    self.report(format!(
+                        "{owner} has a new variant, which frameworks cannot read; add a field"
+                    ));
+                }
             }
             _ => self.report(format!("{owner} has changed between struct and enum")),
         }
     }
 
-    fn members(&mut self, owner: &str, old: &'a [TypeMember], new: &[&'a TypeMember]) {
+    fn members(&mut self, owner: &str, old: &'a [TypeMember], new: &'a [TypeMember]) {
         for (position, member) in old.iter().enumerate() {
             let place = format!("{owner}.{}", member.name);
             match new.iter().position(|other| other.name == member.name) {
@@ -157,8 +150,4 @@ impl<'a> ShapeWalk<'a> {
             }
         }
     }
-}
-
-fn has_member(members: &[TypeMember], wanted: &TypeMember) -> bool {
-    members.iter().any(|member| member.name == wanted.name)
 }

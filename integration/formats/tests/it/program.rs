@@ -1,10 +1,10 @@
-//! All formats of the present program. Crates with private types list them in their `formats.rs`.
+//! The formats of the present program that later releases must read. Crates with private types list them in their `formats.rs`.
 
-use libactor::codec::FormatList;
+use libactor::codec::{self, CustomCodec, FormatList};
 use prost_types::field_descriptor_proto::Label;
 use prost_types::{DescriptorProto, EnumDescriptorProto};
 use protocol::container::{ProxyReport, ProxyRequest};
-use protocol::messages::{AgentCall, AgentEvent, Event, ExecutorCall, ExecutorEvent, SchedulerCall};
+use protocol::messages::{Event, ExecutorCall, ExecutorEvent, SchedulerCall};
 use protocol::store::{StoreRequest, StoreResult};
 use protocol::wire::{decode_stored, encode_stored};
 use registry::codec::{decode_operations, decode_state, encode_operations, encode_state};
@@ -13,14 +13,13 @@ use registry::{Operation, State};
 use crate::recorder::FormatRecorder;
 use crate::schema::{FormatKind, RecordedFormat, ValueShape};
 
-const OPERATION: &str = "registry: operation";
+pub(crate) const OPERATION: &str = "registry: operation";
 
-/// The start of the constants that describe the registry's protobuf schema.
-pub(crate) const REGISTRY_SCHEMA: &str = "protobuf meseta.registry.";
+/// The formats that the schedulers and executors of earlier releases receive.
+pub(crate) const EVENTS_FOR_FRAMEWORKS: [&str; 2] = ["event for a scheduler", "event for an executor"];
 
 pub(crate) fn record() -> FormatRecorder {
     let mut list = FormatRecorder::default();
-    list.release.protocol = protocol::version::PROTOCOL;
     list.exploration.examples = serde_json::from_str(&crate::read("examples.json")).unwrap();
     shared_types(&mut list);
     libactor::formats(&mut list);
@@ -39,37 +38,33 @@ pub(crate) fn record() -> FormatRecorder {
 
 fn shared_types(list: &mut FormatRecorder) {
     // `Resources` accepts only valid combinations, so it has examples, which do not show the structure of its items.
-    list.message::<protocol::Resource>("resource");
     list.json::<protocol::Resource>("resource in a record");
-    list.message::<protocol::TaskStatus>("status of a task");
-    list.message::<AgentCall>("meseta.agent.Call");
-    list.message::<AgentEvent>("meseta.agent.Event");
-    list.message::<ExecutorCall>("meseta.executor.Call");
-    list.message::<ExecutorEvent>("meseta.executor.Event");
-    list.message::<SchedulerCall>("meseta.scheduler.Call");
-    list.message::<Event>("meseta.scheduler.Event");
+    list.custom("call of a scheduler", named::<SchedulerCall>());
+    list.custom("call of an executor", named::<ExecutorCall>());
+    list.custom(EVENTS_FOR_FRAMEWORKS[0], named::<Event>());
+    list.custom(EVENTS_FOR_FRAMEWORKS[1], named::<ExecutorEvent>());
     list.message::<StoreRequest>("meseta.store.Request");
     list.message::<StoreResult>("meseta.store.Request: reply");
     list.json::<protocol::actor_store::ActorStoreAccess>("request for the state of an actor service");
     list.json::<protocol::actor_store::ActorStoreResponse>("response with the state of an actor service");
-    list.message::<registry::replication::Parcel>("meseta.master.Parcel");
-    list.message::<libactor::publish::UpdateOf<access::AccessState>>("libactor.publish.Update");
     list.json::<access::AccessPolicy>("registry: policy");
     list.json::<registry::AgentHosts>("registry: hosts");
-    list.json::<access::login::ticket::AgentTicket<api::tickets::TicketScope>>("ticket for an agent");
-    // Release 0.2.0 has recorded this response of the HTTP API under this name.
-    list.json::<api::cluster::ClusterUpdate>("changes of the cluster, for a separate scheduler");
     list.json::<api::masters::MasterStatus>("status of a master");
     list.json::<client::contexts::Contexts>("contexts of a user");
     list.json::<protocol::output::OutputPart>("part of a task's output");
     list.json::<protocol::directory::NetworkDirectory>("directory");
-    list.json::<protocol::directory::DirectoryUpdate>("directory: update");
-    list.json::<protocol::directory::DirectoryReceipt>("directory: receipt");
     list.json::<protocol::task_files::FilesOrder>("files: order");
     list.json::<protocol::task::TaskOrder>("order for a built-in executor");
     list.json::<protocol::task::ExecutorReport>("report about a running task");
     list.json::<ProxyRequest>("input of the proxy for Docker");
     list.json::<ProxyReport>("report of the proxy for Docker");
+}
+
+fn named<T: libactor::Message>() -> CustomCodec<T> {
+    CustomCodec {
+        encode: |message| codec::named::encode(message, usize::MAX).ok(),
+        decode: |bytes| codec::named::decode(bytes).ok(),
+    }
 }
 
 /// Encodes an entry of the log without the release of its writer.

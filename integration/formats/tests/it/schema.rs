@@ -19,10 +19,8 @@ pub(crate) enum ValueShape {
     List(Vec<Self>),
     Map(Vec<Self>),
     Tuple(Vec<Self>),
-    /// A field of the type `Since` or `HintSince`.
+    /// A field with a default, as the file of release 0.3.0 marks it.
     Added {
-        version: u32,
-        is_required: bool,
         value: Box<Self>,
     },
 }
@@ -56,7 +54,6 @@ pub(crate) struct RecordedFormat {
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Release {
-    pub(crate) protocol: u32,
     pub(crate) formats: BTreeMap<String, RecordedFormat>,
     /// The types by their paths in Rust, which are not compared.
     pub(crate) types: BTreeMap<String, TypeDefinition>,
@@ -71,11 +68,23 @@ fn lines<T: Serialize>(map: &BTreeMap<String, T>) -> String {
 }
 
 impl Release {
+    /// Removes a format, a constant, or a field that is named as `Type.field`.
+    pub(crate) fn retire(&mut self, retired: &str) {
+        self.formats.remove(retired);
+        self.constants.remove(retired);
+        self.constants.remove(&format!("name of {retired}"));
+        let Some((owner, field)) = retired.rsplit_once('.') else { return };
+        for (_, definition) in self.types.iter_mut().filter(|(name, _)| short_name(name) == owner) {
+            if let TypeDefinition::Struct(fields) = definition {
+                fields.retain(|one| one.name != field);
+            }
+        }
+    }
+
     /// Returns JSON with one line for each type and each sample.
     pub(crate) fn to_text(&self) -> String {
         format!(
-            "{{\n\"protocol\": {},\n\"formats\": {},\n\"types\": {},\n\"constants\": {},\n\"samples\": {}\n}}\n",
-            self.protocol,
+            "{{\n\"formats\": {},\n\"types\": {},\n\"constants\": {},\n\"samples\": {}\n}}\n",
             lines(&self.formats),
             lines(&self.types),
             lines(&self.constants),

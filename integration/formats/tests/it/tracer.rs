@@ -15,8 +15,8 @@ use serde_json::{Error, Value};
 
 use crate::schema::{TypeDefinition, TypeMember, ValueShape, short_name};
 
-/// Types that have the encoding of their last parameter.
-const WRAPPERS: [&str; 3] = ["Box<", "Arc<", "AddedField<"];
+/// Types that have the encoding of their parameter.
+const WRAPPERS: [&str; 2] = ["Box<", "Arc<"];
 
 /// The index of a variant by the name of its enum.
 type VariantRoute = BTreeMap<&'static str, usize>;
@@ -34,8 +34,6 @@ pub(crate) struct Exploration {
     /// Valid values by the short name of their type, or by `Type.field`.
     pub(crate) examples: BTreeMap<String, Vec<Value>>,
     pub(crate) types: BTreeMap<String, TypeDefinition>,
-    /// The full names of all types that were asked for.
-    pub(crate) reached: BTreeSet<String>,
     /// The cases in the present value.
     pub(crate) chosen: BTreeSet<String>,
     /// Further names of fields, as `path::Type.name`.
@@ -113,20 +111,7 @@ impl Exploration {
 
 /// Returns the name of the type that has the encoding of this one.
 fn unwrapped(name: &str) -> &str {
-    let Some(inner) = WRAPPERS.iter().find_map(|start| name.strip_prefix(start)?.strip_suffix('>')) else {
-        return name;
-    };
-    let parameters = if name.starts_with("AddedField<") { 3 } else { 1 };
-    unwrapped(inner.splitn(parameters, ", ").last().unwrap())
-}
-
-/// Marks a shape as that of an added field, if its type is one.
-fn mark_added(name: &str, shape: &mut ValueShape) {
-    let Some(parameters) = name.strip_prefix("AddedField<") else { return };
-    let (version, rest) = parameters.split_once(", ").unwrap();
-    let value = Box::new(std::mem::take(shape));
-    *shape =
-        ValueShape::Added { version: version.parse().unwrap(), is_required: rest.starts_with("true"), value };
+    WRAPPERS.iter().find_map(|start| name.strip_prefix(start)?.strip_suffix('>')).map_or(name, unwrapped)
 }
 
 /// Invents one value.
@@ -142,7 +127,6 @@ struct Tracer<'a> {
 impl Tracer<'_> {
     fn trace<'de, S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, Error> {
         let Self { state, shape, place, is_empty } = self;
-        state.reached.insert(type_name::<S::Value>().to_owned());
         let name = short_name(type_name::<S::Value>());
         let result = if let Some(example) = state.example(place).or_else(|| state.example(unwrapped(&name))) {
             *shape = ValueShape::Example;
@@ -153,7 +137,6 @@ impl Tracer<'_> {
         if result.is_err() {
             state.failed_at.get_or_insert(format!("'{place}' or its type '{name}'"));
         }
-        mark_added(&name, shape);
         result
     }
 
@@ -293,7 +276,6 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
         _: &'static str,
         visitor: V,
     ) -> Result<V::Value, Error> {
-        self.state.reached.insert(type_name::<V::Value>().to_owned());
         visitor.visit_newtype_struct(self)
     }
 

@@ -315,7 +315,6 @@ impl Host for AgentDrill {
             | AgentCall::OperationStatus { .. }
             | AgentCall::Ledger(_)
             | AgentCall::Conditions(_)
-            | AgentCall::Health { .. }
             | AgentCall::History { .. } => {}
             AgentCall::Unregister => panic!("no agent was asked to unregister"),
             AgentCall::UpdateResources { .. } => panic!("no device fails in this drill"),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{Source, assert_no_problems, files_with, root};
 
 /// Files that show wrong or former commands on purpose.
-const EXEMPT: [&str; 3] = ["docs/decisions/", "meseta/cli/src/arguments/", "integration/tests/it/tidy/"];
+const EXEMPT: [&str; 2] = ["meseta/cli/src/arguments/", "integration/tests/it/tidy/"];
 /// Commands that the reference omits: those of Slurm, and those with which the program starts itself.
 const UNLISTED: [&str; 7] = ["slurm", "sbatch", "sinfo", "launch", "fetch", "resolve", "network-process"];
 

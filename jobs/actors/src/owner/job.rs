@@ -389,10 +389,7 @@ async fn last_errors(task: &TaskReport, output: Option<TaskOutput>) -> String {
 
 /// Reports the end of a task to a script, after its last output.
 async fn report_end_of_worker(workers: WorkerSettings, task: TaskReport, output: Option<TaskOutput>) {
-    let mut reason = describe_task_end(&task) + &last_errors(&task, output).await;
-    if reason.contains(crate::workers::COMMAND) {
-        reason += "\nThe agent on that host is too old for this script; upgrade it";
-    }
+    let reason = describe_task_end(&task) + &last_errors(&task, output).await;
     workers.report(JobEvent::end_of(&task, &reason, has_failed(&task))).await;
 }
 

@@ -111,8 +111,6 @@ impl PoolOwner {
                 }
                 // The report may fit without their results.
                 Err(_) if !searches.is_empty() => searches.clear(),
-                // The leader has release 0.2.0, but may be upgraded while this program runs.
-                Err(error) if error.code() == ErrorCode::UnknownEndpoint => refused_at = Some(Instant::now()),
                 // The empty report of a pool that has just ended is refused too.
                 Err(error) if error.code() == ErrorCode::Conflict && !is_empty => {
                     if refused_at.replace(Instant::now()).is_none() {

@@ -84,7 +84,7 @@ impl WorkerSettings {
     /// Returns the command of the tasks. It runs the agent's own program, so nothing is uploaded.
     pub(crate) fn command(&self) -> String {
         format!(
-            "exec \"${{MESETA_PROGRAM:?the masters are too old for this script; upgrade them}}\" {COMMAND} task \
+            "exec \"${{MESETA_PROGRAM:?}}\" {COMMAND} task \
              --protocol={WORKER_PROTOCOL} --processes={}",
             self.processes
         )

@@ -48,7 +48,7 @@ impl Submission {
             );
         }
         let digests = parts.0.keys().cloned().collect();
-        let group = (*environment.group).into();
+        let group = environment.group;
         self.environment = Some(Box::new(EnvironmentReference { digests, umask: environment.umask, group }));
         Ok(parts)
     }

@@ -91,8 +91,6 @@ pub struct Admission<'v> {
     pub(super) ingress: IngressView<'v>,
     /// The addresses of the masters, separated by commas.
     pub(super) masters: &'v str,
-    /// The newest protocol version that all masters understand.
-    pub(super) masters_protocol: u32,
     pub(super) requester: &'v Requester,
     /// Whether an operator is adjusting a job, so that it may exceed the classes and times of its team.
     pub(super) grants_exception: bool,

@@ -3,8 +3,9 @@
 //! A service joins the network `cluster`, and so does a job that may be its client. All other jobs stay in the network
 //! of their host, where they start faster. The choice is stored in the job, and its updates retain it.
 //!
-//! In a stored job, an absent network thus always means that of the host. Batch jobs join only while their team has a
-//! service, because a network of their own also takes away the host's `localhost`. Names in the host's network would
+//! In a stored job, an absent network thus always means that of the host. A batch job may be a client if it belongs
+//! to an application, shares a segment with a service of its team, or mentions `meseta.internal`. Other batch jobs do
+//! not join, because a network of their own also takes away the host's `localhost`. Names in the host's network would
 //! not help them: the rules could not tell the tasks of different teams apart there.
 
 use api::job_file::{CommandLine, JobId, JobKind, JobSpec, TaskTemplate};

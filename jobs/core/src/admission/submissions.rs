@@ -50,7 +50,7 @@ impl From<&JobVersion> for Submission {
             sets_image_user: version.sets_image_user,
             environment: version.environment.clone(),
             is_size_open: version.is_size_open,
-            submitted_fingerprint: version.submitted_fingerprint.0,
+            submitted_fingerprint: version.submitted_fingerprint,
             lease: None,
             is_derived: true,
         }
@@ -101,7 +101,6 @@ impl Admission<'_> {
                 return Err(Refusal::Invalid(format!("a description has more than {MAX_SPEC_BYTES} bytes")));
             }
             self.check_lease(submission)?;
-            self.check_masters(submission)?;
             self.check_requested_qos(submission)?;
         }
         for spec in specs.values() {
@@ -185,21 +184,6 @@ impl Admission<'_> {
         self.check_segments(&team, &versions)?;
         self.settle_claims(&team, &mut versions)?;
         Ok(AdmittedVersions(versions))
-    }
-
-    /// Rejects a job that a master of an older release could not read when it becomes the leader.
-    fn check_masters(&self, submission: &Submission) -> Result<(), Refusal> {
-        let spec = &submission.spec;
-        if self.masters_protocol >= protocol::version::PROTOCOL
-            || self.masters_protocol >= spec.required_protocol().max(crate::store::protocol_of_pool(spec))
-        {
-            return Ok(());
-        }
-        Err(Refusal::Conflict(format!(
-            "the job '{}' uses a feature that a master with an older release lacks; upgrade all masters first \
-             ('meseta cluster master list' shows their versions)",
-            spec.name
-        )))
     }
 
     fn check_update(&self, spec: &JobSpec) -> Result<(), Refusal> {
@@ -332,7 +316,7 @@ impl Admission<'_> {
         // All tasks of an execution report one fingerprint, and an update without a file retains it too.
         let submitted_fingerprint = continued
             .filter(|_| submission.is_derived || submission.spec.kind() == JobKind::Batch)
-            .map_or(submission.submitted_fingerprint, |continued| continued.submitted_fingerprint.0)
+            .map_or(submission.submitted_fingerprint, |continued| continued.submitted_fingerprint)
             .filter(|hash| *hash != launch::fingerprint(&submission.spec));
         JobVersion {
             number,
@@ -350,7 +334,7 @@ impl Admission<'_> {
             sets_image_user: submission.sets_image_user,
             environment: submission.environment,
             is_size_open: submission.is_size_open,
-            submitted_fingerprint: submitted_fingerprint.into(),
+            submitted_fingerprint,
             digests,
             parsed_needs: Default::default(),
         }

@@ -111,7 +111,7 @@ impl LaunchFaults {
         let need = self.precedents.unmet_need(version, task, &tables.jobs[name]);
         let is_proven = self.precedents.is_proven(need, &tables.jobs[name]);
         if is_proven {
-            *tables.jobs.edit(name).proven_need = need.0;
+            tables.jobs.edit(name).proven_need = need.0;
         }
         let has_never_run = task.has_never_run();
         let message = verdict.message;
@@ -391,7 +391,7 @@ impl LaunchFaults {
         now: Time,
     ) -> Vec<AgentId> {
         let job = &tables.jobs[name];
-        if *job.proven_need != 0
+        if job.proven_need != 0
             && self.troubles.get(name).is_some_and(|trouble| now < trouble.since + RETRY_PATIENCE)
             && let Some(retry) = job.retries.values().find(|retry| retry.failures > 0)
         {

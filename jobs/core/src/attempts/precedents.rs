@@ -248,7 +248,7 @@ impl Precedents {
 
     /// Reports whether a need has been met before. The record of a job retains that for the next leader.
     pub(super) fn is_proven(&self, need: LaunchNeed, job: &JobRecord) -> bool {
-        self.proven.contains(&need) || self.older.contains(&need) || *job.proven_need == need.0
+        self.proven.contains(&need) || self.older.contains(&need) || job.proven_need == need.0
     }
 
     /// Returns the need that a failed launch has lacked. For a new task, that may be a directory that older ones have had.

@@ -24,7 +24,7 @@
 //!
 //! When the log is full, the team with the most events loses its oldest ones. Each event names the previous event of
 //! its team. So the oldest remaining event shows whether a client has missed any. A waiting batch job has no event,
-//! no receiver and no series.
+//! no receiver and no metrics of its own.
 //!
 //! # Deliveries
 //! A *receiver* is a rule of a team, or a recipient that the jobs of one owner share. A *notice* is a copy of an

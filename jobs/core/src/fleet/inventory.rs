@@ -13,16 +13,9 @@ use crate::store::{HostRecord, Table, Tables, record_bytes};
 
 pub(super) type HostTable = Table<AgentId, HostRecord>;
 
-/// The first protocol version whose masters can read the records of hosts, with every kind of condition.
-const HOST_RECORD_PROTOCOL: u32 = 18;
-
-/// Replaces the record of a host, and persists it if all masters can read it.
-fn store_record(records: &mut HostTable, id: &AgentId, record: HostRecord, masters_protocol: u32) {
-    if masters_protocol < HOST_RECORD_PROTOCOL {
-        records.insert_in_memory(id.clone(), record);
-    } else if record_bytes(id, &record) <= MAX_HOST_RECORD_BYTES
-        && records.total_bytes() < MAX_INVENTORY_BYTES
-    {
+/// Replaces the record of a host, and persists it if there is room.
+fn store_record(records: &mut HostTable, id: &AgentId, record: HostRecord) {
+    if record_bytes(id, &record) <= MAX_HOST_RECORD_BYTES && records.total_bytes() < MAX_INVENTORY_BYTES {
         records.insert(id.clone(), record);
     } else {
         tracing::warn!(agent_id = %id, "host record not stored: it is too large, or too many hosts have conditions");
@@ -58,24 +51,15 @@ fn changed_record(
 
 impl Fleet {
     /// Applies the impaired hosts of an update. Its agents must follow later, so that those that leave are still described.
-    /// `earlier_protocol` is the version that all masters have understood before this update.
     pub(crate) fn update_inventory(
         &mut self,
         records: &mut HostTable,
         update: &mut ClusterUpdate,
-        earlier_protocol: u32,
         now: Time,
     ) {
-        let masters_protocol = update.masters_protocol.unwrap_or(earlier_protocol);
-        if earlier_protocol < HOST_RECORD_PROTOCOL && masters_protocol >= HOST_RECORD_PROTOCOL {
-            for id in records.keys_where(|_| true) {
-                let record = records[&id].clone();
-                store_record(records, &id, record, masters_protocol);
-            }
-        }
-        let mut reports = std::mem::take(&mut *update.impaired_hosts);
+        let mut reports = std::mem::take(&mut update.impaired_hosts);
         if update.is_complete {
-            self.down_machines = std::mem::take(&mut *update.down_machines);
+            self.down_machines = std::mem::take(&mut update.down_machines);
             let removed = self.hosts.keys().filter(|id| !update.agents.contains_key(*id));
             for id in records.keys().chain(self.absent.keys()).chain(removed) {
                 reports.entry(id.clone()).or_default();
@@ -101,7 +85,7 @@ impl Fleet {
                 && let Some(record) =
                     changed_record(records, &id, &described, ip, &report, UnixTime(now.as_nanos()))
             {
-                store_record(records, &id, record, masters_protocol);
+                store_record(records, &id, record);
             }
             if report.conditions.iter().any(|one| one.kind == ConditionKind::Overdue) {
                 self.overdue.insert(id.clone());
@@ -164,10 +148,11 @@ impl Fleet {
 
     /// Returns a host as it will be after its return, if its agent still has the usual time to find a new leader.
     pub(crate) fn expected_host(&self, host: &Host, tables: &Tables) -> Option<Host> {
-        use ConditionKind::{Disconnected, Maintenance, Unreachable};
+        use ConditionKind::{Disconnected, Maintenance, OtherRelease, Unreachable};
         let conditions = tables.conditions_of(&host.id);
-        let is_away =
-            conditions.iter().any(|one| matches!(one.kind, Disconnected | Unreachable | Maintenance));
+        let is_away = conditions
+            .iter()
+            .any(|one| matches!(one.kind, Disconnected | Unreachable | Maintenance | OtherRelease));
         if is_away || !self.is_absent(host) {
             return None;
         }

@@ -15,8 +15,6 @@ pub enum Obstacle {
     FailedLaunches,
     /// The job exceeds a limit of the agent's partition, which this sentence names.
     PartitionLimit(String),
-    /// The job uses a feature that the release of the agent lacks.
-    OlderRelease,
     /// The job uses a feature that agents of Apache Mesos lack.
     MesosAgent,
     /// The agent cannot join the network `cluster`.

@@ -148,7 +148,7 @@ impl Jobs {
             peers,
             inherited,
             bound_peers,
-            is_first_start: *self.tables.jobs[name].is_first_start,
+            is_first_start: self.tables.jobs[name].is_first_start,
             borrowed,
             origin,
             files,

@@ -9,6 +9,7 @@
 //!
 //! A new leader fetches all records, but leaves the plain batch jobs that have never had a task *encoded*. A few
 //! fields of each record identify them. The jobs for which a service or a running job waits are decoded at once.
+//! Two stages follow:
 //!
 //! 1. The scheduler decodes the waiting jobs, in portions of 250. Meanwhile it starts no run, and removes no job,
 //!    environment or framework. Only the ingress, load balancers and renewals of leases get responses, because other

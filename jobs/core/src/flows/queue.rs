@@ -96,15 +96,7 @@ impl Jobs {
     }
 
     pub(super) fn update_cluster(&mut self, mut update: ClusterUpdate) {
-        self.fleet.update_inventory(
-            &mut self.tables.hosts,
-            &mut update,
-            self.masters_protocol,
-            self.clock.now(),
-        );
-        if let Some(version) = update.masters_protocol {
-            self.masters_protocol = version;
-        }
+        self.fleet.update_inventory(&mut self.tables.hosts, &mut update, self.clock.now());
         if update.is_complete {
             for host in self.fleet.all() {
                 update.agents.entry(host.id.clone()).or_default();

@@ -130,7 +130,6 @@ impl Jobs {
             recovery: self.recovery(),
             ingress: self.ingress_view(),
             masters: &self.inputs.issuer.contact.masters,
-            masters_protocol: self.masters_protocol,
             requester,
             grants_exception: false,
             leaving: Default::default(),

@@ -34,10 +34,10 @@ fn uri(file: &FetchSpec) -> Uri {
     }
 }
 
-/// Returns the download that unpacks a project or the files of a volume in the sandbox. Only agents of 0.2.0 need `cache`.
+/// Returns the download that unpacks a project or the files of a volume in the sandbox.
 fn project_uri(project: &ChunkHash) -> Uri {
     let output_file = Some(".meseta-project.tar".to_owned());
-    uri(&FetchSpec { uri: project.to_uri(), cache: true, output_file, ..FetchSpec::default() })
+    uri(&FetchSpec { uri: project.to_uri(), output_file, ..FetchSpec::default() })
 }
 
 fn secret_variable((name, source): (&String, &String)) -> SecretVariable {

@@ -124,7 +124,7 @@ impl TaskContext<'_> {
                 directory: directory_in_upload(spec).filter(|_| member.is_own),
                 umask: None,
             },
-            primary_group: None.into(),
+            primary_group: None,
         }
     }
 
@@ -141,7 +141,7 @@ impl TaskContext<'_> {
                 .unwrap_or_default(),
             serving_statuses: (member.is_own && spec.task.joins_cluster_network())
                 .then(|| statuses.collect()),
-            spares_descendants: (member.is_own && self.version.runs_workers()).into(),
+            spares_descendants: member.is_own && self.version.runs_workers(),
         }
     }
 

@@ -73,7 +73,7 @@ impl TaskContext<'_> {
         }
         let setup = self.setup();
         task.needs.session_start = SessionStart { directory: setup.directory.clone(), umask: setup.umask };
-        task.needs.primary_group = self.version.environment.as_ref().and_then(|one| *one.group).into();
+        task.needs.primary_group = self.version.environment.as_ref().and_then(|one| one.group);
         task.execution.setup = Some(Box::new(setup));
     }
 

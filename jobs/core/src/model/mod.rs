@@ -262,8 +262,8 @@ impl ModelCluster {
             cursor: String::new(),
             is_complete: true,
             agents: self.agents.keys().map(|id| (id.clone(), Some(self.capacity(id)))).collect(),
-            impaired_hosts: self.impaired.clone().into(),
-            down_machines: self.down_machines.clone().into(),
+            impaired_hosts: self.impaired.clone(),
+            down_machines: self.down_machines.clone(),
             silent_agents: self.silent.clone(),
             roles: Some(self.roles.clone()),
             used_by_others: self
@@ -559,7 +559,7 @@ impl ModelCluster {
             let fault = self.launch_fault;
             self.report(&task.task_id, failure.state, |status| {
                 status.reason = failure.reason;
-                *status.launch_fault = fault;
+                status.launch_fault = fault;
             });
             self.running.remove(&task.task_id);
             assert!(self.launched.len() < 1000, "launches must not be repeated without a delay");

@@ -60,9 +60,6 @@
 //! A request that panics gets the status 500. If it has changed nothing, the machine continues, and no job is marked.
 //! The native lists of jobs and endpoints read each job through `Jobs::try_view`, and show a placeholder or omit the
 //! endpoints.
-//!
-//! If a version panics before its write, the leader rejects that description for ten minutes. The stored job is
-//! marked only if the same description panics again in that time.
 
 mod frozen;
 mod marks;

@@ -111,7 +111,7 @@ impl Sites<'_> {
             && let Some(size) = self.fair_size(&Arc::new(version.clone()))
         {
             if version.spec.kind() == JobKind::Batch {
-                version.submitted_fingerprint.0.get_or_insert_with(|| fingerprint(&version.spec));
+                version.submitted_fingerprint.get_or_insert_with(|| fingerprint(&version.spec));
             }
             version.spec.task.resources = size;
             version.is_size_open = false;

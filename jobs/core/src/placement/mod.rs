@@ -11,7 +11,7 @@
 //! - A `Fit` books nothing. The caller passes the free resources, and so can also test those of a later time.
 //! - The members of a gang get different agents.
 //! - An instance with a persistent volume fits only on the agent that has this volume.
-//! - An agent of an older release or of Apache Mesos gets no job with a field that it would ignore.
+//! - An agent of Apache Mesos gets no job with a field that it would ignore.
 //!
 //! | module | content |
 //! |---|---|

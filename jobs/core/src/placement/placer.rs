@@ -63,8 +63,6 @@ pub(crate) struct Placer {
     /// Agents on which the job's launches keep failing.
     pub(crate) barred: Vec<AgentId>,
     volume_group: VolumeGroup,
-    /// Computed for the first agent of an older release.
-    required_protocol: OnceLock<u32>,
     /// Computed for the first agent with GPUs on which the answer matters.
     suits_agents_without_gpus: OnceLock<bool>,
 }
@@ -86,7 +84,6 @@ impl Placer {
             reads_index: false,
             barred: sites.faults.barred_agents(&spec.name).to_vec(),
             volume_group: sites.volumes.volume_group(spec),
-            required_protocol: OnceLock::new(),
             suits_agents_without_gpus: OnceLock::new(),
         };
         for (index, constraint) in spec.placement.constraints.iter().enumerate() {
@@ -329,10 +326,6 @@ impl Placer {
         // The agent may return with other features.
         if sites.fleet.is_absent(host) {
             return Ok(());
-        }
-        let required = || *self.required_protocol.get_or_init(|| self.version.required_protocol());
-        if host.capacity.protocol < protocol::version::PROTOCOL && host.capacity.protocol < required() {
-            return Err(Obstacle::OlderRelease);
         }
         if host.capacity.program == protocol::version::AgentProgram::Mesos
             && self.version.needs_meseta_agent()

@@ -10,8 +10,8 @@
 //! job that fair share now prefers. Once resources stand idle for a reservation, it becomes *firm*, and its job stays
 //! at the front of its tier. For this, the reservation must have a known start time, and the pass must not have
 //! skipped a job ahead of it in the same tier. The job's record stores this fact, so it survives a failover. The
-//! first firm reservation is never postponed. The others can lose agents to a reservation ahead of them in the queue,
-//! but never to backfill.
+//! first firm reservation never loses its agents to another job. The others can lose agents to a reservation ahead of
+//! them in the queue, but never to backfill. `gpu_reserve.rs` explains how a reserved start can still become later.
 //!
 //! The queue sometimes suspends all promotions except the first of each owner. A firm reservation would keep a job in
 //! front nevertheless. So if an owner's second promoted job needs only one agent, its reservation becomes firm only

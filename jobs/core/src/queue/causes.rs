@@ -94,7 +94,6 @@ impl<'a> HostSearch<'a> {
             Obstacle::Constraint(text) => format!("the constraint '{text}' is not met"),
             Obstacle::Member => "each member of a gang needs a host of its own".to_owned(),
             Obstacle::MesosAgent => "the job needs an agent of Meseta, not of Apache Mesos".to_owned(),
-            Obstacle::OlderRelease => "the job needs a newer release of the agent".to_owned(),
             Obstacle::NoClusterNetwork => self.view.sites.explain_missing_network(),
             Obstacle::InClusterRange => "the host's address is in the range of --cluster_network".to_owned(),
             Obstacle::NoSubnet => {
@@ -190,9 +189,10 @@ impl<'a> HostSearch<'a> {
             && !self.fleet().accepts_tasks(&claim.agent_id)
         {
             let condition = self.view.tables.blocking_condition(&claim.agent_id);
-            // A quarantine ends by itself, so the team need not move its data.
-            if condition.is_some_and(|one| one.kind == ConditionKind::Quarantined)
-                && let Some(wait) = self.explain_closed_host()
+            // A quarantine and an upgrade end without the team, so it need not move its data.
+            if condition.is_some_and(|one| {
+                matches!(one.kind, ConditionKind::Quarantined | ConditionKind::OtherRelease)
+            }) && let Some(wait) = self.explain_closed_host()
             {
                 return Some(wait);
             }

@@ -41,8 +41,6 @@ pub(super) struct Shape {
     pub(super) is_whole_agent: bool,
     /// The agents on which the next task has failed, while it waits for another one.
     pub(super) shunned: Vec<AgentId>,
-    /// The protocol version that an agent needs.
-    protocol: u32,
     needs_meseta_agent: bool,
     /// The team, if the job needs one of its addresses in the network `cluster`.
     network_team: Option<TeamName>,
@@ -77,7 +75,6 @@ impl Shape {
             closed_partitions: sites.closed_partitions(spec),
             is_whole_agent: spec.placement.queue.exclusive,
             shunned: Vec::new(),
-            protocol: version.required_protocol(),
             needs_meseta_agent: version.needs_meseta_agent(),
             network_team: spec.task.joins_cluster_network().then(|| spec.name.team()),
             job: is_unique.then(|| spec.name.clone()),

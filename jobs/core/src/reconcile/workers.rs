@@ -1,6 +1,7 @@
 //! Pools of workers. Their client chooses the tasks to release, so their size is a count, and their positions have holes.
 //!
-//! Such a pool, as the Python package uses it, has a port named `meseta-workers` instead of `actors`, and its tasks
+//! The Python package uses such pools. A pool of Rust's actors has a port named `actors`. A pool of workers has a
+//! port named `meseta-workers` instead, and its tasks
 //! get `$MESETA_PROGRAM`. If it is a service, `instances` is a count rather than a range of indices: the client
 //! scales the job, and then gives up the tasks that it no longer wants. While the job has fewer tasks than that
 //! count, including those that are stopping, the scheduler starts tasks at the lowest free indices. It never stops a

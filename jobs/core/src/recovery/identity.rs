@@ -18,7 +18,7 @@ pub(crate) const JOINED_MARK: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// Returns the fingerprint of the file that a task has run. Without a hint, this is the plain one.
 fn file_fingerprint(work: &Work) -> u64 {
-    work.submitted_fingerprint.0.unwrap_or(work.fingerprint)
+    work.submitted_fingerprint.unwrap_or(work.fingerprint)
 }
 
 fn is_same_file(one: u64, other: u64) -> bool {
@@ -34,7 +34,7 @@ impl JobVersion {
     /// Reports whether a task has run the file of this version, whatever the scheduler has chosen for either of them.
     pub(crate) fn describes(&self, work: &Work) -> bool {
         let plain = fingerprint(&self.spec);
-        let own = self.submitted_fingerprint.0.unwrap_or(plain);
+        let own = self.submitted_fingerprint.unwrap_or(plain);
         // The plain fingerprint identifies a file that spells out the earlier choices.
         work.fingerprint == plain || is_same_file(file_fingerprint(work), own)
     }
@@ -48,7 +48,7 @@ impl RecoveryView<'_> {
         }
         let joined = Some(fingerprint(spec) ^ JOINED_MARK);
         let has_joined =
-            |name: &JobId| self.memory.works(name).any(|work| work.submitted_fingerprint.0 == joined);
+            |name: &JobId| self.memory.works(name).any(|work| work.submitted_fingerprint == joined);
         self.memory.runs_of(&spec.name).iter().chain([&spec.name]).any(has_joined)
     }
 }

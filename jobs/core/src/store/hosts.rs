@@ -34,7 +34,7 @@ impl Tables {
     /// Returns the conditions of a host, the most serious one first.
     pub fn conditions_of(&self, id: &AgentId) -> Vec<HostCondition> {
         let mut conditions = self.hosts.get(id).map(|host| host.conditions.clone()).unwrap_or_default();
-        // Release 0.2.0 reads the quarantines too, so they have a table of their own.
+        // A quarantine has a table of its own, because its record outlasts the condition as a probation.
         if let Some(quarantine) = self.quarantines.get(id).filter(|one| !one.is_probation) {
             let since = UnixTime((quarantine.until - quarantine.length).as_nanos());
             conditions.push(HostCondition::new(ConditionKind::Quarantined, "launches keep failing", since));
@@ -68,6 +68,8 @@ impl Tables {
         let since = format_briefly(Time::from_nanos(since.0));
         if kind.is_reported_by_agent() {
             format!("has been {kind} since {since} ({reason})")
+        } else if kind == ConditionKind::OtherRelease {
+            reason
         } else if kind == ConditionKind::Maintenance {
             format!("has been down for maintenance since {since}")
         } else {

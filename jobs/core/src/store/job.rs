@@ -9,22 +9,10 @@ use api::job_file::{JobId, JobSpec, Sparse};
 use libactor::Time;
 use protocol::recovery::Epoch;
 use protocol::task_files::TemplateNeeds;
-use protocol::version::HintSince;
 use protocol::{AgentId, Owner, Ranges, TaskId, TeamName};
 use serde::{Deserialize, Serialize};
 
 use super::causes::{AttemptEnd, ClusterFault, EndCause, StopCause, TaskEnd};
-
-/// The first protocol version whose agents apply the group that a submitter has chosen.
-const PRIMARY_GROUP_PROTOCOL: u32 = 13;
-/// The first protocol version whose masters count workers and limit the time of pools, and whose agents run workers.
-const WORKER_POOL_PROTOCOL: u32 = 17;
-
-/// Returns the protocol version that a job needs because it is a pool. Its job file has no newer field.
-pub(crate) fn protocol_of_pool(spec: &JobSpec) -> u32 {
-    let has_time_limit = spec.service().is_some() && spec.time_limit().is_some();
-    if spec.task.has_worker_port() || has_time_limit { WORKER_POOL_PROTOCOL } else { 0 }
-}
 
 /// The API through which a job was submitted, with the JSON that it shows for the job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,8 +82,8 @@ pub struct JobVersion {
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_size_open: bool,
     /// The fingerprint of the submitted file, if it is not that of `spec`; see `recovery/identity.rs`. Services have none.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub(crate) submitted_fingerprint: HintSince<24, Option<u64>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) submitted_fingerprint: Option<u64>,
     /// Services: whether the preceding version never became ready.
     #[serde(default, skip_serializing_if = "is_default")]
     pub follows_failure: bool,
@@ -114,13 +102,6 @@ pub struct JobVersion {
 }
 
 impl JobVersion {
-    /// Returns the oldest protocol version of an agent that runs the tasks of this version correctly.
-    pub(crate) fn required_protocol(&self) -> u32 {
-        let has_group = self.environment.as_ref().is_some_and(|environment| environment.group.is_some());
-        let for_group = if has_group { PRIMARY_GROUP_PROTOCOL } else { 0 };
-        self.spec.required_protocol().max(for_group).max(protocol_of_pool(&self.spec))
-    }
-
     /// Returns the secrets and the services that the job's files name. Parses their templates only once.
     pub(crate) fn file_needs(&self) -> &Arc<TemplateNeeds> {
         self.parsed_needs.get_or_init(|| Arc::new(self.spec.task.file_needs()))
@@ -262,12 +243,12 @@ pub struct JobRecord {
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) has_lost_patience: bool,
     /// The hash of what the last failed launch has needed, if that had worked before. A new leader may lack that history.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub(crate) proven_need: HintSince<5, u64>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) proven_need: u64,
     /// Services with volumes of their own: set until an instance has been ready. A record without this hint counts as one of a
     /// service that has data.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub(crate) is_first_start: HintSince<14, bool>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_first_start: bool,
     /// The results of the tasks or runs so far.
     #[serde(skip_serializing_if = "is_default")]
     pub tally: Sparse<Tally>,
@@ -523,8 +504,8 @@ pub struct ImageDigests {
 pub struct EnvironmentReference {
     pub(crate) digests: Vec<String>,
     pub(crate) umask: Option<u32>,
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    pub(crate) group: HintSince<12, Option<u32>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) group: Option<u32>,
 }
 
 /// Sets a job aside until it gets a new version or is removed.

@@ -168,11 +168,7 @@ impl TableLoader {
             self.impair(key.job(), record, Impairment::History);
         }
         for (table, count) in self.skipped {
-            tracing::warn!(
-                table,
-                count,
-                "records of the scheduler skipped: they are damaged, or of a newer release"
-            );
+            tracing::warn!(table, count, "records of the scheduler skipped: they are damaged");
             self.tables.unreadable.others += count;
         }
         for (name, job) in &self.tables.unreadable.jobs {

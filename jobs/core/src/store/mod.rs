@@ -17,7 +17,7 @@
 //! | `unreviewed` | the jobs that need a review because their records have changed |
 //! | `tokens` | the signatures by which the tokens of tasks survive a restore |
 //! | `encoded` | the waiting jobs that a new leader decodes after it has started to serve |
-//! | `loader`, `unreadable` | records that are damaged, or of a newer release |
+//! | `loader`, `unreadable` | records that are damaged |
 
 mod attempt;
 mod causes;
@@ -70,7 +70,7 @@ pub use job::{
 };
 pub(super) use job::{
     InstanceEnd, JobRecovery, LimitDelivery, Outcome, RecordedEvent, RestartCount, Retry, Rollout,
-    SeenInputs, SettledDependency, Tally, protocol_of_pool,
+    SeenInputs, SettledDependency, Tally,
 };
 pub(super) use keys::{JobKey, RecordKey};
 pub use keys::{TaskKey, VersionKey, VolumeKey};

@@ -1,4 +1,4 @@
-//! The durable state of the scheduler. `docs/internals/upgrades.md` explains how to change these records.
+//! The durable state of the scheduler. Later releases read these records: `docs/internals/upgrades.md` explains how to add a field.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -80,7 +80,7 @@ macro_rules! tables {
             pub(crate) ended_rows: Vec<JobRow>,
             /// Limits the steps in those rows.
             pub(crate) step_budget: super::step_budget::StepBudget,
-            /// The jobs with records that this release cannot read.
+            /// The jobs with records that cannot be read.
             pub(crate) unreadable: UnreadableJobs,
             /// The stored jobs that are not in the tables yet.
             pub(super) encoded: super::encoded::EncodedJobs,

@@ -1,4 +1,4 @@
-//! Jobs with a record that this release cannot read, usually after a downgrade.
+//! Jobs with a record that cannot be read, because it is damaged.
 //!
 //! The scheduler does not know what such a job asks for, so it *freezes* the job: it launches nothing, kills nothing,
 //! and writes none of the job's records. A release that can read them continues where it has stopped. The tables hold

@@ -38,7 +38,7 @@ impl AgentDirectories {
             let update: DirectoryUpdate = serde_json::from_slice(&data).unwrap();
             self.whole += usize::from(update.base.is_none());
             let fits = update.base.is_none() || update.base == self.digests.get(&agent_id).copied();
-            let blocked_ports = self.blocked_ports.get(&agent_id).cloned().unwrap_or_default().into();
+            let blocked_ports = self.blocked_ports.get(&agent_id).cloned().unwrap_or_default();
             let receipt = DirectoryReceipt { digest: fits.then_some(update.digest), blocked_ports };
             let data = serde_json::to_vec(&receipt).unwrap().into();
             if fits {

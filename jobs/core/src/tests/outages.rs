@@ -3,11 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use api::cluster::{ClusterUpdate, DownMachine, ImpairedHost, ObservedCondition, Silence};
+use api::cluster::{DownMachine, ImpairedHost, ObservedCondition, Silence};
 use api::jobs::{NodeState, WaitReason};
-use libactor::Machine;
 use protocol::conditions::{ConditionKind, LaunchFault, PathMark};
-use protocol::version::{BASELINE_PROTOCOL, PROTOCOL};
 use protocol::{AgentId, AgentInfo, Resources, TaskState};
 
 use super::JobResult::{Failed, Succeeded};
@@ -17,7 +15,7 @@ use crate::limits::{
     DOUBTFUL_PATIENCE, MAX_LAUNCH_PAUSE, NO_REQUEUE_PATIENCE, RETRY_PATIENCE, RETURN_FROM_MAINTENANCE,
 };
 use crate::store::JobVersion;
-use crate::{Input, Requester, views};
+use crate::{Requester, views};
 
 const SHORT: &str = "command='exit 0';resources.cpus=1";
 
@@ -145,7 +143,7 @@ fn row_of_a_batch_job_and_the_status_of_a_service_name_the_outage() {
     let common = cluster.jobs.job(&id("sim")).common_row();
     let rows = cluster.jobs.explainer().pending_rows(&id("sim"), &common, &crate::store::only(0));
     assert_eq!(rows[0].waiting, Some(WaitReason::Backoff));
-    assert!(*rows[0].awaits_outage);
+    assert!(rows[0].awaits_outage);
     cluster.assert_explains("sim", "because hosts cannot look up users");
     cluster.assert_explains("web", "because hosts cannot look up users");
 }
@@ -216,15 +214,20 @@ fn two_members_of_one_team_do_not_make_the_new_job_of_another_team_wait() {
 }
 
 #[test]
-fn conditions_are_stored_only_when_all_masters_can_read_them() {
+fn host_with_another_release_is_named_and_not_expected_to_return() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.impair("old", ConditionKind::OtherRelease);
+    assert_eq!(cluster.jobs.fleet.inventory().count(), 2);
+    assert!(!cluster.jobs.fleet.expects_hosts(&cluster.jobs.tables));
+    assert_eq!(cluster.jobs.tables.describe_closed_host(&"old".into()), "a fault");
+}
+
+#[test]
+fn conditions_of_a_host_are_stored() {
     let cluster = &mut ModelCluster::new(2);
-    for (version, stored) in [(BASELINE_PROTOCOL, 0), (15, 0), (PROTOCOL, 1)] {
-        let update = ClusterUpdate { masters_protocol: Some(version), ..ClusterUpdate::default() };
-        cluster.jobs.handle(cluster.now, Input::Cluster(update), &mut Vec::new());
-        cluster.impair("a0", ConditionKind::Overdue);
-        assert_eq!(views::host_conditions(&cluster.jobs).len(), 1);
-        assert_eq!(cluster.store.keys().filter(|key| key.starts_with("jobs/hosts/")).count(), stored);
-    }
+    cluster.impair("a0", ConditionKind::Overdue);
+    assert_eq!(views::host_conditions(&cluster.jobs).len(), 1);
+    assert_eq!(cluster.store.keys().filter(|key| key.starts_with("jobs/hosts/")).count(), 1);
 }
 
 #[test]
@@ -429,7 +432,7 @@ fn attempt_after_a_hanging_launch_names_its_host_and_its_step_at_once() {
         cluster.report(&cluster.first_task(), TaskState::Failed, |status| {
             status.reason = Some(protocol::Reason::ContainerLaunchFailed);
             status.message = Some("/data does not answer".into());
-            *status.launch_fault = Some(LaunchFault::Overdue);
+            status.launch_fault = Some(LaunchFault::Overdue);
         });
         cluster.run(10);
         assert_eq!(cluster.launched.len(), 2, "{kind}: {}", cluster.jobs.explainer().explain(&id("slow")));

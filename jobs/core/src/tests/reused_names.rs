@@ -525,7 +525,7 @@ fn array_continues_if_an_older_agent_has_run_its_last_task() {
     cluster.finish_tasks(1);
     let last = cluster.first_task();
     let origin = cluster.running.get_mut(&last).unwrap().info.supervision.origin.as_mut().unwrap();
-    *origin.work.submitted_fingerprint = None;
+    origin.work.submitted_fingerprint = None;
     cluster.finish_tasks(1);
     let agents = std::mem::take(&mut cluster.agents);
 

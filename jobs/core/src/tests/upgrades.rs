@@ -1,4 +1,4 @@
-//! Records of newer releases, damaged records, nodes of older releases, and agents of Apache Mesos.
+//! Damaged records, and agents of Apache Mesos.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use libactor::Machine;
 use protocol::messages::Call;
 use protocol::store::StoreEntry;
-use protocol::version::{AgentProgram, BASELINE_PROTOCOL, PROTOCOL};
+use protocol::version::AgentProgram;
 use protocol::{Source, TaskState, TaskStatus, Uuid};
 use serde_json::Value;
 
@@ -26,7 +26,7 @@ fn cluster_with_database() -> ModelCluster {
 }
 
 /// Adds an unknown field to a stored version, and elects a new leader.
-fn downgrade(cluster: &mut ModelCluster, key: &str, table: &str) {
+fn add_unknown_field(cluster: &mut ModelCluster, key: &str, table: &str) {
     let entry = cluster.store.get_mut(key).unwrap();
     let mut record: Value = serde_json::from_slice(&entry.value).unwrap();
     record["Version"]["spec"].pointer_mut(table).unwrap()["future"] = true.into();
@@ -83,11 +83,11 @@ fn job_with_a_missing_record_can_be_submitted_again() {
 }
 
 #[test]
-fn service_of_a_newer_release_keeps_its_ports_and_its_task_until_and_after_its_replacement() {
+fn unreadable_service_keeps_its_ports_and_its_task_until_and_after_its_replacement() {
     for table in ["", "/ports/0"] {
         let mut cluster = cluster_with_database();
         let original = cluster.jobs.current(&id("db")).clone();
-        downgrade(&mut cluster, VERSION, table);
+        add_unknown_field(&mut cluster, VERSION, table);
         cluster.assert_explains("db", "unknown field `future`");
         assert_eq!(cluster.jobs.current(&id("db")).spec, original.spec);
         assert_eq!(cluster.jobs.current(&id("db")).service_ports, original.service_ports);
@@ -101,10 +101,10 @@ fn service_of_a_newer_release_keeps_its_ports_and_its_task_until_and_after_its_r
 }
 
 #[test]
-fn task_of_a_frozen_job_is_replaced_only_by_the_release_that_reads_the_job() {
+fn task_of_a_frozen_job_is_replaced_only_when_its_record_is_readable_again() {
     let mut cluster = cluster_with_database();
     let readable = cluster.store[VERSION].clone();
-    downgrade(&mut cluster, VERSION, "");
+    add_unknown_field(&mut cluster, VERSION, "");
     let before = stored(&cluster);
     let (task_id, task) = cluster.running.pop_first().unwrap();
     let end = TaskStatus {
@@ -137,7 +137,7 @@ fn task_of_a_frozen_job_is_replaced_only_by_the_release_that_reads_the_job() {
 #[test]
 fn stopped_job_keeps_its_unreadable_description() {
     let mut cluster = cluster_with_database();
-    downgrade(&mut cluster, VERSION, "");
+    add_unknown_field(&mut cluster, VERSION, "");
     let description = cluster.store[VERSION].value.clone();
     cluster.jobs.at(cluster.now).stop(&id("db"));
     cluster.run(10);
@@ -151,7 +151,7 @@ fn stopped_job_keeps_its_unreadable_description() {
 fn unreadable_old_version_has_no_effect_and_is_removed_with_its_job() {
     let mut cluster = cluster_with_database();
     cluster.submit("db", "service", &format!("{DATABASE};env.A='1'"), 30);
-    downgrade(&mut cluster, VERSION, "");
+    add_unknown_field(&mut cluster, VERSION, "");
     assert!(!cluster.jobs.tables().is_unreadable(&id("db")));
     cluster.jobs.at(cluster.now).remove(&id("db"));
     cluster.run(30);
@@ -171,34 +171,6 @@ fn unknown_kinds_of_records_are_left_alone() {
     cluster.jobs.at(cluster.now).remove(&id("db"));
     cluster.run(30);
     assert_eq!(Vec::from_iter(stored(&cluster).into_keys()), ["jobs/budgets/db", "jobs/drafts/db2"]);
-}
-
-#[test]
-fn job_is_rejected_until_all_masters_can_read_it() {
-    let mut cluster = ModelCluster::new(1);
-    let mut submit_with = |version| {
-        let update = ClusterUpdate { masters_protocol: Some(version), ..ClusterUpdate::default() };
-        cluster.jobs.handle(cluster.now, Input::Cluster(update), &mut Vec::new());
-        cluster.try_submit("db", "service", DATABASE)
-    };
-    let refusal = submit_with(BASELINE_PROTOCOL - 1).unwrap_err();
-    assert!(refusal.to_string().contains("upgrade all masters first"), "{refusal}");
-    submit_with(PROTOCOL).unwrap();
-}
-
-#[test]
-fn job_waits_for_an_agent_that_understands_it() {
-    let mut cluster = ModelCluster::new(1);
-    let older = |agent| AgentCapacity { protocol: BASELINE_PROTOCOL - 1, ..cluster.capacity(agent) };
-    let agents = cluster.agents.keys().map(|agent| (agent.clone(), Some(older(agent)))).collect();
-    let update = ClusterUpdate { agents, ..ClusterUpdate::default() };
-    cluster.jobs.handle(cluster.now, Input::Cluster(update), &mut Vec::new());
-    cluster.submit("sim", "batch", "command='x'", 0);
-    cluster.settle();
-    cluster.assert_explains("sim", "needs a newer release of the agent");
-    assert_eq!(cluster.running.len(), 0);
-    cluster.run(5);
-    assert_eq!(cluster.running.len(), 1);
 }
 
 #[test]

@@ -16,14 +16,14 @@ impl Tables {
         let had_volumes = !self.jobs[name].purge
             && self.versions.of(name).any(|(_, version)| version.spec.task.is_stateful());
         if self.volumes.keys_of(name).is_empty() && self.disks.keys_of(name).is_empty() && !had_volumes {
-            *self.jobs.edit(name).is_first_start = true;
+            self.jobs.edit(name).is_first_start = true;
         }
     }
 
     /// Records that the volumes of a service may hold data on which clients rely.
     pub(crate) fn end_first_start(&mut self, name: &JobId) {
-        if self.jobs.get(name).is_some_and(|job| *job.is_first_start) {
-            *self.jobs.edit(name).is_first_start = false;
+        if self.jobs.get(name).is_some_and(|job| job.is_first_start) {
+            self.jobs.edit(name).is_first_start = false;
         }
     }
 }

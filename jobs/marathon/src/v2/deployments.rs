@@ -347,8 +347,7 @@ impl ApiCall<'_> {
             | Obstacle::NoSubnet
             | Obstacle::AddressShare
             | Obstacle::VolumeNeighbor(_)
-            | Obstacle::MesosAgent
-            | Obstacle::OlderRelease => "UnfulfilledConstraint",
+            | Obstacle::MesosAgent => "UnfulfilledConstraint",
             Obstacle::Volume(_)
             | Obstacle::Lender(_)
             | Obstacle::DiskProfile(_)

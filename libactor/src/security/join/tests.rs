@@ -48,7 +48,7 @@ impl Cluster {
             token: login.map(Into::into),
             names: names.iter().copied().map(Into::into).collect(),
             public_key: self.key.public(),
-            password: None.into(),
+            password: None,
         };
         let client = RemoteClient {
             // No host has an address in 0.0.0.0/8 (RFC 1122).

@@ -78,9 +78,9 @@ pub(super) async fn exchange(
     let exchange = password.start(Side::Joining, &Fingerprint::of_certificate(presented));
     let start =
         PasswordStart { principal: password.principal().to_owned(), message: exchange.message.clone() };
-    send(&mut stream, &JoinRequest { password: Some(start).into(), ..request.clone() }).await?;
+    send(&mut stream, &JoinRequest { password: Some(start), ..request.clone() }).await?;
     let JoinReply::PasswordStep(message) = receive(&mut stream, MAX_REPLY_BYTES).await? else {
-        return Err(rejected("the peer accepts no passwords; upgrade it, or join with a token"));
+        return Err(rejected("the peer accepts no passwords; join with a token"));
     };
     let key = exchange.finish(&message).ok_or_else(|| rejected("the message of the login is malformed"))?;
     send(&mut stream, &key.proof(Side::Joining)).await?;

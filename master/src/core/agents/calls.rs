@@ -81,7 +81,6 @@ impl Master {
                 self.executor_exited(turn, &id, &framework_id, executor_id, status);
             }
             AgentCall::Ledger(ledger) => self.ledger_reported(turn, &id, ledger),
-            AgentCall::Health { problem } => self.update_health(turn, &id, problem),
             AgentCall::Conditions(conditions) => self.update_conditions(turn, &id, &conditions),
             AgentCall::Unregister => self.unregister_agent(turn, &id),
             AgentCall::UpdateResources { total, gpus } => {

@@ -27,16 +27,6 @@ impl Agent {
 }
 
 impl Master {
-    /// Applies the health that an agent has reported, unless that only repeats its conditions for older masters.
-    pub(super) fn update_health(&mut self, turn: &mut Turn<'_>, id: &AgentId, problem: Option<String>) {
-        if self.agents.get(id).is_some_and(|agent| agent.health_problem() != problem.as_ref()) {
-            let since = turn.unix_time();
-            let condition =
-                problem.map(|reason| HostCondition { kind: ConditionKind::Unhealthy, reason, since });
-            self.update_conditions(turn, id, condition.as_slice());
-        }
-    }
-
     /// Replaces the conditions that an agent has reported.
     pub(super) fn update_conditions(
         &mut self,
@@ -65,19 +55,24 @@ impl Master {
         let mut add = |kind, reason: &str, since| {
             conditions.push(ObservedCondition { kind, reason: reason.to_owned(), since })
         };
+        let refusal = self.refused_agents.get(id);
+        if let Some(release) = refusal {
+            add(ConditionKind::OtherRelease, &release.reason(), None);
+        }
         let info = if let Some(agent) = agent {
             for own in &agent.conditions {
                 add(own.kind, &own.reason, Some(own.since));
             }
-            if !agent.connected {
+            if !agent.connected && refusal.is_none() {
                 add(ConditionKind::Disconnected, NOT_RESPONDING, None);
             }
             agent.info.clone()
         } else if let Some(admitted) = self.registry.admitted.get(id) {
-            if !self.silent_hosts.is_late(id) {
+            if self.silent_hosts.is_late(id) {
+                add(ConditionKind::Disconnected, NOT_RESPONDING, None);
+            } else if refusal.is_none() {
                 return Some(ImpairedHost { info: admitted.info.clone(), is_registered: false, conditions });
             }
-            add(ConditionKind::Disconnected, NOT_RESPONDING, None);
             admitted.info.clone()
         } else {
             let record = self.registry.unreachable.get(id)?;

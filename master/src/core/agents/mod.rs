@@ -8,6 +8,7 @@
 //! | `history` | terminated tasks that a returning agent reports |
 //! | `health`, `unreachable`, `removal` | pings, timeouts, and how agents leave |
 //! | `silence` | the early opinion about hosts that do not respond, and outages of many hosts |
+//! | `refusals` | agents that are alive, but run another release |
 //! | `conditions` | everything that is wrong with a host |
 //! | `settings`, `drain`, `maintenance` | agents that operators deactivate, drain, mark gone, or take down |
 //! | `attributes` | descriptions that agents may not choose freely |
@@ -24,6 +25,7 @@ mod executor_limit;
 mod health;
 mod history;
 mod maintenance;
+mod refusals;
 mod register;
 mod registry_gc;
 mod removal;
@@ -56,6 +58,8 @@ use super::Master;
 use super::operations::OperationRecord;
 use super::tasks::TaskRecord;
 use registry::Drain;
+
+pub use refusals::{AgentClaim, OtherRelease, RefusedAgent};
 
 /// A registered agent and everything on it.
 #[derive(Clone, Debug)]

@@ -160,13 +160,16 @@ impl Master {
         let probed = pid.name().strip_suffix(PROBE_SUFFIX).filter(|name| libactor::valid_name(name));
         let since = now - if probed.is_some() { SUSPICION_DELAY } else { LINK_SILENCE };
         let pid = probed.map_or_else(|| pid.clone(), |name| Pid::new(name, pid.address()));
-        if let Some(agent) = self.agents.sender(&pid).filter(|agent| !agent.connected) {
+        if let Some(agent) = self.agents.sender(&pid).filter(|agent| !agent.connected)
+            && !self.refused_agents.contains_key(&agent.id)
+        {
             self.silent_hosts.begin(now, &agent.id, since, &mut self.timers);
         }
     }
 
-    /// Ends the silence of an agent that has returned or left.
+    /// Ends the silence or the refusal of an agent that has returned or left.
     pub(in crate::core) fn review_silence(&mut self, id: &AgentId) {
+        self.review_refusal(id);
         let is_disconnected = self.agents.get(id).is_some_and(|agent| !agent.connected);
         if !is_disconnected && !self.agents.is_recovered(&self.registry, id) {
             self.silent_hosts.end(id, &mut self.timers);

@@ -53,7 +53,6 @@ pub(super) fn name_of(call: &AgentCall) -> &'static str {
         AgentCall::UpdateResources { .. } => "UpdateResources",
         AgentCall::OperationStatus { .. } => "OperationStatus",
         AgentCall::Ledger(_) => "Ledger",
-        AgentCall::Health { .. } => "Health",
         AgentCall::Conditions(_) => "Conditions",
         AgentCall::History { .. } => "History",
     }

@@ -101,12 +101,6 @@ fn common(context: LaunchContext<'_>, task: &TaskInfo) -> Result<(), Invalid> {
             agent.info.hostname
         )));
     }
-    if !protocol::version::understands(agent.version.protocol, &(task, &framework.info)) {
-        return Err(Invalid(format!(
-            "Task uses a feature that the older release on agent {} lacks: upgrade that agent",
-            agent.info.hostname
-        )));
-    }
     // A part occupies a device but counts only as that part, so a team's own framework could evade its quota.
     let may_share = || framework.info.planning && protocol::Owner::of(&[], &framework.info).team.is_default();
     let gpus = task.resources.gpus();

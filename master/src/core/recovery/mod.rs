@@ -5,6 +5,8 @@
 //!   an agent returns a newer stamp ─────┴──► hold ── ConfirmRecovery ──► the next epoch
 //! ```
 //! During the hold, no failover timeout expires, no agent drains, and no agent is shut down for maintenance.
+//!
+//! `protocol/src/recovery/mod.rs` has the design.
 
 mod inventory;
 mod marker;

@@ -139,7 +139,7 @@ fn latest_status(record: &TaskRecord, now: UnixTime) -> TaskStatus {
         status.labels = last.labels.clone();
         status.exit_status = last.exit_status;
         status.cause = last.cause;
-        *status.launch_fault = *last.launch_fault;
+        status.launch_fault = last.launch_fault;
         status.usage = last.usage.clone();
         status.images = last.images.clone();
         status.details = last.details.clone();

@@ -172,11 +172,6 @@ pub(crate) async fn hash_files(
         return Err(ApiError::new(ErrorCode::TooLarge, reason).into());
     }
     let SandboxFile { agent, location } = reader.locate(&directory).await?;
-    let view = reader.snapshot.agents.get(&location.agent_id);
-    if view.is_none_or(|view| view.version.protocol < HashedPart::PROTOCOL) {
-        let reason = "The agent is too old to compute hashes; upgrade it";
-        return Err(ApiError::new(ErrorCode::UnknownEndpoint, reason).into());
-    }
     let parts =
         request.parts.into_iter().map(|FilePart { path, index }| HashedPart { path, index }).collect();
     let hashes = agent.read(InspectionTarget::Hashes { location, parts }).await?;

@@ -7,6 +7,8 @@
 //!
 //! Readers with the same query and permissions share a topic, whose task computes and encodes each result once. Updates of all
 //! topics take turns, with pauses in proportion to their work: many different queries slow down pages, not the master.
+//!
+//! The event stream of the operator API would send the whole state, and then every change, to every browser.
 
 use std::collections::btree_map::Entry;
 use std::sync::Arc;

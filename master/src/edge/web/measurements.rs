@@ -2,7 +2,7 @@
 //!
 //! Agents store no history, so the leader asks them in rounds. It does so only if somebody has looked at a chart recently.
 //!
-//! The leader asks each busy agent every ten seconds, and less often in a cluster of more than 200 agents. It keeps
+//! The leader asks each busy agent every ten seconds, and less often if more than 200 agents are busy. It keeps
 //! one sample for each container, so that the same filters and permissions apply as for tasks. The history holds
 //! 500,000 samples, which is less than an hour if more than 1,400 containers run. Agents do not push reports, because
 //! every cluster would pay for them, even if nobody opens a page.

@@ -6,7 +6,7 @@
 use clap::Command;
 use clap::error::{ContextKind, ContextValue};
 
-use super::habits::{NO_SEPARATE_SCHEDULER, command_for};
+use super::habits::command_for;
 use super::scan::{ItemKind, scan};
 use crate::exit::usage;
 
@@ -98,7 +98,6 @@ pub fn locate(root: &Command, mut words: Vec<String>) -> anyhow::Result<Option<S
         command = find_verb(command, &word).ok_or_else(|| {
             let advice = match command_for(root, &[command.get_name(), &word]) {
                 Some(own) => format!("use 'meseta {own}'"),
-                None if path == ["cluster"] && word == "scheduler" => NO_SEPARATE_SCHEDULER.to_owned(),
                 None => format!("expected {}", verbs(command)),
             };
             usage(format!("unknown action 'meseta {} {word}': {advice}", path.join(" ")))

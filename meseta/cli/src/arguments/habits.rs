@@ -138,15 +138,9 @@ const ADVICE: &[(&[&str], Translations)] = &[
     ),
 ];
 
-/// Advice about the command and the flag with which release 0.2.0 ran the scheduler apart from the masters.
-pub(super) const NO_SEPARATE_SCHEDULER: &str = "the scheduler now always runs in the masters; start them without --no-jobs, and select them with --master";
-
 /// Returns advice about an unknown flag of the command with this path, such as `job rm`.
 pub(super) fn advice_for(topic: &str, typed: &str) -> Option<&'static str> {
     let name = typed.trim_start_matches('-').replace('_', "-");
-    if name == "scheduler" {
-        return Some(NO_SEPARATE_SCHEDULER);
-    }
     ADVICE
         .iter()
         .filter(|(topics, _)| topics.contains(&topic))

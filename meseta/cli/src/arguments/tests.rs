@@ -184,8 +184,6 @@ fn mistakes_are_explained_in_one_line() {
         ),
         ("host --master=zk://a:x/mesos", "'a:x' is not an address"),
         ("host polish", "unknown action 'meseta host polish': expected list, show, demand, drain"),
-        ("cluster scheduler", "start them without --no-jobs"),
-        ("status --scheduler=a:1", "select them with --master"),
         ("host drain", "<HOST>... is missing; expected 'meseta host drain"),
         ("host list S1", "too many arguments; expected 'meseta host list"),
         ("host deactivate S1 --wait", "unknown flag '--wait'"),

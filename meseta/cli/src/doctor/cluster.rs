@@ -258,7 +258,12 @@ fn check_agent(agent: &KnownAgent, diagnosis: &mut Diagnosis) {
         );
     }
     let is_paused = agent.is_registered() && (agent.deactivated || agent.drain.is_some());
-    if agent.condition(ConditionKind::Maintenance).is_some() {
+    if let Some(condition) = agent.condition(ConditionKind::OtherRelease) {
+        findings.warn(
+            single_line(&condition.reason),
+            "Its tasks continue, but it gets no new ones. Finish the upgrade: see 'meseta help operations/upgrades'.",
+        );
+    } else if agent.condition(ConditionKind::Maintenance).is_some() {
         if !agent.is_in_maintenance() {
             findings.warn(
                 "has not been started after its maintenance",

@@ -237,7 +237,7 @@ fn check_versions(daemons: &[ExaminedDaemon], diagnosis: &mut Diagnosis) {
         for name in others {
             diagnosis.about(Topic::Versions, name).warn(
                 format!("has version {version}, and {} of the daemons {usual}", users.len()),
-                "Finish the upgrade or roll it back: see 'meseta help operations/upgrades'.",
+                "Install the same release on all hosts: see 'meseta help operations/upgrades'.",
             );
         }
     }

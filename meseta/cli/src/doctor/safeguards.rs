@@ -122,7 +122,7 @@ fn check_records(client: &Client, diagnosis: &mut Diagnosis) -> Result<(), Clien
     for job in jobs.iter().filter(|job| job.waiting == Some(WaitReason::Unreadable)) {
         diagnosis.about(Topic::Versions, &format!("job {}", job.name)).fail(
             "the leader cannot read its records, or has set it aside after an internal error",
-            "'meseta status JOB' has the reason: see 'meseta help operations/upgrades' and 'meseta help explanations/failures'.",
+            "'meseta status JOB' has the reason: see 'meseta help explanations/failures'.",
         );
     }
     // Before the confirmation, all jobs wait for the recovery, and the finding about the hold covers them.

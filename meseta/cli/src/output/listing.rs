@@ -70,7 +70,7 @@ impl Tone {
             "failed" | "failing" | "quarantined" | "error" | "lost" | "gone" | "unhealthy"
             | "unreachable" | "disconnected" | "down" => Some(Self::Failed),
             "staging" | "starting" | "killing" | "pending" | "updating" | "not ready" | "draining"
-            | "drained" | "deactivated" | "maintenance" => Some(Self::Changing),
+            | "drained" | "deactivated" | "maintenance" | "other release" => Some(Self::Changing),
             _ => None,
         }
     }

@@ -27,7 +27,7 @@ pub fn share_workplace(request: &mut SubmitRequest, export: &Export) -> anyhow::
     })?;
     let mut environment = SubmitterEnvironment {
         umask: Some(own_umask()),
-        group: chosen_group().into(),
+        group: chosen_group(),
         ..SubmitterEnvironment::default()
     };
     if spec.image.is_none() || *export != Export::default() {

@@ -1,7 +1,7 @@
 //! Anonymous volumes for the official images of databases.
 //!
 //! `meseta up` finds the `VOLUME`s of all other images by asking an agent. These databases have a fixed mount, because
-//! release 0.2.0 has stored their data there, and because the `VOLUME` of PostgreSQL moves between its versions.
+//! existing volumes have their data there, and because the `VOLUME` of PostgreSQL moves between its versions.
 
 use std::path::Path;
 

@@ -2,8 +2,8 @@
 //!
 //! The program prints all ACLs instead of making single decisions. `access::decide` is pure: machines call it, and
 //! one page of state calls it for every task, so it cannot wait for a program. The ACLs reach the agents through the
-//! registry, as those of `--acls` do. While the program keeps failing, everything is denied except the registration
-//! of agents, because a rejected agent ends its tasks.
+//! registry, as those of `--acls` do. After `MAX_FAILURES` failed calls in a row, all actions that ACLs control are
+//! denied, except the registration of agents, because a rejected agent ends its tasks.
 
 use std::sync::Arc;
 use std::time::Duration;

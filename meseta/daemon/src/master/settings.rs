@@ -80,7 +80,7 @@ impl MasterSettings {
         let had_problem = adopted.problem.take().is_some();
         let mut usable = adopted.stored.clone();
         let values = loop {
-            // A value of a later release must not cost this master all other settings.
+            // A value that this master rejects must not cost it all other settings.
             match self.own.with_settings(is_setting, &usable) {
                 Err(
                     ref error @ (FlagError::NoSetting { ref name, .. }

@@ -15,7 +15,7 @@ use super::setting_names::is_setting;
 use super::settings::settings_among;
 use crate::flags::{self, FlagError, FlagValues};
 
-const NOT_SERVED: &str = "this cluster takes its settings from its flags, as 'meseta local' and release 0.2.0 do; \
+const NOT_SERVED: &str = "this cluster takes its settings from its flags, as 'meseta local' does; \
                           restart it with other flags";
 
 /// Show the settings that all masters share, as a file.

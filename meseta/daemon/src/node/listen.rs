@@ -266,7 +266,7 @@ impl ListenConfig {
             version,
             workers: self.workers,
             max_connections: self.max_connections,
-            protocols: protocol::version::PROTOCOLS,
+            protocols: protocol::version::DAEMON_PROTOCOLS,
             ..NodeConfig::default()
         };
         Node::bind(config).await.map_err(|error| {

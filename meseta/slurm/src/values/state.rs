@@ -80,7 +80,7 @@ fn reason_to_wait(row: &JobRow, waiting: WaitReason) -> &'static str {
         WaitReason::Dependency => "Dependency",
         WaitReason::Held | WaitReason::Promotion => "JobHeldUser",
         WaitReason::Recovery => "JobHeldAdmin",
-        WaitReason::Backoff if *row.awaits_outage => "SystemFailure",
+        WaitReason::Backoff if row.awaits_outage => "SystemFailure",
         WaitReason::Schedule | WaitReason::Backoff | WaitReason::BeginTime => "BeginTime",
         WaitReason::UnreachableAgent | WaitReason::NoAgents => "NodeDown",
         WaitReason::VolumeAgent | WaitReason::Maintenance => "ReqNodeNotAvail",
@@ -105,7 +105,7 @@ mod tests {
     fn outage_is_a_failure_of_the_system_and_a_retry_has_a_begin_time() {
         for (awaits_outage, expected) in [(true, "SystemFailure"), (false, "BeginTime")] {
             let mut row = JobRow { waiting: Some(WaitReason::Backoff), ..JobRow::default() };
-            *row.awaits_outage = awaits_outage;
+            row.awaits_outage = awaits_outage;
             assert_eq!(reason(&row), expected);
         }
     }

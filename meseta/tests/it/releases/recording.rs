@@ -78,6 +78,8 @@ fn record_the_data_of_a_release() {
     let program = std::env::var_os("MESETA_RECORDED_PROGRAM").unwrap_or(env!("CARGO_BIN_EXE_meseta").into());
     let directory = Path::new(DIRECTORY);
     let installation = Installation { program: &PathBuf::from(program), directory };
+    // A recording that has failed leaves its directory behind.
+    linux::if_present(fs::remove_dir_all(directory)).unwrap();
     fs::create_dir(directory).unwrap();
     fs::set_permissions(directory, fs::Permissions::from_mode(0o755)).unwrap();
     let version = installation.run("--version");

@@ -31,7 +31,7 @@ done
 has_trees 1
 eventually has_copies 1
 
-# The sandbox has all files on the host, as release 0.2.0 expects.
+# The sandbox has all files on the host.
 for sandbox in "$work"/slaves/*/frameworks/*/executors/*/runs/latest; do
     cmp data/large "$sandbox/data/large"
     test "$(cat "$sandbox"/{edited,renamed/file} | xargs)" = "original changed original"

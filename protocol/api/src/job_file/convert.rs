@@ -2,8 +2,6 @@
 
 use std::mem::take;
 
-use protocol::version::{BASELINE_PROTOCOL, PROTOCOL};
-
 use super::fields::{FieldGroup, FieldGroups, GangFields, HeaderFields, ScaleFields};
 use super::validate::{self, Validity, require};
 use super::{
@@ -119,17 +117,6 @@ impl JobSpec {
         let mut job = JobFile::parse(text)?.into_draft();
         job.settle_network();
         Ok(job)
-    }
-
-    /// Returns the oldest protocol version that knows all fields that the job sets.
-    pub fn required_protocol(&self) -> u32 {
-        /// Up to this version, no field was added to the job file.
-        const LAST_WITHOUT_ADDITIONS: u32 = 2;
-        // The copy and its inspection are a large part of the cost of a waiting job.
-        if PROTOCOL == LAST_WITHOUT_ADDITIONS {
-            return BASELINE_PROTOCOL;
-        }
-        protocol::version::required_protocol(&self.to_file())
     }
 
     /// Returns the file that describes the job.

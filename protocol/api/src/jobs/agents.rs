@@ -32,7 +32,7 @@ pub struct ConditionNotice {
     /// The port of the agent. Absent together with `hostname`.
     #[serde(default)]
     pub port: Option<u16>,
-    /// One of `unreachable`, `disconnected`, `maintenance`, `draining`, `deactivated`, `unhealthy`, `quarantined`, `overdue` and `degraded`.
+    /// One of `other_release`, `unreachable`, `disconnected`, `maintenance`, `draining`, `deactivated`, `unhealthy`, `quarantined`, `overdue` and `degraded`.
     #[schema(value_type = String)]
     pub kind: ConditionKind,
     /// A human-readable explanation.

@@ -6,7 +6,6 @@ use std::ffi::OsString;
 use std::fmt;
 use std::str::FromStr;
 
-use protocol::version::Since;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -71,9 +70,8 @@ pub struct SubmitterEnvironment {
     /// The permission bits that new files do not get. Default: 18, which is 022 in octal.
     pub umask: Option<u32>,
     /// The ID of the Unix group that owns new files. The job's account must be a member. Default: its primary group.
-    #[serde(default, skip_serializing_if = "Since::is_omitted")]
-    #[schema(value_type = Option<u32>)]
-    pub group: Since<11, Option<u32>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<u32>,
 }
 
 impl fmt::Debug for SubmitterEnvironment {

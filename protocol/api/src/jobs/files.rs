@@ -20,7 +20,7 @@ pub struct JobText {
 pub struct JobFileQuery {
     /// The name of the job, or of a run such as `backup:3`.
     pub name: super::JobId,
-    /// Also return `version` and `in_other_team`, which the command line of release 0.2.0 cannot read.
+    /// Return the file for an update of this job. Otherwise, the file also names the network that a new job would need.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub for_update: bool,
 }
@@ -31,8 +31,7 @@ pub struct StoredJobText {
     /// The file in TOML.
     pub text: String,
     /// The version that the file describes, for the `base_version` of a submission.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub version: Option<u64>,
+    pub version: u64,
     /// Whether the job was found in another team than the one to which a submission with the requested name would go.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_other_team: bool,

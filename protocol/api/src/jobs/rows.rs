@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-use protocol::version::HintSince;
 use protocol::{JobClass, QosName, Ranges, TeamName};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -150,9 +149,8 @@ pub struct JobRow {
     #[schema(value_type = Option<Object>)]
     pub steps: Option<Box<protocol::step_history::StepHistory>>,
     /// Whether a pending row waits for the end of an outage, such as that of a directory server or a file server.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    #[schema(value_type = bool)]
-    pub awaits_outage: HintSince<15, bool>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_outage: bool,
 }
 
 impl JobRow {

@@ -113,7 +113,7 @@ pub fn origin_text(origin: &TaskOrigin) -> String {
         submitted_fingerprint,
     } = work;
     let grants = serde_json::to_string(grants).expect("grants must have only numeric keys");
-    let hints = match (scheduled_at.0, submitted_fingerprint.0) {
+    let hints = match (scheduled_at, submitted_fingerprint) {
         (None, None) => String::new(),
         (Some(due), None) => format!(" {}", due.0),
         (None, Some(hash)) => format!(" - {hash:x}"),
@@ -148,8 +148,8 @@ fn parse_origin(text: &str) -> Option<TaskOrigin> {
         ports: fields.next()?.split_terminator(',').map(str::parse).collect::<Result<_, _>>().ok()?,
         grants: serde_json::from_slice(fields.next()?.as_bytes()).ok()?,
     };
-    *origin.work.scheduled_at = fields.next().and_then(|text| text.parse().ok()).map(UnixTime);
-    *origin.work.submitted_fingerprint = fields.next().and_then(|text| u64::from_str_radix(text, 16).ok());
+    origin.work.scheduled_at = fields.next().and_then(|text| text.parse().ok()).map(UnixTime);
+    origin.work.submitted_fingerprint = fields.next().and_then(|text| u64::from_str_radix(text, 16).ok());
     Some(origin)
 }
 
@@ -169,8 +169,7 @@ mod tests {
     fn label_of_an_origin_retains_each_combination_of_hints() {
         for due in [None, Some(UnixTime(7))] {
             for hash in [None, Some(0x10), Some(u64::MAX)] {
-                let work =
-                    Work { scheduled_at: due.into(), submitted_fingerprint: hash.into(), ..Work::default() };
+                let work = Work { scheduled_at: due, submitted_fingerprint: hash, ..Work::default() };
                 let origin = TaskOrigin { work, ..TaskOrigin::default() };
                 assert_eq!(parse_origin(&origin_text(&origin)), Some(origin));
             }

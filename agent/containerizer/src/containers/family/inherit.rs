@@ -30,7 +30,7 @@ use crate::provisioner::options::capability_number;
 const SHARED_MEMORY: &str = "/dev/shm";
 
 /// Returns the process that runs the command or the executor of a container.
-pub(super) fn command_process(record: &ContainerRecord) -> Option<i32> {
+pub(crate) fn command_process(record: &ContainerRecord) -> Option<i32> {
     let first = record.first_process();
     // The ID of a process that its monitor has reaped may be in use again.
     if first != record.pid && Stat::read(first)?.parent != record.pid {
@@ -237,7 +237,7 @@ fn of_each_process(plan: &LaunchPlan) -> LaunchPlan {
         rlimits: plan.rlimits.clone(),
         runtime: plan.runtime.clone(),
         device_groups: plan.device_groups.clone(),
-        primary_group: (*plan.primary_group).into(),
+        primary_group: plan.primary_group,
         capabilities: plan.capabilities.clone(),
         no_new_privileges: plan.no_new_privileges,
         confinement: Confinement { user_namespace: None, ..plan.confinement.clone() },

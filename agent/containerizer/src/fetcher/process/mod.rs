@@ -136,7 +136,7 @@ fn run() -> Result<Option<u64>, ProcessError> {
     let job: Job = serde_json::from_slice(text.as_bytes())?;
     job.confinement.join_cgroups()?;
     exit_without_progress(job.limits.stall_timeout);
-    let account = match &*job.account {
+    let account = match &job.account {
         Some(ids) => Some(Account::from_numbers(ids, 0)),
         None => job.user.as_deref().map(Account::find).transpose()?.flatten(),
     };

@@ -8,7 +8,8 @@
 //! no sync.
 //!
 //! Jobs with sidecars share nothing. On XFS and Btrfs, the copies are reflinks, and take no space. When a container
-//! ends, the agent compares the content of its files first, and visits only the paths of the tree.
+//! ends, the agent *merges* its sandbox: it compares each file of the tree with the sandbox's copy, and replaces the
+//! unchanged copies by hard links.
 //!
 //! A file that takes clearly more space than its original counts as changed. The agent does not merge a sandbox whose
 //! cleanup has failed, because a process that has survived could write to a shared file. Without cgroups, the agent

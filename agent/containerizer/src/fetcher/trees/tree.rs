@@ -29,7 +29,7 @@ use crate::host::shared_files::SharedFiles;
 use crate::host::{files, threads};
 use crate::provisioner::image::room;
 
-/// Start of the name of each tree. Release 0.2.0 ignores such entries of its cache.
+/// Start of the name of each tree.
 pub(super) const PREFIX: &str = "meseta-tree-";
 const FILES: &str = "files";
 const ENDED: &str = "ended";

@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex};
 
 use libactor::sync::lock;
 use linux::cpus::{CpuPlace, Cpus, allowed_cpus, format_cpus, locate_cpus, parse_cpus};
-use protocol::version::HintSince;
 use protocol::{ContainerId, Resources};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -34,8 +33,8 @@ pub(crate) struct CpusetState {
     /// The NUMA node of each GPU.
     gpu_nodes: Vec<u32>,
     /// Whether the container is the ingress. Its threads would wait for each other on the last shared CPU.
-    #[serde(default, skip_serializing_if = "HintSince::is_omitted")]
-    is_ingress: HintSince<20, bool>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_ingress: bool,
 }
 
 impl CpusetState {
@@ -65,7 +64,7 @@ impl CpuAccess {
     fn new(exclusive: Option<Cpus>, state: &CpusetState, resources: &Resources) -> Self {
         match exclusive {
             Some(cpus) => Self::Exclusive(cpus),
-            None if is_revocable(resources) || *state.is_ingress => Self::All,
+            None if is_revocable(resources) || state.is_ingress => Self::All,
             None => Self::Shared,
         }
     }
@@ -263,7 +262,7 @@ impl Isolator for CpusetIsolator {
             is_exclusive: false,
             overhead_millis: if spec.command_executor { spec.executor.resources.cpus().millis() } else { 0 },
             gpu_nodes: plan.gpu_nodes.clone(),
-            is_ingress: spec.needs.is_ingress().into(),
+            is_ingress: spec.needs.is_ingress(),
         };
         let mut assignments = lock(&self.assignments);
         let exclusive = self.choose(&assignments, &state, &spec.resources);

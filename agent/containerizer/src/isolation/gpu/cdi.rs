@@ -13,8 +13,8 @@
 //!   can open its device files, so it needs no group.
 //! - `mounts`: Done for bind mounts and `tmpfs`. A bind mount is read-only unless it has the option `rw`.
 //! - `hooks`: Never run. `create-symlinks` and `update-ldcache` become edits, except in containers of the Docker
-//!   daemon. `enable-cuda-compat` always applies, and `chmod` and `disable-device-node-modification` are not needed.
-//!   Others cause a warning.
+//!   daemon. `enable-cuda-compat` is ignored, because `injection.rs` decides about forward compatibility itself.
+//!   `chmod` and `disable-device-node-modification` are not needed. Others cause a warning.
 //! - `intelRdt`, `netDevices`: Declined with an error. NVIDIA's specifications have neither.
 //! - `annotations`, `cdiVersion`: Ignored, because they do not change a container.
 #![expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
@@ -40,7 +40,7 @@ use crate::plan::{DeviceFile, Mount};
 /// Directories of specifications, by descending priority.
 const DIRECTORIES: [&str; 2] = ["/var/run/cdi", "/etc/cdi"];
 const KIND: &str = "nvidia.com/gpu";
-/// Hooks that need no edit. The text at the top of this file has the reasons.
+/// Hooks that need no edit, and cause no warning.
 const IMPLIED_HOOKS: [&str; 3] = ["chmod", "disable-device-node-modification", "enable-cuda-compat"];
 
 /// Reason why a specification cannot be applied.

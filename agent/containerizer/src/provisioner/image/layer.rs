@@ -3,8 +3,8 @@
 //! A thread mounts an overlay of the layers below, and makes it its root directory. The kernel then confines all names and
 //! links of the archive to the image, and records deletions in its own format.
 //!
-//! So no check of a single path protects the host. Such checks are where other runtimes have had most of their
-//! faults.
+//! The host's safety therefore does not depend on a check of each path. Other runtimes have had most of their
+//! vulnerabilities in such checks.
 #![expect(
     clippy::disallowed_methods,
     reason = "the image is the root directory here, so the kernel confines every path"

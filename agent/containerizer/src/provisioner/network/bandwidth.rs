@@ -1,8 +1,8 @@
 //! The bandwidth that an agent grants to each container with a network of its own.
 //!
 //! The limits are set inside the container's network namespace. The same code then serves the bridge and every CNI
-//! plugin, and the queues disappear with the namespace. Root in an image cannot change them, because the namespace
-//! belongs to the host's user namespace.
+//! plugin, and the queues disappear with the namespace. Root in an image can change the queues only if the container
+//! has the capability `NET_ADMIN`.
 
 use linux::netlink::shaping::TokenBucket;
 use protocol::Resources;

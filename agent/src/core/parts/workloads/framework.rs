@@ -73,6 +73,8 @@ pub struct Executor {
     pub pending_kills: BTreeMap<TaskId, Option<KillPolicy>>,
     /// How long the executor may stay disconnected.
     pub reregistration_timeout: Duration,
+    /// Whether an earlier process of the agent has launched the executor, which has not subscribed since.
+    pub is_awaited_since_restart: bool,
     /// Resources of its tasks in [`Framework::tasks`] that are not terminal.
     pub task_resources: ResourceSum,
     /// Persistent volumes that its container got when it was launched.
@@ -189,11 +191,17 @@ impl Executor {
             delivered: Default::default(),
             pending_kills: BTreeMap::new(),
             reregistration_timeout,
+            is_awaited_since_restart: false,
             task_resources: Default::default(),
             volumes: record.volumes,
             borrowed: record.borrowed,
             container_resources: Default::default(),
         }
+    }
+
+    /// Whether Meseta supplies the executor, and not the framework.
+    pub fn is_built_in(&self) -> bool {
+        self.command_executor || self.info.is_default()
     }
 
     /// Tasks that wait for the executor to subscribe, in order.

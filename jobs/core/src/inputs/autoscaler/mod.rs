@@ -7,8 +7,8 @@
 //! The number is part of the job's record instead of a version, so submissions and rollbacks retain it. Nothing else
 //! is stored: a new leader measures for a whole `scale_down_after` before it removes an instance.
 //!
-//! `JobSpec::size` is the upper bound of that number. In all other respects, such a service behaves like one with a
-//! fixed number.
+//! `JobSpec::size` is the upper bound of the number of instances. In all other respects, an autoscaled service
+//! behaves like one with a fixed number.
 
 mod estimate;
 mod stabilizer;

@@ -209,7 +209,7 @@ impl ClusterNetwork {
         if blocked_ports.is_empty() {
             self.publication.blocked_ports.remove(id);
         } else {
-            self.publication.blocked_ports.insert(id.clone(), blocked_ports.0);
+            self.publication.blocked_ports.insert(id.clone(), blocked_ports);
         }
         // After a late receipt of an earlier directory, the agent must confirm the present one again.
         if digest != self.publication.digest {

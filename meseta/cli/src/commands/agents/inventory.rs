@@ -205,7 +205,9 @@ impl KnownAgent {
     fn of_notice(notice: &ConditionNotice) -> Option<Self> {
         let connection = match notice.kind {
             ConditionKind::Unreachable => AgentConnection::Unreachable,
-            ConditionKind::Disconnected | ConditionKind::Maintenance => AgentConnection::Awaited,
+            ConditionKind::Disconnected | ConditionKind::Maintenance | ConditionKind::OtherRelease => {
+                AgentConnection::Awaited
+            }
             _ => return None,
         };
         let agent = RegistryAgent {
@@ -278,9 +280,8 @@ impl KnownAgent {
 
     /// Explains the state of an agent that is not simply active.
     pub fn reason(&self) -> Option<String> {
-        if let Some(condition) =
-            self.condition(ConditionKind::Disconnected).or(self.condition(ConditionKind::Unreachable))
-        {
+        let absences = [ConditionKind::OtherRelease, ConditionKind::Disconnected, ConditionKind::Unreachable];
+        if let Some(condition) = absences.into_iter().find_map(|kind| self.condition(kind)) {
             return Some(single_line(&condition.reason));
         }
         let quarantine = self.quarantine.as_ref();
@@ -310,6 +311,7 @@ impl KnownAgent {
         };
         let connection = match self.connection {
             AgentConnection::Active => return setting.unwrap_or("active").to_owned(),
+            _ if self.condition(ConditionKind::OtherRelease).is_some() => "other release",
             AgentConnection::Inactive => return setting.unwrap_or("disconnected").to_owned(),
             AgentConnection::Awaited if self.is_in_maintenance() => "maintenance",
             AgentConnection::Awaited => "awaited",

@@ -16,8 +16,6 @@ use crate::output::print_note;
 use crate::tasks::changes::DetachFlag;
 
 const UPDATE: &str = "Updates";
-const OLD_MASTERS: &str =
-    "the masters are too old to change single settings; repeat all flags, and add --replace";
 
 /// The flags that only concern a job that exists.
 #[derive(Clone, Debug, Default, Args)]
@@ -206,11 +204,7 @@ impl TaskFlags {
         if summary.kind == JobKind::Batch || ![JobKind::Batch, summary.kind].contains(&lifetime.kind()) {
             return Ok(None);
         }
-        let stored = match client.job_file_for_update(name) {
-            Err(error) if error.code() == ErrorCode::InvalidRequest => return Err(usage(OLD_MASTERS)),
-            result => if_stored(result)?,
-        };
-        let Some(stored) = stored else { return Ok(None) };
+        let Some(stored) = if_stored(client.job_file_for_update(name))? else { return Ok(None) };
         if stored.in_other_team {
             if lifetime.kind() != JobKind::Batch || self.names_command(program) {
                 return Ok(None);
@@ -220,7 +214,7 @@ impl TaskFlags {
                 summary.name.exact()
             )));
         }
-        let version = stored.version.ok_or_else(|| usage(OLD_MASTERS))?;
+        let version = stored.version;
         let mut file = JobFile::parse_incomplete(&stored.text)?;
         file.name = name.clone();
         Ok(Some(UpdateBase { file, version }))

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::actors::{ActorRow, ActorServiceReport, ActorTypeTotals, ActorView};
 use api::jobs::JobId;
-use client::{Client, if_served};
+use client::Client;
 
 use crate::output::units::{optional, size};
 use crate::output::{Listing, has_colors, pause, single_line};
@@ -99,11 +99,7 @@ pub(super) fn status_lines(job: &JobId, view: &ActorView, is_brief: bool) -> Vec
 pub(super) fn listing(client: &Client, job: &JobId, search: &str) -> anyhow::Result<Listing> {
     let deadline = client.clock().now() + SEARCH_TIMEOUT;
     loop {
-        let Some(view) = if_served(client.actors(job, search))? else {
-            anyhow::bail!(
-                "the masters cannot list actors; they need a release after 0.2.0, without --no-jobs"
-            );
-        };
+        let view = client.actors(job, search)?;
         if let Some(list) = &view.list {
             let mut table = actors_table(list.actors.iter());
             let hidden = list.total.saturating_sub(list.actors.len() as u64);

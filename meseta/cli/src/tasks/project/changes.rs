@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use api::sandboxes::{FileEntry, FilePart, HashRequest, PartHashes};
-use client::{ClientError, if_served};
+use client::ClientError;
 use protocol::messages::HashedPart;
 use protocol::upload::ChunkHash;
 
@@ -61,10 +61,8 @@ pub(super) fn find_changes(
     }
     while !pending.is_empty() {
         let parts = pending.iter().flat_map(PendingFile::remaining_parts).take(HashedPart::MAX_COUNT);
-        let hashes = match if_served(request_hashes(&HashRequest { parts: parts.collect() })) {
-            Ok(Some(response)) => response.hashes,
-            // The master or the agent is too old.
-            Ok(None) => break,
+        let hashes = match request_hashes(&HashRequest { parts: parts.collect() }) {
+            Ok(response) => response.hashes,
             Err(error) if error.is_unreachable() => return Err(error),
             Err(error) => return Ok(SandboxChanges { files: changed, unread, failure: Some(error) }),
         };

@@ -373,7 +373,6 @@ impl<'a> ResultTransfer<'a> {
 
 /// Returns the reason why a result that is no regular file cannot be copied.
 fn obstacle(entry: &FileEntry) -> String {
-    // Masters and agents of release 0.2.0 report no targets.
     let link = entry.link.as_ref().map_or("a link".to_owned(), |target| format!("a link to '{target}'"));
     match entry.mode.chars().next() {
         Some('d') => format!("it is {link}, which forms a cycle"),

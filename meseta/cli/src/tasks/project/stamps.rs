@@ -5,8 +5,6 @@
 //! = HASH HASH                 for a file: the hash of each part
 //! > ../input                  for a link: its target
 //! ```
-//!
-//! Release 0.2.0 writes and reads only the first kind of line.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -30,7 +28,7 @@ pub(super) struct FileStamp {
     /// The time of its last change, in seconds since 1970.
     pub(super) modified: i64,
     pub(super) bytes: u64,
-    /// Empty for an empty file, and in the lists of release 0.2.0.
+    /// Empty for an empty file. Without hashes, the size and the time decide whether the file has changed.
     pub(super) hashes: Vec<ChunkHash>,
 }
 

@@ -162,11 +162,9 @@ fn unreadable_file_does_not_end_the_comparison() {
 #[test]
 fn size_and_time_decide_if_a_reachable_cluster_computes_no_hashes() {
     let rejected = |code: ErrorCode| compare(|_| Err(ApiError::new(code, "no").into()));
-    for (code, is_reported) in [(ErrorCode::UnknownEndpoint, false), (ErrorCode::Forbidden, true)] {
-        let changes = rejected(code).unwrap();
-        assert_eq!(Vec::from_iter(changes.files.keys()), ["new"]);
-        assert_eq!(changes.failure.is_some(), is_reported);
-    }
+    let changes = rejected(ErrorCode::Forbidden).unwrap();
+    assert_eq!(Vec::from_iter(changes.files.keys()), ["new"]);
+    assert!(changes.failure.is_some());
     assert!(rejected(ErrorCode::BadGateway).is_err());
 }
 

@@ -304,9 +304,9 @@ fn append_file(
     let file = File::open(source)?;
     let metadata = file.metadata()?;
     let modified = if kind == TreeKind::Mount { Duration::ZERO } else { archived_time(&metadata)? };
-    // An attachment keeps the digest that release 0.2.0 gave it, so that an unchanged job stays unchanged.
+    // Stored jobs contain the digests of their attachments, so another header would make an unchanged job look changed.
     if kind == TreeKind::Project && modified.subsec_nanos() > 0 {
-        // The header has only whole seconds. Agents of release 0.2.0 ignore this record.
+        // The header has only whole seconds.
         let exact = format!("{}.{:09}", modified.as_secs(), modified.subsec_nanos());
         archive.append_pax_extensions([("mtime", exact.as_bytes())])?;
     }
