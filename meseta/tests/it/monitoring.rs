@@ -9,9 +9,10 @@ use crate::support::{LocalCluster, Meseta, get, wait_until};
 const ALERTS: &str = include_str!("../../../docs/operations/monitoring/alerts.yml");
 const DASHBOARD: &str = include_str!("../../../docs/operations/monitoring/dashboard.json");
 /// Words of the queries that are no metrics, and the metrics that need a GPU or the network of a container.
-const NOT_SERVED: [&str; 7] = [
+const NOT_SERVED: [&str; 8] = [
     "job_name",
     "max_over_time",
+    "other_release",
     "meseta_job_allocated_gpus",
     "meseta_job_busy_gpus",
     "meseta_job_gpu_memory_bytes",
