@@ -10,6 +10,7 @@ import { showFrame, showSection } from './parts/frame.js';
 
 const main = h('main', { tabindex: -1 });
 const nextSignal = successiveSignals();
+const HAS_RELOADED = 'meseta.hasReloaded';
 
 async function showPage(event) {
   const [path, parameters] = parse(location.hash);
@@ -42,8 +43,23 @@ async function showPage(event) {
   scrollTo(0, 0);
 }
 
+/** A browser aborts its requests when its host gets a network interface, and never repeats a failed import. Only a reload does. */
+async function importPage(name) {
+  try {
+    const module = await import(`./pages/${name}.js`);
+    sessionStorage.removeItem(HAS_RELOADED);
+    return module;
+  } catch (error) {
+    if (!sessionStorage.getItem(HAS_RELOADED)) {
+      sessionStorage.setItem(HAS_RELOADED, 'true');
+      location.reload();
+    }
+    throw error;
+  }
+}
+
 async function render(section, page, ids) {
-  const module = section?.name === 'overview' ? overview : section && (await import(`./pages/${section.name}.js`));
+  const module = section?.name === 'overview' ? overview : section && (await importPage(section.name));
   const view = ids.length ? module?.detail : module?.index;
   return view ? view(page, ...ids) : [heading('Page not found'), empty('Check the address, or choose a page in the menu.')];
 }

@@ -55,6 +55,8 @@ describe('the console', () => {
     await click(page, 'button', 'Go to line 3');
     await page.keyboard.insertText('instances');
     await shows(page, '.plan', /Starts the job shop\/api.*2 tasks.*node-1/);
+    // The browser can do the same by itself, because the service adds network interfaces to this host.
+    await page.route('**/pages/jobs.js', (route) => route.abort(), { times: 1 });
     await click(page, 'button', 'Submit');
     await shows(page, '.status', /2 ready,.*:8080.*on every host.*Version 1 complete/);
     await shows(page, '.dns', 'api.shop.default.meseta.internal');
