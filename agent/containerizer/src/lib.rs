@@ -56,6 +56,7 @@ pub use event::ContainerEvent;
 pub use formats::formats;
 pub use host::extension;
 pub use host::process_tree::orphans::kill_containers;
+pub use host::process_tree::pause::ContainerPause;
 pub use host::process_tree::{LauncherError, LauncherKind};
 pub use interface::{Containerizer, Meter, all_ended};
 pub use plan::Usage;

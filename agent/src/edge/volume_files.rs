@@ -7,10 +7,13 @@ use std::sync::Arc;
 use ::api::volumes::{self, ExportOptions, ImportOptions, VolumeAddress, VolumeUsage};
 use access::{ActionKind, Level, RequestSlot};
 use bytes::{Buf, Bytes};
-use containerizer::volume_transfer::{ExportTerms, TransferError, VolumeTransfer};
+use containerizer::volume_transfer::{
+    ExportTerms, ImportTerms, TransferError, VolumeSnapshot, VolumeTransfer,
+};
 use libactor::http::{HttpBody, HttpRequest, HttpResponse, Method, StatusCode};
 use linux::task_dir::TreeUsage;
 use protocol::user::AGENT_USER;
+use protocol::{ContainerId, TeamName};
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -39,6 +42,8 @@ struct PermittedVolume {
     address: VolumeAddress,
     transfer: VolumeTransfer,
     size_bytes: u64,
+    /// The team whose files and IDs the volume has on this host.
+    team: TeamName,
     permit: RequestPermit,
     _slot: RequestSlot,
 }
@@ -94,30 +99,49 @@ impl PermittedVolume {
         let is_unlimited = resource.is_unlimited_volume();
         let work_dir = api.work_dir.clone();
         let mut transfer = on_thread(move || VolumeTransfer::open(&work_dir, &resource, first_id)).await?;
-        transfer.charge_to(api.policy.isolated_as(team));
+        let team = api.policy.isolated_as(team);
+        transfer.charge_to(team.clone());
         if access == VolumeAccess::Files && transfer.belongs_to_root() {
             let reason = "The volume belongs to root, and its team may not run tasks as root";
             permit
                 .require(ActionKind::RunTask, Some(AGENT_USER))
                 .map_err(|_| ErrorResponse::forbidden(reason))?;
         }
-        if permit.clone().require(ActionKind::RunTask, Some(AGENT_USER)).is_ok() {
-            transfer.trust_owners();
-        }
         let size_bytes =
             if is_unlimited { u64::MAX } else { volumes::to_bytes(total.volume_size(role, volume_id)) };
-        Ok(Self { address, transfer, size_bytes, permit, _slot: slot })
+        Ok(Self { address, transfer, size_bytes, team, permit, _slot: slot })
+    }
+
+    /// Returns the containers of the executors that have the volume.
+    async fn containers(&self, api: &Api) -> Result<Vec<ContainerId>, ErrorResponse> {
+        let VolumeAddress { role, volume_id, .. } = &self.address;
+        let snapshot = api.snapshot().await?;
+        let executors = snapshot.frameworks.values().flat_map(|framework| framework.executors.values());
+        let users = executors.filter(|executor| executor.volumes.find_volume(role, volume_id).is_some());
+        Ok(users.map(|executor| executor.container_id.clone()).collect())
     }
 
     /// Checks that no container has the volume. The transfer itself detects the containers that start later.
     async fn check_unmounted(&self, api: &Api) -> Result<(), ErrorResponse> {
-        let VolumeAddress { role, volume_id, .. } = &self.address;
-        let snapshot = api.snapshot().await?;
-        let mut executors = snapshot.frameworks.values().flat_map(|framework| framework.executors.values());
-        if executors.any(|executor| executor.volumes.find_volume(role, volume_id).is_some()) {
+        if !self.containers(api).await?.is_empty() {
             return Err(ErrorResponse::retry_soon("a container still has the volume"));
         }
         Ok(())
+    }
+
+    /// Captures one moment of the volume, for which its containers may have to pause.
+    async fn capture(
+        self: &Arc<Self>,
+        api: &Api,
+        terms: ExportTerms,
+    ) -> Result<VolumeSnapshot, ErrorResponse> {
+        let containers = api.containers.clone().ok_or_else(ErrorResponse::not_implemented)?;
+        let users = self.containers(api).await?;
+        let (client, _presence) = tokio::sync::oneshot::channel::<()>();
+        let captured = self.spawn(move |volume| {
+            volume.transfer.snapshot(terms, || containers.pause(&users), &mut || !client.is_closed())
+        });
+        Ok(captured.await?)
     }
 
     /// Starts work on another thread, which occupies the slot until it ends.
@@ -165,7 +189,7 @@ pub(super) async fn measure(api: Arc<Api>, request: HttpRequest) -> Result<HttpR
 
 /// Responds to [`volumes::EXPORT`].
 pub(super) async fn export(api: Arc<Api>, request: HttpRequest) -> Result<HttpResponse, ErrorResponse> {
-    let ExportOptions { live } = parameters(&request)?;
+    let ExportOptions { live, prepared } = parameters(&request)?;
     let volume = Arc::new(PermittedVolume::open(&api, &request, VolumeAccess::Files).await?);
     if !live {
         volume.check_unmounted(&api).await?;
@@ -175,9 +199,15 @@ pub(super) async fn export(api: Arc<Api>, request: HttpRequest) -> Result<HttpRe
         is_live: live,
         reads_as_root: permit.require(ActionKind::RunTask, Some(AGENT_USER)).is_ok(),
     };
+    // Before the response, so that the client learns the reason of a failure.
+    let snapshot = if live && !prepared { Some(volume.capture(&api, terms).await?) } else { None };
     let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS);
     let written = volume.spawn(move |volume| {
-        volume.transfer.export(&mut BufWriter::with_capacity(CHUNK_BYTES, ChunkSender(sender)), terms)
+        let mut out = BufWriter::with_capacity(CHUNK_BYTES, ChunkSender(sender));
+        match snapshot {
+            Some(snapshot) => snapshot.export(&volume.transfer, &mut out),
+            None => volume.transfer.export(&mut out, terms),
+        }
     });
     let (client, body) = mpsc::channel(1);
     let volume_id = volume.address.volume_id.clone();
@@ -211,7 +241,17 @@ pub(super) async fn import(api: Arc<Api>, request: HttpRequest) -> Result<HttpRe
     }
     let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS);
     let archive = ChunkReceiver { chunks, current: Some(request.body.clone()) };
-    let imported = volume.spawn(|volume| volume.transfer.import(archive, volume.size_bytes));
+    let containers = api.containers.clone().ok_or_else(ErrorResponse::not_implemented)?;
+    let imported = volume.spawn(move |volume| {
+        let may_run_as = |user: &str| volume.permit.check(ActionKind::RunTask, Some(user)).is_ok();
+        let terms = ImportTerms {
+            max_bytes: volume.size_bytes,
+            first_id: containers.first_image_id_of(&volume.team)?,
+            acts_as_root: may_run_as(AGENT_USER),
+            may_run_as: &may_run_as,
+        };
+        volume.transfer.import(archive, terms)
+    });
     tokio::select! {
         received = receive(&request, sender) => received.map_err(TransferError::from)?,
         rejection = volume.permit.withdrawn() => return Err(rejection),
@@ -271,9 +311,10 @@ impl From<TransferError> for ErrorResponse {
             TransferError::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             TransferError::Io(source) if source.raw_os_error().is_some() => StatusCode::INTERNAL_SERVER_ERROR,
             TransferError::Io(_) | TransferError::File { .. } => StatusCode::BAD_REQUEST,
-            TransferError::Disturbed(_) | TransferError::NotEmpty | TransferError::WholeDisk => {
-                StatusCode::CONFLICT
-            }
+            TransferError::Disturbed(_)
+            | TransferError::Busy(_)
+            | TransferError::NotEmpty
+            | TransferError::WholeDisk => StatusCode::CONFLICT,
         };
         Self::new(status, format!("{:.500}", error.to_string()))
     }

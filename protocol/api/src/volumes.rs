@@ -270,8 +270,10 @@ pub enum VolumeAction {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ExportOptions {
-    /// Export even though running tasks may be changing the files.
+    /// Export a volume that tasks are using. The archive shows one moment, for which the tasks may pause briefly.
     pub live: bool,
+    /// With `live`, read each file as it is, because a command has prepared the files for a copy.
+    pub prepared: bool,
 }
 
 /// The parameters of an import.

@@ -37,6 +37,7 @@ struct AclSubject {
 }
 
 const NAMED_USER: u16 = 0x02;
+const NAMED_GROUP: u16 = 0x08;
 const OWNER: AclSubject = AclSubject { tag: 0x01, id: u32::MAX };
 const GROUP: AclSubject = AclSubject { tag: 0x04, ..OWNER };
 /// The upper bound for named users and groups. It appears as the group's bits of the mode.
@@ -83,6 +84,18 @@ impl FileAcl {
         self.0.entry(MASK).or_insert(of_group);
         *self.0.entry(AclSubject { tag: NAMED_USER, id }).or_default() |= permissions;
         self
+    }
+
+    /// Replaces the IDs of the named users and groups.
+    pub(crate) fn map_ids(self, map: impl Fn(u32) -> u32) -> Self {
+        let mut entries = BTreeMap::new();
+        for (mut subject, permissions) in self.0 {
+            if matches!(subject.tag, NAMED_USER | NAMED_GROUP) {
+                subject.id = map(subject.id);
+            }
+            entries.insert(subject, permissions);
+        }
+        Self(entries)
     }
 
     /// Lets all permissions of the named users apply.

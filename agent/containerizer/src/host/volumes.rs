@@ -35,8 +35,8 @@ const VOLUMES: &str = "volumes/roles";
 const ERASED: &str = "volumes/erased";
 /// The records of the uploaded files in volumes, below a disk's root.
 const UPLOAD_RECORDS: &str = "volumes/uploaded";
-/// The files of imports in progress below a disk's root.
-pub(crate) const IMPORTS: &str = "volumes/imports";
+/// The files of imports and snapshots in progress below a disk's root.
+pub(crate) const STAGING: &str = "volumes/imports";
 /// Extended attribute of a volume with the ID of the account that has used it last.
 pub(crate) const ACCOUNT_ATTRIBUTE: &CStr = c"trusted.meseta.account";
 /// Extended attribute of a volume with the group of that account.
@@ -91,7 +91,8 @@ impl VolumeDirectory {
         TaskDir::open_trusted(&self.root)
     }
 
-    fn upload_records(&self) -> PathBuf {
+    /// Returns the path of the records of uploaded files, relative to `root`.
+    pub(crate) fn upload_records(&self) -> PathBuf {
         Path::new(UPLOAD_RECORDS).join(self.below.strip_prefix(VOLUMES).unwrap_or(&self.below))
     }
 
@@ -291,10 +292,10 @@ pub(crate) fn all<'a>(
     resources.iter().filter_map(directory)
 }
 
-/// Returns the directories of the volumes and of the imports in progress in a work directory. May block.
+/// Returns the directories of the volumes and of the transfers in progress in a work directory. May block.
 pub(crate) fn directories_in(work_dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     let volumes = files::directories(&work_dir.join(VOLUMES)).flat_map(|role| files::directories(&role));
-    volumes.chain(files::directories(&work_dir.join(IMPORTS)))
+    volumes.chain(files::directories(&work_dir.join(STAGING)))
 }
 
 /// Returns the size of a volume in bytes, or zero if it has none.
@@ -384,7 +385,7 @@ fn erase_directory(directory: &VolumeDirectory, volume: &PersistentVolume) -> io
     directory.sync_parents(&root)
 }
 
-/// Deletes the files of erased volumes and abandoned imports on the disks that these resources contain. May take long.
+/// Deletes the files of erased volumes and abandoned transfers on the disks that these resources contain. May take long.
 pub fn delete_erased(work_dir: &Path, total: &Resources) {
     let disks = total.iter().filter_map(|one| match one.disk.as_ref()?.source.as_ref()? {
         DiskSource::Path { root } => Some(work_dir.join(root)),
@@ -393,7 +394,7 @@ pub fn delete_erased(work_dir: &Path, total: &Resources) {
     for root in disks.chain([work_dir.to_owned()]) {
         let open = |path| TaskDir::open_trusted(&root)?.directory(path);
         let results =
-            [open(ERASED).and_then(|erased| erased.clear()), open(IMPORTS).and_then(delete_abandoned)];
+            [open(ERASED).and_then(|erased| erased.clear()), open(STAGING).and_then(delete_abandoned)];
         for error in results.into_iter().filter_map(Result::err) {
             if error.kind() != io::ErrorKind::NotFound {
                 tracing::warn!(disk = %root.display(), %error, "failed to delete the files of erased volumes; the next start of the agent tries again");

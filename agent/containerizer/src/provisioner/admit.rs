@@ -222,6 +222,11 @@ impl Provisioner {
         Ok(Some(first_id))
     }
 
+    /// Returns the start of the range of IDs that the images of a team have. May block.
+    pub(crate) fn first_id_of_team(&self, team: &protocol::TeamName) -> std::io::Result<u32> {
+        lock(&self.id_ranges).first_id(team).map_err(std::io::Error::other)
+    }
+
     fn first_id_of(&self, mapping: IdMapping, spec: &ContainerSpec) -> Result<Option<u32>, ProvisionError> {
         if matches!(mapping, IdMapping::Off | IdMapping::Rootless) {
             return Ok(None);

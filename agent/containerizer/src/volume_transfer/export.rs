@@ -1,15 +1,21 @@
 //! Writes the files of a volume as a tar archive.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs::File;
 use std::io::{self, Read, Write};
 use std::mem::ManuallyDrop;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use linux::task_dir::{FileKind, FileStatus, TaskDir};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use linux::if_present;
 use tar::{Builder, EntryType, Header};
 
-use super::{MAX_DEPTH, TransferError, VolumeTransfer, invalid};
-use crate::host::volume_watch::VolumeEvent;
+use super::entries::{EntryKind, VolumeEntry};
+use super::notes::{ArchiveNote, RECORD_PART_BYTES};
+use super::owners::VolumeOwners;
+use super::{TransferError, VolumeTransfer};
 
 /// Maximum memory for the paths of files with several names, in bytes. Further such files are exported as copies.
 const MAX_LINK_BYTES: usize = 32 << 20;
@@ -25,133 +31,115 @@ pub struct ExportTerms {
     pub reads_as_root: bool,
 }
 
-struct Exporter<'a> {
-    volume: &'a VolumeTransfer,
-    terms: ExportTerms,
+/// An archive that is being written.
+pub(super) struct ArchiveWriter<'a> {
+    owners: VolumeOwners,
     /// The builder's destructor would write the end marker, with which a failed export would look complete.
     archive: ManuallyDrop<Builder<&'a mut dyn Write>>,
-    device: u64,
     /// The first path of each file with several names, by its inode.
-    links: BTreeMap<u64, PathBuf>,
+    links: BTreeMap<u64, OsString>,
     link_bytes: usize,
 }
 
 impl VolumeTransfer {
-    /// Writes all directories, regular files and links. Sockets, FIFOs and devices have no content, and are left out.
+    /// Writes each file as it is when its turn comes. For a volume that tasks may change, use a
+    /// [snapshot](Self::snapshot) instead.
     ///
     /// # Errors
-    /// A file cannot be read, or the export was disturbed. The archive has no end marker then.
+    /// A file cannot be read or is a device, or the export was disturbed. The archive has no end marker then.
     pub fn export(&self, out: &mut dyn Write, terms: ExportTerms) -> Result<(), TransferError> {
-        let status = self.directory.status()?;
-        let mut exporter = Exporter {
-            volume: self,
-            terms,
-            archive: ManuallyDrop::new(Builder::new(&mut *out)),
-            device: status.device,
-            links: BTreeMap::new(),
-            link_bytes: 0,
-        };
-        let mut header = exporter.header(EntryType::Directory, &status)?;
-        exporter.archive.append_data(&mut header, "./", io::empty())?;
-        exporter.add_children(&self.directory, Path::new(""))?;
-        exporter.check()?;
-        exporter.archive.finish()?;
-        Ok(out.flush()?)
+        let mut writer = ArchiveWriter::start(self, out)?;
+        self.walk(terms, |entry, file| {
+            let content = (entry.kind == EntryKind::Regular).then(|| file.read()).transpose()?;
+            writer.add(entry, content.as_ref())
+        })?;
+        Ok(writer.finish()?)
     }
 }
 
-impl Exporter<'_> {
-    fn check(&self) -> Result<(), VolumeEvent> {
-        match self.volume.watch.check() {
-            Err(VolumeEvent::Mounted) if self.terms.is_live => Ok(()),
-            checked => checked,
-        }
-    }
-
-    fn add_children(&mut self, directory: &TaskDir, path: &Path) -> Result<(), TransferError> {
-        for name in directory.names()? {
-            self.check()?;
-            let name = PathBuf::from(name?);
-            let path = path.join(&name);
-            // This directory belongs to the file system, and only root can read it.
-            if self.volume.place.is_whole_disk() && path == Path::new("lost+found") {
-                continue;
-            }
-            match self.add(directory, &name, &path) {
-                Ok(Some(child)) => self.add_children(&child, &path)?,
-                Ok(None) => {}
-                Err(error) if self.terms.is_live && error.kind() == io::ErrorKind::NotFound => {}
-                Err(source) => return Err(TransferError::File { path, source }),
-            }
-        }
-        Ok(())
-    }
-
-    /// Writes one entry. Returns the file if it is a directory.
-    fn add(&mut self, parent: &TaskDir, name: &Path, path: &Path) -> io::Result<Option<TaskDir>> {
-        if path.iter().count() > MAX_DEPTH {
-            return Err(invalid("it is nested too deeply"));
-        }
-        let file = parent.locate(name)?;
-        let status = file.status()?;
-        match status.kind {
-            FileKind::Directory if status.device != self.device => {
-                return Err(invalid("it is on another file system"));
-            }
-            FileKind::Directory => {
-                let mut header = self.header(EntryType::Directory, &status)?;
-                self.archive.append_data(&mut header, path, io::empty())?;
-                return file.into_directory().map(Some);
-            }
-            FileKind::Symlink => {
-                let mut header = self.header(EntryType::Symlink, &status)?;
-                let target = parent.read_link(name)?;
-                // The builder would normalize a target that fits into the header.
-                if header.set_link_name_literal(target.as_os_str().as_encoded_bytes()).is_ok() {
-                    self.archive.append_data(&mut header, path, io::empty())?;
-                } else {
-                    self.archive.append_link(&mut header, path, target)?;
+impl<'a> ArchiveWriter<'a> {
+    /// Writes the notes about a volume.
+    pub(super) fn start(volume: &VolumeTransfer, out: &'a mut dyn Write) -> io::Result<Self> {
+        let mut writer = Self {
+            owners: volume.owners,
+            archive: ManuallyDrop::new(Builder::new(out)),
+            links: BTreeMap::new(),
+            link_bytes: 0,
+        };
+        ArchiveNote::Origin(volume.owners.origin()?).append_to(&mut *writer.archive)?;
+        if !volume.place.is_whole_disk()
+            && let Some(records) =
+                if_present(volume.place.open_root()?.directory(volume.place.upload_records()))?
+        {
+            for name in records.names()? {
+                let name = name?;
+                // A launch may have renamed its new record.
+                if let Some(record) = if_present(records.read_file(&name))? {
+                    writer.add_upload_record(&name.to_string_lossy(), &record)?;
                 }
             }
-            FileKind::RegularFile => self.add_file(file.read()?, &status, path)?,
-            _ => {}
         }
-        Ok(None)
+        Ok(writer)
     }
 
-    fn add_file(&mut self, content: impl Read, status: &FileStatus, path: &Path) -> io::Result<()> {
-        if status.links > 1 {
-            if let Some(first) = self.links.get(&status.inode) {
-                let mut header = self.header(EntryType::Link, status)?;
-                return self.archive.append_link(&mut header, path, first);
+    fn add_upload_record(&mut self, name: &str, record: &File) -> io::Result<()> {
+        loop {
+            let mut part = Vec::new();
+            if record.take(RECORD_PART_BYTES).read_to_end(&mut part)? == 0 {
+                return Ok(());
             }
-            if self.link_bytes < MAX_LINK_BYTES {
-                self.link_bytes += path.as_os_str().len() + LINK_OVERHEAD_BYTES;
-                self.links.insert(status.inode, path.to_owned());
-            }
+            let note = ArchiveNote::UploadRecord { name: name.to_owned(), part: STANDARD.encode(part) };
+            note.append_to(&mut *self.archive)?;
         }
-        let mut header = self.header(EntryType::Regular, status)?;
-        header.set_size(status.size);
-        // During a live export, the file may grow or shrink after its size was written.
-        self.archive.append_data(&mut header, path, content.chain(io::repeat(0)).take(status.size))
     }
 
-    /// Returns the header of a file that the client may read. A task may have moved a file of anybody into its volume.
-    fn header(&self, kind: EntryType, status: &FileStatus) -> io::Result<Header> {
-        let public = if kind == EntryType::Directory { 0o005 } else { 0o004 };
-        if !(self.terms.reads_as_root
-            || self.volume.owners.includes(status.uid)
-            || status.mode & public == public)
-        {
-            let problem = "it is a private file of another user, which only an administrator can export";
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, problem));
-        }
+    /// Writes one entry. Only a regular file has a `content`.
+    pub(super) fn add(&mut self, entry: &VolumeEntry, content: Option<&File>) -> io::Result<()> {
+        let path = if entry.path.is_empty() { Path::new("./") } else { Path::new(&entry.path) };
         let mut header = Header::new_gnu();
-        header.set_entry_type(kind);
+        header.set_entry_type(match entry.kind {
+            EntryKind::Directory => EntryType::Directory,
+            EntryKind::Regular => EntryType::Regular,
+            EntryKind::Fifo => EntryType::Fifo,
+            EntryKind::Symlink(_) => EntryType::Symlink,
+        });
         header.set_size(0);
-        header.set_mode(status.mode);
-        header.set_mtime(u64::try_from(status.modified_nanos / 1_000_000_000).unwrap_or(0));
-        self.volume.owners.write(status, &mut header)?;
-        Ok(header)
+        header.set_mode(entry.mode);
+        header.set_mtime(entry.modified_secs);
+        self.owners.write(entry.owner, &mut header)?;
+        if let Some(first) = self.earlier_name(entry) {
+            header.set_entry_type(EntryType::Link);
+            return self.archive.append_link(&mut header, path, first);
+        }
+        entry.attributes.append_to(&mut *self.archive)?;
+        // The builder would normalize a target that fits into the header.
+        if let EntryKind::Symlink(target) = &entry.kind
+            && header.set_link_name_literal(target.as_encoded_bytes()).is_err()
+        {
+            return self.archive.append_link(&mut header, path, target);
+        }
+        let Some(content) = content else { return self.archive.append_data(&mut header, path, io::empty()) };
+        header.set_size(entry.size_bytes);
+        // During a live export, the file may grow or shrink after its size was written.
+        self.archive.append_data(&mut header, path, content.chain(io::repeat(0)).take(entry.size_bytes))
+    }
+
+    /// Returns the path under which the archive has this file already. Otherwise records the present path.
+    fn earlier_name(&mut self, entry: &VolumeEntry) -> Option<OsString> {
+        if entry.kind != EntryKind::Regular || entry.links <= 1 {
+            return None;
+        }
+        let first = self.links.get(&entry.inode).cloned();
+        if first.is_none() && self.link_bytes < MAX_LINK_BYTES {
+            self.link_bytes += entry.path.len() + LINK_OVERHEAD_BYTES;
+            self.links.insert(entry.inode, entry.path.clone());
+        }
+        first
+    }
+
+    /// Writes the end marker.
+    pub(super) fn finish(mut self) -> io::Result<()> {
+        self.archive.finish()?;
+        self.archive.get_mut().flush()
     }
 }

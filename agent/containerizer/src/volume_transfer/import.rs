@@ -3,21 +3,28 @@
 use std::cell::Cell;
 use std::ffi::{OsStr, OsString};
 use std::fs::{File, Permissions};
-use std::io::{self, BufWriter, Read};
+use std::io::{self, BufWriter, Read, Write};
 use std::os::unix::fs::{PermissionsExt, fchown};
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use linux::task_dir::{Create, FileKind, TaskDir, TreeUsage};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use linux::if_present;
+use linux::task_dir::{FileKind, TaskDir, TreeUsage};
+use rustix::fs::{Mode, OFlags};
 use tar::{Archive, Entry, EntryType};
 
-use super::owners::FileOwner;
+use super::attributes::FileAttributes;
+use super::notes::ArchiveNote;
+use super::owners::{FileOwner, ImportOwners};
+use super::staging::StagingArea;
 use super::{MAX_DEPTH, TransferError, VolumeTransfer, invalid};
-use crate::host::disk_space;
 use crate::host::os::{self, DiskSpace};
 use crate::host::volumes::{
-    ACCOUNT_ATTRIBUTE, GROUP_ATTRIBUTE, IMPORTS, RANGE_ATTRIBUTE, UNASSIGNED, record_id, recorded_id,
+    ACCOUNT_ATTRIBUTE, GROUP_ATTRIBUTE, RANGE_ATTRIBUTE, UNASSIGNED, record_id, recorded_id,
 };
+use crate::host::{disk_space, rootless};
 use crate::provisioner::image::layer::{MAX_HEADER_BYTES, Rationed, decompress};
 
 /// The least space that a file counts for, in bytes. The size of a volume thus also limits its inodes.
@@ -26,17 +33,34 @@ const MIN_FILE_BYTES: u64 = 4096;
 const STEP_BYTES: u64 = 1 << 20;
 /// Size of a write, in bytes.
 const WRITE_BYTES: usize = 64 << 10;
-/// The retained bits of a file's mode. A set-ID program would let a client act as the file's owner.
-const FILE_BITS: u32 = 0o777;
-/// The retained bits of a directory's mode.
-const DIRECTORY_BITS: u32 = 0o3777;
+/// Maximum size of the records of uploaded files, in bytes. The largest upload has a record of about 90 MB.
+const MAX_RECORD_BYTES: u64 = 128 << 20;
+const SET_USER_ID: u32 = 0o4000;
+const SET_GROUP_ID: u32 = 0o2000;
+/// The new top of the volume, in the staging area.
+const STAGED_FILES: &str = "files";
+/// The new records of uploaded files, in the staging area.
+const STAGED_RECORDS: &str = "records";
+
+/// The conditions of an import.
+#[derive(Clone, Copy)]
+pub struct ImportTerms<'a> {
+    /// The space that the files may take.
+    pub max_bytes: u64,
+    /// The start of the range of IDs that the images of the volume's team have on this host.
+    pub first_id: u32,
+    /// Whether the client may run tasks as root.
+    pub acts_as_root: bool,
+    /// Reports whether the client may run tasks as the user with this name.
+    pub may_run_as: &'a dyn Fn(&str) -> bool,
+}
 
 /// The properties that a file gets after its content.
-#[derive(Clone, Copy)]
 struct FileProperties {
     owner: FileOwner,
     mode: u32,
     modified: Option<SystemTime>,
+    attributes: FileAttributes,
 }
 
 /// A directory on the way to the present entry. Its properties are set when the archive leaves it.
@@ -50,8 +74,11 @@ struct Importer<'a> {
     volume: &'a VolumeTransfer,
     /// Starts with the new root of the volume.
     entered: Vec<EnteredDirectory>,
+    owners: ImportOwners,
+    terms: ImportTerms<'a>,
     usage: TreeUsage,
-    max_bytes: u64,
+    records: TaskDir,
+    record_bytes: u64,
 }
 
 /// Follows the bytes of an archive. The crate `tar` would accept an archive that is cut between two entries.
@@ -78,51 +105,72 @@ impl VolumeTransfer {
         Ok(())
     }
 
-    /// Replaces all files durably by those of an archive, which may need at most `max_bytes`. Returns their amount.
+    /// Replaces all files durably by those of an archive. Returns their amount.
     ///
     /// # Errors
-    /// The archive is invalid or too large, the disk is full, or the import was disturbed. The volume is unchanged then.
-    pub fn import(&self, archive: impl Read, max_bytes: u64) -> Result<TreeUsage, TransferError> {
-        let root = self.place.open_root()?;
-        root.resolve(IMPORTS, Create::Directories)?.into_directory()?.set_mode(0o700)?;
-        let staged = Path::new(IMPORTS).join(&self.watch.name);
-        let directory = root.create_directory(&staged, 0o700)?;
-        let labeled = self.label.write(&self.place.root.join(&staged)).map_err(TransferError::from);
-        let imported = labeled.and_then(|()| self.unpack(archive, directory, max_bytes)).and_then(|usage| {
-            nix::unistd::syncfs(root.reopen()?).map_err(io::Error::from)?;
-            self.watch.replace(|| root.exchange(&staged, &self.place.below))??;
-            self.place.sync_parents(&root)?;
-            Ok(usage)
-        });
-        // The directory has the previous files now, or a part of the archive.
-        if let Err(error) = root.remove_tree(&staged) {
-            tracing::warn!(path = %staged.display(), %error, "failed to clean up after an import; the next start of the agent tries again");
+    /// The archive is invalid or too large, the client may not reproduce one of its files, the disk is full, or the import
+    /// was disturbed. The volume is unchanged then.
+    pub fn import(&self, archive: impl Read, terms: ImportTerms<'_>) -> Result<TreeUsage, TransferError> {
+        let staging = StagingArea::create(self)?;
+        let root = &staging.root;
+        let mut importer = Importer::new(self, &staging, terms)?;
+        importer.unpack(archive)?;
+        // Other archives leave the present records, because they say nothing about uploads.
+        let has_records = importer.owners.is_exact();
+        if has_records {
+            self.place.open_upload_records()?;
         }
-        imported
+        nix::unistd::syncfs(root.reopen()?).map_err(io::Error::from)?;
+        self.watch.replace(|| {
+            root.exchange(staging.path.join(STAGED_FILES), &self.place.below)?;
+            if has_records {
+                root.exchange(staging.path.join(STAGED_RECORDS), self.place.upload_records())?;
+            }
+            io::Result::Ok(())
+        })??;
+        nix::unistd::syncfs(root.reopen()?).map_err(io::Error::from)?;
+        Ok(importer.usage)
     }
+}
 
-    fn unpack(
-        &self,
-        archive: impl Read,
-        directory: TaskDir,
-        max_bytes: u64,
-    ) -> Result<TreeUsage, TransferError> {
+impl<'a> Importer<'a> {
+    fn new(volume: &'a VolumeTransfer, staging: &StagingArea, terms: ImportTerms<'a>) -> io::Result<Self> {
+        let directory = staging.directory.create_directory(STAGED_FILES, 0o700)?;
+        volume.label.write(&volume.place.root.join(&staging.path).join(STAGED_FILES))?;
         for attribute in [ACCOUNT_ATTRIBUTE, GROUP_ATTRIBUTE, RANGE_ATTRIBUTE] {
-            if let Some(id) = recorded_id(&self.directory, attribute) {
+            if let Some(id) = recorded_id(&volume.directory, attribute) {
                 record_id(&directory, attribute, id)?;
             }
         }
-        let old = self.directory.status()?;
-        let is_unused = self.owners.account.uid == UNASSIGNED;
-        let top = directory.try_clone()?;
-        let properties = FileProperties {
-            owner: if is_unused { self.owners.account } else { FileOwner { uid: old.uid, gid: old.gid } },
-            mode: old.mode,
-            modified: None,
-        };
-        let root = EnteredDirectory { name: OsString::new(), directory, properties: Some(properties) };
-        let mut importer =
-            Importer { volume: self, entered: vec![root], usage: TreeUsage::default(), max_bytes };
+        let mut owners = volume.owners;
+        // A launch would move the files into the team's range, and a new owner removes the privileges of a program.
+        if !rootless::is_active() && recorded_id(&directory, RANGE_ATTRIBUTE).is_none() {
+            record_id(&directory, RANGE_ATTRIBUTE, terms.first_id)?;
+            owners.first_id = recorded_id(&directory, RANGE_ATTRIBUTE).unwrap_or(owners.first_id);
+        }
+        let old = volume.directory.status()?;
+        let is_unused = owners.account.uid == UNASSIGNED;
+        let properties = FileProperties::plain(
+            if is_unused { owners.account } else { FileOwner { uid: old.uid, gid: old.gid } },
+            old.mode,
+        );
+        Ok(Self {
+            volume,
+            entered: vec![EnteredDirectory {
+                name: OsString::new(),
+                directory,
+                properties: Some(properties),
+            }],
+            owners: ImportOwners::new(owners, None, &terms)?,
+            terms,
+            usage: TreeUsage::default(),
+            records: staging.directory.create_directory(STAGED_RECORDS, 0o755)?,
+            record_bytes: 0,
+        })
+    }
+
+    fn unpack(&mut self, archive: impl Read) -> Result<(), TransferError> {
+        let top = self.entered[0].directory.try_clone()?;
         let ration = Cell::new(MAX_HEADER_BYTES);
         let mut input = Rationed(decompress(archive)?, &ration);
         for entry in Archive::new((&mut input).chain(PrematureEnd)).entries()? {
@@ -131,7 +179,7 @@ impl VolumeTransfer {
             let path = entry.path()?.into_owned();
             crate::sparse::check_holes(entry.header(), MAX_HEADER_BYTES.saturating_sub(ration.get()))?;
             ration.set(u64::MAX);
-            importer.add(&path, &mut entry).map_err(|error| match error {
+            self.add(&path, &mut entry).map_err(|error| match error {
                 TransferError::Io(source) => TransferError::File { path, source },
                 other => other,
             })?;
@@ -143,28 +191,80 @@ impl VolumeTransfer {
         if padding.iter().any(|byte| *byte != 0) {
             return Err(invalid("the archive has data after its end").into());
         }
-        importer.leave(0)?;
-        if is_unused && self.owners.includes(top.status()?.uid) {
-            record_id(&top, GROUP_ATTRIBUTE, UNASSIGNED)?;
-            record_id(&top, ACCOUNT_ATTRIBUTE, UNASSIGNED)?;
+        self.leave(0)?;
+        let owners = self.owners.volume;
+        let was_unused = self.volume.owners.account.uid == UNASSIGNED;
+        if was_unused && (owners.account.uid != UNASSIGNED || owners.includes(top.status()?.uid)) {
+            record_id(&top, GROUP_ATTRIBUTE, owners.account.gid)?;
+            record_id(&top, ACCOUNT_ATTRIBUTE, owners.account.uid)?;
         }
-        Ok(importer.usage)
+        Ok(())
     }
-}
 
-impl Importer<'_> {
-    fn add(&mut self, path: &Path, entry: &mut Entry<'_, impl Read>) -> Result<(), TransferError> {
-        self.charge(entry.size())?;
+    fn add_note(&mut self, note: ArchiveNote) -> Result<(), TransferError> {
+        match note {
+            ArchiveNote::Origin(_) if self.usage.inodes > 0 || self.owners.is_exact() => {
+                return Err(invalid("the description of the volume must be the first entry").into());
+            }
+            ArchiveNote::Origin(origin) => {
+                self.owners = ImportOwners::new(self.owners.volume, Some(origin), &self.terms)?;
+            }
+            ArchiveNote::UploadRecord { name, part } => {
+                self.record_bytes += MIN_FILE_BYTES.max(part.len() as u64 / 4 * 3);
+                if self.record_bytes > MAX_RECORD_BYTES {
+                    return Err(invalid("the records of uploaded files are too large").into());
+                }
+                let part =
+                    STANDARD.decode(part).map_err(|_| invalid("a record of uploaded files is damaged"))?;
+                let mut record = match if_present(self.records.append_to_file(&name))? {
+                    Some(record) => record,
+                    None => self.records.create_file(&name, 0o600)?,
+                };
+                record.write_all(&part)?;
+            }
+        }
+        self.check()
+    }
+
+    /// Returns the properties of an entry, without the privileges that the client may not give to a file.
+    fn properties(&self, entry: &mut Entry<'_, impl Read>) -> io::Result<FileProperties> {
+        let mut attributes = FileAttributes::of_entry(entry)?;
+        attributes.map_ids(|id| self.owners.translate_id(id));
         let header = entry.header();
-        let kind = header.entry_type();
+        let owner = self.owners.read(header)?;
+        // The first launch gives such a file a new owner, which removes its privileges.
+        let is_program = !header.entry_type().is_dir();
+        let is_provisional = is_program && (owner.uid == UNASSIGNED || owner.gid == UNASSIGNED);
+        let may_act_as_user = |uid| !is_provisional && self.owners.may_act_as_user(uid);
+        let wanted_mode = header.mode()? & 0o7777;
+        let mut mode = wanted_mode;
+        if is_program && !may_act_as_user(owner.uid) {
+            mode &= !SET_USER_ID;
+        }
+        if is_program && (is_provisional || !self.owners.may_act_as_group(owner.gid)) {
+            mode &= !SET_GROUP_ID;
+        }
+        let has_lost_attributes = attributes.remove_privileged(may_act_as_user);
+        if self.owners.is_exact() && (has_lost_attributes || mode != wanted_mode) {
+            return Err(invalid(
+                "it has a set-ID bit or a privileged attribute, which only its owner or an administrator can import, \
+                 and only on a host that has the owner's account",
+            ));
+        }
+        let modified = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(header.mtime()?));
+        Ok(FileProperties { owner, mode, modified, attributes })
+    }
+
+    fn add(&mut self, path: &Path, entry: &mut Entry<'_, impl Read>) -> Result<(), TransferError> {
+        if let Some(note) = ArchiveNote::of_entry(entry)? {
+            return self.add_note(note);
+        }
+        self.charge(entry.size())?;
+        let kind = entry.header().entry_type();
         if kind == EntryType::XGlobalHeader {
             return Ok(());
         }
-        let properties = FileProperties {
-            owner: self.volume.owners.read(header)?,
-            mode: header.mode()? & if kind.is_dir() { DIRECTORY_BITS } else { FILE_BITS },
-            modified: SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(header.mtime()?)),
-        };
+        let properties = self.properties(entry)?;
         if kind.is_file() && is_sparse_in_pax(entry)? {
             return Err(invalid(
                 "it is a sparse file in the pax format; create the archive with --format=gnu",
@@ -202,18 +302,19 @@ impl Importer<'_> {
             }
             EntryType::Symlink => {
                 parent.create_symlink(name, &target)?;
+                let link = parent.locate(Path::new(name))?;
                 if os::is_root() {
-                    parent
-                        .locate(Path::new(name))?
-                        .set_owner(properties.owner.uid, Some(properties.owner.gid))?;
+                    link.set_owner(properties.owner.uid, Some(properties.owner.gid))?;
                 }
+                properties.attributes.apply(&link)?;
             }
+            EntryType::Fifo => properties.apply(&create_fifo(parent, name)?)?,
             EntryType::Link => self.entered[0].directory.hard_link(
                 PathBuf::from_iter(plain_names(&target)?),
                 parent,
                 name,
             )?,
-            _ => return Err(invalid("it is no regular file, directory or link").into()),
+            _ => return Err(invalid("it is no regular file, directory, link or FIFO").into()),
         }
         Ok(())
     }
@@ -221,7 +322,7 @@ impl Importer<'_> {
     fn charge(&mut self, bytes: u64) -> Result<(), TransferError> {
         self.usage.inodes += 1;
         self.usage.bytes = self.usage.bytes.saturating_add(bytes.max(MIN_FILE_BYTES));
-        if self.usage.bytes > self.max_bytes {
+        if self.usage.bytes > self.terms.max_bytes {
             return Err(TransferError::TooLarge);
         }
         self.check()
@@ -248,13 +349,9 @@ impl Importer<'_> {
                     if depth < implied {
                         self.charge(0)?;
                     }
-                    properties = Some(FileProperties {
-                        owner: self.entered[depth]
-                            .properties
-                            .map_or(self.volume.owners.account, |parent| parent.owner),
-                        mode: 0o755,
-                        modified: None,
-                    });
+                    let parent = self.entered[depth].properties.as_ref();
+                    let owner = parent.map_or(self.owners.volume.account, |parent| parent.owner);
+                    properties = Some(FileProperties::plain(owner, 0o755));
                     self.entered[depth].directory.create_directory(name, 0o700)?
                 }
                 existing => existing?.into_directory()?,
@@ -276,13 +373,26 @@ impl Importer<'_> {
 }
 
 impl FileProperties {
+    fn plain(owner: FileOwner, mode: u32) -> Self {
+        Self { owner, mode, modified: None, attributes: FileAttributes::default() }
+    }
+
+    /// The owner comes first, because a new owner removes set-ID bits and capabilities.
     fn apply(self, file: &File) -> io::Result<()> {
         if os::is_root() {
             fchown(file, Some(self.owner.uid), Some(self.owner.gid))?;
         }
+        self.attributes.apply(file)?;
         file.set_permissions(Permissions::from_mode(self.mode))?;
         self.modified.map_or(Ok(()), |time| file.set_modified(time))
     }
+}
+
+/// Creates a FIFO in a directory that no task can reach, and opens it.
+fn create_fifo(parent: &TaskDir, name: &OsStr) -> io::Result<File> {
+    rustix::fs::mknodat(parent, name, FileKind::Fifo, Mode::RUSR | Mode::WUSR, 0)?;
+    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    Ok(rustix::fs::openat(parent, name, flags, Mode::empty())?.into())
 }
 
 /// Detects a format that the crate `tar` would unpack with a wrong name and content.

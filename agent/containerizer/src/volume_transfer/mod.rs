@@ -5,7 +5,14 @@
 //! | module | content |
 //! |---|---|
 //! | `export`, `import` | write and read archives |
+//! | `snapshot` | captures one moment of a volume that is in use |
+//! | `entries` | walks through a volume |
 //! | `owners` | translates between the owners in an archive and those on this host |
+//! | `attributes`, `notes` | the extended attributes of files, and the facts about a volume, in an archive |
+//! | `staging` | the temporary files of imports and snapshots |
+//!
+//! An import reproduces an exported volume exactly, or fails before it changes anything. Archives of other programs have
+//! the owners of another host, so their files go to the volume's account, and lose their privileges.
 //!
 //! Clients connect to the agent with a ticket for one volume, or else through the master's relay. The agent decides
 //! by the team of the volume's role.
@@ -16,7 +23,7 @@
 //! - A task has moved a private file of another user into its volume: the export fails, unless the client may run
 //!   tasks as root.
 //! - An archive names foreign owners, or has set-ID programs: owners are limited to the volume's account and its
-//!   range for images; the bits are removed.
+//!   range for images, and a program gets only rights that the client's tasks can have.
 //! - Bombs, huge headers, endless or deep entries: the size of the volume, with at least 4 KB for each entry; 4 MB
 //!   for headers; 100 levels; the free space of the disk.
 //! - A cut stream looks complete: a failed export writes no end marker and aborts its response; an import requires
@@ -26,12 +33,17 @@
 //! - Slow or many clients: two transfers for each principal on an agent, and five minutes without progress.
 //!
 //! A new volume has no account yet, and accounts have other numbers on each host. So an archive marks the files of
-//! the account by a name. An import into an unused volume gives these files to a reserved ID, and the first launch
-//! passes them on to its user.
+//! the account by a name. An import into an unused volume gives these files to the same account, if the client may use
+//! it. Otherwise they go to a reserved ID, and the first launch passes them on to its user.
 
+mod attributes;
+mod entries;
 mod export;
 mod import;
+mod notes;
 mod owners;
+mod snapshot;
+mod staging;
 #[cfg(test)]
 mod tests;
 
@@ -44,9 +56,11 @@ use protocol::{Resource, TeamName};
 use crate::host::disk_label::DiskLabel;
 use crate::host::os;
 use crate::host::volume_watch::{VolumeEvent, VolumeWatch};
-use crate::host::volumes::{UNASSIGNED, VolumeDirectory, requested_bytes};
+use crate::host::volumes::{VolumeDirectory, requested_bytes};
 pub use export::ExportTerms;
+pub use import::ImportTerms;
 use owners::VolumeOwners;
+pub use snapshot::{SnapshotObstacle, VolumeSnapshot};
 
 /// Maximum number of names in a path. Each level needs up to two descriptors.
 const MAX_DEPTH: usize = 100;
@@ -68,6 +82,9 @@ pub enum TransferError {
     /// The volume has got another use.
     #[error(transparent)]
     Disturbed(#[from] VolumeEvent),
+    /// No moment of a volume in use could be captured.
+    #[error("no consistent copy: {0}; use a backup command")]
+    Busy(#[from] SnapshotObstacle),
     /// The import would delete files without a confirmation.
     #[error("the volume is not empty; add --replace to delete its files")]
     NotEmpty,
@@ -84,11 +101,12 @@ pub enum TransferError {
 /// A volume that is open for one export or import. All methods may block.
 #[derive(Debug)]
 pub struct VolumeTransfer {
+    work_dir: PathBuf,
     place: VolumeDirectory,
     directory: TaskDir,
     owners: VolumeOwners,
     watch: VolumeWatch,
-    /// For imported files.
+    /// For imported files, and the copies of a snapshot.
     label: DiskLabel,
 }
 
@@ -105,10 +123,10 @@ impl VolumeTransfer {
         let directory = place.open_root()?.directory(&place.below)?;
         let owners = VolumeOwners::of(&directory, first_id)?;
         let label = DiskLabel { team: TeamName::default(), requested_bytes: requested_bytes(resource) };
-        Ok(Self { place, directory, owners, watch, label })
+        Ok(Self { work_dir: work_dir.to_owned(), place, directory, owners, watch, label })
     }
 
-    /// Charges the files of an import to a team.
+    /// Charges the files of an import or a snapshot to a team.
     pub fn charge_to(&mut self, team: TeamName) {
         self.label.team = team;
     }
@@ -116,12 +134,6 @@ impl VolumeTransfer {
     /// Reports whether the volume belongs to root, so that a transfer needs the right to run tasks as root.
     pub fn belongs_to_root(&self) -> bool {
         os::is_root() && self.owners.account.uid == 0
-    }
-
-    /// Lets an import into an unused volume retain the owners that are users of the host. The client must have the right to
-    /// run tasks as root.
-    pub fn trust_owners(&mut self) {
-        self.owners.keeps_host_ids |= self.owners.account.uid == UNASSIGNED;
     }
 
     /// Measures the files. `should_continue` is called regularly.

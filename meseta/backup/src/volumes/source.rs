@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use access::Subject;
 use access::messages::AGENT;
+use api::volumes::ExportOptions;
 use bytes::Bytes;
 use jobs::core::{BackupCommand, DueBackup};
 use libactor::http::{HeaderMap, HttpBody, HttpRequest, Method, RelayTarget, relay};
@@ -55,7 +56,9 @@ impl BackupSource {
             }
         }
         let volume = serde_urlencoded::to_string(&self.backup.address).map_err(io::Error::other)?;
-        let path = format!("{}?{volume}&live={}", api::volumes::EXPORT, self.backup.is_live);
+        let options = ExportOptions { live: self.backup.is_live, prepared: self.backup.command.is_some() };
+        let options = serde_urlencoded::to_string(options).map_err(io::Error::other)?;
+        let path = format!("{}?{volume}&{options}", api::volumes::EXPORT);
         // An export fills the holes of sparse files, so it can exceed its volume too.
         io::copy(&mut limited(self.post(&path, Bytes::new())?, self.backup.capacity_bytes), out).map(drop)
     }
@@ -247,6 +250,7 @@ pub(super) fn copy_archive(input: &mut dyn Read, owners: &str, out: &mut dyn Wri
             top.set_size(0);
             copy.append_data(&mut top, "./", io::empty())?;
         }
+        copy_attributes(&mut entry, &mut copy)?;
         let path = entry.path()?.into_owned();
         match entry.link_name()?.map(|target| target.into_owned()).filter(|_| entry.size() == 0) {
             Some(target) => copy.append_link(&mut header, path, target)?,
@@ -260,6 +264,23 @@ pub(super) fn copy_archive(input: &mut dyn Read, owners: &str, out: &mut dyn Wri
         return Err(io::Error::other("the archive of the command is empty, or is followed by further data"));
     }
     copy.into_inner()?.flush()
+}
+
+/// Passes on the pax records with the extended attributes of an entry.
+fn copy_attributes(
+    entry: &mut tar::Entry<'_, impl Read>,
+    copy: &mut tar::Builder<impl Write>,
+) -> io::Result<()> {
+    let unreadable = |_| io::Error::other("a pax header cannot be read; create the archive without --xattrs");
+    let mut attributes = Vec::new();
+    for record in entry.pax_extensions()?.into_iter().flatten() {
+        let record = record.map_err(unreadable)?;
+        let key = record.key().map_err(io::Error::other)?;
+        if key.starts_with("SCHILY.xattr.") || key.starts_with("LIBARCHIVE.xattr.") {
+            attributes.push((key, record.value_bytes()));
+        }
+    }
+    copy.append_pax_extensions(attributes)
 }
 
 /// Returns a plain header for an entry, unless an import would reject that entry.

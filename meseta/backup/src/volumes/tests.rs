@@ -25,6 +25,16 @@ fn output_of_a_command_counts_only_if_it_is_a_whole_archive_or_a_short_remark() 
 }
 
 #[test]
+fn archive_of_a_command_keeps_its_extended_attributes() {
+    let mut builder = tar::Builder::new(Vec::new());
+    builder.append_pax_extensions([("SCHILY.xattr.user.color", &b"blue"[..])]).unwrap();
+    builder.append_dir("data", std::env::temp_dir()).unwrap();
+    let mut copy = Vec::new();
+    copy_archive(&mut &builder.into_inner().unwrap()[..], "owner", &mut copy).unwrap();
+    assert!(String::from_utf8_lossy(&copy).contains("SCHILY.xattr.user.color=blue"));
+}
+
+#[test]
 fn archive_may_exceed_its_volume_only_a_few_times() {
     let copy = |bytes: u64| {
         let mut header = tar::Header::new_gnu();

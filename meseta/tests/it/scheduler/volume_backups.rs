@@ -112,6 +112,26 @@ fn archive_of_a_command_is_a_backup_only_if_that_command_succeeds() {
 }
 
 #[test]
+#[ignore = "system test: needs root"]
+fn default_backup_of_a_busy_volume_shows_one_moment() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = crate::support::start_master_with(directory.path(), &[]);
+    let cluster = StoringCluster::start(&address);
+    // The files grow in turn, so their lengths differ by at most one.
+    let writer = "cd data; head -c 500000 /dev/urandom >ballast; \
+                  while true; do for file in 1 2 3 4 5 6 7 8 9; do printf x >>$file; done; done";
+    let _writer = cluster.user.start(&["exec", "db", "--", "sh", "-c", writer]);
+    wait_until("the writer runs", || cluster.user.run(&["exec", "db", "--", "test", "-e", "data/9"]).0 == 0);
+    cluster.submit(json!({ "every": "1h" }));
+    cluster.await_message("was backed up");
+    cluster.user.expect(&["volume", "restore", "db", "--yes"], 0, "the jobs continue");
+    cluster.await_rows("startstart");
+    let sizes = cluster.user.expect(&["exec", "db", "--", "sh", "-c", "stat -c %s data/[1-9]"], 0, "");
+    let sizes: Vec<u64> = sizes.lines().map(|size| size.parse().unwrap()).collect();
+    assert!(sizes.iter().rev().is_sorted() && sizes[0] - sizes[8] <= 1, "{sizes:?}");
+}
+
+#[test]
 #[ignore = "nightly test: needs SeaweedFS"]
 fn volume_is_restored_from_a_bucket() {
     let directory = tempfile::tempdir().unwrap();

@@ -1,12 +1,13 @@
 //! The calls of clients on containers. The caller checks their permissions.
 
+use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use libactor::sync::lock;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
-use protocol::{Carried, ContainerId, ExecutorInfo, Resource};
+use protocol::{Carried, ContainerId, ExecutorInfo, Resource, TeamName};
 use tokio::sync::mpsc;
 
 use super::console::{self, InputAttachment};
@@ -21,6 +22,7 @@ use crate::containers::control::Control;
 use crate::containers::message::ContainerMessage;
 use crate::containers::records::ContainerRecord;
 use crate::containers::shared::{ContainerParts, run_blocking};
+use crate::host::process_tree::pause::ContainerPause;
 use crate::plan::ContainerSpec;
 use crate::provisioner::state::STANDALONE_FRAMEWORK;
 
@@ -45,6 +47,18 @@ impl ContainerApi {
     /// Returns `--user_namespace_first_id`, once the containers of the previous agent process are recovered.
     pub fn first_image_id(&self) -> Result<u32, ContainerCallError> {
         Ok(self.parts()?.config.provisioner.first_id)
+    }
+
+    /// Returns the start of the range of IDs that the images of a team have. May block.
+    pub fn first_image_id_of(&self, team: &TeamName) -> io::Result<u32> {
+        self.parts().map_err(io::Error::other)?.provisioner.first_id_of_team(team)
+    }
+
+    /// Pauses the containers of executors with all their nested containers, and blocks until their processes have stopped.
+    pub fn pause(&self, executors: &[ContainerId]) -> io::Result<ContainerPause> {
+        let mut containers: Vec<_> = self.list().iter().map(|relative| relative.id.clone()).collect();
+        containers.retain(|id| executors.contains(&id.root()));
+        self.parts().map_err(io::Error::other)?.tree.pause(&containers)
     }
 
     /// Returns all containers, parents before their children.

@@ -18,6 +18,7 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 use super::frozen;
+use super::pause::{self, ContainerPause};
 use crate::host::files::directories;
 use crate::host::owner::Owner;
 use crate::host::{os, usage};
@@ -82,6 +83,8 @@ impl ContainerCgroups {
             std::thread::yield_now();
         }
         self.remove_stale();
+        // The previous agent process may have ended during a pause.
+        directories(&own.root).for_each(|container| pause::thaw(&container));
         Ok(own)
     }
 
@@ -131,6 +134,11 @@ impl ContainerCgroups {
     pub(crate) fn nest(&self, container_id: &ContainerId, parent: &ContainerId) {
         let path = self.path(parent).join(container_id.name());
         lock(&self.nested).insert(container_id.clone(), path);
+    }
+
+    /// Freezes the containers that do not lie within their parents, and so all their descendants.
+    pub(crate) fn pause(&self, containers: &[ContainerId]) -> io::Result<ContainerPause> {
+        ContainerPause::begin(containers.iter().map(|id| self.root.join(id.as_str())).collect())
     }
 
     /// Kills all processes in a container's cgroup and waits until none is left.
@@ -268,6 +276,18 @@ mod tests {
         assert!(of_another_program.exists());
         assert!(!stale.exists());
         assert!(running.root.join("empty").exists());
+    }
+
+    #[test]
+    fn agent_thaws_the_containers_that_its_previous_process_has_paused() {
+        let [root, work_dir] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let owner = Owner::of(work_dir.path()).unwrap();
+        let container = root.path().join(owner.to_string()).join("paused");
+        fs::create_dir_all(&container).unwrap();
+        fs::write(container.join("cgroup.freeze"), "1").unwrap();
+        let all = ContainerCgroups { root: root.path().into(), _lock: None, nested: Arc::default() };
+        all.for_owner(owner).unwrap();
+        assert_eq!(fs::read_to_string(container.join("cgroup.freeze")).unwrap(), "0");
     }
 
     #[test]

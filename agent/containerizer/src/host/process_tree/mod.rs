@@ -4,6 +4,7 @@ mod cgroup;
 pub(crate) mod frozen;
 pub(crate) mod identity;
 pub(crate) mod orphans;
+pub(crate) mod pause;
 pub(crate) mod session;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,7 @@ use super::owner::Owner;
 use super::{os, usage};
 use crate::plan::Usage;
 use cgroup::ContainerCgroups;
+use pause::ContainerPause;
 use session::Sessions;
 
 /// `--launcher`: how the processes of a container are tracked.
@@ -143,6 +145,12 @@ impl ProcessTree {
     /// Returns all containers that have a cgroup, including those of a previous agent process.
     pub(crate) fn containers(&self) -> Vec<ContainerId> {
         self.cgroups().map(ContainerCgroups::containers).unwrap_or_default()
+    }
+
+    /// Pauses containers with those that lie within them, and blocks until their processes have stopped.
+    pub(crate) fn pause(&self, containers: &[ContainerId]) -> io::Result<ContainerPause> {
+        let unsupported = || io::Error::new(io::ErrorKind::Unsupported, "--launcher=posix has no freezer");
+        self.cgroups().ok_or_else(unsupported)?.pause(containers)
     }
 
     /// Registers a container of a previous agent process.

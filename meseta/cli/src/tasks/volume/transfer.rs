@@ -28,7 +28,7 @@ pub struct VolumeExportArgs {
     /// The archive to write; '-' is the standard output
     #[arg(value_name = "FILE|-", value_hint = ValueHint::FilePath)]
     file: PathBuf,
-    /// Export even if tasks are using the volume; the files may be inconsistent
+    /// Export even if tasks are using the volume; they may pause for a few seconds
     #[arg(long)]
     live: bool,
     #[command(flatten)]
@@ -65,10 +65,11 @@ impl VolumeExportArgs {
         let client = self.scope.scheduler.connect()?;
         let volume = self.scope.find(&client, &self.volume)?;
         if !self.live {
-            require_unused(&volume, ", or add --live to accept an inconsistent copy")?;
+            require_unused(&volume, ", or add --live")?;
         }
         let files = connect(&client, &volume)?;
-        let archive = when_unmounted(&client, || files.export(ExportOptions { live: self.live }))?;
+        let archive =
+            when_unmounted(&client, || files.export(ExportOptions { live: self.live, prepared: false }))?;
         let advice = format!("the export was aborted (see the log of the agent on {})", volume.host);
         let archive = MeteredReader::new(archive, 0, advice);
         if is_piped {
