@@ -1,5 +1,6 @@
 //! `meseta task cp`: copies files and directories from the sandbox of a task.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -7,18 +8,23 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{anyhow, bail};
+use api::ErrorCode;
+use api::jobs::{JobDetails, JobId};
 use api::sandboxes::FileEntry;
 use clap::{Args, ValueHint};
-use client::{SandboxClient, TaskSandbox};
+use client::{Client, SandboxClient, TaskSandbox};
+use protocol::notation::counted;
 
 use super::lookup::{FrameworkArg, NamedTasks, TaskEntry};
 use super::scheduler::SchedulerArgs;
-use crate::exit::{self, usage};
+use crate::exit::{self, not_found, usage};
 use crate::output::{Progress, print_progress, units};
 
 /// Maximum depth of directories. Links within a sandbox are followed, and may form a cycle.
 pub(super) const MAX_DEPTH: usize = 32;
 const BUFFER_BYTES: usize = 64 << 10;
+/// Number of missing indices that a message names.
+const NAMED_INDICES: usize = 5;
 
 /// The arguments of `meseta task cp`.
 #[derive(Debug, Args)]
@@ -54,6 +60,7 @@ impl CopyArgs {
         // Only the tasks of a job have indices, which name the directories of their copies.
         let mut tasks = if named.is_of_job() { named.instances()? } else { vec![named.only()?] };
         tasks.sort_by_key(|entry| entry.slot().index);
+        let missing = missing_indices(&client, &named, &tasks)?;
         let mut transfer = SandboxCopy {
             files: SandboxClient::new(client),
             sandbox: tasks[0].sandbox(),
@@ -66,10 +73,47 @@ impl CopyArgs {
             let advice = "or a directory as the destination, to copy from all of them";
             return Err(usage(format!("{}, {advice}", named.ambiguity(&tasks))));
         } else {
-            transfer.copy_from_all(&tasks, path, Path::new(destination));
+            transfer.copy_from_all(&tasks, missing.len(), path, Path::new(destination));
+        }
+        if !missing.is_empty() {
+            return Err(not_found(describe_missing(&missing)));
         }
         Ok(transfer.status)
     }
+}
+
+/// Returns the indices of an array that have no task in `tasks`, if the name stands for the whole array.
+fn missing_indices(client: &Client, named: &NamedTasks, tasks: &[&TaskEntry]) -> anyhow::Result<Vec<u32>> {
+    if !named.is_of_job() {
+        return Ok(Vec::new());
+    }
+    let name = JobId::from(named.name.as_str());
+    let job = match client.job(&name) {
+        // The name is the start of the IDs of tasks.
+        Err(error) if error.is_not_found() || error.code() == ErrorCode::InvalidRequest => {
+            return Ok(Vec::new());
+        }
+        job => job?,
+    };
+    let Some(array) = job.spec.array().filter(|_| !is_part_of(&name, &job)) else { return Ok(Vec::new()) };
+    let present: BTreeSet<u32> = tasks.iter().map(|task| task.slot().index).collect();
+    let indices = (0..array.size()).map(|element| array.index(element));
+    Ok(indices.filter(|index| !present.contains(index)).collect())
+}
+
+/// Reports whether a name, such as `42_3`, stands for only a part of the job that it has found.
+pub(super) fn is_part_of(name: &JobId, job: &JobDetails) -> bool {
+    name.base() != job.summary.name.base() && name.base() != job.summary.number.to_string()
+}
+
+fn describe_missing(indices: &[u32]) -> String {
+    let named: Vec<String> = indices.iter().take(NAMED_INDICES).map(u32::to_string).collect();
+    format!(
+        "the copy is incomplete: it has nothing from {} (index {}{}) that did not start, or that the job no longer lists",
+        counted(indices.len(), "task"),
+        named.join(", "),
+        if indices.len() > NAMED_INDICES { ", ..." } else { "" }
+    )
 }
 
 struct SandboxCopy {
@@ -109,7 +153,7 @@ impl SandboxCopy {
 
     /// Copies a path of each task into a subdirectory with the task's index. A failure does not affect the
     /// other tasks.
-    fn copy_from_all(&mut self, tasks: &[&TaskEntry], path: &str, directory: &Path) {
+    fn copy_from_all(&mut self, tasks: &[&TaskEntry], missing: usize, path: &str, directory: &Path) {
         let mut copied = 0;
         for task in tasks {
             self.sandbox = task.sandbox();
@@ -126,7 +170,7 @@ impl SandboxCopy {
         let pattern = directory.join("INDEX");
         print_progress(
             "task cp",
-            &format!("copied from {copied} of {} tasks to {}", tasks.len(), pattern.display()),
+            &format!("copied from {copied} of {} tasks to {}", tasks.len() + missing, pattern.display()),
         );
     }
 

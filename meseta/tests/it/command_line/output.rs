@@ -273,3 +273,16 @@ fn copy_from_an_array_fetches_the_file_of_each_task() {
     place.fail("task cp sweep:result.txt -", 64, "'sweep' matches 4 tasks");
     place.fail("task files sweep", 64, "'sweep' matches 4 tasks");
 }
+
+#[test]
+fn copy_from_an_array_fails_if_the_job_lists_only_some_of_its_tasks() {
+    let place = Workplace::start();
+    place
+        .spawn("submit --name=sweep --cpus=0.1 --array=1-4%2 --command", &["echo done; exec sleep 600"])
+        .wait();
+    wait_until("two tasks run", || place.spawn("logs sweep --no-prefix", &[]).wait().1 == ["done", "done"]);
+    let copy = format!("task cp sweep:stdout {}", place.path("got"));
+    place.fail(&copy, 66, "copied from 2 of 4 tasks");
+    place.fail(&copy, 66, "nothing from 2 tasks (index 3, 4)");
+    assert_eq!(place.succeed("task cp sweep.2:stdout -"), "done");
+}

@@ -25,7 +25,7 @@ use super::{Notes, STAMPS_FILE};
 use crate::connection::DEFAULT_MASTER_TIMEOUT;
 use crate::exit::usage;
 use crate::output::{Progress, print_note, units};
-use crate::tasks::cp::permission_bits;
+use crate::tasks::cp::{is_part_of, permission_bits};
 use crate::tasks::lookup::sandbox_path;
 use crate::tasks::scheduler::SchedulerArgs;
 
@@ -72,8 +72,7 @@ impl ResultsArgs {
             )));
         }
         let mut expected_tasks = job.spec.size() as usize;
-        let is_part = name.base() != job.summary.name.base() && name.base() != job.summary.number.to_string();
-        if is_part && job.spec.array().is_some() {
+        if is_part_of(name, &job) && job.spec.array().is_some() {
             job.tasks = client.job_tasks(name)?.jobs.remove(&job.summary.name).unwrap_or_default();
             let elements: BTreeSet<u32> = job.tasks.iter().map(|task| task.index).collect();
             expected_tasks = elements.len().max(1) * job.spec.members() as usize;
