@@ -7,6 +7,7 @@
 //! | `key` | converts values, and refuses the keys that nobody has read |
 //! | `project` | selects the services, and collects what they share |
 //! | `service` | translates one service into a job |
+//! | `writers` | marks the volumes that several containers write to |
 //! | `build` | describes an image to build |
 //! | `remarks` | collects problems and warnings |
 //!
@@ -45,6 +46,7 @@ mod service;
 mod sources;
 #[cfg(test)]
 mod tests;
+mod writers;
 
 pub use build::{BuildRecipe, BuildSecret, ImageBuild};
 pub use project::ComposeApplication;

@@ -2912,6 +2912,10 @@ class VolumeSpec(ClosedModel):
     """Upload this file or directory, relative to the job file, and mount a copy of it. With `name`, the
     directory is the first content of that volume."""
 
+    multi_writer: bool | None = None
+    """Let several tasks write to the named volume at once: those of this job, and those of other jobs.
+    Without this, a second writer is refused, because two servers can damage the files of a database."""
+
     name: str | None = None
     """Mount the persistent volume with this name, which all jobs of the application or group share. It is
     created on first use, and outlives its jobs. Write "/GROUP/NAME" for a volume of another group in your
@@ -3162,7 +3166,8 @@ class JobSpec(ClosedModel):
     """Services: the number of tasks. Default: 1."""
 
     kill_grace: TextOrNumber | None = None
-    """Time between SIGTERM and SIGKILL. Default: 30s for batch jobs, and 3s for services."""
+    """Time between SIGTERM and SIGKILL. Default: 30s, or 3s for a service that writes to no persistent volume
+    or host path."""
 
     labels: Mapping[str, str] | None = None
     """Labels to attach to each task. Labels that start with HAPROXY_ configure the ingress."""

@@ -13,6 +13,7 @@
 //! | `submissions`, `changes`, `applications` | the versions that a request creates |
 //! | `allowances`, `qos`, `room`, `teams` | the classes, times and space that a team may use |
 //! | `claims`, `routes`, `listings` | host names, ports and names in DNS |
+//! | `detachments`, `writers` | the volumes that an update would drop, and the tasks that may write to a volume |
 //! | `environments`, `numbers` | the submitter's variables, and the number of a job |
 //! | `networks` | the network of a job that names none |
 //! | `fingerprints` | the hash of a file, before the scheduler chooses its network or size |
@@ -43,6 +44,7 @@ mod submissions;
 mod teams;
 #[cfg(test)]
 mod tests;
+mod writers;
 
 use std::collections::BTreeSet;
 

@@ -178,6 +178,7 @@ impl Admission<'_> {
                 return Err(Refusal::Forbidden(format!("this version of the job '{name}' {problem}")));
             }
         }
+        self.check_writers(&versions)?;
         self.check_allowances(&versions)?;
         self.check_room(&team, &versions, [])?;
         self.check_listings(&team, &versions)?;

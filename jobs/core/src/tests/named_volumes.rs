@@ -12,6 +12,16 @@ fn mounting(names: &[&str]) -> String {
     format!("command='serve';volumes=[{}]", volumes.join(","))
 }
 
+fn sharing(names: &[&str]) -> String {
+    mounting(names).replace('}', ",multi_writer=true}")
+}
+
+#[track_caller]
+fn assert_second_writer(outcome: Result<(), Refusal>) {
+    let refusal = outcome.unwrap_err().to_string();
+    assert!(refusal.contains("multi_writer"), "{refusal}");
+}
+
 fn volumes(cluster: &ModelCluster) -> Vec<VolumeSummary> {
     cluster.jobs.volume_view().volumes_by_agent(None).flatten().collect()
 }
@@ -24,10 +34,10 @@ fn used_agents(cluster: &ModelCluster) -> usize {
 fn jobs_with_overlapping_volumes_get_one_agent_that_suits_all() {
     let cluster = &mut ModelCluster::new(3);
     let host = cluster.agents.values().last().unwrap().hostname.clone();
-    cluster.try_submit("shop/a", "service", &(mounting(&["x"]) + ";instances=2")).unwrap();
+    cluster.try_submit("shop/a", "service", &(sharing(&["x"]) + ";instances=2")).unwrap();
     cluster.try_submit("shop/b", "service", &mounting(&["y"])).unwrap();
     let file =
-        format!("{};after=['shop/a','shop/b'];constraints=['hostname == {host}']", mounting(&["x", "y"]));
+        format!("{};after=['shop/a','shop/b'];constraints=['hostname == {host}']", sharing(&["x", "y"]));
     cluster.submit("shop/c", "batch", &file, 30);
     assert_eq!(cluster.launched.len(), 4);
     assert_eq!(used_agents(cluster), 1);
@@ -96,7 +106,7 @@ fn random_changes_and_failovers_neither_duplicate_a_volume_nor_block_a_service()
         for step in 0..30 {
             let index = if step < chain.len() { step } else { random.below(4) as usize };
             let file =
-                format!("{};instances={};env.STEP='{step}'", mounting(chain[index]), 1 + random.below(2));
+                format!("{};instances={};env.STEP='{step}'", sharing(chain[index]), 1 + random.below(2));
             cluster.try_submit(&format!("shop/s{index}"), "service", &file).unwrap();
             if step >= chain.len() {
                 cluster.run(1);
@@ -135,4 +145,93 @@ fn batch_job_with_a_named_volume_fails_if_its_image_is_mistyped() {
         Some(LaunchFailure { starts: false, state: protocol::TaskState::Failed, reason });
     cluster.submit("shop/migrate", "batch", &(mounting(&["data"]) + ";image='mistyped'"), 60);
     assert_eq!(cluster.result("shop/migrate"), Some(JobResult::Failed));
+}
+
+#[test]
+fn service_with_data_gets_time_to_save_it() {
+    for (lines, seconds) in [
+        ("volumes=[{path='d',name='d'}]", 30),
+        ("volumes=[{path='d',size=1}]", 30),
+        ("volumes=[{path='/d',host_path='/srv/d'}]", 30),
+        ("volumes=[{path='d',name='d'}];kill_grace='5s'", 5),
+        ("volumes=[{path='d',name='d',read_only=true},{path='/t',tmpfs=true,size=1}]", 3),
+    ] {
+        let cluster = &mut ModelCluster::new(1);
+        cluster.submit("db", "service", &format!("command='x';{lines}"), 3);
+        let grace = cluster.launched[0].kill_policy.as_ref().unwrap().grace_period;
+        assert_eq!(grace, Some(std::time::Duration::from_secs(seconds)), "{lines}");
+    }
+}
+
+#[test]
+fn parallel_tasks_write_to_one_volume_only_if_it_is_marked() {
+    for (kind, lines) in [
+        ("service", "instances=2"),
+        ("service", "autoscale={min=1,max=2,cpu_percent=50}"),
+        ("batch", "array='1-2'"),
+        ("scheduled", "schedule={cron='0 0 * * *',overlap='allow'}"),
+    ] {
+        let cluster = &mut ModelCluster::new(1);
+        assert_second_writer(cluster.try_submit("a", kind, &format!("{};{lines}", mounting(&["data"]))));
+        cluster.try_submit("a", kind, &format!("{};{lines}", sharing(&["data"]))).unwrap();
+    }
+}
+
+#[test]
+fn service_scales_only_after_its_volume_is_marked() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("db", "service", &mounting(&["data"]), 5);
+    assert_second_writer(cluster.jobs.scale(&id("db"), 2, Requester::SCHEDULER));
+    cluster.submit("db", "service", &sharing(&["data"]), 5);
+    assert_eq!(cluster.launched.len(), 1, "the mark must not restart the task");
+    cluster.jobs.scale(&id("db"), 2, Requester::SCHEDULER).unwrap();
+    assert_second_writer(cluster.try_submit("db", "service", &(mounting(&["data"]) + ";instances=2")));
+}
+
+#[test]
+fn update_never_runs_two_writers() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("db", "service", &mounting(&["data"]), 5);
+    cluster.submit("db", "service", &(mounting(&["data"]) + ";env.A='b'"), 10);
+    assert_eq!((cluster.launched.len(), cluster.max_running), (2, 1));
+}
+
+#[test]
+fn second_job_cannot_write_to_the_same_files_unless_a_mount_is_marked() {
+    let file = |fields: &str| format!("command='x';volumes=[{{path='d',name='d',{fields}}}]");
+    for kind in ["service", "batch"] {
+        let cluster = &mut ModelCluster::new(1);
+        cluster.submit("db", "service", &file("subpath='a'"), 5);
+        for fields in ["subpath='a'", "subpath='a/b'", "read_only=false"] {
+            assert_second_writer(cluster.try_submit("other", kind, &file(fields)));
+        }
+        cluster.try_submit("neighbor", kind, &file("subpath='ab'")).unwrap();
+        cluster.try_submit("reader", kind, &file("read_only=true")).unwrap();
+        cluster.try_submit("partner", kind, &file("multi_writer=true")).unwrap();
+        cluster.jobs.stop(&id("db"));
+        cluster.submit("successor", kind, &file("subpath='a'"), 10);
+        assert_second_writer(cluster.jobs.restart(&id("db"), Requester::SCHEDULER));
+    }
+}
+
+#[test]
+fn jobs_that_wait_for_each_other_write_to_one_volume() {
+    let cluster = &mut ModelCluster::new(1);
+    let after = |job: &str| format!("{};after=['{job}']", mounting(&["data"]));
+    cluster.try_submit("fetch", "batch", &mounting(&["data"])).unwrap();
+    assert_second_writer(cluster.try_submit("convert", "batch", &after("started:fetch")));
+    cluster.try_submit("convert", "batch", &(after("fetch") + ";array='1-9%1'")).unwrap();
+    cluster.try_submit("db", "service", &after("convert")).unwrap();
+    assert_second_writer(cluster.try_submit("report", "batch", &after("db")));
+}
+
+#[test]
+fn stored_service_with_several_writers_can_change_but_not_grow() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("web", "service", &(sharing(&["data"]) + ";instances=3"), 5);
+    let stored = cluster.jobs.tables.versions.edit(&crate::store::VersionKey::new(&id("web"), 1));
+    std::sync::Arc::make_mut(stored).spec.task.volumes[0].multi_writer = false;
+    cluster.jobs.restart(&id("web"), Requester::SCHEDULER).unwrap();
+    cluster.jobs.scale(&id("web"), 2, Requester::SCHEDULER).unwrap();
+    assert_second_writer(cluster.jobs.scale(&id("web"), 3, Requester::SCHEDULER));
 }

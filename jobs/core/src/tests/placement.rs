@@ -109,7 +109,7 @@ fn job_that_is_too_long_for_an_agent_does_not_block_a_shorter_one() {
 #[test]
 fn volume_does_not_let_a_job_evade_the_limits_of_its_agent() {
     let mut cluster = with_limits();
-    let volume = "volumes=[{name='data',path='data'}]";
+    let volume = "volumes=[{name='data',path='data',multi_writer=true}]";
     cluster.submit("a", "batch", &format!("command='exit 0';queue.partitions=['short'];{volume}"), 8);
     cluster.submit("b", "batch", &format!("command='endless';{volume}"), 3);
     cluster.submit("c", "batch", &format!("command='short';time_limit='1m';{volume}"), 3);

@@ -73,7 +73,7 @@ fn volumes_that_a_chain_of_jobs_connects_move_together() {
     cluster.submit(
         "shop/b",
         "service",
-        "command='x';volumes=[{path='y',name='y'},{path='z',name='z',size=9}]",
+        "command='x';volumes=[{path='y',name='y',multi_writer=true},{path='z',name='z',size=9}]",
         20,
     );
     let volume = prepare(cluster);
@@ -201,8 +201,9 @@ fn replaced_volume_is_soon_backed_up() {
 #[test]
 fn plain_copy_does_not_take_the_turn_of_a_database_between_two_tasks() {
     let cluster = &mut ModelCluster::new(1);
-    let file =
-        |more: &str| format!("command='x';volumes=[{{path='d',name='d',backup={{every='1h'{more}}}}}]");
+    let file = |more: &str| {
+        format!("command='x';volumes=[{{path='d',name='d',multi_writer=true,backup={{every='1h'{more}}}}}]")
+    };
     cluster.submit("db", "service", &file(",command='dump'"), 20);
     cluster.submit("web", "service", &file(""), 20);
     cluster.report(&cluster.launched[0].task_id.clone(), TaskState::Failed, |_| {});

@@ -179,6 +179,8 @@ impl<'a> ComposeMount<'a> {
             definition.unsupported(&["driver_opts"], remedy);
             self.volume.name = Some(shared_name.map_or_else(|| name.to_owned(), |name| format!("/{name}")));
         }
+        self.volume.multi_writer =
+            definition.get("x-meseta").get("multi_writer").is_true() && !self.volume.read_only;
         let of_volume = definition.get("x-meseta").get("backup");
         let backup = self.key.long("x-meseta").get("backup").or(of_volume);
         if backup.is_set() {
@@ -222,6 +224,7 @@ impl ComposeService<'_> {
             };
             for mut mount in ComposeMount::all(lender, self.project) {
                 mount.volume.read_only |= mode == "ro";
+                mount.volume.multi_writer &= !mount.volume.read_only;
                 mount.volume.backup = None;
                 volumes.push(self.volume(mount, name, written));
             }

@@ -108,3 +108,28 @@ fn one_key_of_a_volume_or_of_its_mount_schedules_backups() {
         assert_eq!(jobs(&text)[0].volumes, wanted.volumes);
     }
 }
+
+#[test]
+fn only_volumes_that_the_file_shares_get_several_writers() {
+    let waiting = "volumes: ['data:/x'], depends_on: {b: {condition: service_completed_successfully}}";
+    for (first, second, marks) in [
+        ("volumes: ['data:/x']", "volumes: ['data:/y']", [true, true]),
+        ("volumes: ['data:/x']", "volumes_from: [a]", [true, true]),
+        ("volumes: ['data:/x']", "volumes: ['data:/y:ro']", [false, false]),
+        ("volumes: ['data:/x'], scale: 2", "volumes: ['./b:/x']", [true, false]),
+        ("volumes: ['./d/a:/x']", "volumes: ['./d/b:/x']", [false, false]),
+        ("volumes: ['./d/a:/x']", "volumes: ['./d:/x']", [true, true]),
+        ("volumes: ['marked:/x']", "volumes: ['data:/x']", [true, false]),
+        (waiting, "volumes: ['data:/x']", [false, true]),
+    ] {
+        let text = format!(
+            "services: {{a: {{image: a, {first}}}, b: {{image: b, {second}}}}}\n\
+             volumes: {{data: , marked: {{x-meseta: {{multi_writer: true}}}}}}"
+        );
+        assert_eq!(
+            Vec::from_iter(jobs(&text).iter().map(|job| job.volumes[0].multi_writer)),
+            marks,
+            "{text}"
+        );
+    }
+}

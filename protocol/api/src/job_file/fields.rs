@@ -221,7 +221,8 @@ job_fields! {
         ready: Option<Box<CheckSpec>>,
         /// Health check. The task is killed if this check fails repeatedly.
         health: Option<Box<CheckSpec>>,
-        /// Time between SIGTERM and SIGKILL. Default: 30s for batch jobs, and 3s for services.
+        /// Time between SIGTERM and SIGKILL. Default: 30s, or 3s for a service that writes to no persistent
+        /// volume or host path.
         kill_grace: Option<Written<Span>>,
     }
 

@@ -98,8 +98,10 @@ pub const SCHEMA: &str = include_str!("../../../../docs/job.schema.json");
 const VOLUME_ROLE: &str = "jobs";
 /// Default time between SIGTERM and SIGKILL for batch tasks. Source: Slurm.
 const BATCH_KILL_GRACE: Duration = Duration::from_secs(30);
-/// Default time between SIGTERM and SIGKILL for services. Source: Mesos.
+/// Default time between SIGTERM and SIGKILL for services without data. Source: Mesos.
 const SERVICE_KILL_GRACE: Duration = Duration::from_secs(3);
+/// Default time between SIGTERM and SIGKILL for services that may have to save their data. Source: Kubernetes.
+const STATEFUL_KILL_GRACE: Duration = Duration::from_secs(30);
 
 /// Omits an unused field from the stored form of a job.
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -317,6 +319,10 @@ pub struct VolumeSpec {
     /// Mount only this directory of the named volume.
     #[serde(skip_serializing_if = "is_default")]
     pub subpath: Option<String>,
+    /// Let several tasks write to the named volume at once: those of this job, and those of other jobs. Without
+    /// this, a second writer is refused, because two servers can damage the files of a database.
+    #[serde(skip_serializing_if = "is_default")]
+    pub multi_writer: bool,
     /// Upload this file or directory, relative to the job file, and mount a copy of it. With `name`, the directory
     /// is the first content of that volume.
     #[serde(skip_serializing_if = "is_default")]
@@ -518,7 +524,13 @@ impl JobSpec {
 
     /// Returns the time between SIGTERM and SIGKILL.
     pub fn kill_grace(&self) -> Duration {
-        let default = if self.kind() == JobKind::Service { SERVICE_KILL_GRACE } else { BATCH_KILL_GRACE };
+        let default = if self.kind() != JobKind::Service {
+            BATCH_KILL_GRACE
+        } else if self.task.writes_data() {
+            STATEFUL_KILL_GRACE
+        } else {
+            SERVICE_KILL_GRACE
+        };
         self.task.kill_grace.as_ref().map_or(default, |grace| grace.0)
     }
 
@@ -588,6 +600,7 @@ impl JobSpec {
         }
         for volume in &mut spec.task.volumes {
             volume.backup = None;
+            volume.multi_writer = false;
         }
         if self.rewrites_files() {
             for file in spec.task.files.iter_mut() {

@@ -8,7 +8,7 @@ use protocol::upload::{ChunkHash, MOUNT_PREFIX};
 
 use super::limits::{MAX_NAME_BYTES, MAX_PATH_BYTES, MIN_BACKUP_INTERVAL};
 use super::validate::{Validity, is_word, require};
-use super::{JobId, JobKind, JobSpec, TaskTemplate, VolumeSpec};
+use super::{JobId, JobKind, JobSpec, Overlap, TaskTemplate, VolumeSpec};
 
 /// Directories of a host that contain its devices, sockets and settings, and not the data of a service.
 const SYSTEM_DIRECTORIES: [&str; 6] = ["/dev", "/etc", "/proc", "/run", "/sys", "/var/run"];
@@ -35,6 +35,18 @@ impl VolumeSpec {
         };
         let name = self.name.as_deref().filter(|name| *name != Self::HOST_PATHS_ANCHOR);
         name.or(self.host_path.as_deref().filter(has_data)).filter(|_| !self.read_only)
+    }
+
+    /// Reports whether the mount lets a task change the data in a named volume.
+    pub fn writes_named_volume(&self) -> bool {
+        self.name.is_some() && self.data_source().is_some()
+    }
+
+    /// Reports whether two mounts of one named volume have files in common.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        let own = Path::new(self.subpath.as_deref().unwrap_or_default());
+        let theirs = Path::new(other.subpath.as_deref().unwrap_or_default());
+        own.starts_with(theirs) || theirs.starts_with(own)
     }
 
     /// Reports whether each instance gets a persistent volume or a network disk of its own.
@@ -99,6 +111,11 @@ impl VolumeSpec {
             "must be a relative path in a volume with a name",
         )?;
         require(
+            !self.multi_writer || (is_named && !self.read_only),
+            &within("multi_writer"),
+            "needs 'name', and excludes 'read_only'",
+        )?;
+        require(
             !self.no_copy || ((is_named || self.scratch) && !is_local),
             &within("no_copy"),
             "needs 'name' or 'scratch', and excludes 'local'",
@@ -139,6 +156,11 @@ impl TaskTemplate {
         self.volumes.iter().chain(self.sidecars.iter().flat_map(|sidecar| &sidecar.volumes))
     }
 
+    /// Reports whether the tasks can write data that outlives them.
+    pub fn writes_data(&self) -> bool {
+        self.all_volumes().any(|volume| volume.is_per_instance() || volume.data_source().is_some())
+    }
+
     /// Reports whether the job mounts a named volume.
     pub fn has_named_volumes(&self) -> bool {
         self.all_volumes().any(|volume| volume.name.is_some())
@@ -168,6 +190,23 @@ impl JobSpec {
     /// Returns the mounts of the volume with a full name.
     pub fn mounts_of<'a>(&'a self, name: &'a JobId) -> impl Iterator<Item = &'a VolumeSpec> {
         self.task.all_volumes().filter(move |volume| self.volume_name(volume).as_ref() == Some(name))
+    }
+
+    /// Returns the mounts through which the job writes to the same files as a mount of the volume with a full name.
+    pub fn writing_mounts<'a>(
+        &'a self,
+        name: &'a JobId,
+        mount: &'a VolumeSpec,
+    ) -> impl Iterator<Item = &'a VolumeSpec> {
+        self.mounts_of(name).filter(move |own| own.writes_named_volume() && own.overlaps(mount))
+    }
+
+    /// Returns the highest number of the job's tasks that can run at once with its named volumes.
+    pub fn parallel_tasks(&self) -> u32 {
+        if self.schedule().is_some_and(|schedule| schedule.overlap == Overlap::Allow) {
+            return u32::MAX;
+        }
+        self.size().min(self.array().and_then(|array| array.limit).unwrap_or(u32::MAX))
     }
 
     /// Reports whether the job is a service that writes to a named volume, as a database does.

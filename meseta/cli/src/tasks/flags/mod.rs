@@ -87,7 +87,7 @@ pub(super) struct TaskFlags {
     /// User to run the tasks as; images also accept UID:GID (default: the image's user, or your own account)
     #[arg(long, help_heading = TASK)]
     user: Option<String>,
-    /// Time between SIGTERM and SIGKILL when a task is killed (default: 30s; for services 3s)
+    /// Time between SIGTERM and SIGKILL when a task is killed (default: 30s; for services without data 3s)
     #[arg(long, value_name = "DURATION", help_heading = TASK)]
     kill_grace_period: Option<Written<Span>>,
     #[command(flatten)]
@@ -149,7 +149,8 @@ pub(super) struct TaskFlags {
     /// Make the image read-only, except /tmp and its volumes
     #[arg(long, help_heading = CONTAINER)]
     read_only: Option<bool>,
-    /// Mount a named volume that keeps its data, an absolute path of the host, or 'tmpfs'; may be repeated
+    /// Mount a named volume that keeps its data, an absolute path of the host, or 'tmpfs'; may be repeated. End it
+    /// with :multi_writer if several tasks may write to a named volume at once
     #[arg(short, long, value_name = "SOURCE:PATH[:ro]", value_parser = values::parse_volume, help_heading = CONTAINER)]
     volume: Vec<VolumeSpec>,
     /// Networks to join: cluster (where services have names), host, bridge, none, or CNI networks (default: cluster for a

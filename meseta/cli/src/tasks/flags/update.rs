@@ -84,6 +84,7 @@ fn is_same_file(old: &FetchSpec, new: &FetchSpec) -> bool {
 fn update_volume(old: &mut VolumeSpec, new: VolumeSpec) {
     if old.name == new.name && old.tmpfs == new.tmpfs && (new.name.is_some() || new.tmpfs) {
         old.read_only = new.read_only;
+        old.multi_writer = new.multi_writer;
     } else {
         *old = new;
     }

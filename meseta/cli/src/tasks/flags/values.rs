@@ -15,7 +15,7 @@ pub(crate) enum FlagValueError {
     #[error("this variable is not in your environment; export it, or write NAME=VALUE")]
     UnsetVariable,
     #[error(
-        "expected NAME:PATH for a volume that keeps its data, /HOST_PATH:PATH or tmpfs:PATH; only :ro may follow"
+        "expected NAME:PATH for a volume that keeps its data, /HOST_PATH:PATH or tmpfs:PATH; only :ro or :multi_writer may follow"
     )]
     Volume,
     #[error(
@@ -69,17 +69,18 @@ pub(crate) fn parse_variables(text: &str) -> Result<Assignments, FlagValueError>
     format!("{text}={value}").parse()
 }
 
-/// Parses `SOURCE:PATH[:ro]`, where the source is the name of a volume, an absolute path of the host, or `tmpfs`.
+/// Parses `SOURCE:PATH[:OPTION]`, where the source is the name of a volume, an absolute path of the host, or `tmpfs`.
 pub(super) fn parse_volume(text: &str) -> Result<VolumeSpec, FlagValueError> {
     let parts: Vec<&str> = text.split(':').collect();
-    let ([source, path] | [source, path, "rw" | "ro"]) = parts[..] else {
+    let ([source, path] | [source, path, "rw" | "ro" | "multi_writer"]) = parts[..] else {
         return Err(FlagValueError::Volume);
     };
-    if source.is_empty() || ["", "ro", "rw"].contains(&path) {
+    if source.is_empty() || ["", "ro", "rw", "multi_writer"].contains(&path) {
         return Err(FlagValueError::Volume);
     }
     let read_only = parts.get(2) == Some(&"ro");
-    let mut volume = VolumeSpec { path: path.to_owned(), read_only, ..VolumeSpec::default() };
+    let multi_writer = parts.get(2) == Some(&"multi_writer");
+    let mut volume = VolumeSpec { path: path.to_owned(), read_only, multi_writer, ..VolumeSpec::default() };
     if source == "tmpfs" {
         volume.tmpfs = true;
     } else if source.starts_with('/') {

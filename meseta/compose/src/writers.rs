@@ -1,0 +1,22 @@
+//! Marks the volumes that a Compose file shares between containers. Docker needs no such mark.
+
+use api::job_file::{JobFile, JobKind, JobSpec};
+
+/// Sets `multi_writer` on each mount whose files are also written by a replica or by another job of the file.
+pub(crate) fn mark_shared_volumes(jobs: &mut [JobFile]) {
+    let specs: Vec<JobSpec> = jobs.iter().map(JobFile::draft).collect();
+    for (job, spec) in jobs.iter_mut().zip(&specs) {
+        // One mark per pair suffices. A database thus retains its protection beside a job that prepares its files.
+        let is_partner = |other: &&JobSpec| {
+            other.name != spec.name && (spec.kind() != JobKind::Service || other.kind() == JobKind::Service)
+        };
+        for mount in job.volumes.iter_mut().filter(|mount| mount.writes_named_volume()) {
+            let Some(name) = spec.volume_name(mount) else { continue };
+            let has_partner = specs
+                .iter()
+                .filter(is_partner)
+                .any(|other| other.writing_mounts(&name, mount).next().is_some());
+            mount.multi_writer |= has_partner || spec.parallel_tasks() > 1;
+        }
+    }
+}
