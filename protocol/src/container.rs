@@ -82,13 +82,17 @@ pub fn retains_image_user(command: &crate::CommandInfo) -> bool {
     image_user(command) == Some("")
 }
 
-/// The build to which an agent has resolved the tag of an image.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The facts that an agent has found out by pulling an image.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResolvedImage {
     /// The name of the image as the task has it, without a digest.
     pub name: String,
-    /// The digest of the document that the tag names. With an index, it is valid for all architectures.
+    /// The digest of the document that the tag names. With an index, it is valid for all architectures. Empty if
+    /// the image has no tag.
     pub digest: String,
+    /// The directories with data that the image declares as a `VOLUME`, if the container was refused for lack of their mounts.
+    #[serde(default)]
+    pub unmounted_volumes: Vec<String>,
 }
 
 impl ResolvedImage {

@@ -98,30 +98,25 @@ pub enum SeedSource {
     Sandbox(String),
 }
 
-/// A directory that an image declares as a `VOLUME`, and at which its container mounts nothing. The agent reports it in a
-/// line at the start of the task's standard error. `meseta up` reads that line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct UnmountedVolume<'a> {
-    /// The directory as the image names it.
-    pub path: &'a str,
+/// Reports whether a directory has installed packages, which must follow the image instead of outliving it.
+pub fn is_package_directory(path: &str) -> bool {
+    ["/node_modules", "/.next", "/.venv", "/vendor"].iter().any(|name| path.ends_with(name))
 }
 
-impl<'a> UnmountedVolume<'a> {
-    const BEFORE: &'static str = "the image stores data in ";
-    const AFTER: &'static str =
-        ", which is lost at each restart: add that path to 'volumes' to retain the data";
-
-    /// Returns the sentence for the user.
-    pub fn to_notice(self) -> String {
-        let path = self.path.escape_debug().to_string();
-        format!("{}{path:.200}{}", Self::BEFORE, Self::AFTER)
+/// Returns the simplest absolute form of an image's `VOLUME`, unless such a directory holds no data.
+pub fn data_directory(declared: &str) -> Option<String> {
+    let mut names = Vec::new();
+    for name in declared.split('/').filter(|name| !["", "."].contains(name)) {
+        if name == ".." {
+            names.pop();
+        } else {
+            names.push(name);
+        }
     }
-
-    /// Reads such a sentence, unless its path has escaped characters.
-    pub fn from_notice(notice: &'a str) -> Option<Self> {
-        let path = notice.strip_prefix(Self::BEFORE)?.strip_suffix(Self::AFTER)?;
-        (!path.contains('\\')).then_some(Self { path })
-    }
+    let path = format!("/{}", names.join("/"));
+    let is_temporary =
+        matches!(names[..], [] | ["tmp" | "run"] | ["var", "run"] | ["dev" | "proc" | "sys", ..]);
+    (!is_temporary && !is_package_directory(&path)).then_some(path)
 }
 
 /// Returns the capabilities for a name such as `NET_ADMIN`, `cap_net_admin` or `ALL`; none for an unknown name.

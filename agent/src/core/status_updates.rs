@@ -243,6 +243,7 @@ impl Agent {
         status.usage = termination.usage.cloned().map(Box::new);
         status.cause = termination.cause;
         status.launch_fault = termination.launch_fault;
+        status.images.extend(termination.image.cloned());
         self.shorten_update(&self.team_of_task(framework_id, task_id), &mut status);
         if let Some(limitation) = termination.limitation {
             status.add_limitation(limitation);

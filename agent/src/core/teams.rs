@@ -261,7 +261,7 @@ mod tests {
     }
 
     fn image(name: String) -> ResolvedImage {
-        ResolvedImage { name, digest: String::new() }
+        ResolvedImage { name, ..ResolvedImage::default() }
     }
 
     fn outstanding(harness: &Harness, user: &str) -> TaskStatus {

@@ -21,11 +21,22 @@ pub(super) struct TaskTermination<'a> {
     pub(super) usage: Option<&'a TaskUsage>,
     pub(super) cause: Option<StatusCause>,
     pub(super) launch_fault: Option<LaunchFault>,
+    /// The image for whose volumes the launch was refused.
+    pub(super) image: Option<&'a protocol::container::ResolvedImage>,
 }
 
 impl<'a> TaskTermination<'a> {
     pub(super) fn new(state: TaskState, reason: Reason, message: &'a str) -> Self {
-        Self { state, reason, message, limitation: None, usage: None, cause: None, launch_fault: None }
+        Self {
+            state,
+            reason,
+            message,
+            limitation: None,
+            usage: None,
+            cause: None,
+            launch_fault: None,
+            image: None,
+        }
     }
 }
 

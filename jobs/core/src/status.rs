@@ -156,7 +156,7 @@ impl Explainer<'_> {
             RolloutFailure::Stalled => {
                 format!("no further instance became ready in {deadline} ({})", self.cause_of_stall(name))
             }
-            RolloutFailure::Exhausted(cause) => cause.clone(),
+            RolloutFailure::Exhausted(cause) | RolloutFailure::Unmountable(cause) => cause.clone(),
             RolloutFailure::Unsuitable => {
                 format!("its task has refused to start; 'meseta logs {name}' shows why")
             }

@@ -190,7 +190,11 @@ fn replaces(new: &JobVersion, old: &JobVersion) -> bool {
     adjusted.placement.priority = new.spec.placement.priority;
     adjusted.placement.class = new.spec.placement.class;
     adjusted.placement.queue.qos = new.spec.placement.queue.qos;
-    let differs = !is_scaling(&adjusted, &new.spec) || new.digests.contradict(&old.digests);
+    // The scheduler adds these mounts by itself.
+    let mut deployed = new.spec.clone();
+    deployed.task.volumes.retain(|volume| !volume.is_of_image());
+    adjusted.task.volumes.retain(|volume| !volume.is_of_image());
+    let differs = !is_scaling(&adjusted, &deployed) || new.digests.contradict(&old.digests);
     new.spec.kind() == JobKind::Service && (returns_to_earlier_tasks || differs)
 }
 

@@ -184,6 +184,9 @@ impl Caller<'_> {
             submission = self.jobs.admission(&self.requester).choose_nodes(&submission, spread)?;
         }
         submission.lease = request.lease_ms.map(Duration::from_millis);
+        if self.jobs.admission(&self.requester).retain_image_mounts(&mut submission) {
+            self.authorize(&submission.spec)?;
+        }
         if request.job.network.is_none() {
             self.jobs.admission(&self.requester).choose_network(&mut submission);
             if submission.spec.task.network.is_some() {

@@ -51,5 +51,5 @@ mod writers;
 pub use build::{BuildRecipe, BuildSecret, ImageBuild};
 pub use project::ComposeApplication;
 pub use remarks::{ComposeError, ComposeRemark, LocalReads, RefusalHints};
-pub use service::{image_volume, image_volume_name, is_directory_volume, unmounted_database};
+pub use service::is_directory_volume;
 pub use sources::{ComposeSources, default_files};

@@ -10,7 +10,9 @@ pub(crate) fn mark_shared_volumes(jobs: &mut [JobFile]) {
         let is_partner = |other: &&JobSpec| {
             other.name != spec.name && (spec.kind() != JobKind::Service || other.kind() == JobKind::Service)
         };
-        for mount in job.volumes.iter_mut().filter(|mount| mount.writes_named_volume()) {
+        for mount in
+            job.volumes.iter_mut().filter(|mount| mount.writes_named_volume() && !mount.is_of_image())
+        {
             let Some(name) = spec.volume_name(mount) else { continue };
             let has_partner = specs
                 .iter()

@@ -75,6 +75,9 @@ pub struct ContainerNeeds {
     /// The ID of the group that replaces the primary one of the container's user, if that user is a member.
     #[serde(default)]
     pub primary_group: Option<u32>,
+    /// Whether the container must not start while a `VOLUME` of its image has no mount.
+    #[serde(default)]
+    pub requires_image_volumes: bool,
 }
 
 impl ContainerNeeds {
@@ -84,6 +87,7 @@ impl ContainerNeeds {
             awaits_client: false,
             session_start: SessionStart::default(),
             primary_group: None,
+            requires_image_volumes: false,
             ..self.clone()
         } == Self::default()
     }

@@ -97,7 +97,11 @@ pub fn task_record_size(task: &Task) -> usize {
             + status.data.len()
             + steps.map_or(0, |steps| list(&steps.records, |step| step.name.len() + step.hosts.len()))
             + labels(&status.labels)
-            + list(&status.images, |image| image.name.len() + image.digest.len())
+            + list(&status.images, |image| {
+                image.name.len()
+                    + image.digest.len()
+                    + image.unmounted_volumes.iter().map(String::len).sum::<usize>()
+            })
             + status.details.as_ref().map_or(0, Carried::len)
     };
     size_of::<Task>()

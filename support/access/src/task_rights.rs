@@ -97,6 +97,7 @@ impl<'a> TaskRights<'a> {
             shares_image_user: _,
             awaits_client: _,
             session_start: _,
+            requires_image_volumes: _,
             // The agent accepts only a group that the task's user has anyway.
             primary_group: _,
         } = &**needs;

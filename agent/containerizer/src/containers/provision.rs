@@ -25,6 +25,7 @@ use crate::isolation::filesystem::SHARED_DIRECTORIES;
 use crate::isolation::isolator::NewContainer;
 use crate::plan::{ContainerReport, ContainerSpec, LaunchPlan};
 use crate::provisioner::admit::Provision;
+use crate::provisioner::error::ProvisionError;
 use crate::provisioner::provide::PullReport;
 use crate::provisioner::release::RunningContainers;
 
@@ -71,13 +72,16 @@ pub(super) async fn provision(
     fetch(parts, &spec, control).await?;
     parts.steps.enter(&spec.container_id, ContainerStep::PullImages);
     let (progress, reports) = watch::channel(PullReport::default());
-    tokio::select! {
+    let pulled = tokio::select! {
         biased;
         () = control.must_kill() => return Err(StartError::Killed),
-        pulled = parts.provisioner.pull(&mut provision, &spec, &parts.config.fetcher.uploads, progress) => pulled?,
+        pulled = parts.provisioner.pull(&mut provision, &spec, &parts.config.fetcher.uploads, progress) => pulled,
         never = report_progress(parts, &spec.container_id, &reports) => match never {},
+    };
+    if matches!(pulled, Ok(()) | Err(ProvisionError::UnmountedVolumes { .. })) {
+        report_image(parts, &spec.container_id, &reports).await;
     }
-    report_image(parts, &spec.container_id, &reports).await;
+    pulled?;
     inspect_paths_again(parts, &spec, control).await?;
     if provision.is_local {
         return Ok(ProvidedContainer { spec, provision: Some(provision), preparation: None });

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use linux::if_present;
 use linux::task_dir::{Create, TaskDir};
-use protocol::container_options::UnmountedVolume;
+use protocol::container_options::data_directory;
 
 use super::admit::Provision;
 use super::seeds::tell_user;
@@ -49,11 +49,15 @@ impl Provisioner {
 
 /// Returns a line for each volume of an image that is in no mount. Docker would retain its files across restarts.
 fn describe_unmounted<'a>(volumes: impl Iterator<Item = &'a str>, mounts: &[Mount]) -> String {
-    let is_mounted =
-        |path: &str| mounts.iter().any(|mount| Path::new("/").join(path).starts_with(&mount.target));
+    let is_mounted = |path: &str| mounts.iter().any(|mount| Path::new(path).starts_with(&mount.target));
     let mut notice = String::new();
-    for path in volumes.filter(|path| !is_mounted(path)).take(MAX_REPORTED_VOLUMES) {
-        notice += &format!("meseta: {}\n", UnmountedVolume { path }.to_notice());
+    for path in volumes.filter_map(data_directory).filter(|path| !is_mounted(path)).take(MAX_REPORTED_VOLUMES)
+    {
+        let path = path.escape_debug().to_string();
+        notice += &format!(
+            "meseta: the image stores data in {path:.200}, which is lost at each restart: add that path to 'volumes' to \
+             retain the data\n"
+        );
     }
     notice
 }
@@ -98,10 +102,11 @@ mod tests {
     #[test]
     fn volume_of_an_image_is_reported_unless_a_mount_contains_it() {
         let mounts = [Mount { target: "/data".into(), ..Mount::default() }];
-        let notice = describe_unmounted(["/data/", "data/db", "/database"].into_iter(), &mounts);
+        let notice = describe_unmounted(
+            ["/data/", "data/db", "/tmp", "/app/node_modules/", "/a/../database"].into_iter(),
+            &mounts,
+        );
         assert_eq!(notice.lines().count(), 1);
         assert!(notice.contains("in /database, which is lost"));
-        let read = UnmountedVolume::from_notice(notice.trim_start_matches("meseta: ").trim_end());
-        assert_eq!(read, Some(UnmountedVolume { path: "/database" }));
     }
 }

@@ -65,6 +65,8 @@ pub(crate) enum ProvisionError {
         "the container cannot have the capability {name}: --bounding_capabilities of this agent lacks it"
     )]
     UnboundedCapability { name: &'static str },
+    #[error("the image stores data in {:.200}, where the task has no volume", directories.join(" and "))]
+    UnmountedVolumes { directories: Vec<String> },
     #[error("cannot pull the image '{name}': {cause}")]
     Pull { name: String, cause: PullError },
     /// Neither the command nor the image names a program.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use protocol::container::{ResolvedImage, has_movable_tag, image_name};
-use protocol::container_options::ContainerOptions;
+use protocol::container_options::{ContainerOptions, data_directory};
 use protocol::wire::v1::Volume;
 use protocol::wire::v1::volume::{Mode, source};
 use protocol::{CommandInfo, ContainerId};
@@ -47,6 +47,33 @@ pub(crate) struct PullReport {
     pub(crate) image: Option<ResolvedImage>,
 }
 
+/// Refuses a container that would lose the data in a `VOLUME` of its pulled image, and adds these directories to the report.
+fn require_image_volumes(
+    provision: &Provision,
+    spec: &ContainerSpec,
+    progress: &watch::Sender<PullReport>,
+) -> Result<(), ProvisionError> {
+    let Some(name) = image_name(&provision.info).filter(|_| spec.needs.requires_image_volumes) else {
+        return Ok(());
+    };
+    let Some(root) = provision.images.last() else { return Ok(()) };
+    let is_mounted = |directory: &String| {
+        let mut volumes = provision.info.volumes.iter().chain(&provision.volumes);
+        volumes.any(|volume| Path::new(directory).starts_with(&volume.container_path))
+    };
+    let declared = root.image.defaults.volumes.iter().flatten().filter_map(|(path, _)| data_directory(path));
+    let directories: Vec<String> = declared.filter(|directory| !is_mounted(directory)).collect();
+    if directories.is_empty() {
+        return Ok(());
+    }
+    progress.send_modify(|report| {
+        let image = report.image.get_or_insert_default();
+        name.clone_into(&mut image.name);
+        image.unmounted_volumes.clone_from(&directories);
+    });
+    Err(ProvisionError::UnmountedVolumes { directories })
+}
+
 impl Provisioner {
     /// Pulls the images of the volumes, and then that of the container. Cancel safe.
     pub(crate) async fn pull(
@@ -67,8 +94,11 @@ impl Provisioner {
         let root_name = image_name(&provision.info).map(str::to_owned);
         let resolve = |name: &str, digest: Option<Digest>| {
             if root_name.as_deref() == Some(name) && has_movable_tag(name) {
-                let image =
-                    digest.map(|digest| ResolvedImage { name: name.to_owned(), digest: digest.to_string() });
+                let image = digest.map(|digest| ResolvedImage {
+                    name: name.to_owned(),
+                    digest: digest.to_string(),
+                    ..ResolvedImage::default()
+                });
                 progress.send_modify(|report| report.image = image);
             }
         };
@@ -117,7 +147,7 @@ impl Provisioner {
             provision.is_local &= lease.image.backend() == ImageBackend::Overlay;
             provision.images.push(lease);
         }
-        Ok(())
+        require_image_volumes(provision, spec, &progress)
     }
 
     /// Returns the Docker configuration that the fetcher has put into the sandbox. Source: Mesos.

@@ -150,6 +150,8 @@ impl Agent {
                     .and_then(|executor| executor.termination_reason.take());
                 let executor = self.workloads.executor_in(container_id).filter(|_| reason.is_none());
                 let launch_fault = executor.and_then(|executor| executor.launch_fault);
+                let mut images = executor.into_iter().flat_map(|executor| &executor.images);
+                let image = images.find(|image| !image.unmounted_volumes.is_empty()).cloned();
                 let cause = (reason.is_none() && error.is_temporary).then_some(StatusCause::TemporaryError);
                 let (reason, message) = reason.unwrap_or_else(|| {
                     (Reason::ContainerLaunchFailed, format!("Failed to launch container: {error}"))
@@ -160,7 +162,7 @@ impl Agent {
                     now,
                     container_id,
                     NEVER_STARTED_STATUS,
-                    TaskTermination { cause, launch_fault, ..termination },
+                    TaskTermination { cause, launch_fault, image: image.as_ref(), ..termination },
                     out,
                 );
             }
@@ -217,6 +219,7 @@ impl Agent {
             usage: end.usage.as_ref(),
             cause: None,
             launch_fault: None,
+            image: None,
         };
         self.remove_executor(now, container_id, status, termination, out);
     }

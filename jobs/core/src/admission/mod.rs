@@ -15,6 +15,7 @@
 //! | `claims`, `routes`, `listings` | host names, ports and names in DNS |
 //! | `detachments`, `writers` | the volumes that an update would drop, and the tasks that may write to a volume |
 //! | `environments`, `numbers` | the submitter's variables, and the number of a job |
+//! | `image_volumes` | the mounts for the directories that an image declares as a `VOLUME` |
 //! | `networks` | the network of a job that names none |
 //! | `fingerprints` | the hash of a file, before the scheduler chooses its network or size |
 //! | `requester` | the caller of a change |
@@ -32,6 +33,7 @@ mod detachments;
 mod environments;
 mod fingerprints;
 mod history;
+mod image_volumes;
 mod listings;
 mod networks;
 mod numbers;

@@ -319,6 +319,13 @@ impl Admission<'_> {
             .filter(|_| submission.is_derived || submission.spec.kind() == JobKind::Batch)
             .map_or(submission.submitted_fingerprint, |continued| continued.submitted_fingerprint)
             .filter(|hash| *hash != launch::fingerprint(&submission.spec));
+        let lease = running.map_or(submission.lease, |running| running.lease);
+        // A change that brings no new description cannot stop a service from starting.
+        let unchanged =
+            previous.filter(|old| submission.is_derived && is_scaling(&old.spec, &submission.spec));
+        let requires_image_volumes = lease.is_none()
+            && submission.keeps_image_volumes()
+            && continued.or(unchanged).is_none_or(|earlier| earlier.requires_image_volumes);
         JobVersion {
             number,
             template: continued.map_or(number, |continued| continued.template),
@@ -326,7 +333,8 @@ impl Admission<'_> {
             configured_at: scaled.map_or(at, |scaled| scaled.configured_at),
             note,
             service_ports: Vec::new(),
-            lease: running.map_or(submission.lease, |running| running.lease),
+            lease,
+            requires_image_volumes,
             job_number: running.map(|running| running.job_number).unwrap_or_default(),
             follows_failure: previous.is_some() && self.was_never_ready(name),
             spec: submission.spec,

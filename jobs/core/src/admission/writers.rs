@@ -47,7 +47,8 @@ impl Admission<'_> {
         let job = &spec.name;
         // A job can always continue with the writers that it has.
         let present = self.tables.active_spec(job).filter(|old| is_sole_writer(old, &name, mount));
-        if spec.parallel_tasks() > present.map_or(1, JobSpec::parallel_tasks).max(1) {
+        let allowed = present.map_or(1, JobSpec::parallel_tasks).max(1);
+        if spec.parallel_tasks() > allowed && !mount.is_of_image() {
             return Err(Refusal::Conflict(format!(
                 "several tasks of the job '{job}' would write to the volume '{name}' at once, which can damage its data. \
                  Run one task at a time, or give each instance a volume with a size and no name. {ADVICE}"

@@ -4,12 +4,13 @@ use std::num::NonZeroU64;
 
 use api::events::EventKind;
 use api::job_file::{JobId, JobSpec};
+use protocol::TaskStatus;
 
 use crate::Jobs;
 use crate::admission::{Requester, Submission};
 use crate::answers::Refusal;
 use crate::reconcile::RolloutFailure;
-use crate::store::JobVersion;
+use crate::store::{JobVersion, StopCause, TaskKey};
 
 impl Jobs {
     pub(super) fn start_preparation(&mut self, name: &JobId, mut spec: JobSpec) -> Result<(), Refusal> {
@@ -36,6 +37,37 @@ impl Jobs {
         self.record_event(name, format!("runs {run} before version {}", version.number));
         self.trim_runs(name);
         Ok(())
+    }
+
+    /// Gives a service the mounts without which an agent has refused its task, or else fails its update.
+    pub(super) fn mount_image_volumes(&mut self, key: &TaskKey, status: &TaskStatus) {
+        let name = &key.job;
+        let Some(image) = status.images.iter().find(|image| !image.unmounted_volumes.is_empty()) else {
+            return;
+        };
+        let Some(current) = self.tables.active_version(name).cloned() else { return };
+        if !current.requires_image_volumes
+            || current.template != self.tables.tasks[key].template
+            || self.tables.is_frozen(name)
+        {
+            return;
+        }
+        match self.admission(Requester::SCHEDULER).with_image_mounts(&current, &image.unmounted_volumes) {
+            Ok(admitted) => {
+                // The end of this task is no failure of the service.
+                self.stop_task(key, StopCause::Update);
+                self.install(admitted, Requester::SCHEDULER);
+            }
+            Err(_) if self.tables.jobs[name].is_overdue() => {}
+            Err(refusal) => {
+                let problem = format!(
+                    "its image stores data in {:.200}, and Meseta cannot add a named volume ({refusal}); mount a volume \
+                     there, or declare the data as temporary with scratch = true or --scratch=PATH",
+                    image.unmounted_volumes.join(" and ")
+                );
+                self.fail_rollout(name, &RolloutFailure::Unmountable(problem));
+            }
+        }
     }
 
     /// Restarts the deadlines of updates: the time without a scheduler says nothing about a version. Restarts

@@ -165,27 +165,24 @@ impl Jobs {
         self.install(versions, requester);
         self.apply_removals(&changes);
         for change in changes.iter_mut().filter(|change| change.effect == MemberEffect::Unchanged) {
-            if self.is_active(&change.name) {
-                self.adopt_at_submission(&change.name, false, requester);
-                self.resume_member(change);
+            let name = &change.name;
+            if !self.is_active(name) {
+                continue;
+            }
+            self.adopt_at_submission(name, false, requester);
+            // The request may have repaired a sibling.
+            if self.job(name).is_failing() && self.job(name).unfinished_size() == self.job(name).size() {
+                self.reset_backoff(name);
+            }
+            // A secret has caused this update.
+            if self.tables.fallback(name).is_some() {
+                change.effect = MemberEffect::Updated;
             }
         }
         for change in &changes {
             self.resume_rewrites(&change.name);
         }
         Ok(changes)
-    }
-
-    /// Lets an unchanged job try again, because the request may have repaired a sibling. Reports an update that a
-    /// secret has caused.
-    fn resume_member(&mut self, change: &mut MemberChange) {
-        let name = &change.name;
-        if self.job(name).is_failing() && self.job(name).unfinished_size() == self.job(name).size() {
-            self.reset_backoff(name);
-        }
-        if self.tables.fallback(name).is_some() {
-            change.effect = MemberEffect::Updated;
-        }
     }
 
     /// Stops jobs of an application, and removes those that hold no data, or whose data the request destroys.

@@ -46,6 +46,7 @@ impl Jobs {
         } else if let Some(key) = key {
             self.tables.tasks.edit_in_memory(&key).note_end(&status);
             has_new_digests = self.record_digests(&key, &status);
+            self.mount_image_volumes(&key, &status);
             match sidecar {
                 Some(name) => self.update_sidecar(&key, name, &status),
                 None => self.update_task(&key, &status),

@@ -99,7 +99,7 @@ impl TaskContext<'_> {
     pub(super) fn needs(&self, member: Member<'_>) -> ContainerNeeds {
         let spec = &self.version.spec;
         ContainerNeeds {
-            options: runtime::options(spec, member),
+            options: runtime::options(spec, member, self.task.position),
             borrowed_volumes: self
                 .borrowed
                 .iter()
@@ -125,6 +125,7 @@ impl TaskContext<'_> {
                 umask: None,
             },
             primary_group: None,
+            requires_image_volumes: member.is_own && self.version.requires_image_volumes,
         }
     }
 

@@ -14,17 +14,21 @@ pub(crate) fn named_path(spec: &JobSpec, name: &JobId) -> String {
     format!(".meseta-volume-{}", spec.named_volumes().iter().take_while(|other| *other != name).count())
 }
 
-/// Returns the source in the sandbox of a volume with `name`, `local` or `scratch`.
-pub(super) fn prepared_source(spec: &JobSpec, volume: &VolumeSpec) -> Option<String> {
+/// Returns the source in the sandbox of a volume with `name`, `local` or `scratch`, for the task at a position.
+pub(super) fn prepared_source(spec: &JobSpec, volume: &VolumeSpec, position: u32) -> Option<String> {
     if let Some(name) = spec.volume_name(volume) {
-        let below = volume.subpath.as_deref().map(|path| format!("/{path}")).unwrap_or_default();
-        return Some(named_path(spec, &name) + &below);
+        let mut source = named_path(spec, &name);
+        if volume.is_of_image() && position > 0 {
+            source += &format!("/instance-{position}");
+        }
+        source.extend(volume.subpath.as_deref().map(|path| format!("/{path}")));
+        return Some(source);
     }
     (volume.local.is_some() || volume.scratch).then(|| volume.upload_path())
 }
 
-fn seed(spec: &JobSpec, volume: &VolumeSpec) -> Option<VolumeSeed> {
-    let directory = prepared_source(spec, volume)?;
+fn seed(spec: &JobSpec, volume: &VolumeSpec, position: u32) -> Option<VolumeSeed> {
+    let directory = prepared_source(spec, volume, position)?;
     let source = if volume.local.is_some() {
         volume.name.is_some().then(|| SeedSource::Sandbox(volume.upload_path()))?
     } else if volume.no_copy || !volume.path.starts_with('/') {
@@ -36,10 +40,11 @@ fn seed(spec: &JobSpec, volume: &VolumeSpec) -> Option<VolumeSeed> {
 }
 
 /// Returns the options of a job's container.
-pub(super) fn options(spec: &JobSpec, member: Member<'_>) -> ContainerOptions {
+pub(super) fn options(spec: &JobSpec, member: Member<'_>, position: u32) -> ContainerOptions {
     let mut options = member.runtime.options();
     if member.fields.image.is_some() {
-        options.seeds = member.fields.volumes.iter().filter_map(|volume| seed(spec, volume)).collect();
+        options.seeds =
+            member.fields.volumes.iter().filter_map(|volume| seed(spec, volume, position)).collect();
         // A directory is no longer empty once it has a subdirectory.
         options.seeds.sort_by(|one, other| one.directory.cmp(&other.directory));
     }

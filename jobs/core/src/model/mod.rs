@@ -97,6 +97,8 @@ pub struct ModelCluster {
     pub(crate) launch_failure: Option<LaunchFailure>,
     /// The agent's evidence about these failures.
     pub(crate) launch_fault: Option<protocol::conditions::LaunchFault>,
+    /// The directories that every image declares as a `VOLUME`.
+    pub(crate) image_volumes: Vec<String>,
     pub(crate) witnesses: recovery::Witnesses,
     /// The agents that cannot join the network `cluster`.
     pub(crate) without_network: BTreeSet<AgentId>,
@@ -199,6 +201,7 @@ impl ModelCluster {
             max_running: 0,
             launch_failure: None,
             launch_fault: None,
+            image_volumes: Vec::new(),
             witnesses: recovery::Witnesses::default(),
             without_network: BTreeSet::new(),
             network_ability: Default::default(),
@@ -544,10 +547,28 @@ impl ModelCluster {
             self.launched.push(task.clone());
             let running = RunningTask { framework_id: framework_id.clone(), info: task.clone() };
             self.running.insert(task.task_id.clone(), running);
-            if !self.pulls_hang {
+            if !self.pulls_hang && !self.refuse_unmounted(task) {
                 self.start(task);
             }
         }
+    }
+
+    /// Fails a task that lacks a mount for a `VOLUME` of its image, and returns whether it has done so.
+    fn refuse_unmounted(&mut self, task: &TaskInfo) -> bool {
+        if !task.needs.requires_image_volumes || self.image_volumes.is_empty() {
+            return false;
+        }
+        let mounts = task.details().container.map(|container| container.volumes).unwrap_or_default();
+        let mut unmounted_volumes = self.image_volumes.clone();
+        unmounted_volumes.retain(|path| mounts.iter().all(|mount| !path.starts_with(&mount.container_path)));
+        if unmounted_volumes.is_empty() {
+            return false;
+        }
+        self.report(&task.task_id, TaskState::Failed, |status| {
+            status.reason = Some(Reason::ContainerLaunchFailed);
+            status.images.push(ResolvedImage { unmounted_volumes, ..ResolvedImage::default() });
+        });
+        true
     }
 
     fn start(&mut self, task: &TaskInfo) {
@@ -572,6 +593,7 @@ impl ModelCluster {
         let resolved = name.zip(self.build).map(|(name, build)| ResolvedImage {
             name,
             digest: format!("sha256:{}", build.to_string().repeat(64)),
+            ..ResolvedImage::default()
         });
         self.report(id, TaskState::Running, |status| status.images.extend(resolved));
     }

@@ -105,6 +105,8 @@ pub(crate) enum RolloutFailure {
     Exhausted(String),
     /// A task of an actor service has refused the stored state.
     Unsuitable,
+    /// A `VOLUME` of the image cannot get a mount, as this sentence describes.
+    Unmountable(String),
     /// The task before the update has not succeeded. The text ends a sentence about that task.
     Preparation(String),
     /// That task, which is this run, has not started before the deadline.

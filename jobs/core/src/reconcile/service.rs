@@ -330,7 +330,7 @@ impl JobView<'_> {
     }
 
     fn has_numbered_instances(&self) -> bool {
-        self.spec.task.is_stateful() || self.version.is_pool()
+        self.spec.task.is_stateful() || self.spec.task.has_image_volume() || self.version.is_pool()
     }
 
     fn census(&self) -> Census<'_> {

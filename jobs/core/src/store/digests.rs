@@ -23,7 +23,7 @@ impl ImageDigests {
     /// Returns the name by which a task requests an image, if its digest is recorded.
     pub(crate) fn pinned_name(&self, name: &str) -> Option<String> {
         let digest = self.by_name.get(name)?.clone();
-        Some(ResolvedImage { name: name.to_owned(), digest }.pinned_name())
+        Some(ResolvedImage { name: name.to_owned(), digest, ..ResolvedImage::default() }.pinned_name())
     }
 
     /// Returns the names of all recorded builds.

@@ -87,6 +87,9 @@ pub struct JobVersion {
     /// Services: whether the preceding version never became ready.
     #[serde(default, skip_serializing_if = "is_default")]
     pub follows_failure: bool,
+    /// Services: whether tasks start only with a mount for each `VOLUME` of their image.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub requires_image_volumes: bool,
     /// The builds of the images, as far as tasks have reported them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub digests: ImageDigests,

@@ -24,6 +24,7 @@ mod gpu_policy;
 mod gpus;
 mod history;
 mod idleness;
+mod image_volumes;
 mod ingress;
 mod lifecycle;
 mod loading;

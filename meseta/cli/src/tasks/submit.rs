@@ -9,7 +9,6 @@ use api::jobs::{JobReceipt, SubmitRequest};
 use clap::Args;
 use client::Client;
 
-use super::application::{mount_database, warn_of_unmounted_database};
 use super::changes::difference;
 use super::flags::{Attendance, LifetimeFlags, TaskFlags, UpdateFlags, UploadMode};
 use super::job::{self, JobReportArgs};
@@ -72,12 +71,7 @@ impl PlanArgs {
         let scheduler = &self.report.scheduler;
         let new_job = || -> anyhow::Result<SubmitRequest> {
             self.update.check_without_base()?;
-            let mut job = task.job(&self.lifetime, program)?;
-            let is_named_by_flags = task.updated_name(&UpdateFlags::default()).is_some();
-            if is_named_by_flags {
-                mount_database(&mut job, &self.update.detach.detach_volume);
-            }
-            Ok(scheduler.submission(job))
+            Ok(scheduler.submission(task.job(&self.lifetime, program)?))
         };
         let Some(name) = task.updated_name(&self.update) else {
             let request = new_job()?;
@@ -105,7 +99,6 @@ impl PlanArgs {
         task.job_file.clone_from(&self.path);
         let program = task.read_script(&self.program)?;
         let (client, mut request) = self.describe(&mut task, &program)?;
-        warn_of_unmounted_database(&request.job);
         request.detach_volumes.clone_from(&self.update.detach.detach_volume);
         task.complete(&mut request, &client, &program, attendance)?;
         let mode = if attendance == Attendance::Preview { UploadMode::Preview } else { UploadMode::Verbose };

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
-use api::job_file::VolumeSpec;
+use api::job_file::{VolumeSpec, volume_word};
 use protocol::container::TIME_ZONE_FILES;
 
 use super::ComposeService;
@@ -59,19 +59,6 @@ impl WrittenPaths {
 
 fn is_system_path(path: &Path) -> bool {
     path.parent().is_none() || SYSTEM_PATHS.iter().any(|system| path.starts_with(system))
-}
-
-/// Escapes the characters that the name of a volume cannot have.
-pub(super) fn volume_word(text: &str) -> String {
-    let mut word = String::new();
-    for letter in text.chars() {
-        if letter.is_ascii_alphanumeric() || "-_.".contains(letter) {
-            word.push(letter);
-        } else {
-            word += &format!("_{:x}_", u32::from(letter));
-        }
-    }
-    word
 }
 
 /// Returns the way from an absolute directory to an absolute path, starting with `.` or `..`.
@@ -205,10 +192,7 @@ impl ComposeService<'_> {
         };
         let access = self.job.task.volumes.iter().filter(has_data).map(|volume| volume.read_only);
         let Some(read_only) = access.reduce(|left, right| left && right) else { return };
-        if self.job.is_on_every_agent()
-            || !self.job.placement.constraints.is_empty()
-            || self.overrides("constraints")
-        {
+        if self.is_placed() {
             self.job.lifecycle.single = self.is_service() && !self.is_replicated() && !read_only;
             return;
         }

@@ -1,7 +1,7 @@
 //! Anonymous volumes for the official images of databases.
 //!
-//! `meseta up` finds the `VOLUME`s of all other images by asking an agent. These databases have a fixed mount, because
-//! existing volumes have their data there, and because the `VOLUME` of PostgreSQL moves between its versions.
+//! The scheduler mounts the `VOLUME`s of all images. These databases have a fixed mount only because existing volumes have
+//! their data there, and nothing else records that place after `meseta down`.
 
 use std::path::Path;
 
@@ -28,7 +28,7 @@ const SERVERS: [&str; 4] = ["mariadbd", "mongod", "mysqld", "postgres"];
 const STORAGE_FIELDS: [&str; 3] = ["docker", "sidecars", "volumes"];
 
 /// Returns the directory with the data, if an image with these arguments runs a database server that has no volume there.
-pub fn unmounted_database(image: &str, arguments: &[String], volumes: &[VolumeSpec]) -> Option<&'static str> {
+fn unmounted_database(image: &str, arguments: &[String], volumes: &[VolumeSpec]) -> Option<&'static str> {
     let image = image.trim_start_matches("docker.io/").trim_start_matches("library/");
     let name = image.split([':', '@']).next()?;
     let directory = DATABASES.iter().find(|database| database.name == name)?.directory;

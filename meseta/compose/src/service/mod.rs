@@ -21,8 +21,6 @@ use api::job_file::{BatchSpec, JobFile, JobKind, JobSpec, ServiceSpec, Workload}
 pub(crate) use binds::WrittenPaths;
 pub use binds::is_directory_volume;
 pub(crate) use container::ulimits;
-pub use databases::unmounted_database;
-pub use mounts::{image_volume, image_volume_name};
 pub(crate) use network::{check_networks, extra_hosts};
 pub(crate) use process::passed_variables;
 
@@ -96,6 +94,13 @@ impl<'a> ComposeService<'a> {
 
     fn is_replicated(&self) -> bool {
         self.has_several_instances() || self.job.is_on_every_agent() || self.overrides("autoscale")
+    }
+
+    /// Reports whether the file chooses the hosts of the service.
+    fn is_placed(&self) -> bool {
+        self.job.is_on_every_agent()
+            || !self.job.placement.constraints.is_empty()
+            || self.overrides("constraints")
     }
 
     fn check_other_keys(&self) {

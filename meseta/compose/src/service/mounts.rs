@@ -3,17 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use api::job_file::VolumeSpec;
 use api::job_file::limits::MAX_LIST_ITEMS;
+use api::job_file::{VolumeSpec, volume_word};
+use protocol::container_options::is_package_directory;
 
-use super::binds::volume_word;
 use super::{ComposeService, WrittenPaths};
 use crate::document::without_dots;
 use crate::key::ComposeKey;
 use crate::project::ComposeProject;
-
-/// An anonymous volume here only uncovers the image's files below a mount of source code, so it must follow the image.
-const PACKAGE_DIRECTORIES: [&str; 4] = ["/node_modules", "/.next", "/.venv", "/vendor"];
 
 pub(super) enum ComposeMountSource {
     /// The volume already names its source.
@@ -36,21 +33,6 @@ pub(super) struct ComposeMount<'a> {
 /// Returns a path in a container in its simplest absolute form.
 pub(super) fn container_path(text: &str) -> String {
     without_dots(&Path::new("/").join(text)).display().to_string()
-}
-
-/// Returns the name of the volume that stores all directories which only the image of a service declares.
-pub fn image_volume_name(service: &str) -> String {
-    format!("{}{service}", VolumeSpec::IMAGE_VOLUME_PREFIX)
-}
-
-/// Returns the mount for such a directory, unless its content must follow the image.
-pub fn image_volume(service: &str, directory: &str) -> Option<VolumeSpec> {
-    let path = container_path(directory);
-    if path == "/" || PACKAGE_DIRECTORIES.iter().any(|name| path.ends_with(name)) {
-        return None;
-    }
-    let subpath = Some(volume_word(&path));
-    Some(VolumeSpec { path, name: Some(image_volume_name(service)), subpath, ..VolumeSpec::default() })
 }
 
 fn bind(text: &str, key: &ComposeKey<'_>, project: &ComposeProject<'_>) -> ComposeMountSource {
@@ -252,6 +234,7 @@ impl ComposeService<'_> {
     /// Completes the volume of a mount that the service `owner` lists.
     fn volume(&self, mount: ComposeMount<'_>, owner: &str, written: &WrittenPaths) -> VolumeSpec {
         let ComposeMount { key, source, mut volume } = mount;
+        let has_replicas = self.is_replicated() && owner == self.name;
         match source {
             ComposeMountSource::Complete => {}
             ComposeMountSource::Home(rest) => super::binds::bind_home(&rest, &mut volume, &key),
@@ -264,20 +247,23 @@ impl ComposeService<'_> {
                     super::binds::bind_host_path(&path, &mut volume, &key);
                 }
             }
-            ComposeMountSource::Anonymous if self.is_replicated() && owner == self.name => {
+            // Such a volume only uncovers the image's files below a mount of source code.
+            ComposeMountSource::Anonymous if is_package_directory(&volume.path) => volume.scratch = true,
+            ComposeMountSource::Anonymous if has_replicas && self.is_placed() => {
                 key.warn(&format!(
                     "retains {} only as long as each task: name the volume to retain the data",
                     volume.path
                 ));
                 volume.scratch = true;
             }
-            ComposeMountSource::Anonymous
-                if PACKAGE_DIRECTORIES.iter().any(|name| volume.path.ends_with(name)) =>
-            {
-                volume.scratch = true
-            }
             ComposeMountSource::Anonymous => {
-                volume.name = Some(format!("{}{owner}", VolumeSpec::ANONYMOUS_VOLUME_PREFIX));
+                // Only the volume of the image has a directory for each replica.
+                let prefix = if has_replicas {
+                    VolumeSpec::IMAGE_VOLUME_PREFIX
+                } else {
+                    VolumeSpec::ANONYMOUS_VOLUME_PREFIX
+                };
+                volume.name = Some(format!("{prefix}{owner}"));
                 volume.subpath = Some(volume_word(&volume.path));
             }
         }

@@ -32,6 +32,12 @@ fn each_kind_of_mount_gets_its_kind_of_volume() {
 }
 
 #[test]
+fn each_replica_retains_its_anonymous_volume() {
+    let volume = job("volumes: [/x], scale: 2").volumes.remove(0);
+    assert!(volume.is_of_image() && !volume.multi_writer);
+}
+
+#[test]
 fn a_reader_sees_the_directory_that_another_service_writes() {
     let jobs =
         jobs("services: {a: {image: a, volumes: ['./up/a:/x']}, b: {image: a, volumes: ['./up:/x:ro']}}");

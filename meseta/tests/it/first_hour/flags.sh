@@ -10,8 +10,14 @@ meseta exec db -- sh -c 'echo $PG_VERSION' | has 15.1
 meseta run --image=postgres:15 --env=PGPASSWORD=secret -- psql -h db -U postgres -c 'create database shop template postgres'
 meseta exec db -- pg_dump -U postgres shop | has milk
 refused 'would hide data' meseta submit --name=db --volume=pgdata:/var/lib/postgresql/data
-meseta job plan --name=db --instances=1 --image=postgres:15.1 --replace 2>&1 | has "volume 'image.db' stores"
-refused 'would share' meseta scale db 2
+meseta job file db | has image.db
+meseta job plan --name=db --instances=1 --image=postgres:15.1 --replace | lacks volumes
+
+# The job does not name this VOLUME of the image. Each instance has its own files there.
+meseta exec web.0 -- busybox touch /uploads/photo
+meseta restart web --wait
+meseta exec web.0 -- busybox test -e /uploads/photo
+meseta exec web.1 -- busybox test ! -e /uploads/photo
 
 meseta local stop
 meseta local start
@@ -19,6 +25,6 @@ responds 'version 2: milk'
 
 meseta stop db --wait
 meseta job rm db --wait
-VOLUME_ID=$(meseta volume list | grep -o '^image[^ ]*')
+VOLUME_ID=$(meseta volume list | grep -o '^image.db[^ ]*')
 meseta volume rm $VOLUME_ID
-eventually 'meseta volume list | lacks image'
+eventually 'meseta volume list | lacks image.db'

@@ -76,6 +76,7 @@ pub use files::{ChangeReaction, JobFileEntry};
 pub use gpus::{GpuCount, GpuFilter, GpuRequest, GpuType};
 pub use id::JobId;
 pub use lifecycle::{BeforeUpdate, RestartCondition};
+pub use mounts::volume_word;
 pub use policies::{CheckSpec, ImageCheckSetting, Missed, Overlap, RestartPolicy, Schedule, UpdatePolicy};
 pub use queue::{ALL_AGENTS, FEATURES_ATTRIBUTE, PARTITION_ATTRIBUTE, QueueOptions};
 pub(crate) use reach::number_container_ports;

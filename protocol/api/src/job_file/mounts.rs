@@ -13,15 +13,30 @@ use super::{JobId, JobKind, JobSpec, Overlap, TaskTemplate, VolumeSpec};
 /// Directories of a host that contain its devices, sockets and settings, and not the data of a service.
 const SYSTEM_DIRECTORIES: [&str; 6] = ["/dev", "/etc", "/proc", "/run", "/sys", "/var/run"];
 
+/// Escapes the characters that the name of a volume cannot have. The result identifies the data of users, so it must
+/// never change.
+pub fn volume_word(text: &str) -> String {
+    let mut word = String::new();
+    for letter in text.chars() {
+        if letter.is_ascii_alphanumeric() || "-_.".contains(letter) {
+            word.push(letter);
+        } else {
+            word += &format!("_{:x}_", u32::from(letter));
+        }
+    }
+    word
+}
+
 impl VolumeSpec {
     /// The name of the empty volume that ties the users of host paths in a Compose file to one agent.
     pub const HOST_PATHS_ANCHOR: &str = "host-paths";
-    /// The start of the name of the volume that a Compose service gets for the `VOLUME` of its image.
+    /// The start of the name of the volume that a service gets for the `VOLUME` of its image.
     pub const IMAGE_VOLUME_PREFIX: &str = "image.";
     /// The start of the name of the volume that stores the anonymous volumes of a Compose service.
     pub const ANONYMOUS_VOLUME_PREFIX: &str = "anonymous.";
 
-    /// Reports whether Meseta has added this mount for a directory in which the image stores data.
+    /// Reports whether Meseta has added this mount for a directory in which the image stores data. Each instance
+    /// gets a directory of its own there.
     pub fn is_of_image(&self) -> bool {
         self.subpath.is_some()
             && self.name.as_ref().is_some_and(|name| name.starts_with(Self::IMAGE_VOLUME_PREFIX))
@@ -161,6 +176,11 @@ impl TaskTemplate {
         self.all_volumes().any(|volume| volume.is_per_instance() || volume.data_source().is_some())
     }
 
+    /// Reports whether the job has a mount for a `VOLUME` of its image that Meseta has added.
+    pub fn has_image_volume(&self) -> bool {
+        self.volumes.iter().any(VolumeSpec::is_of_image)
+    }
+
     /// Reports whether the job mounts a named volume.
     pub fn has_named_volumes(&self) -> bool {
         self.all_volumes().any(|volume| volume.name.is_some())
@@ -232,12 +252,6 @@ impl JobSpec {
             self.task.volumes.iter().all(|volume| !volume.is_per_instance() && volume.from.is_none()),
             "volumes.name",
             "cannot be combined with the volumes of single instances: give each persistent volume a name",
-        )?;
-        require(
-            self.size() <= 1 || !self.task.volumes.iter().any(VolumeSpec::is_of_image),
-            "instances",
-            "would share the data in the VOLUME of their image: to run them without that data, add --detach_volume to \
-             'meseta submit' or 'meseta up'",
         )?;
         let is_filled = |volume: &VolumeSpec| volume.name.is_some() && volume.local.is_some();
         let of_sidecars = self

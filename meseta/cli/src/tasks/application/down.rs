@@ -160,7 +160,10 @@ impl DownArgs {
     /// Returns the whole names of the volumes that the files mount, except for those that stand for directories.
     fn volumes_in_files(&self) -> anyhow::Result<BTreeSet<String>> {
         let application = self.source.load(ReadExtent::Whole)?.application;
-        let of_images = application.jobs.iter().map(|job| compose::image_volume_name(&job.name));
+        let of_images = application
+            .jobs
+            .iter()
+            .map(|job| format!("{}{}", api::job_file::VolumeSpec::IMAGE_VOLUME_PREFIX, job.name));
         let mut names: BTreeSet<String> = of_images.map(|short| application.whole_name(&short)).collect();
         for job in application.qualified_jobs().map_err(explain)? {
             names.extend(job.draft().named_volumes().iter().map(|name| name.base().to_owned()));

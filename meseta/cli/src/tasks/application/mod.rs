@@ -3,7 +3,6 @@
 mod builder;
 mod compose_files;
 mod down;
-mod image_volumes;
 mod members;
 mod notices;
 mod pull;
@@ -15,7 +14,6 @@ mod wait;
 
 pub(super) use self::compose_files::ConvertArgs;
 pub(super) use self::down::DownArgs;
-pub(super) use self::image_volumes::{mount_database, warn_of_unmounted_database};
 pub(super) use self::members::{find_member, member_or};
 pub(super) use self::source::{ApplicationFlags, application_in_file};
 pub(crate) use self::source::{default_files, is_application_file};

@@ -12,11 +12,7 @@ use crate::tasks::lookup::NamedTasks;
 const MAX_NOTICE_BYTES: u64 = 8192;
 
 /// Returns the warnings for the newest task of a job.
-pub(super) fn read_notices(
-    client: &Client,
-    sandboxes: &mut SandboxClient,
-    job: &JobId,
-) -> anyhow::Result<Vec<String>> {
+fn read_notices(client: &Client, sandboxes: &mut SandboxClient, job: &JobId) -> anyhow::Result<Vec<String>> {
     let tasks = NamedTasks::find(client, &job.exact(), None)?;
     let Some(newest) = tasks.all.first() else { return Ok(Vec::new()) };
     let output = sandboxes.download(&newest.sandbox(), "stderr", MAX_NOTICE_BYTES)?;

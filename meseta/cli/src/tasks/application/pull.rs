@@ -55,7 +55,7 @@ impl PullChoice {
 }
 
 /// Returns a job that pulls an image on one of the agents where another job can run.
-pub(super) fn lookup_job(job: &JobFile, image: &str, team: &TeamName) -> JobFile {
+fn lookup_job(job: &JobFile, image: &str, team: &TeamName) -> JobFile {
     let network =
         if job.network.as_ref().is_none_or(|name| name == HOST_NETWORK) { HOST_NETWORK } else { NO_NETWORK };
     let mut file = JobFile {
@@ -83,10 +83,6 @@ pub(super) fn lookup_job(job: &JobFile, image: &str, team: &TeamName) -> JobFile
         file.queue.partitions.push(ALL_AGENTS.to_owned());
     }
     file
-}
-
-pub(super) fn lookup_request(file: JobFile) -> SubmitRequest {
-    SubmitRequest { default_user: Some(default_user()), ..SubmitRequest::new(file) }
 }
 
 /// Looks up each tag once, so that the jobs with one image get the same build.
@@ -133,20 +129,24 @@ impl<'a> TagLookup<'a> {
 }
 
 /// A submitted [`lookup_job`], which is removed together with this value.
-pub(super) struct ImageLookup<'a> {
+struct ImageLookup<'a> {
     client: &'a Client,
-    pub(super) name: JobId,
+    name: JobId,
 }
 
 impl<'a> ImageLookup<'a> {
-    pub(super) fn start(client: &'a Client, file: JobFile) -> anyhow::Result<Self> {
-        let request = SubmitRequest { require_fit: true, ..lookup_request(file) };
+    fn start(client: &'a Client, file: JobFile) -> anyhow::Result<Self> {
+        let request = SubmitRequest {
+            require_fit: true,
+            default_user: Some(default_user()),
+            ..SubmitRequest::new(file)
+        };
         let name = client.submit_job(request.with_lease(LOOKUP_LEASE))?.name.exact();
         Ok(Self { client, name })
     }
 
     /// Waits for the whole download, so that no task is stopped for a build whose layers cannot be had.
-    pub(super) fn await_image(&self) -> anyhow::Result<JobDetails> {
+    fn await_image(&self) -> anyhow::Result<JobDetails> {
         let start = self.client.clock().now();
         loop {
             let details = self.client.job(&self.name)?;

@@ -13,7 +13,6 @@ use clap::Args;
 use client::Client;
 use protocol::notation::ByteSize;
 
-use super::image_volumes;
 use super::pull::{PullChoice, TagLookup};
 use super::secrets::LocalSecrets;
 use super::source::{ApplicationFlags, LoadedApplication, ReadExtent, explain, request_name};
@@ -164,7 +163,6 @@ impl UpArgs {
         };
         let present = client.find_application(&request.name)?.map(|status| status.jobs).unwrap_or_default();
         request.remove = self.choose_removals(&loaded, &present);
-        image_volumes::retain_mounts(&client, &mut request, &present)?;
         warn_of_shared_data(&client, &request, &present)?;
         // A new secret restarts services, so nothing is stored before the scheduler has checked all jobs.
         let plan = client.plan_application(&request).inspect_err(|refusal| {
@@ -194,17 +192,7 @@ impl UpArgs {
         for job in &pulling {
             request.pulled.insert(job.name.to_string(), lookup.digests(job)?);
         }
-        let plan = if request.pulled.is_empty() { plan } else { client.plan_application(&request)? };
-        let mut starting = image_volumes::starting_services(&request.jobs, &plan);
-        image_volumes::report_obstacles(&starting, &plan);
-        secrets.take_logins(&starting).store(&client, &team)?;
-        // An update needs no further room, so it must not wait for any.
-        let is_new = |name: &str| present.iter().all(|old| old.name.base() != name);
-        starting.retain(|job| {
-            (self.wait && is_new(&job.name)) || image_volumes::can_look_up_now(&client, &team, job)
-        });
-        image_volumes::add_mounts(&client, &team, &starting, &mut request)?;
-        if !starting.is_empty() {
+        if !request.pulled.is_empty() {
             client.plan_application(&request)?;
         }
         secrets.store(&client, &team)?;

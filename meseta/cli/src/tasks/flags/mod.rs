@@ -153,6 +153,9 @@ pub(super) struct TaskFlags {
     /// with :multi_writer if several tasks may write to a named volume at once
     #[arg(short, long, value_name = "SOURCE:PATH[:ro]", value_parser = values::parse_volume, help_heading = CONTAINER)]
     volume: Vec<VolumeSpec>,
+    /// Mount a directory whose files end with each task, for example at a VOLUME of the image; may be repeated
+    #[arg(long, value_name = "PATH", help_heading = CONTAINER)]
+    scratch: Vec<String>,
     /// Networks to join: cluster (where services have names), host, bridge, none, or CNI networks (default: cluster for a
     /// service, and for other jobs while the team has a service; otherwise host, or bridge if you map a container port)
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', help_heading = CONTAINER)]
@@ -429,6 +432,9 @@ impl TaskFlags {
         set(&mut spec.force_pull, &self.pull.map(|when| when == PullOccasion::Always));
         set(&mut spec.read_only, &self.read_only);
         spec.volumes.extend_from_slice(&self.volume);
+        for path in &self.scratch {
+            spec.volumes.push(VolumeSpec { path: path.clone(), scratch: true, ..VolumeSpec::default() });
+        }
         for (path, secret) in Assignments::merge(&self.secret_volume) {
             spec.volumes.push(VolumeSpec { path, secret: Some(secret), ..VolumeSpec::default() });
         }

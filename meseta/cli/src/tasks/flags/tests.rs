@@ -53,6 +53,7 @@ fn flags_set_the_fields_of_the_file() {
             &["--cpus=0.1", "-v", "a:c:multi_writer"],
             "volumes = [{ path = 'c', name = 'a', multi_writer = true }]",
         ),
+        (&["--cpus=0.1", "--scratch=/c"], "volumes = [{ path = '/c', scratch = true }]"),
         (&["--cpus=0.1", "--image=i", "--pull", "always"], "image = 'i'\nforce_pull = true"),
         (&["--cpus=0.1", "--file=http://h/?a=1,2"], "fetch = [{ uri = 'http://h/?a=1,2' }]"),
         (&["--cpus=0.1", "--secret_volume=a,b=s"], "volumes = [{ path = 'a,b', secret = 's' }]"),
