@@ -27,6 +27,7 @@ impl JobFile {
     pub fn to_spec(&self) -> Result<JobSpec, SpecError> {
         let job = self.convert()?;
         check_notifications(self)?;
+        check_host_paths(self)?;
         job.validate_vips()?;
         job.validate_balancer_labels()?;
         check_container("", &self.env, &self.secrets, &self.fetch)?;
@@ -73,6 +74,25 @@ impl JobFile {
         }
         Ok(job)
     }
+}
+
+/// Rejects a `host_path` that looks like the name of a volume, but lies in the sandbox, so that each restart would lose its data.
+fn check_host_paths(spec: &JobFile) -> Validity {
+    // Such a path can also place a downloaded file.
+    if spec.kind() != JobKind::Service || !spec.fetch.is_empty() {
+        return Ok(());
+    }
+    let writable = spec.volumes.iter().filter(|volume| !volume.read_only);
+    for source in writable.filter_map(|volume| volume.host_path.as_deref()) {
+        let is_in_volume =
+            spec.volumes.iter().any(|other| other.host_path.is_none() && source.starts_with(&other.path));
+        require(
+            source.starts_with('/') || is_in_volume,
+            "volumes.host_path",
+            "is relative, so each restart would lose its data: use 'name' to keep the data, or 'scratch' to discard it",
+        )?;
+    }
+    Ok(())
 }
 
 fn check_notifications(spec: &JobFile) -> Validity {
@@ -136,4 +156,22 @@ fn check_probe(field: &str, check: Option<&CheckSpec>) -> Validity {
         &format!("{field}.statuses"),
         "has no effect without 'http': remove it",
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn service_cannot_write_to_a_relative_host_path_outside_of_its_volumes() {
+        for (volumes, is_valid) in [
+            ("{path='/d',host_path='data'}", false),
+            ("{path='/d',host_path='data',read_only=true}", true),
+            ("{path='/d',host_path='data/a'},{path='data',size=1}", true),
+            ("{path='/d',host_path='/data'}", true),
+        ] {
+            let text = format!("name='a'\ntype='service'\ncommand='x'\nvolumes=[{volumes}]");
+            assert_eq!(JobSpec::parse(&text).is_ok(), is_valid, "{volumes}");
+        }
+    }
 }

@@ -90,7 +90,6 @@ impl TaskFlags {
         attendance: Attendance,
     ) -> anyhow::Result<()> {
         check_local_account(&request.job, client)?;
-        warn_of_relative_host_paths(&request.job);
         if self.retains_workplace(&request.job, program) {
             return Ok(());
         }
@@ -215,20 +214,6 @@ fn check_local_account(spec: &JobFile, client: &Client) -> anyhow::Result<()> {
         )));
     }
     Ok(())
-}
-
-/// Points out a `host_path` that looks like the name of a volume, but lies in the sandbox.
-fn warn_of_relative_host_paths(spec: &JobFile) {
-    let writable = spec.volumes.iter().filter(|volume| !volume.read_only && spec.fetch.is_empty());
-    for source in writable.filter_map(|volume| volume.host_path.as_deref()) {
-        let is_in_volume =
-            spec.volumes.iter().any(|other| other.host_path.is_none() && source.starts_with(&other.path));
-        if !source.starts_with('/') && !is_in_volume && spec.kind() == JobKind::Service {
-            print_note(&format!(
-                "the host_path '{source}' is relative, so each restart loses its data; a volume with a 'name' keeps it"
-            ));
-        }
-    }
 }
 
 fn is_outside_project() -> bool {
