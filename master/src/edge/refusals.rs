@@ -22,6 +22,8 @@ const MAX_REFUSALS: usize = 100_000;
 const STATE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for such requests between two reports.
 const SEARCH_TIME: Duration = Duration::from_secs(4);
+/// Time after which a peer is asked again, because another agent may have taken its address.
+const ID_LIFETIME: Duration = Duration::from_secs(60);
 /// Maximum size of the response with that ID, in bytes.
 const MAX_STATE_BYTES: usize = 16 << 20;
 /// Maximum number of such requests at one time.
@@ -83,7 +85,8 @@ pub(crate) async fn follow(shell: ShellHandle<Input>) {
 
 /// Asks peers for their IDs, but only for so long that the known agents are reported again in time.
 async fn search_ids(searches: &mut BTreeMap<SocketAddr, IdSearch>, clock: &Clock) {
-    let open = searches.iter().filter(|(_, search)| search.id.is_none());
+    let is_old = |search: &IdSearch| search.asked_at.is_some_and(|at| clock.now().since(at) >= ID_LIFETIME);
+    let open = searches.iter().filter(|(_, search)| search.id.is_none() || is_old(search));
     let mut order = Vec::from_iter(open.map(|(address, search)| (search.asked_at, *address)));
     order.sort();
     let requests = stream::iter(order).map(|(_, address)| async move { (address, read_id(address).await) });
@@ -93,6 +96,8 @@ async fn search_ids(searches: &mut BTreeMap<SocketAddr, IdSearch>, clock: &Clock
         search.asked_at = Some(clock.now());
         match response {
             Ok(id) => search.id = Some(id),
+            // An agent that has never registered has no ID.
+            Err(StateError::Response(_)) => search.id = None,
             // Masters and frameworks are refused too.
             Err(error) => tracing::debug!(%address, %error, "a refused peer reports no ID of an agent"),
         }

@@ -38,6 +38,19 @@ pub struct UpgradeBackup {
     pub warnings: Vec<String>,
 }
 
+impl UpgradeBackup {
+    /// Removes the files of an upgrade that has failed. A master that restarts again and again would fill the disk with them.
+    pub fn discard(&self) {
+        for path in [&self.file, &self.key] {
+            if let Err(error) = fs::remove_file(path)
+                && path.exists()
+            {
+                tracing::warn!(path = %path.display(), %error, "cannot remove a file of a failed upgrade");
+            }
+        }
+    }
+}
+
 impl StoppedMaster<'_> {
     /// Writes and verifies a backup in `directory`. Its key goes into `key_directory`, which no other host shares.
     ///
@@ -53,6 +66,10 @@ impl StoppedMaster<'_> {
         let name = BackupName { time, cluster: self.cluster.into() };
         let file = directory.join(format!("before-upgrade-{}-{name}", self.id));
         let key = key_directory.join(format!("before-upgrade-{}-{name}.key", self.id));
+        // A backup is useless without its key, so a crash must not leave one.
+        libactor::security::write_private(&key, keys.file().text.as_bytes())
+            .map_err(failed("write", &key))?;
+        let mut written = UpgradeBackup { file, key, warnings: Vec::new() };
         let manifest = BackupManifest {
             format: self.state.format.0,
             // Tells the operator which release the data came from.
@@ -61,12 +78,13 @@ impl StoppedMaster<'_> {
             history_bytes: 0,
             warnings: Vec::new(),
         };
-        let security = read_security(self.security)?;
-        let mut archive = Archive { manifest, state: Arc::new(self.state), security };
-        fs::create_dir_all(directory).map_err(failed("create", directory))?;
-        write_file(&mut archive, self.history, &keys, self.id, directory, &file)?;
-        libactor::security::write_private(&key, keys.file().text.as_bytes())
-            .map_err(failed("write", &key))?;
-        Ok(UpgradeBackup { file, key, warnings: archive.manifest.warnings })
+        let result = read_security(self.security).and_then(|security| {
+            let mut archive = Archive { manifest, state: Arc::new(self.state), security };
+            fs::create_dir_all(directory).map_err(failed("create", directory))?;
+            write_file(&mut archive, self.history, &keys, self.id, directory, &written.file)?;
+            Ok(archive.manifest.warnings)
+        });
+        written.warnings = result.inspect_err(|_| written.discard())?;
+        Ok(written)
     }
 }

@@ -204,8 +204,7 @@ async fn serve(
     let node = listen.bind(master::NAME, &program.version).await?;
     node.readiness().set_starting(true);
     report::adjust_log_over_http(&node, log);
-    rejoin::prepare(&node, work_dir.path())?;
-    migrations::upgrade_master(work_dir.path(), &flags.backups.directory(work_dir.path()))?;
+    prepare_directory(&node, &flags, work_dir.path())?;
     check_founding(&flags, &membership, work_dir.path(), join_token.is_some())?;
     run.serve(&node)?;
     let token = join_token.clone();
@@ -271,6 +270,12 @@ fn check_founding(
         founding::check(work_dir, membership, doubts)?;
     }
     Ok(())
+}
+
+/// Completes an interrupted recovery, and upgrades the data of an earlier release.
+fn prepare_directory(node: &Node, flags: &MasterFlags, work_dir: &Path) -> Result<()> {
+    rejoin::prepare(node, work_dir)?;
+    Ok(migrations::upgrade_master(work_dir, &flags.backups.directory(work_dir))?)
 }
 
 /// Opens the registry, logs the start, and checks that no other master has the same ID.

@@ -1,4 +1,4 @@
-//! Upgrades the data of earlier releases. No other code knows about old data.
+//! Upgrades the data of earlier releases. Other code gives a missing field its default, and converts nothing.
 //!
 //! Each [`DataFormat`] after the oldest has a step in [`STEPS`]. A released step never changes.
 //!
@@ -17,7 +17,7 @@ mod mark;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use backup::{BackupError, StoppedMaster};
+use backup::{BackupError, StoppedMaster, UpgradeBackup};
 use jiff::Timestamp;
 use libactor::Clock;
 use registry::codec::Unreadable;
@@ -73,34 +73,40 @@ pub enum UpgradeError {
 /// # Errors
 /// The registry cannot be read, or the backup cannot be written. The previous release can still use the directory.
 pub fn upgrade_master(work_dir: &Path, backup_dir: &Path) -> Result<(), UpgradeError> {
-    if StateKind::Master.outdated_format(work_dir)?.is_some() {
-        back_up(work_dir, backup_dir)?;
+    let is_outdated = StateKind::Master.outdated_format(work_dir)?.is_some();
+    let backup = if is_outdated { back_up(work_dir, backup_dir)? } else { None };
+    let recorded = StateKind::Master.record(work_dir);
+    let Some(backup) = backup else { return Ok(recorded?) };
+    // The mark may have changed although its write has failed.
+    if recorded.is_err() && matches!(StateKind::Master.outdated_format(work_dir), Ok(Some(_))) {
+        backup.discard();
     }
-    Ok(StateKind::Master.record(work_dir)?)
+    recorded?;
+    tracing::info!(
+        backup = %backup.file.display(),
+        key = %backup.key.display(),
+        "saved the data of the previous release before the upgrade"
+    );
+    for warning in backup.warnings {
+        tracing::warn!("{warning}");
+    }
+    Ok(())
 }
 
-fn back_up(work_dir: &Path, backup_dir: &Path) -> Result<(), UpgradeError> {
+/// Returns `None` if the master has no data.
+fn back_up(work_dir: &Path, backup_dir: &Path) -> Result<Option<UpgradeBackup>, UpgradeError> {
     let directory = disk::directory(work_dir);
     crate::process::journal::inspect("master", &directory, false).map_err(DiskError::from)?;
-    let Some(replica) = disk::read(&directory)? else { return Ok(()) };
+    let Some(replica) = disk::read(&directory)? else { return Ok(None) };
     let id = replica.identity.id;
     let state = replica.into_newest_state(REGISTRY)?;
     // A master that has not joined a cluster has nothing to lose.
-    let Some(cluster) = state.cluster else { return Ok(()) };
+    let Some(cluster) = state.cluster else { return Ok(None) };
     let security = &work_dir.join("security");
     let history = &work_dir.join(crate::usage::DATABASE);
     let now = Timestamp::from_nanosecond(Clock::real().now().as_nanos().into())?;
     let master = StoppedMaster { id, cluster, state, security, history };
-    let written = master.back_up(backup_dir, work_dir, now).map_err(UpgradeError::Backup)?;
-    tracing::info!(
-        backup = %written.file.display(),
-        key = %written.key.display(),
-        "saved the data of the previous release before the upgrade"
-    );
-    for warning in written.warnings {
-        tracing::warn!("{warning}");
-    }
-    Ok(())
+    master.back_up(backup_dir, work_dir, now).map(Some).map_err(UpgradeError::Backup)
 }
 
 /// Upgrades the locked work directory of an agent.

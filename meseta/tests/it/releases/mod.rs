@@ -167,11 +167,12 @@ fn interrupted_upgrade_continues_and_leaves_a_backup_of_the_old_data() {
         assert_eq!(release.read(&format!("{kind}/{kind}.format")), "5\n");
         fs::remove_dir(&obstacle).unwrap();
     }
-    // Each of these masters is killed: before its first term, and after it has converted the registry.
+    // One master is killed as soon as the format has changed, and the next one after it has converted the registry.
     let master = installation.start_master(0);
     wait_until("the format must change", || release.read("master/master.format") != "5\n");
     drop(master);
     let backups = release.upgrade_backups();
+    assert_eq!(backups.len(), 1, "a failed upgrade must leave no backup");
     installation.start_master(0).wait_for("leads in term");
 
     let cluster = ReleaseCluster::start(installation, 0, 0);
