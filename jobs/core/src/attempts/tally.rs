@@ -36,10 +36,7 @@ impl JobRecord {
         if parts.is_empty() {
             return None;
         }
-        let note = format!(
-            "{} after rank 0 had ended (use --wait_all_ranks to wait for every rank)",
-            parts.join(" and ")
-        );
+        let note = format!("{} after rank 0 had ended (the job has end_with_rank_0)", parts.join(" and "));
         if let Some(outcome) = &mut self.outcome {
             let separator = if outcome.reason.is_empty() { "" } else { "; " };
             outcome.reason = format!("{}{separator}{note}", outcome.reason);

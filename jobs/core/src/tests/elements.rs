@@ -180,7 +180,7 @@ fn other_ranks_get_time_to_end_and_the_result_names_the_rest() {
     assert_eq!(cluster.result("a"), Some(Succeeded));
     cluster.assert_explains(
         "a",
-        "rank 3 had to be stopped and rank 2 failed after rank 0 had ended (use --wait_all",
+        "rank 3 had to be stopped and rank 2 failed after rank 0 had ended (the job has end_with_rank_0)",
     );
     assert_eq!(cluster.ended_rows[0].state, RowState::Completed);
 }

@@ -154,7 +154,6 @@ fn gang_gets_ranks_and_volume_keeps_its_data() {
             "submit",
             "--name=gang",
             "--nodes=2",
-            "--wait_all_ranks",
             "--wait",
             "--command=echo $RANK/$WORLD_SIZE $MASTER_ADDR $GLOO_SOCKET_IFNAME",
         ],

@@ -57,7 +57,8 @@ fn sweep_returns_all_results_and_reports_missing_ones() {
     assert!(output.contains("no file that matches 'out'") && output.ends_with("status 74"), "{output}");
     assert_eq!(in_project(&site, "meseta job results lazy . --into=later; ls -A later"), "other");
     assert_eq!(in_project(&site, "up --stdout=logs/%x%3j.txt echo text >../log; cat logs/*.txt"), "text");
-    let gang = "up --nodes=2 --wait_all_ranks --results=rank --command='echo $RANK >rank' >../log; cat rank meseta-results/*/1/rank";
+    let gang =
+        "up --nodes=2 --results=rank --command='echo $RANK >rank' >../log; cat rank meseta-results/*/1/rank";
     assert_eq!(in_project(&site, gang), "0\n1");
 }
 

@@ -167,7 +167,7 @@ pub(super) struct TaskFlags {
     /// Run one task per index, passed in MESETA_INDEX; 0-499%20 runs at most 20 at once
     #[arg(long, value_name = "INDICES", help_heading = BATCH)]
     array: Option<Written<Array>>,
-    /// Start one task on each of N hosts together; the job ends with the first task, rank 0
+    /// Start one task on each of N hosts together; the job succeeds if all of them do
     #[arg(short = 'N', long, value_name = "N", help_heading = BATCH)]
     nodes: Option<u32>,
     /// Email address or webhook to notify of problems, and when a batch job ends; may be repeated

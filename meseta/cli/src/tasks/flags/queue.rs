@@ -39,8 +39,11 @@ pub(super) struct QueueFlags {
     /// Do not run a task again after it was preempted or lost with its host
     #[arg(long, help_heading = BATCH)]
     no_requeue: bool,
-    /// With --nodes, wait for every rank; by default, the job ends with rank 0
+    /// With --nodes, succeed as soon as rank 0 does, and stop the other ranks; for the workers of Ray or Spark
     #[arg(long, help_heading = BATCH)]
+    end_with_rank_0: bool,
+    /// With --nodes, wait for every rank even if the job's file sets end_with_rank_0
+    #[arg(long, conflicts_with = "end_with_rank_0", help_heading = BATCH)]
     wait_all_ranks: bool,
 }
 
@@ -64,8 +67,7 @@ impl QueueFlags {
         if !self.partition.is_empty() {
             options.partitions.clone_from(&self.partition);
         }
-        // A file that describes a gang also decides how that gang ends.
-        spec.end_with_rank_0 |= spec.nodes.is_none() && nodes > Some(1);
+        spec.end_with_rank_0 |= self.end_with_rank_0;
         set_optional(&mut spec.nodes, &nodes);
         if self.wait_all_ranks {
             if spec.nodes.is_none() || spec.steps.is_some() {

@@ -66,6 +66,8 @@ impl InteractiveFlags {
                 rows: size.and_then(|size| size.rows.try_into().ok()),
                 columns: size.and_then(|size| size.columns.try_into().ok()),
             }));
+            // Only rank 0 has a user who could leave its shell.
+            spec.end_with_rank_0 |= spec.tty && spec.nodes > Some(1) && spec.steps.is_none();
             // Nobody could repeat the input.
             spec.queue.no_requeue = true;
         }
