@@ -1,7 +1,7 @@
 //! The records of a job's steps. Not in Mesos.
 //!
 //! The step server writes them to a file, and the agent adds that file to the task's last update. The job's user can
-//! forge them, so no charge or decision may depend on them.
+//! forge them, so they may decide only about the result of that job, and about no charge.
 
 use std::io::{self, Read};
 
@@ -85,6 +85,9 @@ pub struct StepHistory {
     pub cpu_ms: u64,
     /// Peak resident memory of the job's script without its steps, once the script has ended.
     pub script_rss_bytes: Option<u64>,
+    /// Number of the steps whose tasks have all exited by themselves, so that no loss of a node has cut them short.
+    #[serde(default)]
+    pub undisturbed: u64,
 }
 
 impl StepHistory {
@@ -123,6 +126,11 @@ impl StepHistory {
     /// Returns the number of steps without a record.
     pub fn omitted(&self) -> u64 {
         self.count.saturating_sub(self.records.len() as u64)
+    }
+
+    /// Reports whether the script has ended, and its result cannot be due to the loss of another node.
+    pub fn proves_result(&self) -> bool {
+        self.script_rss_bytes.is_some() && self.undisturbed == self.count
     }
 
     /// Reports whether the records can be trusted to include the peak memory of the steps.

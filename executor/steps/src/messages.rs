@@ -1,7 +1,4 @@
 //! The protocol of steps. A connection starts with one [`NodeRequest`].
-//!
-//! The nodes of a job can run different releases. Fields and variants are encoded by name, so a new field needs only
-//! a default.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -9,7 +6,7 @@ use std::path::PathBuf;
 
 use api::allocation::AllocatedNode;
 use bytes::Bytes;
-use protocol::step_history::StepUsage;
+use protocol::step_history::{StepResult, StepUsage};
 use serde::{Deserialize, Serialize};
 
 use crate::core::layout::{Layout, LayoutError};
@@ -21,7 +18,7 @@ pub(crate) enum NodeRequest {
     /// Reports to the first node that the server at this position in the job listens. [`Joined`] follows.
     Join { position: usize, node: AllocatedNode },
     /// Asks the first node for resources, which the step holds until the connection ends. [`ReservationReply`] follows.
-    /// Finally, the client sends a `StepResult`, and waits for the end of the connection.
+    /// Finally, the client sends a [`StepEnd`], and waits for the end of the connection.
     Reserve(Reservation),
     /// Starts the tasks of one node, which are killed when the connection ends. The client continues with a [`Launch`].
     /// Then [`Order`] and [`Event`] follow.
@@ -144,6 +141,21 @@ pub(crate) struct OwnOutputFile {
     pub(crate) path: PathBuf,
     /// Distinguishes the file from another one at the same path on a local disk.
     pub(crate) inode: u64,
+}
+
+/// The last message of a client to the first node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StepEnd {
+    pub(crate) result: StepResult,
+    /// Whether all tasks have exited by themselves.
+    pub(crate) is_undisturbed: bool,
+}
+
+impl StepEnd {
+    /// Describes a step that was cut short with this status.
+    pub(crate) fn cut_short(status: u8) -> Self {
+        Self { result: StepResult { status, ..StepResult::default() }, is_undisturbed: false }
+    }
 }
 
 /// A message to the supervisor of a step on one node.

@@ -6,7 +6,6 @@ mod plan;
 mod session;
 
 use api::allocation::{AllocatedNode, Allocation};
-use protocol::step_history::StepResult;
 use protocol::steps::STEP_LIMIT_PREFIX;
 use tokio::io::AsyncReadExt;
 use tokio::task::spawn_local;
@@ -16,7 +15,7 @@ use crate::core::variables::STEP_VARIABLE;
 use crate::error::print_notice;
 use crate::limits::{CONNECT_PATIENCE, RECORD_PATIENCE, SPARE_FILES, allow_open_files};
 use crate::link::{JobKey, Link, allocation, lost, receive, send};
-use crate::messages::{Grant, NodeRequest, Reservation, ReservationReply};
+use crate::messages::{Grant, NodeRequest, Reservation, ReservationReply, StepEnd};
 use crate::{StepError, StepRequest};
 
 /// Runs a step in the job of this process, and returns the highest exit status of its tasks. If one failure has ended
@@ -48,16 +47,16 @@ pub fn run(request: &StepRequest) -> Result<u8, StepError> {
             session::run(&plan, links).await
         };
         let outcome = running.await;
-        let result = *outcome.as_ref().unwrap_or(&StepResult { status: 1, ..StepResult::default() });
+        let end = *outcome.as_ref().unwrap_or(&StepEnd::cut_short(1));
         // If the first node is lost, so are all records. The caller still needs the status.
-        let _ = tokio::time::timeout(RECORD_PATIENCE, record(reservation, result)).await;
-        outcome.map(|_| result.status)
+        let _ = tokio::time::timeout(RECORD_PATIENCE, record(reservation, end)).await;
+        outcome.map(|_| end.result.status)
     })
 }
 
 /// Waits until the first node has recorded a result, because the job may end right after the step.
-async fn record(mut reservation: Link, result: StepResult) -> std::io::Result<()> {
-    send(&mut reservation, &result).await?;
+async fn record(mut reservation: Link, end: StepEnd) -> std::io::Result<()> {
+    send(&mut reservation, &end).await?;
     reservation.read_u8().await.map(drop)
 }
 

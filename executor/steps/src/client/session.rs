@@ -18,7 +18,7 @@ use crate::StepError;
 use crate::core::course::{Action, Course};
 use crate::limits::QUEUE_LENGTH;
 use crate::link::{EncodedMessage, Link, lost, post, receive, send};
-use crate::messages::{Event, NodeRequest, NodeShare, Order};
+use crate::messages::{Event, NodeRequest, NodeShare, Order, StepEnd};
 
 /// The status of a program whose reader has exited.
 const BROKEN_PIPE: u8 = 141;
@@ -53,7 +53,7 @@ struct StepSession<'a> {
 }
 
 /// Launches the tasks, and returns the result of the step once all output is written.
-pub(super) async fn run(plan: &Plan<'_>, links: Vec<Link>) -> Result<StepResult, StepError> {
+pub(super) async fn run(plan: &Plan<'_>, links: Vec<Link>) -> Result<StepEnd, StepError> {
     // The shares refer to the files that this creates.
     let printer = Printer::open(plan)?;
     let shares = plan.shares()?;
@@ -95,9 +95,10 @@ pub(super) async fn run(plan: &Plan<'_>, links: Vec<Link>) -> Result<StepResult,
     drop(printing);
     match printed.await.map_err(StepError::system("write the output"))? {
         Err(StepError::File { cause, .. }) if cause.kind() == io::ErrorKind::BrokenPipe => {
-            Ok(StepResult { status: BROKEN_PIPE, ..session.course.result() })
+            let result = StepResult { status: BROKEN_PIPE, ..session.course.result() };
+            Ok(StepEnd { result, is_undisturbed: false })
         }
-        result => result.map(|()| session.course.result()),
+        result => result.map(|()| session.course.end()),
     }
 }
 

@@ -8,10 +8,12 @@ use protocol::step_history::{StepResult, StepUsage};
 use super::ranks::RankMap;
 use crate::StepRequest;
 use crate::limits::{KILL_GRACE, SECOND_INTERRUPT};
-use crate::messages::{Exit, Fence, FenceKind, Order, StepProgress};
+use crate::messages::{Exit, Fence, FenceKind, Order, StepEnd, StepProgress};
 
 /// The status of a step that has run out of time, as after SIGTERM.
 const OUT_OF_TIME: u8 = 143;
+/// The lowest status of a task that a signal has ended, also as a shell reports it.
+const SIGNALED: u8 = 128;
 /// The status of a step that has exceeded its memory. Source: Slurm.
 const OUT_OF_MEMORY: u8 = 1;
 
@@ -76,6 +78,12 @@ impl Course {
     pub(crate) fn result(&self) -> StepResult {
         let used = (self.measured.len() == self.hosts.len()).then_some(self.used);
         StepResult { status: self.status(), out_of_memory: self.is_out_of_memory, used }
+    }
+
+    /// Returns the report for the first node. A node that fails or is stopped terminates its steps, or kills their tasks.
+    pub(crate) fn end(&self) -> StepEnd {
+        let is_undisturbed = !self.is_terminating && self.highest_status < SIGNALED;
+        StepEnd { result: self.result(), is_undisturbed }
     }
 
     pub(crate) fn is_terminating(&self) -> bool {

@@ -364,3 +364,20 @@ fn step_has_no_measurement_unless_all_nodes_have_reported_one() {
     course.handle(START, 1, StepProgress::Measured(used));
     assert_eq!(course.result().used, Some(StepUsage { cpu_ms: 2, max_rss_bytes: 3, total_rss_bytes: 10 }));
 }
+
+#[test]
+fn step_is_undisturbed_only_if_its_tasks_exit_by_themselves() {
+    let killed = StepProgress::Exited { rank: 0, exit: crate::messages::Exit::Signal(9) };
+    for (events, is_undisturbed) in [
+        (vec![exited(0, 0)], true),
+        (vec![exited(0, 3)], true),
+        (vec![killed], false),
+        (vec![StepProgress::Terminating, exited(0, 0)], false),
+    ] {
+        let mut course = course(&StepRequest::default());
+        for event in events {
+            course.handle(START, 0, event);
+        }
+        assert_eq!(course.end().is_undisturbed, is_undisturbed);
+    }
+}

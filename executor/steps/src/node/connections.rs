@@ -9,7 +9,6 @@ use std::rc::Rc;
 
 use api::allocation::{AllocatedNode, Allocation};
 use protocol::job_access::PROGRAM_VARIABLE;
-use protocol::step_history::StepResult;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -25,11 +24,12 @@ use crate::error::print_notice;
 use crate::limits::QUEUE_LENGTH;
 use crate::link::{Link, post, receive, send};
 use crate::messages::{
-    Event, Grant, Joined, Launch, NodeRequest, NodeShare, Order, Reservation, ReservationReply, StepProgress,
+    Event, Grant, Joined, Launch, NodeRequest, NodeShare, Order, Reservation, ReservationReply, StepEnd,
+    StepProgress,
 };
 
-/// The result of a step whose client has disappeared, so that its tasks get SIGKILL.
-const ABANDONED: StepResult = StepResult { status: 137, out_of_memory: false, used: None };
+/// The status of a step whose client has disappeared, so that its tasks get SIGKILL.
+const ABANDONED: u8 = 137;
 
 pub(super) struct Connections {
     ledger: RefCell<Ledger>,
@@ -147,10 +147,10 @@ impl Connections {
         self.recorder.borrow_mut().start(&name, &grant, self.roster().job().node_count);
         let running = async {
             send(&mut link, &ReservationReply::Granted(grant)).await?;
-            receive::<StepResult>(&mut link).await
+            receive::<StepEnd>(&mut link).await
         };
-        let result = running.await.unwrap_or(ABANDONED);
-        self.recorder.borrow_mut().end(number, result);
+        let end = running.await.unwrap_or(StepEnd::cut_short(ABANDONED));
+        self.recorder.borrow_mut().end(number, end);
         Ok(())
     }
 

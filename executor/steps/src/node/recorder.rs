@@ -4,7 +4,7 @@
 //! end of a step, that server replaces the file `.meseta-steps` in its sandbox. The agent reads the file with the
 //! task's last measurement, so the records survive a kill of the container. From there they follow the task's usage
 //! into the job's row. The user controls the file, so the agent ignores one that exceeds the bounds in
-//! `protocol/src/step_history.rs`. A job that starts no step has no file, and `sacct` derives the row of its script
+//! `protocol/src/step_history.rs`. A job on one node that starts no step has no file, and `sacct` derives the row of its script
 //! from the job's row.
 
 use std::collections::BTreeMap;
@@ -14,12 +14,12 @@ use std::time::UNIX_EPOCH;
 
 use api::host_list::HostList;
 use protocol::UnixTime;
-use protocol::step_history::{HISTORY_FILE, MAX_RECORDED_STEPS, StepHistory, StepRecord, StepResult};
+use protocol::step_history::{HISTORY_FILE, MAX_RECORDED_STEPS, StepHistory, StepRecord};
 
 use crate::core::variables::SANDBOX_VARIABLE;
 use crate::error::print_notice;
 use crate::limits::{MAX_RECORDED_HOSTS_BYTES, MAX_RECORDED_NAME_CHARS};
-use crate::messages::Grant;
+use crate::messages::{Grant, StepEnd};
 
 pub(super) fn now() -> UnixTime {
     UnixTime(UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos() as u64)
@@ -61,17 +61,19 @@ impl StepRecorder {
         self.store();
     }
 
-    pub(super) fn end(&mut self, number: u32, result: StepResult) {
+    pub(super) fn end(&mut self, number: u32, StepEnd { result, is_undisturbed }: StepEnd) {
         let Some(record) = self.running.remove(&number) else { return };
+        self.history.undisturbed += u64::from(is_undisturbed);
         self.history.cpu_ms = self.history.cpu_ms.saturating_add(result.used.unwrap_or_default().cpu_ms);
         self.history.insert(StepRecord { ended_at: Some(now()), result, ..record });
         self.store();
     }
 
-    /// Records the peak memory of the script. A job that has started no step gets no file.
-    pub(super) fn end_script(&mut self, rss_bytes: u64) {
+    /// Records the end of the script, with its peak memory. With several nodes, the scheduler needs the proof that no
+    /// step was lost, even if the script has started none.
+    pub(super) fn end_script(&mut self, rss_bytes: u64, job_nodes: usize) {
         self.history.script_rss_bytes = Some(rss_bytes);
-        if self.history.count > 0 {
+        if self.history.count > 0 || job_nodes > 1 {
             self.store();
         }
     }

@@ -158,7 +158,8 @@ impl StepServer {
             if self.script == ScriptState::Running(pid) {
                 self.script = ScriptState::Ended(child.exit);
                 self.memory.raise_peak(0, child.peak_bytes);
-                self.connections.recorder.borrow_mut().end_script(self.memory.usage().max_rss_bytes);
+                let nodes = self.connections.roster().job().node_count;
+                self.connections.recorder.borrow_mut().end_script(self.memory.usage().max_rss_bytes, nodes);
             }
         }
         // A shell exits at SIGTERM, while its tasks still need their grace period.

@@ -239,6 +239,12 @@ impl Attempt {
             )
     }
 
+    /// Reports whether the records of a job's script prove that it has not depended on a lost node.
+    pub(crate) fn has_lost_no_step(&self) -> bool {
+        let steps = self.final_report.as_ref().and_then(|report| report.steps.as_ref());
+        steps.is_some_and(|steps| steps.proves_result())
+    }
+
     /// Reports whether no command of an ended task can have run.
     pub(super) fn has_never_run(&self) -> bool {
         let mut launches = vec![ContainerLaunch::of(self.state, self.reason, self.exit_status)];

@@ -25,7 +25,7 @@ impl Jobs {
 
     /// Counts the end of a task. An end that decides for a whole gang waits for the ends of the other members,
     /// because a rank often notices the loss of another one before the cluster does. It then fails, or its script goes on
-    /// to the last line and succeeds.
+    /// to the last line and succeeds. A script that has provably lost no step does not wait.
     pub(super) fn count_batch_task(&mut self, key: &TaskKey, task: &mut Attempt, own: MemberEnd) {
         let name = &key.job;
         let version = self.current(name).clone();
@@ -42,6 +42,11 @@ impl Jobs {
             return;
         }
         let pending = task.element.pending_end.take();
+        let is_script = spec.steps().is_some() && spec.rank(task.position) == 0;
+        let is_uncontested = pending.is_none() && !task.is_stopping() && !task.element.is_repeated;
+        if is_script && is_uncontested && own.is_success() && task.has_lost_no_step() {
+            return self.count_result(key, task, own);
+        }
         let is_last_run = task.is_preempted() && spec.placement.queue.no_requeue;
         if pending.is_none() && task.is_stopping() && !is_last_run {
             return self.abort_gang(key, task.position);

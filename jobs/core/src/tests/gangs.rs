@@ -268,3 +268,25 @@ fn container_of_a_small_job_with_steps_has_the_list_of_nodes() {
     assert_eq!(variable(&cluster.launched[1], "SLURM_JOB_NODELIST"), "a[0-1]");
     assert_eq!(variable(&cluster.launched[1], "SLURM_TASKS_PER_NODE"), "2(x2)");
 }
+
+#[test]
+fn finished_script_runs_again_after_the_loss_of_a_node_only_if_a_step_was_cut_short() {
+    for (undisturbed, launches) in [(2, 2), (1, 4)] {
+        let mut cluster = ModelCluster::new(3);
+        cluster.submit("train", "batch", "command='slow';nodes=2;steps={}", 60);
+        let steps = protocol::step_history::StepHistory {
+            count: 2,
+            undisturbed,
+            script_rss_bytes: Some(1),
+            ..Default::default()
+        };
+        cluster.report(&cluster.first_task(), TaskState::Finished, |status| {
+            status.usage.get_or_insert_default().steps = Some(steps.into());
+        });
+        cluster.run(1);
+        cluster.partition("a1", |cluster| cluster.run(5));
+        cluster.run(10);
+        assert_eq!(cluster.launched.len(), launches);
+        assert_eq!(cluster.result("train"), (launches == 2).then_some(JobResult::Succeeded));
+    }
+}
