@@ -37,7 +37,7 @@ use crate::edge::view::{Feeder, View};
 use crate::edge::volumes::Volumes;
 use crate::edge::{access, containers, executor_identity, routes, streams};
 use readiness::AgentReadiness;
-use reports::{report_blocked_ports, report_checkpoints, report_masters, report_policy};
+use reports::{report_blocked_ports, report_checkpoints, report_leaderless, report_masters, report_policy};
 
 /// Name of the actor that detects the leading master.
 pub(crate) const DETECTOR: &str = "detector";
@@ -57,6 +57,8 @@ pub struct AgentOptions {
     pub checkpoint: OpenCheckpoint,
     /// The leading master, as reported by [`detect`] or fixed.
     pub master: watch::Receiver<Option<Leader>>,
+    /// Whether the masters are known to have no leader, so that nobody can replace the tasks of this agent.
+    pub is_leaderless: watch::Receiver<bool>,
     /// The policy of the cluster, as reported by [`policy`](crate::access::policy) or fixed. While it is `None`, only
     /// administrators and executors are served.
     pub policy: watch::Receiver<Option<::access::AccessPolicy>>,
@@ -140,8 +142,12 @@ impl AgentHandle {
 ///
 /// # Errors
 /// The node runs a detector already, or is shutting down.
-pub fn detect(node: &Node, masters: Vec<Address>) -> Result<watch::Receiver<Option<Leader>>, SpawnError> {
-    detect::spawn(node, DETECTOR, MASTERS, masters)
+pub fn detect(
+    node: &Node,
+    masters: Vec<Address>,
+    memory: detect::GroupMemory,
+) -> Result<watch::Receiver<Option<Leader>>, SpawnError> {
+    detect::spawn_with_memory(node, DETECTOR, MASTERS, masters, memory)
 }
 
 /// Starts an agent on a node, within the node's `LocalSet`. Recovers the state of the previous agent process from the
@@ -190,7 +196,13 @@ pub fn start(node: &Node, mut options: AgentOptions) -> Result<AgentHandle, Star
     let collector_name = format!("{name}-sandbox-gc");
     let sandbox_gc = Arc::new(Collector::spawn(node, &collector_name, options.sandbox_gc, options.work_dir)?);
     options.containerizer.spawn(node, &name)?;
-    let sources = Sources { events: options.events, checkpoint: status, master: options.master, recovery };
+    let sources = Sources {
+        events: options.events,
+        checkpoint: status,
+        master: options.master,
+        is_leaderless: options.is_leaderless,
+        recovery,
+    };
     let edge = AgentEdge {
         readiness: AgentReadiness::install(node, sources.checkpoint.clone(), api.work_dir.clone()),
         wire: AgentWire::new(&api, &sandboxes, &machine),
@@ -223,6 +235,7 @@ struct Sources {
     events: mpsc::Receiver<ContainerEvent>,
     checkpoint: watch::Receiver<StoreStatus>,
     master: watch::Receiver<Option<Leader>>,
+    is_leaderless: watch::Receiver<bool>,
     recovery: RecoveryTime,
 }
 
@@ -298,7 +311,10 @@ impl Edge<Agent> for AgentEdge {
     fn started(&mut self, shell: &ShellHandle<Input>) {
         self.api.feeder.open(shell.clone());
         self.shell = Some(shell.clone());
-        let Some(Sources { events, checkpoint, master, recovery }) = self.sources.take() else { return };
+        let Some(Sources { events, checkpoint, master, is_leaderless, recovery }) = self.sources.take()
+        else {
+            return;
+        };
         // Always succeeds, because the mailbox is still empty.
         if let Err(error) = shell.try_feed(Input::Start) {
             tracing::error!(%error, "cannot start the agent");
@@ -316,6 +332,7 @@ impl Edge<Agent> for AgentEdge {
         libactor::task::spawn(reporter.run(events));
         libactor::task::spawn(report_checkpoints(checkpoint, shell.clone(), self.exit.clone()));
         libactor::task::spawn(report_masters(master, shell.clone()));
+        self.tasks.spawn(report_leaderless(is_leaderless, shell.clone()));
         self.tasks.spawn(report_policy(self.api.policy.clone(), shell.clone()));
         if let Some(network) = &self.network {
             self.tasks.spawn(report_blocked_ports(network.blocked_ports(), shell.clone()));

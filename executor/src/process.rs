@@ -214,6 +214,39 @@ fn signal_group(group: i32, signal: Signal) {
     }
 }
 
+/// A signal that suspends or continues processes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum TreeSignal {
+    Stop,
+    Continue,
+}
+
+/// Sends a signal to all processes of a task, and to those that they start in the meantime. `detached` is the first process
+/// of a container that another program has started for the task.
+pub(crate) fn signal_tree(first: i32, detached: Option<i32>, scope: &TaskScope, signal: TreeSignal) {
+    let signal = match signal {
+        TreeSignal::Stop => Signal::SIGSTOP,
+        TreeSignal::Continue => Signal::SIGCONT,
+    };
+    let send = |pid| match kill(Pid::from_raw(pid), signal) {
+        Ok(()) | Err(Errno::ESRCH) => {}
+        Err(error) => tracing::warn!(pid, %signal, %error, "cannot signal a process of the task"),
+    };
+    if *scope == TaskScope::AllDescendants && is_init() {
+        return send(-1);
+    }
+    let mut others = BTreeMap::new();
+    let select = |table: &ProcessTable| {
+        let mut found = task_processes(table, Some(first), scope, &mut others);
+        found.pids.extend(detached.into_iter().chain(descendants(table.processes(), detached)));
+        found
+    };
+    if let Err(error) = Search::default().signal_all(select, send) {
+        tracing::error!(%error, %signal, "cannot list processes: signaling only the process group of the task");
+        signal_group(first, signal);
+    }
+}
+
 /// Kills all processes of a task and waits until they have exited. The caller reaps the task's first process.
 pub(crate) async fn kill_tree(first: i32, scope: &TaskScope) {
     kill_all(Some(first), scope).await;

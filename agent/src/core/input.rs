@@ -25,6 +25,11 @@ pub enum Input {
         /// The master's actor and the epoch of its term.
         master: Option<Leader>,
     },
+    /// The evidence that the masters have no leader has appeared or ended.
+    Leaderless {
+        /// Whether most masters are stopped or announce no leader. False if the agent cannot reach them.
+        is_leaderless: bool,
+    },
     /// The policy of the cluster has arrived or changed.
     PolicyChanged {
         /// False with `--permissions=mesos`.

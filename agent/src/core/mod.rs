@@ -35,6 +35,7 @@
 //! | [`parts`] | the types that own the state; the modules below are the flows between them |
 //! | [`registration`], [`total_resources`] | registration with the master, and the resources that the agent offers |
 //! | [`tasks`], [`termination`] | launching, killing and draining tasks |
+//! | `leases` | the time for which batch tasks may run without contact with the masters |
 //! | [`executors`] | runs of executors: launch, subscription, calls, resources, exit |
 //! | [`status_updates`] | one stream of updates per task: one outstanding, the others queued behind it |
 //! | [`teams`] | limits on the updates and descriptions of one team |
@@ -64,6 +65,7 @@ mod history;
 mod host_shutdown;
 mod input;
 mod invariants;
+mod leases;
 pub mod limits;
 mod operations;
 mod parts;
@@ -112,6 +114,7 @@ impl Agent {
             random: Random::new(seed),
             timers: Timers::default(),
             registration: Default::default(),
+            lease: Default::default(),
             update_streams: Default::default(),
             shutdown: None,
             host_shutdown: None,
@@ -135,6 +138,7 @@ impl Agent {
         match input {
             Input::Start => self.start(out),
             Input::MasterDetected { master } => self.master_detected(now, master, out),
+            Input::Leaderless { is_leaderless } => self.leaderless_changed(now, is_leaderless, out),
             Input::PolicyChanged { separates_teams } => self.separates_teams = separates_teams,
             Input::PortsBlocked { ports } => {
                 if let Some(receipt) = self.directory.set_blocked_ports(ports) {
@@ -270,6 +274,7 @@ impl Agent {
         match timer {
             Timer::Register => self.send_registration(now, out),
             Timer::PingTimeout => self.ping_timed_out(now, out),
+            Timer::LeaderlessLease => self.renew_leaderless_lease(now, out),
             Timer::ExecutorRegistration(container_id) => {
                 self.executor_registration_timed_out(&container_id, out)
             }

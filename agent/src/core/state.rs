@@ -25,6 +25,7 @@ pub struct Agent {
     pub(super) random: Random,
     pub(super) timers: Timers<Timer>,
     pub(super) registration: Registration,
+    pub(super) lease: super::leases::AgentLease,
     pub(super) workloads: Workloads,
     pub(super) update_streams: UpdateStreams,
     pub(super) shutdown: Option<Shutdown>,

@@ -45,6 +45,17 @@ pub(super) async fn report_masters(mut master: watch::Receiver<Option<Leader>>, 
     }
 }
 
+/// Reports whether the masters are known to have no leader, and every change of that, to the machine.
+pub(super) async fn report_leaderless(mut changes: watch::Receiver<bool>, shell: ShellHandle<Input>) {
+    loop {
+        let is_leaderless = *changes.borrow_and_update();
+        if shell.feed(Input::Leaderless { is_leaderless }).await.is_err() || changes.changed().await.is_err()
+        {
+            return;
+        }
+    }
+}
+
 /// Reports whether the cluster separates teams, and every change of its policy, to the machine.
 pub(super) async fn report_policy(policy: AgentPolicy, shell: ShellHandle<Input>) {
     let mut changes = policy.changes();

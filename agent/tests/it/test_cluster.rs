@@ -188,6 +188,7 @@ impl TestCluster {
                 // Keeps sandboxes even if the disk is almost full.
                 sandbox_gc: SandboxGcSettings { headroom_millionths: 0, ..Default::default() },
                 master: watch::channel(Some(Leader { pid: master.pid().clone(), epoch: 1 })).1,
+                is_leaderless: watch::channel(false).1,
                 work_dir: work_dir.path().into(),
                 flags: BTreeMap::from([("work_dir".to_string(), "/work".to_string())]),
                 version: VersionInfo::new("0.1.0"),

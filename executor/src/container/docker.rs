@@ -56,7 +56,8 @@ impl DockerTask {
         serde_json::from_slice(self.reports.next_line().await.ok()??.as_bytes()).ok()
     }
 
-    fn running_process(&self) -> Option<i32> {
+    /// Returns the first process of the container, until it exits.
+    pub(super) fn running_process(&self) -> Option<i32> {
         let (pid, start_time) = self.process?;
         Stat::read(pid).filter(|stat| stat.is_alive() && stat.start_time == start_time).map(|_| pid)
     }

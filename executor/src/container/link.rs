@@ -28,6 +28,10 @@ pub(crate) enum CommandOrder {
     Warn(WarningSignal),
     /// Handle a message of the framework: a notice for the user, new files, or a signal.
     Message(CommandRequest),
+    /// Suspend all processes, and the checks. A command that has not started waits.
+    Pause,
+    /// End a pause.
+    Continue,
 }
 
 /// A fact about a command. The last event is `NotStarted` or `Ended`.

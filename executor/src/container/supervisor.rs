@@ -18,7 +18,7 @@ use super::link::{CommandEvent, CommandOrder, ExecutorLink};
 use super::setup::CommandPlace;
 use crate::checks::{Checker, Prober, TaskChecks};
 use crate::error::LaunchFailure;
-use crate::process::{self, TaskScope};
+use crate::process::{self, TaskScope, TreeSignal};
 
 /// The container in which this process starts a command.
 #[derive(Clone, Debug)]
@@ -35,6 +35,7 @@ pub(crate) struct CommandSupervisor {
     process: LaunchedProcess,
     place: CommandPlace,
     files: WrittenFiles,
+    checks: TaskChecks,
     /// Dropping it kills the commands of running checks.
     checker: Option<Checker>,
     /// Set when the stop signal is sent.
@@ -80,9 +81,19 @@ impl CommandSupervisor {
         }
         tracing::info!(task_id = %task.task_id, pid = process.pid, "task running");
         let task = Arc::new(task);
-        let checker = Checker::start(checks, Prober { task: task.clone(), context, scope, clock });
+        let checker = Checker::start(checks.clone(), Prober { task: task.clone(), context, scope, clock });
         let place = std::mem::take(place);
-        Ok(Box::new(Self { task, site, process, place, files, checker, termination: None, notice: None }))
+        Ok(Box::new(Self {
+            task,
+            site,
+            process,
+            place,
+            files,
+            checks,
+            checker,
+            termination: None,
+            notice: None,
+        }))
     }
 
     /// Returns the event that must precede those of [`Self::run`].
@@ -139,6 +150,18 @@ impl CommandSupervisor {
                 self.checker = None;
                 process::kill_tree(self.process.pid, &self.site.scope).await;
             }
+            CommandOrder::Pause => {
+                self.checker = None;
+                self.signal_all(TreeSignal::Stop);
+            }
+            CommandOrder::Continue => {
+                self.signal_all(TreeSignal::Continue);
+                if self.termination.is_none() {
+                    let CommandSite { context, scope, clock } = self.site.clone();
+                    let prober = Prober { task: self.task.clone(), context, scope, clock };
+                    self.checker = Checker::start(self.checks.clone(), prober);
+                }
+            }
             CommandOrder::Warn(warning) => self.signal(&ServerOrder::Warn(format!("SIG{}", warning.name))),
             CommandOrder::Message(CommandRequest::Notice(text)) => self.write_notice(&text),
             CommandOrder::Message(CommandRequest::Signal(order)) => self.signal(&order),
@@ -146,6 +169,11 @@ impl CommandSupervisor {
                 link.report(CommandEvent::Reply(self.files.rewrite(*order, self.process.pid))).await;
             }
         }
+    }
+
+    fn signal_all(&self, signal: TreeSignal) {
+        let in_docker = self.process.docker.as_ref().and_then(DockerTask::running_process);
+        process::signal_tree(self.process.pid, in_docker, &self.site.scope, signal);
     }
 
     /// Passes a warning of the scheduler to the user, unless nobody has read the previous one.

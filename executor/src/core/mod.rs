@@ -24,6 +24,7 @@
 mod agent;
 mod calls;
 mod input;
+mod lease;
 #[cfg(test)]
 mod tests;
 
@@ -37,6 +38,7 @@ use protocol::messages::{ExecutorCall, ExecutorCallKind};
 use protocol::{ContainerId, ExecutorId, FrameworkId, StatusUpdate, TaskId, TaskInfo, Uuid};
 
 pub use input::{Callback, Input, Output};
+pub use lease::TaskLease;
 
 use crate::limits::{
     DRAIN_TIMEOUT, DRAIN_TIMEOUT_CHECKPOINT, MAX_CALLBACKS, MAX_CALLBACKS_HARD, MAX_UNACKNOWLEDGED,

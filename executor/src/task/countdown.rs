@@ -28,6 +28,11 @@ impl Countdown {
         self.started_at = now;
     }
 
+    /// Excludes a time in which the task could not run.
+    pub(crate) fn postpone(&mut self, pause: Duration) {
+        self.started_at = self.started_at + pause;
+    }
+
     /// Returns the time of the warning, and after the warning the end of the time limit.
     pub(crate) fn deadline(&self) -> Option<Time> {
         let notice = self.warning.filter(|_| !self.has_warned).map(|warning| warning.notice);

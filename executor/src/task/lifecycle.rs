@@ -9,6 +9,9 @@
 //!
 //! A task that fails or is killed stops all others, unless its policy allows it to fail. Sidecars are stopped last, when
 //! the main tasks have ended.
+//!
+//! During a [pause](crate::core::TaskLease), no task starts, and no time limit counts. A task that is stopped then gets
+//! SIGKILL at once, because its replacement may be running.
 
 use std::time::Duration;
 
@@ -41,6 +44,8 @@ pub(super) enum Input {
     TimeLimit(NewTimeLimit),
     /// The framework sends a message to the command of the first task.
     Message(CommandRequest),
+    /// Whether the processes of all tasks must be suspended from now on.
+    Pause(bool),
     /// All tasks must have ended within this time.
     Shutdown {
         within: Duration,
@@ -76,6 +81,7 @@ pub(super) struct Lifecycle {
     grace: Option<Duration>,
     /// Latest time of SIGKILL, if the executor shuts down.
     shutdown_deadline: Option<Time>,
+    paused_since: Option<Time>,
 }
 
 #[derive(Debug)]
@@ -128,7 +134,10 @@ enum StopCause {
 }
 
 impl Lifecycle {
-    pub(super) fn new(tasks: impl IntoIterator<Item = (ContainerId, TaskInfo)>) -> Self {
+    pub(super) fn new(
+        tasks: impl IntoIterator<Item = (ContainerId, TaskInfo)>,
+        paused_since: Option<Time>,
+    ) -> Self {
         let member = |(container_id, task): (ContainerId, TaskInfo)| {
             let policy = task.supervision.member;
             TaskMember {
@@ -155,6 +164,7 @@ impl Lifecycle {
             ending: None,
             grace: None,
             shutdown_deadline: None,
+            paused_since,
         }
     }
 
@@ -231,9 +241,30 @@ impl Lifecycle {
         self.shutdown_deadline.get_or_insert(now + within);
     }
 
+    fn pause(&mut self, now: Time, is_paused: bool, out: &mut Vec<Output>) {
+        if is_paused == self.paused_since.is_some() {
+            return;
+        }
+        let ended_pause = self.paused_since.map(|since| now.since(since));
+        self.paused_since = is_paused.then_some(now);
+        tracing::warn!(is_paused, "the lease of the task has ended or returned");
+        for member in self.live().filter(|member| member.phase != MemberPhase::Waiting) {
+            match ended_pause {
+                // A task that has got SIGKILL must not run again in the meantime.
+                Some(_) if member.stopping.is_some() && member.kill_at.is_none() => {}
+                Some(length) => {
+                    member.countdown.postpone(length);
+                    out.push(member.order(CommandOrder::Continue));
+                }
+                None => out.push(member.order(CommandOrder::Pause)),
+            }
+        }
+    }
+
     /// Drops a message while the command does not run. The framework repeats those that need a reply.
     fn forward(&self, message: CommandRequest, out: &mut Vec<Output>) {
         if let Some(first) = self.members.first()
+            && self.paused_since.is_none()
             && matches!(first.phase, MemberPhase::Launched | MemberPhase::Running)
         {
             out.push(first.order(CommandOrder::Message(message)));
@@ -259,6 +290,9 @@ impl Lifecycle {
                 Some(grace) => member.stop(now, &StopCause::Own(TerminationReason::Killed), grace, out),
                 None => member.stop(now, &cause, grace, out),
             });
+        }
+        if self.paused_since.is_some() {
+            return;
         }
         if let Some(init) = self.live().find(|member| member.policy.purpose == Purpose::Init) {
             return init.advance(true, out);
@@ -291,22 +325,32 @@ impl Machine for Lifecycle {
             Input::Kill { task_id, grace } => self.kill(now, task_id, grace, out),
             Input::TimeLimit(change) => self.change_time_limit(now, change),
             Input::Message(message) => self.forward(message, out),
+            Input::Pause(is_paused) => self.pause(now, is_paused, out),
             Input::Shutdown { within } => self.shut_down(now, within),
         }
         self.advance(now, out);
         if let Some(latest) = self.shutdown_deadline {
             self.live().for_each(|member| member.kill_at = member.kill_at.map(|kill_at| kill_at.min(latest)));
         }
+        if let Some(since) = self.paused_since {
+            // A grace period that has begun before the pause continues if the pause ends in time.
+            for member in
+                self.live().filter(|member| member.stopping.as_ref().is_some_and(|(_, at)| *at > since))
+            {
+                member.kill_at = member.kill_at.map(|_| now);
+            }
+        }
     }
 
     fn deadline(&self) -> Option<Time> {
         let live = self.members.iter().filter(|member| member.phase != MemberPhase::Ended);
-        live.filter_map(TaskMember::deadline).min()
+        live.filter_map(|member| member.deadline(self.paused_since.is_some())).min()
     }
 
     fn tick(&mut self, now: Time, out: &mut Vec<Output>) {
+        let is_paused = self.paused_since.is_some();
         for member in self.live() {
-            if member.deadline().is_none_or(|deadline| deadline > now) {
+            if member.deadline(is_paused).is_none_or(|deadline| deadline > now) {
                 continue;
             }
             if member.stopping.is_some() {
@@ -327,7 +371,10 @@ impl Machine for Lifecycle {
         let active: Vec<_> = self.members.iter().filter(is_active).collect();
         let initializes = active.iter().any(|member| member.policy.purpose == Purpose::Init);
         assert!(!initializes || active.len() == 1, "an init task must run alone");
-        assert!(self.has_ended() || !active.is_empty(), "a group must make progress");
+        assert!(
+            self.has_ended() || self.paused_since.is_some() || !active.is_empty(),
+            "a group must make progress"
+        );
     }
 }
 
@@ -365,11 +412,11 @@ impl TaskMember {
     }
 
     /// Returns the time of the task's next signal.
-    fn deadline(&self) -> Option<Time> {
+    fn deadline(&self, is_paused: bool) -> Option<Time> {
         if self.stopping.is_some() {
             return self.kill_at;
         }
-        self.countdown.deadline().filter(|_| self.phase >= MemberPhase::Launched)
+        self.countdown.deadline().filter(|_| self.phase >= MemberPhase::Launched && !is_paused)
     }
 
     fn checked(&mut self, now: Time, report: CheckReport, out: &mut Vec<Output>) {

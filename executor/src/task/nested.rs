@@ -65,9 +65,16 @@ impl NestedContainer {
     /// Returns the last event of the task.
     async fn supervise(&self, task: TaskInfo, link: &mut impl ExecutorLink) -> Option<CommandEvent> {
         let mut is_stopped = false;
+        let mut is_paused = false;
         let interrupt = async {
-            // Before the start, every order is a stop. The agent may receive the kill before the launch.
-            is_stopped = link.next_order().await.is_some();
+            // Before the start, every other order is a stop. The agent may receive the kill before the launch.
+            is_stopped = loop {
+                match link.next_order().await {
+                    Some(CommandOrder::Pause) => is_paused = true,
+                    Some(CommandOrder::Continue) => is_paused = false,
+                    other => break other.is_some(),
+                }
+            };
             if is_stopped {
                 unless_abandoned(link, self.pod.agent.kill_repeatedly(&self.id)).await;
             }
@@ -76,6 +83,9 @@ impl NestedContainer {
             launched = self.launch(&task) => launched,
             () = interrupt => return None,
         };
+        if is_paused && !is_stopped && launched.is_ok() {
+            is_stopped = !matches!(link.next_order().await?, CommandOrder::Continue);
+        }
         let reported = match launched {
             Err(LaunchFailure::Rejected { message, cause }) => {
                 return Some(CommandEvent::NotStarted { message, cause });

@@ -19,7 +19,7 @@ use crate::ExecutorDriver;
 use crate::checks::TaskChecks;
 use crate::container::link::{CommandEvent, CommandOrder, ExecutorLink};
 use crate::container::supervisor::{CommandSite, CommandSupervisor};
-use crate::core::Callback;
+use crate::core::{Callback, TaskLease};
 use crate::limits::MAX_CALLBACKS;
 
 /// Capacity of the channel for events of containers, which wait if it is full.
@@ -64,6 +64,7 @@ pub(super) struct Runner {
     /// The newest check results of each task while the agent restarts. Absent while it is connected.
     deferred: Option<BTreeMap<TaskId, TaskStatus>>,
     serving: ServingReporter,
+    lease: TaskLease,
 }
 
 /// The connection between the runner and a container's supervisor, or the relay to that supervisor.
@@ -105,6 +106,7 @@ impl Runner {
             orders: BTreeMap::new(),
             deferred: None,
             serving: ServingReporter::default(),
+            lease: TaskLease::default(),
         }
     }
 
@@ -116,7 +118,8 @@ impl Runner {
         loop {
             let mut out = Vec::new();
             let mut ends_callback = false;
-            let deadline = self.tasks.iter().filter_map(Lifecycle::deadline).min();
+            let deadline =
+                self.tasks.iter().filter_map(Lifecycle::deadline).chain(self.lease.deadline()).min();
             tokio::select! {
                 biased;
                 Some(input) = events.recv() => self.feed(&input, &mut out),
@@ -133,6 +136,8 @@ impl Runner {
                     for task in &mut self.tasks {
                         task.tick(clock.now(), &mut out);
                     }
+                    out.extend(self.lease.tick(clock.now()).map(Output::Reply));
+                    self.feed(&Input::Pause(self.lease.is_paused()), &mut out);
                 }
             }
             self.execute(out, &sender).await;
@@ -188,6 +193,14 @@ impl Runner {
                 self.feed(&Input::TimeLimit(change), out);
                 out.push(Output::Reply(ExecutorReport::TimeLimit(change)));
             }
+            TaskOrder::Lease(remaining) => {
+                self.lease.renew(self.clock.now(), remaining);
+                self.feed(&Input::Pause(self.lease.is_paused()), out);
+            }
+            TaskOrder::Continue(pause) => {
+                self.lease.permit(self.clock.now(), pause);
+                self.feed(&Input::Pause(self.lease.is_paused()), out);
+            }
             TaskOrder::Withdraw => self.serving.withdraw(),
             TaskOrder::Command(request) => self.feed(&Input::Message(request), out),
         }
@@ -216,9 +229,12 @@ impl Runner {
             self.reports_starting |=
                 TaskChecks::from_task(&container).is_ok_and(|checks| checks != TaskChecks::default());
             self.serving.follow(&container, &self.clock);
+            if container.supervision.needs_lease {
+                self.lease.require(self.clock.now());
+            }
             members.push((container_id, container));
         }
-        let mut task = Lifecycle::new(members);
+        let mut task = Lifecycle::new(members, self.lease.is_paused().then(|| self.clock.now()));
         task.handle(self.clock.now(), Input::Start, out);
         self.tasks.push(task);
     }

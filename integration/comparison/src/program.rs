@@ -115,6 +115,8 @@ pub struct ProgramRun {
     pub started_at: Duration,
     /// Absent while the program runs.
     pub end: Option<ProgramEnd>,
+    /// The time from which the program was suspended, if it has not run since.
+    pub paused_at: Option<Duration>,
     /// Number of rows that its volume had at the start, if it has a volume.
     pub rows_found: Option<u32>,
     /// The settings that it has read, the oldest first.

@@ -69,6 +69,8 @@ fn cpus(number: u64) -> Resources {
 pub struct AgentHost {
     agent: Agent,
     finder: LeaderFinder,
+    /// The last such report to the agent.
+    is_leaderless: bool,
     setup: AgentSetup,
     random: Random,
     /// Launches in progress, by the time at which they complete.
@@ -132,6 +134,7 @@ impl AgentHost {
             launches: Timers::default(),
             hanging: BTreeSet::new(),
             is_overdue: false,
+            is_leaderless: false,
             volume_changes: Timers::default(),
             recovering: None,
             containers: BTreeMap::new(),
@@ -230,7 +233,11 @@ impl AgentHost {
 
     fn link_ended(&mut self, now: Time, pid: &Pid, input: Input, cx: &mut Context<Message>) {
         self.streams_closed(now, pid, None, cx);
-        let change = self.finder.exited(now, pid, cx);
+        let change = if matches!(input, Input::Exited { .. }) {
+            self.finder.exited(now, pid, cx)
+        } else {
+            self.finder.unresponsive(now, pid, cx)
+        };
         self.leader_changed(now, change, cx);
         self.feed(now, input, cx);
     }
@@ -242,6 +249,10 @@ impl AgentHost {
     fn leader_changed(&mut self, now: Time, change: LeaderChange, cx: &mut Context<Message>) {
         if let Some(master) = change {
             self.feed(now, Input::MasterDetected { master }, cx);
+        }
+        let is_leaderless = self.finder.is_leaderless();
+        if std::mem::replace(&mut self.is_leaderless, is_leaderless) != is_leaderless {
+            self.feed(now, Input::Leaderless { is_leaderless }, cx);
         }
     }
 

@@ -112,6 +112,19 @@ impl LeaderFinder {
         }
     }
 
+    /// Handles the end of a link to a host that does not respond.
+    pub fn unresponsive(&mut self, now: Time, pid: &Pid, cx: &mut Context<Message>) -> LeaderChange {
+        let Self::Detected(detector) = self else { return self.exited(now, pid, cx) };
+        let mut out = Vec::new();
+        detector.handle(now, Input::Unresponsive { pid: pid.clone() }, &mut out);
+        execute(detector, out, cx)
+    }
+
+    /// Reports whether the masters are known to have no leader.
+    pub fn is_leaderless(&self) -> bool {
+        matches!(self, Self::Detected(detector) if detector.is_leaderless())
+    }
+
     /// Handles the end of an HTTP client's event stream.
     pub fn stream_ended(&mut self, now: Time) -> LeaderChange {
         match self {

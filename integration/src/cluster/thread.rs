@@ -333,7 +333,9 @@ impl ClusterThread {
             ClusterHost::Agent(index),
         );
         let masters = self.masters.iter().map(|member| Address::from(member.address)).collect();
-        let master = agent::shell::detect(&node, masters).map_err(failed)?;
+        let memory = libactor::detect::GroupMemory::default();
+        let is_leaderless = memory.is_leaderless.subscribe();
+        let master = agent::shell::detect(&node, masters, memory).map_err(failed)?;
         let access = agent::access::follow(&node, master.clone()).map_err(failed)?;
         let start = agent::shell::AgentOptions {
             network: None,
@@ -349,6 +351,7 @@ impl ClusterThread {
             // Keeps sandboxes even if the disk of the host is almost full.
             sandbox_gc: SandboxGcSettings { headroom_millionths: 0, ..Default::default() },
             master,
+            is_leaderless,
             work_dir,
             flags: Default::default(),
             version: VersionInfo::new(env!("CARGO_PKG_VERSION")),

@@ -419,6 +419,9 @@ pub(crate) const ACTOR_SEARCH_LIFETIME: Duration = Duration::from_secs(15);
 /// Age from which a report about actors is marked as outdated.
 pub(crate) const STALE_ACTOR_REPORT: Duration = Duration::from_secs(30);
 
+/// Time after SIGKILL after which an instance that has not exited counts as stuck.
+pub(crate) const KILL_PATIENCE: Duration = Duration::from_secs(20);
+
 /// Time after which a batch task that has not started its command yet is the reason why its job waits.
 pub(crate) const SLOW_START: Duration = Duration::from_secs(20);
 /// Number of the oldest starting tasks of a job among which a slow one is searched.

@@ -56,6 +56,7 @@ impl Explainer<'_> {
             .or_else(|| self.recovery.explain_recovery(name))
             .or_else(|| job.explain_unreachable())
             .or_else(|| job.explain_silence())
+            .or_else(|| job.explain_stuck_instance())
         {
             return Some(wait);
         }

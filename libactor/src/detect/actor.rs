@@ -16,6 +16,8 @@ pub struct GroupMemory {
     pub lineage: watch::Sender<Option<Lineage>>,
     /// The value of [`Detector::members`].
     pub members: watch::Sender<BTreeSet<Address>>,
+    /// The value of [`Detector::is_leaderless`]. A successor does not rely on it.
+    pub is_leaderless: watch::Sender<bool>,
 }
 
 /// Starts an actor called `name` that detects the leader of a group. It watches the actors called `actor_name`
@@ -108,7 +110,10 @@ impl Edge<Detector> for DetectorEdge {
     }
 
     fn after(&mut self, detector: &Detector, _: Time) {
-        let GroupMemory { lineage, members } = &self.memory;
+        let GroupMemory { lineage, members, is_leaderless } = &self.memory;
+        if *is_leaderless.borrow() != detector.is_leaderless() {
+            is_leaderless.send_replace(detector.is_leaderless());
+        }
         if *lineage.borrow() != detector.lineage() {
             lineage.send_replace(detector.lineage());
         }
@@ -119,6 +124,10 @@ impl Edge<Detector> for DetectorEdge {
 
     fn exited(&mut self, pid: Pid) -> Option<Input> {
         Some(Input::Exited { pid })
+    }
+
+    fn unresponsive(&mut self, pid: Pid) -> Option<Input> {
+        Some(Input::Unresponsive { pid })
     }
 }
 

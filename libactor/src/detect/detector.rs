@@ -20,8 +20,13 @@ pub enum Input {
         /// The announced leader and members.
         announcement: LeaderAnnouncement,
     },
-    /// A linked actor, its process or its host is gone.
+    /// A linked actor or its process is gone.
     Exited {
+        /// Address of the actor.
+        pid: Pid,
+    },
+    /// The host of a linked actor does not respond, so the actor may still be running.
+    Unresponsive {
         /// Address of the actor.
         pid: Pid,
     },
@@ -42,7 +47,7 @@ pub enum Output {
         /// Address of the actor.
         to: Pid,
     },
-    /// Report [`Input::Exited`] once when this actor is gone.
+    /// Report [`Input::Exited`] or [`Input::Unresponsive`] once when this actor is gone.
     Link {
         /// Address of the actor.
         pid: Pid,
@@ -110,6 +115,17 @@ impl Detector {
     /// Returns the last reported leader.
     pub fn leader(&self) -> Option<&Leader> {
         self.detected.as_ref()
+    }
+
+    /// Reports whether the group is known to have no leader: most of its members announce none, or are stopped on a host
+    /// that responds. A watcher that is cut off from the group detects no leader either, but has no such evidence.
+    pub fn is_leaderless(&self) -> bool {
+        let is_member = |node: &&WatchedNode| {
+            if self.members.is_empty() { node.configured } else { self.members.contains(&node.address) }
+        };
+        let members = || self.nodes.values().filter(is_member);
+        let witnesses = members().filter(|node| node.is_stopped || (node.responsive && !node.knows_leader));
+        witnesses.count() > members().count().max(self.members.len()) / 2
     }
 
     /// Continues with the [`Self::lineage`] of an earlier detector.
@@ -247,6 +263,8 @@ impl Detector {
         }
         let Some(node) = self.nodes.get_mut(&index) else { return };
         node.responsive = other.unwrap_or(again && node.responsive);
+        // The announcement that the other entry has received is unknown to this one.
+        node.knows_leader |= other.is_some();
         node.linked = true;
         node.pid = Some(pid);
         node.watched(now, &mut self.random);
@@ -264,6 +282,7 @@ impl Detector {
                 node.watched(now, &mut self.random);
             }
             WatchPhase::Watching { .. } => {
+                node.is_stopped = false;
                 node.failures = node.failures.saturating_add(1);
                 self.attempt(now, index, out);
             }
@@ -281,7 +300,7 @@ impl Detector {
         }
     }
 
-    fn exited(&mut self, now: Time, pid: &Pid, out: &mut Vec<Output>) {
+    fn link_ended(&mut self, now: Time, pid: &Pid, has_exited: bool, out: &mut Vec<Output>) {
         let nodes: Vec<u64> = self.watching(pid);
         for index in nodes {
             if let Some(node) = self.nodes.get_mut(&index) {
@@ -291,6 +310,9 @@ impl Detector {
                 if !matches!(node.phase, WatchPhase::Resolving { .. }) {
                     self.fail(now, index, out);
                 }
+            }
+            if let Some(node) = self.nodes.get_mut(&index) {
+                node.is_stopped = has_exited;
             }
         }
     }
@@ -323,6 +345,7 @@ impl Detector {
         for index in nodes {
             if let Some(node) = self.nodes.get_mut(&index) {
                 node.responded(now, &mut self.random);
+                node.knows_leader = announcement.leader.is_some();
             }
         }
         let before = self.announced.epoch;
@@ -415,7 +438,8 @@ impl Machine for Detector {
     fn handle(&mut self, now: Time, input: Input, out: &mut Vec<Output>) {
         match input {
             Input::Announcement { from, announcement } => self.announced(now, &from, &announcement, out),
-            Input::Exited { pid } => self.exited(now, &pid, out),
+            Input::Exited { pid } => self.link_ended(now, &pid, true, out),
+            Input::Unresponsive { pid } => self.link_ended(now, &pid, false, out),
             Input::Resolved { index, result } => self.resolved(now, index, result, out),
         }
         self.report_changes(out);

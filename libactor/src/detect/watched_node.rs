@@ -21,6 +21,10 @@ pub(super) struct WatchedNode {
     pub(super) linked: bool,
     /// Whether the actor has responded since the link was made.
     pub(super) responsive: bool,
+    /// Whether its last announcement has named a leader.
+    pub(super) knows_leader: bool,
+    /// Whether the last attempt has reached the host, but not the actor.
+    pub(super) is_stopped: bool,
     /// Number of failed attempts in a row.
     pub(super) failures: u32,
     /// Number of attempts. A name may stand for several addresses, and each attempt uses the next one.
@@ -47,6 +51,8 @@ impl WatchedNode {
             pid: None,
             linked: false,
             responsive: false,
+            knows_leader: false,
+            is_stopped: false,
             failures: 0,
             attempts: 0,
         }
@@ -72,6 +78,7 @@ impl WatchedNode {
     /// Records a response of the actor.
     pub(super) fn responded(&mut self, now: Time, random: &mut Random) {
         self.responsive = true;
+        self.is_stopped = false;
         self.failures = 0;
         self.phase = WatchPhase::Watching { until: now + jittered(DETECT_REFRESH, random) };
     }
@@ -80,6 +87,7 @@ impl WatchedNode {
     pub(super) fn failed(&mut self, now: Time, random: &mut Random) {
         self.linked = false;
         self.responsive = false;
+        self.is_stopped = false;
         let wait = jittered(doubled(DETECT_RETRY_MIN, self.failures, DETECT_RETRY_MAX), random);
         self.failures = self.failures.saturating_add(1);
         self.phase = WatchPhase::Waiting { until: now + wait };

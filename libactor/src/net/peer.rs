@@ -221,7 +221,14 @@ fn link_end(error: &ConnectionError) -> LinkEnd {
         ConnectionError::Io(error)
             if matches!(
                 error.kind(),
-                ErrorKind::TimedOut | ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable
+                ErrorKind::TimedOut
+                    | ErrorKind::HostUnreachable
+                    | ErrorKind::NetworkUnreachable
+                    // This host has lost its interface or its address, or has a route that discards the packets.
+                    | ErrorKind::NetworkDown
+                    | ErrorKind::AddrNotAvailable
+                    | ErrorKind::PermissionDenied
+                    | ErrorKind::InvalidInput
             ) =>
         {
             LinkEnd::Unresponsive

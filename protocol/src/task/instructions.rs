@@ -32,6 +32,10 @@ pub struct Supervision {
     pub is_private: bool,
     /// Whether the agent sends a [`LoadSample`](crate::idle::LoadSample) in each interval.
     pub reports_load: bool,
+    /// Whether the task runs only while its executor has a [lease](super::TaskOrder::Lease), because the scheduler replaces
+    /// it when its agent is unreachable.
+    #[serde(default)]
+    pub needs_lease: bool,
 }
 
 /// The treatment of a task whose agent is drained.

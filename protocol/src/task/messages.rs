@@ -1,5 +1,7 @@
 //! The framework messages between a scheduler and the built-in executors. They are JSON, and can be lost. Not in Mesos.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +19,11 @@ pub enum TaskOrder {
     Withdraw,
     /// Pass a request to the supervisor of the first container.
     Command(CommandRequest),
+    /// Let a task that needs a lease run for this long from now. The agent sends it, because no leader can replace the task
+    /// in that time. It does not end a pause.
+    Lease(Duration),
+    /// End the pause with this number. The scheduler sends it if the task has not been replaced.
+    Continue(u64),
 }
 
 /// A request that concerns a running command.
@@ -57,6 +64,8 @@ pub enum ExecutorReport {
     Idle(IdleReport),
     /// The load of the task was measured.
     Load(LoadSample),
+    /// The task waits in the pause with this number, because its lease had ended. The report is repeated.
+    Paused(u64),
 }
 
 impl ExecutorReport {

@@ -275,7 +275,7 @@ class AgentCapacity(Model):
     """The host name, attributes and total resources."""
 
     protocol: int
-    """The newest protocol version that the agent understands."""
+    """The release with which the agent works as a number, such as 4000 for 0.4.0."""
 
     unavailability: Mapping[str, Any] | None = None
     """The next maintenance window."""
@@ -382,8 +382,8 @@ class ConditionNotice(Model):
     """The name of the agent's host. Absent if the only condition is a quarantine."""
 
     kind: str
-    """One of `unreachable`, `disconnected`, `maintenance`, `draining`, `deactivated`, `unhealthy`,
-    `quarantined`, `overdue` and `degraded`."""
+    """One of `other_release`, `unreachable`, `disconnected`, `maintenance`, `draining`, `deactivated`,
+    `unhealthy`, `quarantined`, `overdue` and `degraded`."""
 
     port: int | None = None
     """The port of the agent. Absent together with `hostname`."""
@@ -1317,7 +1317,7 @@ class ClusterPage(Model):
     """Whether `agents` lists all registered agents, rather than the changed ones."""
 
     masters_protocol: int | None = None
-    """The newest protocol version that all masters understand."""
+    """The release of the masters as a number, such as 4000 for 0.4.0."""
 
     recovery: Mapping[str, Any] | None = None
     """Tasks that predate a recovery, for use by the built-in scheduler. Null unless the client is an
@@ -3696,7 +3696,7 @@ class PartHashes(Model):
 
     hashes: Sequence[str]
     """The SHA-256 hashes in hexadecimal, in the order of the request. The list ends early if the agent has
-    read 64 MiB, or cannot read a part. An agent that is too old causes the error `unknown_endpoint`."""
+    read 64 MiB, or cannot read a part."""
 
 
 class PermissionAnswer(Model):
@@ -4142,7 +4142,7 @@ class StoredJobText(Model):
     text: str
     """The file in TOML."""
 
-    version: int | None = None
+    version: int
     """The version that the file describes, for the `base_version` of a submission."""
 
 

@@ -111,6 +111,7 @@ impl<'a> TaskRights<'a> {
             is_session: _,
             is_private: _,
             reports_load: _,
+            needs_lease: _,
         } = supervision;
         let planned_fields = [
             origin.is_some().then_some("supervision.origin"),

@@ -27,7 +27,6 @@ use protocol::{ContainerId, ExecutorId, FrameworkId, Reason, TaskInfo, TaskState
 use crate::core::limits::EXECUTOR_HEARTBEAT_INTERVAL;
 use crate::core::parts::{ExecutorState, Timer, Unacknowledged};
 use crate::core::state::Agent;
-use crate::core::tasks::launch_event;
 use crate::core::{Output, Rejection};
 
 /// The executor that a client claims to be, with the stream for its events if it subscribes.
@@ -102,9 +101,10 @@ impl Agent {
         }
         if previous == ExecutorState::Disconnected || replaced.is_some() {
             self.send_pending_kills(now, container_id, &tasks, out);
-            self.redeliver_tasks(container_id, &tasks, out);
+            self.repeat_lease(now, &from, out);
+            self.redeliver_tasks(now, container_id, &tasks, out);
         }
-        self.deliver_queued_tasks(container_id, out);
+        self.deliver_queued_tasks(now, container_id, out);
     }
 
     /// Confirms a subscription.
@@ -128,15 +128,20 @@ impl Agent {
 
     /// Delivers tasks again that a reconnected executor may have missed: those that it neither lists as unacknowledged
     /// nor has ever reported.
-    fn redeliver_tasks(&mut self, container_id: &ContainerId, listed: &[TaskInfo], out: &mut Vec<Output>) {
+    fn redeliver_tasks(
+        &mut self,
+        now: Time,
+        container_id: &ContainerId,
+        listed: &[TaskInfo],
+        out: &mut Vec<Output>,
+    ) {
         let Some(executor) = self.workloads.executor_mut(container_id) else { return };
         let ExecutorState::Running(to) = executor.state.clone() else { return };
         let unlisted = |task: &TaskInfo| !listed.iter().any(|listed| listed.task_id == task.task_id);
         for delivered in &executor.delivered {
             if let Some(missed) = delivered.clone().filter(unlisted) {
                 tracing::info!(%container_id, "the reconnected executor has missed a task; delivering it again");
-                let event = launch_event(missed, self.config.switch_user);
-                out.push(Output::ToExecutor { to: to.clone(), event });
+                self.lease.launch(now, &to, missed, self.config.switch_user, out);
             }
         }
     }
@@ -175,12 +180,11 @@ impl Agent {
     }
 
     /// Delivers the queued tasks to an executor that has subscribed.
-    fn deliver_queued_tasks(&mut self, container_id: &ContainerId, out: &mut Vec<Output>) {
+    fn deliver_queued_tasks(&mut self, now: Time, container_id: &ContainerId, out: &mut Vec<Output>) {
         let Some(executor) = self.workloads.executor_mut(container_id) else { return };
         let ExecutorState::Running(to) = executor.state.clone() else { return };
         for queued in executor.queued.drain(..) {
-            let event = launch_event(queued.clone(), self.config.switch_user);
-            out.push(Output::ToExecutor { to: to.clone(), event });
+            self.lease.launch(now, &to, queued.clone(), self.config.switch_user, out);
             executor.delivered.push_back(queued);
         }
     }

@@ -7,6 +7,7 @@ use protocol::{ContainerId, FrameworkId, TaskId, Uuid};
 pub(crate) enum Timer {
     Register,
     PingTimeout,
+    LeaderlessLease,
     ExecutorRegistration(ContainerId),
     ExecutorReregistration(ContainerId),
     CommandStart(ContainerId),

@@ -215,6 +215,7 @@ impl Agent {
             self.resend_updates(now, None, out);
             self.finish_shutdown_if_idle(out);
         }
+        self.renew_lease(now, out);
         if self.conditions.all().next().is_some() {
             self.report_conditions(out);
         }
@@ -227,6 +228,7 @@ impl Agent {
         }
         if connected {
             self.timers.set(Timer::PingTimeout, now + self.registration.ping_timeout());
+            self.renew_lease(now, out);
         } else {
             tracing::warn!("the master reports this agent as not connected; reregistering");
             self.start_registration(now, out);

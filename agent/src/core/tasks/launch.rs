@@ -23,7 +23,6 @@ use crate::core::executors::command_executor_info;
 use crate::core::limits::MAX_TASKS;
 use crate::core::parts::{Executor, ExecutorState, Framework, ResourceSum};
 use crate::core::state::Agent;
-use crate::core::tasks::launch_event;
 use crate::core::termination::{NEVER_STARTED_STATUS, TaskRejection, TaskTermination, dropped_state_for};
 use crate::core::{ContainerSpec, Output};
 
@@ -80,7 +79,7 @@ impl Agent {
         self.drain.end(&mut self.checkpoint);
         let existing = self.workloads.executor(&framework_id, &executor_id);
         match existing.map(|executor| executor.container_id.clone()) {
-            Some(container_id) => self.deliver(&container_id, work, out),
+            Some(container_id) => self.deliver(now, &container_id, work, out),
             None => self.launch_executor_for(&framework_id, work, out),
         }
     }
@@ -100,13 +99,12 @@ impl Agent {
     }
 
     /// Sends tasks to an existing executor, or queues them if it is not connected.
-    fn deliver(&mut self, container_id: &ContainerId, work: TaskSpec, out: &mut Vec<Output>) {
+    fn deliver(&mut self, now: Time, container_id: &ContainerId, work: TaskSpec, out: &mut Vec<Output>) {
         self.update_container_resources(container_id, out);
         let Some(executor) = self.workloads.executor_mut(container_id) else { return };
         match executor.state.pid().cloned() {
             Some(to) => {
-                let event = launch_event(work.clone(), self.config.switch_user);
-                out.push(Output::ToExecutor { to, event });
+                self.lease.launch(now, &to, work.clone(), self.config.switch_user, out);
                 executor.delivered.push_back(work);
             }
             None => executor.queued.push_back(work),

@@ -30,6 +30,8 @@ pub struct DetectedMasters {
     pub native: watch::Receiver<Option<Leader>>,
     /// The addresses of all masters of Meseta.
     pub members: watch::Receiver<BTreeSet<Address>>,
+    /// Whether most of these masters are known to be stopped, or to have no leader.
+    pub is_leaderless: watch::Receiver<bool>,
 }
 
 /// Starts to detect the leader among masters of Meseta or of Mesos. The latter cannot prove who they are: they are followed if the
@@ -59,6 +61,7 @@ pub fn start(
         any: search.any.subscribe(),
         native: search.native.subscribe(),
         members: memory.members.subscribe(),
+        is_leaderless: memory.is_leaderless.subscribe(),
     };
     libactor::task::spawn_local(async move {
         for round in 1.. {

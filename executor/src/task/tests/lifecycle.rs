@@ -73,7 +73,8 @@ fn input(words: &[&str]) -> Input {
 
 #[track_caller]
 fn run(tasks: &str, script: &str) {
-    let mut group = Lifecycle::new(tasks.split(", ").map(task).map(|task| (container(&task.name), task)));
+    let mut group =
+        Lifecycle::new(tasks.split(", ").map(task).map(|task| (container(&task.name), task)), None);
     let mut now = Time::default();
     for line in script.lines() {
         let (cause, expected) = line.split_once(':').unwrap();
@@ -84,6 +85,8 @@ fn run(tasks: &str, script: &str) {
                 assert_eq!(group.deadline(), Some(now), "{line}");
                 group.tick(now, &mut out);
             }
+            ["wait", span] => now = now + seconds(span),
+            [word @ ("pause" | "continue")] => group.handle(now, Input::Pause(word == "pause"), &mut out),
             ref words => group.handle(now, input(words), &mut out),
         }
         group.check();
@@ -94,6 +97,8 @@ fn run(tasks: &str, script: &str) {
                 CommandOrder::Terminate => format!("signal {} 15", container_id.name()),
                 CommandOrder::Kill => format!("signal {} 9", container_id.name()),
                 CommandOrder::Warn(warning) => format!("warn {} {}", container_id.name(), warning.name),
+                CommandOrder::Pause => format!("pause {}", container_id.name()),
+                CommandOrder::Continue => format!("continue {}", container_id.name()),
                 CommandOrder::Message(_) => format!("message {}", container_id.name()),
             },
             Output::Reply(_) => "reply".to_owned(),
@@ -335,4 +340,21 @@ fn shutdown_stops_sidecars_without_waiting_for_the_agent() {
         exited m 15: m Killed
         exited s 15: s Killed";
     run("m, s kind=sidecar", script);
+}
+
+#[test]
+fn paused_group_starts_nothing_and_is_killed_without_running_again() {
+    let script = "start: m Starting, i Starting, launch i
+        launched i: i Running
+        pause: pause i
+        exited i 0: i Finished
+        continue: launch m
+        launched m: m Running
+        pause: pause m
+        wait 1:
+        kill m: m Killing, signal m 15
+        after 0: signal m 9
+        continue:
+        exited m 9: m Killed";
+    run("m, i kind=init", script);
 }

@@ -125,8 +125,16 @@ impl RunRecorder {
         let mut processes = self.processes();
         let at = self.now();
         let number = connection.number.context("a program has not reported its start");
+        if let Some(number) = connection.number {
+            processes[number].run.paused_at = None;
+        }
         match event {
             ProgramEvent::Started(identity) => {
+                for earlier in
+                    processes.iter_mut().filter(|one| one.run.end.is_none() && is_suspended(one.pid))
+                {
+                    earlier.run.paused_at.get_or_insert(at);
+                }
                 let pid = Pid::from_raw(getsockopt(connection.stream.get_ref(), PeerCredentials)?.pid());
                 connection.number = Some(processes.len());
                 processes.push(RecordedProcess { run: new_run(identity, at), pid, is_stopping: false });
@@ -139,6 +147,10 @@ impl RunRecorder {
         }
         Ok(())
     }
+}
+
+fn is_suspended(pid: Pid) -> bool {
+    std::fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|status| status.contains("T (stopped)"))
 }
 
 fn new_run(identity: RunIdentity, started_at: Duration) -> ProgramRun {
@@ -156,6 +168,7 @@ fn new_run(identity: RunIdentity, started_at: Duration) -> ProgramRun {
         host,
         started_at,
         end: None,
+        paused_at: None,
         rows_found,
         loads: Vec::new(),
     }

@@ -221,12 +221,8 @@ pub(super) fn overlaps(facts: &TrialFacts<'_>) -> Result<(), Breach> {
                 && other.started_at < run.started_at
         });
         for earlier in facts.earlier_runs(run).chain(migrations).filter(|earlier| earlier.overlaps(run)) {
-            let was_cut_off = facts.trial.faults.iter().any(|fault| {
-                fault.mishap == Mishap::LongPartition
-                    && fault.host == Some(earlier.host)
-                    && fault.affects(earlier.started_at, run.started_at)
-            });
-            require(was_cut_off && !job.is_service, job, || format!("{run} starts while {earlier} runs"))?;
+            let has_paused = earlier.paused_at.is_some_and(|at| at <= run.started_at);
+            require(has_paused, job, || format!("{run} starts while {earlier} runs"))?;
         }
     }
     Ok(())

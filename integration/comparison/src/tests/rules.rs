@@ -49,6 +49,7 @@ impl MadeUp {
             host: HostNumber(1),
             started_at: Duration::from_secs(start),
             end: Some(ProgramEnd { at: Duration::from_secs(start + 100), how }),
+            paused_at: None,
             rows_found: Some(0),
             loads: Vec::new(),
         });
@@ -94,15 +95,17 @@ fn table_of_promises_lists_exactly_the_rules() {
 }
 
 #[test]
-fn only_a_long_partition_of_its_own_host_excuses_two_copies_of_a_task() {
+fn only_a_pause_excuses_two_copies_of_a_task() {
     let mut history = MadeUp::new(JobFeature::Array);
     history.run(0, Completed);
     history.run(90, Completed).host = HostNumber(2);
-    assert_eq!(history.objections(Mishap::LongPartition, 1), NONE);
+    assert_eq!(history.objections(Mishap::LongPartition, 1), ["overlaps"]);
     assert_eq!(history.objections(Mishap::LongPartition, 3), ["reruns", "overlaps"]);
     assert_eq!(history.objections(Mishap::ShortPartition, 1), ["reruns", "overlaps"]);
     assert_eq!(history.objections(Mishap::Drain, 1), ["overlaps"]);
     assert_eq!(history.objections(Mishap::Restore, 1), ["reruns", "overlaps", "hold"]);
+    history.trial.runs[0].paused_at = Some(Duration::from_secs(60));
+    assert_eq!(history.objections(Mishap::LongPartition, 1), NONE);
 }
 
 #[test]

@@ -40,6 +40,7 @@ pub(super) struct ProgramContainer {
     stopping: Option<StopMotive>,
     /// The time at which the program does something next.
     wakes_at: Option<Time>,
+    paused_at: Option<Time>,
 }
 
 fn variable<'t>(task: &'t TaskInfo, name: &str) -> Option<&'t str> {
@@ -59,6 +60,7 @@ impl ProgramContainer {
             started_at: Time::default(),
             stopping: None,
             wakes_at: None,
+            paused_at: None,
         }
     }
 
@@ -99,6 +101,7 @@ impl ProgramContainer {
             host: host_of(executor),
             started_at: now.since(START_TIME),
             end: None,
+            paused_at: None,
             rows_found: volume.map(|id| disk.append_row(&id)),
             loads: Vec::new(),
         };
@@ -147,10 +150,22 @@ impl ProgramContainer {
         Some(FilesReceipt { files_digest: order.digest, failure: None })
     }
 
+    /// Suspends or continues a program that has started.
+    pub(super) fn pause(&mut self, now: Time, is_paused: bool) {
+        let Some(number) = self.process.filter(|_| is_paused != self.paused_at.is_some()) else { return };
+        if let Some(since) = self.paused_at {
+            self.started_at = self.started_at + now.since(since);
+            self.wakes_at = self.wakes_at.map(|at| at.max(now));
+        }
+        self.paused_at = is_paused.then_some(now);
+        self.world.borrow_mut().processes[number].run.paused_at =
+            self.paused_at.map(|at| at.since(START_TIME));
+    }
+
     /// Sends SIGTERM, and returns whether it was the first one. Further calls can only shorten the grace period.
     pub(super) fn stop(&mut self, now: Time, motive: StopMotive, grace: Option<Duration>) -> bool {
         let mut exit_at = now;
-        if let Some(number) = self.process {
+        if let Some(number) = self.process.filter(|_| self.paused_at.is_none()) {
             // All ranks reach their time limit at about the same time, so these programs save their state together.
             if !matches!(motive, StopMotive::TimeLimit) {
                 self.world.borrow_mut().processes[number].closed_at.get_or_insert(now);
@@ -171,11 +186,15 @@ impl ProgramContainer {
     }
 
     pub(super) fn deadline(&self) -> Option<Time> {
+        if self.paused_at.is_some() && self.stopping.is_none() {
+            return None;
+        }
         self.wakes_at.into_iter().chain(self.limit_at()).min()
     }
 
     /// Lets the program continue, and returns the terminal update if it exits.
     pub(super) fn tick(&mut self, now: Time) -> Option<TaskStatus> {
+        self.deadline()?;
         if self.limit_at().is_some_and(|at| at <= now) {
             self.stop(now, StopMotive::TimeLimit, None);
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use comparison::Ending;
 use driver::DriverEvent;
-use executor::core::{Callback, Input, Output, Session, SessionConfig};
+use executor::core::{Callback, Input, Output, Session, SessionConfig, TaskLease};
 use libactor::sim::{Context, Host};
 use libactor::{Machine, Pid, Time};
 use protocol::messages::ExecutorCallKind;
@@ -38,6 +38,7 @@ pub(crate) struct ProgramExecutor {
     /// Whether the callback of a shutdown waits for the end of the containers.
     is_shutting_down: bool,
     watchdog_at: Option<Time>,
+    lease: TaskLease,
 }
 
 impl ProgramExecutor {
@@ -53,6 +54,7 @@ impl ProgramExecutor {
             grace: None,
             is_shutting_down: false,
             watchdog_at: None,
+            lease: TaskLease::default(),
         }
     }
 
@@ -89,8 +91,8 @@ impl ProgramExecutor {
             Callback::Registered { framework, .. } => {
                 self.reports_killing = framework.can(Capability::TaskKillingState)
             }
-            Callback::Launch(task) => self.add(task),
-            Callback::LaunchGroup(tasks) => tasks.into_iter().for_each(|task| self.add(task)),
+            Callback::Launch(task) => self.add(now, task),
+            Callback::LaunchGroup(tasks) => tasks.into_iter().for_each(|task| self.add(now, task)),
             Callback::Kill { task_id, kill_policy } => {
                 self.is_ending |= self.containers.iter().any(|own| own.info.task_id == task_id);
                 self.grace = kill_policy.and_then(|policy| policy.grace_period).or(self.grace);
@@ -100,15 +102,15 @@ impl ProgramExecutor {
                 self.grace = Some(SHUTDOWN_GRACE);
                 self.is_shutting_down = !self.containers.is_empty();
             }
-            Callback::Message(data) => {
-                if let Some(TaskOrder::Command(CommandRequest::Files(order))) = TaskOrder::from_message(&data)
-                    && let Some(receipt) =
-                        self.containers.first_mut().and_then(|own| own.rewrite(now, *order))
-                {
-                    let report = ExecutorReport::Files(receipt).to_message();
-                    self.inputs.push(Input::Call(ExecutorCallKind::Message(report)));
+            Callback::Message(data) => match TaskOrder::from_message(&data) {
+                Some(TaskOrder::Command(CommandRequest::Files(order))) => {
+                    let receipt = self.containers.first_mut().and_then(|own| own.rewrite(now, *order));
+                    self.inputs.extend(receipt.map(ExecutorReport::Files).map(message));
                 }
-            }
+                Some(TaskOrder::Lease(remaining)) => self.lease.renew(now, remaining),
+                Some(TaskOrder::Continue(pause)) => self.lease.permit(now, pause),
+                _ => {}
+            },
             Callback::Reregistered { .. } | Callback::Disconnected => {}
         }
         if !self.is_shutting_down {
@@ -116,7 +118,10 @@ impl ProgramExecutor {
         }
     }
 
-    fn add(&mut self, task: TaskInfo) {
+    fn add(&mut self, now: Time, task: TaskInfo) {
+        if task.supervision.needs_lease {
+            self.lease.require(now);
+        }
         let container = ProgramContainer::new(task, self.world.clone());
         self.inputs.push(update(container.status(TaskState::Starting)));
         self.containers.push(container);
@@ -126,7 +131,9 @@ impl ProgramExecutor {
     fn advance(&mut self, now: Time, me: &Pid) {
         let has_main = self.containers.iter().any(|own| own.is(Purpose::Main));
         let initializes = self.containers.iter().any(|own| own.is(Purpose::Init));
+        let is_paused = self.lease.is_paused();
         for container in &mut self.containers {
+            container.pause(now, is_paused);
             if self.is_ending {
                 let is_due = !has_main || !container.is(Purpose::Sidecar);
                 if is_due && container.stop(now, StopMotive::Kill, self.grace) && self.reports_killing {
@@ -134,7 +141,7 @@ impl ProgramExecutor {
                 }
             } else if !has_main {
                 container.stop(now, StopMotive::MainEnded, None);
-            } else if container.is_waiting() && container.is(Purpose::Init) == initializes {
+            } else if !is_paused && container.is_waiting() && container.is(Purpose::Init) == initializes {
                 self.inputs.push(update(container.start(now, me, &self.disk)));
             }
         }
@@ -155,6 +162,10 @@ impl ProgramExecutor {
 
 fn update(status: TaskStatus) -> Input {
     Input::Call(ExecutorCallKind::Update(status))
+}
+
+fn message(report: ExecutorReport) -> Input {
+    Input::Call(ExecutorCallKind::Message(report.to_message()))
 }
 
 impl Host for ProgramExecutor {
@@ -189,7 +200,10 @@ impl Host for ProgramExecutor {
 
     fn deadline(&self) -> Option<Time> {
         let of_containers = self.containers.iter().map(ProgramContainer::deadline);
-        of_containers.chain([self.session.deadline(), self.watchdog_at]).flatten().min()
+        of_containers
+            .chain([self.session.deadline(), self.watchdog_at, self.lease.deadline()])
+            .flatten()
+            .min()
     }
 
     fn tick(&mut self, now: Time, cx: &mut Context<Message>) {
@@ -200,6 +214,7 @@ impl Host for ProgramExecutor {
         for status in ended {
             self.container_ended(status);
         }
+        self.inputs.extend(self.lease.tick(now).map(message));
         let mut out = Vec::new();
         self.session.tick(now, &mut out);
         self.settle(now, out, cx);

@@ -19,13 +19,15 @@ pub(crate) struct DecidingEnd {
     pub(crate) state: TaskState,
     pub(crate) reason: Option<Reason>,
     pub(crate) exit_status: Option<i32>,
+    /// Whether the command of that container was reported as running.
+    pub(crate) has_started: bool,
     pub(crate) message: String,
 }
 
 impl DecidingEnd {
     /// Returns the exit status with which a task that has not succeeded counts for its job.
     pub(super) fn failure_status(&self) -> i32 {
-        exit_status::of_failed_task(self.state, self.reason, self.exit_status)
+        exit_status::of_failed_task(self.state, self.reason, self.exit_status, self.has_started)
     }
 }
 
@@ -62,12 +64,14 @@ impl Attempt {
                 state: sidecar.state,
                 reason: sidecar.reason,
                 exit_status: sidecar.exit_status,
+                has_started: sidecar.started,
                 message: format!("{}: {}", sidecar.name, sidecar.message),
             },
             _ => DecidingEnd {
                 state: self.state,
                 reason: self.reason,
                 exit_status: self.exit_status,
+                has_started: self.started_at.is_some(),
                 message: self.message.clone(),
             },
         }

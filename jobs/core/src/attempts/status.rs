@@ -68,10 +68,18 @@ impl Attempt {
         self.ready_since = is_ready.then(|| self.ready_since.unwrap_or(now));
         let is_unreachable = status.state == TaskState::Unreachable;
         self.unreachable_since = is_unreachable.then(|| self.unreachable_since.unwrap_or(now));
+        let is_killing = status.state == TaskState::Killing;
+        self.killing_since = is_killing.then(|| self.killing_since.unwrap_or(now));
         self.agent_returned_at.take_if(|_| !is_unreachable);
         if !is_reconciled || has_ended(status.state) {
             self.reason = status.reason;
             self.message = message_of(status);
+        }
+        let has_lost_executor =
+            matches!(status.reason, Some(Reason::CommandExecutorFailed | Reason::ExecutorTerminated));
+        let has_no_result = status.state == TaskState::Failed && status.exit_status.is_none();
+        if has_lost_executor && has_no_result && self.started_at.is_some() {
+            self.message = format!("the command had started, but its result is unknown: {}", self.message);
         }
         if status.reason == Some(Reason::MaxCompletionTimeReached)
             && let Some(limit) = spec.written_time_limit()

@@ -92,6 +92,7 @@ impl Jobs {
                         ExecutorReport::TimeLimit(change) => self.confirm_limit(&executor_id, change),
                         ExecutorReport::Files(receipt) => self.files_reported(&executor_id, receipt),
                         ExecutorReport::Idle(idle) => self.idleness_reported(&agent_id, &executor_id, idle),
+                        ExecutorReport::Paused(pause) => self.pause_reported(&agent_id, &executor_id, pause),
                         ExecutorReport::Load(load) => self.load_reported(&agent_id, &executor_id, load),
                     }
                 }

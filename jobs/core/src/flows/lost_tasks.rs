@@ -2,12 +2,13 @@
 
 use api::job_file::{JobId, JobKind};
 use api::jobs::RowState;
-use protocol::{TaskId, TaskState, TaskStatus};
+use protocol::task::TaskOrder;
+use protocol::{AgentId, ExecutorId, TaskId, TaskState, TaskStatus};
 
-use crate::Jobs;
 use crate::attempts::{has_ended, message_of};
 use crate::reconcile::LostTask;
 use crate::store::{Attempt, ElementResult, RecordKey, StopCause, TaskKey};
+use crate::{Jobs, Output};
 
 impl Jobs {
     /// Gives up the lost tasks that have replacements, or need none.
@@ -76,6 +77,29 @@ impl Jobs {
         self.tables.add_task(key.clone(), task);
         self.book_task(&key);
         self.touch_task(&key);
+    }
+
+    /// Lets a task continue that has paused while its host was cut off, unless another attempt may be running in its place.
+    /// The executor repeats its report until it gets this answer or a kill.
+    pub(super) fn pause_reported(&mut self, agent_id: &AgentId, executor_id: &ExecutorId, pause: u64) {
+        let Some(key) = self.tables.task_of_executor(executor_id) else { return };
+        let task = &self.tables.tasks[&key];
+        // A replacement that has lost its place is being stopped, so it is exceptional.
+        let is_rival = |other: &Attempt| other.position == task.position && other.id != task.id;
+        if task.agent_id != *agent_id
+            || task.unreachable_since.is_some()
+            || task.element.is_repeated
+            || task.stop.is_some_and(|stop| stop.cause == StopCause::Duplicate)
+            // Restored records do not show which tasks were replaced after the backup.
+            || self.recovery().hold().is_some()
+            || !self.tables.exceptional_keys(&key.job, is_rival).is_empty()
+        {
+            return;
+        }
+        let answer = task.message_to_executor(&TaskOrder::Continue(pause));
+        // A newer scheduler may have replaced the task. A write fails in that case, and the answer is never sent.
+        self.held.require_write();
+        self.held.push(Output::Call(answer));
     }
 
     /// Counts the success of an abandoned batch task, and stops its replacement.

@@ -186,6 +186,7 @@ impl Jobs {
             return None;
         }
         if is_service {
+            self.apply(name, self.job(name).plan_stuck_instances());
             self.review_inputs(name);
         }
         if !self.tables.jobs[name].released {

@@ -82,7 +82,17 @@ impl TaskContext<'_> {
             is_session: self.version.is_session(),
             is_private: spec.is_private(),
             reports_load: spec.autoscale().is_some_and(AutoscaleSpec::needs_samples),
+            needs_lease: self.needs_lease(),
         }
+    }
+
+    /// Reports whether this is a batch task that the scheduler replaces if its agent is unreachable. The client of an
+    /// attached job usually decides about that itself, and pools fence their workers without the masters.
+    fn needs_lease(&self) -> bool {
+        let spec = &self.version.spec;
+        let is_left_to_client = self.version.lease.is_some()
+            && (spec.lifecycle.replace_after.is_none() || self.version.runs_workers());
+        spec.kind() == JobKind::Batch && !is_left_to_client && !spec.placement.queue.no_requeue
     }
 
     /// Services, and containers with a limit of CPU time, count on the idle CPUs of their agent for bursts.

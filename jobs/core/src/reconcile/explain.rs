@@ -40,7 +40,7 @@ impl JobView<'_> {
         let lacks_tasks = self.unfinished_size() > 0 && self.attempts().next().is_none();
         if self.is_paused() {
             JobState::Paused
-        } else if self.is_failing() {
+        } else if self.is_failing() || self.blocking_instance().is_some() {
             JobState::Failing
         } else if job.rollout.is_some() && job.stable.is_some() {
             JobState::Updating

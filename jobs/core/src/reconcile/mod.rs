@@ -11,6 +11,7 @@
 //! |---|---|---|
 //! | `timing` | `plan_lease` | whether an attached job has lost its client |
 //! | `every_agent` | `plan_roster` | the agents that a service on every agent must cover |
+//! | `stuck` | `plan_stuck_instances` | the instances that have survived their kill |
 //! | `dependencies`, `before_update` | `plan_release` | whether the current version may start |
 //! | `rollout` | `plan_rollout` | the progress of an update, and the end of a service |
 //! | `service`, `every_agent`, `drains`, `workers` | `plan_service` | the instances to stop and to start |
@@ -39,6 +40,7 @@ mod rollout;
 mod rows;
 mod scheduled;
 mod service;
+mod stuck;
 #[cfg(test)]
 mod tests;
 mod timing;

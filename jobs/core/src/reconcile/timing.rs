@@ -95,6 +95,7 @@ impl JobView<'_> {
             drain_check,
             begin,
             self.start_deadline(),
+            self.next_stuck_instance(),
         ];
         let launching = [self.version].into_iter().chain(self.fallback());
         let of_digests = launching.map(|version| self.digest_deadline(version));

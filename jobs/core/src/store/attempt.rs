@@ -112,6 +112,9 @@ pub struct Attempt {
     /// Since when the agent of an unreachable task is registered again.
     #[serde(skip)]
     pub(crate) agent_returned_at: Option<Time>,
+    /// Since when this scheduler knows that the task has got its stop signal.
+    #[serde(skip)]
+    pub(crate) killing_since: Option<Time>,
     /// Whether the agent has reported a kill that was no interruption by the scheduler.
     #[serde(skip)]
     pub(crate) has_final_kill: bool,
@@ -230,6 +233,7 @@ impl Attempt {
             idleness: None,
             token_hash: None,
             agent_returned_at: None,
+            killing_since: None,
             has_final_kill: false,
             revision: 0,
         }

@@ -165,6 +165,8 @@ pub enum StopCause {
     OtherBuild,
     /// The session or its GPUs were idle for too long.
     Idle,
+    /// The instance was killed on its host, but its process has not exited.
+    Stuck,
 }
 
 impl StopCause {
@@ -178,7 +180,8 @@ impl StopCause {
             | Self::Update
             | Self::Surplus
             | Self::Duplicate
-            | Self::Idle => false,
+            | Self::Idle
+            | Self::Stuck => false,
         }
     }
 
@@ -196,6 +199,7 @@ impl StopCause {
             Self::Duplicate => EndEffect::Cancellation.named("duplicate"),
             Self::OtherBuild => EndEffect::Cancellation.named("other_build"),
             Self::Idle => EndEffect::Cancellation.named("idle"),
+            Self::Stuck => EndEffect::Cancellation.named("stuck"),
         }
     }
 }

@@ -65,6 +65,8 @@ pub(crate) enum TaskCondition {
     Exceptional,
     /// The task is neither ready nor being stopped.
     Starting,
+    /// The task has got its stop signal without a request of the scheduler.
+    Dying,
     /// The launch waits for a network disk.
     AwaitsDisk,
     /// The task was serving, but has not been reported since the last subscription.
@@ -75,13 +77,14 @@ pub(crate) enum TaskCondition {
 
 impl TaskCondition {
     /// All conditions, in the order of their declaration.
-    const ALL: [Self; 5] =
-        [Self::Exceptional, Self::Starting, Self::AwaitsDisk, Self::Unconfirmed, Self::Warned];
+    const ALL: [Self; 6] =
+        [Self::Exceptional, Self::Starting, Self::Dying, Self::AwaitsDisk, Self::Unconfirmed, Self::Warned];
 
     fn holds_for(self, task: &Attempt) -> bool {
         match self {
             Self::Exceptional => task.is_stopping() || task.unreachable_since.is_some(),
             Self::Starting => task.ready_since.is_none() && !task.is_stopping(),
+            Self::Dying => task.killing_since.is_some() && !task.is_stopping(),
             Self::AwaitsDisk => task.awaits_disk,
             Self::Unconfirmed => task.is_serving() && !task.confirmed,
             Self::Warned => task.idleness.as_ref().is_some_and(|state| state.warning.is_some()),

@@ -11,7 +11,7 @@ use crate::model::Observer;
 use crate::{JobPart, Mandate, Output, Requester};
 
 /// Lets time pass, and returns the distinct messages to executors. The model loses all of them.
-fn messages_within(cluster: &mut ModelCluster, seconds: u64) -> Vec<TaskOrder> {
+pub(super) fn messages_within(cluster: &mut ModelCluster, seconds: u64) -> Vec<TaskOrder> {
     let output = |output: &Output| match output {
         Output::Call(Call::Message { data, .. }) => vec![String::from_utf8(data.to_vec()).unwrap()],
         _ => Vec::new(),

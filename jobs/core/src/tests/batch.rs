@@ -158,3 +158,16 @@ fn torchrun_gets_a_grace_period_that_is_longer_than_its_own() {
         assert_eq!(found.map(|(_, value)| value.as_str()), expected, "{lines}");
     }
 }
+
+#[test]
+fn loss_of_the_executor_of_a_running_command_is_no_failure_to_start() {
+    let mut cluster = ModelCluster::new(1);
+    cluster.submit("a", "batch", "command='x'", 1);
+    cluster.report(&cluster.first_task(), TaskState::Failed, |status| {
+        status.reason = Some(Reason::CommandExecutorFailed)
+    });
+    cluster.run(1);
+    assert_eq!(cluster.result("a"), Some(crate::JobResult::Failed));
+    assert_eq!(cluster.jobs.tables.jobs["a"].tally.exit_status, api::jobs::exit_status::LOST);
+    assert!(cluster.jobs.tables.last_failure(&id("a")).unwrap().message.contains("its result is unknown"));
+}

@@ -343,3 +343,18 @@ fn another_agent_cannot_report_the_end_of_a_task() {
     cluster.run(30);
     assert_eq!(cluster.launched.len(), 1);
 }
+
+#[test]
+fn instance_that_survives_its_kill_is_replaced_or_else_named() {
+    for (lines, launches) in [("command='slow'", 2), ("command='slow';single=true", 1)] {
+        let cluster = &mut ModelCluster::new(2);
+        cluster.submit("a", "service", lines, 20);
+        cluster.report(&cluster.first_task(), TaskState::Killing, |_| {});
+        cluster.run(15);
+        assert_eq!(cluster.launched.len(), 1);
+        cluster.run(10);
+        assert_eq!(cluster.launched.len(), launches, "{lines}");
+        let explanation = cluster.jobs.explainer().explain(&id("a"));
+        assert_eq!(explanation.contains("was killed but does not exit"), launches == 1, "{explanation}");
+    }
+}

@@ -78,3 +78,24 @@ fn new_leader_shows_no_instance_as_ready_before_its_host_has_responded() {
     cluster.run(1);
     assert_eq!(cluster.shown_ready(), 1);
 }
+
+#[test]
+fn paused_task_continues_only_if_it_was_not_replaced() {
+    for (agents, may_continue) in [(1, true), (2, false)] {
+        let cluster = &mut ModelCluster::new(agents);
+        cluster.submit("a", "batch", "command='slow'", 20);
+        assert!(cluster.launched[0].supervision.needs_lease);
+        cluster.silence(Silence::Overdue);
+        cluster.silent.clear();
+        cluster.run(2);
+        let first = &cluster.launched[0];
+        let callback = Callback::Message {
+            executor_id: first.task_id.as_str().into(),
+            agent_id: first.agent_id.clone(),
+            data: protocol::task::ExecutorReport::Paused(7).to_message(),
+        };
+        cluster.inputs.push_back(Input::Driver(cluster.framework.id.clone().unwrap(), callback));
+        let answers = super::adjustments::messages_within(cluster, 1);
+        assert_eq!(answers, Vec::from_iter(may_continue.then_some(protocol::task::TaskOrder::Continue(7))));
+    }
+}

@@ -66,6 +66,7 @@ fn input(words: &[&str]) -> Input {
             },
         },
         "exited" => Input::Exited { pid: pid(words[1]) },
+        "unresponsive" => Input::Unresponsive { pid: pid(words[1]) },
         "resolved" => Input::Resolved {
             index: words[1].parse().unwrap(),
             result: match words.get(2) {
@@ -250,5 +251,24 @@ fn replaced_group_is_ignored_even_while_its_successor_is_down() {
         detector.handle(START, input(&line.split(' ').collect::<Vec<_>>()), &mut Vec::new());
         detector.check();
         assert_eq!(detector.leader().map(|leader| short(&leader.pid)).as_deref(), expected, "{line}");
+    }
+}
+
+#[test]
+fn group_is_leaderless_only_on_the_evidence_of_most_members() {
+    for (lines, expected) in [
+        ("exited n1", false),
+        ("exited n1; exited n2", true),
+        ("leads n1 2 m1 1,2,3; leads n3 2 m1 1,2,3; exited n1; exited n2; leads n3 2 - 1,2,3", true),
+        ("exited n1; unresponsive n2; unresponsive n3", false),
+        ("unresponsive n1; leads n2 2 - 1,2,3; exited n3", true),
+        ("unresponsive n1; leads n2 2 m1 1,2,3; leads n3 2 m1 1,2,3", false),
+    ] {
+        let mut detector = detector("1,2,3", 1);
+        detector.tick(START, &mut Vec::new());
+        for line in lines.split("; ") {
+            detector.handle(START, input(&Vec::from_iter(line.split(' '))), &mut Vec::new());
+        }
+        assert_eq!((detector.leader(), detector.is_leaderless()), (None, expected), "{lines}");
     }
 }

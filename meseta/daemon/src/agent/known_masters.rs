@@ -43,7 +43,7 @@ pub fn retain(work_dir: &Path, configured: &[Address], is_protected: bool) -> Gr
         configured: configured.clone(),
         members: members.iter().map(ToString::to_string).collect(),
     });
-    GroupMemory { lineage, members }
+    GroupMemory { lineage, members, ..GroupMemory::default() }
 }
 
 /// Returns the members that an agent with these configured masters has stored.

@@ -232,8 +232,7 @@ async fn serve(
     let mut containers = containerizer_config(&flags, work_dir)?;
     StateKind::Runtime.check(&containers.runtime_dir)?;
     let claim = identity::claim(work_dir, &containers.runtime_dir)?;
-    make_room_to_start(work_dir, &containers.runtime_dir);
-    migrations::upgrade_agent(work_dir)?;
+    prepare_directories(work_dir, &containers.runtime_dir)?;
     let checkpoint = flags.recovery.open_checkpoint(work_dir)?;
     origin.retain_lost_address(&mut listen, PreviousExecutors::find(&flags.recovery, &checkpoint));
     let hostname = flags.address.hostname();
@@ -269,8 +268,8 @@ async fn serve(
     let _cache_dir = cache_dir.map(|path| identity::lock_directory("fetcher_cache_dir", path)).transpose()?;
     let info = ProcessInfo::new(values, flags.log.served_file("agent"));
     let masters = detect_masters(&node, &flags, source, masters, work_dir)?;
-    let access = security::keep_certificate(&node, policy, work_dir, masters.native)?;
-    let cluster = FollowedCluster { master: masters.any, members: masters.members, access: access.clone() };
+    let access = security::keep_certificate(&node, policy, work_dir, masters.native.clone())?;
+    let cluster = FollowedCluster::new(masters, access.clone());
     let containers = PreparedContainerizer::new(containers)?;
     containers.describe(&mut run.record, &config.info);
     run.serve(&node)?;
@@ -318,6 +317,12 @@ fn detect_masters(
     let memory = known_masters::retain(work_dir, &source.presumed(), !flags.logins.insecure);
     let accepts_mesos = flags.security.accepts_mesos(flags.logins.insecure);
     Ok(libprocess::detect::start(node, source, masters, accepts_mesos, memory)?)
+}
+
+/// Upgrades the data of an earlier release, which needs room on a disk that tasks may have filled.
+fn prepare_directories(work_dir: &Path, runtime_dir: &Path) -> Result<()> {
+    make_room_to_start(work_dir, runtime_dir);
+    Ok(migrations::upgrade_agent(work_dir)?)
 }
 
 /// Informs the isolators of the resources that the agent offers, and of the ports that it and its masters need.
@@ -411,8 +416,19 @@ pub struct FollowedCluster {
     pub master: watch::Receiver<Option<Leader>>,
     /// The addresses of all masters of Meseta.
     pub members: watch::Receiver<BTreeSet<Address>>,
+    /// Whether most of these masters are known to be stopped, or to have no leader.
+    pub is_leaderless: watch::Receiver<bool>,
     /// The tokens and the policy that masters of Meseta publish.
     pub access: watch::Receiver<Arc<access::AccessState>>,
+}
+
+impl FollowedCluster {
+    fn new(
+        masters: libprocess::detect::DetectedMasters,
+        access: watch::Receiver<Arc<access::AccessState>>,
+    ) -> Self {
+        Self { master: masters.any, members: masters.members, is_leaderless: masters.is_leaderless, access }
+    }
 }
 
 /// Starts an agent that runs executors as processes.
@@ -463,6 +479,7 @@ pub fn start(
         checkpoint,
         policy: agent::access::policy(cluster.access, cluster.master.clone()),
         master: cluster.master,
+        is_leaderless: cluster.is_leaderless,
         work_dir,
         sandbox_gc,
         flags,

@@ -115,11 +115,13 @@ impl NewAgent {
         } else {
             NullStore::open()
         };
-        let leader = agent::shell::detect(&node, vec![master.into()])?;
+        let memory = libactor::detect::GroupMemory::default();
+        let is_leaderless = memory.is_leaderless.subscribe();
+        let leader = agent::shell::detect(&node, vec![master.into()], memory)?;
         let access = agent::access::follow(&node, leader.clone())?;
         // The only master is the leader.
         let members = tokio::sync::watch::Sender::default().subscribe();
-        let cluster = FollowedCluster { master: leader, members, access };
+        let cluster = FollowedCluster { master: leader, members, is_leaderless, access };
         let containers = self.containers.await??;
         let mut record = RunRecord::new(program);
         record.report.rootless = !rootless::is_root_of_host();

@@ -196,3 +196,105 @@ fn status_tells_apart_hosts_with_the_same_name() {
     );
     assert!(user.expect(&["status", "pair"], 0, "-S0 ").contains("-S1 "));
 }
+
+#[test]
+fn job_on_two_nodes_needs_both_ranks_unless_it_ends_with_rank_0() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let _agents =
+        ["a", "b"].map(|name| TidyAgent::start(&directory.path().join(name), &address, UNUSED_PORTS));
+    let user = JobsUser::of(&address);
+    let gate = directory.path().join("gate");
+    let command =
+        format!("--command=[ $RANK = 0 ] || until [ -e {} ]; do sleep 0.1; done; exit $RANK", gate.display());
+    user.expect(&["submit", "--name=ray", "--nodes=2", "--end_with_rank_0", &command], 0, "ray");
+    user.expect(&["submit", "--name=both", "--nodes=2", &command], 0, "both");
+    user.expect(&["wait", "ray"], 0, "succeeded");
+    user.until("both", |job| {
+        job["tasks"].as_array().unwrap().iter().any(|task| task["state"] == "TASK_FINISHED")
+    });
+    std::fs::write(gate, "").unwrap();
+    user.expect(&["wait", "both"], 1, "rank 1");
+}
+
+/// Returns the tasks that have written to a file, in the order in which they have taken turns.
+fn writers(file: &Path) -> Vec<String> {
+    let mut lines =
+        Vec::from_iter(std::fs::read_to_string(file).unwrap_or_default().lines().map(str::to_owned));
+    lines.dedup();
+    lines
+}
+
+/// Submits the job `count`, which writes the ID of its task to `log` until `gate` exists, and waits for the first line.
+fn submit_writer(user: &JobsUser, directory: &Path) {
+    let script = format!(
+        "--command=cd {}; until [ -e gate ]; do echo $MESOS_TASK_ID >>log; sleep 0.05; done",
+        directory.display()
+    );
+    user.expect(&["submit", "--name=count", &script], 0, "count");
+    user.until("count", |_| !writers(&directory.join("log")).is_empty());
+}
+
+/// Reports whether a process with this text in its command line has got SIGSTOP.
+fn is_suspended(command: &str) -> bool {
+    std::fs::read_dir("/proc").unwrap().flatten().any(|process| {
+        let read = |name| std::fs::read_to_string(process.path().join(name)).unwrap_or_default();
+        read("cmdline").contains(command) && read("status").contains("T (stopped)")
+    })
+}
+
+const SHORT_PINGS: [&str; 2] = ["--agent_ping_timeout=2secs", "--max_agent_ping_timeouts=5"];
+
+#[test]
+#[ignore = "system test: takes too long for every run"]
+fn task_of_a_silent_agent_pauses_before_it_is_replaced() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = crate::support::start_master_with(directory.path(), &SHORT_PINGS);
+    let silent = TidyAgent::start(&directory.path().join("a"), &address, UNUSED_PORTS);
+    let user = JobsUser::of(&address);
+    submit_writer(&user, directory.path());
+    let _other = TidyAgent::start(&directory.path().join("b"), &address, UNUSED_PORTS);
+    let log = directory.path().join("log");
+    silent.0.as_ref().unwrap().signal(super::Signal::SIGSTOP);
+    user.until("count", |_| writers(&log).len() > 1);
+    silent.0.as_ref().unwrap().signal(super::Signal::SIGCONT);
+    user.until("count", |_| user.expect(&["host"], 0, "").matches(" active ").count() == 2);
+    std::fs::write(directory.path().join("gate"), "").unwrap();
+    user.expect(&["wait", "count"], 0, "succeeded");
+    assert_eq!(writers(&log).len(), 2, "{:?}", writers(&log));
+}
+
+#[test]
+#[ignore = "system test: takes too long for every run"]
+fn paused_task_continues_if_it_was_not_replaced() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = crate::support::start_master_with(directory.path(), &SHORT_PINGS);
+    let agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
+    let user = JobsUser::of(&address);
+    submit_writer(&user, directory.path());
+    agent.0.as_ref().unwrap().signal(super::Signal::SIGSTOP);
+    user.until("count", |job| job["tasks"][0]["state"] == "TASK_UNREACHABLE");
+    let is_stopped = is_suspended(&format!("cd {};", directory.path().display()));
+    agent.0.as_ref().unwrap().signal(super::Signal::SIGCONT);
+    assert!(is_stopped);
+    std::fs::write(directory.path().join("gate"), "").unwrap();
+    user.expect(&["wait", "count"], 0, "succeeded");
+    assert_eq!(writers(&directory.path().join("log")).len(), 1);
+}
+
+#[test]
+#[ignore = "system test: takes too long for every run"]
+fn stopped_master_pauses_no_task() {
+    let directory = tempfile::tempdir().unwrap();
+    let (master, address) = crate::support::start_master_with(directory.path(), &SHORT_PINGS);
+    let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
+    submit_writer(&JobsUser::of(&address), directory.path());
+    drop(master);
+    // Three hundred lines take twice as long as the lease.
+    let lines = || std::fs::read_to_string(directory.path().join("log")).unwrap().lines().count();
+    let start = Instant::now();
+    while lines() < 300 {
+        assert!(start.elapsed() < 5 * TIMEOUT, "the task has paused after {} lines", lines());
+        std::thread::sleep(std::time::Duration::from_millis(100));
+    }
+}

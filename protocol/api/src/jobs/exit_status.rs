@@ -7,7 +7,7 @@ use protocol::{Reason, TaskState};
 pub const REJECTED: i32 = 65;
 /// The agent could not start the task.
 pub const NOT_STARTED: i32 = 73;
-/// The task was lost with its agent, or ended because its agent is drained.
+/// The task was lost with its agent or its executor, or ended because its agent is drained.
 pub const LOST: i32 = 75;
 /// The task has exceeded its time limit. Source: timeout(1).
 pub const TIMED_OUT: i32 = 124;
@@ -18,7 +18,7 @@ const SIGKILL: i32 = 9;
 const SIGTERM: i32 = 15;
 
 /// Returns the exit status for a task that has not finished successfully. `own` is that of its command.
-pub fn of_failed_task(state: TaskState, reason: Option<Reason>, own: Option<i32>) -> i32 {
+pub fn of_failed_task(state: TaskState, reason: Option<Reason>, own: Option<i32>, has_started: bool) -> i32 {
     match reason {
         Some(Reason::AgentDraining | Reason::AgentRestarted) => return LOST,
         Some(Reason::MaxCompletionTimeReached) => return TIMED_OUT,
@@ -36,7 +36,7 @@ pub fn of_failed_task(state: TaskState, reason: Option<Reason>, own: Option<i32>
             | Reason::ContainerLaunchFailed
             | Reason::ContainerUpdateFailed
             | Reason::ExecutorRegistrationTimeout,
-        ) => NOT_STARTED,
+        ) if !has_started => NOT_STARTED,
         Some(Reason::TaskInvalid | Reason::TaskUnauthorized) => REJECTED,
         _ if state == TaskState::Error => REJECTED,
         _ if state == TaskState::Killed => SIGNALED + SIGTERM,
@@ -67,7 +67,7 @@ mod tests {
             (TaskState::GoneByOperator, None, None, LOST),
             (TaskState::Lost, None, Some(Reason::AgentRemoved), LOST),
         ] {
-            assert_eq!(of_failed_task(state, reason, exit_status), expected, "{state} {reason:?}");
+            assert_eq!(of_failed_task(state, reason, exit_status, false), expected, "{state} {reason:?}");
         }
     }
 }

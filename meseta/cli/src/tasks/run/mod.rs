@@ -64,7 +64,7 @@ Exit status:
   70     This command has failed
   73     The host could not start the task, for example because it lacks the program or the user
   74     The tasks have succeeded, but some of their output or --results could not be read or written
-  75     The task was lost with its host, or its host is drained; run it again
+  75     The task was lost with its host or its executor, or its host is drained
   77     The login is missing or invalid, or lacks the permission
   124    The task has exceeded --time_limit";
 
