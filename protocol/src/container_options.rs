@@ -84,9 +84,6 @@ pub struct VolumeSeed {
     pub directory: String,
     /// The origin of the content.
     pub source: SeedSource,
-    /// Whether the unchanged files of earlier uploads are deleted when the source no longer has them.
-    #[serde(default)]
-    pub prune: bool,
 }
 
 /// The origin of the first content of a directory.

@@ -2931,10 +2931,6 @@ class VolumeSpec(ClosedModel):
     """Create the volume as a network disk that follows its instance to other agents. The operator defines the
     available profiles with `--disk_profiles`."""
 
-    prune: bool | None = None
-    """With `name` and `local`: delete the files of earlier uploads that `local` no longer has, unless a task
-    has changed them."""
-
     read_only: bool | None = None
     """Mount the volume read-only."""
 

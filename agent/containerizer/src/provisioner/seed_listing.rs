@@ -81,11 +81,6 @@ impl SeedEntry {
         read_content(top, Path::new(&self.path), self.size).is_ok_and(|content| content == self.content)
     }
 
-    /// Reports whether another container may have a mount here. The deletion of the entry would detach that mount.
-    pub(super) fn may_be_mount_point(&self) -> bool {
-        self.content == SeedContent::Directory || self.size == 0
-    }
-
     /// Reports whether the file may be valid only together with others.
     pub(super) fn may_be_database(&self) -> bool {
         let path = self.path.to_string_lossy().to_lowercase();

@@ -45,14 +45,12 @@ struct SeedUpdate<'a> {
 
 impl SeedCopier<'_> {
     /// Applies the edits since the upload that the file `name` in `records` describes, and records the new upload.
-    /// With `prune`, deletions count as edits.
     pub(super) fn update(
         self,
         volume: &TaskDir,
         upload: &TaskDir,
         records: &TaskDir,
         name: &str,
-        prune: bool,
     ) -> io::Result<Option<SeedNotice>> {
         let previous = SeedListing::load(records, name)?;
         let mut next = match SeedListing::scan(upload, self) {
@@ -63,11 +61,8 @@ impl SeedCopier<'_> {
         if let Some(obstacle) = update.apply(self, upload)? {
             return Ok(Some(obstacle));
         }
-        if prune {
-            update.prune()?;
-        }
         let kept = Vec::from_iter(update.kept().cloned());
-        let notice = kept.first().filter(|_| !prune).map(|entry| SeedNotice::Kept(entry.path.clone()));
+        let notice = kept.first().map(|entry| SeedNotice::Kept(entry.path.clone()));
         for entry in kept {
             next.remember(entry);
         }
@@ -89,16 +84,6 @@ impl SeedUpdate<'_> {
         self.previous.entries.values().filter(|old| {
             !self.next.entries.contains_key(&old.path) && self.volume.status_of(&old.path).is_ok()
         })
-    }
-
-    /// Deletes the lost files that no container has changed, unless they may be a part of a database.
-    fn prune(&self) -> io::Result<()> {
-        for entry in self.kept() {
-            if !entry.may_be_mount_point() && !entry.may_be_database() && entry.is_in(self.volume) {
-                self.volume.remove_file(&entry.path)?;
-            }
-        }
-        Ok(())
     }
 
     fn is_edit(&self, entry: &SeedEntry) -> bool {
@@ -242,11 +227,6 @@ mod tests {
     /// Checks a volume after an upload, the writes of a container, and a second upload.
     #[track_caller]
     fn assert_update(first: &str, written: &str, second: &str, expected: &str, notice: &str) {
-        assert_upload(false, first, written, second, expected, notice);
-    }
-
-    #[track_caller]
-    fn assert_upload(prune: bool, first: &str, written: &str, second: &str, expected: &str, notice: &str) {
         let temporary = tempfile::tempdir().unwrap();
         let root = TaskDir::open(temporary.path()).unwrap();
         let directory = |name: &str, files: &str| {
@@ -254,11 +234,9 @@ mod tests {
         };
         let copier = SeedCopier::default();
         let volume = directory("volume", first);
-        assert!(
-            copier.update(&volume, &directory("first", first), &root, "record", prune).unwrap().is_none()
-        );
+        assert!(copier.update(&volume, &directory("first", first), &root, "record").unwrap().is_none());
         write(&volume, written);
-        let outcome = copier.update(&volume, &directory("second", second), &root, "record", prune).unwrap();
+        let outcome = copier.update(&volume, &directory("second", second), &root, "record").unwrap();
         assert!(format!("{outcome:?}").contains(notice), "{outcome:?}");
         let contents = |top: &TaskDir| {
             Vec::from_iter(
@@ -296,13 +274,6 @@ mod tests {
     #[test]
     fn teammate_without_the_data_deletes_nothing() {
         assert_update("a=1 notes=x", "", "a=2", "a=2 notes=x", "Kept");
-    }
-
-    #[test]
-    fn pruning_deletes_only_files_that_are_as_they_were_uploaded() {
-        let first = "a=1 d/old=1 d/new=1 db=\0a edited=1 mount=";
-        let expected = "a=2 d/new=1 db=\0a edited=2 log=x mount=";
-        assert_upload(true, first, "edited=2 log=x", "a=2 d/new=1", expected, "None");
     }
 
     #[test]

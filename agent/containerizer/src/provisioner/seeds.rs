@@ -104,7 +104,7 @@ impl Provisioner {
                         SeedSource::Image(_) if is_foreign => &SeedSource::Nothing,
                         source => source,
                     };
-                    seeder.fill_volume(&directory, top, below, source, is_foreign, seed.prune)
+                    seeder.fill_volume(&directory, top, below, source, is_foreign)
                 })
                 .during(&step)?;
             if first_id != 0 && (first_id..first_id + ID_COUNT).contains(&owner) {
@@ -150,7 +150,6 @@ impl Seeder<'_> {
         below: &Path,
         source: &SeedSource,
         is_foreign: bool,
-        prune: bool,
     ) -> io::Result<u32> {
         let mut directory = top.try_clone()?;
         for name in below {
@@ -178,7 +177,7 @@ impl Seeder<'_> {
             let record = ChunkHash::of(below.as_os_str().as_bytes()).to_string();
             let notice = self
                 .upload_copier()
-                .update(&directory, &files, &volume.open_upload_records()?, &record, prune)
+                .update(&directory, &files, &volume.open_upload_records()?, &record)
                 .during("cannot apply the edits of the uploaded files")?;
             if let Some(notice) = notice
                 && let Err(error) =

@@ -36,7 +36,7 @@ fn seed(spec: &JobSpec, volume: &VolumeSpec, position: u32) -> Option<VolumeSeed
     } else {
         SeedSource::Image(volume.path.clone())
     };
-    Some(VolumeSeed { directory, source, prune: volume.prune })
+    Some(VolumeSeed { directory, source })
 }
 
 /// Returns the options of a job's container.

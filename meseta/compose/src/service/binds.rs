@@ -37,7 +37,7 @@ impl WrittenPaths {
         }
         for mount in project.services.values().flat_map(|service| ComposeMount::all(service, project)) {
             let ComposeMountSource::Bind { path, is_in_project } = mount.source else { continue };
-            let has_data = if is_in_project { !written.is_source(&path) } else { !is_system_path(&path) };
+            let has_data = if is_in_project { !written.is_copied(&path) } else { !is_system_path(&path) };
             if has_data && !mount.volume.read_only {
                 written.directories.insert(path);
             }
@@ -45,8 +45,8 @@ impl WrittenPaths {
         written
     }
 
-    /// Reports whether a path of the project is a file or a source tree, and thus no directory for data.
-    fn is_source(&self, path: &Path) -> bool {
+    /// Reports whether tasks get a fresh copy of a path of the project, even if they write to it.
+    fn is_copied(&self, path: &Path) -> bool {
         path.is_file() || (self.source_trees.contains(path) && path.exists())
     }
 
@@ -129,15 +129,16 @@ pub(super) fn bind_host_path(path: &Path, volume: &mut VolumeSpec, key: &Compose
 }
 
 impl ComposeService<'_> {
-    /// Reports whether the mount of a source tree is the program itself, as `.:/app` is, and unlike `.:/etc/wireguard`.
-    fn is_code(&self, volume: &VolumeSpec) -> bool {
-        self.key.get("build").is_used()
+    /// Reports whether a mount of a whole source tree may receive data, as `.:/etc/wireguard` does.
+    fn stores_data_in_tree(&self, volume: &VolumeSpec) -> bool {
+        let is_code = self.key.get("build").is_used()
             || CODE_PATHS.iter().any(|code| Path::new(&volume.path).starts_with(code))
             || self
                 .key
                 .get("working_dir")
                 .text()
-                .is_some_and(|path| Path::new(path).starts_with(&volume.path))
+                .is_some_and(|path| Path::new(path).starts_with(&volume.path));
+        !(is_code || volume.read_only || self.is_replicated() || self.job.is_on_every_agent())
     }
 
     pub(super) fn bind_project_path(
@@ -148,7 +149,7 @@ impl ComposeService<'_> {
         written: &WrittenPaths,
     ) {
         let name = relative(path, self.project.directory()).display().to_string();
-        let is_data = !written.is_source(path) && written.overlaps(path) && !self.job.is_on_every_agent();
+        let is_data = !written.is_copied(path) && written.overlaps(path) && !self.job.is_on_every_agent();
         let exists = path.exists();
         if exists {
             volume.local = Some(name.clone());
@@ -160,16 +161,13 @@ impl ComposeService<'_> {
         }
         if is_data {
             store_in_volume(&name, volume);
-        } else if path.is_dir() && !volume.read_only && !self.job.is_on_every_agent() {
-            // Deleted code must not continue to run.
-            volume.prune = self.is_code(volume);
+        } else if path.is_dir() && self.stores_data_in_tree(volume) {
             volume.name =
                 Some(format!("project{}-files", volume_word(name.strip_prefix('.').unwrap_or(&name))));
         }
         if volume.name.is_some() {
             if path.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
-                let deletions = if volume.prune { "" } else { "keeps deleted files, and " };
-                key.warn(&format!("copies {name} into a volume, which {deletions}takes your edits unless 'meseta logs' reports a conflict: add ':ro' for an exact copy"));
+                key.warn(&format!("copies {name} into a volume, which keeps deleted files, and takes your edits unless 'meseta logs' reports a conflict: add ':ro' for an exact copy"));
             } else if !volume.read_only {
                 key.warn(&format!(
                     "stores the files of {name} in a volume of the cluster, and not in your directory"

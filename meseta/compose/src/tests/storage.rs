@@ -84,13 +84,10 @@ fn a_host_path_avoids_the_link_var_run() {
 }
 
 #[test]
-fn a_project_that_is_mounted_as_code_retains_its_data_and_follows_deletions() {
-    for keys in ["volumes: ['.:/app']", "volumes: ['.:/x'], working_dir: /x", "volumes: ['.:/app'], scale: 2"]
-    {
-        let volume = job(keys).volumes.remove(0);
-        assert!(volume.name.as_deref() == Some("project-files") && volume.prune && !volume.scratch, "{keys}");
+fn a_project_that_is_mounted_as_code_needs_no_volume() {
+    for keys in ["volumes: ['.:/app']", "volumes: ['.:/x'], working_dir: /x", "volumes: ['.:/x'], scale: 2"] {
+        assert!(job(keys).volumes[0].scratch, "{keys}");
     }
-    assert!(job("volumes: ['.:/app:ro']").volumes[0].name.is_none());
 }
 
 #[test]

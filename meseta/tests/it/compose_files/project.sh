@@ -51,16 +51,6 @@ meseta exec web -- /busybox test -e /state/row
 sed 's#\./data/seeded:#./other:#' compose.yaml >mistake.yaml
 (! meseta up mistake.yaml 2>&1) | grep -e --detach_volume=
 
-# A mounted project retains the files of its container, and loses those that the user has deleted.
-echo old >deleted
-printf 'services:\n  app: {image: busybox, command: sleep 600, init: true, volumes: [".:/app"]}\n' >app.yaml
-meseta up app.yaml --name=code --wait_timeout=2m
-meseta exec code/app -- busybox touch /app/row
-rm deleted
-meseta up app.yaml --name=code --wait_timeout=2m
-meseta exec code/app -- busybox test -e /app/row -a ! -e /app/deleted
-meseta down code
-
 echo two | tee web/built conf/file data/seeded/file
 meseta down
 meseta up --wait_timeout=2m

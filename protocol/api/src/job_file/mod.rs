@@ -332,10 +332,6 @@ pub struct VolumeSpec {
     #[serde(skip_serializing_if = "is_default")]
     #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub upload: Option<Box<ChunkHash>>,
-    /// With `name` and `local`: delete the files of earlier uploads that `local` no longer has, unless a task has
-    /// changed them.
-    #[serde(skip_serializing_if = "is_default")]
-    pub prune: bool,
     /// Mount a directory on the disk that lasts as long as the task.
     #[serde(skip_serializing_if = "is_default")]
     pub scratch: bool,

@@ -146,7 +146,6 @@ impl VolumeSpec {
             "is a copy, so changes never reach your files: add read_only = true, or a name to retain the changes \
              in a volume, or scratch = true to discard them",
         )?;
-        require(!self.prune || (is_named && is_local), &within("prune"), "needs 'name' and 'local'")?;
         require(self.upload.is_none() || is_local, &within("upload"), "needs 'local'")
     }
 
