@@ -86,6 +86,10 @@ impl RequestPermit {
         Err(ErrorResponse::new(StatusCode::FORBIDDEN, decision.rejection(&self.subject)))
     }
 
+    pub(super) fn is_admin(&self) -> bool {
+        self.subject.is_admin()
+    }
+
     /// Waits until one of the permissions is withdrawn, and returns the rejection.
     pub(super) async fn withdrawn(&self) -> ErrorResponse {
         let mut changes = self.policy.cluster.clone();

@@ -248,6 +248,7 @@ pub(super) async fn import(api: Arc<Api>, request: HttpRequest) -> Result<HttpRe
             max_bytes: volume.size_bytes,
             first_id: containers.first_image_id_of(&volume.team)?,
             acts_as_root: may_run_as(AGENT_USER),
+            is_administrator: volume.permit.is_admin(),
             may_run_as: &may_run_as,
         };
         volume.transfer.import(archive, terms)

@@ -24,6 +24,8 @@ use crate::plan::UserIds;
 
 /// Start of the names that [`Account::unnamed`] returns. No valid user of a command contains it.
 const UNNAMED_PREFIX: &str = "::";
+/// The number for which `chown` leaves the owner or the group as it is. Source: POSIX.
+pub(crate) const NO_ID: u32 = u32::MAX;
 
 /// Why the agent cannot run something as a user.
 #[derive(Debug, thiserror::Error)]
@@ -138,10 +140,15 @@ impl Account {
 
     fn look_up(name: &str) -> Result<Option<Self>, AccountError> {
         if let Some(id) = name.strip_prefix(UNNAMED_PREFIX).and_then(|id| id.parse().ok())
-            && id >= ID_COUNT
+            && (ID_COUNT..NO_ID).contains(&id)
         {
             return Ok(Some(Self::from_numbers(&UserIds { uid: id, gid: id, groups: vec![id] }, 0)));
         }
+        Self::find_named(name)
+    }
+
+    /// Like [`Self::find`], but only for the names of the host's name service, and not for those of [`Self::unnamed`].
+    pub(crate) fn find_named(name: &str) -> Result<Option<Self>, AccountError> {
         let owned_name = || name.to_owned();
         let user = User::from_name(name)
             .map_err(|error| AccountError::Lookup { user: owned_name(), source: error.into() })?

@@ -13,7 +13,7 @@ use rustix::buffer::spare_capacity;
 use rustix::fs::{XattrFlags, getxattr, listxattr, setxattr};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
-use tar::{Builder, Entry};
+use tar::{Builder, Entry, PaxExtension};
 
 use super::invalid;
 use crate::host::acl::FileAcl;
@@ -123,18 +123,15 @@ impl FileAttributes {
         archive.append_pax_extensions(records.iter().map(|(key, value)| (key.as_str(), &value[..])))
     }
 
-    /// Returns the attributes of an entry of an archive.
-    pub(super) fn of_entry(entry: &mut Entry<'_, impl Read>) -> io::Result<Self> {
-        let unreadable = || invalid("its pax header cannot be read; create the archive without --xattrs");
+    /// Returns the attributes of an entry of an archive. Other programs write records with line breaks, such as the ACLs
+    /// of GNU tar, so an unreadable record is an error only if the import `is_exact`.
+    pub(super) fn of_entry(entry: &mut Entry<'_, impl Read>, is_exact: bool) -> io::Result<Self> {
         let mut attributes = BTreeMap::new();
         for record in entry.pax_extensions()?.into_iter().flatten() {
-            let record = record.map_err(|_| unreadable())?;
-            if let Some(name) = record.key_bytes().strip_prefix(PLAIN_PREFIX.as_bytes()) {
-                attributes.insert(name.to_vec(), record.value_bytes().to_vec());
-            } else if let Some(name) = record.key_bytes().strip_prefix(ENCODED_PREFIX.as_bytes()) {
-                let encoded = record.value().map_err(|_| unreadable())?.trim_end_matches('=');
-                let value = STANDARD_NO_PAD.decode(encoded).map_err(|_| unreadable())?;
-                attributes.insert(unescape(name).ok_or_else(unreadable)?, value);
+            match record.and_then(|record| decode_record(&record)) {
+                Ok(attribute) => attributes.extend(attribute),
+                Err(_) if is_exact => return Err(invalid("its pax header cannot be read")),
+                Err(_) => {}
             }
         }
         attributes.retain(|name, _| AttributeKind::of(name).is_some());
@@ -164,6 +161,17 @@ impl FileAttributes {
         });
         self.0.len() < count
     }
+}
+
+/// Returns the name and the value of an attribute, if a pax record has one.
+fn decode_record(record: &PaxExtension<'_>) -> io::Result<Option<(Vec<u8>, Vec<u8>)>> {
+    if let Some(name) = record.key_bytes().strip_prefix(PLAIN_PREFIX.as_bytes()) {
+        return Ok(Some((name.to_vec(), record.value_bytes().to_vec())));
+    }
+    let Some(name) = record.key_bytes().strip_prefix(ENCODED_PREFIX.as_bytes()) else { return Ok(None) };
+    let encoded = record.value().map_err(io::Error::other)?.trim_end_matches('=');
+    let value = STANDARD_NO_PAD.decode(encoded).map_err(io::Error::other)?;
+    Ok(Some((unescape(name).ok_or(io::ErrorKind::InvalidData)?, value)))
 }
 
 fn capability_root(value: &[u8]) -> Option<u32> {

@@ -53,6 +53,10 @@ impl ChangeTime {
         Ok(Self(seconds.saturating_mul(1_000_000_000).saturating_add(stat.st_ctime_nsec as i64)))
     }
 
+    pub(super) fn later_by(self, span: std::time::Duration) -> Self {
+        Self(self.0.saturating_add(i64::try_from(span.as_nanos()).unwrap_or(i64::MAX)))
+    }
+
     pub(super) fn earlier_by(self, span: std::time::Duration) -> Self {
         Self(self.0.saturating_sub(i64::try_from(span.as_nanos()).unwrap_or(i64::MAX)))
     }
@@ -70,19 +74,23 @@ struct VolumeWalk<'a, V> {
     volume: &'a VolumeTransfer,
     terms: ExportTerms,
     device: u64,
+    is_future: &'a dyn Fn(ChangeTime) -> bool,
     visit: V,
     last_change: LastChange,
 }
 
 impl VolumeTransfer {
     /// Visits all files, each directory before its content. Sockets are left out, because they end with their process.
+    /// The result ignores the change times for which `is_future` is true.
     pub(super) fn walk(
         &self,
         terms: ExportTerms,
+        is_future: &dyn Fn(ChangeTime) -> bool,
         visit: impl FnMut(&VolumeEntry, &TaskFile) -> io::Result<()>,
     ) -> Result<LastChange, TransferError> {
         let device = self.directory.status()?.device;
-        let mut walk = VolumeWalk { volume: self, terms, device, visit, last_change: LastChange::default() };
+        let mut walk =
+            VolumeWalk { volume: self, terms, device, is_future, visit, last_change: LastChange::default() };
         walk.add(self.directory.try_clone()?.into(), Path::new(""))?;
         self.check_undisturbed(terms)?;
         Ok(walk.last_change)
@@ -106,7 +114,7 @@ impl<V: FnMut(&VolumeEntry, &TaskFile) -> io::Result<()>> VolumeWalk<'_, V> {
             self.add_children(&file.try_clone()?.into_directory()?, path)?;
         }
         let time = ChangeTime::of(&file)?;
-        if time > self.last_change.time {
+        if time > self.last_change.time && !(self.is_future)(time) {
             self.last_change = LastChange { time, path: path.to_owned() };
         }
         Ok(())

@@ -49,7 +49,7 @@ impl VolumeTransfer {
     /// A file cannot be read or is a device, or the export was disturbed. The archive has no end marker then.
     pub fn export(&self, out: &mut dyn Write, terms: ExportTerms) -> Result<(), TransferError> {
         let mut writer = ArchiveWriter::start(self, out)?;
-        self.walk(terms, |entry, file| {
+        self.walk(terms, &|_| false, |entry, file| {
             let content = (entry.kind == EntryKind::Regular).then(|| file.read()).transpose()?;
             writer.add(entry, content.as_ref())
         })?;

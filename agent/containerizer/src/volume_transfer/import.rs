@@ -51,6 +51,8 @@ pub struct ImportTerms<'a> {
     pub first_id: u32,
     /// Whether the client may run tasks as root.
     pub acts_as_root: bool,
+    /// Whether the client is an administrator, who may import the files of all users even if no task may run as root.
+    pub is_administrator: bool,
     /// Reports whether the client may run tasks as the user with this name.
     pub may_run_as: &'a dyn Fn(&str) -> bool,
 }
@@ -228,7 +230,7 @@ impl<'a> Importer<'a> {
 
     /// Returns the properties of an entry, without the privileges that the client may not give to a file.
     fn properties(&self, entry: &mut Entry<'_, impl Read>) -> io::Result<FileProperties> {
-        let mut attributes = FileAttributes::of_entry(entry)?;
+        let mut attributes = FileAttributes::of_entry(entry, self.owners.is_exact())?;
         attributes.map_ids(|id| self.owners.translate_id(id));
         let header = entry.header();
         let owner = self.owners.read(header)?;
@@ -380,7 +382,8 @@ impl FileProperties {
     /// The owner comes first, because a new owner removes set-ID bits and capabilities.
     fn apply(self, file: &File) -> io::Result<()> {
         if os::is_root() {
-            fchown(file, Some(self.owner.uid), Some(self.owner.gid))?;
+            let owner = self.owner.checked()?;
+            fchown(file, Some(owner.uid), Some(owner.gid))?;
         }
         self.attributes.apply(file)?;
         file.set_permissions(Permissions::from_mode(self.mode))?;

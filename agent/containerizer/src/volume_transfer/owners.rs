@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tar::Header;
 
 use super::{ImportTerms, invalid};
-use crate::host::account::Account;
+use crate::host::account::{Account, NO_ID};
 use crate::host::namespace::ID_COUNT;
 use crate::host::volumes::{ACCOUNT_ATTRIBUTE, GROUP_ATTRIBUTE, RANGE_ATTRIBUTE, UNASSIGNED, recorded_id};
 use crate::host::{os, rootless};
@@ -48,10 +48,21 @@ pub(super) struct ImportOwners {
     /// Absent for an archive of another program or of an earlier release, whose owners are replaced if necessary.
     origin: Option<ArchiveOrigin>,
     acts_as_root: bool,
+    is_administrator: bool,
     /// Whether the files get all numbers that the archive has for users of the host.
     keeps_host_ids: bool,
     /// The groups of the account, if the client may run tasks as that account.
     account_groups: Option<Vec<u32>>,
+}
+
+impl FileOwner {
+    /// Rejects the numbers with which a new file would remain the agent's.
+    pub(super) fn checked(self) -> io::Result<Self> {
+        if self.uid == NO_ID || self.gid == NO_ID {
+            return Err(invalid("the ID of its owner is too large"));
+        }
+        Ok(self)
+    }
 }
 
 impl VolumeOwners {
@@ -115,15 +126,17 @@ impl ImportOwners {
             };
             let permitted = name.filter(|name| terms.acts_as_root || (terms.may_run_as)(name));
             // A host without this account leaves the files to the first user of the volume.
-            if let Some(account) = permitted.and_then(|name| Account::find(&name).ok().flatten()) {
-                let ids = account.with_primary_group(Some(origin.account.gid)).numbers();
+            let account = permitted.and_then(|name| Account::find_named(&name).ok().flatten());
+            let ids = account.map(|account| account.with_primary_group(Some(origin.account.gid)).numbers());
+            if let Some(ids) = ids.filter(|ids| ids.uid != 0 || terms.acts_as_root) {
                 if is_unused {
                     volume.account = FileOwner { uid: ids.uid, gid: ids.gid };
                 }
                 account_groups = Some(ids.groups);
             }
         }
-        Ok(Self { volume, origin, acts_as_root: terms.acts_as_root, keeps_host_ids, account_groups })
+        let ImportTerms { acts_as_root, is_administrator, .. } = *terms;
+        Ok(Self { volume, origin, acts_as_root, is_administrator, keeps_host_ids, account_groups })
     }
 
     /// Reports whether the import must fail if it cannot reproduce a file exactly.
@@ -137,7 +150,7 @@ impl ImportOwners {
         let former = self.origin.as_ref().map(|origin| origin.account);
         let translate = |name: Option<&[u8]>, id: u64, of: fn(FileOwner) -> u32, permitted: &[u32]| {
             let too_large = || invalid("the ID of its owner is too large");
-            let id = u32::try_from(id).ok().filter(|id| *id != u32::MAX).ok_or_else(too_large);
+            let id = u32::try_from(id).ok().filter(|id| *id != NO_ID).ok_or_else(too_large);
             if name == Some(IMAGE_USER_IN_ARCHIVE.as_bytes()) {
                 let offset = id.ok().filter(|id| *id < ID_COUNT);
                 return offset.and_then(|id| self.volume.first_id.checked_add(id)).ok_or_else(too_large);
@@ -152,15 +165,16 @@ impl ImportOwners {
             let Some(former) = former.filter(|_| os::is_root()) else { return Ok(of(account)) };
             match id? {
                 id if id == of(former) => Ok(of(account)),
-                id if self.acts_as_root || permitted.contains(&id) => Ok(id),
+                id if self.acts_as_root || self.is_administrator || permitted.contains(&id) => Ok(id),
                 _ => Err(invalid("it has a foreign user or group, which only an administrator can import")),
             }
         };
         let groups = self.account_groups.as_deref().unwrap_or_default();
-        Ok(FileOwner {
+        let owner = FileOwner {
             uid: translate(header.username_bytes(), header.uid()?, |owner| owner.uid, &[])?,
             gid: translate(header.groupname_bytes(), header.gid()?, |owner| owner.gid, groups)?,
-        })
+        };
+        owner.checked()
     }
 
     /// Returns the ID on this host of a user or a group that an extended attribute of the archive names.
@@ -180,8 +194,9 @@ impl ImportOwners {
     }
 
     fn may_act_as(&self, id: u32, is_of_account: bool) -> bool {
-        self.is_exact()
-            && (self.acts_as_root || is_of_account || id_in_image(self.volume.first_id, id).is_some())
+        let is_of_image = id_in_image(self.volume.first_id, id).is_some();
+        let is_permitted = self.acts_as_root || (self.is_administrator && id != 0);
+        self.is_exact() && (is_permitted || is_of_account || is_of_image)
     }
 }
 

@@ -6,9 +6,10 @@
 //! paused makes the snapshot fail, and cannot tear it.
 //!
 //! The archive is written afterwards, at the pace of the client. A file without a copy is read from the volume, and the
-//! export fails if that file has changed by then. Such a file is recent at the next try, and so gets a copy.
+//! export fails if that file has changed or was deleted by then. A changed file is recent at the next try, and so gets a
+//! copy if there is room. A task that deletes old files during every export makes every export fail.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write};
 use std::path::{Path, PathBuf};
@@ -30,7 +31,7 @@ use crate::host::process_tree::pause::USABLE_PAUSE;
 const MAX_ROUNDS: usize = 4;
 /// Time for all passes. A master gives up on an agent that sends nothing for five minutes.
 const MAX_TIME: Duration = Duration::from_secs(240);
-/// The part of that time in which files are copied.
+/// The part of that time in which settled files are copied.
 const MAX_COPY_TIME: Duration = Duration::from_secs(150);
 /// A file that has not changed for this long gets no copy, because it will hardly change during the export.
 const RECENT: Duration = Duration::from_secs(86_400);
@@ -73,25 +74,45 @@ struct FileCopies {
     by_inode: BTreeMap<u64, FileCopy>,
     /// The space that further copies may take.
     spare_bytes: u64,
+    /// The number of further copies.
+    spare_slots: usize,
+    /// The copies of settled files. They are valid in later passes, as long as the original keeps its change time. The
+    /// moment does not depend on them, so they give way to the copies of unsettled files.
+    settled: BTreeSet<u64>,
+    /// The space that those copies take.
+    settled_bytes: u64,
 }
 
 struct FileCopy {
     /// The change time of the original before it was copied.
     changed: ChangeTime,
     size_bytes: u64,
-    /// Whether the copy is valid in later passes, as long as the original has this change time.
-    is_settled: bool,
 }
 
 /// The conditions of one pass.
 struct SnapshotPass {
     /// The moment to show.
     moment: ChangeTime,
+    /// A time just before the moment, on a clock that is never set.
+    start: Time,
     /// Files that have changed before this time are settled: any further write gives them a new change time.
     settled_before: ChangeTime,
     is_paused: bool,
+    /// The end of the time for copies of settled files.
     copy_deadline: Time,
     deadline: Time,
+}
+
+impl SnapshotPass {
+    /// Reports whether a change time is still to come. The file has then changed before the clock was set back, and not
+    /// during this pass.
+    fn is_future(&self, changed: ChangeTime) -> bool {
+        changed > self.moment.later_by(Clock::real().now().since(self.start) + SETTLING)
+    }
+
+    fn is_settled(&self, changed: ChangeTime) -> bool {
+        changed < self.settled_before || self.is_future(changed)
+    }
 }
 
 impl VolumeTransfer {
@@ -112,19 +133,21 @@ impl VolumeTransfer {
         let mut snapshot = VolumeSnapshot::new(self, terms)?;
         let mut obstacle = SnapshotObstacle::TooSlow;
         for _ in 0..MAX_ROUNDS {
+            let start = clock.now();
             let moment = snapshot.mark_moment()?;
             // A write to a memory mapping changes the time of its file only if the page was clean.
             nix::unistd::syncfs(self.directory.reopen()?).map_err(io::Error::from)?;
             let settled_before = moment.earlier_by(SETTLING);
-            let mut pass = SnapshotPass { moment, settled_before, is_paused: false, copy_deadline, deadline };
-            let start = clock.now();
+            let mut pass =
+                SnapshotPass { moment, start, settled_before, is_paused: false, copy_deadline, deadline };
+            let synced = clock.now();
             let Some(found) = snapshot.run(self, &pass, should_continue)? else { return Ok(snapshot) };
             obstacle = found;
             // A pause that is bound to fail would stop the tasks in vain. The next round has less to copy.
             if !matches!(obstacle, SnapshotObstacle::Changed(_)) {
                 continue;
             }
-            if clock.now().since(start) > USABLE_PAUSE {
+            if clock.now().since(synced) > USABLE_PAUSE {
                 obstacle = SnapshotObstacle::TooSlow;
                 continue;
             }
@@ -136,8 +159,8 @@ impl VolumeTransfer {
                 }
             };
             pass.is_paused = true;
-            pass.deadline = clock.now() + USABLE_PAUSE;
-            pass.copy_deadline = pass.deadline;
+            pass.start = clock.now();
+            pass.deadline = pass.start + USABLE_PAUSE;
             pass.moment = snapshot.mark_moment()?;
             let Some(found) = snapshot.run(self, &pass, should_continue)? else { return Ok(snapshot) };
             obstacle = found;
@@ -151,7 +174,15 @@ impl VolumeSnapshot {
         let staging = StagingArea::create(volume)?;
         let listing = staging.directory.create_file("listing", 0o600)?;
         let spare_bytes = DiskSpace::of(&staging.directory)?.bytes.free / 2;
-        Ok(Self { terms, listing, copies: FileCopies { staging, by_inode: BTreeMap::new(), spare_bytes } })
+        let copies = FileCopies {
+            staging,
+            by_inode: BTreeMap::new(),
+            spare_bytes,
+            spare_slots: MAX_COPIES,
+            settled: BTreeSet::new(),
+            settled_bytes: 0,
+        };
+        Ok(Self { terms, listing, copies })
     }
 
     /// Returns the present time of the file system, as soon as every further change gets a later one.
@@ -163,8 +194,21 @@ impl VolumeSnapshot {
         Ok(moment)
     }
 
-    /// Replaces the listing, and updates the copies. Returns `None` if they show the moment of the pass.
+    /// Runs a pass. Returns `None` if the listing and the copies show its moment.
     fn run(
+        &mut self,
+        volume: &VolumeTransfer,
+        pass: &SnapshotPass,
+        should_continue: &mut dyn FnMut() -> bool,
+    ) -> Result<Option<SnapshotObstacle>, TransferError> {
+        let obstacle = self.list(volume, pass, should_continue)?;
+        // If the clock was set forward meanwhile, the pass may have taken new changes for old ones.
+        let has_jumped = pass.is_future(ChangeTime::of(&self.listing)?);
+        Ok(obstacle.or(has_jumped.then_some(SnapshotObstacle::TooSlow)))
+    }
+
+    /// Replaces the listing, and updates the copies.
+    fn list(
         &mut self,
         volume: &VolumeTransfer,
         pass: &SnapshotPass,
@@ -176,14 +220,14 @@ impl VolumeSnapshot {
         let clock = Clock::real();
         let mut is_late = false;
         let mut uncopied = None;
-        let walked = volume.walk(self.terms, |entry, file| {
+        let walked = volume.walk(self.terms, &|changed| pass.is_future(changed), |entry, file| {
             is_late = clock.now() > pass.deadline || !should_continue();
             if is_late {
                 return Err(io::ErrorKind::TimedOut.into());
             }
             if entry.kind == EntryKind::Regular
                 && !self.copies.update(entry, file, pass)?
-                && entry.changed >= pass.settled_before
+                && !pass.is_settled(entry.changed)
             {
                 uncopied = Some(PathBuf::from(&entry.path));
             }
@@ -198,7 +242,7 @@ impl VolumeSnapshot {
         Ok(match uncopied {
             // Without a pause, the files were synced after the moment, so their change times show any later write.
             _ if !has_changed && !pass.is_paused => None,
-            Some(_) if clock.now() > pass.copy_deadline => Some(SnapshotObstacle::TooSlow),
+            Some(_) if clock.now() > pass.deadline => Some(SnapshotObstacle::TooSlow),
             Some(path) => Some(SnapshotObstacle::NoRoom(path)),
             None => has_changed.then_some(SnapshotObstacle::Changed(last_change.path)),
         })
@@ -243,24 +287,29 @@ fn add_original(writer: &mut ArchiveWriter<'_>, volume: &TaskDir, entry: &Volume
 impl FileCopies {
     /// Copies a file if that is needed and possible. Returns whether the file has a valid copy then.
     fn update(&mut self, entry: &VolumeEntry, file: &TaskFile, pass: &SnapshotPass) -> io::Result<bool> {
-        let name = entry.inode.to_string();
-        if let Some(copy) = self.by_inode.get(&entry.inode) {
-            if copy.is_settled && copy.changed == entry.changed {
-                return Ok(true);
-            }
-            self.spare_bytes += copy.size_bytes;
-            self.by_inode.remove(&entry.inode);
-            self.staging.directory.remove_file(&name)?;
+        if self.settled.contains(&entry.inode) && self.by_inode[&entry.inode].changed == entry.changed {
+            return Ok(true);
         }
-        let is_settled = entry.changed < pass.settled_before;
+        self.remove(entry.inode)?;
+        let is_settled = pass.is_settled(entry.changed);
+        let deadline = if is_settled { pass.copy_deadline } else { pass.deadline };
         let is_wanted = !is_settled || (!pass.is_paused && entry.changed > pass.moment.earlier_by(RECENT));
-        if !is_wanted || entry.size_bytes > self.spare_bytes || self.by_inode.len() == MAX_COPIES {
+        if !is_wanted || Clock::real().now() > deadline {
             return Ok(false);
         }
+        if !is_settled && entry.size_bytes <= self.spare_bytes + self.settled_bytes {
+            while !self.has_room_for(entry) && self.remove_one_settled()? {}
+        }
+        if !self.has_room_for(entry) {
+            return Ok(false);
+        }
+        let name = entry.inode.to_string();
         let original = file.read()?;
         let mut copy = self.staging.directory.create_file(&name, 0o600)?;
         for _ in 0..entry.size_bytes.div_ceil(STEP_BYTES) {
-            if Clock::real().now() > pass.copy_deadline || disk_space::is_low(DiskSpace::of(&copy)?) {
+            let is_low = || DiskSpace::of(&copy).map(disk_space::is_low);
+            while !is_settled && is_low()? && self.remove_one_settled()? {}
+            if Clock::real().now() > deadline || is_low()? {
                 self.staging.directory.remove_file(&name)?;
                 return Ok(false);
             }
@@ -268,9 +317,34 @@ impl FileCopies {
             io::copy(&mut (&original).take(STEP_BYTES), &mut copy)?;
         }
         self.spare_bytes -= entry.size_bytes;
-        let copy = FileCopy { changed: entry.changed, size_bytes: entry.size_bytes, is_settled };
-        self.by_inode.insert(entry.inode, copy);
+        self.spare_slots -= 1;
+        self.by_inode.insert(entry.inode, FileCopy { changed: entry.changed, size_bytes: entry.size_bytes });
+        if is_settled {
+            self.settled.insert(entry.inode);
+            self.settled_bytes += entry.size_bytes;
+        }
         Ok(true)
+    }
+
+    fn has_room_for(&self, entry: &VolumeEntry) -> bool {
+        entry.size_bytes <= self.spare_bytes && self.spare_slots > 0
+    }
+
+    /// Deletes the copy of a settled file. Returns whether there was one.
+    fn remove_one_settled(&mut self) -> io::Result<bool> {
+        let Some(&inode) = self.settled.first() else { return Ok(false) };
+        self.remove(inode)?;
+        Ok(true)
+    }
+
+    fn remove(&mut self, inode: u64) -> io::Result<()> {
+        let Some(copy) = self.by_inode.remove(&inode) else { return Ok(()) };
+        self.spare_bytes += copy.size_bytes;
+        self.spare_slots += 1;
+        if self.settled.remove(&inode) {
+            self.settled_bytes -= copy.size_bytes;
+        }
+        self.staging.directory.remove_file(inode.to_string())
     }
 
     fn open(&self, entry: &VolumeEntry) -> io::Result<Option<File>> {
@@ -295,4 +369,62 @@ fn read_entry(listing: &mut impl BufRead) -> io::Result<Option<VolumeEntry>> {
     let mut encoded = vec![0; usize::from_ne_bytes(length).min(MAX_ENTRY_BYTES)];
     listing.read_exact(&mut encoded)?;
     codec::decode(&encoded).map(Some).map_err(io::Error::other)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::super::tests::{LIVE, VolumeScene};
+    use super::*;
+
+    /// Returns a pass without a pause, in which the present files are settled.
+    fn pass_of(snapshot: &mut VolumeSnapshot) -> SnapshotPass {
+        let start = Clock::real().now();
+        snapshot.mark_moment().unwrap();
+        let moment = snapshot.mark_moment().unwrap();
+        let deadline = start + MAX_TIME;
+        SnapshotPass {
+            moment,
+            start,
+            settled_before: moment,
+            is_paused: false,
+            copy_deadline: deadline,
+            deadline,
+        }
+    }
+
+    #[test]
+    fn settled_files_leave_time_space_and_slots_to_a_changing_file() {
+        for (spare_bytes, spare_slots, is_late) in [(3, 9, false), (99, 1, false), (99, 9, true)] {
+            let scene = VolumeScene::new();
+            let volume = scene.open();
+            let mut snapshot = VolumeSnapshot::new(&volume, LIVE).unwrap();
+            snapshot.copies.spare_bytes = spare_bytes;
+            snapshot.copies.spare_slots = spare_slots;
+            let mut pass = pass_of(&mut snapshot);
+            assert!(snapshot.run(&volume, &pass, &mut || true).unwrap().is_none());
+            assert_eq!(snapshot.copies.settled.len(), 1);
+            if is_late {
+                pass.copy_deadline = pass.start;
+            }
+            fs::write(scene.path("hot"), "hot").unwrap();
+            let obstacle = snapshot.run(&volume, &pass, &mut || true).unwrap();
+            assert!(matches!(obstacle, Some(SnapshotObstacle::Changed(_))), "{obstacle:?}");
+        }
+    }
+
+    #[test]
+    fn change_times_in_the_future_are_settled_unless_the_clock_jumps_forward() {
+        let scene = VolumeScene::new();
+        let volume = scene.open();
+        let mut snapshot = VolumeSnapshot::new(&volume, LIVE).unwrap();
+        snapshot.copies.spare_slots = 0;
+        let mut pass = pass_of(&mut snapshot);
+        pass.moment = pass.moment.earlier_by(RECENT);
+        pass.settled_before = pass.moment;
+        pass.is_paused = true;
+        assert!(snapshot.list(&volume, &pass, &mut || true).unwrap().is_none());
+        assert!(snapshot.run(&volume, &pass, &mut || true).unwrap().is_some());
+    }
 }

@@ -15,19 +15,25 @@ use crate::host::volumes::{self, STAGING};
 
 const FIRST_ID: u32 = 1 << 20;
 const MEMBER: ExportTerms = ExportTerms { is_live: false, reads_as_root: false };
-const LIVE: ExportTerms = ExportTerms { is_live: true, ..MEMBER };
-const BY_MEMBER: ImportTerms<'_> =
-    ImportTerms { max_bytes: 1 << 20, first_id: FIRST_ID, acts_as_root: false, may_run_as: &|_| false };
-const BY_ADMINISTRATOR: ImportTerms<'_> = ImportTerms { acts_as_root: true, ..BY_MEMBER };
+pub(super) const LIVE: ExportTerms = ExportTerms { is_live: true, ..MEMBER };
+const BY_MEMBER: ImportTerms<'_> = ImportTerms {
+    max_bytes: 1 << 20,
+    first_id: FIRST_ID,
+    acts_as_root: false,
+    is_administrator: false,
+    may_run_as: &|_| false,
+};
+const BY_ADMINISTRATOR: ImportTerms<'_> =
+    ImportTerms { acts_as_root: true, is_administrator: true, ..BY_MEMBER };
 
 /// A work directory with the file `secret`, and a volume with the file `old`.
-struct VolumeScene {
+pub(super) struct VolumeScene {
     work_dir: tempfile::TempDir,
     resources: Resources,
 }
 
 impl VolumeScene {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let scene =
             Self { work_dir: tempfile::tempdir().unwrap(), resources: "disk(db)[a:p]:1".parse().unwrap() };
         volumes::create(scene.work_dir.path(), &scene.resources).unwrap();
@@ -36,11 +42,11 @@ impl VolumeScene {
         scene
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(super) fn path(&self, name: &str) -> PathBuf {
         self.work_dir.path().join("volumes/roles/db/a").join(name)
     }
 
-    fn open(&self) -> VolumeTransfer {
+    pub(super) fn open(&self) -> VolumeTransfer {
         VolumeTransfer::open(self.work_dir.path(), self.resources.iter().next().unwrap(), FIRST_ID).unwrap()
     }
 
@@ -340,6 +346,62 @@ fn volume_with_a_device_is_not_exported() {
     mknod(&scene.path("whiteout"), SFlag::S_IFCHR, Mode::empty(), 0).unwrap();
     let error = scene.open().export(&mut io::sink(), MEMBER).unwrap_err();
     assert!(error.to_string().contains("'whiteout': it is a device"), "{error}");
+}
+
+/// Returns an export of the account 1001 with the given name, which has one file.
+fn export_of(account_name: &str, uid: u32, mode: u32) -> Vec<u8> {
+    let origin = format!(
+        r#"{{"account":{{"uid":1001,"gid":1001}},"account_name":"{account_name}","first_id":{FIRST_ID}}}"#
+    );
+    let mut builder = tar::Builder::new(Vec::new());
+    notes::ArchiveNote::Origin(serde_json::from_str(&origin).unwrap()).append_to(&mut builder).unwrap();
+    let mut header = Header::new_gnu();
+    header.set_size(0);
+    header.set_mode(mode);
+    header.set_uid(uid.into());
+    header.set_gid(1001);
+    builder.append_data(&mut header, "program", io::empty()).unwrap();
+    builder.into_inner().unwrap()
+}
+
+#[test]
+#[ignore = "system test: needs root"]
+fn account_of_an_archive_is_only_a_user_name_and_never_root() {
+    let terms = ImportTerms { may_run_as: &|_| true, ..BY_MEMBER };
+    for name in ["::4294967295", "::70000", "root"] {
+        let scene = VolumeScene::unused();
+        let error = scene.open().import(&export_of(name, 1001, 0o4755)[..], terms).unwrap_err();
+        assert!(error.to_string().contains("set-ID bit"), "{name}: {error}");
+    }
+    assert!(crate::host::account::Account::find("::4294967295").is_err());
+    assert!(owners::FileOwner { uid: 1001, gid: u32::MAX }.checked().is_err());
+}
+
+#[test]
+#[ignore = "system test: needs root"]
+fn administrator_without_root_keeps_foreign_owners_but_creates_no_program_of_root() {
+    let terms = ImportTerms { is_administrator: true, may_run_as: &|user| user != "root", ..BY_MEMBER };
+    let import = |uid, mode| {
+        let scene = VolumeScene::unused();
+        scene.open().import(&export_of("nobody", uid, mode)[..], terms)?;
+        let status = scene.path("program").metadata().unwrap();
+        Ok::<_, TransferError>((status.uid(), status.mode() & 0o7777))
+    };
+    assert_eq!(import(1002, 0o4755).unwrap(), (1002, 0o4755));
+    assert_eq!(import(0, 0o644).unwrap(), (0, 0o644));
+    assert!(import(0, 0o4755).unwrap_err().to_string().contains("set-ID bit"));
+}
+
+#[test]
+fn archive_of_another_program_may_have_pax_records_with_line_breaks() {
+    let mut builder = tar::Builder::new(Vec::new());
+    let records =
+        [("SCHILY.xattr.user.color", &b"blue"[..]), ("SCHILY.acl.access", b"user::rw-\nother::---\n")];
+    builder.append_pax_extensions(records).unwrap();
+    builder.get_mut().extend(entry(Regular, "a", "", 0));
+    let scene = VolumeScene::new();
+    scene.open().import(&builder.into_inner().unwrap()[..], BY_MEMBER).unwrap();
+    assert_eq!(scene.attribute("a", "user.color"), b"blue");
 }
 
 /// A task that writes the same number to two files whenever a snapshot visits a file, unless it is paused.

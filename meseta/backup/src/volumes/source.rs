@@ -266,16 +266,15 @@ pub(super) fn copy_archive(input: &mut dyn Read, owners: &str, out: &mut dyn Wri
     copy.into_inner()?.flush()
 }
 
-/// Passes on the pax records with the extended attributes of an entry.
+/// Passes on the pax records with the extended attributes of an entry. The crate `tar` cannot read records with line
+/// breaks, such as the ACLs of GNU tar, so these are left out.
 fn copy_attributes(
     entry: &mut tar::Entry<'_, impl Read>,
     copy: &mut tar::Builder<impl Write>,
 ) -> io::Result<()> {
-    let unreadable = |_| io::Error::other("a pax header cannot be read; create the archive without --xattrs");
     let mut attributes = Vec::new();
-    for record in entry.pax_extensions()?.into_iter().flatten() {
-        let record = record.map_err(unreadable)?;
-        let key = record.key().map_err(io::Error::other)?;
+    for record in entry.pax_extensions()?.into_iter().flatten().flatten() {
+        let Ok(key) = record.key() else { continue };
         if key.starts_with("SCHILY.xattr.") || key.starts_with("LIBARCHIVE.xattr.") {
             attributes.push((key, record.value_bytes()));
         }

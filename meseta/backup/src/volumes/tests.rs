@@ -35,6 +35,16 @@ fn archive_of_a_command_keeps_its_extended_attributes() {
 }
 
 #[test]
+fn archive_of_a_command_may_have_pax_records_with_line_breaks() {
+    let mut builder = tar::Builder::new(Vec::new());
+    builder
+        .append_pax_extensions([("SCHILY.acl.access", &b"user::rwx\ngroup::r-x\nother::---\n"[..])])
+        .unwrap();
+    builder.append_dir("data", std::env::temp_dir()).unwrap();
+    copy_archive(&mut &builder.into_inner().unwrap()[..], "owner", &mut io::sink()).unwrap();
+}
+
+#[test]
 fn archive_may_exceed_its_volume_only_a_few_times() {
     let copy = |bytes: u64| {
         let mut header = tar::Header::new_gnu();
