@@ -49,6 +49,8 @@ pub const SERVING_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 pub const MAX_CHECK_OUTPUT_BYTES: usize = 1024;
 /// Maximum wait for the rest of that output. A process that has escaped the check could keep its pipes open.
 pub const CHECK_OUTPUT_TIMEOUT: Duration = Duration::from_secs(1);
+/// A probe's timer that fires later than this shows that the container was paused, as for a backup. Not in Mesos.
+pub const MAX_PROBE_TIMER_DELAY: Duration = Duration::from_millis(250);
 /// Minimum time between two probes of a check: an interval of zero would be a busy loop.
 pub const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(100);
 /// Minimum time between two reports of a check. Changes in between are reported together.

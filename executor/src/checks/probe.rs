@@ -16,7 +16,7 @@ use super::http::{self, Target};
 use super::machine::ProbeResult;
 use super::output::ProbeOutput;
 use crate::container::launch::{LaunchContext, launch_check};
-use crate::limits::CHECK_OUTPUT_TIMEOUT;
+use crate::limits::{CHECK_OUTPUT_TIMEOUT, MAX_PROBE_TIMER_DELAY};
 use crate::process::{self, TaskScope};
 
 /// A running probe. Dropping it aborts the probe and kills the processes that it has started.
@@ -68,8 +68,15 @@ struct Timeout {
 }
 
 impl Timeout {
+    /// Waits for the timeout. A task cannot respond while it is paused, so a late timer starts again. It does so only
+    /// once, because the timers of an overloaded container may always be late.
     async fn elapsed(&self) {
-        self.clock.sleep_until_some(self.duration.map(|duration| self.clock.now() + duration)).await;
+        let Some(duration) = self.duration else { return std::future::pending().await };
+        let deadline = self.clock.now() + duration;
+        self.clock.sleep_until(deadline).await;
+        if self.clock.now() > deadline + MAX_PROBE_TIMER_DELAY {
+            self.clock.sleep(duration).await;
+        }
     }
 
     fn result(&self) -> ProbeResult {
@@ -136,4 +143,27 @@ async fn run_command(prober: Prober, info: CommandInfo, timeout: Timeout) -> Pro
         }
     }
     result
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Waker};
+
+    use libactor::Time;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn timeout_that_fires_late_starts_again_once() {
+        for steps in [&[0, 1][..], &[0, 5, 5]] {
+            let clock = Clock::manual(Time::default());
+            let timeout = Timeout { clock: clock.clone(), duration: Some(Duration::from_secs(1)) };
+            let mut elapsed = Box::pin(timeout.elapsed());
+            for (index, seconds) in steps.iter().enumerate() {
+                clock.advance(Duration::from_secs(*seconds));
+                let poll = elapsed.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+                assert_eq!(poll.is_ready(), index + 1 == steps.len(), "{steps:?}");
+            }
+        }
+    }
 }
