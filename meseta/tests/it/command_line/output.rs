@@ -275,7 +275,7 @@ fn copy_from_an_array_fetches_the_file_of_each_task() {
 }
 
 #[test]
-fn copy_from_an_array_fails_if_the_job_lists_only_some_of_its_tasks() {
+fn copy_from_an_array_fails_and_names_the_tasks_that_have_not_started() {
     let place = Workplace::start();
     place
         .spawn("submit --name=sweep --cpus=0.1 --array=1-4%2 --command", &["echo done; exec sleep 600"])
