@@ -185,6 +185,7 @@ impl Caller<'_> {
         }
         submission.lease = request.lease_ms.map(Duration::from_millis);
         if self.jobs.admission(&self.requester).retain_image_mounts(&mut submission) {
+            submission.spec.to_file().validate_new()?;
             self.authorize(&submission.spec)?;
         }
         if request.job.network.is_none() {

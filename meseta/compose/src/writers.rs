@@ -1,6 +1,6 @@
 //! Marks the volumes that a Compose file shares between containers. Docker needs no such mark.
 
-use api::job_file::{JobFile, JobKind, JobSpec};
+use api::job_file::{JobFile, JobKind, JobSpec, VolumeSpec};
 
 /// Sets `multi_writer` on each mount whose files are also written by a replica or by another job of the file.
 pub(crate) fn mark_shared_volumes(jobs: &mut [JobFile]) {
@@ -18,7 +18,11 @@ pub(crate) fn mark_shared_volumes(jobs: &mut [JobFile]) {
                 .iter()
                 .filter(is_partner)
                 .any(|other| other.writing_mounts(&name, mount).next().is_some());
-            mount.multi_writer |= has_partner || spec.parallel_tasks() > 1;
+            // Each replica has its own directory in the anonymous volume of its service.
+            let owner =
+                mount.name.as_deref().and_then(|name| name.strip_prefix(VolumeSpec::ANONYMOUS_VOLUME_PREFIX));
+            let is_divided = mount.subpath.is_some() && owner == spec.name.base().rsplit('/').next();
+            mount.multi_writer |= has_partner || (spec.parallel_tasks() > 1 && !is_divided);
         }
     }
 }

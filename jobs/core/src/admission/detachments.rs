@@ -9,6 +9,7 @@ use api::job_file::limits::MAX_LIST_ITEMS;
 use api::job_file::{JobKind, JobSpec, VolumeSpec};
 
 use super::Admission;
+use super::image_volumes::replaces_image_mount;
 use super::submissions::Submission;
 use crate::answers::Refusal;
 use crate::store::JobOrigin;
@@ -75,6 +76,21 @@ impl Admission<'_> {
             .collect()
     }
 
+    /// Refuses to detach the mount for a `VOLUME` of the image if the next task would bring it back.
+    fn check_replacement(&self, submission: &Submission, lost: &VolumeSpec) -> Result<(), Refusal> {
+        let spec = &submission.spec;
+        let Some(source) = lost.data_source().filter(|_| lost.is_of_image()) else { return Ok(()) };
+        if replaces_image_mount(spec, lost) || !self.next_version(submission.clone()).requires_image_volumes {
+            return Ok(());
+        }
+        Err(Refusal::Conflict(format!(
+            "nothing was changed, because the job '{}' needs a mount at {path}, where its image stores data. To run without \
+             the volume '{source}', combine --detach_volume={source} with --scratch={path}, or with another mount there",
+            spec.name,
+            path = lost.path
+        )))
+    }
+
     /// Checks that the caller has named each volume with data that the submissions detach.
     pub(super) fn check_detachments(&self, submissions: &[Submission]) -> Result<(), Refusal> {
         let consent = &self.requester.detached_volumes;
@@ -86,6 +102,7 @@ impl Admission<'_> {
         for submission in submissions {
             let spec = &submission.spec;
             for volume in self.lost_mounts(submission) {
+                self.check_replacement(submission, volume)?;
                 if let Some(source) = volume.data_source()
                     && mounts.len() < MAX_DESCRIBED_MOUNTS
                     && !consent.iter().any(|text| spec.is_source_of(volume, text))

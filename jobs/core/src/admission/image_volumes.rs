@@ -9,6 +9,7 @@
 
 use std::path::Path;
 
+use access::{Action, ActionKind, decide};
 use api::job_file::{JobKind, JobSpec, Rule, VolumeSpec, volume_word};
 use protocol::container_options::data_directory;
 
@@ -20,18 +21,27 @@ use crate::store::{JobOrigin, JobVersion};
 const POSTGRES_VOLUME: &str = "/var/lib/postgresql/data";
 const POSTGRES_HOME: &str = "/var/lib/postgresql";
 
+/// Returns the volume that stores all directories of a service's image, without a path.
+pub(crate) fn image_volume(spec: &JobSpec) -> VolumeSpec {
+    let service = spec.name.base().rsplit('/').next().unwrap_or_default();
+    VolumeSpec {
+        name: Some(format!("{}{service}", VolumeSpec::IMAGE_VOLUME_PREFIX)),
+        ..VolumeSpec::default()
+    }
+}
+
 /// Returns the mount for a directory of the image. Its name and its subpath identify the data of users.
 fn image_mount(spec: &JobSpec, directory: &str) -> VolumeSpec {
     // Existing volumes of services outside of Compose have their database below the parent.
     let is_postgres = directory == POSTGRES_VOLUME && !spec.task.runtime.docker_defaults;
     let path = if is_postgres { POSTGRES_HOME } else { directory };
-    let service = spec.name.base().rsplit('/').next().unwrap_or_default();
-    VolumeSpec {
-        path: path.to_owned(),
-        name: Some(format!("{}{service}", VolumeSpec::IMAGE_VOLUME_PREFIX)),
-        subpath: Some(volume_word(path)),
-        ..VolumeSpec::default()
-    }
+    VolumeSpec { path: path.to_owned(), subpath: Some(volume_word(path)), ..image_volume(spec) }
+}
+
+/// Reports whether a job has a mount that takes the place of an earlier one for its image.
+pub(super) fn replaces_image_mount(spec: &JobSpec, earlier: &VolumeSpec) -> bool {
+    let directory = if earlier.path == POSTGRES_HOME { POSTGRES_VOLUME } else { &earlier.path };
+    spec.task.volumes.iter().any(|volume| Path::new(directory).starts_with(&volume.path))
 }
 
 /// Adds a mount, unless another one contains its path. Returns whether it has added the mount.
@@ -74,7 +84,7 @@ impl Admission<'_> {
     /// Returns the version that also mounts the directories which an agent has reported.
     ///
     /// # Errors
-    /// The job's other settings exclude a named volume.
+    /// The job's other settings exclude a named volume, or its submitter may not create one.
     pub(crate) fn with_image_mounts(
         &self,
         current: &JobVersion,
@@ -93,6 +103,8 @@ impl Admission<'_> {
             return Err(Refusal::Conflict("the job has a mount there already".to_owned()));
         }
         let spec = &submission.spec;
+        // Later updates build on this description, so it must pass as a file.
+        spec.to_file().validate_new()?;
         let mut rules = spec.placement.constraints.iter().map(|constraint| &constraint.rule);
         if spec.size() > 1 && rules.any(|rule| matches!(rule, Rule::MaxPer(_) | Rule::GroupBy(_))) {
             return Err(Refusal::Conflict(
@@ -100,8 +112,23 @@ impl Admission<'_> {
             ));
         }
         let next = self.next_versions(vec![submission])?.remove(0);
+        self.check_volume_rights(&next)?;
         let note = format!("mounted a volume for {:.200} of its image", paths.join(" and "));
         self.admit(vec![JobVersion { digests: current.digests.clone(), ..next }.with_new_tasks(&note)])
+    }
+
+    /// Demands the rights that the submitter would need for a file with a named volume.
+    fn check_volume_rights(&self, version: &JobVersion) -> Result<(), Refusal> {
+        let subject = version.subject();
+        let role = version.spec.role();
+        let team = version.spec.name.team();
+        for kind in [ActionKind::ReserveResources, ActionKind::CreateVolume] {
+            let decision = decide(self.policy, &subject, &Action::on(kind, role.as_str()).in_team(&team));
+            if !decision.allowed {
+                return Err(Refusal::Forbidden(decision.rejection(&subject)));
+            }
+        }
+        Ok(())
     }
 
     /// Without teams, the volume of a removed job with the same name may belong to another person.

@@ -56,7 +56,10 @@ impl Jobs {
             Ok(admitted) => {
                 // The end of this task is no failure of the service.
                 self.stop_task(key, StopCause::Update);
+                // The dependencies and the migration have preceded the refused task, and must not be repeated.
+                let was_released = self.tables.jobs[name].released;
                 self.install(admitted, Requester::SCHEDULER);
+                self.tables.jobs.edit(name).released |= was_released;
             }
             Err(_) if self.tables.jobs[name].is_overdue() => {}
             Err(refusal) => {

@@ -53,7 +53,7 @@ impl Jobs {
         self.replay(name, past);
         let overtaking = self.adopt_tasks(name, adoptable);
         self.apply_overtaking_ends(overtaking);
-        let named = named_keys(&self.current(name).spec);
+        let named = named_keys(&self.recovery().spec_with_image_volume(name));
         if !named.is_empty() {
             // Until the confirmation, another agent may report a newer generation of an idle volume.
             for (key, claim) in self.recovery().volume_findings(name, &[], true).adoptable {
@@ -301,11 +301,12 @@ impl Jobs {
     fn identify_tasks(&mut self, name: &JobId) -> usize {
         let mut identified = 0;
         let version = self.current(name).clone();
+        let with_image_mounts = self.recovery().survivors_with_image_mounts(name);
         for key in self.tables.tasks.keys_of_where(name, |task| task.fingerprint.is_some()) {
             let task = &self.tables.tasks[&key];
             let has_duplicate =
                 || self.tasks(name).filter(|other| other.position == task.position).count() > 1;
-            if task.fingerprint != Some(fingerprint(&version.spec))
+            if (task.fingerprint != Some(fingerprint(&version.spec)) && !with_image_mounts.contains(&task.id))
                 || (version.spec.is_exclusive() && has_duplicate())
             {
                 continue;

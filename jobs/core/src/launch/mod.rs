@@ -39,6 +39,7 @@ use crate::{Attempt, JobOrigin, JobVersion};
 pub use api::jobs::JOB_LABEL;
 pub(crate) use disk::AttachedDisk;
 pub(crate) use gang::whole_units;
+pub(crate) use runtime::has_instance_directories;
 pub(crate) use runtime::named_path;
 pub(crate) use workplace::host_directory;
 
@@ -128,6 +129,15 @@ pub fn fingerprint(spec: &JobSpec) -> u64 {
         JobFile { name: Default::default(), kind: None, schedule: None, ..spec.task_fields().into_file() };
     fields.env.remove(SCHEDULED_AT);
     stable_hash(&fields.to_json().to_string())
+}
+
+/// Returns the fingerprint without the mounts that the scheduler has added for the image, if there are any.
+pub(crate) fn fingerprint_without_image_mounts(spec: &JobSpec) -> Option<u64> {
+    spec.task.has_image_volume().then(|| {
+        let mut submitted = spec.clone();
+        submitted.task.volumes.retain(|volume| !volume.is_of_image());
+        fingerprint(&submitted)
+    })
 }
 
 /// Returns the [`stable_hash`] of a value in JSON.

@@ -14,11 +14,19 @@ pub(crate) fn named_path(spec: &JobSpec, name: &JobId) -> String {
     format!(".meseta-volume-{}", spec.named_volumes().iter().take_while(|other| *other != name).count())
 }
 
+/// Reports whether each instance gets its own directory in the named volume of a mount. The replicas of a service that
+/// borrows the anonymous volume of another one share its files.
+pub(crate) fn has_instance_directories(spec: &JobSpec, volume: &VolumeSpec) -> bool {
+    let owner =
+        volume.name.as_deref().and_then(|name| name.strip_prefix(VolumeSpec::ANONYMOUS_VOLUME_PREFIX));
+    volume.is_of_image() || (volume.subpath.is_some() && owner == spec.name.base().rsplit('/').next())
+}
+
 /// Returns the source in the sandbox of a volume with `name`, `local` or `scratch`, for the task at a position.
 pub(super) fn prepared_source(spec: &JobSpec, volume: &VolumeSpec, position: u32) -> Option<String> {
     if let Some(name) = spec.volume_name(volume) {
         let mut source = named_path(spec, &name);
-        if volume.is_of_image() && position > 0 {
+        if has_instance_directories(spec, volume) && position > 0 {
             source += &format!("/instance-{position}");
         }
         source.extend(volume.subpath.as_deref().map(|path| format!("/{path}")));

@@ -330,7 +330,14 @@ impl JobView<'_> {
     }
 
     fn has_numbered_instances(&self) -> bool {
-        self.spec.task.is_stateful() || self.spec.task.has_image_volume() || self.version.is_pool()
+        self.spec.task.is_stateful()
+            || self
+                .spec
+                .task
+                .volumes
+                .iter()
+                .any(|volume| crate::launch::has_instance_directories(self.spec, volume))
+            || self.version.is_pool()
     }
 
     fn census(&self) -> Census<'_> {

@@ -1,13 +1,15 @@
 //! Volumes without a record. Their reservations name their job and instance.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::job_file::JobId;
+use api::job_file::{JobId, JobSpec};
 use protocol::{AgentId, Resource, stable_hash};
 
 use super::RecoveryView;
 use super::evidence::Stray;
 use super::findings::is_storable;
+use crate::admission::image_volume;
 use crate::store::{RecordKey, Reserver, TaskKey, UnownedVolume, VolumeClaim, VolumeKey};
 use crate::volumes::{claim_of, named_keys};
 
@@ -86,6 +88,17 @@ impl RecoveryView<'_> {
         })
     }
 
+    /// Returns the description of a job, with the volume that its surviving instances mount for their image. That volume
+    /// can also change the job's role.
+    pub(crate) fn spec_with_image_volume(&self, name: &JobId) -> Cow<'_, JobSpec> {
+        let mut spec = Cow::Borrowed(&self.tables.current(name).spec);
+        if !self.survivors_with_image_mounts(name).is_empty() {
+            let volume = image_volume(&spec);
+            spec.to_mut().task.volumes.push(volume);
+        }
+        spec
+    }
+
     /// Finds the volumes of a job, except those that come with an adoptable instance. `is_reviewed`: an operator sees the result.
     pub(crate) fn volume_findings(
         &self,
@@ -93,7 +106,7 @@ impl RecoveryView<'_> {
         adoptable: &[Stray],
         is_reviewed: bool,
     ) -> VolumeFindings {
-        let spec = &self.tables.current(name).spec;
+        let spec = &*self.spec_with_image_volume(name);
         let named = named_keys(spec);
         if (!spec.task.has_data() && named.is_empty()) || name.is_run() || self.tables.jobs[name].purge {
             return VolumeFindings::default();
@@ -139,7 +152,7 @@ impl RecoveryView<'_> {
         candidates: BTreeMap<VolumeKey, Vec<VolumeClaim>>,
         is_reviewed: bool,
     ) -> VolumeFindings {
-        let spec = &self.tables.current(name).spec;
+        let spec = self.spec_with_image_volume(name);
         let mut findings = VolumeFindings::default();
         let mut doubtful = Vec::new();
         let mut questions = Vec::new();

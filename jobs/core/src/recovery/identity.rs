@@ -2,10 +2,11 @@
 //!
 //! The scheduler chooses a missing network or size from the state of the cluster, and may choose differently after a
 //! recovery. A version therefore records the fingerprint from before these choices, and its tasks report that beside the
-//! plain fingerprint of their description. Services have only the plain one, because an instance in another network is
-//! another instance.
+//! plain fingerprint of their description. For services, these choices count, because an instance in another network is
+//! another instance. Their second fingerprint only lacks the mounts that the scheduler has added for their image.
 
 use api::job_file::{JobId, JobKind, JobSpec};
+use protocol::TaskId;
 use protocol::recovery::Work;
 
 use super::RecoveryView;
@@ -41,6 +42,21 @@ impl JobVersion {
 }
 
 impl RecoveryView<'_> {
+    /// Returns the surviving instances that run the current description of a service together with mounts for its image.
+    /// Only an agent can name these mounts again, which it does at the service's next launch.
+    pub(crate) fn survivors_with_image_mounts(&self, name: &JobId) -> Vec<TaskId> {
+        let version = self.tables.current(name);
+        if !version.requires_image_volumes {
+            return Vec::new();
+        }
+        let own = Some(fingerprint(&version.spec));
+        let tasks = self.memory.survivors(name).map(|(_, task)| task);
+        tasks
+            .filter(|task| task.origin.work.submitted_fingerprint == own)
+            .map(|task| task.id.clone())
+            .collect()
+    }
+
     /// Reports whether a hold shows tasks of this file that the scheduler had moved into the network `cluster`.
     pub(crate) fn had_joined_network(&self, spec: &JobSpec) -> bool {
         if self.hold().is_none() || spec.kind() == JobKind::Service {

@@ -5,7 +5,7 @@ use protocol::recovery::{TaskGrants, TaskOrigin, Work};
 use protocol::stable_hash;
 
 use super::RecoveryMemory;
-use crate::launch::{SCHEDULED_AT, fingerprint};
+use crate::launch::{SCHEDULED_AT, fingerprint, fingerprint_without_image_mounts};
 use crate::store::{Attempt, JobVersion, Tables, TaskKey};
 use crate::time::parse_time;
 use crate::volumes::named_keys;
@@ -40,6 +40,9 @@ impl TaskOrigins {
             scheduled_at: Default::default(),
             submitted_fingerprint: version.submitted_fingerprint,
         };
+        if work.is_service {
+            work.submitted_fingerprint = fingerprint_without_image_mounts(&version.spec);
+        }
         let due = version.spec.task.env.get(SCHEDULED_AT).and_then(|text| parse_time(text));
         work.scheduled_at = due.map(|time| protocol::UnixTime(time.as_nanos()));
         if work != self.last_work {

@@ -75,9 +75,13 @@ fn scratch_directories_and_batch_jobs_get_no_volume() {
 
 #[test]
 fn service_that_cannot_have_the_volume_does_not_start() {
-    for lines in
-        ["every_agent=true", "instances=2;constraints=['hostname UNIQUE']", "volumes=[{path='/a',size=1}]"]
-    {
+    for lines in [
+        "every_agent=true",
+        "update.max_surge=2",
+        "update.min_healthy='100%'",
+        "instances=2;constraints=['hostname UNIQUE']",
+        "volumes=[{path='/a',size=1}]",
+    ] {
         let cluster = &mut cluster_with(&["/data"]);
         deploy(cluster, &format!("image='store:1';{lines}"));
         let failure = cluster.jobs.tables.jobs[&id("store")].update_failure.clone().unwrap_or_default();
@@ -98,4 +102,89 @@ fn stored_service_gets_the_volume_only_with_a_new_description() {
     assert_eq!((cluster.running.len(), directories(cluster).len()), (2, 0));
     deploy(cluster, "image='store:2';instances=2");
     assert_eq!(directories(cluster).len(), 2);
+}
+
+#[test]
+fn each_replica_has_its_own_directory_only_in_the_anonymous_volume_of_its_service() {
+    let cluster = &mut cluster_with(&[]);
+    let file = "image='store:1';volumes=[{path='/x',name='anonymous.store',subpath='x'}]";
+    deploy(cluster, file);
+    let first = directories(cluster).remove(0);
+    deploy(cluster, &format!("{file};instances=2"));
+    assert_eq!(directories(cluster), [first.replace("/x", "/instance-1/x"), first.clone()]);
+    cluster.submit("borrower", "service", &(file.replace('}', ",multi_writer=true}") + ";instances=2"), 20);
+    assert_eq!(directories(cluster).iter().filter(|directory| **directory == first).count(), 3);
+}
+
+#[test]
+fn added_mount_repeats_no_migration() {
+    let cluster = &mut cluster_with(&["/data"]);
+    deploy(cluster, "image='store:1';command='serve';before_update.command='exit 0'");
+    assert_eq!(Vec::from_iter(cluster.launched.iter().map(command)), ["exit 0", "serve", "serve"]);
+}
+
+#[test]
+fn resubmitted_service_continues_on_its_volume_after_the_loss_of_all_records() {
+    for confirms_first in [false, true] {
+        for next_file in [None, Some("image='store:2'")] {
+            let cluster = &mut cluster_with(&["/data"]);
+            deploy(cluster, "image='store:1'");
+            let before = directories(cluster);
+            let tasks = cluster.running_ids();
+            cluster.restore(Default::default());
+            if confirms_first {
+                cluster.confirm();
+            }
+            deploy(cluster, "image='store:1'");
+            assert_eq!(
+                cluster.jobs.tables.volumes.values().count(),
+                1,
+                "the submission must adopt the volume"
+            );
+            cluster.confirm();
+            assert_eq!((cluster.running_ids(), cluster.launched.len()), (tasks.clone(), 2));
+            match next_file {
+                Some(file) => deploy(cluster, file),
+                None => cluster.report(&tasks[0], TaskState::Failed, |_| {}),
+            }
+            cluster.run(30);
+            assert_ne!(cluster.running_ids(), tasks);
+            assert_eq!(directories(cluster), before);
+        }
+    }
+}
+
+#[test]
+fn submitter_who_may_not_create_volumes_gets_none() {
+    let cluster = &mut cluster_with(&["/data"]);
+    let acls = r#"{"create_volumes": [{"principals": {"values": ["ann"]}, "roles": {"type": "NONE"}}]}"#;
+    cluster.jobs.set_policy(&access::AccessPolicy::mesos(acls.parse().unwrap()));
+    let job =
+        Submission { principal: Some("ann".to_owned()), ..submission("store", "service", "image='store:1'") };
+    cluster.jobs.at(cluster.now).submit(vec![job], Requester::SCHEDULER).unwrap();
+    cluster.run(20);
+    let failure = cluster.jobs.tables.jobs[&id("store")].update_failure.clone().unwrap_or_default();
+    assert!(failure.contains("ann") && failure.contains("--scratch"), "{failure}");
+    assert!(!cluster.jobs.current(&id("store")).spec.task.has_image_volume());
+}
+
+#[test]
+fn volume_is_detached_only_for_another_mount() {
+    for directory in ["/data", "/var/lib/postgresql/data"] {
+        let cluster = &mut cluster_with(&[directory]);
+        deploy(cluster, "image='store:1'");
+        let mut requester = Requester::SCHEDULER.clone();
+        requester.detached_volumes.push("image.store".to_owned());
+        let mut detach = |lines: &str| {
+            let mut job = submission("store", "service", &format!("image='store:1';{lines}"));
+            cluster.jobs.admission(&requester).retain_image_mounts(&mut job);
+            cluster.jobs.at(cluster.now).submit(vec![job], &requester)
+        };
+        let refusal = detach("").unwrap_err().to_string();
+        assert!(refusal.contains("--scratch=/"), "{refusal}");
+        detach(&format!("volumes=[{{path='{directory}',scratch=true}}]")).unwrap();
+        cluster.run(60);
+        assert_eq!(cluster.running.len(), 1);
+        assert!(!cluster.jobs.current(&id("store")).spec.task.has_image_volume());
+    }
 }

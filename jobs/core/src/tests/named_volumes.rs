@@ -235,3 +235,44 @@ fn stored_service_with_several_writers_can_change_but_not_grow() {
     cluster.jobs.scale(&id("web"), 2, Requester::SCHEDULER).unwrap();
     assert_second_writer(cluster.jobs.scale(&id("web"), 3, Requester::SCHEDULER));
 }
+
+#[test]
+fn finished_job_does_not_run_again_beside_the_service_that_has_waited_for_it() {
+    let cluster = &mut ModelCluster::new(1);
+    let fetch = mounting(&["data"]).replace("serve", "exit 0");
+    let db = mounting(&["data"]) + ";after=['fetch']";
+    cluster.try_submit("fetch", "batch", &fetch).unwrap();
+    cluster.submit("db", "service", &db, 20);
+    assert_eq!((cluster.result("fetch"), cluster.running.len()), (Some(JobResult::Succeeded), 1));
+    assert_second_writer(cluster.jobs.restart(&id("fetch"), Requester::SCHEDULER));
+    assert_second_writer(cluster.try_submit("fetch", "batch", &fetch));
+    let both = vec![submission("fetch", "batch", &fetch), submission("db", "service", &(db + ";env.A='b'"))];
+    cluster.jobs.submit(both, Requester::SCHEDULER).unwrap();
+}
+
+#[test]
+fn writer_cannot_widen_its_mount_to_the_files_of_another_one() {
+    let file = |more: &str| format!("command='x';volumes=[{{path='a',name='d',subpath='a'}}{more}]");
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("one", "service", &file(""), 5);
+    cluster.submit("other", "service", &file("").replace("'a'", "'b'"), 5);
+    assert_second_writer(cluster.try_submit("one", "service", &file(",{path='all',name='d'}")));
+}
+
+#[test]
+fn waiting_writer_cannot_drop_its_dependency() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("fetch", "batch", &mounting(&["data"]), 5);
+    cluster.submit("db", "service", &(mounting(&["data"]) + ";after=['fetch']"), 5);
+    assert_second_writer(cluster.try_submit("db", "service", &mounting(&["data"])));
+}
+
+#[test]
+fn stored_jobs_that_write_to_the_same_files_can_change() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("web", "service", &sharing(&["data"]), 5);
+    cluster.submit("db", "service", &mounting(&["data"]), 5);
+    let stored = cluster.jobs.tables.versions.edit(&crate::store::VersionKey::new(&id("web"), 1));
+    std::sync::Arc::make_mut(stored).spec.task.volumes[0].multi_writer = false;
+    cluster.try_submit("db", "service", &(mounting(&["data"]) + ";env.A='b'")).unwrap();
+}

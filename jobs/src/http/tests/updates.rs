@@ -82,3 +82,11 @@ fn removal_names_the_volumes_that_remain() {
     assert!(receipt["warning"].as_str().unwrap().contains("remain: orders;"), "{receipt}");
     assert!(cluster_with("").post(jobs::CHANGE, &removal).unwrap()["warning"].is_null());
 }
+
+#[test]
+fn retained_mount_of_the_image_excludes_a_surge() {
+    let mount = "volumes=[{path='/data',name='image.db',subpath='data'}]";
+    let cluster = &mut cluster_with(&format!("image='db';{mount}"));
+    let refusal = cluster.post(jobs::SUBMIT, &service("image='db';update.max_surge=2")).unwrap_err();
+    assert!(refusal.to_string().contains("max_surge"), "{refusal}");
+}

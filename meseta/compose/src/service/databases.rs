@@ -41,12 +41,13 @@ fn unmounted_database(image: &str, arguments: &[String], volumes: &[VolumeSpec])
 }
 
 impl ComposeService<'_> {
-    /// Returns a mount for the data of a single database server, unless its volumes have one.
+    /// Returns a mount for the data of a database server, unless its volumes have one.
     pub(super) fn database_mount(&self, volumes: &[VolumeSpec]) -> Option<ComposeMount<'_>> {
         let key = self.key.get("image");
         let directory = unmounted_database(key.text()?, &self.job.task.args, volumes)?;
         let has_storage = STORAGE_FIELDS.iter().any(|field| self.overrides(field));
-        if has_storage || self.is_replicated() || !self.is_service() || self.key.get("entrypoint").is_used() {
+        let is_spread = self.is_replicated() && self.is_placed();
+        if has_storage || is_spread || !self.is_service() || self.key.get("entrypoint").is_used() {
             return None;
         }
         let volume = VolumeSpec { path: directory.to_owned(), ..VolumeSpec::default() };

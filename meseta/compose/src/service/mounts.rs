@@ -257,13 +257,7 @@ impl ComposeService<'_> {
                 volume.scratch = true;
             }
             ComposeMountSource::Anonymous => {
-                // Only the volume of the image has a directory for each replica.
-                let prefix = if has_replicas {
-                    VolumeSpec::IMAGE_VOLUME_PREFIX
-                } else {
-                    VolumeSpec::ANONYMOUS_VOLUME_PREFIX
-                };
-                volume.name = Some(format!("{prefix}{owner}"));
+                volume.name = Some(format!("{}{owner}", VolumeSpec::ANONYMOUS_VOLUME_PREFIX));
                 volume.subpath = Some(volume_word(&volume.path));
             }
         }

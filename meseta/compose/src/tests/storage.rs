@@ -33,8 +33,10 @@ fn each_kind_of_mount_gets_its_kind_of_volume() {
 
 #[test]
 fn each_replica_retains_its_anonymous_volume() {
-    let volume = job("volumes: [/x], scale: 2").volumes.remove(0);
-    assert!(volume.is_of_image() && !volume.multi_writer);
+    assert_eq!(job("volumes: [/x], scale: 2").volumes, job("volumes: [/x]").volumes);
+    let database =
+        |keys: &str| jobs(&format!("services: {{db: {{image: postgres, {keys}}}}}")).remove(0).volumes;
+    assert_eq!(database("scale: 2"), database("scale: 1"));
 }
 
 #[test]
@@ -96,7 +98,9 @@ fn a_database_without_a_volume_retains_its_data() {
     for keys in ["image: 'postgres:16'", "image: docker.io/library/mysql, command: --skip-name-resolve"] {
         assert_eq!(volumes(keys)[0].name.as_deref(), Some("anonymous.db"), "{keys}");
     }
-    for keys in ["command: psql", "entrypoint: backup", "scale: 2", "tmpfs: /var/lib/postgresql/data"] {
+    for keys in
+        ["command: psql", "entrypoint: backup", "deploy: {mode: global}", "tmpfs: /var/lib/postgresql/data"]
+    {
         let found = volumes(&format!("image: postgres, {keys}"));
         assert!(found.iter().all(|volume| volume.name.is_none()), "{keys}");
     }
