@@ -121,6 +121,7 @@ pub fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
         message: wait
             .map(|wait| wait.message)
             .or_else(|| view.silence_warning().filter(|_| job.is_active()))
+            .or_else(|| view.upgrade_warning())
             .or_else(|| view.idle_warning().map(|warning| format!("the job {warning}")))
             .or_else(|| view.inputs_warning().map(|warning| format!("the job {warning}")))
             .or_else(|| {

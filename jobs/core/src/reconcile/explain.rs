@@ -3,6 +3,7 @@
 use api::job_file::Schedule;
 use api::jobs::{JobState, WaitReason};
 use libactor::Time;
+use protocol::conditions::ConditionKind;
 
 use super::JobView;
 use crate::answers::Wait;
@@ -102,6 +103,18 @@ impl JobView<'_> {
         let task =
             self.endangered_attempts().find(|task| self.sites.fleet.silence(&task.agent_id).is_some())?;
         Some(self.describe_silence(task))
+    }
+
+    /// Returns a warning if the state of a task is unknown because its host has another release than the masters.
+    pub(crate) fn upgrade_warning(&self) -> Option<String> {
+        let conditions = [TaskCondition::Unconfirmed, TaskCondition::Starting];
+        let unknown = conditions
+            .into_iter()
+            .flat_map(|one| self.tables.tasks_with(self.name, one).take(MAX_INSPECTED_STARTS));
+        unknown.filter(|task| !task.confirmed).find_map(|task| {
+            let refusal = self.tables.hosts.get(&task.agent_id)?.condition(ConditionKind::OtherRelease)?;
+            Some(format!("{} cannot be reported, because its host {} {}", task.id, task.host, refusal.reason))
+        })
     }
 
     fn describe_silence(&self, task: &Attempt) -> String {

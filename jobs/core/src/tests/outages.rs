@@ -223,6 +223,17 @@ fn host_with_another_release_is_named_and_not_expected_to_return() {
 }
 
 #[test]
+fn service_on_a_host_with_another_release_names_that_host() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("web", "service", "command='x'", 20);
+    cluster.impair("a0", ConditionKind::OtherRelease);
+    assert_eq!(cluster.jobs.job(&id("web")).upgrade_warning(), None);
+    let key = cluster.jobs.tables.tasks.keys_of(&id("web")).remove(0);
+    cluster.jobs.tables.tasks.edit_in_memory(&key).confirmed = false;
+    assert!(cluster.jobs.job(&id("web")).upgrade_warning().unwrap().ends_with("a fault"));
+}
+
+#[test]
 fn conditions_of_a_host_are_stored() {
     let cluster = &mut ModelCluster::new(2);
     cluster.impair("a0", ConditionKind::Overdue);

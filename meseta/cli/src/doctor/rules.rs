@@ -232,7 +232,7 @@ fn check_versions(daemons: &[ExaminedDaemon], diagnosis: &mut Diagnosis) {
         names.entry(format!("{}{commit}", report.version)).or_default().push(name);
     }
     let Some((usual, users)) = names.iter().max_by_key(|(_, users)| users.len()) else { return };
-    diagnosis.pass(Topic::Versions, format!("all daemons have version {usual}"));
+    diagnosis.pass(Topic::Versions, format!("all connected daemons have version {usual}"));
     for (version, others) in names.iter().filter(|(version, _)| *version != usual) {
         for name in others {
             diagnosis.about(Topic::Versions, name).warn(

@@ -25,6 +25,8 @@ pub fn check(client: &Client, status: &ClusterStatus, diagnosis: &mut Diagnosis)
     match if_served(client.get(keys::STATUS)) {
         Ok(Some(keys)) => check_keys(&keys, diagnosis),
         Ok(None) => {}
+        // A local or an open cluster has no keys.
+        Err(error) if error.code() == api::ErrorCode::Conflict => {}
         Err(error) => report_obstacle(diagnosis, Topic::Certificates, "the authority and the keys", &error),
     }
     if let Err(error) = check_records(client, diagnosis) {
