@@ -196,13 +196,8 @@ pub fn start(node: &Node, mut options: AgentOptions) -> Result<AgentHandle, Star
     let collector_name = format!("{name}-sandbox-gc");
     let sandbox_gc = Arc::new(Collector::spawn(node, &collector_name, options.sandbox_gc, options.work_dir)?);
     options.containerizer.spawn(node, &name)?;
-    let sources = Sources {
-        events: options.events,
-        checkpoint: status,
-        master: options.master,
-        is_leaderless: options.is_leaderless,
-        recovery,
-    };
+    let AgentOptions { events, master, is_leaderless, .. } = options;
+    let sources = Sources { events, checkpoint: status, master, is_leaderless, recovery };
     let edge = AgentEdge {
         readiness: AgentReadiness::install(node, sources.checkpoint.clone(), api.work_dir.clone()),
         wire: AgentWire::new(&api, &sandboxes, &machine),

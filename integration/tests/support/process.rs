@@ -224,7 +224,7 @@ impl Meseta {
         DaemonExit { code: status.code(), signal: status.signal(), log }
     }
 
-    fn wait_at_most(mut self, limit: Duration) -> (ExitStatus, Vec<String>, Vec<String>) {
+    pub(crate) fn wait_at_most(mut self, limit: Duration) -> (ExitStatus, Vec<String>, Vec<String>) {
         let clock = Clock::real();
         let start = clock.now();
         loop {

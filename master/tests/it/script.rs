@@ -170,12 +170,10 @@ impl Script {
             return done.map(|()| Vec::new());
         }
         let lines = match words.as_slice() {
-            ["apply"] => {
-                let held = self.held.pop_front();
-                held.map_or(vec!["  nothing is held".to_owned()], |(ticket, operation)| {
-                    self.apply(ticket, operation)
-                })
-            }
+            ["apply"] => match self.held.pop_front() {
+                Some((ticket, operation)) => self.apply(ticket, operation),
+                None => vec!["  nothing is held".to_owned()],
+            },
             ["apply", "all"] => self.apply_all(),
             ["failover"] => self.failover(),
             ["failover", "ahead", by] => {
@@ -186,11 +184,7 @@ impl Script {
                 let hosts = hosts.iter().map(ToString::to_string).collect();
                 self.input(Input::Whitelist { hosts })
             }
-            ["refused", id, age] => {
-                let release = if *age == "older" { OtherRelease::Older } else { OtherRelease::Newer };
-                let claim = AgentClaim::Id(self.full(id).into());
-                self.input(Input::Refused(vec![RefusedAgent { claim, release }]))
-            }
+            ["refused", id, age] => self.refuse(id, age),
             ["masters", addresses @ ..] => {
                 self.input(Input::MasterAddresses(addresses.iter().map(ToString::to_string).collect()))
             }
@@ -240,6 +234,12 @@ impl Script {
             _ => return Err("unknown command".to_owned()),
         };
         Ok(lines.into_iter().map(|line| self.abbreviate(line)).collect())
+    }
+
+    fn refuse(&mut self, id: &str, age: &str) -> Vec<String> {
+        let release = if age == "older" { OtherRelease::Older } else { OtherRelease::Newer };
+        let claim = AgentClaim::Id(self.full(id).into());
+        self.input(Input::Refused(vec![RefusedAgent { claim, release }]))
     }
 
     fn change_policy(&mut self, json: &str) -> Lines {

@@ -77,7 +77,9 @@ struct UpgradeUsers<'a> {
 impl UpgradeUsers<'_> {
     fn succeed(&self, arguments: &[&str]) -> String {
         let arguments = [arguments, &[&self.master_flag]].concat();
-        let (status, stdout, stderr) = Meseta::start_as(Command::new(self.program), &arguments, &[]).wait();
+        // The result of a task on a refused host arrives only after the upgrade of that host.
+        let command = Meseta::start_as(Command::new(self.program), &arguments, &[]);
+        let (status, stdout, stderr) = command.wait_at_most(3 * PAUSE_OF_UPGRADE);
         assert!(status.success(), "{arguments:?}: {stdout:#?} {stderr:#?}");
         stdout.join("\n")
     }
@@ -252,6 +254,10 @@ fn upgrade_cluster(security: &[&str]) {
     for host in hosts.iter_mut().rev() {
         host.stop();
     }
+    assert_all_tasks_have_run(users, arrays);
+}
+
+fn assert_all_tasks_have_run(users: &UpgradeUsers<'_>, arrays: usize) {
     assert_eq!(BTreeSet::from_iter(users.lines("arrays")).len(), arrays * ARRAY_SIZE, "a task has not run");
     // Only the tasks that ran when their agent was upgraded start again.
     for starts in [users.lines("arrays"), users.lines("runs")] {

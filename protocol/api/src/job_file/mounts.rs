@@ -135,6 +135,13 @@ impl VolumeSpec {
             &within("no_copy"),
             "needs 'name' or 'scratch', and excludes 'local'",
         )?;
+        self.validate_local(field)
+    }
+
+    fn validate_local(&self, field: &str) -> Validity {
+        let within = |name: &str| format!("{field}.{name}");
+        let is_named = self.name.is_some();
+        let is_local = self.local.is_some();
         require(
             self.local.as_deref().is_none_or(|path| (1..=MAX_PATH_BYTES).contains(&path.len())),
             &within("local"),
