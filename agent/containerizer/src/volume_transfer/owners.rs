@@ -195,8 +195,7 @@ impl ImportOwners {
 
     fn may_act_as(&self, id: u32, is_of_account: bool) -> bool {
         let is_of_image = id_in_image(self.volume.first_id, id).is_some();
-        let is_permitted = self.acts_as_root || (self.is_administrator && id != 0);
-        self.is_exact() && (is_permitted || is_of_account || is_of_image)
+        self.is_exact() && (self.acts_as_root || is_of_account || is_of_image)
     }
 }
 

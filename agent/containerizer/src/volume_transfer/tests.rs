@@ -379,7 +379,7 @@ fn account_of_an_archive_is_only_a_user_name_and_never_root() {
 
 #[test]
 #[ignore = "system test: needs root"]
-fn administrator_without_root_keeps_foreign_owners_but_creates_no_program_of_root() {
+fn administrator_without_root_keeps_foreign_owners_but_creates_no_program_with_their_rights() {
     let terms = ImportTerms { is_administrator: true, may_run_as: &|user| user != "root", ..BY_MEMBER };
     let import = |uid, mode| {
         let scene = VolumeScene::unused();
@@ -387,7 +387,8 @@ fn administrator_without_root_keeps_foreign_owners_but_creates_no_program_of_roo
         let status = scene.path("program").metadata().unwrap();
         Ok::<_, TransferError>((status.uid(), status.mode() & 0o7777))
     };
-    assert_eq!(import(1002, 0o4755).unwrap(), (1002, 0o4755));
+    assert_eq!(import(1002, 0o755).unwrap(), (1002, 0o755));
+    assert!(import(1002, 0o4755).unwrap_err().to_string().contains("set-ID bit"));
     assert_eq!(import(0, 0o644).unwrap(), (0, 0o644));
     assert!(import(0, 0o4755).unwrap_err().to_string().contains("set-ID bit"));
 }

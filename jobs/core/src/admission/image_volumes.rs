@@ -10,7 +10,7 @@
 use std::path::Path;
 
 use access::{Action, ActionKind, decide};
-use api::job_file::{JobKind, JobSpec, Rule, VolumeSpec, volume_word};
+use api::job_file::{JobKind, JobSpec, Rule, UpdatePolicy, VolumeSpec, Workload, volume_word};
 use protocol::container_options::data_directory;
 
 use super::{Admission, AdmittedVersions, Submission};
@@ -65,6 +65,15 @@ impl Submission {
             && task.image.is_some()
             && task.docker.is_none()
     }
+
+    /// Removes the surge that the `parallelism` of a Compose service implies. It has no effect beside any other volume either.
+    fn remove_implied_surge(&mut self) {
+        if let Workload::Service(service) = &mut self.spec.workload
+            && self.spec.task.runtime.docker_defaults
+        {
+            service.update.max_surge = UpdatePolicy::default().max_surge;
+        }
+    }
 }
 
 impl Admission<'_> {
@@ -77,6 +86,9 @@ impl Admission<'_> {
             if !self.requester.detached_volumes.iter().any(|text| old.spec.is_source_of(mount, text)) {
                 has_added |= add_mount(&mut submission.spec.task.volumes, mount.clone());
             }
+        }
+        if has_added {
+            submission.remove_implied_surge();
         }
         has_added
     }
@@ -102,6 +114,7 @@ impl Admission<'_> {
         if paths.is_empty() {
             return Err(Refusal::Conflict("the job has a mount there already".to_owned()));
         }
+        submission.remove_implied_surge();
         let spec = &submission.spec;
         // Later updates build on this description, so it must pass as a file.
         spec.to_file().validate_new()?;

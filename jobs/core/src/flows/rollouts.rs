@@ -56,8 +56,10 @@ impl Jobs {
             Ok(admitted) => {
                 // The end of this task is no failure of the service.
                 self.stop_task(key, StopCause::Update);
-                // The dependencies and the migration have preceded the refused task, and must not be repeated.
-                let was_released = self.tables.jobs[name].released;
+                // The dependencies have preceded the refused task. A migration must run again, because it had no volume.
+                let has_migration =
+                    current.spec.service().is_some_and(|service| service.before_update.is_some());
+                let was_released = self.tables.jobs[name].released && !has_migration;
                 self.install(admitted, Requester::SCHEDULER);
                 self.tables.jobs.edit(name).released |= was_released;
             }

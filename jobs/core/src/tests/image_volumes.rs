@@ -117,10 +117,26 @@ fn each_replica_has_its_own_directory_only_in_the_anonymous_volume_of_its_servic
 }
 
 #[test]
-fn added_mount_repeats_no_migration() {
+fn replicas_of_a_stored_service_continue_to_share_its_anonymous_volume() {
+    let cluster = &mut cluster_with(&[]);
+    deploy(cluster, "image='store:1';volumes=[{path='/x',name='anonymous.store',subpath='x'}]");
+    let mut stored = crate::store::JobVersion::clone(cluster.jobs.tables.current(&id("store")));
+    stored.requires_image_volumes = false;
+    assert!(!crate::launch::has_instance_directories(&stored, &stored.spec.task.volumes[0]));
+}
+
+#[test]
+fn surge_of_a_compose_service_gives_way_to_the_volume_of_its_image() {
+    let cluster = &mut cluster_with(&["/data"]);
+    deploy(cluster, "image='store:1';update.max_surge=1;runtime.docker_defaults=true");
+    assert_eq!(cluster.running.len(), 1);
+}
+
+#[test]
+fn migration_runs_again_with_the_added_mount() {
     let cluster = &mut cluster_with(&["/data"]);
     deploy(cluster, "image='store:1';command='serve';before_update.command='exit 0'");
-    assert_eq!(Vec::from_iter(cluster.launched.iter().map(command)), ["exit 0", "serve", "serve"]);
+    assert_eq!(Vec::from_iter(cluster.launched.iter().map(command)), ["exit 0", "serve", "exit 0", "serve"]);
 }
 
 #[test]
