@@ -57,6 +57,7 @@ const OMISSIONS: &[Omission] = &[
                  TaskSize.gpu_mem TaskSize.gpu_type TaskSize.gpus \
                  VolumeSpec.local VolumeSpec.profile VolumeSpec.upload",
     },
+    Omission { reason: "it only waives a check at the submission", fields: "VolumeSpec.multi_writer" },
     Omission { reason: "a testbed has no storage for copies of volumes", fields: "VolumeSpec.backup" },
     Omission {
         reason: "a testbed has no clients that connect to tasks",

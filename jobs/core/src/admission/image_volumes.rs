@@ -15,20 +15,12 @@ use protocol::container_options::data_directory;
 
 use super::{Admission, AdmittedVersions, Submission};
 use crate::answers::Refusal;
+use crate::launch::image_volume;
 use crate::store::{JobOrigin, JobVersion};
 
 /// The `VOLUME` of PostgreSQL up to its version 17. Later versions declare the parent.
 const POSTGRES_VOLUME: &str = "/var/lib/postgresql/data";
 const POSTGRES_HOME: &str = "/var/lib/postgresql";
-
-/// Returns the volume that stores all directories of a service's image, without a path.
-pub(crate) fn image_volume(spec: &JobSpec) -> VolumeSpec {
-    let service = spec.name.base().rsplit('/').next().unwrap_or_default();
-    VolumeSpec {
-        name: Some(format!("{}{service}", VolumeSpec::IMAGE_VOLUME_PREFIX)),
-        ..VolumeSpec::default()
-    }
-}
 
 /// Returns the mount for a directory of the image. Its name and its subpath identify the data of users.
 fn image_mount(spec: &JobSpec, directory: &str) -> VolumeSpec {

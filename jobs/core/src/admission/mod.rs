@@ -60,7 +60,6 @@ pub(super) use catalog::CatalogEntry;
 pub use catalog::{JobCatalog, Shelf, ShelfKey, merge};
 pub use environments::EnvironmentParts;
 pub(super) use history::{HistoryKey, Retention};
-pub(super) use image_volumes::image_volume;
 pub use numbers::JobPart;
 pub use requester::Requester;
 pub use submissions::{Submission, is_scaling};

@@ -39,8 +39,7 @@ use crate::{Attempt, JobOrigin, JobVersion};
 pub use api::jobs::JOB_LABEL;
 pub(crate) use disk::AttachedDisk;
 pub(crate) use gang::whole_units;
-pub(crate) use runtime::has_instance_directories;
-pub(crate) use runtime::named_path;
+pub(crate) use runtime::{has_instance_directories, image_volume, named_path};
 pub(crate) use workplace::host_directory;
 
 /// The variable with the time for which a run was scheduled.

@@ -15,6 +15,15 @@ pub(crate) fn named_path(spec: &JobSpec, name: &JobId) -> String {
     format!(".meseta-volume-{}", spec.named_volumes().iter().take_while(|other| *other != name).count())
 }
 
+/// Returns the volume that stores all directories of a service's image, without a path.
+pub(crate) fn image_volume(spec: &JobSpec) -> VolumeSpec {
+    let service = spec.name.base().rsplit('/').next().unwrap_or_default();
+    VolumeSpec {
+        name: Some(format!("{}{service}", VolumeSpec::IMAGE_VOLUME_PREFIX)),
+        ..VolumeSpec::default()
+    }
+}
+
 /// Reports whether each instance gets its own directory in the named volume of a mount. The replicas of a service that
 /// borrows the anonymous volume of another one share its files. So do those of a version that does not keep the volumes of
 /// its image, because they have written to one directory.

@@ -9,7 +9,7 @@ use protocol::{AgentId, Resource, stable_hash};
 use super::RecoveryView;
 use super::evidence::Stray;
 use super::findings::is_storable;
-use crate::admission::image_volume;
+use crate::launch::image_volume;
 use crate::store::{RecordKey, Reserver, TaskKey, UnownedVolume, VolumeClaim, VolumeKey};
 use crate::volumes::{claim_of, named_keys};
 

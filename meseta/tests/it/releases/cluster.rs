@@ -13,7 +13,8 @@ use crate::support::Meseta;
 
 /// The recorded data must not expire while its release is supported.
 const MASTER_FLAGS: &str = "--jobs_history=36500days --accounting_history=36500days";
-const AGENT_FLAGS: &str = "--hostname=agent1 --resources=cpus:4;mem:1024;disk:1024";
+/// Without a headroom, the agent retains the sandboxes even if the disk of this host is almost full.
+const AGENT_FLAGS: &str = "--hostname=agent1 --resources=cpus:4;mem:1024;disk:1024 --gc_disk_headroom=0";
 
 /// The actor service whose state the report includes.
 pub(super) const ACTOR_SERVICE: &str = "counters";
