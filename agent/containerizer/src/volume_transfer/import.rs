@@ -249,8 +249,8 @@ impl<'a> Importer<'a> {
         let has_lost_attributes = attributes.remove_privileged(may_act_as_user);
         if self.owners.is_exact() && (has_lost_attributes || mode != wanted_mode) {
             return Err(invalid(
-                "it has a set-ID bit or a privileged attribute, which only its owner or an administrator can import, \
-                 and only on a host that has the owner's account",
+                "it has a set-ID bit or a privileged attribute, which you can import only if you may run tasks as its \
+                 owner or as root, and only on a host that has the owner's account",
             ));
         }
         let modified = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(header.mtime()?));

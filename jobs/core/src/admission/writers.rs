@@ -28,12 +28,11 @@ impl Admission<'_> {
     pub(super) fn check_writers(&self, versions: &[JobVersion]) -> Result<(), Refusal> {
         let of_jobs = versions.iter().filter(|version| !version.spec.name.is_run());
         let requested: RequestedVersions<'_> = of_jobs.map(|version| (&version.spec.name, version)).collect();
-        for version in requested.values() {
-            let spec = &version.spec;
+        for JobVersion { spec, .. } in requested.values() {
             for mount in
                 spec.task.all_volumes().filter(|mount| mount.writes_named_volume() && !mount.multi_writer)
             {
-                self.check_mount(version, mount, &requested)?;
+                self.check_mount(spec, mount, &requested)?;
             }
         }
         Ok(())
@@ -41,17 +40,16 @@ impl Admission<'_> {
 
     fn check_mount(
         &self,
-        version: &JobVersion,
+        spec: &JobSpec,
         mount: &VolumeSpec,
         requested: &RequestedVersions<'_>,
     ) -> Result<(), Refusal> {
-        let spec = &version.spec;
         let Some(name) = spec.volume_name(mount) else { return Ok(()) };
         let job = &spec.name;
         // A job can always continue with the writers that it has.
         let present = self.tables.active_spec(job).filter(|old| is_sole_writer(old, &name, mount));
         let allowed = present.map_or(1, JobSpec::parallel_tasks).max(1);
-        if spec.parallel_tasks() > allowed && !has_instance_directories(version, mount) {
+        if spec.parallel_tasks() > allowed && !has_instance_directories(spec, mount) {
             return Err(Refusal::Conflict(format!(
                 "several tasks of the job '{job}' would write to the volume '{name}' at once, which can damage its data. \
                  Run one task at a time, or give each instance a volume with a size and no name. {ADVICE}"

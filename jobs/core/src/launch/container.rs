@@ -1,6 +1,6 @@
 //! The image, the volumes and the networks of a container.
 
-use api::job_file::{DockerSpec, VolumeSpec};
+use api::job_file::{DockerSpec, JobSpec, VolumeSpec};
 use protocol::container::{self, BRIDGE_NETWORK};
 use protocol::wire::v1::container_info::docker_info::{self, Network};
 use protocol::wire::v1::container_info::{DockerInfo, MesosInfo, Type};
@@ -13,7 +13,6 @@ use protocol::wire::v1::{ContainerInfo, NetworkInfo, Parameter, TtyInfo, Volume}
 
 use super::runtime::{add_to_container, host_access, megabytes, prepared_source};
 use super::{Member, TaskContext, secret};
-use crate::store::JobVersion;
 
 /// The image that a container requests.
 struct RequestedImage {
@@ -30,7 +29,7 @@ fn in_sandbox(owner: sandbox_path::Type, path: String) -> Source {
     Source { sandbox_path, ..source_of(source::Type::SandboxPath) }
 }
 
-fn volumes(version: &JobVersion, described: &[VolumeSpec], is_pod: bool, position: u32) -> Vec<Volume> {
+fn volumes(spec: &JobSpec, described: &[VolumeSpec], is_pod: bool, position: u32) -> Vec<Volume> {
     let mut volumes = Vec::new();
     let mut persistent = 0;
     let mut borrowed = 0;
@@ -40,7 +39,7 @@ fn volumes(version: &JobVersion, described: &[VolumeSpec], is_pod: bool, positio
         } else if let Some(name) = &volume.shared {
             let owner = if is_pod { sandbox_path::Type::Parent } else { sandbox_path::Type::Self_ };
             Some(in_sandbox(owner, format!("shared-{name}")))
-        } else if let Some(path) = prepared_source(version, volume, position) {
+        } else if let Some(path) = prepared_source(spec, volume, position) {
             Some(in_sandbox(sandbox_path::Type::Self_, path))
         } else if volume.is_per_instance() || volume.from.is_some() {
             let number = if volume.from.is_some() { &mut borrowed } else { &mut persistent };
@@ -107,7 +106,7 @@ impl TaskContext<'_> {
         let spec = &self.version.spec;
         let fields = member.fields;
         let is_pod = !spec.task.sidecars.is_empty();
-        let volumes = volumes(self.version, &fields.volumes, is_pod, self.task.position);
+        let volumes = volumes(spec, &fields.volumes, is_pod, self.task.position);
         let image = fields.image.as_deref().map(|name| self.requested_image(name));
         if let Some(docker) = &spec.task.docker {
             return Some(ContainerInfo { volumes, ..self.docker_container(docker, image?) });

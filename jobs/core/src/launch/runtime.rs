@@ -8,7 +8,6 @@ use protocol::wire::v1::r_limit_info::RLimit;
 use protocol::wire::v1::{ContainerInfo, LinuxInfo, SeccompInfo};
 
 use super::Member;
-use crate::store::JobVersion;
 
 /// Returns the place of a named volume in the sandbox. Each of its paths is a further mount of that place.
 pub(crate) fn named_path(spec: &JobSpec, name: &JobId) -> String {
@@ -25,21 +24,18 @@ pub(crate) fn image_volume(spec: &JobSpec) -> VolumeSpec {
 }
 
 /// Reports whether each instance gets its own directory in the named volume of a mount. The replicas of a service that
-/// borrows the anonymous volume of another one share its files. So do those of a version that does not keep the volumes of
-/// its image, because they have written to one directory.
-pub(crate) fn has_instance_directories(version: &JobVersion, volume: &VolumeSpec) -> bool {
+/// borrows the anonymous volume of another one share its files.
+pub(crate) fn has_instance_directories(spec: &JobSpec, volume: &VolumeSpec) -> bool {
     let owner =
         volume.name.as_deref().and_then(|name| name.strip_prefix(VolumeSpec::ANONYMOUS_VOLUME_PREFIX));
-    let is_own = volume.subpath.is_some() && owner == version.spec.name.base().rsplit('/').next();
-    volume.is_of_image() || (is_own && version.requires_image_volumes)
+    volume.is_of_image() || (volume.subpath.is_some() && owner == spec.name.base().rsplit('/').next())
 }
 
 /// Returns the source in the sandbox of a volume with `name`, `local` or `scratch`, for the task at a position.
-pub(super) fn prepared_source(version: &JobVersion, volume: &VolumeSpec, position: u32) -> Option<String> {
-    let spec = &version.spec;
+pub(super) fn prepared_source(spec: &JobSpec, volume: &VolumeSpec, position: u32) -> Option<String> {
     if let Some(name) = spec.volume_name(volume) {
         let mut source = named_path(spec, &name);
-        if has_instance_directories(version, volume) && position > 0 {
+        if has_instance_directories(spec, volume) && position > 0 {
             source += &format!("/instance-{position}");
         }
         source.extend(volume.subpath.as_deref().map(|path| format!("/{path}")));
@@ -48,8 +44,8 @@ pub(super) fn prepared_source(version: &JobVersion, volume: &VolumeSpec, positio
     (volume.local.is_some() || volume.scratch).then(|| volume.upload_path())
 }
 
-fn seed(version: &JobVersion, volume: &VolumeSpec, position: u32) -> Option<VolumeSeed> {
-    let directory = prepared_source(version, volume, position)?;
+fn seed(spec: &JobSpec, volume: &VolumeSpec, position: u32) -> Option<VolumeSeed> {
+    let directory = prepared_source(spec, volume, position)?;
     let source = if volume.local.is_some() {
         volume.name.is_some().then(|| SeedSource::Sandbox(volume.upload_path()))?
     } else if volume.no_copy || !volume.path.starts_with('/') {
@@ -61,11 +57,11 @@ fn seed(version: &JobVersion, volume: &VolumeSpec, position: u32) -> Option<Volu
 }
 
 /// Returns the options of a job's container.
-pub(super) fn options(version: &JobVersion, member: Member<'_>, position: u32) -> ContainerOptions {
+pub(super) fn options(spec: &JobSpec, member: Member<'_>, position: u32) -> ContainerOptions {
     let mut options = member.runtime.options();
     if member.fields.image.is_some() {
         options.seeds =
-            member.fields.volumes.iter().filter_map(|volume| seed(version, volume, position)).collect();
+            member.fields.volumes.iter().filter_map(|volume| seed(spec, volume, position)).collect();
         // A directory is no longer empty once it has a subdirectory.
         options.seeds.sort_by(|one, other| one.directory.cmp(&other.directory));
     }

@@ -336,7 +336,7 @@ impl JobView<'_> {
                 .task
                 .volumes
                 .iter()
-                .any(|volume| crate::launch::has_instance_directories(self.version, volume))
+                .any(|volume| crate::launch::has_instance_directories(self.spec, volume))
             || self.version.is_pool()
     }
 

@@ -117,12 +117,15 @@ fn each_replica_has_its_own_directory_only_in_the_anonymous_volume_of_its_servic
 }
 
 #[test]
-fn replicas_of_a_stored_service_continue_to_share_its_anonymous_volume() {
+fn replicas_of_a_stored_service_get_their_own_directories_too() {
     let cluster = &mut cluster_with(&[]);
-    deploy(cluster, "image='store:1';volumes=[{path='/x',name='anonymous.store',subpath='x'}]");
-    let mut stored = crate::store::JobVersion::clone(cluster.jobs.tables.current(&id("store")));
-    stored.requires_image_volumes = false;
-    assert!(!crate::launch::has_instance_directories(&stored, &stored.spec.task.volumes[0]));
+    let file = "image='store:1';volumes=[{path='/x',name='anonymous.store',subpath='x'}]";
+    deploy(cluster, file);
+    let first = directories(cluster).remove(0);
+    let stored = cluster.jobs.tables.versions.edit(&crate::store::VersionKey::new(&id("store"), 1));
+    std::sync::Arc::make_mut(stored).requires_image_volumes = false;
+    deploy(cluster, &format!("{file};instances=2"));
+    assert_eq!(directories(cluster), [first.replace("/x", "/instance-1/x"), first]);
 }
 
 #[test]
