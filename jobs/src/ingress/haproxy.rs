@@ -17,16 +17,13 @@
 //! inherits it.
 //!
 //! # Instances that close their connections
-//! If an instance closes its connection without a response, HAProxy closes the client's connection too, or sends
-//! `REFUSED_STREAM`, and the client repeats the request. Versions before 2.6.18 do so unless the request is the first
-//! one of an HTTP/1 connection, and later ones if the connection to the instance was reused. No setting prevents
-//! that. But the rules `tcp-response content` run before that decision, so for requests other than GET and HEAD they
-//! wait for the status, and call a Lua action that responds with 502 if there is none. No Lua runs for a request that
-//! gets a response. An informational response ends the wait. HAProxy therefore sends `100 Continue` itself, and only
-//! an instance that fails after `103 Early Hints` escapes the rules.  `docs/explanations/known-limits.md` lists all
-//! exceptions.
+//! If an instance closes its connection without a response, HAProxy often closes the client's connection too, or sends
+//! `REFUSED_STREAM`, and the client repeats the request. No setting prevents that, and rules do not run in all of these
+//! cases. But the last callback of a filter does, so the filter in `runs_once.lua` sends the missing response. A printed
+//! configuration has no script. It closes each connection after one request, because clients repeat a request only on a
+//! connection that they have used before.
 //!
-//! Version 2.6.12 runs no rule if the connection ends while it still sends the body. That happens when an instance
+//! Version 2.6.12 can lose a response that arrives while it still sends the body. That happens when an instance
 //! answers without reading the body, as a simple webhook does. A request of up to about 15 kB therefore waits in
 //! HAProxy's buffer for at most a minute until its body is complete, and goes out in one piece.
 
@@ -93,30 +90,16 @@ const POOL_KEYWORD: &str = ".if version_atleast(3.0)
 .else
   setenv MESETA_POOL_KEYWORD sni
 .endif";
-/// The script with the action of [`UNANSWERED_REQUESTS`]. No built-in action can respond at that stage.
-/// Like HAProxy, it logs the status 400 if the client has left.
-pub(super) const LUA_SCRIPT: &str = r#"core.register_action("bad_gateway", { "tcp-res" }, function(txn)
-  local has_client_left = txn.req:output() == 0 and not txn.req:may_recv()
-  txn:done({
-    status = has_client_left and 400 or 502,
-    headers = { ["content-type"] = { "text/plain" }, ["cache-control"] = { "no-cache" } },
-    body = "The service has not answered this request.\n",
-  })
-end)
-"#;
-/// If an instance closes its connection without a response, HAProxy often signals that the request was not processed, and
-/// the client repeats it. These rules run earlier, and respond with 502. They wait until the status or the end arrives.
-/// An instance's `100 Continue` would end that wait, so HAProxy sends this response itself.
-/// Version 2.6.12 skips the rules if the connection ends while it sends the body, so a body that fits into its buffer
-/// goes out together with the headers.
-const UNANSWERED_REQUESTS: &str = ".if feature(LUA)
-  http-request set-var(txn.runs_once) bool(1) unless METH_GET
-  http-request wait-for-body time 1m if { var(txn.runs_once) -m found } { req.hdr_val(content-length) 1:15000 }
-  http-request wait-for-body time 15s at-least 1 if { var(txn.runs_once) -m found } { req.hdr(expect) -m found }
-  tcp-response inspect-delay 24d
-  tcp-response content accept if !{ var(txn.runs_once) -m found } || { status gt 0 }
-  tcp-response content lua.bad_gateway
-.endif";
+/// The action and the filter that give each request other than GET and HEAD a response.
+pub(super) const LUA_SCRIPT: &str = include_str!("runs_once.lua");
+/// The rule of a frontend that selects requests for the filter of their backend.
+const RUNS_ONCE: &str = "  http-request lua.runs_once unless METH_GET";
+/// The lines of a backend that attach the filter, and tell it about a final response. While HAProxy waits for a body, it
+/// sends `100 Continue`, which simple servers omit.
+const UNANSWERED_REQUESTS: &str = "  filter lua.ensure_response
+  http-request wait-for-body time 1m if !METH_GET { req.hdr_val(content-length) 1:15000 }
+  http-request wait-for-body time 15s at-least 1 if !METH_GET { req.hdr(expect) -m found }
+  http-after-response set-var(txn.is_answered) bool(1) unless { status 100 102:199 }";
 /// Rejects `/public/../private` in all its spellings, with which a client would leave the paths of a route.
 const NO_PARENT_PATHS: &str = r"  http-request deny deny_status 400 if { path -m reg -i '(/|\\|%2f|%5c)([.]|%2e){2}(/|\\|;|%2f|%5c|%3b|$)' }";
 const UNKNOWN_SITE: &str = "
@@ -153,7 +136,7 @@ pub(super) struct ProxyFrontends {
     pub(super) logging: Vec<String>,
     /// The path of the file with [`SiteTable::map`]. Without it, the configuration has a rule for each route.
     pub(super) site_map: Option<String>,
-    /// The path of the file with [`LUA_SCRIPT`]. Without it, the configuration has no rules that need it.
+    /// The path of the file with [`LUA_SCRIPT`]. Without it, clients cannot reuse their connections.
     pub(super) script: Option<String>,
 }
 
@@ -187,7 +170,9 @@ pub(super) fn configuration(
         let Some(pool) = routing.owner_of(*number) else { continue };
         lines.push(format!("\nfrontend port_{number}\n  bind {socket}\n  default_backend {}", pool.name));
         limit_clients(&mut lines);
-        lines.extend(pool.is_http().then(|| HTTP_FRONTEND.to_owned()));
+        if pool.is_http() {
+            add_http_mode(&mut lines, frontends);
+        }
     }
     for pool in &routing.pools {
         lines.push(format!("\nbackend {}\n  balance {}", pool.name, pool.rules.algorithm));
@@ -207,12 +192,10 @@ pub(super) fn configuration(
 /// Returns the global lines that load a script. Newer versions warn unless the conversion is chosen.
 fn load_script(path: &str) -> String {
     format!(
-        ".if feature(LUA)
-.if version_atleast(3.2)
+        ".if version_atleast(3.2)
   tune.lua.bool-sample-conversion normal
 .endif
-  lua-load {path}
-.endif"
+  lua-load-per-thread {path}"
     )
 }
 
@@ -225,12 +208,19 @@ fn limit_clients(lines: &mut Vec<String>) {
     ]);
 }
 
+/// Lets a frontend serve HTTP in such a way that its clients repeat no request.
+fn add_http_mode(lines: &mut Vec<String>, frontends: &ProxyFrontends) {
+    let guard = if frontends.script.is_some() { RUNS_ONCE } else { "  option httpclose" };
+    lines.extend([HTTP_FRONTEND, guard].map(str::to_owned));
+}
+
 /// Adds the frontend that chooses a backend by the host name and the path.
 fn add_sites(lines: &mut Vec<String>, routing: &Routing<'_>, frontends: &ProxyFrontends) {
     lines.push("\nfrontend sites".to_owned());
     lines.extend(frontends.http.iter().chain(&frontends.https).map(|port| format!("  bind {}", port.socket)));
     limit_clients(lines);
-    lines.extend([HTTP_FRONTEND, SITE_VARIABLES].map(str::to_owned));
+    add_http_mode(lines, frontends);
+    lines.push(SITE_VARIABLES.to_owned());
     lines.extend_from_slice(&frontends.logging);
     if let Some(thumbprint) = frontends.thumbprint.as_ref().filter(|_| !frontends.acme_hosts.is_empty()) {
         lines.extend(

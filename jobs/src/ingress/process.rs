@@ -53,7 +53,7 @@ pub enum ProxyError {
     },
     /// The text is HAProxy's output. It can name the services of any team, so only the log has it.
     #[error(
-        "has a configuration that its HAProxy rejects; it needs version 2.5 or later, and its log has the details"
+        "has a configuration that its HAProxy rejects; it needs version 2.5 or later with Lua, and its log has the details"
     )]
     Rejected(String),
     /// HAProxy has ended or does not respond, or a descriptor cannot be created.

@@ -354,6 +354,8 @@ class Crashing(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
         if self.path != "/unread":
             self.rfile.read(int(self.headers["Content-Length"]))
+        if self.path == "/hints":
+            self.wfile.write(b"HTTP/1.1 103 Early Hints\r\nLink: </a.css>; rel=preload\r\n\r\n")
         count_run()
         self.close_connection = True
 
@@ -393,18 +395,24 @@ async def unanswered():
     routes = [{"hosts": ["web.test"]}, {"hosts": ["http2.test"], "http2": True}]
     write_job("v1", routes, command=[sys.executable, __file__, "serve_crashing"], env={"RUNS": str(runs)})
     shell("meseta submit web.json --wait")
-    for host, header in [("web.test", ""), ("web.test", "-HExpect:100-continue"), ("http2.test", "")]:
+    for host, rest in [("web.test", ""), ("web.test", " -HExpect:100-continue"), ("web.test", "/hints"), ("http2.test", "")]:
         for version in ["--http1.1", "--http2"]:
             runs.write_text("")
             request = f"-sk {version} -o/dev/null -w '%{{http_code}} ' --resolve {host}:{HTTPS}:127.0.0.1 https://{host}:{HTTPS}"
             # Clients repeat a request only on a connection that they have used before.
-            shell(f"curl {request} --next {request} {header} -d order", "200 502")
+            shell(f"curl {request} --next {request}{rest} -d order", "200 502")
             assert runs.read_text() == "x", runs.read_text()
     runs.write_text("")
     # The pause would let the instance close its connection before the body arrives.
     request = f"-sk --http2 -o/dev/null -w '%{{http_code}}' --resolve web.test:{HTTPS}:127.0.0.1 https://web.test:{HTTPS}/unread"
     shell(f"(sleep 1; printf order) | curl {request} -XPOST -T- -HContent-Length:5 -HTransfer-Encoding: -HExpect:", "502")
     assert runs.read_text() == "x", runs.read_text()
+    # The instance closes its connection during this upload, so curl may see an error instead of the status.
+    Path("large").write_text("order" * 400_000)
+    runs.write_text("")
+    for _ in range(10):
+        shell(f"curl {request} -HExpect: --data-binary @large || true")
+    assert runs.read_text() == "x" * 10, runs.read_text()
 
 
 DRILLS = [serve, serve_impatiently, serve_crashing, unanswered, streams, sleep, secrets, acme, access, reuse]
