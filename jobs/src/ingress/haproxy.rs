@@ -20,8 +20,8 @@
 //! If an instance closes its connection without a response, HAProxy often closes the client's connection too, or sends
 //! `REFUSED_STREAM`, and the client repeats the request. No setting prevents that, and rules do not run in all of these
 //! cases. But the last callback of a filter does, so the filter in `runs_once.lua` sends the missing response. A printed
-//! configuration has no script. It closes each connection after one request, because clients repeat a request only on a
-//! connection that they have used before.
+//! configuration has no script. It closes each connection after one request, because clients of HTTP/1 repeat a request
+//! only on a connection that they have used before.
 //!
 //! Version 2.6.12 can lose a response that arrives while it still sends the body. That happens when an instance
 //! answers without reading the body, as a simple webhook does. A request of up to about 15 kB therefore waits in
