@@ -42,6 +42,10 @@ def test_worker_keeps_its_globals_like_a_process_pool() -> None:
     subprocess.run([sys.executable, Path(__file__).parent / "scripts/globals_of_a_script.py"], check=True)
 
 
+def test_workers_draw_different_random_numbers() -> None:
+    subprocess.run([sys.executable, Path(__file__).parent / "scripts/random_numbers.py"], check=True)
+
+
 @pytest.mark.parametrize(("initializer", "reason"), [(int, "invalid literal"), (os.abort, "status 134")])
 def test_failing_initializer_fails_the_calls(initializer: Any, reason: str) -> None:
     with (

@@ -13,7 +13,7 @@ from typing import Any, ClassVar, TypeVar, cast
 
 import cloudpickle
 
-from meseta import _blob, _script
+from meseta import _blob, _randomness, _script
 from meseta._blob import Origin
 from meseta._payload import LARGE_BYTES, Deferred, Handle, Payload, Reference, Shared, packed, packing
 from meseta._script import Variables
@@ -123,6 +123,8 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         if type(value).__name__ == "memmap" and getattr(value, "mode", None) in ("r+", "w+"):
             # Writes to the copy would never reach the file.
             return _read_only, (value.__array__(),)
+        if _randomness.is_generator(value):
+            return _randomness.reduce(value)
         if type(value) is Shared:
             self.needs.update({name: None for name in value._needs if name in _script.script_globals()})
         reduced = super().reducer_override(value)

@@ -1,6 +1,7 @@
 """Queues of calls with the workers that serve them. Only the scheduling thread uses them."""
 
 import functools
+import itertools
 import json
 import logging
 import math
@@ -374,6 +375,7 @@ class FunctionPool(Pool):
         self._limits = scheduler.limits
         self._max_calls = self._limits.max_calls_per_worker or math.inf
         self._grow_at = -math.inf
+        self._ordinals = itertools.count()
         # The running calls that have submitted others.
         self._parents: set[Call] = set()
 
@@ -408,6 +410,7 @@ class FunctionPool(Pool):
             self._start_serving(slot)
 
     def _start_serving(self, slot: Slot) -> None:
+        slot.ordinal = next(self._ordinals)
         super().welcome(slot)
         self._grow_at = min(self._grow_at, time.monotonic() + START_BACKOFF_SECS)
 

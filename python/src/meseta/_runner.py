@@ -19,7 +19,7 @@ from queue import SimpleQueue
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import TYPE_CHECKING, Any
 
-from meseta import _blob, _script
+from meseta import _blob, _randomness, _script
 from meseta._actor import NO_PAYLOAD, ActorMode, Cancel, Command, Load
 from meseta._blob import Blob
 from meseta._direct import DirectCallee, DirectCaller
@@ -137,6 +137,7 @@ class Runner:
         self._thread = _Caller()
         self._main_call = CONSTRUCTOR_NUMBER
         self._failed_initialization: Outcome | None = None
+        self._ordinal: int | None = None
         self._actor: object = None
         self._mode: ActorMode | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -228,7 +229,8 @@ class Runner:
                 self._helpers.initializer = self.link.decode(frame)[0]
                 self._start(frame, self._helpers.initializer)
             case Kind.CALL | Kind.CONCURRENT_CALL:
-                self._start(frame, self.link.decode(frame)[0])
+                payload, self._ordinal = self.link.decode(frame)
+                self._start(frame, payload)
             case Kind.CANCEL:
                 self.cancel(frame.number)
             case Kind.RESPONSE:
@@ -350,7 +352,11 @@ class Runner:
 
     def _invoke(self, number: int, request: Payload) -> object:
         current_turn.set(Turn(number, None if self._mode is None else self._mode.exclusive_actor))
+        if self._mode is None:
+            _randomness.track_copies()
         function, args, kwargs = request.unpack()
+        if number != CONSTRUCTOR_NUMBER:
+            _randomness.separate_copies(self._ordinal)
         if isinstance(function, str):
             function = getattr(self._actor, function)
         return function(*args, **kwargs)

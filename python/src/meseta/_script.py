@@ -16,6 +16,7 @@ from contextvars import ContextVar
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 
+from meseta import _randomness
 from meseta._payload import Deferred, Payload, unpacking
 
 MAX_CLOSURE_BYTES = 128 << 20
@@ -199,7 +200,8 @@ def _install(group: Variables, installed: dict[str, Variables], *, may_replace: 
         return
     token = _installing.set(group.versions)
     try:
-        content = group.payload.unpack()
+        with _randomness.retaining():
+            content = group.payload.unpack()
     finally:
         _installing.reset(token)
     values = dict(zip(group.names, [content] if len(group.names) == 1 else content, strict=True))
@@ -243,7 +245,8 @@ def kept_closure(key: bytes, payload: Payload) -> object:
         if key in _closures:
             _closures.move_to_end(key)
             return _closures[key].function
-        function = payload.unpack()
+        with _randomness.retaining():
+            function = payload.unpack()
         _closures[key] = _Closure(function, payload.size())
         total = sum(closure.size for closure in _closures.values())
         while len(_closures) > MAX_CLOSURES or (total > MAX_CLOSURE_BYTES and len(_closures) > 1):

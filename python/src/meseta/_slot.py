@@ -69,6 +69,8 @@ class Slot:
         self.calls: dict[int, Call] = {}
         self.replies = 0
         """The number of answered calls, without the constructor and the initializer."""
+        self.ordinal: int | None = None
+        """The number of workers for functions that have been ready before this one."""
         self.first_call_serial: int | None = None
         self.interrupted: dict[Call, Outcome] = {}
         """The calls that have failed in the grace period, whose signal ends their child processes."""
@@ -157,7 +159,7 @@ class Slot:
             return
         number = next(self._call_numbers)
         self.assign(number, call, is_concurrent=is_concurrent)
-        self._queue(Kind.CONCURRENT_CALL if is_concurrent else Kind.CALL, number, call.request)
+        self._queue(Kind.CONCURRENT_CALL if is_concurrent else Kind.CALL, number, call.request, self.ordinal)
 
     def assign(self, number: int, call: Call, *, is_concurrent: bool) -> None:
         """Records that the worker has a call."""
