@@ -61,7 +61,13 @@ impl UpgradedHost {
         let (_, _, log) = process.wait();
         let signs =
             ["undecodable", "unreadable", "cannot decode", "invalid call", "damaged container", "panicked"];
-        let problems = Vec::from_iter(log.iter().filter(|line| signs.iter().any(|sign| line.contains(sign))));
+        // An agent cannot read the executors of release 0.3.0, so it stops them, and their tasks restart.
+        let stopped = log.iter().filter(|line| line.contains("did not reconnect after the restart"));
+        let stopped = stopped.filter_map(|line| line.split("container_id=").nth(1)?.split(' ').next());
+        let earlier_executors = Vec::from_iter(stopped.map(|id| format!("executor=executor-{id}@")));
+        let mut problems =
+            Vec::from_iter(log.iter().filter(|line| signs.iter().any(|sign| line.contains(sign))));
+        problems.retain(|line| !earlier_executors.iter().any(|executor| line.contains(executor)));
         assert!(problems.is_empty(), "{}: {problems:#?}", self.installed.display());
     }
 }
