@@ -215,7 +215,7 @@ impl Meseta {
 
     /// Waits for the process to exit, and returns its status and the lines of standard output and standard error.
     pub(crate) fn wait(self) -> (ExitStatus, Vec<String>, Vec<String>) {
-        self.wait_at_most(Duration::MAX)
+        self.read_until_exit(Duration::MAX)
     }
 
     /// Waits for a daemon to exit. Unlike a command, it gets no more time by writing further lines.
@@ -224,7 +224,13 @@ impl Meseta {
         DaemonExit { code: status.code(), signal: status.signal(), log }
     }
 
+    /// Waits for a process that may be silent until it exits.
     pub(crate) fn wait_at_most(mut self, limit: Duration) -> (ExitStatus, Vec<String>, Vec<String>) {
+        self.timeout = limit;
+        self.read_until_exit(limit)
+    }
+
+    fn read_until_exit(mut self, limit: Duration) -> (ExitStatus, Vec<String>, Vec<String>) {
         let clock = Clock::real();
         let start = clock.now();
         loop {
