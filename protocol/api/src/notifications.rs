@@ -31,7 +31,7 @@ pub struct NotifyRule {
     #[cfg_attr(test, schemars(with = "String"))]
     #[schema(value_type = String)]
     pub to: Recipient,
-    /// Events to send. Default: failures, degraded services, failed updates and rollbacks.
+    /// Events to send. Default: every kind of trouble, and the recovery of a degraded service.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub on: BTreeSet<EventKind>,
 }

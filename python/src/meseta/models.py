@@ -2626,7 +2626,7 @@ class NotifyRule(ClosedModel):
     """A notification rule: which events to send, and where to send them."""
 
     on: Sequence[EventKind] | None = None
-    """Events to send. Default: failures, degraded services, failed updates and rollbacks."""
+    """Events to send. Default: every kind of trouble, and the recovery of a degraded service."""
 
     to: str
     """The recipient (required): an email address, a webhook URL, "slack:URL" or "alertmanager:URL". To read

@@ -105,7 +105,7 @@ pub struct TeamEntryArgs {
     /// Load balancer host names that the team may use, such as '*.ml.example' [default: any unused name]
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     host_names: Vec<String>,
-    /// Load balancer ports that the team may use, such as 9000-9100 [default: any unused port above 1023]
+    /// Load balancer ports that the team may use, such as 9000-9100 [default: any unused port in service_ports]
     #[arg(long, value_name = "RANGE,...", value_delimiter = ',')]
     ports: Vec<String>,
     /// Linux capabilities that tasks may request, such as NET_RAW

@@ -31,7 +31,7 @@ pub struct JoinHostFlags {
     // The parser of arguments would repeat an invalid value, including its secret, in the error.
     #[arg(value_name = "TOKEN@HOST:PORT")]
     invitation: String,
-    /// Also run a master, with an ID that the cluster has never used; requires a token with the 'master' role.
+    /// Also run a master, with a new ID or that of a replaced master; requires a token with the 'master' role.
     #[arg(long, value_name = "ID")]
     as_master: Option<MemberId>,
     #[command(flatten)]
