@@ -1,5 +1,8 @@
 //! `meseta man --markdown`: writes the reference of all commands for the manual.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
 use clap::{Arg, Command};
 
 use super::help::{description, summary};
@@ -10,6 +13,12 @@ use crate::exit;
 
 /// Flags that most commands share. The reference describes them once.
 const CLUSTER_FLAGS: [&str; 3] = ["master", "context", "master_timeout"];
+
+/// A flag that is the same in this many commands is described only under one of them.
+const SHARED_FROM: usize = 3;
+
+/// For each shared flag, by its item in a list of flags, the path of the command that describes it.
+type Homes<'a> = BTreeMap<String, &'a [String]>;
 
 /// Returns the reference of all commands in the tree `root`.
 pub(super) fn reference(root: &Command) -> String {
@@ -29,8 +38,28 @@ pub(super) fn reference(root: &Command) -> String {
     }
     let mut paths = paths(root);
     paths.sort();
-    text.extend(paths.iter().map(|path| chapter(root, path, &shared)));
+    let homes = homes(root, &paths);
+    text.extend(paths.iter().map(|path| chapter(root, path, &shared, &homes)));
     text
+}
+
+/// Places each shared flag where readers look first: under the daily command with the most flags, such as `submit`.
+fn homes<'a>(root: &Command, paths: &'a [Vec<String>]) -> Homes<'a> {
+    let mut commands: Vec<(&[String], Command)> =
+        paths.iter().map(|path| (path.as_slice(), displayed(root, path))).collect();
+    commands.sort_by_key(|(path, command)| (path.len(), Reverse(visible_flags(command).count())));
+    let mut users: BTreeMap<String, Vec<&[String]>> = BTreeMap::new();
+    for (path, command) in &commands {
+        for flag in visible_flags(command).filter(|flag| flag.get_long().is_some()) {
+            users.entry(flag_item(flag)).or_default().push(path);
+        }
+    }
+    users.retain(|_, paths| paths.len() >= SHARED_FROM);
+    users.into_iter().map(|(item, paths)| (item, paths[0])).collect()
+}
+
+fn visible_flags(command: &Command) -> impl Iterator<Item = &Arg> {
+    command.get_arguments().filter(|flag| !flag.is_hide_set())
 }
 
 fn displayed(root: &Command, path: &[String]) -> Command {
@@ -41,7 +70,7 @@ fn displayed(root: &Command, path: &[String]) -> Command {
 }
 
 /// Describes one command or verb, without the `shared` items of its list of flags.
-fn chapter(root: &Command, path: &[String], shared: &[String]) -> String {
+fn chapter(root: &Command, path: &[String], shared: &[String], homes: &Homes<'_>) -> String {
     let mut command = displayed(root, path);
     let name = format!("meseta {}", path.join(" "));
     let mut text = format!("\n#{} {name}\n\n{}\n", "#".repeat(path.len()), escape(&description(root, path)));
@@ -55,19 +84,40 @@ fn chapter(root: &Command, path: &[String], shared: &[String]) -> String {
         let verbs = command.get_subcommands().filter(|verb| !verb.is_hide_set());
         text.extend(verbs.map(|verb| link_row(&name, verb)));
     }
-    let mut flags: Vec<&Arg> = command.get_arguments().filter(|flag| !flag.is_hide_set()).collect();
+    let mut flags: Vec<&Arg> = visible_flags(&command).collect();
     let is_client = shared.iter().all(|item| flags.iter().any(|flag| flag_item(flag) == *item));
     flags.retain(|flag| !is_client || !shared.contains(&flag_item(flag)));
+    let links = take_shared_flags(&mut flags, path, homes);
     while let Some(&first) = flags.first() {
         let heading = first.get_help_heading();
         text += &format!("\n**{}**\n\n", heading.unwrap_or("Arguments and flags"));
         text.extend(flags.extract_if(.., |flag| flag.get_help_heading() == heading).map(flag_item));
     }
+    text += &links;
     if is_client {
         text += "\nThe [flags that select the cluster](#flags-that-select-the-cluster) apply.\n";
     }
     if let Some(notes) = command.get_after_help() {
         text += &format!("\n```text\n{notes}\n```\n");
+    }
+    text
+}
+
+/// Removes the flags that other commands describe, and returns paragraphs that name them and link there.
+fn take_shared_flags(flags: &mut Vec<&Arg>, path: &[String], homes: &Homes<'_>) -> String {
+    let mut names: BTreeMap<&[String], Vec<String>> = BTreeMap::new();
+    flags.retain(|flag| match (homes.get(&flag_item(flag)), flag.get_long()) {
+        (Some(&home), Some(name)) if home != path => {
+            let short = flag.get_short().map(|letter| format!(" (`-{letter}`)")).unwrap_or_default();
+            names.entry(home).or_default().push(format!("`--{name}`{short}"));
+            false
+        }
+        _ => true,
+    });
+    let mut text = String::new();
+    for (home, names) in names {
+        let link = format!("[`{}`](#meseta-{})", home.join(" "), home.join("-"));
+        text += &format!("\nFlags as for {link}: {}.\n", names.join(", "));
     }
     text
 }

@@ -12,7 +12,12 @@ const INTRODUCTION: &str = "\
 This page lists the endpoints of Meseta's own API, followed by the [types](#types) of their requests and responses.
 [The guide to the API](../programming/http-api.md) shows how to log in and send a request, and covers the Mesos APIs.
 To generate a client, use the [OpenAPI document](../openapi.json).
+
+Bodies are JSON, unless an endpoint names another media type. Each endpoint can also fail with a status that it does not list, and then returns an [ApiError](#apierror).
 ";
+
+/// The forms of the failure that the introduction describes for all endpoints.
+const USUAL_FAILURES: [&str; 2] = ["[ApiError](#apierror).", "[ApiError](#apierror). The request failed"];
 
 /// Returns the reference of the HTTP API.
 pub fn api() -> anyhow::Result<String> {
@@ -40,8 +45,12 @@ fn endpoint(operation: &Value) -> String {
         text += &format!("- Request: {}\n", body(request));
     }
     for (status, response) in entries(&operation["responses"]) {
-        let status = if status == "default" { "on failure" } else { status };
-        text += &format!("- Response {status}: {}\n", body(response));
+        let body = body(response);
+        match status.as_str() {
+            "default" if USUAL_FAILURES.contains(&body.as_str()) => {}
+            "default" => text += &format!("- Response on failure: {body}\n"),
+            _ => text += &format!("- Response {status}: {body}\n"),
+        }
     }
     let parameters = items(&operation["parameters"]);
     if !parameters.is_empty() {
@@ -61,8 +70,13 @@ fn endpoint(operation: &Value) -> String {
 
 fn body(message: &Value) -> String {
     let mut parts = Vec::new();
-    for (media_type, content) in entries(&message["content"]) {
-        parts.push(format!("{} as `{media_type}`.", type_name(&content["schema"])));
+    let contents = entries(&message["content"]);
+    for (media_type, content) in &contents {
+        let name = type_name(&content["schema"]);
+        parts.push(match media_type.as_str() {
+            "application/json" if contents.len() == 1 => format!("{name}."),
+            _ => format!("{name} as `{media_type}`."),
+        });
     }
     parts.push(prose(&message["description"]));
     parts.join(" ").trim().to_owned()
