@@ -31,7 +31,7 @@ pub struct NotifyRule {
     #[cfg_attr(test, schemars(with = "String"))]
     #[schema(value_type = String)]
     pub to: Recipient,
-    /// Events to send. Default: every kind of trouble, and the recovery of a degraded service.
+    /// Events to send. Default: failed, degraded, recovered, update_failed, rolled_back, undelivered, quarantined, agent_lost.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub on: BTreeSet<EventKind>,
 }

@@ -2626,7 +2626,8 @@ class NotifyRule(ClosedModel):
     """A notification rule: which events to send, and where to send them."""
 
     on: Sequence[EventKind] | None = None
-    """Events to send. Default: every kind of trouble, and the recovery of a degraded service."""
+    """Events to send. Default: failed, degraded, recovered, update_failed, rolled_back, undelivered,
+    quarantined, agent_lost."""
 
     to: str
     """The recipient (required): an email address, a webhook URL, "slack:URL" or "alertmanager:URL". To read
