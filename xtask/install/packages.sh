@@ -36,7 +36,8 @@ core() {
 }
 
 programs ip:iproute2 pgrep:procps python3
-need python3-venv python3 -c 'import ensurepip, venv'
+# Old clients run on Debian's Python.
+need python3-venv /usr/bin/python3 -c 'import ensurepip, venv'
 case $1 in
 core)
     core

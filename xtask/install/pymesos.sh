@@ -1,7 +1,8 @@
 #!/bin/sh
 # Installs pymesos, a framework library in Python, into a directory. usage: pymesos.sh DIRECTORY
 set -eu
-python3 -m venv "$1"
+# The setup.py of http-parser imports a module that Python 3.12 has removed. Debian 12 has Python 3.11.
+/usr/bin/python3 -m venv "$1"
 cd "$1"
 bin/pip install -q six addict kazoo
 bin/pip install -q --no-deps pymesos==0.3.15
