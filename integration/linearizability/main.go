@@ -7,9 +7,11 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -36,11 +38,7 @@ var counters = porcupine.Model{
 			actor := entry.Input.(operation).Actor
 			byActor[actor] = append(byActor[actor], entry)
 		}
-		var parts [][]porcupine.Operation
-		for _, part := range byActor {
-			parts = append(parts, part)
-		}
-		return parts
+		return slices.Collect(maps.Values(byActor))
 	},
 	Init: func() any { return uint64(0) },
 	Step: func(state, input, _ any) (bool, any) {
