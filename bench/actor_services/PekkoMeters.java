@@ -1,5 +1,3 @@
-import com.fasterxml.jackson.annotation.JsonCreator;
-import com.fasterxml.jackson.annotation.JsonProperty;
 import com.typesafe.config.ConfigFactory;
 import java.time.Duration;
 import java.util.Scanner;
@@ -21,14 +19,7 @@ public class PekkoMeters {
     private static final int ACTORS = 1000;
     private static final int CONCURRENCY = 512;
 
-    public static class Add {
-        public final ActorRef<Long> replyTo;
-
-        @JsonCreator
-        public Add(@JsonProperty("replyTo") ActorRef<Long> replyTo) {
-            this.replyTo = replyTo;
-        }
-    }
+    public record Add(ActorRef<Long> replyTo) {}
 
     private static Behavior<Add> meter() {
         long[] count = {0};

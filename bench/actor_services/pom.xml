@@ -8,12 +8,12 @@
     <dependency>
       <groupId>org.apache.pekko</groupId>
       <artifactId>pekko-cluster-sharding-typed_2.13</artifactId>
-      <version>1.1.3</version>
+      <version>1.7.1</version>
     </dependency>
     <dependency>
       <groupId>org.apache.pekko</groupId>
       <artifactId>pekko-serialization-jackson_2.13</artifactId>
-      <version>1.1.3</version>
+      <version>1.7.1</version>
     </dependency>
   </dependencies>
 </project>

@@ -4,7 +4,7 @@
     cargo build --release -p meseta -p meseta-chaos
     bench/actor_services/run.py target/release/meseta target/release/bank-program
 
-Run it as an ordinary user who has no practice cluster, because it starts and deletes one. It needs Debian's PostgreSQL, Maven, and Java 17 or later.
+Run it as an ordinary user who has no practice cluster, because it starts and deletes one. It needs Debian's PostgreSQL, Maven 3.10, and Java 25.
 """
 
 import contextlib
