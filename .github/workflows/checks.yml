@@ -20,7 +20,7 @@ concurrency:
 
 env:
   # Newer versions of clippy have more lints. release.yml uses the same version.
-  RUSTUP_TOOLCHAIN: 1.95.0
+  RUSTUP_TOOLCHAIN: 1.100.1
   # The disks of the machines are small.
   CARGO_INCREMENTAL: 0
 
@@ -34,6 +34,12 @@ jobs:
           persist-credentials: false
       - uses: docker://rhysd/actionlint:1.7.12
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: cargo fmt --all --check
       - run: cargo xtask lint
       - run: cargo clippy --locked --workspace --all-targets --all-features -- -D warnings
