@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# build-wheel.sh OUTPUT_DIRECTORY PROGRAM: builds the Python package and prints its path. Needs Python 3.11 with venv.
+# build-wheel.sh OUTPUT_DIRECTORY PROGRAM: builds the Python package and prints its path. Needs Python 3.14 or newer, with venv.
 set -euo pipefail
 . "$(dirname "$0")/common.sh"
 

@@ -14,7 +14,7 @@ defaults:
     shell: bash
 
 env:
-  RUSTUP_TOOLCHAIN: 1.95.0
+  RUSTUP_TOOLCHAIN: 1.100.1
 
 jobs:
   checks:
@@ -40,7 +40,11 @@ jobs:
         if: runner.os == 'Linux'
         run: |
           sudo apt-get update
-          sudo apt-get install -y --no-install-recommends busybox-static python3-venv rpm
+          sudo apt-get install -y --no-install-recommends busybox-static rpm
+      - uses: actions/setup-python@v6
+        if: runner.os == 'Linux'
+        with:
+          python-version-file: .python-version
       - uses: mamba-org/setup-micromamba@v2
         if: runner.os == 'Linux'
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update

@@ -32,7 +32,7 @@ first_block() {
 
 # build_oldest_system DIRECTORY: the system has glibc 2.28, BusyBox, coreutils, bash and Python, and no library of this host.
 build_oldest_system() {
-    micromamba create -q -y -p "$1/usr" --relocate-prefix /usr --always-copy -c conda-forge python=3.11 bash coreutils sysroot_linux-64=2.28
+    micromamba create -q -y -p "$1/usr" --relocate-prefix /usr --always-copy -c conda-forge python=3.15 bash coreutils sysroot_linux-64=2.28
     mkdir "$1"/{dev,etc,proc,run,sys}
     mkdir -m 1777 "$1/tmp"
     cp -a "$1"/usr/x86_64-conda-linux-gnu/sysroot/lib64 "$1"

@@ -73,5 +73,5 @@ def test_small_arrays_of_a_shared_value_are_not_part_of_each_call() -> None:
     call = pack_call(print, [share(arrays)], {})
     assert sum(len(part) for part in call.parts() if isinstance(part, bytes)) < 10_000
     _, [shared], _ = call.unpack()
-    assert all(map(np.array_equal, shared.value, arrays))
+    assert all(map(np.array_equal, shared.value, arrays, strict=True))
     assert shared.value[-1].flags.aligned

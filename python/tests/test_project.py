@@ -19,7 +19,7 @@ PYPROJECT = """
 [project]
 name = "study"
 version = "1"
-requires-python = ">=3.11"
+requires-python = ">=3.14"
 dependencies = ["answer"]
 
 [tool.uv.sources]

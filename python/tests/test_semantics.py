@@ -42,6 +42,23 @@ def test_worker_keeps_its_globals_like_a_process_pool() -> None:
     subprocess.run([sys.executable, Path(__file__).parent / "scripts/globals_of_a_script.py"], check=True)
 
 
+def test_annotations_need_not_be_evaluable() -> None:
+    subprocess.run([sys.executable, Path(__file__).parent / "scripts/annotations_of_a_script.py"], check=True)
+
+
+def test_worker_gets_what_the_script_imports_lazily() -> None:
+    result = run_script("""
+import meseta
+__lazy_modules__ = ["fractions", "xml.dom.minidom"]
+import xml.dom.minidom
+from fractions import Fraction
+def work(): return xml.dom.minidom.parseString("<a/>").firstChild.tagName, str(Fraction(1, 2))
+with meseta.ClusterExecutor(1) as executor:
+    print(*executor.submit(work).result())
+""")
+    assert result.stdout == "a 1/2\n", result.stderr
+
+
 def test_workers_draw_different_random_numbers() -> None:
     subprocess.run([sys.executable, Path(__file__).parent / "scripts/random_numbers.py"], check=True)
 

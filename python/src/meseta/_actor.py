@@ -191,10 +191,10 @@ class Actor(Handle):
     def __hash__(self) -> int:
         return self.__number
 
-    def __copy__(self) -> "Actor":
+    def __copy__(self) -> Actor:
         return self
 
-    def __deepcopy__(self, _: object) -> "Actor":
+    def __deepcopy__(self, _: object) -> Actor:
         return self
 
     def __reduce__(self) -> tuple[Any, ...]:

@@ -42,7 +42,7 @@ class Origin(Enum):
 class Loader(Protocol):
     """The way to a file that this process may lack."""
 
-    def load(self, blob: "Blob") -> Future[None]:
+    def load(self, blob: Blob) -> Future[None]:
         """Starts to copy the file to this process. The future can have a `ValueLostError`."""
 
 

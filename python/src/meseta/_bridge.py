@@ -92,11 +92,11 @@ class PoolJob:
 
     def __init__(
         self,
-        bridge: "Bridge",
+        bridge: Bridge,
         order: JobOrder,
         lease_secs: float,
         require_fit: bool,
-        on_close: Callable[["PoolJob"], None],
+        on_close: Callable[[PoolJob], None],
     ) -> None:
         self.bridge = bridge
         self.order = order
@@ -166,11 +166,11 @@ class Worker:
 class Bridge:
     """The process that owns the pools of all executors with the same cluster and login."""
 
-    _running: ClassVar[dict[Hashable, "Bridge"]] = {}
+    _running: ClassVar[dict[Hashable, Bridge]] = {}
     _lock = threading.Lock()
 
     @classmethod
-    def acquire(cls, transport: Transport) -> "Bridge":
+    def acquire(cls, transport: Transport) -> Bridge:
         """Returns the bridge for a cluster. Each user must release it."""
         key = (os.getpid(), transport.identity())
         with cls._lock:

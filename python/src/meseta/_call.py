@@ -25,7 +25,7 @@ MAX_DEPTH = 100
 class Call:
     """A call from its submission on. After its end, it retains only its outcome."""
 
-    pool: "Pool"
+    pool: Pool
     request: Payload
     address: object
     """Keeps an actor alive that has no handles left."""
@@ -33,16 +33,16 @@ class Call:
     """An actor runs the calls with the same value in their order."""
     future: CallFuture[Any] | None = None
     """Absent if the caller is a worker."""
-    submitter: "Call | None" = None
+    submitter: Call | None = None
     """The call that has made this one."""
-    parent: "Call | None" = None
+    parent: Call | None = None
     """The submitter, or the nearest call above it whose worker can run this one."""
     is_adopted: bool = False
     """Whether an actor or another executor lies between this call and its parent."""
-    children: "OrderedDict[Call, None] | None" = None
-    deputy: "Call | None" = None
+    children: OrderedDict[Call, None] | None = None
+    deputy: Call | None = None
     """The latest child that was started in this call's own worker."""
-    slot: "Slot | None" = None
+    slot: Slot | None = None
     exports: range = range(0)
     """The numbers under which the worker has received the references in the request."""
     is_ready: bool = False
@@ -55,11 +55,11 @@ class Call:
     retries_used: int = 0
     outcome: Outcome | None = None
     listeners: list[Callable[[Outcome], None]] = field(default_factory=list)
-    items: "ItemQueue | None" = None
+    items: ItemQueue | None = None
     """Present if this is the rest of a call whose result is a stream."""
-    consumers: "list[Call] | None" = None
+    consumers: list[Call] | None = None
     """For such a call, the calls that have its stream among their arguments."""
-    producers: "tuple[Call, ...]" = ()
+    producers: tuple[Call, ...] = ()
     """The calls whose streams are among the arguments of this one."""
     is_repeatable: bool = True
     """False once the call has written to a stream, or has read from one that it has not created."""

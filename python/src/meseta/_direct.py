@@ -74,12 +74,12 @@ def _decode(body: Bytes) -> tuple[Payload, Any]:
 class _Outgoing:
     """A call of this process to an actor."""
 
-    remote: "Remote"
-    target: "Remote"
+    remote: Remote
+    target: Remote
     request: Payload
     parent: int
     reply: Reply
-    lane: "_Lane"
+    lane: _Lane
     route: Route | None
     """Present while the call is on its direct way."""
 
@@ -99,7 +99,7 @@ class _Lane:
 class DirectCaller:
     """Chooses the way of each call to an actor, and keeps the order of the calls across both ways."""
 
-    def __init__(self, runner: "Runner") -> None:
+    def __init__(self, runner: Runner) -> None:
         self._runner = runner
         self._lock = runner.link.lock
         self._routes: dict[int, Route] = {}
@@ -114,7 +114,7 @@ class DirectCaller:
             if route := pickle.loads(frame.body):
                 self._routes[frame.number] = route
 
-    def send(self, actor: int, remote: "Remote", target: "Remote", request: Payload, reply: Reply) -> None:
+    def send(self, actor: int, remote: Remote, target: Remote, request: Payload, reply: Reply) -> None:
         """Sends a call."""
         parent = self._runner.current_call()
         with self._lock:
@@ -136,7 +136,7 @@ class DirectCaller:
             if parent not in self._running:
                 self._track(lane)
 
-    def cancel(self, remote: "Remote") -> bool:
+    def cancel(self, remote: Remote) -> bool:
         """Cancels a direct call if its actor has an event loop. Reports whether the call is a direct one."""
         with self._lock:
             call = self._calls.get(remote.number)
@@ -148,7 +148,7 @@ class DirectCaller:
                 self._settle(call, Outcome.of_error(CallAbortedError("the call was aborted")))
             return True
 
-    def introduce(self, remote: "Remote") -> None:
+    def introduce(self, remote: Remote) -> None:
         """Makes a direct call known to the owner, because a frame is about to refer to it."""
         if call := self._calls.get(remote.number):
             self._track(call.lane)
@@ -231,7 +231,7 @@ class DirectCaller:
         self._remove(call)
         call.reply(outcome)
 
-    def _report(self, remote: "Remote", outcome: Outcome) -> None:
+    def _report(self, remote: Remote, outcome: Outcome) -> None:
         command = Settle(outcome.has_failed, outcome.traceback)
         self._runner.send_request(remote, self._runner.owner, command, outcome.payload, 0)
 
@@ -263,7 +263,7 @@ class _Incoming(NamedTuple):
 class DirectCallee:
     """The calls that other workers have sent to this one, and that the owner does not know."""
 
-    def __init__(self, runner: "Runner") -> None:
+    def __init__(self, runner: Runner) -> None:
         self._runner = runner
         self._lock = runner.link.lock
         self._calls: dict[int, _Incoming] = {}

@@ -9,15 +9,13 @@ from collections.abc import Callable, Generator
 from concurrent.futures import Future, wait
 from contextlib import suppress
 from contextvars import ContextVar
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 from meseta import _unread
 from meseta._blob import Blob
 from meseta._payload import Payload, packed
 from meseta._pickling import pack
 from meseta.errors import CallError, MessageTooLargeError, RemoteError
-
-T = TypeVar("T")
 
 MAX_PENDING_CALLS = 10_000
 # Applies to the small arguments of pending calls, and again to their large ones.
@@ -48,7 +46,7 @@ class Outcome(NamedTuple):
     traceback: str | None = None
 
     @classmethod
-    def of_error(cls, error: BaseException) -> "Outcome":
+    def of_error(cls, error: BaseException) -> Outcome:
         """Returns a failure that does not come from the user's code."""
         return cls(pack(error), has_failed=True)
 
@@ -109,7 +107,7 @@ def _add_source(frame: re.Match[str]) -> str:
     return f"{frame[0]}    {line}\n" if line else frame[0]
 
 
-class CallFuture(Future[T]):
+class CallFuture[T](Future[T]):
     """The future of a call. When it is passed to another call, it arrives there as its result.
 
     A large result stays in its worker until `result` or `exception` is called.

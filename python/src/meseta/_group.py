@@ -41,7 +41,7 @@ class _Round:
 class GroupPool(ActorPool):
     """The workers of a group. Each start of the group is a job of its own, whose tasks start together."""
 
-    def __init__(self, scheduler: "Scheduler", number: int, options: Spawn, spawner: Slot | None) -> None:
+    def __init__(self, scheduler: Scheduler, number: int, options: Spawn, spawner: Slot | None) -> None:
         super().__init__(scheduler, number, options, spawner)
         self.is_async = False
         self._ranks: list[Slot] = []

@@ -31,7 +31,7 @@ PROGRAM = "import sys; sys.path[:] = sys.argv[2:]; import meseta._runner as runn
 class Helpers:
     """Starts helpers on demand, and uses each for one call at a time."""
 
-    def __init__(self, runner: "Runner") -> None:
+    def __init__(self, runner: Runner) -> None:
         self.runner = runner
         self.initializer: Payload | None = None
         # Calls may change these.
@@ -53,7 +53,7 @@ class Helpers:
                 self._living.append(helper)
         helper.start_call(number, request)
 
-    def release(self, helper: "Helper") -> None:
+    def release(self, helper: Helper) -> None:
         """Makes a helper available for another call."""
         with self._lock:
             self._idle[helper] = time.monotonic()

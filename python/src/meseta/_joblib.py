@@ -26,7 +26,7 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
 
     supports_retrieve_callback = True
 
-    def __init__(self, executor: "ClusterExecutor", max_workers: int) -> None:
+    def __init__(self, executor: ClusterExecutor, max_workers: int) -> None:
         super().__init__()
         self._executor = executor
         self._max_workers = max_workers

@@ -8,12 +8,10 @@ import secrets
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from contextvars import ContextVar
-from typing import Any, Generic, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 from meseta._blob import Blob, Origin
 from meseta._wire import OWNER_NUMBER, Bytes
-
-T = TypeVar("T")
 
 LARGE_BYTES = 64 << 10
 
@@ -124,7 +122,7 @@ class Handle:
     """An object whose copies all stand for the same thing."""
 
 
-class Shared(Handle, Generic[T]):
+class Shared[T](Handle):
     """A value from `ClusterExecutor.share`. Pass it to calls, or use it in their functions."""
 
     def __init__(self, payload: Payload, needs: tuple[str, ...] = (), token: bytes | None = None) -> None:

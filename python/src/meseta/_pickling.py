@@ -5,20 +5,19 @@ import math
 import operator
 import pickle
 import sys
+from annotationlib import ForwardRef
 from collections import ChainMap
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from types import BuiltinFunctionType, CodeType, FunctionType, ModuleType
-from typing import Any, ClassVar, TypeVar, cast
+from typing import Any, ClassVar, TypeAliasType, cast
 
 import cloudpickle
 
-from meseta import _blob, _randomness, _script
+from meseta import _annotations, _blob, _lazy_imports, _randomness, _script
 from meseta._blob import Origin
 from meseta._payload import LARGE_BYTES, Deferred, Handle, Payload, Reference, Shared, packed, packing
 from meseta._script import Variables
-
-T = TypeVar("T")
 
 # Two pickles can each have a copy of these. Their mutable contents are separate entries in a pickler's memo.
 COPYABLE = (str, bytes, tuple, frozenset, type, CodeType, FunctionType, BuiltinFunctionType, ModuleType)
@@ -33,6 +32,7 @@ OPAQUE = {
     "numpy": ("dtype", "number", "bool_"),
     "pathlib": ("PurePath",),
     "re": ("Pattern",),
+    "typing": ("TypeAliasType",),
     "uuid": ("UUID",),
 }
 FUNCTION_LABEL = "the function or class with the variables that it uses"
@@ -86,14 +86,17 @@ def _reduce_code(code: CodeType) -> tuple[Any, ...]:
     return constructor, tuple(code.co_filename if part == "<dynamic-code>" else part for part in arguments)
 
 
-def _add_cache(function: Callable[..., T], parameters: dict[str, Any]) -> object:
+def _add_cache(function: Callable[..., object], parameters: dict[str, Any]) -> object:
     return functools.lru_cache(**parameters)(function)
 
 
 class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     """Pickles one value without the script's global variables, and notes the names of those."""
 
-    dispatch_table: ClassVar = ChainMap({CodeType: _reduce_code}, *cloudpickle.Pickler.dispatch_table.maps)
+    dispatch_table: ClassVar = ChainMap(
+        {CodeType: _reduce_code, ForwardRef: _annotations.reduce_forward_reference},
+        *cloudpickle.Pickler.dispatch_table.maps,
+    )
 
     def __init__(
         self, value: object, limit: float = math.inf, min_buffer_bytes: int = LARGE_BYTES + 1
@@ -127,17 +130,41 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             return _randomness.reduce(value)
         if type(value) is Shared:
             self.needs.update({name: None for name in value._needs if name in _script.script_globals()})
-        reduced = super().reducer_override(value)
+        if type(value) is TypeAliasType and value.__module__ == "__main__":
+            return _annotations.reduce_alias(value)
+        reduced = (
+            self._reduce_function(value)
+            if isinstance(value, FunctionType)
+            else super().reducer_override(value)
+        )
         if reduced is NotImplemented or not isinstance(value, FunctionType | type):
             return reduced
         if isinstance(value, FunctionType) and value.__globals__ is _script.script_globals():
             reduced = self._without_globals(*reduced)
         if isinstance(value, type) and len(reduced) > 2:
-            # The first pickle of an instance adds this attribute, which would change the class's version.
-            reduced[2][0].pop("__slotnames__", None)
+            attributes = reduced[2][0]
+            # Python adds these caches at their first use, which would change the class's version.
+            attributes.pop("__slotnames__", None)
+            attributes.pop("__annotations_cache__", None)
+            if annotations := _annotations.of_definition(value):
+                attributes["__annotations__"] = annotations
         if _script.is_global(value):
             self.needs[value.__qualname__] = None
             return _as_global(value, *reduced)
+        return reduced
+
+    def _reduce_function(self, function: FunctionType) -> Any:
+        try:
+            reduced = super().reducer_override(function)
+        except Exception:
+            # Any other cause than the annotations raises its error again.
+            function = _annotations.with_fixed_annotations(function)
+            reduced = super().reducer_override(function)
+        if reduced is NotImplemented:
+            return reduced
+        _, _, (_, slots), *_ = reduced
+        if _lazy_imports.resolve(function, slots["__globals__"]):
+            return super().reducer_override(function)
         return reduced
 
     def _without_globals(self, constructor: object, arguments: Any, state: Any, *rest: object) -> Any:
@@ -188,7 +215,9 @@ class _StatePickler(_Pickler):
     def reducer_override(self, value: object) -> object:
         reduced = super().reducer_override(value)
         if isinstance(value, FunctionType) and reduced is not NotImplemented:
-            self._annotations.add(id(value.__annotations__))
+            with suppress(Exception):
+                # If the annotations cannot be evaluated, the pickle has only their text.
+                self._annotations.add(id(value.__annotations__))
         return reduced
 
     def persistent_id(self, value: object) -> int | None:
@@ -222,7 +251,7 @@ class Piece:
         keys = _StatePickler(self.value).memo.copy().keys() & self._memo.keys()
         return {key for key in keys if not isinstance(self._memo[key][1], COPYABLE)}
 
-    def has_state_in(self, other: "Piece") -> bool:
+    def has_state_in(self, other: Piece) -> bool:
         """Reports whether the other pickle contains a mutable object of this one."""
         if self.size > LARGE_BYTES:
             # This usually spares a large value its second pickle.
@@ -233,7 +262,7 @@ class Piece:
                 return False
         return bool(self._mutable) and not other._memo.keys().isdisjoint(self._mutable)
 
-    def overlaps(self, other: "Piece") -> bool:
+    def overlaps(self, other: Piece) -> bool:
         """Reports whether separate pickles would turn one object into two."""
         smaller, larger = (self, other) if self.size <= other.size else (other, self)
         return self.value is other.value or smaller.has_state_in(larger)
@@ -366,7 +395,7 @@ def pack(value: object) -> Payload:
     return _script.with_variables(pickler.take_payload(Origin.RESULT), variables, is_call=False)
 
 
-def share(value: T) -> Shared[T]:
+def share[T](value: T) -> Shared[T]:
     """Pickles a value as a blob, whose readers need not copy the memory of its arrays."""
     pickler = _Pickler(value, min_buffer_bytes=0)
     payload = pickler.take_payload(Origin.SHARED)
@@ -374,7 +403,7 @@ def share(value: T) -> Shared[T]:
     return Shared(_script.with_variables(payload, variables, is_call=False), tuple(pickler.needs))
 
 
-def _run_chunk(function: Callable[..., T], chunk: list[tuple[Any, ...]]) -> list[T]:
+def _run_chunk[T](function: Callable[..., T], chunk: list[tuple[Any, ...]]) -> list[T]:
     return [function(*arguments) for arguments in chunk]
 
 

@@ -54,7 +54,7 @@ class Pool(ABC):
     """Whether all calls that a worker makes must keep their order."""
     repeats_after_planned_end = False
 
-    def __init__(self, scheduler: "Scheduler", order: JobOrder, retries: int) -> None:
+    def __init__(self, scheduler: Scheduler, order: JobOrder, retries: int) -> None:
         self.scheduler = scheduler
         self.order = order
         self.slots: list[Slot] = []
@@ -369,7 +369,7 @@ class FunctionPool(Pool):
 
     repeats_after_planned_end = True
 
-    def __init__(self, scheduler: "Scheduler", initializer: Payload | None) -> None:
+    def __init__(self, scheduler: Scheduler, initializer: Payload | None) -> None:
         super().__init__(scheduler, scheduler.template.for_functions(), scheduler.limits.retries)
         self._initializer = initializer
         self._limits = scheduler.limits
@@ -518,7 +518,7 @@ class FunctionPool(Pool):
 class ActorPool(Pool):
     """The workers of one actor, and its supervisor."""
 
-    def __init__(self, scheduler: "Scheduler", number: int, options: Spawn, spawner: Slot | None) -> None:
+    def __init__(self, scheduler: Scheduler, number: int, options: Spawn, spawner: Slot | None) -> None:
         super().__init__(scheduler, scheduler.template.for_actor(options), options.retries)
         self.number = number
         self.options = options

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 class Requests(Exports):
     """Carries out what the user's code in a worker asks of the owner."""
 
-    def __init__(self, slot: "Slot") -> None:
+    def __init__(self, slot: Slot) -> None:
         super().__init__()
         self.promises: dict[int, Call] = {}
         """The worker's direct calls that the owner knows, but that it neither has queued nor has sent."""
@@ -109,7 +109,7 @@ class Requests(Exports):
             case _:
                 self.resolve(target).execute(command, payload, slot, reply)
 
-    def _slot_of(self, worker: int) -> "Slot | None":
+    def _slot_of(self, worker: int) -> Slot | None:
         known: Any = self._slot.worker.bridge.workers.get(worker)
         return None if known is None else known.observer
 
@@ -117,7 +117,7 @@ class Requests(Exports):
         slot = self._slot_of(place.worker)
         return None if slot is None else slot.calls.get(place.number)
 
-    def _new_call(self, number: int, address: "Address", payload: Payload, parent: int) -> Call:
+    def _new_call(self, number: int, address: Address, payload: Payload, parent: int) -> Call:
         slot = self._slot
         caller = slot if slot.pool.is_one_caller else (slot, parent)
         call = Call(address.pool, payload, address, caller=caller)
@@ -143,7 +143,7 @@ class Requests(Exports):
             slot.respond(number, outcome)
 
     def _follow_direct_call(
-        self, number: int, address: "Address", command: Track | Forward, payload: Payload, parent: int
+        self, number: int, address: Address, command: Track | Forward, payload: Payload, parent: int
     ) -> None:
         pool = cast("ActorPool", address.pool)
         if not self.has(number):

@@ -68,7 +68,7 @@ class Remote:
         settlement: The outcome of such a call.
     """
 
-    def __init__(self, runner: "Runner", number: int) -> None:
+    def __init__(self, runner: Runner, number: int) -> None:
         self._runner = runner
         self.number = number
         self.serial = next(serials)
@@ -328,7 +328,7 @@ class Runner:
         if task := self._tasks.get(number):
             task.cancel()
 
-    def _end_task(self, number: int, started_at: float, task: "asyncio.Task[Outcome]") -> None:
+    def _end_task(self, number: int, started_at: float, task: asyncio.Task[Outcome]) -> None:
         del self._tasks[number]
         try:
             outcome = task.result()
@@ -378,7 +378,7 @@ class Runner:
             details = (outcome.traceback, time.monotonic() - started_at)
             self.link.send(Kind.REPLY, number, outcome.payload, details)
 
-    def _event_loop(self) -> "asyncio.AbstractEventLoop":
+    def _event_loop(self) -> asyncio.AbstractEventLoop:
         # The import would double the time in which a worker starts.
         import asyncio
 

@@ -61,7 +61,7 @@ class PoolLimits(NamedTuple):
 class Recipient(ABC):
     """An object that accepts commands from the user's threads and from workers."""
 
-    def __init__(self, scheduler: "Scheduler") -> None:
+    def __init__(self, scheduler: Scheduler) -> None:
         self._scheduler = scheduler
         self.serial = next(serials)
 

@@ -37,7 +37,7 @@ class Variables(NamedTuple):
     payload: Payload
     """The value of a single variable, or else a list of the values."""
 
-    def restricted_to(self, names: Iterable[str]) -> "Variables":
+    def restricted_to(self, names: Iterable[str]) -> Variables:
         """Returns a copy that sets only these variables."""
         return self._replace(versions={name: self.versions[name] for name in names})
 

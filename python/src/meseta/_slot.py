@@ -56,7 +56,7 @@ class _Unsent:
 class Slot:
     """A worker as a member of a pool. `restarts` counts its predecessors."""
 
-    def __init__(self, pool: "Pool", job: PoolJob, rank: int | None = None, restarts: int = 0) -> None:
+    def __init__(self, pool: Pool, job: PoolJob, rank: int | None = None, restarts: int = 0) -> None:
         self.pool = pool
         self.rank = rank
         self.restarts = restarts

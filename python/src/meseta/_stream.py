@@ -4,20 +4,18 @@ from collections import deque
 from collections.abc import AsyncGenerator, Generator
 from concurrent.futures import Future, wait
 from contextlib import aclosing, closing
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from meseta._actor import Close, OpenStream, Put, Recipient, Take
 from meseta._future import Outcome
 from meseta._payload import Handle, Reference
 from meseta._pickling import pack
 
-T = TypeVar("T")
-
 # A generator pauses when it has yielded this many items that nobody has taken.
 ITEMS_AHEAD = 16
 
 
-class Stream(Handle, Generic[T]):
+class Stream[T](Handle):
     """The result of a call that has returned a generator. Iterate over it with `for` or `async for`.
 
     An exception of the generator is raised after its last item. When a stream is closed or dropped, the

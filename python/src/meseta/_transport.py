@@ -10,7 +10,7 @@ from collections.abc import Hashable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from http import HTTPStatus
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlencode, urlsplit
 
 import urllib3
@@ -33,7 +33,6 @@ MAX_RECORD_BYTES = 64 << 20
 MAX_LENGTH_DIGITS = 20
 
 Parameter = str | float | bool | None
-M = TypeVar("M", bound=Model)
 
 
 def api_target(path: str, parameters: Mapping[str, Parameter]) -> str:
@@ -162,11 +161,11 @@ class Transport:
             command.append(f"--context={context}")
         return command
 
-    def get(self, path: str, result: type[M], /, **parameters: Parameter) -> M:
+    def get[M: Model](self, path: str, result: type[M], /, **parameters: Parameter) -> M:
         """Requests an object of Meseta's API."""
         return result.model_validate_json(self.request(api_target(path, parameters)))
 
-    def post(self, path: str, body: Model, result: type[M]) -> M:
+    def post[M: Model](self, path: str, body: Model, result: type[M]) -> M:
         """Posts an idempotent request to Meseta's API."""
         return result.model_validate_json(
             self.request(API_PREFIX + path, json.dumps(body.to_dict()).encode())

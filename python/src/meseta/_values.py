@@ -41,7 +41,7 @@ class Recipe(Protocol):
 
     depth: int
 
-    def repeat(self, loss: Loss | None, done: Callable[["Value | str"], None]) -> Call | None:
+    def repeat(self, loss: Loss | None, done: Callable[[Value | str], None]) -> Call | None:
         """Runs the call again, if that is allowed. `done` gets the new value, or the reason for a failure."""
 
 
@@ -54,7 +54,7 @@ class _Transfer:
     waiter: Call | None = None
     """A call that occupies a worker meanwhile."""
     is_running: bool = False
-    source: "Store | None" = None
+    source: Store | None = None
 
 
 class Value:
@@ -75,7 +75,7 @@ class Value:
         self._attach(blob)
 
     @classmethod
-    def of(cls, blob: Blob) -> "Value":
+    def of(cls, blob: Blob) -> Value:
         """Returns the record of a blob."""
         return blob.loader if isinstance(blob.loader, Value) else cls(blob)
 
@@ -94,7 +94,7 @@ class Value:
             raise RuntimeError("a forked process cannot fetch a large result of its parent; read it before")
         return arrival
 
-    def bring(self, target: "Store | None", done: Reply, waiter: Call | None = None) -> None:
+    def bring(self, target: Store | None, done: Reply, waiter: Call | None = None) -> None:
         """Copies the value to a task or to the script, and makes it again if it is lost."""
         transfer = self._transfers.get(target) or _Transfer(self.blob())
         self._transfers[target] = transfer
@@ -102,7 +102,7 @@ class Value:
         transfer.waiter = waiter or transfer.waiter
         self._advance_to(target)
 
-    def is_safe_without(self, store: "Store") -> bool:
+    def is_safe_without(self, store: Store) -> bool:
         """Reports whether the value has another place that is going to last, or is no longer needed."""
         blob = self._blob()
         if blob is None or blob.name is not None:
@@ -111,7 +111,7 @@ class Value:
         others = (other for other in self.copies if other is not store and other.executor is store.executor)
         return any(not other.is_leaving for other in others)
 
-    def lose(self, store: "Store", loss: Loss) -> None:
+    def lose(self, store: Store, loss: Loss) -> None:
         """Records that a copy no longer exists."""
         del self.copies[store]
         blob = self._blob()
@@ -140,7 +140,7 @@ class Value:
         for target in list(self._transfers):
             self._advance_to(target)
 
-    def _advance_to(self, target: "Store | None") -> None:
+    def _advance_to(self, target: Store | None) -> None:
         transfer = self._transfers.get(target)
         if transfer is None or transfer.is_running:
             return
@@ -171,12 +171,12 @@ class Value:
                 if not transfer.is_running:
                     self._finish(target, outcome)
 
-    def _finish(self, target: "Store | None", outcome: Outcome) -> None:
+    def _finish(self, target: Store | None, outcome: Outcome) -> None:
         if transfer := self._transfers.pop(target, None):
             for listener in transfer.listeners:
                 listener(outcome)
 
-    def _start(self, source: "Store | None", target: "Store | None", transfer: _Transfer) -> None:
+    def _start(self, source: Store | None, target: Store | None, transfer: _Transfer) -> None:
         worker = source or target
         assert worker is not None, "a copy must involve a worker"
         if source is None:
@@ -196,7 +196,7 @@ class Value:
             bytes=file.size,
         )
 
-    def _copied(self, target: "Store | None", copy: File, failure: CopyFailure | None) -> None:
+    def _copied(self, target: Store | None, copy: File, failure: CopyFailure | None) -> None:
         transfer = self._transfers[target]
         transfer.is_running = False
         source = transfer.source
@@ -217,7 +217,7 @@ class Value:
         if target is not None:
             target.trim_cache()
 
-    def _may_repeat(self, source: "Store | None", target: "Store | None", failure: CopyFailure) -> bool:
+    def _may_repeat(self, source: Store | None, target: Store | None, failure: CopyFailure) -> bool:
         """Handles a failed copy, and reports whether the transfers can continue now."""
         if failure.kind == "unwritable":
             place = _blob.directory() if target is None else f"worker {target.worker.origin}"
@@ -255,7 +255,7 @@ class Value:
             call.pool.scheduler.functions.offer_to_parent(call)
             call.pool.wake()
 
-    def _recovered(self, blob: Blob, result: "Value | str") -> None:
+    def _recovered(self, blob: Blob, result: Value | str) -> None:
         self._recovery = None
         if isinstance(result, str):
             self.recipe = None
@@ -297,13 +297,13 @@ class Store:
         """Reports whether the owner reaches the worker."""
         return self.worker.is_connected
 
-    def reaches(self, source: "Store") -> bool:
+    def reaches(self, source: Store) -> bool:
         """Reports whether this worker can read the files of another one."""
         bridge = self.worker.bridge
         is_separated = (self.worker.host, source.worker.host) in bridge.separated_hosts
         return source.worker.bridge is bridge and not is_separated
 
-    def note_separation(self, source: "Store", address: str) -> None:
+    def note_separation(self, source: Store, address: str) -> None:
         """Records that this worker has not reached another one, which the owner still reaches."""
         if source.is_connected() and self.reaches(source):
             self.worker.bridge.separated_hosts.add((self.worker.host, source.worker.host))
@@ -315,7 +315,7 @@ class Store:
                 address,
             )
 
-    def distance_to(self, target: "Store | None") -> tuple[bool, bool, int]:
+    def distance_to(self, target: Store | None) -> tuple[bool, bool, int]:
         """Returns the key by which the sources of a copy are ranked."""
         return not self.is_connected(), target is None or target.worker.host != self.worker.host, self.readers
 
@@ -382,7 +382,7 @@ class Store:
             if self._cached_bytes > CACHE_BYTES and value not in in_use and value.is_safe_without(self):
                 self.discard(value)
 
-    def hand_over(self, choose_heir: Callable[[], "Store | None"], on_progress: Callable[[], None]) -> bool:
+    def hand_over(self, choose_heir: Callable[[], Store | None], on_progress: Callable[[], None]) -> bool:
         """Copies the values that exist only here to other places, and reports whether none is left."""
         self.is_leaving = True
         if self._rescues:
@@ -409,7 +409,7 @@ class Store:
         self._values.remove(value)
         self._cached_bytes -= self._cached.pop(value, 0)
 
-    def _rescue(self, value: Value, heir: "Store | None", on_progress: Callable[[], None]) -> None:
+    def _rescue(self, value: Value, heir: Store | None, on_progress: Callable[[], None]) -> None:
         def done(outcome: Outcome) -> None:
             if outcome.has_failed and heir is not None and value in self._values:
                 self._rescue(value, None, on_progress)

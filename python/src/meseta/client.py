@@ -10,7 +10,8 @@ from datetime import datetime
 from pathlib import Path
 from typing import Literal, Self
 
-from meseta._transport import M, Parameter, Transport
+from meseta._model import Model
+from meseta._transport import Parameter, Transport
 from meseta.job import Job
 from meseta.models import JobList, JobPlan, JobReceipt, JobSpec, JobSummary, SubmitRequest, UsageReport
 
@@ -125,7 +126,7 @@ class Client:
             period=period,
         )
 
-    def get(self, path: str, result: type[M], /, **parameters: Parameter) -> M:
+    def get[M: Model](self, path: str, result: type[M], /, **parameters: Parameter) -> M:
         """Reads any object below `/meseta/v1`, such as `client.get("/jobs/queue", models.QueuePage)`."""
         return self._transport.get(path, result, **parameters)
 

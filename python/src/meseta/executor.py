@@ -6,11 +6,12 @@ import itertools
 import os
 import threading
 import time
+from annotationlib import Format
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
 from concurrent.futures import Executor, Future
 from contextlib import AbstractContextManager
 from types import ModuleType, TracebackType
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from meseta._actor import Actor, ActorGroup, Find, Kill, Spawn, Target, class_of, has_async_methods
 from meseta._future import MAX_PENDING_CALLS, CallFuture
@@ -21,7 +22,6 @@ if TYPE_CHECKING:
     from meseta._scheduler import Scheduler
     from meseta.client import Client
 
-T = TypeVar("T")
 
 _MIN_LEASE_SECS = 5.0
 _ASYNC_CONCURRENCY = 1000
@@ -66,7 +66,7 @@ class ClusterExecutor(Executor, Handle):
         *,
         initializer: Callable[..., object] | None = None,
         initargs: Sequence[Any] = (),
-        client: "Client | None" = None,
+        client: Client | None = None,
         cpus: float | None = None,
         mem: str | None = None,
         gpus: float = 0,
@@ -114,7 +114,7 @@ class ClusterExecutor(Executor, Handle):
     def __getstate__(self) -> dict[str, object]:
         return {"_scheduler": None, "_target": Reference(self._target)}
 
-    def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> CallFuture[T]:
+    def submit[T](self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> CallFuture[T]:
         """Queues a call. It pickles the function and the arguments at once, and raises if that fails.
 
         If the arguments contain futures, the call waits for them, and gets their results instead. Besides the
@@ -123,7 +123,7 @@ class ClusterExecutor(Executor, Handle):
         """
         return self._target.call(pack_call(fn, args, kwargs))
 
-    def map(
+    def map[T](
         self,
         fn: Callable[..., T],
         *iterables: Iterable[Any],
@@ -148,7 +148,7 @@ class ClusterExecutor(Executor, Handle):
         results: Iterator[Any] = mapper.map(fn, mapper.while_timely(calls), timeout=timeout, **options)
         return itertools.chain.from_iterable(results) if is_chunked else results
 
-    def share(self, value: T) -> Shared[T]:
+    def share[T](self, value: T) -> Shared[T]:
         """Pickles a value once for many calls. Its NumPy arrays are read-only there, and are not copied."""
         return share(value)
 
@@ -290,7 +290,7 @@ class ClusterExecutor(Executor, Handle):
         finally:
             self.terminate_workers()
 
-    def _own_scheduler(self) -> "Scheduler":
+    def _own_scheduler(self) -> Scheduler:
         if self._scheduler is None:
             raise RuntimeError(
                 "only the program that has created an executor can abort calls or shut it down"
@@ -343,7 +343,7 @@ class _Mapper(Executor):
         self._bar = bar
         self._deadline = None if timeout is None else time.monotonic() + timeout
 
-    def while_timely(self, calls: Iterator[T]) -> Iterator[T]:
+    def while_timely[T](self, calls: Iterator[T]) -> Iterator[T]:
         """Yields the arguments of the calls until one of those has found no room before the deadline."""
         try:
             yield from itertools.takewhile(lambda _: not self._is_late, calls)
@@ -351,7 +351,7 @@ class _Mapper(Executor):
             if self._bar is not None:
                 self._bar.advance(0)
 
-    def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
+    def submit[T](self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
         [arguments] = args
         request = self._function.pack_call(arguments, kwargs)
         try:
@@ -420,7 +420,7 @@ def _check_constructor(
 ) -> None:
     """Rejects an option of `spawn` that may be meant for the constructor."""
     try:
-        signature = inspect.signature(cls)
+        signature = inspect.signature(cls, annotation_format=Format.FORWARDREF)
     except ValueError:
         # Some built-in classes have no signature.
         return

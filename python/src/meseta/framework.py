@@ -121,26 +121,26 @@ class Scheduler(ABC):
     """The callbacks of a framework. They run one at a time, in the thread that has called `run`."""
 
     @abstractmethod
-    def resource_offers(self, driver: "SchedulerDriver", offers: list[Offer]) -> None:
+    def resource_offers(self, driver: SchedulerDriver, offers: list[Offer]) -> None:
         """Receives resources, which nobody else can use until the framework answers."""
 
     @abstractmethod
-    def status_update(self, driver: "SchedulerDriver", status: TaskStatus) -> None:
+    def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
         """Receives a state of a task. The driver acknowledges the update when this method returns."""
 
-    def registered(self, driver: "SchedulerDriver", framework_id: str) -> None:
+    def registered(self, driver: SchedulerDriver, framework_id: str) -> None:
         """Reports the first subscription, and each one after a lost connection."""
         logger.info("framework %s registered", framework_id)
 
-    def disconnected(self, driver: "SchedulerDriver") -> None:
+    def disconnected(self, driver: SchedulerDriver) -> None:
         """Reports a lost connection, which invalidates all offers. The driver connects again by itself."""
         logger.info("framework %s disconnected", driver.framework_id)
 
-    def offer_rescinded(self, driver: "SchedulerDriver", offer_id: str) -> None:
+    def offer_rescinded(self, driver: SchedulerDriver, offer_id: str) -> None:
         """Reports that the master has withdrawn an offer."""
         logger.debug("offer %s rescinded", offer_id)
 
-    def other_event(self, driver: "SchedulerDriver", event: Mapping[str, Any]) -> None:
+    def other_event(self, driver: SchedulerDriver, event: Mapping[str, Any]) -> None:
         """Receives each event of Mesos that has no callback of its own, such as `FAILURE`."""
         logger.debug("event %s received", event.get("type"))
 
@@ -308,7 +308,7 @@ class SchedulerDriver:
                 self._stream.shutdown()
             self._stream = None
 
-    def _events(self) -> Generator[Mapping[str, Any], None, None]:
+    def _events(self) -> Generator[Mapping[str, Any]]:
         """Subscribes, and yields events until the connection ends. Errors of callbacks never pass here."""
         if self.framework_id is not None:
             self._info["id"] = {"value": self.framework_id}

@@ -1,0 +1,60 @@
+"""Pickles annotations and type aliases, which Python evaluates only on demand.
+
+They may name types that exist only for a type checker, and their unevaluated forms hold all globals of
+their module. cloudpickle fails on both, and drops the annotations of classes.
+"""
+
+import functools
+from annotationlib import Format, ForwardRef, call_evaluate_function, get_annotations
+from types import FunctionType
+from typing import Any, TypeAliasType
+
+
+def of_definition(definition: FunctionType | type) -> dict[str, Any]:
+    """Returns the values of the annotations, or their source text if one of them cannot be evaluated."""
+    try:
+        return get_annotations(definition)
+    except Exception:
+        return get_annotations(definition, format=Format.STRING)
+
+
+def with_fixed_annotations(function: FunctionType) -> FunctionType:
+    """Returns a copy of a function whose annotations need no evaluation."""
+    copy = FunctionType(
+        function.__code__,
+        function.__globals__,
+        function.__name__,
+        function.__defaults__,
+        function.__closure__,
+        function.__kwdefaults__,
+    )
+    for name in ("__module__", "__qualname__", "__doc__", "__dict__"):
+        setattr(copy, name, getattr(function, name))
+    copy.__annotations__ = of_definition(function)
+    return copy
+
+
+def reduce_forward_reference(reference: ForwardRef) -> tuple[Any, ...]:
+    """Retains the text of a reference, without the namespaces in which it was written."""
+    return functools.partial(ForwardRef, module=reference.__forward_module__), (reference.__forward_arg__,)
+
+
+def reduce_alias(alias: TypeAliasType) -> tuple[Any, ...]:
+    """Pickles the result of a `type` statement by value. The value comes last, as it may use the alias."""
+    value = call_evaluate_function(alias.evaluate_value, Format.FORWARDREF)
+    parameters = [parameter.__name__ for parameter in alias.__type_params__]
+    holder: list[object] = []
+    return _create_alias, (alias.__name__, parameters, holder), (holder, value), None, None, _complete_alias
+
+
+def _create_alias(name: str, parameters: list[str], holder: list[object]) -> object:
+    # Unlike the statement, the constructor of `TypeAliasType` needs the value at once.
+    brackets = f"[{', '.join(parameters)}]" if parameters else ""
+    namespace: dict[str, object] = {"__name__": "__main__", "__holder__": holder}
+    exec(f"type {name}{brackets} = __holder__[0]", namespace)
+    return namespace[name]
+
+
+def _complete_alias(_alias: object, state: tuple[list[object], object]) -> None:
+    holder, value = state
+    holder.append(value)

@@ -1,0 +1,32 @@
+"""Completes the `lazy import` statements of Python 3.15 that a function depends on, before it is pickled."""
+
+import functools
+import sys
+from collections.abc import Mapping
+from contextlib import suppress
+from types import FunctionType, ModuleType
+
+
+def resolve(function: FunctionType, used_globals: Mapping[str, object]) -> bool:
+    """Imports what a function uses, and reports whether an earlier pickle of it would have missed that."""
+    module_count = len(sys.modules)
+    has_placeholders = False
+    for name, value in used_globals.items():
+        if type(value).__name__ == "lazy_import":
+            has_placeholders = True
+            # The first use of such a name replaces it by the imported object.
+            value = eval(name, function.__globals__)
+        if isinstance(value, ModuleType):
+            _import_submodules(value, function.__code__.co_names)
+    return has_placeholders or len(sys.modules) != module_count
+
+
+def _import_submodules(package: ModuleType, used_names: tuple[str, ...]) -> None:
+    """After `lazy import a.b`, the use of `a` does not import `b`, and a worker would not either."""
+    prefix = f"{package.__name__}."
+    for name in tuple(getattr(sys, "lazy_modules", ())):
+        path = name.removeprefix(prefix).split(".")
+        if name.startswith(prefix) and all(part in used_names for part in path):
+            # The function may mean an attribute of another object.
+            with suppress(AttributeError, ImportError):
+                functools.reduce(getattr, path, package)
