@@ -407,6 +407,7 @@ async fn uris_of_a_container_share_one_limit() {
 fn serve_tls() -> (SocketAddr, String) {
     let output = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let key = rustls::pki_types::PrivateKeyDer::try_from(output.signing_key.serialize_der()).unwrap();
+    #[expect(deprecated, reason = "ring is the only library of cryptography in the program")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config =
         rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();

@@ -87,6 +87,7 @@ impl JobKey {
         let mut roots = RootCertStore::empty();
         roots.add(certificate.clone())?;
         let roots = Arc::new(roots);
+        #[expect(deprecated, reason = "ring is the only library of cryptography in the program")]
         let provider = Arc::new(crypto::ring::default_provider());
         let verifier =
             WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build()?;

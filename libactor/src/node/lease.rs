@@ -60,7 +60,7 @@ impl ActorLease {
     pub fn extend(&self, end: Duration) {
         let end = end.as_millis().try_into().unwrap_or(UNLIMITED);
         let extended = |old| (old != REVOKED && (old == UNLIMITED || old < end)).then_some(end);
-        if self.end.fetch_update(Ordering::AcqRel, Ordering::Acquire, extended).is_err() {
+        if self.end.try_update(Ordering::AcqRel, Ordering::Acquire, extended).is_err() {
             return;
         }
         let paused = std::mem::take(&mut *lock(&self.paused));

@@ -33,6 +33,7 @@ async fn connect(node: &Node, own: &NodeCertificate, directory: &Path) -> TlsStr
     let key = PrivatePkcs8KeyDer::from(read("node.key").remove(0).1);
     let mut roots = RootCertStore::empty();
     roots.add(own.authority().to_vec().into()).unwrap();
+    #[expect(deprecated, reason = "ring is the only library of cryptography in the program")]
     let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
     let config = config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
     let connector = TlsConnector::from(Arc::new(config.with_client_auth_cert(chain, key.into()).unwrap()));

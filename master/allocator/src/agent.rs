@@ -40,7 +40,7 @@ pub(super) struct Agent {
     /// now has, and need not if it has shared volumes.
     pub(super) exact: bool,
     /// Sorted by framework and role.
-    pub(super) allocations: SmallVec<[Allocation; 1]>,
+    pub(super) allocations: SmallVec<Allocation, 1>,
     pub(super) filters: Filters,
     pub(super) claims: Vec<GangClaim>,
     /// Absent until the agent is described.

@@ -4,7 +4,7 @@ use smallvec::SmallVec;
 
 /// A set of slots, one bit each.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Bits(SmallVec<[u64; 1]>);
+pub(super) struct Bits(SmallVec<u64, 1>);
 
 impl Bits {
     pub(super) fn insert(&mut self, slot: u32) {

@@ -132,7 +132,7 @@ impl RoleState {
         agent.claims.first()?;
         let claims = agent.claims.iter().filter(|claim| claim.role == role);
         let parts = claims.map(|claim| (claim.client, claim.missing.intersection(offer)));
-        let mut parts: SmallVec<[_; 1]> = parts.filter(|(_, part)| !part.is_empty()).collect();
+        let mut parts: SmallVec<_, 1> = parts.filter(|(_, part)| !part.is_empty()).collect();
         if parts.is_empty() || (parts.len() == 1 && rival.is_none() && self.sorter.is_active(parts[0].0)) {
             return parts.pop();
         }

@@ -136,6 +136,7 @@ impl BucketUrl {
 
     pub(crate) fn open(&self) -> Result<OpenBucket, BackupError> {
         // An error means that the process has a provider already.
+        #[expect(deprecated, reason = "ring is the only library of cryptography in the program")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()

@@ -407,5 +407,5 @@ async fn request_certificate(
 
 fn tls_config(authority: &[u8], own: Option<ClientCert>) -> TlsConfig {
     let roots = RootCerts::new_with_certs(&[Certificate::from_der(authority).to_owned()]);
-    TlsConfig::builder().root_certs(roots).client_cert(own).build()
+    net_client::blocking::tls_builder().root_certs(roots).client_cert(own).build()
 }

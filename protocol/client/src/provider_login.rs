@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use api::login::{self, DeviceLogin, DevicePoll, DeviceProgress, LoginMethods};
 use libactor::login::Fingerprint;
-use net_client::blocking::system_tls;
+use net_client::blocking::{system_tls, tls_builder};
 use serde::de::DeserializeOwned;
-use ureq::tls::TlsConfig;
 
 use crate::http::ServerConnection;
 use crate::login::{Server, pinned_trust};
@@ -40,8 +39,7 @@ impl LoginClient {
         };
         let verified = system_tls().ok().and_then(|tls| ask(tls).ok());
         let is_verified = verified.is_some();
-        let methods =
-            verified.map_or_else(|| ask(TlsConfig::builder().disable_verification(true).build()), Ok)?;
+        let methods = verified.map_or_else(|| ask(tls_builder().disable_verification(true).build()), Ok)?;
         let fingerprint = methods.authority.parse().map_err(ClientError::invalid_response)?;
         Ok(PresentedAuthority { fingerprint, is_verified })
     }

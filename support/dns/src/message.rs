@@ -61,8 +61,12 @@ impl<'a> DnsQuery<'a> {
         let mut reply = Packet::new_reply(query.id());
         reply.questions.clone_from(&query.questions);
         *reply.opcode_mut() = query.opcode();
-        *reply.opt_mut() =
-            query.opt().map(|_| OPT { opt_codes: Vec::new(), udp_packet_size: EDNS_BYTES, version: 0 });
+        *reply.opt_mut() = query.opt().map(|_| OPT {
+            opt_codes: Vec::new(),
+            udp_packet_size: EDNS_BYTES,
+            version: 0,
+            flags: 0,
+        });
         if query.has_flags(PacketFlag::RECURSION_DESIRED) {
             reply.set_flags(PacketFlag::RECURSION_DESIRED);
         }

@@ -14,13 +14,14 @@
 use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 use std::thread;
 use std::time::Duration;
 
 use ureq::config::Config;
 use ureq::http::Uri;
-use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
+use ureq::tls::{PemItem, RootCerts, TlsConfig, TlsConfigBuilder, parse_pem};
 use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{Connector, DefaultConnector, NextTimeout};
 use ureq::{Agent, Error, Proxy};
@@ -102,12 +103,10 @@ impl HttpOptions {
             .http_status_as_error(false)
             .user_agent(concat!("meseta/", env!("CARGO_PKG_VERSION")))
             .max_redirects(self.max_redirects)
+            .tls_config(self.tls.clone().unwrap_or_else(|| tls_builder().build()))
             .proxy(proxy);
         if !self.reuses_connections {
             config = config.max_idle_connections(0);
-        }
-        if let Some(tls) = &self.tls {
-            config = config.tls_config(tls.clone());
         }
         let config = match self.timeouts {
             Timeouts::Total { connect, total } => config
@@ -174,6 +173,13 @@ pub struct CertificatesError {
     pub error: io::Error,
 }
 
+/// Starts TLS settings. Those of [`TlsConfig::builder`] have no cryptography, so every connection with them would fail.
+#[expect(deprecated, reason = "ring is the only library of cryptography in the program")]
+pub fn tls_builder() -> TlsConfigBuilder {
+    TlsConfig::builder()
+        .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
+}
+
 /// Returns TLS settings that trust the authorities in [`CERTIFICATES_VARIABLE`], or else those of this host.
 ///
 /// # Errors
@@ -190,7 +196,7 @@ pub fn system_tls() -> Result<TlsConfig, CertificatesError> {
         });
         RootCerts::from(certificates.collect::<Vec<_>>())
     });
-    Ok(TlsConfig::builder().root_certs(roots).build())
+    Ok(tls_builder().root_certs(roots).build())
 }
 
 #[cfg(test)]

@@ -56,6 +56,7 @@ fn config() -> Result<Arc<ClientConfig>, Error> {
     if let Some(config) = CONFIG.get() {
         return Ok(config.clone());
     }
+    #[expect(deprecated, reason = "ring is the only library of cryptography in the program")]
     let provider = Arc::new(ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()?

@@ -178,6 +178,7 @@ async fn probes_fail_without_a_valid_response() {
 async fn tls_server(version: &'static SupportedProtocolVersion) -> SocketAddr {
     let certificate = CertificateDer::from(include_bytes!("certificate.der").as_slice());
     let key = PrivateKeyDer::try_from(include_bytes!("key.der").as_slice()).unwrap();
+    #[expect(deprecated, reason = "ring is the only library of cryptography in the program")]
     let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_protocol_versions(&[version])
         .unwrap()

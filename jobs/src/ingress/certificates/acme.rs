@@ -12,13 +12,13 @@ use instant_acme::{
     Account, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeType, Error, HttpClient, Identifier,
     Key, NewOrder, Order, OrderStatus, RetryPolicy,
 };
-use net_client::blocking::{HttpOptions, Timeouts, system_tls};
+use net_client::blocking::{HttpOptions, Timeouts, system_tls, tls_builder};
 use rcgen::KeyPair;
 use ring::digest::{SHA256, digest};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use tokio::sync::{Mutex, oneshot};
 use ureq::http::{Method, Request, Response};
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
+use ureq::tls::{Certificate, RootCerts};
 
 use super::material::{SiteCertificate, SiteCertificateError};
 use crate::ingress::limits::{ACME_REQUEST_TIMEOUT, ORDER_TIMEOUT};
@@ -52,7 +52,7 @@ impl AcmeTransport {
                 let sections = pem::parse_many(text).map_err(other)?;
                 let roots =
                     sections.iter().map(|section| Certificate::from_der(section.contents()).to_owned());
-                TlsConfig::builder().root_certs(RootCerts::from(roots.collect::<Vec<_>>())).build()
+                tls_builder().root_certs(RootCerts::from(roots.collect::<Vec<_>>())).build()
             }
             None => system_tls().map_err(other)?,
         };

@@ -83,6 +83,7 @@ impl SiteCertificate {
             }
         }
         let private = PrivateKeyDer::try_from(key.contents().to_vec()).map_err(|_| Format)?;
+        #[expect(deprecated, reason = "ring is the only library of cryptography in the program")]
         let provider = rustls::crypto::ring::default_provider();
         CertifiedKey::from_der(vec![CertificateDer::from(first.to_vec())], private, &provider)
             .map_err(|_| Key)?;

@@ -43,7 +43,7 @@ fn from_arena(layout: Layout) -> *mut u8 {
     let reserve = |used: usize| {
         used.checked_add(layout.size() + (layout.align() - 1)).filter(|end| *end <= ARENA_BYTES)
     };
-    let Ok(offset) = USED_BYTES.fetch_update(Relaxed, Relaxed, reserve) else { return null_mut() };
+    let Ok(offset) = USED_BYTES.try_update(Relaxed, Relaxed, reserve) else { return null_mut() };
     ARENA.load(Relaxed).map_addr(|start| (start + offset).next_multiple_of(layout.align()))
 }
 

@@ -14,7 +14,7 @@ use linux::own_files::reject_own_file;
 use nix::fcntl::OFlag;
 use nix::sys::stat::{Mode, utimes};
 use nix::sys::time::TimeVal;
-use russh_sftp::protocol::{self as sftp, FileAttributes, OpenFlags, Packet, StatusCode};
+use russh_sftp::protocol::{self as sftp, FileAttributes, OpenFlags, Packet, SftpHandle, StatusCode};
 
 /// Maximum size of a request, in bytes. Source: OpenSSH.
 const MAX_PACKET_BYTES: u32 = 256 << 10;
@@ -26,8 +26,8 @@ const NAMES_PER_RESPONSE: usize = 100;
 /// The open files of a client, by their handles. The limit of the process's descriptors bounds them.
 #[derive(Default)]
 struct FileServer {
-    files: BTreeMap<String, File>,
-    directories: BTreeMap<String, ReadDir>,
+    files: BTreeMap<SftpHandle, File>,
+    directories: BTreeMap<SftpHandle, ReadDir>,
     last_handle: u64,
 }
 
@@ -115,12 +115,12 @@ impl FileServer {
         }
     }
 
-    fn new_handle(&mut self) -> String {
+    fn new_handle(&mut self) -> SftpHandle {
         self.last_handle += 1;
-        self.last_handle.to_string()
+        self.last_handle.to_string().into()
     }
 
-    fn file(&self, handle: &str) -> io::Result<&File> {
+    fn file(&self, handle: &SftpHandle) -> io::Result<&File> {
         Ok(self.files.get(handle).ok_or(ErrorKind::InvalidInput)?)
     }
 

@@ -127,6 +127,7 @@ pub(super) struct PostgresState {
 fn tls_connector() -> Result<MakeRustlsConnect, rustls::Error> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    #[expect(deprecated, reason = "ring is the only library of cryptography in the program")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder =
         rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;

@@ -14,7 +14,8 @@ const MAX_TARGET_BYTES: u64 = 4096;
 pub(super) fn unpack(from: impl Read + Seek, extractor: &mut Extractor<'_, '_>) -> Result<(), ArchiveError> {
     let mut archive = ZipArchive::new(from).map_err(|error| ArchiveError::Read(error.into()))?;
     for index in 0..archive.len() {
-        let named = archive.name_for_index(index).unwrap_or_default().to_owned();
+        // Only for the message about an entry that cannot be opened.
+        let named = archive.name_for_index(index).and_then(Result::ok).unwrap_or_default().into_owned();
         let mut next = match archive.by_index(index) {
             Ok(next) => next,
             Err(ZipError::UnsupportedArchive(reason)) => {
