@@ -371,10 +371,11 @@ impl Edge<Agent> for AgentEdge {
                 crash_points::reached("launch-requested");
                 self.sandboxes.launch(&spec);
                 self.sandbox_gc.run_started(&spec.container_id, &spec.team, &spec.sandbox);
-                if spec.needs.has_results {
-                    self.sandbox_gc.retain_results(&spec.container_id);
-                }
+                self.sandbox_gc.claim(&spec.container_id, &spec.needs);
                 self.containerizer.launch(*spec);
+            }
+            Output::ReleaseSandbox { framework_id, executor_id, release } => {
+                self.sandbox_gc.release(framework_id, executor_id, release);
             }
             Output::RetainFailure { container_id } => self.sandbox_gc.task_failed(container_id),
             Output::DetachSandbox { framework_id, executor_id, sandbox, last_run, .. } => {

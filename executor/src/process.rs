@@ -36,9 +36,6 @@ const MAX_POLLS: u32 = 1_000;
 /// Maximum number of consecutive searches that find only processes whose environment cannot be read. A process has no
 /// readable environment during `exec`, which takes far less time than this, also on a busy host.
 const MAX_UNKNOWN_POLLS: u32 = 500;
-/// Maximum number of looks at the output pipes of a task that has ended. They stay full while the logger waits for the slow
-/// reader of an attached task, and that reader itself waits for the rest.
-const MAX_OUTPUT_POLLS: u32 = 1_000;
 
 /// Identifies the processes that belong to a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,14 +111,16 @@ impl AwaitedChildren {
 
 /// Waits until the container's logger has emptied the pipes that are the standard output and standard error of this process.
 /// It removes only what it has stored, so that a client which learns of the end of a task finds all its output.
-pub(crate) async fn wait_for_stored_output() {
-    for _ in 0..MAX_OUTPUT_POLLS {
+/// Returns whether that has happened in time.
+pub(crate) async fn wait_for_stored_output(timeout: Duration) -> bool {
+    for _ in 0..timeout.as_millis() / POLL_INTERVAL.as_millis() {
         if !has_unread_bytes(io::stdout().as_fd()) && !has_unread_bytes(io::stderr().as_fd()) {
-            return;
+            return true;
         }
         // The kernel has no event for a pipe that becomes empty.
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+    false
 }
 
 #[allow(unsafe_code, reason = "neither the standard library nor nix has this request")]

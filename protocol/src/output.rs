@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -15,6 +16,8 @@ use crate::UnixTime;
 pub const MODE_VARIABLE: &str = "MESETA_OUTPUT";
 /// Value of [`MODE_VARIABLE`] for a task that waits for its reader.
 pub const ATTACHED: &str = "attached";
+/// Time for which a task with [kept output](crate::task::KeptOutput) waits while its output does not fit on the disk.
+pub const FULL_DISK_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum amount of output in one [`OutputPart`], in bytes.
 pub const MAX_PART_BYTES: u64 = 512 << 10;
 /// Maximum number of pieces in one [`OutputPart`]. With its output, a part then stays below 1 MiB.

@@ -86,6 +86,11 @@ pub trait Meter: Send + Sync + 'static {
         None
     }
 
+    /// Reports whether such a container is known to have printed nothing until the last measurement. Does not block.
+    fn is_silent(&self, _container_id: &ContainerId) -> bool {
+        false
+    }
+
     /// Returns the running processes of a container, given its main process, without those of nested containers. `None` if the
     /// containerizer does not know them.
     fn processes(&self, _container_id: &ContainerId, _main: u32) -> Option<Vec<i32>> {

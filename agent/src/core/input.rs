@@ -8,6 +8,7 @@ use containerizer::plan::{ContainerEnd, ContainerReport, ContainerSpec, Found};
 use libactor::Pid;
 use libactor::detect::Leader;
 use protocol::messages::{AgentCall, AgentEvent, ExecutorCall, ExecutorCallKind, ExecutorEvent};
+use protocol::task::SandboxRelease;
 use protocol::{ContainerId, ExecutorId, FrameworkId, Resources, Uuid};
 
 use super::checkpoint::{Batch, VolumeChange};
@@ -159,6 +160,8 @@ pub enum Output {
     RestoreGpus,
     /// Protect the sandbox of a run in which a task has failed from being displaced by those of successful tasks.
     RetainFailure { container_id: ContainerId },
+    /// Allow the removal of what the sandboxes of an executor have kept for their user. Both IDs are valid names of files.
+    ReleaseSandbox { framework_id: FrameworkId, executor_id: ExecutorId, release: SandboxRelease },
     /// Stop serving the sandbox of a completed run, which has been evicted from the history. A sandbox is served from
     /// its [`Output::LaunchContainer`] until then.
     DetachSandbox {

@@ -44,6 +44,7 @@ impl UsageSource {
             gpu_percent: total.gpu_percent(),
             peak_gpu_mem_bytes: total.peak_gpu_mem_bytes,
             steps: meter.step_history(container_id),
+            is_silent: meter.is_silent(container_id),
         })
     }
 

@@ -29,7 +29,7 @@ pub(crate) struct CommandEnd {
     /// The explanation of the Docker runtime for a failure. A supervisor in a pod must not choose a reason.
     #[serde(skip)]
     pub(super) fault: Option<ContainerFault>,
-    /// A sentence for each output file that is incomplete.
+    /// A sentence for each part of the output that is incomplete.
     pub(super) output_losses: Vec<String>,
     /// The limit or the fault that has ended a nested container. Only the agent can report it.
     #[serde(skip)]

@@ -27,6 +27,7 @@ mod output_follower;
 pub(crate) mod setup;
 mod spawner;
 mod step_server;
+mod stored_output;
 pub(crate) mod supervisor;
 
 use std::os::unix::net::UnixStream;

@@ -16,6 +16,7 @@ use super::end::{CommandEnd, TerminationReason};
 use super::launch::{LaunchContext, LaunchedProcess, TaskOutput, launch};
 use super::link::{CommandEvent, CommandOrder, ExecutorLink};
 use super::setup::CommandPlace;
+use super::stored_output::wait_for_logger;
 use crate::checks::{Checker, Prober, TaskChecks};
 use crate::error::LaunchFailure;
 use crate::process::{self, TaskScope, TreeSignal};
@@ -137,7 +138,9 @@ impl CommandSupervisor {
         let cause = has_expired.then(|| end.describe(self.termination.as_ref()));
         end.output_losses = self.place.output.finish(cause.as_deref()).await;
         if matches!(self.site.context.output, TaskOutput::Inherited) {
-            process::wait_for_stored_output().await;
+            // A task that is being stopped cannot succeed, and its grace period is running.
+            let must_be_whole = self.task.needs.kept_output.is_some() && self.termination.is_none();
+            end.output_losses.extend(wait_for_logger(self.site.context.logger.as_ref(), must_be_whole).await);
         }
         end
     }

@@ -144,7 +144,7 @@ pub struct ProcessContext {
     pub listener: Option<UnixListener>,
     /// A socket to the process that starts the command as process 1, and the checks beside it.
     pub spawner: Option<UnixStream>,
-    /// A socket to the container's logger, which accepts the file with the command's standard error.
+    /// A socket to the container's logger, which accepts the file with the command's standard error, and reports lost output.
     pub logger: Option<UnixStream>,
     /// The directory with the agent's [socket](protocol::pod::EXECUTOR_SOCKET). Only a default executor has it.
     pub agent_directory: Option<OwnedFd>,

@@ -201,6 +201,8 @@ impl Runner {
                 self.lease.permit(self.clock.now(), pause);
                 self.feed(&Input::Pause(self.lease.is_paused()), out);
             }
+            // Concerns only the agent.
+            TaskOrder::Release(_) => {}
             TaskOrder::Withdraw => self.serving.withdraw(),
             TaskOrder::Command(request) => self.feed(&Input::Message(request), out),
         }

@@ -172,7 +172,9 @@ impl AgentHost {
                 },
                 Output::Respond { request_id, response } => self.streams.respond(request_id, response, cx),
                 // The simulation does not serve sandboxes over HTTP.
-                Output::DetachSandbox { .. } | Output::RetainFailure { .. } => {}
+                Output::DetachSandbox { .. }
+                | Output::RetainFailure { .. }
+                | Output::ReleaseSandbox { .. } => {}
                 Output::Link { pid } if pid.stream_id().is_some() => self.streams.link(&pid, cx),
                 Output::Unlink { pid } if pid.stream_id().is_some() => self.streams.close(&pid, cx),
                 Output::Link { pid } => cx.link(&pid),

@@ -122,6 +122,7 @@ pub use flows::DeploymentStage;
 pub use focus::JobFocus;
 pub(crate) use focus::PanicSite;
 pub use inputs::{MasterContact, SecretIndex, is_plain_script};
+pub use limits::DEFAULT_OUTPUT_TIME;
 pub use panics::{RecentPanics, SchedulerPanic};
 pub use queue::{QueueView, ShareBalance, ShareSettings, UnfitAgent};
 pub use reconcile::JobView;
@@ -235,6 +236,8 @@ pub enum JobEvent {
 pub struct CoreSettings {
     /// Time for which ended jobs and tasks are retained.
     history: Duration,
+    /// Time for which the unread output of a batch task is kept.
+    pub output_time: Duration,
     /// The settings by which new rules for notifications are checked.
     pub delivery_abilities: DeliveryAbilities,
     /// The settings that clients apply to their submissions.
@@ -324,7 +327,7 @@ impl Jobs {
             random: Random::new(seed),
             policy: AccessPolicy::mesos(Acls::default()),
             focus,
-            settings: CoreSettings { history, ..CoreSettings::default() },
+            settings: CoreSettings { history, output_time: DEFAULT_OUTPUT_TIME, ..CoreSettings::default() },
             panics: PanicMemory::default(),
             events: EventLog::default(),
             faults: LaunchFaults::default(),

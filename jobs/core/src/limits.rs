@@ -42,8 +42,12 @@ pub(crate) const MAX_SPREAD_EXAMINATIONS: usize = 20_000;
 pub(crate) const MAX_TEAM_ROUTES: u64 = 1000;
 /// Number of versions of a job that are retained. Source: Marathon.
 pub(crate) const MAX_VERSIONS: usize = 50;
-/// Number of ended tasks of a job that are retained.
+/// Number of ended tasks of a job that are retained, besides those with unfetched results.
 pub(crate) const MAX_ENDED_TASKS: usize = 1000;
+/// Default time for which the unread output of a batch task is kept.
+pub const DEFAULT_OUTPUT_TIME: Duration = Duration::from_hours(24);
+/// Size up to which each stream of a batch task is kept whole, in bytes, unless the task requests a larger disk.
+pub(crate) const KEPT_OUTPUT_BYTES: u64 = 1 << 30;
 /// Number of ended attached jobs of each owner that are retained, besides those that have just ended.
 pub(crate) const MAX_ENDED_ATTACHED: usize = 100;
 /// Number of runs of a scheduled job that are retained, and that may be active at once.

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use access::Level;
+use api::Empty;
 use api::job_file::limits::MAX_NAME_BYTES;
 use api::job_file::{JobId, JobKind};
 use api::jobs::{
-    ChangeRequest, EndpointsQuery, JobAction, JobDetails, JobFileQuery, JobPlan, JobReceipt, JobSummary,
-    JobTasks, JobTasksQuery, JobUpdate, RenewRequest, ServiceEndpoints, SignalScope, StoredJobText,
-    SubmitRequest, SubmitterEnvironment, WatchQuery,
+    ChangeRequest, EndpointsQuery, FetchReport, JobAction, JobDetails, JobFileQuery, JobPlan, JobReceipt,
+    JobSelector, JobSummary, JobTasks, JobTasksQuery, JobUpdate, MAX_FETCHED_TASKS, RenewRequest,
+    ServiceEndpoints, SignalScope, StoredJobText, SubmitRequest, SubmitterEnvironment, WatchQuery,
 };
 use protocol::TeamName;
 
@@ -110,6 +111,11 @@ impl Caller<'_> {
             wanted = wanted.or_team(team);
         }
         let part = self.find_part(&wanted)?;
+        if part.is_none()
+            && let Some(found) = self.tasks_of_earlier_job(&wanted)
+        {
+            return Ok(found);
+        }
         let mut found =
             JobTasks { named: part.as_ref().map(|part| part.name.clone()), ..JobTasks::default() };
         if let Some(indices) = part.as_ref().and_then(|part| self.indices_of(part))
@@ -362,6 +368,33 @@ impl Caller<'_> {
         self.jobs.renew(name)?;
         self.jobs.give_up_tasks(name, &request.lost_tasks)?;
         Ok(self.receipt(name, false))
+    }
+
+    pub(super) fn note_fetched(&mut self, report: &FetchReport) -> Result<Empty, Refusal> {
+        let name = &self.resolve(&report.name)?;
+        self.may_stop(name)?;
+        if report.tasks.len() > MAX_FETCHED_TASKS {
+            return Err(Refusal::Invalid(format!("report at most {MAX_FETCHED_TASKS} tasks at once")));
+        }
+        self.jobs.note_fetched(name, report.data, &report.tasks);
+        Ok(Empty {})
+    }
+
+    /// Returns the tasks of the job with a number, if a later job has taken its name.
+    fn tasks_of_earlier_job(&self, wanted: &JobId) -> Option<JobTasks> {
+        let selector = JobSelector::of_id(wanted).filter(|selector| selector.indices.is_none())?;
+        let team = wanted.or_team(&self.home_team()).team();
+        let (mut job, tasks) = views::earlier_job(self.jobs, &team, selector.number)?;
+        let name = Some(job.spec.name.clone()).filter(|name| self.is_visible(name))?;
+        if self.may_read_scripts(&job.spec).is_err() {
+            job.spec.hide_scripts();
+        }
+        Some(JobTasks {
+            named: Some(name.clone()),
+            jobs: [(name, tasks)].into(),
+            similar: None,
+            earlier: Some(job),
+        })
     }
 
     fn receipt(&self, name: &JobId, changed: bool) -> JobReceipt {

@@ -8,11 +8,11 @@ use api::events::{EventPage, EventQuery};
 use api::job_file::limits::MAX_SPEC_BYTES;
 use api::job_file::{JobFile, JobKind, SCHEMA, TEMPLATE_NAME};
 use api::jobs::{
-    self, AgentNotices, ChangeRequest, EndpointsQuery, JobDefaults, JobDetails, JobFileQuery, JobList,
-    JobListQuery, JobPlan, JobQuery, JobReceipt, JobRowPage, JobSummary, JobTasks, JobTasksQuery, JobText,
-    JobUpdate, LiftRequest, NodeList, NodeQuery, ParsedJob, QueuePage, QueueQuery, RenewRequest, RowFilter,
-    ServiceEndpoints, ShareList, StoredJobText, SubmitRequest, TemplateQuery, TimelinePage, TimelineQuery,
-    WatchQuery,
+    self, AgentNotices, ChangeRequest, EndpointsQuery, FetchReport, JobDefaults, JobDetails, JobFileQuery,
+    JobList, JobListQuery, JobPlan, JobQuery, JobReceipt, JobRowPage, JobSummary, JobTasks, JobTasksQuery,
+    JobText, JobUpdate, LiftRequest, NodeList, NodeQuery, ParsedJob, QueuePage, QueueQuery, RenewRequest,
+    RowFilter, ServiceEndpoints, ShareList, StoredJobText, SubmitRequest, TemplateQuery, TimelinePage,
+    TimelineQuery, WatchQuery,
 };
 use api::notifications::{NotificationList, RuleChange, RuleReceipt};
 use api::recovery::{Confirmation, JOBS_CONFIRM, JOBS_STATUS, RecoveryReport};
@@ -56,6 +56,7 @@ type JsonResult<T> = Result<Json<T>, Failure>;
     plan,
     change,
     renew,
+    fetched,
     agents,
     agent_demand,
     lift,
@@ -122,6 +123,7 @@ pub(crate) fn router(scheduler: Arc<dyn Scheduler>) -> Router {
         .route(api::application::DOWN, post(applications::down))
         .route(jobs::CHANGE, post(change))
         .route(jobs::RENEW, post(renew))
+        .route(jobs::FETCHED, post(fetched))
         .route(jobs::AGENTS, get(agents))
         .route(api::scaling::DEMAND, get(agent_demand))
         .route(jobs::LIFT_QUARANTINE, post(lift))
@@ -377,6 +379,15 @@ async fn confirm(session: ClientSession, Json(choice): Json<Confirmation>) -> Js
     responses((status = OK, body = JobReceipt), (status = "default", body = ApiError)))]
 async fn renew(session: ClientSession, Json(request): Json<RenewRequest>) -> JsonResult<JobReceipt> {
     session.ask(for_running_work(), move |caller| caller.renew(&request)).await
+}
+
+/// Reports that the results or the output of tasks have been fetched.
+///
+/// Until then, or until its time ends, Meseta keeps such data even on a full disk, and needs the hosts that have it.
+#[utoipa::path(post, path = jobs::FETCHED, tag = "jobs", operation_id = "report_fetched", request_body = FetchReport,
+    responses((status = OK, body = Empty), (status = "default", body = ApiError)))]
+async fn fetched(session: ClientSession, Json(report): Json<FetchReport>) -> JsonResult<Empty> {
+    session.ask(Timing::default(), move |caller| caller.note_fetched(&report)).await
 }
 
 /// Lists the conditions of hosts, the outages that jobs wait for, and the services that still have instances on a draining agent.

@@ -50,6 +50,8 @@ pub struct JobsConfig {
     pub masters: String,
     /// Time for which ended jobs and tasks are retained.
     pub history: Duration,
+    /// Time for which the unread output of a batch task is kept.
+    pub output_time: Duration,
     /// The way in which fair share counts use.
     pub shares: crate::core::ShareSettings,
     /// The settings that clients apply to their submissions.
@@ -80,6 +82,7 @@ impl JobsConfig {
         Self {
             masters,
             history,
+            output_time: crate::core::DEFAULT_OUTPUT_TIME,
             policy,
             shares: Default::default(),
             defaults: Default::default(),

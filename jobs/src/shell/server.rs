@@ -76,6 +76,7 @@ impl JobsServer {
         time_shares: TimeShares,
     ) -> Self {
         jobs.set_policy(&config.policy.current());
+        jobs.settings.output_time = config.output_time;
         jobs.settings.defaults = config.defaults;
         jobs.settings.default_role.clone_from(&config.default_role);
         jobs.settings.default_user.clone_from(&config.default_user);

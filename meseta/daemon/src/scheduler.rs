@@ -78,6 +78,10 @@ pub struct SchedulerFlags {
     /// kept.
     #[arg(long, value_name = "DURATION", default_value = "1weeks", value_parser = duration)]
     jobs_history: Duration,
+    /// How long to keep the output of a finished batch task that nobody has read, even if its host is idle or its disk is
+    /// full.
+    #[arg(long, value_name = "DURATION", default_value = "1days", value_parser = duration)]
+    keep_output: Duration,
     /// Additional HTTP port, such as 8080 for Marathon clients (default: none).
     #[arg(long, value_name = "PORT", value_parser = port)]
     marathon_port: Option<u16>,
@@ -181,6 +185,7 @@ impl SchedulerFlags {
             default_user: self.jobs_default_user.clone(),
             defaults: JobDefaults { workplace: self.workplace.unwrap_or_default(), ..JobDefaults::default() },
             history: self.jobs_history,
+            output_time: self.keep_output,
             courier,
             cluster_range: self.cluster_network.unwrap_or_default(),
             ports,
@@ -253,6 +258,7 @@ impl SchedulerSettings {
             disk_profiles: flags.disks.profiles()?,
             adapters: marathon::adapters(),
             courier: Arc::new(Courier { secrets: Some(Box::new(own.clone())), ..Courier::default() }),
+            output_time: flags.keep_output,
             ..JobsConfig::new(node.address().to_string(), flags.jobs_history, master.policy())
         };
         config.ports.of_daemons.extend(flags.marathon_port.into_iter().chain(zk_port));

@@ -146,6 +146,10 @@ pub enum AgentTie {
     Volumes,
     /// Resources of the agent are reserved for a role.
     Reservations,
+    /// The agent has the only copy of results that nobody has fetched.
+    Results,
+    /// The agent has the only copy of the output of a recent batch job, which nobody has read.
+    Output,
     /// A waiting job will use the agent, such as a gang that lacks further agents.
     Queue,
 }

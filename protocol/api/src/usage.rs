@@ -37,7 +37,7 @@ pub struct MeasuredUse {
 impl MeasuredUse {
     /// Returns the values in a status update, if it has any.
     pub fn of(status: &TaskStatus) -> Option<Self> {
-        let TaskUsage { cpu_ms, peak_mem_bytes, gpu_percent, peak_gpu_mem_bytes, steps: _ } =
+        let TaskUsage { cpu_ms, peak_mem_bytes, gpu_percent, peak_gpu_mem_bytes, steps: _, is_silent: _ } =
             *status.usage.as_deref()?;
         Some(Self { cpu_ms, peak_mem_bytes, gpu_percent, peak_gpu_mem_bytes })
     }

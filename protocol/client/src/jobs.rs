@@ -9,9 +9,9 @@ use std::time::Duration;
 use api::actors::{self, ActorCensus, ActorQuery, ActorReport, ActorSearches, ActorView};
 use api::events::{self, EventPage, EventQuery};
 use api::jobs::{
-    self, ChangeRequest, EndpointsQuery, JobAction, JobDetails, JobId, JobList, JobListQuery, JobPlan,
-    JobQuery, JobReceipt, JobSummary, JobTasks, JobTasksQuery, JobUpdate, MAX_PAGE, MAX_WATCH, QueueEntry,
-    QueuePage, QueueQuery, RenewRequest, ServiceEndpoints, SubmitRequest, WatchQuery,
+    self, ChangeRequest, EndpointsQuery, FetchReport, FetchedData, JobAction, JobDetails, JobId, JobList,
+    JobListQuery, JobPlan, JobQuery, JobReceipt, JobSummary, JobTasks, JobTasksQuery, JobUpdate, MAX_PAGE,
+    MAX_WATCH, QueueEntry, QueuePage, QueueQuery, RenewRequest, ServiceEndpoints, SubmitRequest, WatchQuery,
 };
 use api::notifications::{self, NotificationList, RuleChange, RuleReceipt};
 use api::{ApiError, ErrorCode};
@@ -330,5 +330,22 @@ impl Client {
             jobs::RENEW,
             &RenewRequest { name: self.qualified(name), lost_tasks },
         ))
+    }
+
+    /// Reports that this client has a complete copy of the results or the output of ended tasks.
+    ///
+    /// # Errors
+    /// The code is `not_found` if there is no such job, and `forbidden` if the client could not remove it.
+    pub fn report_fetched(
+        &self,
+        name: &JobId,
+        data: FetchedData,
+        tasks: &[protocol::TaskId],
+    ) -> Result<(), ClientError> {
+        for tasks in tasks.chunks(jobs::MAX_FETCHED_TASKS) {
+            let report = FetchReport { name: self.qualified(name), data, tasks: tasks.to_vec() };
+            self.ask_scheduler::<IgnoredAny>(&Request::post(jobs::FETCHED, &report))?;
+        }
+        Ok(())
     }
 }

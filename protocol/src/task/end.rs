@@ -70,6 +70,9 @@ pub struct TaskUsage {
     pub peak_gpu_mem_bytes: Option<u64>,
     /// The steps that the task has recorded, if it has run any.
     pub steps: Option<Arc<StepHistory>>,
+    /// Whether the task is known to have printed nothing.
+    #[serde(default)]
+    pub is_silent: bool,
 }
 
 impl TaskStatus {

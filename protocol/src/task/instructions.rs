@@ -1,6 +1,7 @@
 //! The instructions for a container that Mesos's messages have no fields for. Each default is the behavior of Mesos.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -72,7 +73,8 @@ pub struct ContainerNeeds {
     pub membership: ServiceMembership,
     /// Whether the container's terminal retains its first output for the client of the job.
     pub awaits_client: bool,
-    /// Whether the user copies results from the sandbox after the task has ended, so that the agent removes it last.
+    /// Whether the user copies results from the sandbox after the task has ended. Until they are
+    /// [released](super::TaskOrder::Release), the agent does not remove the sandbox to make room.
     pub has_results: bool,
     /// The directory and the umask of `meseta exec` and other sessions in the container.
     pub session_start: SessionStart,
@@ -82,6 +84,18 @@ pub struct ContainerNeeds {
     /// Whether the container must not start while a `VOLUME` of its image has no mount.
     #[serde(default)]
     pub requires_image_volumes: bool,
+    /// Present if the container's output is a result. The container then succeeds only if all of it is stored.
+    #[serde(default)]
+    pub kept_output: Option<KeptOutput>,
+}
+
+/// The limits within which an agent keeps all output of a container.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeptOutput {
+    /// Time after the end of the task in which the agent does not remove the output to make room.
+    pub time: Duration,
+    /// Maximum size of each stream.
+    pub max_bytes: u64,
 }
 
 impl ContainerNeeds {

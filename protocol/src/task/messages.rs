@@ -24,6 +24,17 @@ pub enum TaskOrder {
     Lease(Duration),
     /// End the pause with this number. The scheduler sends it if the task has not been replaced.
     Continue(u64),
+    /// Let the sandbox of an ended task be removed to make room. The agent carries this out, because the executor has exited.
+    Release(SandboxRelease),
+}
+
+/// The contents of a sandbox that its user no longer needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SandboxRelease {
+    /// The results, which have been fetched.
+    Results,
+    /// The results and the output, because the job has been removed.
+    All,
 }
 
 /// A request that concerns a running command.

@@ -31,8 +31,8 @@ use crate::{
 
 pub use crate::task_state::TaskState;
 pub use end::{ContainerResult, Limitation, StatusCause, TaskUsage};
-pub use instructions::{ContainerNeeds, DiskAttachment, Execution, OnDrain, Supervision};
-pub use messages::{CommandRequest, ExecutorReport, TaskOrder};
+pub use instructions::{ContainerNeeds, DiskAttachment, Execution, KeptOutput, OnDrain, Supervision};
+pub use messages::{CommandRequest, ExecutorReport, SandboxRelease, TaskOrder};
 pub use spec::TaskSpec;
 
 /// One container of a [`TaskSpec`]. Either `executor` or `command` is set. Source: Mesos `TaskInfo`.

@@ -89,6 +89,7 @@ impl<'a> TaskRights<'a> {
             uses_any_port,
             membership,
             has_results,
+            kept_output,
             // The master requires the role of the offer, which belongs to the team.
             borrowed_volumes: _,
             // These stay within the task's containers.
@@ -118,6 +119,7 @@ impl<'a> TaskRights<'a> {
             gpus.is_some().then_some("supervision.gpus"),
             (*membership != ServiceMembership::default()).then_some("needs.membership"),
             has_results.then_some("needs.has_results"),
+            kept_output.is_some().then_some("needs.kept_output"),
         ];
 
         let mut container = details.as_ref().and_then(|details| container_of_task(details.read()));

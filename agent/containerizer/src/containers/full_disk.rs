@@ -185,7 +185,7 @@ fn kill_largest(parts: &ContainerParts, shortage: Shortage) -> io::Result<()> {
         None => tracing::error!(
             ?shortage,
             largest_team = balance.payers().first().map(|team| team.as_str()),
-            "the disk is full, and no container is to blame: make room, for example by removing a volume"
+            "the disk is full, and no container is to blame: make room, for example by removing a volume, or by fetching the results of jobs"
         ),
     }
     Ok(())
@@ -210,6 +210,8 @@ fn kill(parts: &ContainerParts, culprit: Culprit, shortage: Shortage) {
          more of the resource 'disk', give its volumes a size, or write less"
     );
     let limitation = Limitation::new(Reason::ContainerLimitationDisk, message);
+    // Otherwise its files would keep the disk full.
+    parts.reclaimer.cancel_claim(container_id.root());
     parts.actor.tell(ContainerMessage::Limit { container_id, limitation });
     parts.reclaimer.ledger.outdate();
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use linux::procfs;
-use linux::task_dir::TaskFile;
+use linux::task_dir::{TaskDir, TaskFile};
 use protocol::ContainerId;
 use protocol::step_history::{HISTORY_FILE, StepHistory};
 use protocol::wire::v1::ContainerStatus;
@@ -63,6 +63,10 @@ impl Meter for ContainerMeter {
 
     fn step_history(&self, container_id: &ContainerId) -> Option<Arc<StepHistory>> {
         self.0.upgrade()?.ledger.step_history(container_id)
+    }
+
+    fn is_silent(&self, container_id: &ContainerId) -> bool {
+        self.0.upgrade().is_some_and(|parts| parts.ledger.is_silent(container_id))
     }
 
     fn processes(&self, container_id: &ContainerId, main: u32) -> Option<Vec<i32>> {
@@ -127,6 +131,9 @@ impl ContainerParts {
             self.ledger.record(&id, reading);
         }
         self.read_step_history(root);
+        let sandbox = self.family.find(root).and_then(|container| TaskDir::open(&container.sandbox).ok());
+        self.ledger
+            .record_silence(root, sandbox.is_some_and(|sandbox| crate::sandbox_gc::is_silent(&sandbox)));
     }
 
     /// Records the last counters of a container whose cgroups are about to be removed. May block.

@@ -32,7 +32,7 @@ const PIPE_MODE: u32 = 0o666;
 pub(crate) struct PipeEnds {
     pub(super) stdout: File,
     pub(super) stderr: File,
-    /// The socket through which the executor passes a job's output file to the logger.
+    /// The socket through which the executor passes a job's output file to the logger, and learns of lost output.
     pub(super) link: UnixStream,
     /// The detached file system with the FIFOs, for the ends that are written in an image.
     names: Option<OwnedFd>,

@@ -7,13 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use libactor::{Clock, Gauge, Node, Time};
-use protocol::{ContainerId, TeamName};
+use protocol::task::SandboxRelease;
+use protocol::{ContainerId, ExecutorId, FrameworkId, TeamName};
 
 use super::caches::{DiskCaches, RoomTest};
-use super::policy::{COPYING_TIME, Millionths, Policy, Removal};
-use super::scratch;
+use super::claim::{SandboxClaim, remove_marks};
+use super::policy::{Millionths, Policy, Removal};
 use super::settings::SandboxGcSettings;
 use super::work_dir::{self, FoundSandbox, ParentsLock};
+use super::{output, scratch};
 use crate::disk_ledger::DiskLedger;
 use crate::disk_ledger::balance::DiskBalance;
 use crate::host::actor::{Address, Responder, Service, respond};
@@ -49,7 +51,21 @@ pub(super) enum GcMessage {
         team: TeamName,
         sandbox: PathBuf,
     },
-    RetainResults(ContainerId),
+    Claim {
+        container_id: ContainerId,
+        claim: SandboxClaim,
+    },
+    Release {
+        framework_id: FrameworkId,
+        executor_id: ExecutorId,
+        release: SandboxRelease,
+    },
+    CancelClaim(ContainerId),
+    /// A release has been recorded beside the sandboxes of these runs.
+    Released {
+        runs: io::Result<Vec<ContainerId>>,
+        release: SandboxRelease,
+    },
     TaskFailed(ContainerId),
     RunEnded {
         container_id: ContainerId,
@@ -65,9 +81,15 @@ pub(super) enum GcMessage {
     Measured(io::Result<Option<DiskState>>),
     Removed {
         removal: Removal,
-        outcome: io::Result<()>,
+        outcome: io::Result<Remains>,
     },
     EndsRecorded(io::Result<()>),
+}
+
+/// The part of a sandbox that a removal has left.
+pub(super) enum Remains {
+    Nothing,
+    Output,
 }
 
 /// A measurement for a collection.
@@ -139,7 +161,21 @@ impl Service for GcActor {
                 self.policy.assign(container_id.clone(), team);
                 self.policy.run_started(container_id, Some(self.work_dir.join(sandbox)));
             }
-            GcMessage::RetainResults(container_id) => self.policy.retain_results(container_id),
+            GcMessage::Claim { container_id, claim } => self.policy.claim(container_id, claim),
+            GcMessage::Release { framework_id, executor_id, release } => {
+                let work_dir = self.work_dir.clone();
+                let record = move || work_dir::release(&work_dir, &framework_id, &executor_id, release);
+                self.address.delegate(record, move |runs| GcMessage::Released { runs, release });
+            }
+            GcMessage::CancelClaim(container_id) => self.cancel_claim(container_id),
+            GcMessage::Released { runs: Ok(runs), release } => {
+                for container_id in runs {
+                    self.policy.release(&container_id, release);
+                }
+            }
+            GcMessage::Released { runs: Err(error), .. } => {
+                tracing::warn!(%error, "cannot release a sandbox; it stays until its time ends");
+            }
             GcMessage::TaskFailed(container_id) => self.policy.task_failed(container_id),
             GcMessage::RunEnded { container_id, at } => self.run_ended(container_id, at),
             GcMessage::Collect { goal, done } => {
@@ -192,6 +228,15 @@ impl GcActor {
             failed: metrics.gauge("gc/path_removals_failed"),
             pending: metrics.gauge("gc/path_removals_pending"),
             max_age,
+        }
+    }
+
+    fn cancel_claim(&mut self, container_id: ContainerId) {
+        let release = SandboxRelease::All;
+        self.policy.release(&container_id, release);
+        if let Some(runs) = self.policy.sandbox(&container_id).and_then(Path::parent).map(Path::to_owned) {
+            let record = move || remove_marks(&runs, release).map(|()| Vec::new());
+            self.address.delegate(record, move |runs| GcMessage::Released { runs, release });
         }
     }
 
@@ -290,16 +335,14 @@ impl GcActor {
         match found {
             Ok(found) => {
                 let now = self.clock.now();
-                for FoundSandbox { container_id, path, modified, team, has_results, has_scratch } in found {
+                for FoundSandbox { container_id, path, modified, team, claim, has_scratch } in found {
                     if has_scratch && self.policy.is_unknown(&container_id) {
                         // The run has ended while the agent or its host was down.
                         self.finish_run(RunEnd { sandbox: path.clone(), at: now });
                     }
                     self.ledger.note_team(&team);
                     self.policy.assign(container_id.clone(), team);
-                    if has_results {
-                        self.policy.retain_results(container_id.clone());
-                    }
+                    self.policy.claim(container_id.clone(), claim);
                     self.policy.sandbox_found(container_id, path, modified, now);
                 }
                 self.start_turn();
@@ -319,6 +362,7 @@ impl GcActor {
         });
         let Some(DiskState { usage, shares }) = state else { return self.finish_collection() };
         let lacks_shares = shares.is_none();
+        self.policy.expire_claims(self.clock.now());
         let DiskShares { balance, cached } = shares.unwrap_or_default();
         let Some(removal) = self.next_removal(usage.saturating_sub(cached), &balance) else {
             return self.finish_collection();
@@ -332,13 +376,18 @@ impl GcActor {
         let sandbox = removal.sandbox.clone();
         let team = self.policy.team(&removal.container_id);
         let ledger = self.ledger.clone();
+        let spares_output = removal.spares_output;
         let work = move || {
+            if spares_output && output::trim(&sandbox)? {
+                ledger.credit(&team, &sandbox);
+                return Ok(Remains::Output);
+            }
             linux::task_dir::remove_tree(&sandbox, &mut || !address.is_stopped())?;
             ledger.credit(&team, &sandbox);
             if let Some(runs) = sandbox.parent() {
                 work_dir::prune(&work_dir, runs, &parents);
             }
-            Ok(())
+            Ok(Remains::Nothing)
         };
         self.address.delegate(work, |outcome| GcMessage::Removed { removal, outcome });
     }
@@ -352,20 +401,23 @@ impl GcActor {
                 self.max_age.set(self.policy.max_age(usage).as_secs() as f64);
                 self.policy.surplus().or_else(|| self.policy.due(now, usage, balance))
             }
-            Goal::Headroom => self
-                .policy
-                .oldest(now, READING_TIME, COPYING_TIME, balance)
-                .filter(|_| self.policy.lacks_headroom(usage)),
-            Goal::Room(_) => self.policy.oldest(now, Duration::ZERO, Duration::ZERO, balance),
+            Goal::Headroom => {
+                self.policy.oldest(now, READING_TIME, balance).filter(|_| self.policy.lacks_headroom(usage))
+            }
+            Goal::Room(_) => self.policy.oldest(now, Duration::ZERO, balance),
             Goal::RoomFrom(teams, _) => self.policy.oldest_of(now, teams, balance),
         };
         next.filter(|next| !collection.failed.contains(&next.container_id))
     }
 
-    fn removed(&mut self, Removal { container_id, sandbox }: Removal, outcome: io::Result<()>) {
+    fn removed(&mut self, Removal { container_id, sandbox, .. }: Removal, outcome: io::Result<Remains>) {
         let Some(mut collection) = self.collections.pop_front() else { return };
         match outcome {
-            Ok(()) => {
+            Ok(Remains::Output) => {
+                tracing::info!(sandbox = %sandbox.display(), "sandbox reduced to its output");
+                self.policy.trimmed(&container_id);
+            }
+            Ok(Remains::Nothing) => {
                 tracing::info!(sandbox = %sandbox.display(), "sandbox removed");
                 self.succeeded.set(self.succeeded.value() + 1.0);
                 self.policy.removed(&container_id);

@@ -1,10 +1,13 @@
 //! The collector of an agent's disk. The sandboxes of completed runs are kept for a while and then removed, earlier if the
-//! disk is full. Source: Mesos. Unlike there, data that can be fetched again is removed before any sandbox.
+//! disk is full. Source: Mesos. Unlike there, data that can be fetched again is removed before any sandbox, and the
+//! results and the output of batch jobs are never removed for their space.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `actor` | the actor that knows all runs, and removes their sandboxes one at a time |
 //! | `caches` | evicts and measures unused images and downloads |
+//! | `claim` | the contents of a sandbox that its user has yet to fetch |
+//! | `output` | reduces a sandbox to its output |
 //! | `policy` | decides which sandbox is removed, and when |
 //! | `reclaim` | makes room at once, for work that needs it |
 //! | `scratch` | removes the temporary files of a run when it ends |
@@ -12,6 +15,8 @@
 
 mod actor;
 pub(crate) mod caches;
+mod claim;
+mod output;
 mod policy;
 pub(crate) mod reclaim;
 mod scratch;
@@ -24,15 +29,17 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use libactor::{Clock, Node, SpawnError};
-use protocol::{ContainerId, TeamName};
+use protocol::task::{ContainerNeeds, SandboxRelease};
+use protocol::{ContainerId, ExecutorId, FrameworkId, TeamName};
 
 use crate::host::actor::Address;
 use actor::{GcActor, GcMessage, Goal};
 use policy::Millionths;
 
+pub(crate) use claim::SandboxClaim;
+pub(crate) use output::is_silent;
 pub use reclaim::Reclaimer;
 pub use settings::SandboxGcSettings;
-pub(crate) use work_dir::mark_results;
 
 /// The agent's handle to the actor that removes sandboxes. Dropping it stops the actor.
 #[derive(Debug)]
@@ -94,9 +101,17 @@ impl Collector {
         });
     }
 
-    /// Lets the sandbox of a started run outlast all sandboxes without results.
-    pub fn retain_results(&self, container_id: &ContainerId) {
-        self.address.tell(GcMessage::RetainResults(container_id.clone()));
+    /// Protects the results and the output of a started run, if its container needs that.
+    pub fn claim(&self, container_id: &ContainerId, needs: &ContainerNeeds) {
+        let claim = SandboxClaim::of(needs);
+        if !claim.is_empty() {
+            self.address.tell(GcMessage::Claim { container_id: container_id.clone(), claim });
+        }
+    }
+
+    /// Ends that protection for the runs of an executor. Both IDs must be valid.
+    pub fn release(&self, framework_id: FrameworkId, executor_id: ExecutorId, release: SandboxRelease) {
+        self.address.tell(GcMessage::Release { framework_id, executor_id, release });
     }
 
     /// Records that a task of a run has failed, so that no number of successful tasks displaces its sandbox.

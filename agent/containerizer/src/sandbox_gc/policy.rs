@@ -3,12 +3,14 @@
 use std::cmp::Reverse;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use libactor::Time;
+use protocol::task::SandboxRelease;
 use protocol::{ContainerId, TeamName};
 
+use super::claim::SandboxClaim;
 use crate::disk_ledger::balance::DiskBalance;
 
 /// A share in millionths.
@@ -23,12 +25,14 @@ pub(super) struct Policy {
     /// Running runs and their sandboxes. `None` if a scan has yet to find the sandbox.
     running: BTreeMap<ContainerId, Option<PathBuf>>,
     completed: BTreeMap<ContainerId, CompletedRun>,
-    /// The completed runs in the order of their ends.
+    /// The completed runs that have files without a claim, in the order of their ends.
     by_end: BTreeSet<(Time, ContainerId)>,
-    /// The completed runs that have no results, in the order of their ends.
+    /// The same runs in their groups.
     plain: BTreeMap<SandboxGroup, BTreeSet<(Time, ContainerId)>>,
-    /// The running and completed runs whose sandboxes have results.
-    with_results: BTreeSet<ContainerId>,
+    /// The claims of the running and completed runs that have one.
+    claims: BTreeMap<ContainerId, SandboxClaim>,
+    /// The completed runs among those, by the time at which their claim next shrinks.
+    by_expiry: BTreeSet<(Time, ContainerId)>,
     /// The running and completed runs in which a task has failed.
     failed: BTreeSet<ContainerId>,
     /// The teams of the running and completed runs, unless that is `default`.
@@ -47,6 +51,7 @@ struct SandboxGroup {
 pub(super) struct Removal {
     pub(super) container_id: ContainerId,
     pub(super) sandbox: PathBuf,
+    pub(super) spares_output: bool,
 }
 
 /// A completed run whose sandbox still exists.
@@ -56,14 +61,13 @@ struct CompletedRun {
     /// When this agent process learned of it.
     known_since: Time,
     sandbox: PathBuf,
+    /// Whether only the output is left.
+    is_trimmed: bool,
 }
 
 /// Minimum time that a sandbox is kept which a scan has found, unless the disk is full. Its age may be wrong,
 /// because the clock was set between the end of the run and the start of the agent. Not in Mesos.
 const MIN_RETENTION: Duration = Duration::from_secs(3600);
-
-/// Minimum age of a sandbox with results that is removed only to restore the headroom. Not in Mesos.
-pub(super) const COPYING_TIME: Duration = Duration::from_secs(3600);
 
 /// Maximum number of completed sandboxes in a [`SandboxGroup`]. Each takes memory, inodes, and time when the agent
 /// starts. Not in Mesos.
@@ -103,8 +107,44 @@ impl Policy {
         self.teams.get(container_id).cloned().unwrap_or_default()
     }
 
-    pub(super) fn retain_results(&mut self, container_id: ContainerId) {
-        self.with_results.insert(container_id);
+    /// Protects the contents of a run that has not been completed, or is about to be found.
+    pub(super) fn claim(&mut self, container_id: ContainerId, claim: SandboxClaim) {
+        if !claim.is_empty() && !self.completed.contains_key(&container_id) {
+            self.claims.insert(container_id, claim);
+        }
+    }
+
+    pub(super) fn release(&mut self, container_id: &ContainerId, release: SandboxRelease) {
+        let Some(claim) = self.claims.get(container_id).map(|claim| claim.after(release)) else { return };
+        let completed = self.take_completed(container_id);
+        self.claims.remove(container_id);
+        self.claim(container_id.clone(), claim);
+        if let Some(run) = completed {
+            self.add_completed(container_id.clone(), run);
+        }
+    }
+
+    /// Releases the results and the output whose time has ended.
+    pub(super) fn expire_claims(&mut self, now: Time) {
+        while let Some((_, container_id)) = self.by_expiry.first().filter(|(at, _)| *at <= now).cloned() {
+            let has_results = self.claims[&container_id].has_results;
+            self.release(
+                &container_id,
+                if has_results { SandboxRelease::Results } else { SandboxRelease::All },
+            );
+        }
+    }
+
+    /// Returns the time at which the claim of a completed run next shrinks.
+    fn expiry(&self, container_id: &ContainerId, run: &CompletedRun) -> Option<Time> {
+        let claim = self.claims.get(container_id)?;
+        let time = if claim.has_results { self.delay } else { claim.output_time? };
+        Some((run.ended_at + time).max(run.known_since + time.min(MIN_RETENTION)))
+    }
+
+    pub(super) fn sandbox(&self, container_id: &ContainerId) -> Option<&Path> {
+        let completed = || Some(self.completed.get(container_id)?.sandbox.as_path());
+        self.running.get(container_id).map_or_else(completed, Option::as_deref)
     }
 
     /// Records that a task has failed in a running or completed run.
@@ -126,7 +166,7 @@ impl Policy {
     /// Marks a run as completed. Returns its sandbox, or `None` if the path is unknown and must be found by a scan.
     pub(super) fn run_ended(&mut self, container_id: ContainerId, at: Time) -> Option<PathBuf> {
         let sandbox = self.running.remove(&container_id)??;
-        let run = CompletedRun { ended_at: at, known_since: at, sandbox: sandbox.clone() };
+        let run = CompletedRun { ended_at: at, known_since: at, sandbox: sandbox.clone(), is_trimmed: false };
         self.add_completed(container_id, run);
         Some(sandbox)
     }
@@ -145,17 +185,21 @@ impl Policy {
             return;
         }
         if !self.completed.contains_key(&container_id) {
-            let run = CompletedRun { ended_at: now.locate(modified).min(now), known_since: now, sandbox };
+            let ended_at = now.locate(modified).min(now);
+            let run = CompletedRun { ended_at, known_since: now, sandbox, is_trimmed: false };
             self.add_completed(container_id, run);
         }
     }
 
     fn add_completed(&mut self, container_id: ContainerId, run: CompletedRun) {
-        if !self.with_results.contains(&container_id) {
+        if self.claims.get(&container_id).is_none_or(|claim| !claim.has_results && !run.is_trimmed) {
             let group = self.group(&container_id);
             self.plain.entry(group).or_default().insert((run.ended_at, container_id.clone()));
+            self.by_end.insert((run.ended_at, container_id.clone()));
         }
-        self.by_end.insert((run.ended_at, container_id.clone()));
+        if let Some(expiry) = self.expiry(&container_id, &run) {
+            self.by_expiry.insert((expiry, container_id.clone()));
+        }
         self.completed.insert(container_id, run);
     }
 
@@ -163,6 +207,9 @@ impl Policy {
         let run = self.completed.remove(container_id)?;
         let key = (run.ended_at, container_id.clone());
         self.by_end.remove(&key);
+        if let Some(expiry) = self.expiry(container_id, &run) {
+            self.by_expiry.remove(&(expiry, container_id.clone()));
+        }
         if let Entry::Occupied(mut of_group) = self.plain.entry(self.group(container_id)) {
             of_group.get_mut().remove(&key);
             if of_group.get().is_empty() {
@@ -177,7 +224,7 @@ impl Policy {
         self.completed.len()
     }
 
-    /// Returns the next sandbox that exceeds its maximum age. Results stay for the whole delay while the disk has headroom.
+    /// Returns the next sandbox that exceeds its maximum age.
     /// For a team that is spared, the excess of the larger teams does not count as usage.
     pub(super) fn due(&self, now: Time, usage: Millionths, balance: &DiskBalance) -> Option<Removal> {
         let mut usages = BTreeMap::new();
@@ -185,20 +232,11 @@ impl Policy {
             let own_usage = |team: &TeamName| usage.saturating_sub(balance.relief_millionths(team));
             let usage = *usages.entry(self.team(container_id)).or_insert_with_key(own_usage);
             let max_age = self.max_age(usage);
-            let min_age = if self.with_results.contains(container_id) {
-                self.max_age_of_results(usage)
-            } else {
-                max_age
-            };
             let run = &self.completed[container_id];
-            now.since(run.ended_at) >= min_age && now.since(run.known_since) >= max_age.min(MIN_RETENTION)
+            now.since(run.ended_at) >= max_age && now.since(run.known_since) >= max_age.min(MIN_RETENTION)
         };
-        let mut candidates = self.removable(now, self.max_age(usage), self.max_age_of_results(usage));
+        let mut candidates = self.older_than(now, self.max_age(usage));
         candidates.find(|container_id| is_due(container_id)).map(|container_id| self.removal(container_id))
-    }
-
-    fn max_age_of_results(&self, usage: Millionths) -> Duration {
-        if self.lacks_headroom(usage) { COPYING_TIME.min(self.delay) } else { self.delay }
     }
 
     /// Returns the oldest sandbox of a group that has too many.
@@ -213,16 +251,9 @@ impl Policy {
             || self.surplus().is_some_and(|removal| removal.container_id == *container_id)
     }
 
-    /// Returns the oldest sandbox without results, or else the oldest one with results, of the largest paying team that has
-    /// one. Each kind has a minimum age.
-    pub(super) fn oldest(
-        &self,
-        now: Time,
-        min_age: Duration,
-        of_results: Duration,
-        balance: &DiskBalance,
-    ) -> Option<Removal> {
-        let removable = || self.removable(now, min_age, of_results);
+    /// Returns the oldest sandbox of a minimum age of the largest paying team that has one.
+    pub(super) fn oldest(&self, now: Time, min_age: Duration, balance: &DiskBalance) -> Option<Removal> {
+        let removable = || self.older_than(now, min_age);
         let oldest = if balance.excess.is_empty() {
             removable().next()
         } else {
@@ -231,7 +262,7 @@ impl Policy {
         oldest.map(|container_id| self.removal(container_id))
     }
 
-    /// Like [`Self::oldest`] without minimum ages, but considers only these teams.
+    /// Like [`Self::oldest`] without a minimum age, but considers only these teams.
     pub(super) fn oldest_of(
         &self,
         now: Time,
@@ -240,19 +271,9 @@ impl Policy {
     ) -> Option<Removal> {
         let mut teams = Vec::from_iter(teams.iter().filter(|team| !balance.spares(team)));
         teams.sort_by_key(|team| Reverse(balance.excess_of(team)));
-        let removable = || self.removable(now, Duration::ZERO, Duration::ZERO);
+        let removable = || self.older_than(now, Duration::ZERO);
         let oldest = teams.into_iter().find_map(|team| removable().find(|id| self.team(id) == *team));
         oldest.map(|container_id| self.removal(container_id))
-    }
-
-    fn removable(
-        &self,
-        now: Time,
-        min_age: Duration,
-        of_results: Duration,
-    ) -> impl Iterator<Item = &ContainerId> {
-        let plain = self.older_than(now, min_age).filter(|id| !self.with_results.contains(*id));
-        plain.chain(self.older_than(now, of_results).filter(|id| self.with_results.contains(*id)))
     }
 
     /// Whether less of the disk is free than `--gc_disk_headroom` demands.
@@ -271,13 +292,24 @@ impl Policy {
     }
 
     fn removal(&self, container_id: &ContainerId) -> Removal {
-        Removal { container_id: container_id.clone(), sandbox: self.completed[container_id].sandbox.clone() }
+        Removal {
+            container_id: container_id.clone(),
+            sandbox: self.completed[container_id].sandbox.clone(),
+            spares_output: self.claims.contains_key(container_id),
+        }
+    }
+
+    /// Records that a sandbox was reduced to its output.
+    pub(super) fn trimmed(&mut self, container_id: &ContainerId) {
+        if let Some(run) = self.take_completed(container_id) {
+            self.add_completed(container_id.clone(), CompletedRun { is_trimmed: true, ..run });
+        }
     }
 
     /// Forgets a sandbox that was removed.
     pub(super) fn removed(&mut self, container_id: &ContainerId) {
         self.take_completed(container_id);
-        self.with_results.remove(container_id);
+        self.claims.remove(container_id);
         self.failed.remove(container_id);
         self.teams.remove(container_id);
     }
@@ -301,7 +333,7 @@ mod tests {
     }
 
     fn removal(container_id: &str, sandbox: &str) -> Option<Removal> {
-        Some(Removal { container_id: container_id.into(), sandbox: sandbox.into() })
+        Some(Removal { container_id: container_id.into(), sandbox: sandbox.into(), spares_output: false })
     }
 
     #[test]
@@ -340,20 +372,30 @@ mod tests {
     }
 
     #[test]
-    fn sandbox_with_results_is_removed_last() {
+    fn full_disk_costs_no_results_or_output_until_their_release_or_their_time() {
         let mut policy = Policy::new(10 * HOUR, 100_000);
         let start = Time::default();
-        policy.retain_results("a".into());
-        policy.sandbox_found("a".into(), "a".into(), start, start);
-        assert_eq!(policy.due(start + 9 * HOUR, 800_000, &no_teams()), None);
-        assert_eq!(policy.due(start + 10 * HOUR, 800_000, &no_teams()), removal("a", "a"));
-        assert_eq!(policy.due(start + HOUR / 2, 950_000, &no_teams()), None);
-        assert_eq!(policy.due(start + HOUR, 950_000, &no_teams()), removal("a", "a"));
-        policy.sandbox_found("b".into(), "b".into(), start + HOUR, start + HOUR);
-        assert_eq!(
-            policy.oldest(start + HOUR, Duration::ZERO, Duration::ZERO, &no_teams()),
-            removal("b", "b")
-        );
+        let next = |policy: &mut Policy, now| {
+            policy.expire_claims(now);
+            let removal = policy.oldest(now, Duration::ZERO, &no_teams());
+            assert_eq!(removal, policy.due(now, 1_000_000, &no_teams()));
+            removal.map(|removal| (removal.container_id.to_string(), removal.spares_output))
+        };
+        for name in ["fetched", "unfetched"] {
+            policy.claim(name.into(), SandboxClaim { has_results: true, output_time: Some(5 * HOUR) });
+            policy.sandbox_found(name.into(), name.into(), start, start);
+        }
+        assert_eq!(next(&mut policy, start + 2 * HOUR), None);
+        policy.release(&"fetched".into(), SandboxRelease::Results);
+        assert_eq!(next(&mut policy, start + 2 * HOUR), Some(("fetched".to_owned(), true)));
+        policy.trimmed(&"fetched".into());
+        assert_eq!(next(&mut policy, start + 4 * HOUR), None);
+        assert_eq!(next(&mut policy, start + 5 * HOUR), Some(("fetched".to_owned(), false)));
+        policy.removed(&"fetched".into());
+        assert_eq!(next(&mut policy, start + 9 * HOUR), None);
+        assert_eq!(next(&mut policy, start + 10 * HOUR), Some(("unfetched".to_owned(), false)));
+        policy.removed(&"unfetched".into());
+        assert!(policy.claims.is_empty() && policy.by_expiry.is_empty());
     }
 
     #[test]
@@ -366,10 +408,7 @@ mod tests {
         }
         let balance = DiskBalance::of(&[("small", 1), ("large", 80)]);
         let next = |policy: &Policy, now| {
-            [
-                policy.due(now, 1_000_000, &balance),
-                policy.oldest(now, Duration::ZERO, Duration::ZERO, &balance),
-            ]
+            [policy.due(now, 1_000_000, &balance), policy.oldest(now, Duration::ZERO, &balance)]
         };
         assert_eq!(next(&policy, start + 2 * HOUR), [removal("large", "large"), removal("large", "large")]);
         policy.removed(&"large".into());
@@ -398,7 +437,7 @@ mod tests {
         let mut policy = Policy::new(100 * HOUR, 0);
         let start = Time::default();
         policy.assign("other".into(), TeamName::personal("other"));
-        policy.retain_results("results".into());
+        policy.claim("results".into(), SandboxClaim { has_results: true, output_time: None });
         for name in ["other", "results", "failed"] {
             policy.sandbox_found(name.into(), name.into(), start, start);
         }

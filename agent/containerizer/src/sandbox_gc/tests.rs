@@ -138,15 +138,37 @@ async fn restarted_agent_removes_the_scratch_of_ended_runs_only() {
 }
 
 #[libactor::test]
-async fn restarted_agent_removes_results_last() {
+async fn restarted_agent_makes_room_without_losing_results_or_output() {
     let dir = TestDir::new().await;
-    mark_results(&dir.directory.path().join(dir.run("a", "a"))).unwrap();
-    dir.run("b", "b");
+    let output = SandboxClaim { has_results: false, output_time: Some(1_000_000 * HOUR) };
+    let claims =
+        [("results", SandboxClaim { has_results: true, ..output }), ("loud", output), ("silent", output)];
+    for (name, claim) in claims {
+        let sandbox = dir.directory.path().join(dir.run(name, name));
+        claim.write(&sandbox).unwrap();
+        fs::create_dir(sandbox.join(".meseta-output")).unwrap();
+        fs::write(sandbox.join("data"), "").unwrap();
+        if name != "silent" {
+            fs::write(sandbox.join(".meseta-output/stdout.0"), "output").unwrap();
+        }
+    }
+    let pod = dir.directory.path().join(dir.run("pod", "pod"));
+    output.write(&pod).unwrap();
+    fs::create_dir_all(pod.join("containers/main")).unwrap();
+    for name in ["stdout.1", "stdout.txt"] {
+        fs::write(pod.join("containers/main").join(name), "").unwrap();
+    }
     let reclaimer = Reclaimer::default();
     dir.collector.start(&[], &reclaimer);
-    assert!(dir.make_room(&reclaimer, Some("b")).await);
-    assert!(dir.exists("a"));
-    assert!(dir.make_room(&reclaimer, Some("a")).await);
+    assert!(!dir.make_room(&reclaimer, None).await);
+    assert!(dir.exists("results/runs/results/data") && !dir.exists("silent"));
+    assert!(dir.exists("loud/runs/loud/.meseta-output/stdout.0") && !dir.exists("loud/runs/loud/data"));
+    assert!(dir.exists("pod/runs/pod/containers/main/stdout.1"));
+    assert!(!dir.exists("pod/runs/pod/containers/main/stdout.txt"));
+
+    dir.collector.release("F".into(), "loud".into(), SandboxRelease::All);
+    dir.wait_until(|| !dir.exists("loud")).await;
+    assert!(dir.exists("results/runs/results/stdout"));
 }
 
 #[test]

@@ -9,20 +9,15 @@ use std::time::{Duration, UNIX_EPOCH};
 use libactor::Time;
 use linux::if_present;
 use linux::task_dir::TaskDir;
-use protocol::{ContainerId, TeamName};
+use protocol::task::SandboxRelease;
+use protocol::{ContainerId, ExecutorId, FrameworkId, TeamName};
 
+use super::claim::{SandboxClaim, remove_marks};
 use super::policy::Millionths;
 use crate::host::disk_label::DiskLabel;
 use crate::host::files::directories;
 use crate::host::os::DiskSpace;
 use crate::plan::layout::executor_directories;
-
-/// The file beside a sandbox from which a restarted agent learns that the sandbox has results.
-const RESULTS_MARK: &str = ".has-results";
-
-pub(crate) fn mark_results(sandbox: &Path) -> std::io::Result<()> {
-    fs::write(sandbox.with_file_name(RESULTS_MARK), "")
-}
 
 /// Returns the used share of the disk's bytes or inodes, whichever is larger.
 pub(super) fn usage(work_dir: &Path) -> Millionths {
@@ -46,7 +41,7 @@ pub(super) struct FoundSandbox {
     pub(super) path: PathBuf,
     pub(super) modified: Time,
     pub(super) team: TeamName,
-    pub(super) has_results: bool,
+    pub(super) claim: SandboxClaim,
     pub(super) has_scratch: bool,
 }
 
@@ -59,7 +54,7 @@ pub(super) fn scan(work_dir: &Path, parents: &ParentsLock) -> Vec<FoundSandbox> 
     for executor in executor_directories(work_dir) {
         let runs = executor.join("runs");
         let before = found.len();
-        let has_results = runs.join(RESULTS_MARK).exists();
+        let claim = SandboxClaim::read(&runs);
         for run in directories(&runs) {
             let Some(name) = run.file_name().and_then(|name| name.to_str()) else { continue };
             let modified = fs::symlink_metadata(&run).and_then(|metadata| metadata.modified());
@@ -72,7 +67,7 @@ pub(super) fn scan(work_dir: &Path, parents: &ParentsLock) -> Vec<FoundSandbox> 
                 has_scratch: super::scratch::exists(&run),
                 path: run,
                 modified: Time::default() + since_epoch,
-                has_results,
+                claim,
             });
         }
         if found.len() == before {
@@ -82,13 +77,29 @@ pub(super) fn scan(work_dir: &Path, parents: &ParentsLock) -> Vec<FoundSandbox> 
     found
 }
 
+/// Records a release beside the sandboxes of an executor, and returns their runs.
+pub(super) fn release(
+    work_dir: &Path,
+    framework_id: &FrameworkId,
+    executor_id: &ExecutorId,
+    release: SandboxRelease,
+) -> std::io::Result<Vec<ContainerId>> {
+    let mut released = Vec::new();
+    for agent in directories(&work_dir.join("slaves")) {
+        let runs = agent.join(format!("frameworks/{framework_id}/executors/{executor_id}/runs"));
+        remove_marks(&runs, release)?;
+        released.extend(directories(&runs).filter_map(|run| Some(run.file_name()?.to_str()?.into())));
+    }
+    Ok(released)
+}
+
 /// Removes a `runs` directory that contains no run any more, and its parents that are then empty.
 pub(super) fn prune(work_dir: &Path, runs: &Path, parents: &ParentsLock) {
     let _exclusive = libactor::sync::write(parents);
     let latest = runs.join("latest");
     if latest.is_symlink() && !latest.exists() {
         // If this fails, the directory is not empty and stays too.
-        let _ = fs::remove_file(runs.join(RESULTS_MARK));
+        let _ = remove_marks(runs, SandboxRelease::All);
         let _ = fs::remove_file(latest);
     }
     let slaves = work_dir.join("slaves");

@@ -8,8 +8,8 @@ use containerizer::plan::PreparationError;
 use libactor::{Pid, Time};
 use protocol::messages::{AgentCall, ExecutorCall, ExecutorCallKind, ExecutorEvent};
 use protocol::notation::Span;
-use protocol::task::{ExecutorReport, StatusCause};
-use protocol::{ContainerId, ExecutorId, FrameworkId, Reason, TaskId, TaskState};
+use protocol::task::{ExecutorReport, StatusCause, TaskOrder};
+use protocol::{ContainerId, ExecutorId, FrameworkId, Reason, TaskId, TaskState, validate};
 
 use crate::core::checkpoint::RecordKey;
 use crate::core::limits::COMMAND_START_TIMEOUT;
@@ -295,6 +295,14 @@ impl Agent {
         data: bytes::Bytes,
         out: &mut Vec<Output>,
     ) {
+        // Other frameworks may send the same bytes to their own executors, which must still get them.
+        if let Some(TaskOrder::Release(release)) = TaskOrder::from_message(&data)
+            && validate::framework_id(framework_id).is_ok()
+            && validate::executor_id(executor_id).is_ok()
+        {
+            let framework_id = framework_id.clone();
+            out.push(Output::ReleaseSandbox { framework_id, executor_id: executor_id.clone(), release });
+        }
         let executor = self.workloads.executor(framework_id, executor_id);
         match executor.map(|executor| executor.state.clone()) {
             Some(ExecutorState::Running(to)) => {

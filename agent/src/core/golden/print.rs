@@ -40,6 +40,9 @@ pub(super) fn output(runner: &mut ScriptRunner, output: &Output) -> String {
         }
         Output::DestroyContainer { container_id } => format!("destroy {}", container(runner, container_id)),
         Output::RestoreGpus => "restore-gpus".to_owned(),
+        Output::ReleaseSandbox { framework_id, executor_id, release } => {
+            format!("release-sandbox {framework_id} {executor_id} {release:?}")
+        }
         Output::RetainFailure { container_id } => {
             format!("retain-failure {}", container(runner, container_id))
         }

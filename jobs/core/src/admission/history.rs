@@ -19,7 +19,7 @@ use crate::limits::{
     SWEEP_INTERVAL,
 };
 use crate::reconcile::same_indices;
-use crate::store::{Attempt, EnvironmentKey, Tables, TaskKey, VersionKey};
+use crate::store::{Attempt, EnvironmentKey, JobVersion, Tables, TaskKey, UnfetchedData, VersionKey};
 
 /// Number of launches after which the ended tasks of a job are counted again.
 const TRIM_INTERVAL: u64 = 50;
@@ -116,6 +116,18 @@ impl HistoryIndex {
         self.prerequisites.range(first..).take_while(move |link| link.job == *name).map(|link| &link.follower)
     }
 
+    /// Returns the last version of a team's batch job with this number, if a later job has taken its name.
+    pub(crate) fn earlier_job<'t>(
+        &self,
+        tables: &'t Tables,
+        team: &TeamName,
+        number: u64,
+    ) -> Option<&'t JobVersion> {
+        let mut versions = self.revised.of(team).flat_map(|name| tables.versions.of(name).rev());
+        let (_, version) = versions.find(|(_, version)| version.job_number == number && number != 0)?;
+        Some(version)
+    }
+
     /// Adds a job to the index, after it has got a version or has ended.
     pub(crate) fn index_job(&mut self, tables: &Tables, name: &JobId) {
         let job = &tables.jobs[name];
@@ -203,13 +215,15 @@ pub(crate) struct Retention<'v> {
     pub(crate) policy: &'v AccessPolicy,
     /// Size of all stored records.
     pub(crate) stored_bytes: u64,
+    /// Time for which the unread output of a batch task is kept.
+    pub(crate) output_time: Duration,
     pub(crate) now: Time,
 }
 
 impl Tables {
     /// Adds a task to the accounting, and to the history. Failed tasks stay longer than others, and so do the first
     /// ranks of a gang, which usually have its output. The last attempts of a job with results stay longest, because
-    /// their records lead to those results.
+    /// their records lead to those results. They do not count until the results are fetched.
     pub(crate) fn archive(&mut self, now: Time, key: &TaskKey, mut task: Attempt) {
         // The time limit, the class and the priority can change while a task continues.
         let current = self.current(&key.job);
@@ -218,6 +232,7 @@ impl Tables {
             .filter(|own| own.template != current.template || own.principal != current.principal)
             .unwrap_or(current);
         let record = crate::usage::record(&self.jobs[&key.job], version, &task, now);
+        task.unfetched = UnfetchedData::of(&task, own.unwrap_or(current));
         self.outbox.push(record);
         task.final_report = None;
         task.element = Default::default();
@@ -225,7 +240,8 @@ impl Tables {
         if !key.serial.is_multiple_of(TRIM_INTERVAL) {
             return;
         }
-        let mut keys = self.ended.keys_of(&key.job);
+        let mut keys =
+            self.ended.keys_of_where(&key.job, |task| !task.unfetched.results || task.is_superseded());
         let spec = &self.current(&key.job).spec;
         let mut last_attempts = BTreeMap::new();
         // An earlier array with the same name may have had more positions.
@@ -246,8 +262,20 @@ impl Tables {
         }
     }
 
+    /// Lets the continuing tasks of a job refer to its new version.
+    pub(crate) fn release_equal_versions(&mut self, version: &JobVersion) {
+        let name = &version.spec.name;
+        let is_equal = |task: &Attempt| {
+            task.template == version.template
+                && self.version(name, task.version).principal == version.principal
+        };
+        for key in self.tasks.keys_of_where(name, is_equal) {
+            self.tasks.edit(&key).version = version.number;
+        }
+    }
+
     pub(crate) fn trim_versions(&mut self, name: &JobId) {
-        let used = self.used_versions(name);
+        let used = self.needed_versions(name);
         let old = self.versions.of(name).rev().skip(MAX_VERSIONS).map(|(_, version)| version.number);
         let unused: Vec<u64> = old.filter(|number| !used.contains(number)).collect();
         for number in unused {
@@ -257,7 +285,8 @@ impl Tables {
 }
 
 impl Retention<'_> {
-    /// Reports whether an ended job must stay, because it has volumes, must not run again, or another job still waits for it.
+    /// Reports whether an ended job must stay, because it has volumes or unfetched results, must not run again, or another
+    /// job still waits for it.
     pub(crate) fn is_needed(&self, name: &JobId) -> bool {
         let is_waiting = |follower: &JobId| {
             let follows_indices = same_indices(&self.tables.current(follower).spec).next().is_some();
@@ -266,6 +295,7 @@ impl Retention<'_> {
         self.history_index.followers(name).any(is_waiting)
             || self.tables.is_finished_member(name)
             || self.tables.has_volumes(name)
+            || self.tables.has_unfetched_results(name)
     }
 
     /// Returns the ended attached jobs beyond the newest ones of each owner. A client that was disconnected
@@ -326,12 +356,15 @@ impl Retention<'_> {
         let mut items = Vec::new();
         let mut add = |key, at, bytes| items.push(HistoryItem { key, at, bytes });
         for key in tables.ended.keys_in(team) {
-            if let Some(at) = tables.ended[key].ended_at().filter(|end| !is_unread(&key.job, *end)) {
+            let task = &tables.ended[key];
+            if let Some(at) =
+                task.ended_at().filter(|end| !is_unread(&key.job, *end) && !task.unfetched.results)
+            {
                 add(HistoryKey::Task(key.clone()), at, tables.ended.bytes_of(key));
             }
         }
         for name in self.history_index.revised.of(team) {
-            let used = self.tables.used_versions(name);
+            let used = self.tables.needed_versions(name);
             for (key, version) in
                 tables.versions.of(name).filter(|(_, version)| !used.contains(&version.number))
             {
@@ -359,7 +392,26 @@ impl Retention<'_> {
         }
         let items = self.history_of(team);
         let needed = bytes - total_bytes(&items);
-        oldest_beyond(items, (limit - limit / 8).saturating_sub(needed))
+        let mut keys = oldest_beyond(items, (limit - limit / 8).saturating_sub(needed));
+        keys.extend(self.surplus_results(team, needed.saturating_sub(limit.saturating_mul(2))));
+        keys
+    }
+
+    /// Returns the oldest tasks with unfetched results that have this size. Such tasks make a team's submissions fail at its
+    /// limit, but the jobs that it has queued or scheduled before would add records without an end.
+    fn surplus_results(&self, team: &TeamName, bytes: u64) -> Vec<HistoryKey> {
+        if bytes == 0 {
+            return Vec::new();
+        }
+        let ended = &self.tables.ended;
+        let item = |key: &TaskKey| HistoryItem {
+            key: HistoryKey::Task(key.clone()),
+            at: ended[key].ended_at().unwrap_or_default(),
+            bytes: ended.bytes_of(key),
+        };
+        let items = Vec::from_iter(ended.keys_in(team).filter(|key| ended[*key].unfetched.results).map(item));
+        let max_bytes = total_bytes(&items).saturating_sub(bytes);
+        oldest_beyond(items, max_bytes)
     }
 
     /// Returns the older part of a team's ended work. Accounting has the records of its tasks.
@@ -368,6 +420,7 @@ impl Retention<'_> {
             return Vec::new();
         }
         let mut items = self.past_work_of(team);
+        let has_output = |task: &Attempt| task.has_unread_output(self.output_time, self.now);
         items.retain(|item| {
             let is_over = |name: &JobId| {
                 let Some(version) = self.tables.find_current(name) else { return true };
@@ -377,11 +430,17 @@ impl Retention<'_> {
             // Failures explain an active job. Users roll back to old versions, and start stopped services again.
             match &item.key {
                 HistoryKey::Task(key) => {
+                    let task = &self.tables.ended[key];
                     is_over(&key.job)
-                        && !(self.tables.ended[key].has_failed() && self.tables.is_active(&key.job))
+                        && !has_output(task)
+                        && !(task.has_failed() && self.tables.is_active(&key.job))
                 }
                 HistoryKey::Version(_) | HistoryKey::Environment(_) => false,
-                HistoryKey::Job(name) => is_over(name) && self.tables.current(name).is_finite(),
+                HistoryKey::Job(name) => {
+                    is_over(name)
+                        && self.tables.current(name).is_finite()
+                        && !self.tables.ended.of(name).any(|(_, task)| has_output(task))
+                }
             }
         });
         oldest_beyond(items, RECENT_WORK_BYTES)

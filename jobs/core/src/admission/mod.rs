@@ -21,6 +21,7 @@
 //! | `requester` | the caller of a change |
 //! | `previews` | the effect that a submission would have |
 //! | `catalog`, `history` | the lists of jobs, and the records that may be removed |
+//! | `unfetched` | the results and the output that agents keep until somebody fetches them |
 //! | `children` | the schedules that the removal of a job would leave waiting |
 
 mod allowances;
@@ -46,6 +47,7 @@ mod submissions;
 mod teams;
 #[cfg(test)]
 mod tests;
+mod unfetched;
 mod writers;
 
 use std::collections::BTreeSet;

@@ -100,6 +100,7 @@ impl Attempt {
         if let Some(steps) = status.usage.as_ref().and_then(|usage| usage.steps.as_deref()) {
             report.steps = Some(Box::new(steps.clone()));
         }
+        report.is_silent = status.usage.as_ref().is_some_and(|usage| usage.is_silent);
         report.was_terminating |= self.state == TaskState::Killing;
         report.launch_fault = status.launch_fault.or(report.launch_fault);
         report.fault = stated_fault(status).or(report.fault);

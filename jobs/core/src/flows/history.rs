@@ -1,14 +1,14 @@
 //! Removes ended jobs, tasks and versions.
 
 use api::job_file::JobId;
+use api::jobs::FetchedData;
 use libactor::Time;
-use protocol::TeamName;
+use protocol::{TaskId, TeamName};
 
-use crate::Jobs;
 use crate::admission::HistoryKey;
 use crate::alarms::Alarm;
 use crate::limits::{HISTORY_BYTES, RETRY_INTERVAL, SWEEP_INTERVAL};
-use crate::store::{Attempt, JobVersion};
+use crate::{Jobs, Output};
 
 impl Jobs {
     /// Removes an ended job with its runs.
@@ -24,6 +24,9 @@ impl Jobs {
         self.settle_followers(name, None);
         self.work_on(name, |jobs| jobs.indexes.history.unindex_job(&jobs.tables, name));
         self.discard_unreadable(name);
+        for call in self.tables.releases_of(name) {
+            self.held.push(Output::Call(call));
+        }
         self.tables.ended.remove_all_of(name);
         self.tables.versions.remove_all_of(name);
         self.tables.jobs.remove(name);
@@ -108,20 +111,12 @@ impl Jobs {
         self.sweep_framework();
     }
 
-    /// Lets the continuing tasks of a job refer to its new version if the team is over its limit. Otherwise each step of
-    /// scaling down, which is always accepted, could retain one more version.
-    pub(super) fn release_equal_versions(&mut self, version: &JobVersion) {
-        let name = &version.spec.name;
-        let team = name.team();
-        if self.tables.bytes_in(&team) > self.retention().byte_limit(&team) {
-            let is_equal = |task: &Attempt| {
-                task.template == version.template
-                    && self.tables.version(name, task.version).principal == version.principal
-            };
-            for key in self.tables.tasks.keys_of_where(name, is_equal) {
-                self.tables.tasks.edit(&key).version = version.number;
-            }
+    /// Records that a client has a copy of the data of some ended tasks of a job, and releases that data on their agents.
+    pub fn note_fetched(&mut self, name: &JobId, data: FetchedData, tasks: &[TaskId]) {
+        for call in self.tables.mark_fetched(name, data, tasks) {
+            self.held.push(Output::Call(call));
         }
+        self.note_history(name);
     }
 
     fn remove_history(&mut self, keys: Vec<HistoryKey>) {

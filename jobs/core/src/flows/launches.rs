@@ -150,6 +150,7 @@ impl Jobs {
             bound_peers,
             is_first_start: self.tables.jobs[name].is_first_start,
             borrowed,
+            output_time: self.settings.output_time,
             origin,
             files,
         }

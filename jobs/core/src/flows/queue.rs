@@ -231,7 +231,7 @@ impl Jobs {
         {
             return AgentDemand { settling: true, ..AgentDemand::default() };
         }
-        self.queue_view().demand_for_agents()
+        self.queue_view().demand_for_agents(self.settings.output_time)
     }
 
     /// Returns the next time at which a job may start without any input. A simulation can skip the other timers.

@@ -110,7 +110,10 @@ impl Jobs {
         self.start_autoscaler(name);
         self.indexes.claims.update_claims(&self.tables, &version);
         self.update_listing(name);
-        self.release_equal_versions(&version);
+        // Otherwise each step of scaling down, which is always accepted, could retain one more version.
+        if self.tables.bytes_in(&team) > self.retention().byte_limit(&team) {
+            self.tables.release_equal_versions(&version);
+        }
         self.rebook_job(name);
         self.indexes.history.note_growth(team);
         if version.number > 1 {

@@ -113,7 +113,14 @@ impl Jobs {
     pub(crate) fn retention(&self) -> Retention<'_> {
         let Self { tables, policy, .. } = self;
         let history_index = &self.indexes.history;
-        Retention { tables, history_index, policy, stored_bytes: self.stored_bytes, now: self.clock.now() }
+        Retention {
+            tables,
+            history_index,
+            policy,
+            stored_bytes: self.stored_bytes,
+            output_time: self.settings.output_time,
+            now: self.clock.now(),
+        }
     }
 
     /// Returns the checks for the changes that a caller requests.

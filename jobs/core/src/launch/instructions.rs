@@ -136,6 +136,7 @@ impl TaskContext<'_> {
             },
             primary_group: None,
             requires_image_volumes: member.is_own && self.version.requires_image_volumes,
+            kept_output: self.version.kept_output(self.output_time).filter(|_| member.is_own),
         }
     }
 

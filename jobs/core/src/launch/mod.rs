@@ -67,6 +67,8 @@ pub(crate) struct TaskContext<'a> {
     pub(crate) is_first_start: bool,
     /// The volumes of another job that the task mounts.
     pub(crate) borrowed: &'a [BorrowedVolume],
+    /// Time for which the unread output of a batch task is kept.
+    pub(crate) output_time: std::time::Duration,
     /// Absent in an example.
     pub(crate) origin: Option<protocol::recovery::TaskOrigin>,
     /// The files of the job's own container. Absent in an example.
@@ -181,6 +183,7 @@ pub(crate) fn example(spec: &JobSpec) -> Operation {
         bound_peers: BTreeMap::new(),
         is_first_start: false,
         borrowed: &[],
+        output_time: crate::DEFAULT_OUTPUT_TIME,
         origin: None,
         files: None,
     }

@@ -124,9 +124,21 @@ pub struct Attempt {
     /// The facts about the task's element, while the task is active.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) element: Sparse<ElementNotes>,
+    /// Ended tasks: the data on the agent that nobody has fetched.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) unfetched: UnfetchedData,
     /// The number of the last change.
     #[serde(skip)]
     pub(crate) revision: u64,
+}
+
+/// The data of an ended task of which its agent has the only copy.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct UnfetchedData {
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) results: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) output: bool,
 }
 
 /// The facts in the terminal updates of a task's containers.
@@ -153,6 +165,9 @@ pub(crate) struct FinalReport {
     /// Whether the task had got SIGTERM before this report.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) was_terminating: bool,
+    /// Whether the task is known to have printed nothing.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_silent: bool,
 }
 
 /// A further container of a batch task.
@@ -223,6 +238,7 @@ impl Attempt {
             agent_address: String::new(),
             container_ip: None,
             final_report: None,
+            unfetched: UnfetchedData::default(),
             element: Sparse::default(),
             sidecars: tracked.iter().map(|sidecar| SidecarTask::new(&sidecar.name)).collect(),
             special_resources: None,

@@ -48,6 +48,7 @@ mod unreviewed;
 mod version_index;
 mod volumes;
 
+pub(crate) use attempt::UnfetchedData;
 pub use attempt::{Attempt, SidecarTask};
 pub(super) use attempt::{
     ElementNotes, ElementResult, IdleRule, IdleWarning, LateRanks, MemberEnd, TaskIdleness,

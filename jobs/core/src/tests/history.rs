@@ -51,6 +51,7 @@ fn older_batch_jobs_leave_memory_unless_another_job_waits_for_them() {
         cluster.submit(&format!("j{number}"), "batch", &lines, 1);
     }
     cluster.fail_over();
+    cluster.jobs.settings.output_time = Duration::ZERO;
     cluster.run(120);
     assert_eq!(cluster.jobs.tables.jobs.len(), 114);
     cluster.run(MIN_HISTORY.as_secs());
@@ -76,6 +77,7 @@ fn failed_attempts_do_not_displace_the_tasks_with_results() {
     let tables = &mut cluster.jobs.tables;
     let keys = tables.ended.keys_of(&id("sweep"));
     let mut key = keys.into_iter().find(|key| tables.ended[key].has_failed()).unwrap();
+    tables.ended.edit(&key).is_void = true;
     let failed = tables.ended[&key].clone();
     for serial in 3..=2 * MAX_ENDED_TASKS as u64 {
         key.serial = serial;
@@ -83,7 +85,7 @@ fn failed_attempts_do_not_displace_the_tasks_with_results() {
     }
     let keys = tables.ended.keys_of(&id("sweep"));
     let positions: BTreeSet<u32> = keys.iter().map(|key| tables.ended[key].position).collect();
-    assert_eq!((keys.len(), positions.len()), (MAX_ENDED_TASKS, 2));
+    assert_eq!((keys.len(), positions.len()), (MAX_ENDED_TASKS + 1, 2));
 }
 
 #[test]
@@ -101,6 +103,7 @@ fn earlier_larger_array_does_not_displace_the_tasks_with_results() {
             .clone()
     };
     let mut earlier = attempt(true);
+    earlier.unfetched = Default::default();
     let finished = attempt(false);
     let mut key = keys[0].clone();
     for position in 3..MAX_ENDED_TASKS as u32 + 3 {
@@ -111,5 +114,5 @@ fn earlier_larger_array_does_not_displace_the_tasks_with_results() {
     key.serial = 2 * MAX_ENDED_TASKS as u64;
     tables.archive(now, &key, finished);
     let keys = tables.ended.keys_of(&id("sweep"));
-    assert_eq!((keys.len(), keys.contains(&key)), (MAX_ENDED_TASKS, true));
+    assert_eq!((keys.len(), keys.contains(&key)), (MAX_ENDED_TASKS + 3, true));
 }

@@ -44,6 +44,7 @@ mod services;
 mod silent_hosts;
 mod stored;
 mod submissions;
+mod unfetched;
 mod upgrades;
 mod volume_copies;
 mod volumes;

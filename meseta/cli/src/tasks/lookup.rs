@@ -276,7 +276,7 @@ impl NamedTasks {
         Ok(())
     }
 
-    fn add_history(&mut self, JobTasks { named, jobs, similar }: JobTasks, framework: Option<&str>) {
+    fn add_history(&mut self, JobTasks { named, jobs, similar, .. }: JobTasks, framework: Option<&str>) {
         self.similar = similar;
         let of_job = named.as_ref().and_then(|job| jobs.get(job));
         if let Some(job) = &named

@@ -21,6 +21,7 @@ mod container;
 mod cp;
 mod events;
 mod exec;
+mod fetched;
 mod file_sources;
 mod flags;
 mod follower;
@@ -49,6 +50,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Command, Subcommand};
 
+pub use self::flags::job_of_flags;
 pub(crate) use self::job::job_listing;
 pub(crate) use self::lookup::{check_agent_name, search};
 pub(crate) use self::ps::{state_cell, task_listing};

@@ -59,6 +59,7 @@ pub(super) const OF_TERM: &[&str] = &[
     "jobs_default_role",
     "jobs_default_user",
     "jobs_history",
+    "keep_output",
     "max_agent_ping_timeouts",
     "max_completed_frameworks",
     "max_completed_tasks_per_framework",

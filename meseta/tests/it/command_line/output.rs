@@ -33,6 +33,16 @@ impl Workplace {
         self.spawn(&format!("submit --cpus=0.1 --mem=64MB --wait {flags} --command"), &[script]).wait();
     }
 
+    /// Starts a service, whose output is rotated, and waits until it has run a script.
+    fn serve(&self, name: &str, script: &str) {
+        let done = self.path(&format!("{name} is done"));
+        let command = format!("{script}; touch '{done}'; exec sleep 1000");
+        let file = self.path(&format!("{name}.toml"));
+        fs::write(&file, format!("name = '{name}'\ntype = 'service'\ncommand = \"{command}\"\n")).unwrap();
+        self.succeed(&format!("submit {file}"));
+        wait_until("the script has ended", || fs::exists(&done).unwrap());
+    }
+
     /// Returns the sandbox of a task that has run `pwd -P` with its output in the file `where`.
     fn sandbox(&self) -> PathBuf {
         let read = || fs::read_to_string(self.path("where")).unwrap_or_default();
@@ -103,9 +113,68 @@ fn run_fails_if_it_cannot_write_the_output() {
 }
 
 #[test]
+fn batch_job_keeps_its_output_and_its_host_until_somebody_has_read_all_of_it() {
+    let place = Workplace::start_with(&[], &["--max_stdout_size=64KB"]);
+    let is_removable = || place.succeed("host demand").contains("can be removed");
+    place.submit("--name=silent", "true");
+    assert!(is_removable());
+    place.submit("--name=table", "seq 100000");
+    for partial in ["-n 1", "--stderr"] {
+        place.succeed(&format!("logs table {partial}"));
+    }
+    assert!(place.succeed("host demand").contains("output of a batch job that nobody has read"));
+    assert!(place.interleaved("logs table") == numbers(100_000));
+    assert!(is_removable());
+}
+
+#[test]
+fn batch_task_fails_if_its_output_exceeds_the_limit() {
+    let place = Workplace::start_with(&[], &["--max_stdout_size=64KB"]);
+    place.submit("--name=endless", "truncate -s 2G stdout; seq 100000");
+    assert_eq!(place.spawn("wait endless", &[]).wait().0.code(), Some(74));
+    assert!(place.succeed("status endless -o json").contains("Its stdout exceeded 1GB"));
+}
+
+#[test]
+#[ignore = "system test: needs root"]
+fn foreign_file_that_fills_the_disk_costs_no_output() {
+    nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS).unwrap();
+    let mut place = Workplace::start();
+    place.agent = None;
+    let disk = place.path("agent");
+    let mount = "mount --make-rprivate /; mount -t tmpfs -o size=200m tmpfs $0";
+    assert!(Command::new("sh").args(["-ec", mount, &disk]).status().unwrap().success());
+    place.restart_agent(&[]);
+    place.submit("--name=sweep --array=1-3", "echo $MESETA_INDEX; seq 1000 >temporary");
+    let script = format!(
+        "pwd -P >{}; {}; seq 5000; touch {}",
+        place.path("where"),
+        place.gate("go"),
+        place.path("end")
+    );
+    place.spawn("submit --name=late --disk=100MB --command", &[&script]).wait();
+    let executors = place.sandbox().ancestors().nth(3).unwrap().to_owned();
+    let has_temporary = |executor: fs::DirEntry| executor.path().join("runs/latest/temporary").exists();
+    let mut filler = File::create(format!("{disk}/foreign")).unwrap();
+    wait_until("the agent has freed all that it can", || {
+        std::io::copy(&mut std::io::repeat(0), &mut filler).unwrap_err();
+        !fs::read_dir(&executors).unwrap().flatten().any(has_temporary)
+    });
+    place.open("go");
+    wait_until("the command has ended", || fs::exists(place.path("end")).unwrap());
+    filler.set_len(0).unwrap();
+    place.succeed("wait late");
+    assert!(place.interleaved("logs late") == numbers(5000));
+    assert_eq!(place.succeed("logs sweep --no-prefix").lines().count(), 3);
+    place.agent = None;
+    assert!(Command::new("umount").args(["--lazy", &disk]).status().unwrap().success());
+}
+
+#[test]
 fn readers_are_told_how_many_bytes_were_removed() {
     let place = Workplace::start_with(&["--insecure"], &["--insecure", "--max_stdout_size=64KB"]);
-    place.submit("--name=long", &format!("pwd -P >{}; seq 100000", place.path("where")));
+    place.serve("long", &format!("pwd -P >{}; seq 100000", place.path("where")));
+    wait_until("the output is stored", || place.succeed("logs long -n 1") == "100000");
     let all = numbers(100_000);
     let kept =
         ["stdout.1", "stdout"].map(|name| fs::read_to_string(place.sandbox().join(name)).unwrap()).concat();
@@ -150,8 +219,8 @@ fn logs_show_the_order_and_the_times_of_both_streams() {
 }
 
 #[test]
-fn output_is_stored_and_rotated_while_no_agent_runs() {
-    let flags = ["--max_stdout_size=64KB", "--max_log_files=20"];
+fn output_is_stored_while_no_agent_runs() {
+    let flags = ["--max_stdout_size=64KB"];
     let mut place = Workplace::start_with(&[], &flags);
     let script = format!(
         "pwd -P >{}; {}; seq 100000; touch done; {}",
@@ -164,7 +233,7 @@ fn output_is_stored_and_rotated_while_no_agent_runs() {
     place.agent = None;
     place.open("go");
     wait_until("the task has written everything", || sandbox.join("done").exists());
-    assert!(sandbox.join("stdout.5").exists());
+    assert!(fs::metadata(sandbox.join("stdout")).unwrap().len() > 500_000);
     place.restart_agent(&flags);
     place.open("end");
     place.succeed("wait steady");
@@ -217,7 +286,7 @@ fn huge_sparse_stdout_does_not_stop_the_rotation_of_other_tasks() {
     let place = Workplace::start_with(&[], &["--max_stdout_size=64KB"]);
     place.submit("--name=sparse", "truncate -s 1T stdout; echo more");
     assert_eq!(place.succeed("task cp sparse:stdout -"), "more");
-    place.submit("--name=other", &format!("pwd -P >{}; seq 100000", place.path("where")));
+    place.serve("other", &format!("pwd -P >{}; seq 100000", place.path("where")));
     assert!(fs::metadata(place.sandbox().join("stdout")).unwrap().len() <= 64 << 10);
 }
 

@@ -85,6 +85,10 @@ pub const PLAN: &str = "/meseta/v1/jobs/plan";
 pub const CHANGE: &str = "/meseta/v1/jobs/change";
 /// `POST` of a [`RenewRequest`] returns a [`JobReceipt`].
 pub const RENEW: &str = "/meseta/v1/jobs/renew";
+/// `POST` of a [`FetchReport`] returns an empty object.
+pub const FETCHED: &str = "/meseta/v1/jobs/fetched";
+/// Maximum number of tasks in a [`FetchReport`].
+pub const MAX_FETCHED_TASKS: usize = 1000;
 /// `GET` returns [`AgentNotices`].
 pub const AGENTS: &str = "/meseta/v1/jobs/agents";
 /// `POST` of a [`LiftRequest`] ends a quarantine, and returns the remaining [`AgentNotices`].
@@ -417,6 +421,30 @@ pub struct RenewRequest {
     pub lost_tasks: Vec<TaskId>,
 }
 
+/// Reports that a client has a complete copy of what ended tasks have left on their hosts. Meseta may then remove the
+/// originals to make room, and no longer needs the hosts for them.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FetchReport {
+    /// The name of the job.
+    pub name: JobId,
+    /// The kind of data that was copied.
+    pub data: FetchedData,
+    /// Up to 1,000 tasks of the job. Reporting a task again, or one that has left the history, has no effect.
+    #[schema(value_type = Vec<String>)]
+    pub tasks: Vec<TaskId>,
+}
+
+/// Data that a batch task leaves on its host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum FetchedData {
+    /// The files that the job names in `results`.
+    Results,
+    /// Standard output and standard error.
+    Output,
+}
+
 /// Confirms that a submission, change or renewal succeeded and has been saved.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobReceipt {
@@ -737,6 +765,22 @@ pub struct JobTasks {
     /// A job with a similar name, if nothing was found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub similar: Option<JobId>,
+    /// Present if the requested number is that of a job whose name a later job has taken. `named` is then that name, and
+    /// only the tasks of the requested job are listed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub earlier: Option<EarlierJob>,
+}
+
+/// A batch job whose name a later job has taken.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct EarlierJob {
+    /// The number of the job.
+    pub number: u64,
+    /// The time of its submission, in seconds since 1970.
+    pub submitted_at: f64,
+    /// Its last version.
+    #[schema(value_type = Object)]
+    pub spec: JobSpec,
 }
 
 /// A task that belongs to a job. If it has sidecars, these fields describe the main container.

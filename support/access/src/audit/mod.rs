@@ -189,7 +189,7 @@ impl AuditLog {
             || matches!(
                 path[..],
                 ["login", "device", ..]
-                    | ["meseta", "v1", "jobs", "renew" | "parse" | "plan"]
+                    | ["meseta", "v1", "jobs", "renew" | "fetched" | "parse" | "plan"]
                     | ["meseta", "v1", "jobs", "uploads" | "ingress" | "actors", ..]
             );
         let key =

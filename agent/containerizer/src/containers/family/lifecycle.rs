@@ -92,10 +92,9 @@ pub(crate) fn create_sandbox(parts: &ContainerParts, spec: &ContainerSpec) -> Re
         DiskLabel::of_team(&spec.team)
             .write(&path)
             .map_err(|source| SandboxError::Create { path: path.clone(), source })?;
-        if spec.needs.has_results {
-            crate::sandbox_gc::mark_results(&path)
-                .map_err(|source| SandboxError::Create { path: path.clone(), source })?;
-        }
+        crate::sandbox_gc::SandboxClaim::of(&spec.needs)
+            .write(&path)
+            .map_err(|source| SandboxError::Create { path: path.clone(), source })?;
         return Ok(path);
     };
     if new.origin.kind != ContainerKind::Session {

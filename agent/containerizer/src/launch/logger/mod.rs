@@ -13,8 +13,11 @@
 //! | `reader` | answers requests for output |
 //!
 //! Tasks do not append to the files themselves, because `>/dev/stderr` would truncate a file, and nothing could slow
-//! a task down. On a full disk, the logger counts and drops output: blocking the task would let one user's files stop
-//! the services of all others. When a container ends, the agent kills the logger last, so that the content of the
+//! a task down. On a full disk, the logger counts and drops the output of a service: blocking the task would let one user's
+//! files stop the services of all others. The output of a batch task is its result, so that task waits for space, and
+//! fails if a byte is lost.
+//!
+//! When a container ends, the agent kills the logger last, so that the content of the
 //! pipes is not lost.
 
 pub(super) mod hold;

@@ -5,7 +5,7 @@
 //! the task pays for its own output, and cannot delay that of others.
 //!
 //! Bytes leave a pipe only after they have been stored. So a process of the container that finds both pipes empty knows
-//! that all its output can be read.
+//! that all its output can be read, unless the logger has written the reason for a loss to the executor's socket.
 //!
 //! The agent sends the pipes, a [`LoggerSpec`] and the task's account. The logger closes the socket when it is ready, or
 //! sends an error message first. It exits when both pipes are closed, or on [`FINISH_SIGNAL`]. With a
@@ -32,7 +32,7 @@ use serde::{Deserialize, Serialize};
 
 use super::kill_notice::NoticeFile;
 use super::layout::DIRECTORY;
-use super::settings::LoggerSettings;
+use super::settings::{LoggerSettings, OutputMode};
 use super::writer::{Now, OutputWriter};
 use crate::host::account::Account;
 use crate::host::{os, syscalls};
@@ -50,8 +50,8 @@ const READ_BYTES: usize = 64 << 10;
 /// Maximum number of reads from each pipe after [`FINISH_SIGNAL`], because a process may still be writing. Enough for
 /// the largest pipe that ordinary users can have.
 const MAX_FINAL_READS: usize = 64;
-/// Interval between two looks at the progress of a reader for which the container waits, in milliseconds. The agent reports
-/// it in a file, which outlasts its process.
+/// Interval between two attempts to store the output of a waiting container, in milliseconds. Free space has no event, and
+/// the agent reports the progress of a reader in a file, which outlasts its process.
 const HOLD_INTERVAL_MS: u16 = 10;
 /// Time for which the logger of an ended job with an output file waits for [`FINISH_SIGNAL`], in milliseconds.
 const CAUSE_TIMEOUT_MS: u16 = 30_000;
@@ -73,11 +73,11 @@ pub(crate) struct LoggerSpec {
     /// Whether the task may ignore the modes of files, if it runs as root.
     overrides_modes: bool,
     settings: LoggerSettings,
-    is_attached: bool,
+    mode: OutputMode,
 }
 
 impl LoggerSpec {
-    pub(crate) fn new(launch: &LaunchSpec, settings: LoggerSettings, is_attached: bool) -> Self {
+    pub(crate) fn new(launch: &LaunchSpec, settings: LoggerSettings, mode: OutputMode) -> Self {
         Self {
             sandbox: launch.sandbox.clone(),
             cgroups: launch.plan.cgroups.clone(),
@@ -90,7 +90,7 @@ impl LoggerSpec {
                 .as_ref()
                 .is_none_or(|sets| sets.bounding.contains(&DAC_OVERRIDE)),
             settings,
-            is_attached,
+            mode,
         }
     }
 }
@@ -116,7 +116,7 @@ enum PipeState {
     Empty,
     /// Output has been stored, and more may be waiting.
     Flowing,
-    /// Output is waiting until the reader of an attached container has caught up.
+    /// Output is waiting until the reader of an attached container has caught up, or the disk has space.
     Held,
     Closed,
 }
@@ -251,6 +251,10 @@ impl Logger {
                 let bytes = &mut self.buffer[..length];
                 self.copy_output.read_exact(bytes)?;
                 let accepted = self.writer.append(stream, bytes, now);
+                if let Some(loss) = self.writer.take_loss() {
+                    // Fails only if the executor has exited, and its task has then failed anyway.
+                    let _ = self.executor_link.write_all(loss.to_string().as_bytes());
+                }
                 match pipe.read_exact(&mut bytes[..accepted]) {
                     // The task has read its own output.
                     Err(error)
@@ -291,7 +295,7 @@ fn create_files(
     }
     // An earlier container with the same ID may have had this sandbox.
     sandbox.remove_tree(DIRECTORY)?;
-    let create = || OutputWriter::create(sandbox, &spec.settings, spec.is_attached);
+    let create = || OutputWriter::create(sandbox, &spec.settings, spec.mode);
     let writer = match user {
         Some(user) => user.with_access(create)?,
         None => create()?,

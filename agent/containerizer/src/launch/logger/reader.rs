@@ -28,6 +28,17 @@ const MAX_TAIL_SPANS: usize = 1 << 14;
 /// Maximum number of times that the directory is listed until two lists are equal.
 const MAX_LISTS: usize = 8;
 
+/// Reports whether a logger runs or has run in a sandbox, and has received no output so far.
+pub(crate) fn is_silent(sandbox: &TaskDir) -> bool {
+    let is_segment = |name: io::Result<std::ffi::OsString>| {
+        name.map_or(true, |name| {
+            matches!(name.to_str().and_then(OutputFile::parse), Some(OutputFile::Segment { .. }))
+        })
+    };
+    let names = sandbox.directory(DIRECTORY).and_then(|output| output.names());
+    names.is_ok_and(|names| !names.take(MAX_ENTRIES).any(is_segment))
+}
+
 /// Answers a request for the output in a sandbox. May block.
 ///
 /// # Errors

@@ -19,6 +19,17 @@ pub struct LoggerSettings {
     pub max_rotated_files: u64,
 }
 
+/// The effect that limits and a full disk have on the output of a container.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum OutputMode {
+    /// Old output is removed, and new output is dropped while the disk is full.
+    Log,
+    /// The container waits for its reader before output is removed.
+    Attached,
+    /// Each stream is stored whole up to this size, and the container waits while the disk is full.
+    Whole { max_bytes: u64 },
+}
+
 impl Default for LoggerSettings {
     fn default() -> Self {
         Self { rotate: true, max_stdout_bytes: 10 << 20, max_stderr_bytes: 10 << 20, max_rotated_files: 1 }

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use super::hold::LEASE;
 use super::layout::{ACKNOWLEDGED, DIRECTORY, IndexRecord};
 use super::reader::{read_output, read_stream};
-use super::settings::{LoggerSettings, MIN_BYTES};
+use super::settings::{LoggerSettings, MIN_BYTES, OutputMode};
 use super::writer::{Now, OutputWriter};
 
 use proptest::prelude::*;
@@ -30,13 +30,17 @@ impl Sandbox {
     }
 
     fn writer(&self, max_rotated_files: u64, is_attached: bool) -> OutputWriter {
+        self.writer_in(if is_attached { OutputMode::Attached } else { OutputMode::Log }, max_rotated_files)
+    }
+
+    fn writer_in(&self, mode: OutputMode, max_rotated_files: u64) -> OutputWriter {
         let settings = LoggerSettings {
             rotate: true,
             max_stdout_bytes: MIN_BYTES,
             max_stderr_bytes: MIN_BYTES,
             max_rotated_files,
         };
-        OutputWriter::create(TaskDir::open(self.0.path()).unwrap(), &settings, is_attached).unwrap()
+        OutputWriter::create(TaskDir::open(self.0.path()).unwrap(), &settings, mode).unwrap()
     }
 
     fn read(&self, request: &OutputRequest) -> OutputPart {
@@ -95,6 +99,24 @@ fn no_line_is_lost_or_cut_in_two() {
     );
     assert!(files.concat() == text);
     assert!(sandbox.transcript(everything()) == format!("<stdout>{text}"));
+}
+
+#[test]
+fn output_of_a_batch_task_is_whole_up_to_its_limit_and_a_loss_is_reported_once() {
+    let sandbox = Sandbox::new();
+    let mut writer = sandbox.writer_in(OutputMode::Whole { max_bytes: 1 << 20 }, 1);
+    assert!(super::reader::is_silent(&TaskDir::open(sandbox.0.path()).unwrap()));
+    let text = lines(0..100_000);
+    assert_eq!(writer.append(Stdout, text.as_bytes(), at(1)), text.len());
+    assert!(!super::reader::is_silent(&TaskDir::open(sandbox.0.path()).unwrap()));
+    assert!(writer.take_loss().is_none());
+    assert!(sandbox.transcript(everything()) == format!("<stdout>{text}"));
+
+    writer.append(Stdout, text.as_bytes(), at(2));
+    assert!(writer.take_loss().unwrap().to_string().starts_with("Its stdout exceeded 1"));
+    writer.append(Stdout, text.as_bytes(), at(3));
+    assert!(writer.take_loss().is_none());
+    assert!(fs::metadata(sandbox.path("stdout.1")).unwrap().len() <= MIN_BYTES);
 }
 
 #[test]

@@ -11,11 +11,12 @@ use std::time::Duration;
 
 use linux::task_dir::TaskDir;
 use protocol::UnixTime;
-use protocol::output::Stream;
+use protocol::notation::ByteSize;
+use protocol::output::{FULL_DISK_TIMEOUT, Stream};
 
 use super::hold::Hold;
 use super::layout::{DIRECTORY, FILE_MODE, IndexRecord, OutputFile, index_name, segment_name};
-use super::settings::LoggerSettings;
+use super::settings::{LoggerSettings, OutputMode};
 use crate::host::account::Account;
 
 /// Longest line that a rotation never cuts in two, in bytes, unless files are smaller than 16 such lines.
@@ -33,12 +34,28 @@ pub(crate) struct Now {
     pub(crate) uptime: Duration,
 }
 
+/// The reason why the output of a container is incomplete. Users read it in the status of the task.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum OutputLoss {
+    #[error(
+        "Its {} exceeded {}, so only the end is kept. Request more 'disk', or write to a file",
+        .stream.name(), ByteSize(*.max_bytes)
+    )]
+    TooLarge { stream: Stream, max_bytes: u64 },
+    #[error("A part of its {} could not be stored on its host: {source}", .stream.name())]
+    NotStored { stream: Stream, source: io::Error },
+}
+
 /// The output files of one container.
 pub(crate) struct OutputWriter {
     directories: Directories,
     streams: [StreamWriter; 2],
     /// Absent unless the container is attached.
     hold: Option<Hold>,
+    /// The size up to which each stream is stored whole. Absent for a log, and after the first loss.
+    whole_bytes: Option<u64>,
+    /// That loss, until it is reported.
+    loss: Option<OutputLoss>,
     /// Set when the container has ended: nothing can be slowed down any more.
     is_finishing: bool,
     /// Sequence number of the latest record.
@@ -56,7 +73,11 @@ struct Directories {
 struct StreamWriter {
     stream: Stream,
     max_bytes: u64,
+    /// Replaces `max_bytes` until the first rotation, if the stream is stored whole.
+    max_first_bytes: Option<u64>,
     max_rotated_files: u64,
+    /// The uptime since which the stream waits for space.
+    blocked_since: Option<Duration>,
     /// Offset of the next byte.
     offset: u64,
     /// Absent before the first byte, and while no segment can be created.
@@ -82,7 +103,7 @@ impl OutputWriter {
     ///
     /// # Errors
     /// One of them cannot be created, or the directory exists.
-    pub(crate) fn create(sandbox: TaskDir, settings: &LoggerSettings, is_attached: bool) -> io::Result<Self> {
+    pub(crate) fn create(sandbox: TaskDir, settings: &LoggerSettings, mode: OutputMode) -> io::Result<Self> {
         let output = sandbox.create_directory(DIRECTORY, 0o755)?;
         let lock = output.reopen()?;
         // Waits only for a reader that tests the lock. If the file system has no locks, readers cannot test it either.
@@ -90,11 +111,17 @@ impl OutputWriter {
         for stream in Stream::ALL {
             ensure_file(&sandbox, stream.name())?;
         }
-        let hold = is_attached.then(|| Hold::create(&output)).transpose()?;
+        let (hold, whole_bytes) = match mode {
+            OutputMode::Log => (None, None),
+            OutputMode::Attached => (Some(Hold::create(&output)?), None),
+            OutputMode::Whole { max_bytes } => (None, Some(max_bytes)),
+        };
         let streams = Stream::ALL.map(|stream| StreamWriter {
             stream,
             max_bytes: settings.max_bytes(stream),
+            max_first_bytes: whole_bytes.map(|bytes| bytes.max(settings.max_bytes(stream))),
             max_rotated_files: settings.max_rotated_files,
+            blocked_since: None,
             offset: 0,
             current: None,
             rotated: VecDeque::new(),
@@ -103,6 +130,8 @@ impl OutputWriter {
             directories: Directories { sandbox, output, _lock: lock },
             streams,
             hold,
+            whole_bytes,
+            loss: None,
             is_finishing: false,
             sequence: 0,
         })
@@ -116,22 +145,31 @@ impl OutputWriter {
         user.take_over(&self.directories.output)
     }
 
-    /// Appends bytes to a stream. Returns how many were accepted: fewer than all only while the reader of an attached
-    /// container is behind. Bytes that cannot be stored count as accepted, and readers are told that they are missing.
+    /// Appends bytes to a stream. Returns how many were accepted: fewer than all only while the container must wait, for
+    /// its reader or for space. Other bytes that cannot be stored count as accepted, and readers learn that they are missing.
     pub(crate) fn append(&mut self, stream: Stream, bytes: &[u8], now: Now) -> usize {
         let mut accepted = 0;
         while accepted < bytes.len() {
             let rest = &bytes[accepted..];
             let writer = &mut self.streams[stream.number()];
-            if writer.prepare(&self.directories).is_err() {
-                writer.offset = writer.offset.saturating_add(rest.len() as u64);
-                return bytes.len();
-            }
-            let length = writer.fitting_length(rest);
-            if length > 0 {
-                writer.write(&rest[..length], now.time_of_day, &mut self.sequence);
-                accepted += length;
-                continue;
+            match writer.store(rest, &self.directories, now.time_of_day, &mut self.sequence) {
+                Ok(0) => {}
+                Ok(length) => {
+                    writer.blocked_since = None;
+                    accepted += length;
+                    continue;
+                }
+                Err(source) => {
+                    let may_wait = self.whole_bytes.is_some() && !self.is_finishing;
+                    if may_wait && writer.waits_for_space(&source, now.uptime) {
+                        break;
+                    }
+                    writer.offset = writer.offset.saturating_add(rest.len() as u64);
+                    if self.whole_bytes.take().is_some() {
+                        self.loss = Some(OutputLoss::NotStored { stream, source });
+                    }
+                    return bytes.len();
+                }
             }
             let is_needed = writer
                 .end_of_next_removal()
@@ -141,11 +179,19 @@ impl OutputWriter {
                 break;
             }
             writer.rotate(&self.directories);
-            if !is_needed {
-                writer.remove_oldest(&self.directories);
+            if !is_needed
+                && writer.remove_oldest(&self.directories)
+                && let Some(max_bytes) = self.whole_bytes.take()
+            {
+                self.loss = Some(OutputLoss::TooLarge { stream, max_bytes });
             }
         }
         accepted
+    }
+
+    /// Returns the first loss of output that should have been stored whole, once.
+    pub(crate) fn take_loss(&mut self) -> Option<OutputLoss> {
+        self.loss.take()
     }
 
     /// Accepts all further output at once. What the reader of an attached container needs is kept beyond the limits.
@@ -167,6 +213,31 @@ impl OutputWriter {
 }
 
 impl StreamWriter {
+    /// Stores some of the bytes in the current segment, and returns their number. Zero means that it must be rotated first.
+    fn store(
+        &mut self,
+        bytes: &[u8],
+        directories: &Directories,
+        time: UnixTime,
+        sequence: &mut u64,
+    ) -> io::Result<usize> {
+        self.prepare(directories)?;
+        match self.fitting_length(bytes) {
+            0 => Ok(0),
+            length => self.write(&bytes[..length], time, sequence),
+        }
+    }
+
+    /// Reports whether the cause of an error is a disk that has not been full for long.
+    fn waits_for_space(&mut self, error: &io::Error, uptime: Duration) -> bool {
+        matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+            && uptime < *self.blocked_since.get_or_insert(uptime) + FULL_DISK_TIMEOUT
+    }
+
+    fn segment_limit(&self) -> u64 {
+        self.max_first_bytes.unwrap_or(self.max_bytes)
+    }
+
     /// Makes sure that there is a current segment, and that its size is known.
     fn prepare(&mut self, directories: &Directories) -> io::Result<()> {
         self.notice_changes(directories)?;
@@ -207,8 +278,10 @@ impl StreamWriter {
         let Some(segment) = &self.current else { return 0 };
         let room_up_to = |limit: u64| limit.saturating_sub(segment.size).min(bytes.len() as u64) as usize;
         // New lines start only below this size, so that they can end below the maximum.
-        let line_limit = self.max_bytes - MAX_LINE_BYTES.min(self.max_bytes / 16);
-        let room = if self.has_full_index() && segment.size > 0 { 0 } else { room_up_to(line_limit) };
+        let max_bytes = self.segment_limit();
+        let line_limit = max_bytes - MAX_LINE_BYTES.min(max_bytes / 16);
+        let rotates_index = self.has_full_index() && segment.size > 0 && self.max_first_bytes.is_none();
+        let room = if rotates_index { 0 } else { room_up_to(line_limit) };
         if room == bytes.len() {
             return room;
         }
@@ -218,21 +291,20 @@ impl StreamWriter {
         if segment.ends_with_line && segment.size > 0 {
             return 0;
         }
-        let room = room_up_to(self.max_bytes);
+        let room = room_up_to(max_bytes);
         bytes[..room].iter().position(|byte| *byte == b'\n').map_or(room, |line_end| line_end + 1)
     }
 
     fn has_full_index(&self) -> bool {
-        let max_records = MIN_RECORDS.max(self.max_bytes / IndexRecord::BYTES);
+        let max_records = MIN_RECORDS.max(self.segment_limit() / IndexRecord::BYTES);
         self.current.as_ref().is_some_and(|segment| segment.records >= max_records)
     }
 
-    /// Writes bytes to the current segment, and advances the offset even if that fails.
-    fn write(&mut self, bytes: &[u8], time: UnixTime, sequence: &mut u64) {
+    /// Writes at least one of the bytes to the current segment, and returns their number.
+    fn write(&mut self, bytes: &[u8], time: UnixTime, sequence: &mut u64) -> io::Result<usize> {
         let offset = self.offset;
         let has_full_index = self.has_full_index();
-        self.offset = offset.saturating_add(bytes.len() as u64);
-        let Some(segment) = &mut self.current else { return };
+        let segment = self.current.as_mut().expect("a segment must have been prepared");
         let latest = segment.latest;
         let follows_gap = offset - latest.offset != segment.size - latest.position;
         let is_recent = latest.time.is_some_and(|then| then.0.abs_diff(time.0) < TIME_RESOLUTION_NANOS);
@@ -243,11 +315,13 @@ impl StreamWriter {
             match segment.add_record(record) {
                 Ok(()) => *sequence += 1,
                 // Without the record, the bytes would get the offsets of the lost ones.
-                Err(_) if follows_gap => return,
+                Err(error) if follows_gap => return Err(error),
                 Err(_) => {}
             }
         }
-        segment.add_bytes(bytes);
+        let written = segment.add_bytes(bytes)?;
+        self.offset = offset.saturating_add(written as u64);
+        Ok(written)
     }
 
     /// Returns the offset before which the next rotation removes all bytes, if it removes any.
@@ -263,6 +337,7 @@ impl StreamWriter {
 
     /// Ends the current segment, and renames `stdout` to `stdout.1`, that to `stdout.2`, and so on.
     fn rotate(&mut self, directories: &Directories) {
+        self.max_first_bytes = None;
         self.rotated.extend(self.current.take().map(|segment| segment.start));
         let name = |number: u64| match number {
             0 => self.stream.name().to_owned(),
@@ -274,12 +349,15 @@ impl StreamWriter {
         }
     }
 
-    fn remove_oldest(&mut self, directories: &Directories) {
+    /// Returns whether it has removed a segment.
+    fn remove_oldest(&mut self, directories: &Directories) -> bool {
+        let count = self.rotated.len();
         while self.rotated.len() as u64 > self.max_rotated_files
             && let Some(start) = self.rotated.pop_front()
         {
             remove_segment(directories, self.stream, start);
         }
+        self.rotated.len() < count
     }
 }
 
@@ -294,15 +372,13 @@ impl Segment {
         Ok(())
     }
 
-    /// Appends as many of the bytes as the disk accepts.
-    fn add_bytes(&mut self, mut bytes: &[u8]) {
-        while !bytes.is_empty()
-            && let Ok(written @ 1..) = self.data.write(bytes)
-        {
-            self.size += written as u64;
-            self.ends_with_line = bytes[written - 1] == b'\n';
-            bytes = &bytes[written..];
-        }
+    /// Appends as many of the bytes as the disk accepts, and returns their number.
+    fn add_bytes(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.data.write(bytes)?;
+        let last = bytes[..written].last().ok_or(io::ErrorKind::WriteZero)?;
+        self.size += written as u64;
+        self.ends_with_line = *last == b'\n';
+        Ok(written)
     }
 }
 

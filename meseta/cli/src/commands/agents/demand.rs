@@ -29,6 +29,8 @@ fn describe_idle(agent: &IdleAgent) -> String {
         None => "and can be removed",
         Some(AgentTie::Volumes) => "but has persistent volumes",
         Some(AgentTie::Reservations) => "but has reserved resources",
+        Some(AgentTie::Results) => "but has results that nobody has fetched",
+        Some(AgentTie::Output) => "but has the output of a batch job that nobody has read",
         Some(AgentTie::Queue) => "but a waiting job will use it",
     };
     let id = short_agent_id(agent.agent_id.as_str());

@@ -3,6 +3,7 @@
 //!
 //! A job starts empty, as a job file, as an imported task group, or as the stored job that it updates. The flags then override its fields.
 
+mod conversion;
 mod files;
 mod queue;
 mod script;
@@ -34,6 +35,7 @@ use protocol::notation::{ByteSize, Span};
 use protocol::time_limit::WarningSignal;
 use protocol::{JobClass, Resources, Scalar};
 
+pub use self::conversion::job_of_flags;
 use self::files::JobSource;
 pub(super) use self::files::{program_advice, read_description};
 pub(super) use self::sizes::note_missing_units;

@@ -10,7 +10,7 @@ use protocol::output::{Cursor, OutputPart, OutputRequest, OutputState, Stream};
 
 use super::presence::Presence;
 use super::printer::Printer;
-use super::{CopyOptions, CopyRequest, Reader, TaskEnd};
+use super::{CopyOptions, CopyOutcome, CopyRequest, Reader, TaskEnd};
 use crate::exit;
 use crate::output::print_note;
 
@@ -36,8 +36,7 @@ pub(super) struct Copier {
     /// Absent for an observer.
     presence: Option<Presence>,
     is_finishing: bool,
-    /// Exit status for the last failure, or zero.
-    status: u8,
+    outcome: CopyOutcome,
 }
 
 impl Copier {
@@ -50,12 +49,12 @@ impl Copier {
             options,
             tasks: Vec::new(),
             is_finishing: false,
-            status: 0,
+            outcome: CopyOutcome::default(),
         })
     }
 
-    /// Copies until all tasks are finished. Returns the exit status for the last failure, or zero.
-    pub(super) fn run(mut self, requests: &Receiver<CopyRequest>) -> u8 {
+    /// Copies until all tasks are finished.
+    pub(super) fn run(mut self, requests: &Receiver<CopyRequest>) -> CopyOutcome {
         let mut pause = Duration::ZERO;
         while !self.is_finishing || !self.tasks.is_empty() {
             let request = if self.tasks.is_empty() {
@@ -80,7 +79,7 @@ impl Copier {
                 Round::NobodyReads => break,
             };
         }
-        self.status
+        self.outcome
     }
 
     fn handle(&mut self, request: CopyRequest) {
@@ -119,14 +118,14 @@ impl Copier {
                 // A closed pipe or terminal is the user's own doing.
                 if error.kind() != io::ErrorKind::BrokenPipe && !is_hangup(&error) {
                     print_note(&format!("cannot write the output: {error}"));
-                    self.status = exit::FAILED;
+                    self.outcome.status = exit::FAILED;
                 }
                 if round == Round::NobodyReads {
                     return round;
                 }
             }
             if task.status != 0 {
-                self.status = task.status;
+                self.outcome.status = task.status;
             }
             match turn {
                 CopyTurn::Idle => self.tasks.push(task),
@@ -137,6 +136,9 @@ impl Copier {
                 CopyTurn::Done => {
                     if let Some(presence) = &self.presence {
                         presence.remove(&task.sandbox);
+                    }
+                    if task.has_reached_end {
+                        self.outcome.copied.push(task.sandbox.task_id);
                     }
                 }
             }
@@ -183,6 +185,8 @@ struct FollowedTask {
     stage: Stage,
     /// Whether any request has succeeded.
     has_sandbox: bool,
+    /// Whether the task has terminated, and its last output was printed.
+    has_reached_end: bool,
     /// Number of failed turns since the last successful one.
     failures: u32,
     /// Number of turns to skip, so that an agent that does not answer does not delay the output of other
@@ -210,6 +214,7 @@ impl FollowedTask {
             request,
             stage: Stage::Running,
             has_sandbox: false,
+            has_reached_end: false,
             failures: 0,
             skipped: 0,
             stalled_since: None,
@@ -293,7 +298,10 @@ impl FollowedTask {
             Stage::Terminated(_) if state == OutputState::Open && self.reader == Reader::Attached => {
                 self.wait_or_give_up(clock, "its container has not ended")
             }
-            Stage::Terminated(_) | Stage::Leaving => Some(self.done()),
+            Stage::Terminated(_) | Stage::Leaving => {
+                self.has_reached_end = self.stage != Stage::Leaving;
+                Some(self.done())
+            }
         }
     }
 

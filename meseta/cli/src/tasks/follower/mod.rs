@@ -17,8 +17,8 @@ use std::time::Duration;
 
 use client::{Client, TaskSandbox};
 use libactor::Clock;
-use protocol::UnixTime;
 use protocol::output::Stream;
+use protocol::{TaskId, UnixTime};
 use tokio::sync::oneshot;
 
 use crate::exit;
@@ -75,13 +75,23 @@ enum CopyRequest {
     Finish,
 }
 
+/// The result of the thread.
+#[derive(Debug, Default)]
+struct CopyOutcome {
+    /// Exit status for the last failure, or zero.
+    status: u8,
+    /// The ended tasks whose selected output was written up to its end.
+    copied: Vec<TaskId>,
+}
+
 /// Thread that copies the output of tasks.
 #[derive(Debug)]
 pub struct OutputFollower {
     requests: SyncSender<CopyRequest>,
     /// Requests that did not fit into the channel, because the reader of this process's output is slow.
     queued: VecDeque<CopyRequest>,
-    finished: oneshot::Receiver<u8>,
+    finished: oneshot::Receiver<CopyOutcome>,
+    copied: Vec<TaskId>,
     clock: Clock,
 }
 
@@ -96,11 +106,11 @@ impl OutputFollower {
         let clock = client.clock().clone();
         let copier = Copier::new(client, options)?;
         std::thread::Builder::new().name("output".into()).spawn(move || {
-            let status = copier.run(&receiver);
+            let outcome = copier.run(&receiver);
             // The job may have stopped waiting.
-            let _ = sender.send(status);
+            let _ = sender.send(outcome);
         })?;
-        Ok(Self { requests, queued: VecDeque::new(), finished, clock })
+        Ok(Self { requests, queued: VecDeque::new(), finished, copied: Vec::new(), clock })
     }
 
     /// Starts to copy the output of a task from its beginning, or from its last `tail` lines. Does nothing if
@@ -145,6 +155,13 @@ impl OutputFollower {
         while !self.send_queued() {
             self.clock.sleep(QUEUE_INTERVAL).await;
         }
-        (&mut self.finished).await.unwrap_or(exit::FAILED)
+        let Ok(CopyOutcome { status, copied }) = (&mut self.finished).await else { return exit::FAILED };
+        self.copied = copied;
+        status
+    }
+
+    /// Returns the ended tasks whose selected output was written up to its end, once the thread has ended.
+    pub fn copied_tasks(&self) -> &[TaskId] {
+        &self.copied
     }
 }

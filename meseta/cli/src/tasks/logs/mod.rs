@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 use api::job_file::{JobKind, parse_time};
-use api::jobs::{JobId, JobSummary};
+use api::jobs::{FetchedData, JobId, JobSummary};
 use clap::Args;
 use client::Client;
 use libactor::Clock;
@@ -17,6 +17,7 @@ use protocol::{AgentId, FrameworkId, TaskId, TaskState, UnixTime};
 
 use self::selection::Wanted;
 use super::application::{ApplicationFlags, application_in_file, default_files};
+use super::fetched::report_fetched;
 use super::follower::{CopyOptions, OutputFollower, Reader, TaskEnd};
 use super::job::headline;
 use super::lookup::{FrameworkArg, NamedTasks, TaskEntry};
@@ -91,6 +92,20 @@ fn parse_since(text: &str) -> anyhow::Result<UnixTime> {
     Ok(UnixTime((Clock::real().now() - age).as_nanos()))
 }
 
+/// Reports the tasks of jobs whose whole output was shown.
+fn report_read_output(client: &Client, names: &[Named], copied: &[TaskId]) {
+    let copied = BTreeSet::from_iter(copied);
+    let mut by_job: BTreeMap<&String, Vec<TaskId>> = BTreeMap::new();
+    for TaskEntry { task, .. } in names.iter().flat_map(|named| &named.tasks.all) {
+        if let Some(job) = task.job.as_ref().filter(|_| copied.contains(&task.id)) {
+            by_job.entry(job).or_default().push(task.id.clone());
+        }
+    }
+    for (job, tasks) in by_job {
+        report_fetched(client, &job.as_str().into(), FetchedData::Output, &tasks);
+    }
+}
+
 impl LogsArgs {
     /// Moves the arguments that stand for applications out of the names. A job has precedence.
     fn find_applications(&mut self, client: &Client) -> anyhow::Result<()> {
@@ -146,6 +161,9 @@ impl LogsArgs {
                 }
             }
             let status = output.finish().await;
+            if self.tail.is_none() && self.since.is_none() && self.streams() == Stream::ALL {
+                report_read_output(&client, &names, output.copied_tasks());
+            }
             if wanted != Wanted::Previous {
                 for named in &names {
                     followed.report_omitted(named);

@@ -4,6 +4,7 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use nix::sys::statvfs::statvfs;
 use tempfile::TempPath;
@@ -27,11 +28,13 @@ pub(super) enum Placement {
 /// The directory that receives the results of one job.
 #[derive(Debug)]
 pub(super) struct Destination {
-    root: PathBuf,
+    pub(super) root: PathBuf,
     /// The job's directory for conflicts, relative to the root.
     pub(super) aside: PathBuf,
     /// The time of the submission, in seconds since 1970. Local files that have changed since then stay in place.
     submitted_at: f64,
+    /// The modification time of new files, instead of the present.
+    pub(super) date: Option<SystemTime>,
 }
 
 fn have_same_content(one: &Path, other: &Path) -> io::Result<bool> {
@@ -80,6 +83,7 @@ impl Destination {
             root: root.to_owned(),
             aside: Path::new(ASIDE_DIRECTORY).join(job_number.to_string()),
             submitted_at,
+            date: None,
         }
     }
 
@@ -99,6 +103,9 @@ impl Destination {
             .tempfile_in(&self.root)?;
         if io::copy(&mut content.take(bytes), &mut file)? < bytes {
             return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        if let Some(date) = self.date {
+            file.as_file().set_modified(date)?;
         }
         Ok(file.into_temp_path())
     }

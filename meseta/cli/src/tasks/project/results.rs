@@ -5,14 +5,16 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::thread;
+use std::time::Duration;
 
 use anyhow::bail;
 use api::job_file::{JobFile, JobSpec};
-use api::jobs::{JobDetails, JobId, TaskReport};
+use api::jobs::{FetchedData, JobDetails, JobId, JobState, TaskReport};
 use api::sandboxes::FileEntry;
 use clap::{Args, ValueHint};
 use client::{Client, ClientError, SandboxClient, TaskSandbox};
 use libactor::http::{escape_invalid, unescape_invalid};
+use protocol::TaskId;
 use protocol::limits::MAX_LISTED_LINKS;
 use protocol::notation::counted;
 use tokio::sync::oneshot;
@@ -26,6 +28,7 @@ use crate::connection::DEFAULT_MASTER_TIMEOUT;
 use crate::exit::usage;
 use crate::output::{Progress, print_note, units};
 use crate::tasks::cp::{is_part_of, permission_bits};
+use crate::tasks::fetched::report_fetched;
 use crate::tasks::lookup::sandbox_path;
 use crate::tasks::scheduler::SchedulerArgs;
 
@@ -53,7 +56,7 @@ pub struct ResultsArgs {
 impl ResultsArgs {
     pub(in crate::tasks) fn run(self) -> anyhow::Result<ExitCode> {
         let client = self.scheduler.connect()?;
-        let mut job = client.job(&self.name)?;
+        let mut job = find_job(&client, &self.name)?;
         let name = &self.name;
         if let Some(run) = job.runs.iter().rfind(|run| run.state.has_ended()) {
             job = client.job(&run.name.exact())?;
@@ -62,7 +65,8 @@ impl ResultsArgs {
             let directory = job.spec.task.cwd.unwrap_or_default();
             return Err(usage(format!("the job '{name}' writes its results directly into {directory}")));
         }
-        if !self.patterns.is_empty() {
+        let has_own_patterns = self.patterns.is_empty();
+        if !has_own_patterns {
             let file = JobFile { results: self.patterns, ..job.spec.into_file() };
             job.spec = file.convert().map_err(usage)?;
         }
@@ -79,8 +83,28 @@ impl ResultsArgs {
         }
         let mut transfer = ResultTransfer::new(&client, &job, &self.into)?;
         transfer.expected_tasks = expected_tasks;
+        transfer.has_own_patterns = has_own_patterns;
         Ok(if transfer.run() { ExitCode::SUCCESS } else { RESULTS_INCOMPLETE.into() })
     }
+}
+
+/// Looks up a job. Its number still leads to it after a later job has taken its name.
+fn find_job(client: &Client, name: &JobId) -> Result<JobDetails, ClientError> {
+    let error = match client.job(name) {
+        Err(error) if error.is_not_found() => error,
+        found => return found,
+    };
+    let found = client.job_tasks(name)?;
+    let Some((earlier, (own_name, tasks))) = found.earlier.zip(found.jobs.into_iter().next()) else {
+        return Err(error);
+    };
+    let mut job =
+        JobDetails { spec: earlier.spec, tasks, runs: Vec::new(), ..client.job(&own_name.exact())? };
+    job.summary.number = earlier.number;
+    job.summary.submitted_at = earlier.submitted_at;
+    // Only an ended job gives up its name.
+    job.summary.state = JobState::Stopped;
+    Ok(job)
 }
 
 /// Copies the results of a job into the current directory, and prints the outcome. Returns whether all have arrived.
@@ -131,6 +155,8 @@ struct ResultTransfer<'a> {
     client: &'a Client,
     job: &'a JobDetails,
     expected_tasks: usize,
+    /// Whether the patterns are those of the job, so that the copy replaces the originals.
+    has_own_patterns: bool,
     sandboxes: SandboxClient,
     patterns: ResultPatterns,
     destination: Destination,
@@ -163,6 +189,7 @@ impl<'a> ResultTransfer<'a> {
             client,
             job,
             expected_tasks: job.spec.size() as usize,
+            has_own_patterns: true,
             sandboxes: SandboxClient::new(client.clone()),
             patterns: ResultPatterns::parse(job.spec.results())?,
             destination: Destination::new(directory, job.summary.number, job.summary.submitted_at),
@@ -179,7 +206,9 @@ impl<'a> ResultTransfer<'a> {
         let mut tasks = Vec::new();
         let mut count = 0;
         let mut silent_agents = BTreeSet::new();
-        for (place, task) in self.ended_tasks() {
+        let ended = self.ended_tasks();
+        let ended_count = ended.len();
+        for (place, task) in ended {
             let failure = format!("cannot read the results of {} on {}", task.id, task.host);
             if silent_agents.contains(&task.agent_id) {
                 self.problems.add(failure);
@@ -200,15 +229,26 @@ impl<'a> ResultTransfer<'a> {
             }
         }
         self.report_missing(&tasks);
-        self.copy_all(&tasks);
+        // A result must not look newer than a source file that its task has not seen, or `make` would skip its build.
+        let first_edit =
+            self.stamps.values().filter_map(|stamps| stamps.first_edit(&self.destination.root)).min();
+        self.destination.date = first_edit.and_then(|time| time.checked_sub(Duration::from_secs(1)));
+        let mut fetched = self.copy_all(&tasks);
+        if fetched.len() == ended_count && self.job.summary.state.has_ended() {
+            let superseded = self.job.tasks.iter().filter(|task| task.superseded && !task.earlier);
+            fetched.extend(superseded.map(|task| task.id.clone()));
+        }
+        if self.has_own_patterns {
+            report_fetched(self.client, &self.job.summary.name, FetchedData::Results, &fetched);
+        }
         self.doubts.print();
         self.conflicts.print();
         self.problems.print();
         let is_complete = self.problems.shown.is_empty();
         if !is_complete {
-            let name = &self.job.summary.name;
+            let number = self.job.summary.number;
             print_note(&format!(
-                "the results are incomplete; 'meseta job results {name} [PATH]...' tries again"
+                "the results are incomplete; 'meseta job results {number} [PATH]...' tries again"
             ));
         }
         is_complete
@@ -300,7 +340,9 @@ impl<'a> ResultTransfer<'a> {
         }
     }
 
-    fn copy_all(&mut self, tasks: &[TaskResults]) {
+    /// Returns the tasks whose files have all arrived.
+    fn copy_all(&mut self, tasks: &[TaskResults]) -> Vec<TaskId> {
+        let mut complete = Vec::new();
         let owners = owners(tasks);
         let total = tasks.iter().map(|task| task.files.len() as u64).sum();
         let mut copied = 0;
@@ -308,6 +350,7 @@ impl<'a> ResultTransfer<'a> {
         let mut common = None;
         let mut renamed = Notes::default();
         for task in tasks {
+            let copied_before = copied;
             for (path, entry) in &task.files {
                 self.progress.update("copying the results", copied as u64, total);
                 let is_owner = owners[path.as_str()] == Some(task.place);
@@ -328,6 +371,9 @@ impl<'a> ResultTransfer<'a> {
                     ));
                 }
             }
+            if copied - copied_before == task.files.len() {
+                complete.push(task.sandbox.task_id.clone());
+            }
         }
         self.progress.erase();
         if copied > 0 {
@@ -340,6 +386,7 @@ impl<'a> ResultTransfer<'a> {
                 "files that several tasks have written, such as '{path}', are in {aside}/INDEX/"
             ));
         }
+        complete
     }
 
     fn copy(&mut self, task: &TaskResults, path: &str, is_owner: bool) -> anyhow::Result<()> {

@@ -10,6 +10,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, Read};
 use std::mem;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::SystemTime;
 
 use api::sandboxes::FileEntry;
 use protocol::messages::HashedPart;
@@ -59,6 +62,16 @@ impl UploadStamps {
             }
         }
         stamps
+    }
+
+    /// Returns the earliest time at which one of the uploaded files was changed in a directory after the upload.
+    pub(super) fn first_edit(&self, directory: &Path) -> Option<SystemTime> {
+        let edit = |(path, stamp): (&String, &FileStamp)| {
+            let local = directory.join(path).symlink_metadata().ok()?;
+            // An upload dates its files one second earlier.
+            local.modified().ok().filter(|_| local.mtime() > stamp.modified.saturating_add(1))
+        };
+        self.files.iter().filter_map(edit).min()
     }
 
     fn add_hashes(&mut self, path: String, hashes: &str) {

@@ -1,0 +1,111 @@
+//! The results and the output of ended batch tasks, of which an agent has the only copy until somebody fetches them.
+//!
+//! | data | time for which it is kept | meanwhile |
+//! |---|---|---|
+//! | results | the time of the history | the task, its version and its job stay in the history |
+//! | output | the setting `keep_output` | they stay unless the team's records exceed its limit |
+//!
+//! In both cases the agent does not remove the data to make room, and is not reported as removable. The agent knows these
+//! times itself, so a lost release only delays the removal.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use api::job_file::{JobId, JobKind};
+use api::jobs::FetchedData;
+use api::scaling::AgentTie;
+use libactor::Time;
+use protocol::messages::Call;
+use protocol::task::{KeptOutput, SandboxRelease, TaskOrder};
+use protocol::{AgentId, Reason, TaskId, TaskState};
+
+use crate::limits::KEPT_OUTPUT_BYTES;
+use crate::store::{Attempt, JobVersion, Tables, UnfetchedData};
+
+impl JobVersion {
+    /// Reports whether the output of the job is a result. An attached client reads it at once, and a file needs no agent.
+    fn keeps_output(&self) -> bool {
+        self.spec.kind() == JobKind::Batch
+            && self.lease.is_none()
+            && self.spec.streams().is_none_or(|streams| streams.stdout.is_none())
+    }
+
+    pub(crate) fn kept_output(&self, time: Duration) -> Option<KeptOutput> {
+        let max_bytes = self.spec.task.resources.disk.bytes().max(KEPT_OUTPUT_BYTES);
+        self.keeps_output().then_some(KeptOutput { time, max_bytes })
+    }
+}
+
+impl UnfetchedData {
+    /// Returns the data that a task of a version has left.
+    pub(super) fn of(task: &Attempt, version: &JobVersion) -> Self {
+        let has_run = task.started_at.is_some() || task.state == TaskState::Finished;
+        // An agent with a full disk does not keep the files that have filled it.
+        if !has_run || task.reason == Some(Reason::ContainerLimitationDisk) {
+            return Self::default();
+        }
+        let is_silent = task.final_report.as_ref().is_some_and(|report| report.is_silent);
+        Self { results: !version.spec.results().is_empty(), output: version.keeps_output() && !is_silent }
+    }
+}
+
+impl Attempt {
+    /// Reports whether an ended task has output that is still kept for its user.
+    pub(super) fn has_unread_output(&self, output_time: Duration, now: Time) -> bool {
+        self.unfetched.output && self.ended_at().is_some_and(|end| now < end + output_time)
+    }
+}
+
+impl Tables {
+    /// Returns the versions of a job that its tasks need, including the ended ones with unfetched results.
+    pub(super) fn needed_versions(&self, name: &JobId) -> BTreeSet<u64> {
+        let unfetched = self.ended.of(name).filter(|(_, task)| task.unfetched.results);
+        unfetched.map(|(_, task)| task.version).chain(self.used_versions(name)).collect()
+    }
+
+    pub(super) fn has_unfetched_results(&self, name: &JobId) -> bool {
+        self.ended.of(name).any(|(_, task)| task.unfetched.results)
+    }
+
+    /// Returns the agents that have the only copy of some data.
+    pub(crate) fn data_ties(&self, output_time: Duration, now: Time) -> BTreeMap<&AgentId, AgentTie> {
+        let mut ties = BTreeMap::new();
+        for task in self.ended.values() {
+            if task.unfetched.results {
+                ties.insert(&task.agent_id, AgentTie::Results);
+            } else if task.has_unread_output(output_time, now) {
+                ties.entry(&task.agent_id).or_insert(AgentTie::Output);
+            }
+        }
+        ties
+    }
+
+    /// Records that a client has a copy of the data of some ended tasks. Returns the messages for their agents.
+    pub(crate) fn mark_fetched(&mut self, name: &JobId, data: FetchedData, tasks: &[TaskId]) -> Vec<Call> {
+        let reported = BTreeSet::from_iter(tasks);
+        let remainder = |task: &Attempt| match data {
+            FetchedData::Results => UnfetchedData { results: false, ..task.unfetched },
+            FetchedData::Output => UnfetchedData { output: false, ..task.unfetched },
+        };
+        let is_changed = |task: &Attempt| reported.contains(&task.id) && remainder(task) != task.unfetched;
+        let mut calls = Vec::new();
+        for key in self.ended.keys_of_where(name, is_changed) {
+            let task = self.ended.edit_without_review(&key);
+            task.unfetched = remainder(task);
+            if !task.unfetched.results {
+                let release =
+                    if task.unfetched.output { SandboxRelease::Results } else { SandboxRelease::All };
+                calls.push(task.message_to_executor(&TaskOrder::Release(release)));
+            }
+        }
+        calls
+    }
+
+    /// Returns the messages that release all data of a job which is about to be removed.
+    pub(crate) fn releases_of(&self, name: &JobId) -> Vec<Call> {
+        let unfetched = self.ended.of(name).filter(|(_, task)| task.unfetched != UnfetchedData::default());
+        unfetched
+            .map(|(_, task)| task.message_to_executor(&TaskOrder::Release(SandboxRelease::All)))
+            .collect()
+    }
+}
