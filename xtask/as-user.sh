@@ -8,9 +8,9 @@ unset MESETA_TEST_USER
 as_user="setpriv --reuid=$user --regid=$(id -g "$user") --clear-groups"
 export CARGO_HOME="${CARGO_HOME:-$HOME/.cargo}" RUSTUP_HOME="${RUSTUP_HOME:-$HOME/.rustup}"
 workspace=$(realpath "$(dirname "$0")/..")
-# The test is in TARGET/PROFILE/deps. That of a documentation comment is in a temporary directory.
+# The test is in TARGET/PROFILE/build/PACKAGE/HASH/out. That of a documentation comment is in a temporary directory.
 build=$(realpath "$(dirname "$2")")
-build=${build%/*/deps}
+build=${build%/*/build/*/*/out}
 
 # Files of earlier runs belong to root.
 mount -t tmpfs -o mode=1777 shm /dev/shm

@@ -4,7 +4,7 @@
 set -eu
 
 case ${1%/*} in
-*/deps | */rustdoctest*) ;;
+*/build/*/*/out | */rustdoctest*) ;;
 *) exec "$@" ;;
 esac
 
