@@ -21,9 +21,11 @@ trap 'rm -rf "$work"' EXIT
 root=$work/root
 mkdir "$root"
 
-# A build of the tests updates the library only in deps/.
-libmesos=$(dirname "$program")/deps/libmesos.so
-[ -e "$libmesos" ] || libmesos=$(dirname "$program")/libmesos.so
+# A build of the tests updates the library only below build/.
+libmesos=$(dirname "$program")/libmesos.so
+for built in "$(dirname "$program")"/build/meseta-libmesos/*/out/libmesos.so; do
+    if [ "$built" -nt "$libmesos" ]; then libmesos=$built; fi
+done
 
 # archive ARGUMENT...: runs tar, without recording the user of the build.
 archive() {

@@ -38,8 +38,9 @@ def parse_arguments():
 
 
 def find_library(program):
-    """Returns libmesos.so. A build of only the tests leaves it in 'deps'."""
-    for directory in program.parent, program.parent / "deps":
+    """Returns libmesos.so. A build of only the tests leaves it below 'build'."""
+    builds = program.parent.glob("build/meseta-libmesos/*/out")
+    for directory in program.parent, *sorted(builds, key=lambda build: build.stat().st_mtime, reverse=True):
         if (directory / "libmesos.so").exists():
             return directory / "libmesos.so"
     sys.exit(f"there is no libmesos.so beside {program}; build the package meseta-libmesos")

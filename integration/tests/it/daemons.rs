@@ -41,10 +41,10 @@ impl MasterAndAgent {
     }
 }
 
-/// Returns the build directory. This test program is in its subdirectory `deps`.
+/// Returns the build directory. This test program is in its subdirectory `build/PACKAGE/HASH/out`.
 fn target_directory() -> PathBuf {
     let own = std::env::current_exe().expect("the test program must have a path");
-    own.ancestors().nth(2).expect("the test program must be in target/PROFILE/deps").to_owned()
+    own.ancestors().nth(5).expect("the test program must be below target/PROFILE").to_owned()
 }
 
 /// Returns the path of `meseta`. If the program is older than its sources, it is built first. This is

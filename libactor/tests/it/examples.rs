@@ -54,7 +54,8 @@ impl Drop for ExampleProcess {
 /// Returns the program of an example. Cargo builds it together with the tests, unless only some of them are selected.
 fn path(name: &str) -> PathBuf {
     let test = std::env::current_exe().unwrap();
-    let profile = test.parent().and_then(|folder| folder.parent()).unwrap();
+    // The test is in PROFILE/build/PACKAGE/HASH/out.
+    let profile = test.ancestors().nth(5).unwrap();
     let program = profile.join("examples").join(name);
     let source = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("examples").join(format!("{name}.rs"));
     let changed = |path: &PathBuf| path.metadata().and_then(|metadata| metadata.modified()).ok();

@@ -43,7 +43,7 @@ public class Bindings {
     /** Returns a task that runs this program as its executor. */
     static TaskInfo task(Offer offer, List<Resource> resources) {
         String command = "MESOS_NATIVE_JAVA_LIBRARY=" + System.getenv("MESOS_NATIVE_JAVA_LIBRARY") + " exec " + System.getProperty("java.home")
-            + "/bin/java -cp " + System.getProperty("java.class.path") + " Bindings";
+            + "/bin/java --enable-native-access=ALL-UNNAMED -cp " + System.getProperty("java.class.path") + " Bindings";
         ExecutorID executor = ExecutorID.newBuilder().setValue("e").build();
         return TaskInfo.newBuilder().setName("t").setTaskId(TaskID.newBuilder().setValue("t")).setSlaveId(offer.getSlaveId())
             .addAllResources(resources)

@@ -29,7 +29,7 @@ public class SparkSum {
         SparkConf settings = new SparkConf().set("spark.mesos.executor.home", arguments[0]).set("spark.executor.cores", "1")
             .set("spark.executor.memory", "512m").set("spark.ui.enabled", "false").set("spark.driver.host", "127.0.0.1")
             .set("spark.dynamicAllocation.enabled", "true").set("spark.dynamicAllocation.executorIdleTimeout", "1h")
-            .set("spark.executorEnv.SPARK_HOME", arguments[0])
+            .set("spark.executorEnv.SPARK_HOME", arguments[0]).set("spark.executorEnv.JAVA_HOME", System.getProperty("java.home"))
             .set("spark.executor.extraClassPath", new File("").getAbsolutePath())
             .set("spark.executor.extraJavaOptions", "-XX:TieredStopAtLevel=1");
         try (JavaSparkContext spark = new JavaSparkContext("mesos://" + arguments[1], "sum", settings)) {
