@@ -10,6 +10,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::UNIX_EPOCH;
 
+// Only selects features: see Cargo.toml.
+use regex_automata as _;
+
 fn main() {
     let output = PathBuf::from(std::env::var_os("OUT_DIR").expect("cargo must set OUT_DIR"));
     let of_manual = embedded_manual::convert(&output).expect("the directory docs must be readable");

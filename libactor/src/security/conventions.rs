@@ -13,7 +13,6 @@ pub(super) const RESERVED_DOMAIN: &str = ".libactor.internal";
     deprecated,
     reason = "newer versions of rustls prefer another provider, and would warn in the builds of users"
 )]
-#[expect(deprecated, reason = "ring is the only library of cryptography in the program")]
 pub(super) fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: OnceLock<Arc<CryptoProvider>> = OnceLock::new();
     PROVIDER.get_or_init(|| Arc::new(ring::default_provider())).clone()

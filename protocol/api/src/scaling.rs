@@ -87,12 +87,16 @@ pub struct ServiceTraffic {
 /// The work that further agents could start, and the agents without work.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AgentDemand {
-    /// Whether agents are still returning after a failover or a restore. Both lists are empty until then.
+    /// Whether agents are still returning after a failover or a restore. `needs` and `idle` are empty until then.
     pub settling: bool,
     /// The waiting tasks, grouped by their owners and requirements. The oldest 1,000 groups are listed.
     pub needs: Vec<AgentNeed>,
     /// The connected agents that run nothing but the services for every agent.
     pub idle: Vec<IdleAgent>,
+    /// The agents, idle or not, that have the only copy of unfetched results or of unread output.
+    #[serde(default)]
+    #[schema(value_type = Vec<String>)]
+    pub with_unfetched_data: Vec<AgentId>,
 }
 
 /// Tasks with the same requirements that wait only for room on an agent.

@@ -140,6 +140,8 @@ impl ContainerParts {
     pub(super) fn finish_consumption(&self, id: &ContainerId) {
         self.ledger.record(id, self.counters(id));
         self.read_step_history(id);
+        // It may have printed since the last measurement.
+        self.ledger.record_silence(id, false);
         self.ledger.close(id);
     }
 

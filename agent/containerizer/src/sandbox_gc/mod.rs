@@ -40,6 +40,7 @@ pub(crate) use claim::SandboxClaim;
 pub(crate) use output::is_silent;
 pub use reclaim::Reclaimer;
 pub use settings::SandboxGcSettings;
+pub use work_dir::find_unfetched;
 
 /// The agent's handle to the actor that removes sandboxes. Dropping it stops the actor.
 #[derive(Debug)]

@@ -169,6 +169,13 @@ async fn restarted_agent_makes_room_without_losing_results_or_output() {
     dir.collector.release("F".into(), "loud".into(), SandboxRelease::All);
     dir.wait_until(|| !dir.exists("loud")).await;
     assert!(dir.exists("results/runs/results/stdout"));
+
+    let unfetched = || find_unfetched(dir.directory.path(), dir.clock.now());
+    dir.collector.release("F".into(), "pod".into(), SandboxRelease::All);
+    dir.wait_until(|| !dir.exists("pod")).await;
+    assert!(unfetched().unwrap().ends_with("results"));
+    dir.collector.release("F".into(), "results".into(), SandboxRelease::All);
+    dir.wait_until(|| unfetched().is_none()).await;
 }
 
 #[test]

@@ -53,28 +53,46 @@ pub(super) fn scan(work_dir: &Path, parents: &ParentsLock) -> Vec<FoundSandbox> 
     let mut found = Vec::new();
     for executor in executor_directories(work_dir) {
         let runs = executor.join("runs");
-        let before = found.len();
-        let claim = SandboxClaim::read(&runs);
-        for run in directories(&runs) {
-            let Some(name) = run.file_name().and_then(|name| name.to_str()) else { continue };
-            let modified = fs::symlink_metadata(&run).and_then(|metadata| metadata.modified());
-            let since_epoch =
-                modified.ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
-            let container_id = name.into();
-            found.push(FoundSandbox {
-                container_id,
-                team: DiskLabel::read(&run).unwrap_or_default().team,
-                has_scratch: super::scratch::exists(&run),
-                path: run,
-                modified: Time::default() + since_epoch,
-                claim,
-            });
-        }
-        if found.len() == before {
+        let sandboxes = sandboxes_in(&runs);
+        if sandboxes.is_empty() {
             prune(work_dir, &runs, parents);
         }
+        found.extend(sandboxes);
     }
     found
+}
+
+fn sandboxes_in(runs: &Path) -> Vec<FoundSandbox> {
+    let claim = SandboxClaim::read(runs);
+    let mut found = Vec::new();
+    for run in directories(runs) {
+        let Some(name) = run.file_name().and_then(|name| name.to_str()) else { continue };
+        let modified = fs::symlink_metadata(&run).and_then(|metadata| metadata.modified());
+        let since_epoch =
+            modified.ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
+        let container_id = name.into();
+        found.push(FoundSandbox {
+            container_id,
+            team: DiskLabel::read(&run).unwrap_or_default().team,
+            has_scratch: super::scratch::exists(&run),
+            path: run,
+            modified: Time::default() + since_epoch,
+            claim,
+        });
+    }
+    found
+}
+
+/// Returns a sandbox in a work directory that has unfetched results or unread output at a time, if there is one.
+pub fn find_unfetched(work_dir: &Path, now: Time) -> Option<PathBuf> {
+    let is_unfetched = |sandbox: &FoundSandbox| {
+        let is_recent = |time: Duration| now.since(now.locate(sandbox.modified)) < time;
+        let has_output = || TaskDir::open(&sandbox.path).is_ok_and(|directory| !super::is_silent(&directory));
+        sandbox.claim.has_results || (sandbox.claim.output_time.is_some_and(is_recent) && has_output())
+    };
+    let mut sandboxes =
+        executor_directories(work_dir).flat_map(|executor| sandboxes_in(&executor.join("runs")));
+    sandboxes.find(is_unfetched).map(|sandbox| sandbox.path)
 }
 
 /// Records a release beside the sandboxes of an executor, and returns their runs.

@@ -17,7 +17,7 @@ use api::scaling::AgentTie;
 use libactor::Time;
 use protocol::messages::Call;
 use protocol::task::{KeptOutput, SandboxRelease, TaskOrder};
-use protocol::{AgentId, Reason, TaskId, TaskState};
+use protocol::{AgentId, TaskId, TaskState};
 
 use crate::limits::KEPT_OUTPUT_BYTES;
 use crate::store::{Attempt, JobVersion, Tables, UnfetchedData};
@@ -25,9 +25,10 @@ use crate::store::{Attempt, JobVersion, Tables, UnfetchedData};
 impl JobVersion {
     /// Reports whether the output of the job is a result. An attached client reads it at once, and a file needs no agent.
     fn keeps_output(&self) -> bool {
+        let file = self.spec.streams().and_then(|streams| streams.stdout.as_ref());
         self.spec.kind() == JobKind::Batch
             && self.lease.is_none()
-            && self.spec.streams().is_none_or(|streams| streams.stdout.is_none())
+            && file.is_none_or(|file| matches!(file.to_string().as_str(), "/dev/stdout" | "/dev/stderr"))
     }
 
     pub(crate) fn kept_output(&self, time: Duration) -> Option<KeptOutput> {
@@ -39,9 +40,7 @@ impl JobVersion {
 impl UnfetchedData {
     /// Returns the data that a task of a version has left.
     pub(super) fn of(task: &Attempt, version: &JobVersion) -> Self {
-        let has_run = task.started_at.is_some() || task.state == TaskState::Finished;
-        // An agent with a full disk does not keep the files that have filled it.
-        if !has_run || task.reason == Some(Reason::ContainerLimitationDisk) {
+        if task.started_at.is_none() && task.state != TaskState::Finished {
             return Self::default();
         }
         let is_silent = task.final_report.as_ref().is_some_and(|report| report.is_silent);
@@ -103,9 +102,14 @@ impl Tables {
 
     /// Returns the messages that release all data of a job which is about to be removed.
     pub(crate) fn releases_of(&self, name: &JobId) -> Vec<Call> {
-        let unfetched = self.ended.of(name).filter(|(_, task)| task.unfetched != UnfetchedData::default());
-        unfetched
-            .map(|(_, task)| task.message_to_executor(&TaskOrder::Release(SandboxRelease::All)))
-            .collect()
+        // An agent also keeps the sandbox of a task with results that has never started.
+        let is_kept = |task: &&Attempt| {
+            task.unfetched != UnfetchedData::default()
+                || self
+                    .find_version(name, task.version)
+                    .is_some_and(|version| !version.spec.results().is_empty())
+        };
+        let kept = self.ended.of(name).map(|(_, task)| task).filter(is_kept);
+        kept.map(|task| task.message_to_executor(&TaskOrder::Release(SandboxRelease::All))).collect()
     }
 }

@@ -225,13 +225,16 @@ impl Jobs {
 
     /// Returns the needs of the queue, and the idle agents. Jobs that are held or wait for other jobs have no demand.
     pub fn agent_demand(&self) -> AgentDemand {
-        if self.queue.awaits_agents(self.clock.now())
+        let data_ties = self.tables.data_ties(self.settings.output_time, self.clock.now());
+        let demand = if self.queue.awaits_agents(self.clock.now())
             || self.pacing.is_queue_incomplete(&self.tables)
             || self.recovery().hold().is_some()
         {
-            return AgentDemand { settling: true, ..AgentDemand::default() };
-        }
-        self.queue_view().demand_for_agents(self.settings.output_time)
+            AgentDemand { settling: true, ..AgentDemand::default() }
+        } else {
+            self.queue_view().demand_for_agents(&data_ties)
+        };
+        AgentDemand { with_unfetched_data: data_ties.into_keys().cloned().collect(), ..demand }
     }
 
     /// Returns the next time at which a job may start without any input. A simulation can skip the other timers.

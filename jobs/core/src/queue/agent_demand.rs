@@ -1,8 +1,6 @@
 //! The work that further agents could start, and the agents that the cluster can spare.
 
-use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use api::job_file::JobId;
 use api::scaling::{AgentDemand, AgentNeed, AgentTie, IdleAgent};
@@ -45,7 +43,7 @@ fn need_of(demand: &Demand, tasks: u64) -> AgentNeed {
 }
 
 impl QueueView<'_> {
-    pub(crate) fn demand_for_agents(&self, output_time: Duration) -> AgentDemand {
+    pub(crate) fn demand_for_agents(&self, data_ties: &BTreeMap<&AgentId, AgentTie>) -> AgentDemand {
         let mut groups: Vec<&WaitingGroup> = self.queue.groups.values().collect();
         groups.sort_by_key(|group| group.by_rank.first().map(|rank| rank.queued_at));
         let mut awaited: BTreeSet<AgentId> =
@@ -70,7 +68,7 @@ impl QueueView<'_> {
                 break;
             }
         }
-        AgentDemand { settling: false, needs, idle: self.idle_agents(&awaited, output_time) }
+        AgentDemand { needs, idle: self.idle_agents(&awaited, data_ties), ..AgentDemand::default() }
     }
 
     /// Returns the number of a job's waiting tasks that a new agent could run. Others must return to their volumes.
@@ -131,14 +129,17 @@ impl QueueView<'_> {
         self.tables.find_current(name).is_some_and(|version| version.spec.is_on_every_agent())
     }
 
-    fn idle_agents(&self, awaited: &BTreeSet<AgentId>, output_time: Duration) -> Vec<IdleAgent> {
+    fn idle_agents(
+        &self,
+        awaited: &BTreeSet<AgentId>,
+        data_ties: &BTreeMap<&AgentId, AgentTie>,
+    ) -> Vec<IdleAgent> {
         let claimed: BTreeSet<&AgentId> = self.tables.volumes.values().map(|claim| &claim.agent_id).collect();
         let is_idle = |host: &&Host| {
             host.capacity.connected
                 && host.capacity.used_by_others.is_empty()
                 && host.bookings.iter().all(|booking| self.serves_every_agent(booking.key.job()))
         };
-        let data_ties = LazyCell::new(|| self.tables.data_ties(output_time, self.now));
         let mut idle = Vec::new();
         for host in self.fleet.all().filter(is_idle) {
             let resources = &host.info().resources;
@@ -147,7 +148,7 @@ impl QueueView<'_> {
                     Some(AgentTie::Volumes)
                 } else if resources.iter().any(|one| !one.reservations.is_empty()) {
                     Some(AgentTie::Reservations)
-                } else if let Some(tie) = (*data_ties).get(&host.id) {
+                } else if let Some(tie) = data_ties.get(&host.id) {
                     Some(*tie)
                 } else {
                     awaited.contains(&host.id).then_some(AgentTie::Queue)

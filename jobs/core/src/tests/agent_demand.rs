@@ -41,6 +41,7 @@ fn gang_needs_only_its_missing_agents_and_keeps_the_others() {
 #[test]
 fn agent_is_idle_since_its_last_task_despite_services_for_every_agent() {
     let cluster = &mut ModelCluster::new(1);
+    cluster.jobs.settings.output_time = Duration::ZERO;
     cluster.submit("work", "batch", "command='x'", 10);
     assert!(ties(cluster).is_empty());
     cluster.jobs.at(cluster.now).stop(&id("work"));

@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use agent::containerizer::sandbox_gc::find_unfetched;
 use agent::containerizer::{ProcessConfig, has_running_containers};
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use cli::output::{print, print_progress};
 use client::membership::{Change, Until};
@@ -35,7 +36,7 @@ const VOLUMES: &str = "volumes/roles";
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case")]
 pub struct LeaveFlags {
-    /// Continue even if this deletes volumes or the last master, or if the cluster cannot be reached.
+    /// Continue even if this deletes volumes, unfetched results or the last master, or if the cluster cannot be reached.
     #[arg(long)]
     force: bool,
     /// Time to wait for the tasks to end, and for the other masters.
@@ -59,6 +60,7 @@ impl LeaveFlags {
         let master = HostService::load(DaemonKind::Master, program)?;
         let agent = HostService::load(DaemonKind::Agent, program)?;
         self.unless_forced(check_volumes(&agent))?;
+        self.unless_forced(check_sandboxes(&agent))?;
         let removal = self.unless_forced(self.plan_removal(&master))?.flatten();
 
         // The agent reports the ends of its tasks, so the master of this host may still be needed.
@@ -145,6 +147,17 @@ fn ensure_no_tasks(agent: &HostService<'_>) -> Result<()> {
         "tasks are running, and the agent cannot stop them without its certificate; reboot this host, and then repeat \
          this command"
     );
+    Ok(())
+}
+
+/// Checks that no batch job has left data that its user has yet to fetch.
+fn check_sandboxes(agent: &HostService<'_>) -> Result<()> {
+    if let Some(sandbox) = find_unfetched(agent.work_dir(), libactor::Clock::real().now()) {
+        bail!(
+            "this host has results or output of batch jobs that nobody has fetched, for example in {}; add --force to delete them",
+            sandbox.display()
+        );
+    }
     Ok(())
 }
 

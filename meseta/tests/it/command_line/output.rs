@@ -123,8 +123,37 @@ fn batch_job_keeps_its_output_and_its_host_until_somebody_has_read_all_of_it() {
         place.succeed(&format!("logs table {partial}"));
     }
     assert!(place.succeed("host demand").contains("output of a batch job that nobody has read"));
+    place.fail("host drain node1 --mark_gone", 1, "nobody has fetched");
     assert!(place.interleaved("logs table") == numbers(100_000));
     assert!(is_removable());
+}
+
+#[test]
+fn unfetched_results_keep_their_host_and_are_found_after_their_name_is_reused() {
+    let place = Workplace::start();
+    let has_results = || place.succeed("host demand").contains("results that nobody has fetched");
+    let fetch = |arguments: &str| {
+        place.succeed(&format!("job results {arguments} --into={}", place.path("copy")));
+        let model = fs::read_to_string(place.path("copy/model")).unwrap();
+        fs::remove_file(place.path("copy/model")).unwrap();
+        model
+    };
+    let run = |flags: &str, script: &str| {
+        place.spawn(&format!("submit --name=fit {flags} --command"), &[script]).wait();
+        place.succeed("wait fit");
+    };
+    run("--results=model", "echo first | tee model");
+    run("--results=model", "echo second | tee model");
+    assert_eq!([fetch("fit"), fetch("1 mod*")], ["second\n", "first\n"]);
+    assert!(has_results());
+    assert_eq!([fetch("1"), place.succeed("logs 1")], ["first\n", "first"]);
+    assert!(!has_results());
+
+    run("--results=modle", "touch model");
+    place.fail(&format!("job results fit --into={}", place.path("copy")), 74, "no file that matches");
+    assert!(has_results());
+    place.succeed("job rm fit");
+    assert!(place.succeed("host demand").contains("can be removed"));
 }
 
 #[test]
@@ -155,9 +184,9 @@ fn foreign_file_that_fills_the_disk_costs_no_output() {
     place.spawn("submit --name=late --disk=100MB --command", &[&script]).wait();
     let executors = place.sandbox().ancestors().nth(3).unwrap().to_owned();
     let has_temporary = |executor: fs::DirEntry| executor.path().join("runs/latest/temporary").exists();
-    let mut filler = File::create(format!("{disk}/foreign")).unwrap();
+    let filler = File::create(format!("{disk}/foreign")).unwrap();
     wait_until("the agent has freed all that it can", || {
-        std::io::copy(&mut std::io::repeat(0), &mut filler).unwrap_err();
+        std::io::copy(&mut std::io::repeat(0), &mut &filler).unwrap_err();
         !fs::read_dir(&executors).unwrap().flatten().any(has_temporary)
     });
     place.open("go");

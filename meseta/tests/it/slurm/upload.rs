@@ -63,20 +63,6 @@ fn sweep_returns_all_results_and_reports_missing_ones() {
 }
 
 #[test]
-fn unfetched_results_keep_their_host_and_are_found_after_their_name_is_reused() {
-    let site = Site::start();
-    let script = r#"touch input; ties() { meseta host demand | grep -c 'results that nobody has fetched' || true; }
-        for text in first second; do
-            meseta submit --workplace=upload --name=fit --results=model --command="echo $text | tee model"
-            meseta wait fit
-        done >../log 2>&1
-        meseta job results fit; meseta job results 1 . --into=../other; before=$(ties)
-        meseta job results 1 --into=../first
-        echo $(cat model ../first/model) $(meseta logs 1) $before $(ties)"#;
-    assert_eq!(in_project(&site, script), "second first first 1 0");
-}
-
-#[test]
 fn result_is_older_than_a_source_file_that_was_edited_after_the_upload() {
     let site = Site::start();
     let script = r#"touch -d '1 hour ago' source

@@ -69,9 +69,16 @@ fn request_change(client: &Client, agent: &KnownAgent, change: AgentChange) -> a
         }
         AgentChange::Deactivate | AgentChange::Reactivate => String::new(),
     };
-    if matches!(change, AgentChange::Drain { mark_gone: true, .. }) && !volumes.is_empty() {
-        bail!(
+    if matches!(change, AgentChange::Drain { mark_gone: true, .. }) {
+        ensure!(
+            volumes.is_empty(),
             "agent {agent} has volumes, which --mark_gone would lose; drain it without that flag, move them, and then mark it gone"
+        );
+        let demand = client::if_served(client.agent_demand())?.unwrap_or_default();
+        ensure!(
+            !demand.with_unfetched_data.contains(&agent.id),
+            "agent {agent} has results or output of batch jobs that nobody has fetched, which --mark_gone would lose; drain it \
+             without that flag, and mark it gone when 'meseta host demand' reports that it can be removed"
         );
     }
     let result = match change {

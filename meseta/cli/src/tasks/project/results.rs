@@ -147,6 +147,7 @@ impl TaskPlace {
 /// The files that a task has created or changed, among those that the patterns name.
 struct TaskResults {
     place: TaskPlace,
+    has_failed: bool,
     sandbox: TaskSandbox,
     files: BTreeMap<String, FileEntry>,
 }
@@ -206,9 +207,7 @@ impl<'a> ResultTransfer<'a> {
         let mut tasks = Vec::new();
         let mut count = 0;
         let mut silent_agents = BTreeSet::new();
-        let ended = self.ended_tasks();
-        let ended_count = ended.len();
-        for (place, task) in ended {
+        for (place, task) in self.ended_tasks() {
             let failure = format!("cannot read the results of {} on {}", task.id, task.host);
             if silent_agents.contains(&task.agent_id) {
                 self.problems.add(failure);
@@ -228,13 +227,14 @@ impl<'a> ResultTransfer<'a> {
                 }
             }
         }
-        self.report_missing(&tasks);
+        let lacking = self.report_missing(&tasks);
         // A result must not look newer than a source file that its task has not seen, or `make` would skip its build.
         let first_edit =
             self.stamps.values().filter_map(|stamps| stamps.first_edit(&self.destination.root)).min();
         self.destination.date = first_edit.and_then(|time| time.checked_sub(Duration::from_secs(1)));
         let mut fetched = self.copy_all(&tasks);
-        if fetched.len() == ended_count && self.job.summary.state.has_ended() {
+        fetched.retain(|task| !lacking.contains(task));
+        if self.problems.shown.is_empty() && self.job.summary.state.has_ended() {
             let superseded = self.job.tasks.iter().filter(|task| task.superseded && !task.earlier);
             fetched.extend(superseded.map(|task| task.id.clone()));
         }
@@ -324,20 +324,25 @@ impl<'a> ResultTransfer<'a> {
                 task.id
             ));
         }
-        Ok(TaskResults { place, sandbox, files: changes.files })
+        Ok(TaskResults { place, has_failed: task.failed, sandbox, files: changes.files })
     }
 
     /// Reports the patterns that match nothing in an element. In a gang, usually only one member writes results.
-    fn report_missing(&mut self, tasks: &[TaskResults]) {
+    /// Returns the tasks of such elements that have not failed, because their results may be at other paths.
+    fn report_missing(&mut self, tasks: &[TaskResults]) -> BTreeSet<TaskId> {
+        let mut lacking = BTreeSet::new();
         for members in tasks.chunk_by(|one, other| one.place.element == other.place.element) {
             for pattern in &self.patterns.0 {
                 if !members.iter().flat_map(|task| task.files.keys()).any(|path| pattern.matches(path)) {
                     let task = &members[0].sandbox.task_id;
                     self.problems
                         .add(format!("the task {task} has written no file that matches '{}'", pattern.text));
+                    let successful = members.iter().filter(|task| !task.has_failed);
+                    lacking.extend(successful.map(|task| task.sandbox.task_id.clone()));
                 }
             }
         }
+        lacking
     }
 
     /// Returns the tasks whose files have all arrived.
