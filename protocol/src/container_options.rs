@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::UnixTime;
 use crate::invalid::Invalid;
 use crate::wire::v1::capability_info::Capability;
 
@@ -84,6 +85,18 @@ pub struct VolumeSeed {
     pub directory: String,
     /// The origin of the content.
     pub source: SeedSource,
+    /// The treatment of a source in the sandbox if the directory has files already.
+    #[serde(default)]
+    pub upload: UploadTerms,
+}
+
+/// The conditions under which uploaded files are merged into a named volume.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UploadTerms {
+    /// Whether the unchanged files of earlier uploads are deleted if this one lacks them.
+    pub prune: bool,
+    /// The time at which the job has got these files. They never replace those of a later time.
+    pub uploaded_at: UnixTime,
 }
 
 /// The origin of the first content of a directory.
@@ -94,7 +107,7 @@ pub enum SeedSource {
     Nothing,
     /// This directory of the image, with its owners.
     Image(String),
-    /// This directory of the sandbox. The copy belongs to the container's user.
+    /// This directory or file of the sandbox. The copy belongs to the container's user.
     Sandbox(String),
 }
 

@@ -37,6 +37,8 @@ pub const ACTOR: &str = "uploads";
 pub const URI_PREFIX: &str = "upload://";
 /// The start of the names in a sandbox that are the sources of a job's mounts.
 pub const MOUNT_PREFIX: &str = ".meseta-mount-";
+/// The file in a sandbox with a line for each uploaded edit that the task's volumes lack. Absent if they lack none.
+pub const UNAPPLIED_EDITS_FILE: &str = ".meseta-mount-unapplied";
 /// Maximum size of a chunk, in bytes. Chunks share their connections with the heartbeats of Raft and of agents.
 pub const MAX_CHUNK_BYTES: usize = 1 << 20;
 /// Maximum number of chunks in an upload, because the index is one chunk.

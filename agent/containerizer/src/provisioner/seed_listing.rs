@@ -6,11 +6,15 @@ use std::io::{self, BufReader, Read, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
+use linux::if_present;
 use linux::task_dir::{FileKind, TaskDir};
+use protocol::UnixTime;
 use protocol::upload::ChunkHash;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::seed_copy::{CHUNK_BYTES, MAX_DEPTH, SeedCopier};
+use super::seed_update::SeedFile;
 
 /// Directories that tools change on both sides. They are neither compared nor updated.
 const SKIPPED: [&str; 2] = [".git", "__pycache__"];
@@ -19,9 +23,11 @@ const ASSETS: &str = "avif class ds_store gif ico jar jpeg jpg mo mp3 mp4 node o
 /// Maximum length of all paths of a listing, in bytes.
 const MAX_PATH_BYTES: usize = 16 << 20;
 /// Maximum number of entries of a listing.
-const MAX_ENTRIES: usize = 200_000;
+pub(super) const MAX_ENTRIES: usize = 200_000;
 /// Maximum size of all files of a listing, in bytes.
 const MAX_CONTENT_BYTES: u64 = 16 << 30;
+/// Number of bytes at the start of a container's file that decide whether the file is binary.
+const SAMPLE_BYTES: u64 = 8 << 10;
 
 /// The content of a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +38,18 @@ pub(super) enum SeedContent {
     Binary(ChunkHash),
 }
 
+/// The way in which a file has reached a volume. While a file stays the same, its origin can only rise.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum SeedOrigin {
+    /// Only uploads without `prune` have had the file.
+    #[default]
+    Data,
+    /// An upload with `prune` has had the file, so a later one may delete it.
+    Source,
+    /// The volume had the file before any upload had it.
+    Container,
+}
+
 /// An uploaded file, link or directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SeedEntry {
@@ -39,6 +57,8 @@ pub(super) struct SeedEntry {
     pub(super) content: SeedContent,
     pub(super) mode: u32,
     size: u64,
+    #[serde(default)]
+    pub(super) origin: SeedOrigin,
 }
 
 /// Entries by their paths. Each directory comes before its content.
@@ -47,6 +67,26 @@ pub(super) struct SeedListing {
     pub(super) entries: BTreeMap<OsString, SeedEntry>,
     path_bytes: usize,
     content_bytes: u64,
+}
+
+/// The files in which the agent remembers the uploads of one mount. A missing or damaged record is empty, which protects
+/// all files of the volume.
+pub(super) struct SeedRecord<'a> {
+    pub(super) directory: &'a TaskDir,
+    pub(super) name: &'a str,
+}
+
+fn is_asset(path: &Path) -> bool {
+    let path = path.to_string_lossy().to_lowercase();
+    ASSETS.split(' ').any(|extension| path.rsplit('.').next() == Some(extension))
+}
+
+/// Reports whether a file that a container has written may be valid only together with others.
+pub(super) fn may_be_database_in(top: &TaskDir, path: &Path) -> bool {
+    let mut sample = Vec::new();
+    !is_asset(path)
+        && (top.read_file(path).and_then(|file| file.take(SAMPLE_BYTES).read_to_end(&mut sample)).is_err()
+            || sample.contains(&0))
 }
 
 pub(super) fn is_skipped(name: &OsStr) -> bool {
@@ -83,38 +123,59 @@ impl SeedEntry {
 
     /// Reports whether the file may be valid only together with others.
     pub(super) fn may_be_database(&self) -> bool {
-        let path = self.path.to_string_lossy().to_lowercase();
-        matches!(self.content, SeedContent::Binary(_))
-            && !ASSETS.split(' ').any(|extension| path.rsplit('.').next() == Some(extension))
+        matches!(self.content, SeedContent::Binary(_)) && !is_asset(Path::new(&self.path))
+    }
+
+    /// Reports whether the entry may be one of the placeholders on which a job mounts its other volumes. Deleting it
+    /// would detach that mount from running tasks.
+    pub(super) fn may_be_mount_point(&self) -> bool {
+        self.content == SeedContent::Directory || (self.size == 0 && self.mode & 0o100 != 0)
+    }
+
+    pub(super) fn with_origin(&self, origin: SeedOrigin) -> Self {
+        Self { origin, ..self.clone() }
     }
 }
 
 impl SeedListing {
-    /// Lists an upload.
-    pub(super) fn scan(top: &TaskDir, copier: SeedCopier<'_>) -> io::Result<Self> {
+    /// Lists an uploaded directory, or a single file in it.
+    pub(super) fn scan(
+        top: &TaskDir,
+        file: Option<SeedFile<'_>>,
+        copier: SeedCopier<'_>,
+    ) -> io::Result<Self> {
         let mut listing = Self::default();
-        listing.add_directory(top, Path::new(""), copier)?;
+        match file {
+            Some(file) => listing.add(top, Path::new(file.in_upload), file.in_volume, copier)?,
+            None => listing.add_directory(top, Path::new(""), copier)?,
+        }
         Ok(listing)
     }
 
     fn add_directory(&mut self, top: &TaskDir, directory: &Path, copier: SeedCopier<'_>) -> io::Result<()> {
         for name in top.directory(directory)?.names()? {
             let name = name?;
-            if is_skipped(&name) {
-                continue;
+            if !is_skipped(&name) {
+                let path = directory.join(name);
+                self.add(top, &path, path.as_os_str(), copier)?;
             }
-            let path = directory.join(name);
-            let status = copier.check(top.status_of(&path)?)?;
-            if !self.count(path.as_os_str(), status.size) || path.iter().count() > MAX_DEPTH {
-                return Err(io::Error::other("the files are too many or too large to compare"));
-            }
-            let content = read_content(top, &path, status.size)?;
-            if content == SeedContent::Directory {
-                self.add_directory(top, &path, copier)?;
-            }
-            let entry = SeedEntry { path: path.into(), content, mode: status.mode, size: status.size };
-            self.entries.insert(entry.path.clone(), entry);
         }
+        Ok(())
+    }
+
+    /// Adds the file at `source` under the path that it gets in the volume.
+    fn add(&mut self, top: &TaskDir, source: &Path, path: &OsStr, copier: SeedCopier<'_>) -> io::Result<()> {
+        let status = copier.check(top.status_of(source)?)?;
+        if !self.count(path, status.size) || source.iter().count() > MAX_DEPTH {
+            return Err(io::Error::other("the files are too many or too large to compare"));
+        }
+        let content = read_content(top, source, status.size)?;
+        if content == SeedContent::Directory {
+            self.add_directory(top, source, copier)?;
+        }
+        let origin = SeedOrigin::default();
+        let entry = SeedEntry { path: path.into(), content, mode: status.mode, size: status.size, origin };
+        self.entries.insert(entry.path.clone(), entry);
         Ok(())
     }
 
@@ -133,30 +194,43 @@ impl SeedListing {
             self.entries.insert(entry.path.clone(), entry);
         }
     }
+}
 
-    /// Reads a record. A missing or damaged one is empty, which protects all files of the volume.
-    pub(super) fn load(records: &TaskDir, name: &str) -> io::Result<Self> {
-        let entries: Vec<SeedEntry> = match records.read_file(name) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            opened => serde_json::from_reader(BufReader::new(opened?)).unwrap_or_default(),
-        };
-        let mut listing = Self::default();
-        for entry in entries {
+impl SeedRecord<'_> {
+    pub(super) fn listing(&self) -> io::Result<SeedListing> {
+        let mut listing = SeedListing::default();
+        for entry in self.load::<Vec<SeedEntry>>(self.name)? {
             listing.remember(entry);
         }
         Ok(listing)
     }
 
-    /// Replaces a record durably.
-    pub(super) fn store(&self, records: &TaskDir, name: &str) -> io::Result<()> {
+    pub(super) fn store_listing(&self, listing: &SeedListing) -> io::Result<()> {
+        self.store(self.name, &Vec::from_iter(listing.entries.values()))
+    }
+
+    /// Returns the time of the latest upload that a launch has begun to apply.
+    pub(super) fn uploaded_at(&self) -> io::Result<UnixTime> {
+        self.load(&format!("{}.time", self.name))
+    }
+
+    pub(super) fn store_uploaded_at(&self, time: UnixTime) -> io::Result<()> {
+        self.store(&format!("{}.time", self.name), &time)
+    }
+
+    fn load<T: DeserializeOwned + Default>(&self, name: &str) -> io::Result<T> {
+        let file = if_present(self.directory.read_file(name))?;
+        Ok(file.and_then(|file| serde_json::from_reader(BufReader::new(file)).ok()).unwrap_or_default())
+    }
+
+    /// Replaces a file durably.
+    fn store(&self, name: &str, value: &impl Serialize) -> io::Result<()> {
         let partial = format!("{name}.new");
-        if records.status_of(&partial).is_ok() {
-            records.remove_file(&partial)?;
-        }
-        let mut file = records.create_file(&partial, 0o600)?;
-        file.write_all(&serde_json::to_vec(&Vec::from_iter(self.entries.values()))?)?;
+        if_present(self.directory.remove_file(&partial))?;
+        let mut file = self.directory.create_file(&partial, 0o600)?;
+        file.write_all(&serde_json::to_vec(value)?)?;
         file.sync_all()?;
-        records.rename(&partial, name)?;
-        records.sync()
+        self.directory.rename(&partial, name)?;
+        self.directory.sync()
     }
 }

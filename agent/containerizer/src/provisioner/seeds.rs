@@ -9,15 +9,17 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::fchown;
 use std::path::{Path, PathBuf};
 
-use linux::task_dir::{TaskDir, TaskFile};
+use linux::task_dir::{FileKind, TaskDir, TaskFile};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
-use protocol::container_options::SeedSource;
-use protocol::upload::ChunkHash;
+use protocol::container_options::{SeedSource, UploadTerms};
+use protocol::upload::{ChunkHash, UNAPPLIED_EDITS_FILE};
 
 use super::admit::{Provision, host_user};
 use super::error::ProvisionError;
 use super::seed_copy::{SeedCopier, has_partial_copy, settle};
+use super::seed_listing::SeedRecord;
+use super::seed_update::{SeedFile, SeedNotice, SeedUpload};
 use super::state::Provisioner;
 use crate::host::account::Account;
 use crate::host::context::During;
@@ -28,6 +30,8 @@ use crate::plan::{ContainerSpec, Overlay, UserIds};
 
 /// Number of attempts to resolve a path. The kernel gives up if anything on the host is mounted or renamed meanwhile.
 const RESOLVE_ATTEMPTS: usize = 100;
+/// Maximum number of notices about one upload that a task gets.
+const MAX_NOTICES: usize = 10;
 
 /// Fills the directories of one container.
 struct Seeder<'a> {
@@ -104,7 +108,7 @@ impl Provisioner {
                         SeedSource::Image(_) if is_foreign => &SeedSource::Nothing,
                         source => source,
                     };
-                    seeder.fill_volume(&directory, top, below, source, is_foreign)
+                    seeder.fill_volume(&directory, top, below, source, seed.upload, is_foreign)
                 })
                 .during(&step)?;
             if first_id != 0 && (first_id..first_id + ID_COUNT).contains(&owner) {
@@ -117,8 +121,12 @@ impl Provisioner {
 
 /// Adds a line to the output of the task, which has not started yet.
 pub(super) fn tell_user(sandbox: &TaskDir, line: &str) -> io::Result<()> {
-    let mut output = match sandbox.create_file("stderr", 0o644) {
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => sandbox.overwrite_file("stderr")?,
+    append_line(sandbox, "stderr", line)
+}
+
+fn append_line(sandbox: &TaskDir, name: &str, line: &str) -> io::Result<()> {
+    let mut output = match sandbox.create_file(name, 0o644) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => sandbox.overwrite_file(name)?,
         created => created?,
     };
     let owner = sandbox.status()?;
@@ -149,10 +157,19 @@ impl Seeder<'_> {
         top: &TaskDir,
         below: &Path,
         source: &SeedSource,
+        terms: UploadTerms,
         is_foreign: bool,
     ) -> io::Result<u32> {
+        let file = match source {
+            SeedSource::Sandbox(path)
+                if self.sandbox.status_of(path).is_ok_and(|status| status.kind == FileKind::RegularFile) =>
+            {
+                below.file_name().map(|in_volume| SeedFile { in_upload: path.as_ref(), in_volume })
+            }
+            _ => None,
+        };
         let mut directory = top.try_clone()?;
-        for name in below {
+        for name in below.parent().filter(|_| file.is_some()).unwrap_or(below) {
             directory = match directory.create_directory(name, 0o700) {
                 Ok(new) if is_foreign => {
                     let owner = top.status()?;
@@ -169,24 +186,37 @@ impl Seeder<'_> {
                 Err(error) => return Err(error),
             };
         }
-        if settle(&directory)? {
+        let is_empty = settle(&directory)?;
+        if is_empty && file.is_none() {
             self.fill(&directory, source)?;
         }
         if let SeedSource::Sandbox(path) = source {
-            let files = self.sandbox.directory(path).during("cannot open the uploaded files")?;
-            let record = ChunkHash::of(below.as_os_str().as_bytes()).to_string();
-            let notice = self
+            let files = if file.is_some() { self.sandbox.try_clone() } else { self.sandbox.directory(path) };
+            let files = files.during("cannot open the uploaded files")?;
+            let is_first = file.map_or(is_empty, |file| directory.status_of(file.in_volume).is_err());
+            let name = ChunkHash::of(below.as_os_str().as_bytes()).to_string();
+            let record = SeedRecord { directory: &volume.open_upload_records()?, name: &name };
+            let notices = self
                 .upload_copier()
-                .update(&directory, &files, &volume.open_upload_records()?, &record)
+                .update(&directory, SeedUpload { top: &files, file, terms, is_first }, &record)
                 .during("cannot apply the edits of the uploaded files")?;
-            if let Some(notice) = notice
-                && let Err(error) =
-                    tell_user(self.sandbox, &format!("meseta: a volume with uploaded files {notice}\n"))
-            {
+            self.report(&notices).during("cannot report the edits that the volume lacks")?;
+        }
+        Ok(top.status()?.uid)
+    }
+
+    /// Writes notices to the output of the task, and the failures among them to the file that `meseta up` checks.
+    fn report(&self, notices: &[SeedNotice]) -> io::Result<()> {
+        for notice in notices.iter().take(MAX_NOTICES) {
+            let line = format!("a volume with uploaded files {notice}\n");
+            if notice.is_failure() {
+                append_line(self.sandbox, UNAPPLIED_EDITS_FILE, &line)?;
+            }
+            if let Err(error) = tell_user(self.sandbox, &format!("meseta: {line}")) {
                 tracing::warn!(%error, %notice, "cannot write to the output of a task");
             }
         }
-        Ok(top.status()?.uid)
+        Ok(())
     }
 
     fn upload_copier(&self) -> SeedCopier<'_> {

@@ -16,6 +16,7 @@
 //! | `detachments`, `writers` | the volumes that an update would drop, and the tasks that may write to a volume |
 //! | `environments`, `numbers` | the submitter's variables, and the number of a job |
 //! | `image_volumes` | the mounts for the directories that an image declares as a `VOLUME` |
+//! | `uploads` | the order of the uploads that jobs merge into one volume |
 //! | `networks` | the network of a job that names none |
 //! | `fingerprints` | the hash of a file, before the scheduler chooses its network or size |
 //! | `requester` | the caller of a change |
@@ -48,6 +49,7 @@ mod teams;
 #[cfg(test)]
 mod tests;
 mod unfetched;
+mod uploads;
 mod writers;
 
 use std::collections::BTreeSet;

@@ -335,6 +335,7 @@ impl Admission<'_> {
             service_ports: Vec::new(),
             lease,
             requires_image_volumes,
+            uploaded_at: self.upload_time(&submission),
             job_number: running.map(|running| running.job_number).unwrap_or_default(),
             follows_failure: previous.is_some() && self.was_never_ready(name),
             spec: submission.spec,

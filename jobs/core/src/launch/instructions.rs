@@ -109,7 +109,7 @@ impl TaskContext<'_> {
     pub(super) fn needs(&self, member: Member<'_>) -> ContainerNeeds {
         let spec = &self.version.spec;
         ContainerNeeds {
-            options: runtime::options(spec, member, self.task.position),
+            options: runtime::options(self.version, member, self.task.position),
             borrowed_volumes: self
                 .borrowed
                 .iter()

@@ -1,13 +1,14 @@
 //! The table `runtime` of a job, and the first content of its volumes.
 
 use api::job_file::{JobId, JobSpec, RuntimeSpec, VolumeSpec, ulimit_type};
-use protocol::container_options::{ContainerOptions, SeedSource, VolumeSeed};
+use protocol::container_options::{ContainerOptions, SeedSource, UploadTerms, VolumeSeed};
 use protocol::notation::ByteSize;
 use protocol::wire::v1::linux_info::IpcMode;
 use protocol::wire::v1::r_limit_info::RLimit;
 use protocol::wire::v1::{ContainerInfo, LinuxInfo, SeccompInfo};
 
 use super::Member;
+use crate::store::JobVersion;
 
 /// Returns the place of a named volume in the sandbox. Each of its paths is a further mount of that place.
 pub(crate) fn named_path(spec: &JobSpec, name: &JobId) -> String {
@@ -44,8 +45,8 @@ pub(super) fn prepared_source(spec: &JobSpec, volume: &VolumeSpec, position: u32
     (volume.local.is_some() || volume.scratch).then(|| volume.upload_path())
 }
 
-fn seed(spec: &JobSpec, volume: &VolumeSpec, position: u32) -> Option<VolumeSeed> {
-    let directory = prepared_source(spec, volume, position)?;
+fn seed(version: &JobVersion, volume: &VolumeSpec, position: u32) -> Option<VolumeSeed> {
+    let directory = prepared_source(&version.spec, volume, position)?;
     let source = if volume.local.is_some() {
         volume.name.is_some().then(|| SeedSource::Sandbox(volume.upload_path()))?
     } else if volume.no_copy || !volume.path.starts_with('/') {
@@ -53,15 +54,16 @@ fn seed(spec: &JobSpec, volume: &VolumeSpec, position: u32) -> Option<VolumeSeed
     } else {
         SeedSource::Image(volume.path.clone())
     };
-    Some(VolumeSeed { directory, source })
+    let upload = UploadTerms { prune: volume.prune, uploaded_at: version.uploaded_at };
+    Some(VolumeSeed { directory, source, upload })
 }
 
 /// Returns the options of a job's container.
-pub(super) fn options(spec: &JobSpec, member: Member<'_>, position: u32) -> ContainerOptions {
+pub(super) fn options(version: &JobVersion, member: Member<'_>, position: u32) -> ContainerOptions {
     let mut options = member.runtime.options();
     if member.fields.image.is_some() {
         options.seeds =
-            member.fields.volumes.iter().filter_map(|volume| seed(spec, volume, position)).collect();
+            member.fields.volumes.iter().filter_map(|volume| seed(version, volume, position)).collect();
         // A directory is no longer empty once it has a subdirectory.
         options.seeds.sort_by(|one, other| one.directory.cmp(&other.directory));
     }

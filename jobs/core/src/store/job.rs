@@ -90,6 +90,9 @@ pub struct JobVersion {
     /// Services: whether tasks start only with a mount for each `VOLUME` of their image.
     #[serde(default, skip_serializing_if = "is_default")]
     pub requires_image_volumes: bool,
+    /// The place of the uploaded files among those of all jobs with the same named volumes; see `admission/uploads.rs`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub uploaded_at: protocol::UnixTime,
     /// The builds of the images, as far as tasks have reported them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub digests: ImageDigests,
@@ -550,6 +553,9 @@ pub(crate) struct JobRecovery {
     pub(crate) is_exempt: bool,
     /// Whether the user was warned of volumes that may be incomplete. The next submission accepts them.
     pub(crate) has_doubtful_copies: bool,
+    /// Whether the user was warned that a missing agent may have the job's volume. The next submission accepts a new one.
+    #[serde(default)]
+    pub(crate) may_lack_volume: bool,
     /// The reason why the job is not reviewed before its next submission.
     pub(crate) blocker: Option<String>,
     /// The agent of an earlier run, if that run is the only reason for the blocker.

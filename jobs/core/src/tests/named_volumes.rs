@@ -276,3 +276,31 @@ fn stored_jobs_that_write_to_the_same_files_can_change() {
     std::sync::Arc::make_mut(stored).spec.task.volumes[0].multi_writer = false;
     cluster.try_submit("db", "service", &(mounting(&["data"]) + ";env.A='b'")).unwrap();
 }
+
+#[test]
+fn only_new_files_and_the_rollback_of_their_last_service_make_an_upload_the_latest() {
+    let cluster = &mut ModelCluster { build: Some('a'), ..ModelCluster::new(1) };
+    let submit = |cluster: &mut ModelCluster, name: &str, content: &str| {
+        let hash = protocol::upload::ChunkHash::of(content.as_bytes());
+        let volume = format!("{{path='/app',name='code',local='.',upload='{hash}',multi_writer=true}}");
+        cluster.submit(name, "service", &format!("image='app';volumes=[{volume}]"), 30);
+    };
+    let last_upload = |cluster: &mut ModelCluster| {
+        cluster.run(30);
+        cluster.launched.last().unwrap().needs.options.seeds[0].upload.uploaded_at
+    };
+    submit(cluster, "shop/web", "1");
+    submit(cluster, "shop/worker", "1");
+    let first = last_upload(cluster);
+    submit(cluster, "shop/web", "2");
+    let second = last_upload(cluster);
+    assert!(first < second);
+    cluster.jobs.restart(&id("shop/worker"), crate::Requester::SCHEDULER).unwrap();
+    assert_eq!(last_upload(cluster), first);
+    submit(cluster, "shop/worker", "2");
+    let third = last_upload(cluster);
+    cluster.jobs.roll_back(&id("shop/web"), None, crate::Requester::SCHEDULER).unwrap();
+    assert!(last_upload(cluster) < second);
+    cluster.jobs.roll_back(&id("shop/worker"), None, crate::Requester::SCHEDULER).unwrap();
+    assert!(last_upload(cluster) > third);
+}

@@ -18,6 +18,8 @@ const SYSTEM_PATHS: [&str; 9] =
 const CODE_PATHS: [&str; 4] = ["/app", "/code", "/src", "/usr/src"];
 /// The empty volume that ties services to the agent on which their host paths have data.
 const ANCHOR_VOLUME: &str = VolumeSpec::HOST_PATHS_ANCHOR;
+/// The start of the name of the volume that stores a single mounted file.
+const FILE_VOLUME_PREFIX: &str = "mounted-file.";
 
 /// The directories in which the services of a project store data.
 #[derive(Default)]
@@ -25,6 +27,8 @@ pub(crate) struct WrittenPaths {
     directories: BTreeSet<PathBuf>,
     /// The project's directory, the contexts of its builds, and their parents.
     source_trees: BTreeSet<PathBuf>,
+    /// The source trees and the single files to which a service can write. Each of them has a volume of its own.
+    sources: BTreeSet<PathBuf>,
 }
 
 impl WrittenPaths {
@@ -37,16 +41,20 @@ impl WrittenPaths {
         }
         for mount in project.services.values().flat_map(|service| ComposeMount::all(service, project)) {
             let ComposeMountSource::Bind { path, is_in_project } = mount.source else { continue };
-            let has_data = if is_in_project { !written.is_copied(&path) } else { !is_system_path(&path) };
-            if has_data && !mount.volume.read_only {
+            if mount.volume.read_only {
+                continue;
+            }
+            if is_in_project && written.is_source(&path) {
+                written.sources.insert(path);
+            } else if is_in_project || !is_system_path(&path) {
                 written.directories.insert(path);
             }
         }
         written
     }
 
-    /// Reports whether tasks get a fresh copy of a path of the project, even if they write to it.
-    fn is_copied(&self, path: &Path) -> bool {
+    /// Reports whether a path of the project is a single file or a source tree, and thus no directory for data.
+    fn is_source(&self, path: &Path) -> bool {
         path.is_file() || (self.source_trees.contains(path) && path.exists())
     }
 
@@ -79,12 +87,13 @@ fn store_in_volume(relative: &str, volume: &mut VolumeSpec) {
     volume.subpath = Some(rest.to_owned()).filter(|rest| !rest.is_empty());
 }
 
-/// Reports whether the volume with a short name stands for a mounted directory, which Docker would never remove.
+/// Reports whether the volume with a short name stands for a mounted directory or file, which Docker would never remove.
 pub fn is_directory_volume(name: &str) -> bool {
     let is_tree = name == "project-files"
         || (["project.", "project_2f_"].iter().any(|start| name.starts_with(start))
             && name.ends_with("-files"));
     is_tree
+        || name.starts_with(FILE_VOLUME_PREFIX)
         || name == ANCHOR_VOLUME
         || name.trim_start_matches("home.").trim_start_matches("parent.").starts_with("dir.")
 }
@@ -129,16 +138,14 @@ pub(super) fn bind_host_path(path: &Path, volume: &mut VolumeSpec, key: &Compose
 }
 
 impl ComposeService<'_> {
-    /// Reports whether a mount of a whole source tree may receive data, as `.:/etc/wireguard` does.
-    fn stores_data_in_tree(&self, volume: &VolumeSpec) -> bool {
-        let is_code = self.key.get("build").is_used()
+    /// Reports whether the mount of a source tree is the program itself, as `.:/app` is, and unlike `.:/etc/wireguard`.
+    fn is_code(&self, volume: &VolumeSpec) -> bool {
+        let working_dir = self.key.get("working_dir");
+        self.key.get("build").is_used()
+            || self.is_replicated()
+            || volume.read_only
             || CODE_PATHS.iter().any(|code| Path::new(&volume.path).starts_with(code))
-            || self
-                .key
-                .get("working_dir")
-                .text()
-                .is_some_and(|path| Path::new(path).starts_with(&volume.path));
-        !(is_code || volume.read_only || self.is_replicated() || self.job.is_on_every_agent())
+            || working_dir.text().is_some_and(|path| Path::new(path).starts_with(&volume.path))
     }
 
     pub(super) fn bind_project_path(
@@ -149,35 +156,64 @@ impl ComposeService<'_> {
         written: &WrittenPaths,
     ) {
         let name = relative(path, self.project.directory()).display().to_string();
-        let is_data = !written.is_copied(path) && written.overlaps(path) && !self.job.is_on_every_agent();
+        let is_source = written.is_source(path);
+        // A named volume is on one host.
+        let is_spread =
+            self.job.is_on_every_agent() || (is_source && self.is_replicated() && self.is_placed());
+        let is_written = if is_source { written.sources.contains(path) } else { written.overlaps(path) };
+        let is_stored = !volume.read_only || (is_written && !is_spread);
         let exists = path.exists();
         if exists {
             volume.local = Some(name.clone());
         } else {
             volume.no_copy = true;
-            if !is_data || path.extension().is_some() {
+            if !is_stored || path.extension().is_some() {
                 key.warn(&format!("mounts an empty directory, because {name} does not exist"));
             }
         }
-        if is_data {
+        if !is_stored {
+            volume.scratch = !exists;
+        } else if is_spread {
+            let local = if exists { format!(", local: {name}") } else { String::new() };
+            key.refuse(&format!(
+                "would lose what the service writes to {name}, because its tasks run on several hosts: add ':ro', mount a \
+                 path of the hosts, or discard the changes with 'x-meseta: {{volumes: [{{path: {}{local}, scratch: true}}]}}' \
+                 in place of this entry",
+                volume.path
+            ));
+        } else if !is_source {
             store_in_volume(&name, volume);
-        } else if path.is_dir() && self.stores_data_in_tree(volume) {
-            volume.name =
-                Some(format!("project{}-files", volume_word(name.strip_prefix('.').unwrap_or(&name))));
-        }
-        if volume.name.is_some() {
             if path.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
-                key.warn(&format!("copies {name} into a volume, which keeps deleted files, and takes your edits unless 'meseta logs' reports a conflict: add ':ro' for an exact copy"));
+                key.warn(&format!(
+                    "copies {name} into a volume, which keeps deleted files: add ':ro' for an exact copy"
+                ));
             } else if !volume.read_only {
                 key.warn(&format!(
                     "stores the files of {name} in a volume of the cluster, and not in your directory"
                 ));
             }
-            return;
+        } else {
+            self.store_source(path, &name, volume);
+            if !volume.read_only {
+                key.warn(&format!(
+                    "stores {name} in a volume, so the service stays on one host and pauses for updates: add ':ro' if it \
+                     only reads there"
+                ));
+            }
         }
-        volume.scratch = !volume.read_only || !exists;
-        if !volume.read_only {
-            key.warn(&format!("gives each task a copy of {name}, and discards its changes: add ':ro', or store data in a volume"));
+    }
+
+    /// Gives a source tree or a single file its volume, which all services share that mount this path.
+    fn store_source(&self, path: &Path, relative: &str, volume: &mut VolumeSpec) {
+        if path.is_dir() {
+            let word = volume_word(relative.strip_prefix('.').unwrap_or(relative));
+            volume.name = Some(format!("project{word}-files"));
+            // Deleted code must not continue to run.
+            volume.prune = self.is_code(volume);
+        } else {
+            volume.name =
+                Some(format!("{FILE_VOLUME_PREFIX}{}", volume_word(relative.trim_start_matches("./"))));
+            volume.subpath = path.file_name().map(|name| name.display().to_string());
         }
     }
 

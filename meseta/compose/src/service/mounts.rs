@@ -250,11 +250,11 @@ impl ComposeService<'_> {
             // Such a volume only uncovers the image's files below a mount of source code.
             ComposeMountSource::Anonymous if is_package_directory(&volume.path) => volume.scratch = true,
             ComposeMountSource::Anonymous if has_replicas && self.is_placed() => {
-                key.warn(&format!(
-                    "retains {} only as long as each task: name the volume to retain the data",
-                    volume.path
+                key.refuse(&format!(
+                    "would lose the files in {path}, because the service's tasks run on several hosts: mount a path of the hosts, \
+                     or discard the files with 'x-meseta: {{volumes: [{{path: {path}, scratch: true}}]}}' in place of this entry",
+                    path = volume.path
                 ));
-                volume.scratch = true;
             }
             ComposeMountSource::Anonymous => {
                 volume.name = Some(format!("{}{owner}", VolumeSpec::ANONYMOUS_VOLUME_PREFIX));

@@ -15,7 +15,8 @@ fn each_kind_of_mount_gets_its_kind_of_volume() {
         ("../new:/x", "name = 'parent.dir.new', no_copy = true"),
         ("./conf:/x", "name = 'dir.conf', local = './conf'"),
         ("./conf:/x:ro", "local = './conf', read_only = true"),
-        ("./conf/a:/x", "local = './conf/a', scratch = true"),
+        ("./conf/a:/x", "name = 'mounted-file.conf_2f_a', subpath = 'a', local = './conf/a'"),
+        ("./conf/a:/x:ro", "local = './conf/a', read_only = true"),
         (".:/x", "name = 'project-files', local = '.'"),
         ("/etc/localtime:/x", "host_path = '/etc/localtime'"),
     ] {
@@ -86,10 +87,28 @@ fn a_host_path_avoids_the_link_var_run() {
 }
 
 #[test]
-fn a_project_that_is_mounted_as_code_needs_no_volume() {
+fn a_project_that_is_mounted_as_code_retains_its_data_and_follows_deletions() {
     for keys in ["volumes: ['.:/app']", "volumes: ['.:/x'], working_dir: /x", "volumes: ['.:/x'], scale: 2"] {
-        assert!(job(keys).volumes[0].scratch, "{keys}");
+        let volume = job(keys).volumes.remove(0);
+        assert!(volume.name.as_deref() == Some("project-files") && volume.prune && !volume.scratch, "{keys}");
     }
+    assert!(job("volumes: ['.:/app:ro']").volumes[0].name.is_none());
+    let jobs = jobs("services: {a: {image: a, volumes: ['.:/app']}, b: {image: a, volumes: ['.:/x:ro']}}");
+    assert_eq!(jobs[0].draft().named_volumes(), jobs[1].draft().named_volumes());
+}
+
+#[test]
+fn a_service_on_several_hosts_must_choose_to_discard_its_changes() {
+    for keys in ["deploy: {mode: global}", "scale: 2, x-meseta: {constraints: [hostname UNIQUE]}"] {
+        assert_refused(
+            &with_keys(&format!("{keys}, volumes: ['.:/app']")),
+            "would lose what the service writes",
+        );
+        assert_refused(&with_keys(&format!("{keys}, volumes: [/data]")), "would lose the files in /data");
+        assert!(job(&format!("{keys}, volumes: ['.:/app:ro']")).volumes[0].name.is_none());
+    }
+    let keys = "deploy: {mode: global}, x-meseta: {volumes: [{path: /app, local: ., scratch: true}]}";
+    assert!(job(keys).volumes[0].scratch);
 }
 
 #[test]

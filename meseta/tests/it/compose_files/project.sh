@@ -51,6 +51,48 @@ meseta exec web -- /busybox test -e /state/row
 sed 's#\./data/seeded:#./other:#' compose.yaml >mistake.yaml
 (! meseta up mistake.yaml 2>&1) | grep -e --detach_volume=
 
+# A mounted project and a mounted file retain what their containers write, and follow the user's edits.
+mkdir ../code
+cd ../code
+echo one | tee main deleted notes settings
+cat >compose.yaml <<'END'
+services:
+  app: { image: busybox, command: sleep 600, init: true, restart: always, volumes: [".:/app", "./settings:/etc/settings"] }
+  old: { image: busybox, command: sleep 600, init: true, profiles: [old], volumes: [".:/app"] }
+END
+files() {
+    meseta exec code/app -- sh -c 'busybox cat /app/main /app/notes /app/row /etc/settings' | xargs
+}
+meseta up --profile=old --wait_timeout=2m
+echo two | tee main settings
+rm deleted
+meseta exec code/app -- sh -c 'echo row >/app/row; echo own >/app/notes'
+meseta up --wait_timeout=2m
+meseta restart code/old --wait
+test "$(files)" = 'two own row two'
+meseta exec code/app -- sh -c 'test ! -e /app/deleted && echo own >/etc/settings'
+meseta restart code/app --wait
+test "$(files)" = 'two own row own'
+
+# A conflict fails each 'meseta up' until it is resolved, and holds back nothing else.
+echo three | tee main notes
+for attempt in first second; do
+    if meseta up --wait_timeout=2m 2>../$attempt; then exit 1; fi
+    grep 'lacks your edit of "notes"' ../$attempt
+done
+test "$(files)" = 'three own row own'
+echo notes >.mesetaignore
+meseta up --wait_timeout=2m
+test "$(files)" = 'three own row own'
+
+# A rollback brings back the earlier code.
+echo four >main
+meseta up --wait_timeout=2m
+meseta rollback code/app --wait
+test "$(files)" = 'three own row own'
+meseta down code
+cd ../shop
+
 echo two | tee web/built conf/file data/seeded/file
 meseta down
 meseta up --wait_timeout=2m

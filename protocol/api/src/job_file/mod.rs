@@ -325,13 +325,17 @@ pub struct VolumeSpec {
     #[serde(skip_serializing_if = "is_default")]
     pub multi_writer: bool,
     /// Upload this file or directory, relative to the job file, and mount a copy of it. With `name`, the directory
-    /// is the first content of that volume.
+    /// is the first content of that volume, and a file is stored at its `subpath`.
     #[serde(skip_serializing_if = "is_default")]
     pub local: Option<String>,
     /// The hash of the uploaded `local` files. The command line sets it; remove it to upload them again.
     #[serde(skip_serializing_if = "is_default")]
     #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub upload: Option<Box<ChunkHash>>,
+    /// With `name` and `local`: delete the files of earlier uploads that `local` no longer has, unless a task has
+    /// changed them. Use this for source code.
+    #[serde(skip_serializing_if = "is_default")]
+    pub prune: bool,
     /// Mount a directory on the disk that lasts as long as the task.
     #[serde(skip_serializing_if = "is_default")]
     pub scratch: bool,

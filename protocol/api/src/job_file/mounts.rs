@@ -57,6 +57,11 @@ impl VolumeSpec {
         self.name.is_some() && self.data_source().is_some()
     }
 
+    /// Reports whether the agent merges uploaded files into a named volume.
+    pub fn is_filled_by_upload(&self) -> bool {
+        self.name.is_some() && self.local.is_some()
+    }
+
     /// Reports whether two mounts of one named volume have files in common.
     pub fn overlaps(&self, other: &Self) -> bool {
         let own = Path::new(self.subpath.as_deref().unwrap_or_default());
@@ -153,6 +158,7 @@ impl VolumeSpec {
             "is a copy, so changes never reach your files: add read_only = true, or a name to retain the changes \
              in a volume, or scratch = true to discard them",
         )?;
+        require(!self.prune || self.is_filled_by_upload(), &within("prune"), "needs 'name' and 'local'")?;
         require(self.upload.is_none() || is_local, &within("upload"), "needs 'local'")
     }
 
@@ -260,7 +266,6 @@ impl JobSpec {
             "volumes.name",
             "cannot be combined with the volumes of single instances: give each persistent volume a name",
         )?;
-        let is_filled = |volume: &VolumeSpec| volume.name.is_some() && volume.local.is_some();
         let of_sidecars = self
             .task
             .sidecars
@@ -268,7 +273,13 @@ impl JobSpec {
             .filter(|sidecar| sidecar.image.is_none())
             .flat_map(|sidecar| &sidecar.volumes);
         require(
-            !self.task.volumes.iter().filter(|_| self.task.image.is_none()).chain(of_sidecars).any(is_filled),
+            !self
+                .task
+                .volumes
+                .iter()
+                .filter(|_| self.task.image.is_none())
+                .chain(of_sidecars)
+                .any(VolumeSpec::is_filled_by_upload),
             "volumes.local",
             "can fill a named volume only in a job with an image",
         )?;

@@ -170,7 +170,11 @@ fn scratch_directory_is_filled_again_if_the_agent_dies_during_the_launch() {
     let tasks = ["a", "b"].map(|id| (id, in_image("busybox", "test -e $MESOS_SANDBOX/scratch/passwd")));
     test.launch_adjusted_pod(&json!({"type": "MESOS"}), tasks, |task| {
         let source = SeedSource::Image("/etc".to_owned());
-        task.needs.options.seeds.push(VolumeSeed { directory: "scratch".to_owned(), source });
+        task.needs.options.seeds.push(VolumeSeed {
+            directory: "scratch".to_owned(),
+            source,
+            upload: Default::default(),
+        });
     });
     test.cluster.wait_for_agent_exit();
     test.cluster.start_agent(&flags, &[]);

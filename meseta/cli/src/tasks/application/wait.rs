@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use api::application::{ApplicationReceipt, ApplicationStatus, MemberChange, MemberEffect};
 use api::ingress::AddressState;
 use api::job_file::JobKind;
 use api::jobs::{JobId, JobState, JobSummary, WaitReason};
 use client::{Client, SandboxClient};
 
-use super::notices::print_notices;
+use super::notices::{print_notices, unapplied_edits};
 use super::status::{address_lines, services};
 use crate::output::{Progress, print, print_progress};
 use crate::tasks::ingress::await_addresses;
@@ -108,6 +108,7 @@ impl ApplicationWait<'_> {
                 bail!(problem);
             }
         }
+        self.check_edits(&status)?;
         self.show_notices();
         let routes = await_addresses(self.client, &services(&status))?;
         if let Some(route) = routes.iter().find(|route| route.state != AddressState::Works) {
@@ -120,6 +121,30 @@ impl ApplicationWait<'_> {
             }
         }
         Ok(ExitCode::SUCCESS)
+    }
+
+    /// Fails if a job runs with other files than those that were uploaded for it.
+    fn check_edits(&self, status: &ApplicationStatus) -> anyhow::Result<()> {
+        let mut sandboxes = SandboxClient::new(self.client.clone());
+        let mut is_complete = true;
+        for job in &status.jobs {
+            let is_checked = match self.change_of(&job.name).map(|change| change.effect) {
+                Some(MemberEffect::Started | MemberEffect::Updated) => job.kind != JobKind::Scheduled,
+                Some(MemberEffect::Unchanged) => job.kind == JobKind::Service,
+                Some(MemberEffect::Stopped | MemberEffect::Removed) | None => false,
+            };
+            if !is_checked {
+                continue;
+            }
+            let reasons = unapplied_edits(self.client, &mut sandboxes, &job.name)
+                .with_context(|| format!("cannot check that your edits have reached {}", job.name))?;
+            for reason in reasons {
+                is_complete = false;
+                print_progress("up", &format!("{}: {reason}", job.name));
+            }
+        }
+        ensure!(is_complete, "the application {} runs, but without some of your edits", status.name);
+        Ok(())
     }
 
     fn show_notices(&self) {

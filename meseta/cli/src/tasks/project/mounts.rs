@@ -31,9 +31,9 @@ pub(in crate::tasks) fn scan_mount(
         Err(error) => return Err(usage(format!("cannot mount '{local}' from {}: {error}", base.display()))),
     };
     permission.check_path(&path)?;
-    if !path.is_dir() && (volume.name.is_some() || !path.is_file()) {
+    if !path.is_dir() && ((volume.name.is_some() && volume.subpath.is_none()) || !path.is_file()) {
         return Err(usage(format!(
-            "cannot mount '{local}': it must be a directory, or a regular file in a volume without a name"
+            "cannot mount '{local}': it must be a directory, or a regular file with a subpath or without a name"
         )));
     }
     let mut tree = FileTree::scan(&path, TreeKind::Mount, limit)?;
