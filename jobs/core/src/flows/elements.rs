@@ -85,7 +85,12 @@ impl Jobs {
             if own.state == RowState::Cancelled {
                 own.exit_status = CANCELLED_STATUS;
             }
-            self.tables.tasks.edit(&key).element.result = Some(own);
+            let task = self.tables.tasks.edit(&key);
+            task.element.result = Some(own);
+            // A task that was being interrupted gets its final kill at once, because only that shows the stop to a recovery.
+            if let Some(stop) = task.stop.as_mut().filter(|_| cause == StopCause::JobStopped) {
+                stop.kill_at = stop.kill_at.min(self.clock.now());
+            }
             self.stop_task(&key, cause);
         }
         self.stale.extend(self.reviews.take_task_followers(name));

@@ -130,7 +130,7 @@ impl Jobs {
         own
     }
 
-    fn unblock(&mut self, name: &JobId) {
+    pub(super) fn unblock(&mut self, name: &JobId) {
         self.edit_recovery(name).blocker = None;
         self.rebook_job(name);
     }
@@ -190,7 +190,7 @@ impl Jobs {
     pub fn confirm_recovery(&mut self, choice: Confirmation, requester: &Requester) -> Result<(), Refusal> {
         if let Some(hold) = self.recovery().hold() {
             self.recovery().check_confirmation(choice)?;
-            self.tables.recoveries.insert(self.recovery.epoch().0, hold);
+            self.tables.recoveries.insert(self.recovery.epoch().0, self.recovery.confirmed(hold));
             self.settle_all(choice, requester);
             for volume in self.recovery().unowned_volumes() {
                 self.tables.unowned_volumes.insert(stable_hash(&volume.claim.id), volume);

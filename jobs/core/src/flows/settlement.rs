@@ -1,8 +1,9 @@
 //! The correction of a job's records by the findings.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::job_file::{JobId, JobKind};
+use api::jobs::RowState;
 use api::recovery::Confirmation;
 use protocol::notation::counted;
 use protocol::recovery::HoldCause;
@@ -12,8 +13,10 @@ use crate::Jobs;
 use crate::admission::Requester;
 use crate::alarms::Alarm;
 use crate::launch::fingerprint;
-use crate::recovery::{AdoptedTask, JobFate, JobFindings, LostRun, Stray, UNKNOWN_TEMPLATE, submitted_at};
-use crate::store::{JobResult, Mandate, StopCause, VolumeClaim, VolumeKey};
+use crate::recovery::{
+    ABSENT_VOLUME, AdoptedTask, JobFate, JobFindings, LostRun, Stray, UNKNOWN_TEMPLATE, submitted_at,
+};
+use crate::store::{ElementResult, JobResult, Mandate, StopCause, VolumeClaim, VolumeKey};
 use crate::time::next_run;
 use crate::volumes::{ReportedDisk, named_keys};
 
@@ -110,10 +113,20 @@ impl Jobs {
         if is_restored && !is_overruled {
             self.protect_files(name);
         }
+        let may_lack_volume = self.recovery().may_lack_volume(name, &BTreeMap::new());
+        let was_warned = self.recovery().was_warned_of_absent_volume(name);
+        let is_empty_volume_accepted = was_warned && self.recovery().blocker(name).is_none();
+        if was_warned && !may_lack_volume {
+            self.edit_recovery(name).may_lack_volume = false;
+            self.unblock(name);
+        }
         let problem =
             volume_problem.or(disk_problem).or_else(|| self.recovery().stray_problem(name, is_restored));
         if let Some(problem) = problem.filter(|_| self.is_active(name)) {
             self.block(name, problem);
+        } else if may_lack_volume && !is_empty_volume_accepted {
+            self.block(name, ABSENT_VOLUME.to_owned());
+            self.edit_recovery(name).may_lack_volume = true;
         } else if let Some(stray) = self.recovery().stray_run(name)
             && self.recovery().blocker(name).is_none()
         {
@@ -134,7 +147,7 @@ impl Jobs {
             let job = self.tables.jobs.edit(name);
             job.submitted_at = job.submitted_at.min(at);
         }
-        let JobFindings { fate, adoptable, mut past, .. } = findings;
+        let JobFindings { fate, adoptable, mut past, cancelled: elements, .. } = findings;
         let followed = past.extract_if(.., |launch| launch.is_followed).collect();
         let mut cancelled: Vec<_> =
             past.extract_if(.., |launch| launch.was_cancelled(&version.spec)).collect();
@@ -145,6 +158,11 @@ impl Jobs {
             self.replay_start(name, launch);
         }
         self.apply_fate(name, fate);
+        if self.is_active(name) && !elements.is_empty() {
+            let elements = elements.intersection(&self.tables.open_elements(name));
+            let result = ElementResult::new(RowState::Cancelled, "");
+            self.cancel_elements(name, &elements, &result, StopCause::JobStopped);
+        }
         for launch in cancelled {
             self.replay_ends(launch);
         }
@@ -205,9 +223,9 @@ impl Jobs {
                 self.decide(name, JobResult::Stopped, format!("it {finding}"))
             }
             JobFate::Changed => self.block(name, format!("{finding}; submit its current file")),
-            JobFate::Uncertain => {
+            JobFate::Uncertain | JobFate::Unmatched => {
                 self.tables.jobs.edit(name).hold.get_or_insert(Mandate::Member);
-                self.record_event(name, format!("held: it {finding}"));
+                self.record_adoption(name, format!("held: it {finding}"));
             }
         }
     }

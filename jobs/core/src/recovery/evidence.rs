@@ -14,7 +14,7 @@ use protocol::{AgentId, TaskId, TaskStatus, UnixTime};
 
 use super::RecoveryView;
 use crate::launch::{sidecar_id, strip_job};
-use crate::store::{Attempt, TaskKey, ThawedJob};
+use crate::store::{Attempt, ConfirmedRecovery, TaskKey, ThawedJob};
 
 /// Highest job number that an agent can report. A false report must leave room to continue counting.
 const MAX_REPORTED_NUMBER: u64 = 1 << 40;
@@ -241,6 +241,12 @@ impl RecoveryMemory {
     /// Returns the last recovery, confirmed or not.
     pub(crate) fn last_recovery(&self) -> Option<RecoveryHold> {
         self.last
+    }
+
+    /// Returns the record for a confirmation of the hold with the present reports.
+    pub(crate) fn confirmed(&self, hold: RecoveryHold) -> ConfirmedRecovery {
+        let RecoveryHold { cause, restored_at, state_at } = hold;
+        ConfirmedRecovery { cause, restored_at, state_at, lacked_agents: self.missing_agents > 0 }
     }
 
     pub(crate) fn reporting_agents(&self) -> impl Iterator<Item = &AgentId> {

@@ -3,10 +3,15 @@
 //! Agents report all executions of a name. Epochs and job numbers order them, but a number repeats when one backup is
 //! restored twice. The time of the submission identifies an execution, and a job that continues it inherits that time.
 
+use std::collections::BTreeSet;
+
 use api::job_file::{JobId, JobKind, JobSpec};
+use libactor::Time;
+use protocol::TaskState;
 use protocol::recovery::{Epoch, HoldCause, Work};
 
 use super::RecoveryView;
+use super::evidence::{ReportedEnd, suffix_of};
 use super::findings::submitted_at;
 use super::identity::have_same_file;
 use crate::launch::fingerprint;
@@ -126,6 +131,58 @@ impl RecoveryView<'_> {
             && submitted_at(last) < self.tables.jobs[name].submitted_at
             && self.is_recorded_execution(name, last);
         ((continues || shows_continuation) && !last.is_service).then_some(last)
+    }
+
+    /// Reports whether a task has succeeded after the restored state was saved, as far as that time is known.
+    fn is_lost_success(&self, end: &ReportedEnd<'_>) -> bool {
+        end.entry.state == TaskState::Finished
+            && !end.work.is_service
+            && (self.restored_epoch()..self.memory.epoch).contains(&end.work.epoch)
+            && self.memory.last.is_some_and(|hold| hold.state_at <= Some(end.entry.at))
+    }
+
+    /// Reports whether the last execution of a name has finished tasks, and the records have none of its tasks.
+    pub(super) fn has_lost_results(&self, name: &JobId) -> bool {
+        let Some(last) = self.last_execution(name) else { return false };
+        let mut ends = self.memory.ends(name);
+        ends.retain(|end| end.work.submitted_at == last.submitted_at);
+        let recorded: BTreeSet<_> = self.tables.ended.of(name).map(|(_, task)| suffix_of(task)).collect();
+        // Nobody could release the job of a client that waits for it.
+        self.tables.current(name).lease.is_none()
+            && !name.is_run()
+            && ends.iter().any(|end| self.is_lost_success(end))
+            && ends.iter().all(|end| !recorded.contains(end.suffix().as_str()))
+    }
+
+    /// Reports whether a job's file has finished tasks whose submission seems to be later than that of the job. Only a
+    /// wrong clock explains them, so they may belong to the job.
+    pub(super) fn has_results_from_the_future(
+        &self,
+        name: &JobId,
+        continued_submission: Option<Time>,
+        is_own: &dyn Fn(&Work) -> bool,
+    ) -> bool {
+        let version = self.tables.current(name);
+        let own = continued_submission.unwrap_or(self.tables.jobs[name].submitted_at);
+        let mut later: Vec<&Work> = Vec::new();
+        for end in self.memory.ends(name) {
+            if end.entry.state == TaskState::Finished
+                && submitted_at(end.work) > own
+                && later.last() != Some(&end.work)
+            {
+                later.push(end.work);
+            }
+        }
+        later.into_iter().any(|work| !is_own(work) && has_run(work, version))
+    }
+
+    /// Reports whether the current version of a job is its first one since the state was restored.
+    pub(super) fn is_first_submission_since_recovery(&self, name: &JobId) -> bool {
+        let previous = self.tables.versions.of(name).rev().nth(1);
+        self.is_fresh(name)
+            && self.memory.last.is_some_and(|hold| {
+                previous.is_none_or(|(_, version)| version.at.as_nanos() < hold.restored_at.0)
+            })
     }
 
     /// Reports whether an older copy of the state lacks an execution, and has accepted the present job afterwards. Such

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::job_file::{JobId, JobKind, JobSpec};
 use libactor::Time;
 use protocol::recovery::{HoldCause, Work};
-use protocol::{AgentId, TaskState};
+use protocol::{AgentId, Ranges, TaskState};
 
 use super::RecoveryView;
 use super::evidence::{ReportedEnd, Stray, suffix_of};
@@ -37,6 +37,8 @@ pub(crate) enum JobFate {
     Changed,
     /// Batch tasks may have run of which no agent has a record.
     Uncertain,
+    /// A lost batch job with its name has finished tasks, which may be the same work.
+    Unmatched,
 }
 
 /// A run of a scheduled job that has no record.
@@ -55,6 +57,8 @@ pub(crate) struct JobFindings {
     pub(crate) vanished: Vec<TaskKey>,
     /// The ends of these tasks, and of the tasks of a batch job that have no record.
     pub(crate) past: Vec<PastLaunch>,
+    /// The elements of an array that were stopped.
+    pub(crate) cancelled: Ranges,
     /// Batch jobs: the time of the submission whose execution the job continues.
     pub(crate) continued_submission: Option<Time>,
     /// Scheduled jobs: the runs in the order of their numbers.
@@ -77,6 +81,7 @@ impl JobFindings {
     /// Discards the results in the ledgers, so that their tasks run again.
     pub(crate) fn discard_results(&mut self) {
         self.continued_submission = None;
+        self.cancelled = Ranges::default();
         for launch in &mut self.past {
             launch.has_gap = true;
             launch.ended.retain(|task| task.attempt.is_none());
@@ -233,8 +238,11 @@ impl RecoveryView<'_> {
             // The member of an earlier launch must not displace the recorded ones.
             findings.adoptable.retain(|stray| stray.task.origin.serial > job.launched);
         }
-        // After the confirmation, the submission of a job that has ended is a request to run it again.
+        // After the confirmation, a submission may be a request to run the job again, so it counts no results.
         if !is_restored && findings.adoptable.is_empty() {
+            if self.is_first_submission_since_recovery(name) && self.has_lost_results(name) {
+                findings.fate = JobFate::Unmatched;
+            }
             return;
         }
         findings.continued_submission = predecessor.map(submitted_at);
@@ -259,6 +267,9 @@ impl RecoveryView<'_> {
             !task.is_stopping() && agent.is_none_or(|agent| agent.inventory.ledger.is_none())
         };
         let lacks_result = findings.past.iter().any(PastLaunch::lacks_result);
+        findings.cancelled = self.cancelled_elements(name, findings, is_fresh);
+        let is_unmatched = (predecessor.is_none() && self.is_fresh(name) && self.has_lost_results(name))
+            || self.has_results_from_the_future(name, findings.continued_submission, &is_own);
         findings.fate = if (is_restored && self.tables.tasks(name).any(is_unreported))
             || (lacks_result && !running.is_empty() && !self.may_repeat(name))
         {
@@ -277,9 +288,36 @@ impl RecoveryView<'_> {
             JobFate::Stopped
         } else if lacks_result || self.lacks_results_since(job.submitted_at) {
             JobFate::Uncertain
+        } else if is_unmatched {
+            JobFate::Unmatched
         } else {
             JobFate::Continues
         };
+    }
+
+    /// Returns the elements of an array that were stopped. `is_fresh`: a user has submitted the job again, which repeats the
+    /// tasks that were stopped together with the whole job.
+    fn cancelled_elements(&self, name: &JobId, findings: &JobFindings, is_fresh: bool) -> Ranges {
+        let spec = &self.tables.current(name).spec;
+        if spec.array().is_none() {
+            return Ranges::default();
+        }
+        let leaving = self.cancelled_positions(name, findings);
+        let running = self.running_positions(name, findings);
+        let continuing: BTreeSet<_> =
+            running.difference(&leaving).map(|position| spec.element(*position)).collect();
+        let last_start = findings.past.iter().filter_map(PastLaunch::started_at).max();
+        let has_job_continued =
+            |launch: &PastLaunch| !is_fresh || !continuing.is_empty() || launch.ended_at() < last_start;
+        let killed =
+            findings.past.iter().filter(|launch| launch.was_cancelled(spec) && has_job_continued(launch));
+        let leaving = leaving.iter().filter(|_| !is_fresh || !continuing.is_empty());
+        killed
+            .map(|launch| launch.element)
+            .chain(leaving.map(|position| spec.element(*position)))
+            .filter(|element| !continuing.contains(element))
+            .map(|element| (element.into(), element.into()))
+            .collect()
     }
 
     /// Returns the positions of the tasks that are in the grace period of a kill which only a stop explains.

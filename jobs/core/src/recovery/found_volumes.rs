@@ -4,14 +4,21 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::job_file::{JobId, JobSpec};
+use libactor::Time;
+use protocol::recovery::HoldCause;
 use protocol::{AgentId, Resource, stable_hash};
 
 use super::RecoveryView;
 use super::evidence::Stray;
 use super::findings::is_storable;
 use crate::launch::image_volume;
+use crate::limits::LOST_VOLUME_PERIOD;
 use crate::store::{RecordKey, Reserver, TaskKey, UnownedVolume, VolumeClaim, VolumeKey};
 use crate::volumes::{claim_of, named_keys};
+
+/// The problem of a job for which [`RecoveryView::may_lack_volume`] holds.
+pub(crate) const ABSENT_VOLUME: &str = "may have its data on a host that has not reported since the recovery; wait for that \
+                                        host, or submit the job again to start with an empty volume";
 
 /// The volumes of an instance, or only their reservation.
 pub(super) struct FoundVolume {
@@ -139,6 +146,29 @@ impl RecoveryView<'_> {
             }
         }
         self.choose_generations(name, candidates, is_reviewed)
+    }
+
+    /// Reports whether a job that the restored state lacks needs a volume which no agent has reported, although one may
+    /// have it. New masters do not know their agents, so they can never rule that out.
+    pub(crate) fn may_lack_volume(&self, name: &JobId, found: &BTreeMap<VolumeKey, VolumeClaim>) -> bool {
+        let Some(last) = self.memory.last else { return false };
+        let confirmed = self.tables.recoveries.get(&self.memory.epoch.0);
+        let lacks_agents = last.cause == HoldCause::NoState
+            || confirmed.map_or(self.memory.missing_agents > 0, |confirmed| confirmed.lacked_agents);
+        let is_recent = self.now < Time::from_nanos(last.restored_at.0) + LOST_VOLUME_PERIOD;
+        let Some(spec) = self.tables.active_spec(name) else { return false };
+        if !lacks_agents || !is_recent || !self.is_fresh(name) {
+            return false;
+        }
+        let instances = if spec.task.has_data() { spec.size() } else { 0 };
+        let own = (0..instances).map(|position| VolumeKey::of_instance(name, position));
+        own.chain(named_keys(spec))
+            .any(|key| !self.tables.volumes.contains_key(&key) && !found.contains_key(&key))
+    }
+
+    /// Reports whether a job waits for the answer to [`ABSENT_VOLUME`], or has just got it.
+    pub(crate) fn was_warned_of_absent_volume(&self, name: &JobId) -> bool {
+        self.has_flag(name, |own| own.may_lack_volume)
     }
 
     /// Reports whether a user has submitted the job again after the warning about its volumes.

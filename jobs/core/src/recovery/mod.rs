@@ -38,7 +38,9 @@
 //!   submission.
 //! - A job that continues an execution inherits the time of its submission, and passes it on to its tasks. The next
 //!   recovery finds all parts of the execution by that time and the hash. The time only moves back, so a lost leader
-//!   whose clock was ahead of the resubmission breaks this link.
+//!   whose clock was ahead of the resubmission breaks this link. The job is then held.
+//! - A new batch job is held if the lost execution of its name has finished tasks that the job does not count.
+//! - An element of an array whose last task has got a final kill is cancelled.
 //! - Only the newest execution can supersede a job, and only if it started after the last confirmation in the
 //!   restored state.
 //! - A submission during a hold also counts in the next recovery, if the restored state lacks the confirmation and
@@ -46,7 +48,7 @@
 //! - An older copy accepts submissions before its hold begins. Such a job also continues an earlier execution that
 //!   the copy lacks. The job number of that execution proves this: the number is at least as high as that of the new
 //!   job, or now belongs to another job. The execution must also have the earlier time of submission, which compares
-//!   the clocks of two leaders. If the lost clock was ahead, the job may stop as superseded or start over, but it
+//!   the clocks of two leaders. If the lost clock was ahead, the job may stop as superseded or be held, but it
 //!   never gets the result of another file.
 //! - An end is new if its serial number is beyond the job's count, or its task is still recorded as active. Only the
 //!   end of a job with another tag is judged by its time of submission.
@@ -88,6 +90,7 @@ pub(super) use adoption::{AdoptedTask, UNKNOWN_TEMPLATE};
 pub(super) use evidence::{RecoveryMemory, Stray};
 pub(super) use executions::with_appended_output;
 pub(super) use findings::{JobFate, JobFindings, LostRun, submitted_at};
+pub(super) use found_volumes::ABSENT_VOLUME;
 pub(super) use identity::JOINED_MARK;
 pub(super) use origins::TaskOrigins;
 pub(super) use past_launches::{PastLaunch, PastTask};

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::job_file::{JobId, JobKind, JobSpec};
 use libactor::Time;
-use protocol::TaskState;
 use protocol::recovery::LedgerEntry;
+use protocol::{TaskState, UnixTime};
 
 use super::RecoveryView;
 use super::evidence::{ReportedEnd, suffix_of};
 use super::findings::JobFindings;
-use crate::store::{Attempt, Tables, TaskKey};
+use crate::store::{Attempt, StopCause, Tables, TaskKey};
 
 /// Time by which the kill of a rank may seem to precede its cause, because the clocks of agents differ.
 const CLOCK_TOLERANCE_NANOS: u64 = 1_000_000_000;
@@ -57,6 +57,8 @@ pub(crate) struct PastLaunch {
     is_recorded: bool,
     /// Whether the records have the reason for a kill.
     is_stopping: bool,
+    /// Whether that reason is a preemption or a requeue, which a stop may have overtaken.
+    is_interrupted: bool,
     /// Whether the element was launched again.
     pub(crate) is_followed: bool,
     /// Whether a member has disappeared without a trace.
@@ -75,7 +77,9 @@ impl PastLaunch {
     /// Reports whether the lost scheduler has killed the tasks for good.
     pub(crate) fn was_cancelled(&self, spec: &JobSpec) -> bool {
         let entry = self.leading_end(spec).and_then(|task| task.entry);
-        !self.is_followed && !self.is_stopping && entry.is_some_and(|entry| entry.is_final_kill())
+        !self.is_followed
+            && (!self.is_stopping || self.is_interrupted)
+            && entry.is_some_and(|entry| entry.is_final_kill())
     }
 
     /// Reports whether the ends may have given the element its result, after which its other tasks are killed.
@@ -102,6 +106,16 @@ impl PastLaunch {
     /// Reports whether the tasks may have had a result that no agent has reported.
     pub(super) fn lacks_result(&self) -> bool {
         self.has_gap && !self.is_undelivered && !self.is_followed && !self.is_stopping
+    }
+
+    /// Returns the latest start among the ended members, by the clocks of their agents.
+    pub(super) fn started_at(&self) -> Option<UnixTime> {
+        self.ended.iter().filter_map(|task| task.entry?.started_at).max()
+    }
+
+    /// Returns the latest end of a member, by the clocks of the agents.
+    pub(super) fn ended_at(&self) -> Option<UnixTime> {
+        self.ended.iter().filter_map(|task| Some(task.entry?.at)).max()
     }
 
     fn is_lone(&self, test: impl Fn(&PastTask) -> bool) -> bool {
@@ -198,6 +212,10 @@ impl RecoveryView<'_> {
             let launch = launches.entry(LaunchKey::of(spec, task.position, key.serial)).or_default();
             launch.is_recorded = true;
             launch.is_stopping |= task.is_stopping() || task.has_failed_sidecar();
+            launch.is_interrupted |= task.element.result.is_none()
+                && task.stop.is_some_and(|stop| {
+                    matches!(stop.cause, StopCause::Preemption | StopCause::Requeue { .. })
+                });
             if vanished.binary_search(key).is_ok() {
                 let entry = entries.get(suffix_of(task)).copied();
                 launch.ended.push(PastTask { entry, ..self.recorded_member(key) });

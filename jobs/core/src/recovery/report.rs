@@ -14,6 +14,7 @@ use super::RecoveryView;
 use super::evidence::Stray;
 use super::findings::{JobFate, JobFindings};
 use crate::answers::Wait;
+use crate::store::VolumeKey;
 use crate::time::format_time;
 
 const ON_HOLD: &str = "starts and stops no tasks until an administrator confirms the recovery of the cluster; see \
@@ -30,6 +31,9 @@ impl JobFate {
             Self::Superseded => Some("was replaced by a newer job with the same name"),
             Self::Changed => Some("was updated or scaled after the time of the restored state"),
             Self::Uncertain => Some("may have run tasks of which no agent has a record"),
+            Self::Unmatched => {
+                Some("may repeat finished tasks of a lost job with its name, which it cannot count")
+            }
         }
     }
 
@@ -40,7 +44,7 @@ impl JobFate {
             Self::Changed => {
                 "its tasks continue, but none is started or replaced until you submit its current file"
             }
-            Self::Uncertain => "held until 'meseta job release'",
+            Self::Uncertain | Self::Unmatched => "held until 'meseta job release'",
         }
     }
 }
@@ -158,6 +162,12 @@ impl RecoveryView<'_> {
                 "started again, unless a successor runs",
             );
         }
+        if !findings.cancelled.is_empty() && findings.fate.finding().is_none() {
+            add(
+                format!("had {} of its array tasks stopped", findings.cancelled.count()),
+                "they stay stopped",
+            );
+        }
         self.report_survivors(name, &findings, &mut add);
         if let Some(last) = findings.runs.last() {
             let finding =
@@ -224,6 +234,17 @@ impl RecoveryView<'_> {
             volumes.problem.or_else(|| self.stray_run(name).map(|stray| stray.describe_wait()))
         {
             add(problem, "starts no tasks until then");
+        }
+        let mut found = volumes.adoptable.clone();
+        found.extend(findings.adoptable.iter().filter_map(|stray| {
+            let key = VolumeKey::of_instance(name, stray.task.origin.position);
+            self.claim_of_stray(&key, stray).map(|claim| (key, claim))
+        }));
+        if self.may_lack_volume(name, &found) {
+            add(
+                "has no volume on the agents that have reported".to_owned(),
+                "waits for that volume, or for a further submission",
+            );
         }
         for (key, claim) in self.tables.volumes.of(name) {
             if claim.created

@@ -8,9 +8,9 @@ use std::time::Duration;
 use api::job_file::JobId;
 use ipnet::Ipv4Net;
 use libactor::Time;
-use protocol::TeamName;
 use protocol::directory::ListedHost;
-use protocol::recovery::Epoch;
+use protocol::recovery::{Epoch, HoldCause};
+use protocol::{TeamName, UnixTime};
 use serde::{Deserialize, Serialize};
 
 use super::keys::RecordKey;
@@ -26,6 +26,17 @@ pub struct FrameworkRecord {
     /// Signs the hashes of tasks' tokens. No token can be derived from it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) token_key: Option<[u8; 32]>,
+}
+
+/// A recovery that an operator has confirmed. Its first fields are those of its hold.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ConfirmedRecovery {
+    pub(crate) cause: HoldCause,
+    pub(crate) restored_at: UnixTime,
+    pub(crate) state_at: Option<UnixTime>,
+    /// Whether agents had not reported by the confirmation.
+    #[serde(default)]
+    pub(crate) lacked_agents: bool,
 }
 
 /// A change of several services that clients of Marathon wait for.

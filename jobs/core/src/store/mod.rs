@@ -55,10 +55,10 @@ pub(super) use attempt::{
 };
 pub(super) use causes::EndEffect;
 pub use causes::{AttemptEnd, ClusterFault, EndCause, StopCause, StopRequest, TaskEnd};
-pub(super) use cluster::FrameworkRecord;
 pub use cluster::{
     AppGroup, Deployment, EnvironmentKey, NumberCounter, Quarantine, ShareKey, ShareRecord, SubnetLease,
 };
+pub(super) use cluster::{ConfirmedRecovery, FrameworkRecord};
 pub(crate) use encoded::EncodedRecord;
 pub(super) use events::TeamMailbox;
 pub use events::{EventId, LoggedEvent, NoticeKey, ReceiverKey, ReceiverRecord, Shortage};

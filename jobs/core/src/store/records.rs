@@ -192,7 +192,7 @@ tables! {
     /// The past use of teams and their members.
     shares: Share(ShareKey => ShareRecord),
     /// The confirmed recoveries by their epochs.
-    recoveries: Recovery(u64 => protocol::recovery::RecoveryHold),
+    recoveries: Recovery(u64 => super::ConfirmedRecovery),
     /// The volumes that wait for their jobs, by the hashes of their IDs. Their agents may be away at the submission.
     unowned_volumes: UnownedVolume(u64 => UnownedVolume),
     /// The times at which disks were released, by the hashes of their IDs. The ledgers of agents may still name them.
@@ -223,7 +223,7 @@ impl ChargedRecord for AppGroup {}
 impl ChargedRecord for Shortage {}
 impl ChargedRecord for Quarantine {}
 impl ChargedRecord for ShareRecord {}
-impl ChargedRecord for protocol::recovery::RecoveryHold {}
+impl ChargedRecord for super::ConfirmedRecovery {}
 impl ChargedRecord for DiskClaim {}
 impl ChargedRecord for NumberCounter {}
 impl ChargedRecord for SubnetLease {}

@@ -250,7 +250,9 @@ fn idle_volumes_return_to_their_instances_and_to_no_other_team() {
     let before = claims(cluster);
     cluster.restore(BTreeMap::new());
     cluster.confirm();
-    cluster.submit("db@rivals", "service", &file, 5);
+    for _ in 0..2 {
+        cluster.submit("db@rivals", "service", &file, 5);
+    }
     assert_eq!(cluster.jobs.recovery().notice(&id("db@rivals")), None);
     cluster.assert_untouched(|cluster| cluster.submit("db", "service", &format!("{file};role='other'"), 5));
     cluster.assert_explains("db", "submit it with that role");
@@ -408,6 +410,7 @@ fn cluster_with_late_agent(name: &str, file: &str) -> ModelCluster {
     cluster.restore(BTreeMap::new());
     cluster.submit(name, "service", file, 1);
     cluster.confirm();
+    cluster.submit(name, "service", file, 5);
     cluster.agents.extend(late);
     cluster.running.extend(running);
     cluster.run(1);
@@ -776,7 +779,9 @@ fn job_with_a_new_volume_is_told_about_the_old_one_of_a_late_agent() {
         let late = cluster.agents.remove_entry(&cluster.launched[0].agent_id);
         cluster.restore(BTreeMap::new());
         cluster.confirm();
-        cluster.submit("db", "service", file, 5);
+        for _ in 0..2 {
+            cluster.submit("db", "service", file, 5);
+        }
         cluster.agents.extend(late);
         cluster.run(5);
         assert!(
@@ -981,4 +986,101 @@ fn kill_that_has_overtaken_the_inventory_is_applied_by_the_confirmation() {
     cluster.settle();
     cluster.confirm();
     assert_eq!((cluster.result("sim"), cluster.launched.len()), (Some(JobResult::Succeeded), 2));
+}
+
+#[test]
+fn stopped_task_of_an_array_does_not_run_again() {
+    for (program, has_backup) in [("work", true), ("work", false), ("slow", true), ("slow", false)] {
+        let cluster = &mut ModelCluster::new(1);
+        let lines = format!("command='{program}';kill_grace=100;array='0-1'");
+        cluster.submit("sim", "batch", &lines, 2);
+        let backup = if has_backup { cluster.store.clone() } else { BTreeMap::new() };
+        let part = crate::JobPart { name: id("sim"), elements: Some([(0, 0)].into_iter().collect()) };
+        cluster.jobs.stop_part(&part).unwrap();
+        cluster.run(2);
+        cluster.restore(backup);
+        if !has_backup {
+            cluster.submit("sim", "batch", &lines, 1);
+        }
+        cluster.assert_reports("1 of its array tasks stopped");
+        cluster.confirm();
+        if program == "slow" {
+            cluster.end_first(TaskState::Killed);
+        }
+        cluster.end_first(TaskState::Finished);
+        let outcome =
+            (cluster.launched.len(), cluster.jobs.tables.jobs["sim"].tally.succeeded, cluster.result("sim"));
+        assert_eq!(outcome, (2, 1, Some(JobResult::Stopped)), "{program} {has_backup}");
+    }
+}
+
+#[test]
+fn job_that_was_stopped_during_a_requeue_stays_stopped() {
+    for has_requeue in [false, true] {
+        let cluster = &mut ModelCluster::new(1);
+        cluster.submit("sim", "batch", "command='slow';kill_grace=100", 2);
+        let early = cluster.store.clone();
+        cluster.jobs.requeue(&id("sim").into(), Requester::SCHEDULER).unwrap();
+        cluster.run(1);
+        let backup = if has_requeue { cluster.store.clone() } else { early };
+        cluster.jobs.stop(&id("sim"));
+        cluster.run(1);
+        assert!(
+            cluster.witnesses.cancelled.contains(&cluster.first_task()),
+            "the agent must learn of the stop"
+        );
+        cluster.end_first(TaskState::Killed);
+        cluster.restore(backup);
+        cluster.assert_untouched(ModelCluster::confirm);
+        assert_eq!(cluster.result("sim"), Some(JobResult::Stopped), "{has_requeue}");
+    }
+}
+
+#[test]
+fn resubmitted_job_that_cannot_count_its_finished_tasks_is_held() {
+    let file = |nodes: u32| format!("command='work';array='0-1%1';nodes={nodes}");
+    for (nodes, confirms_first) in [(2, false), (2, true), (1, true)] {
+        let cluster = &mut ModelCluster::new(2);
+        cluster.submit("sim", "batch", &file(1), 2);
+        cluster.jobs.hold_job(&id("sim"), crate::Mandate::Member).unwrap();
+        cluster.end_first(TaskState::Finished);
+        cluster.restore(BTreeMap::new());
+        if confirms_first {
+            cluster.confirm();
+        }
+        cluster.submit("sim", "batch", &file(nodes), 2);
+        cluster.confirm();
+        assert_eq!(cluster.launched.len(), 1, "{nodes} {confirms_first}");
+        cluster.jobs.release_hold(&id("sim"), crate::Mandate::Member).unwrap();
+        cluster.run(5);
+        assert_eq!(cluster.running.len(), nodes as usize);
+    }
+}
+
+#[test]
+fn unknown_job_gets_an_empty_volume_only_with_consent_while_an_agent_is_missing() {
+    for (file, has_backup, returns) in [(NAMED, true, true), (DATABASE, false, true), (DATABASE, true, false)]
+    {
+        let cluster = &mut ModelCluster::new(2);
+        cluster.submit("other", "batch", "command='exit 0'", 3);
+        let backup = if has_backup { cluster.store.clone() } else { BTreeMap::new() };
+        cluster.submit("db", "service", file, 5);
+        cluster.jobs.stop(&id("db"));
+        cluster.run(20);
+        let home = cluster.launched[1].agent_id.clone();
+        let late = cluster.agents.remove_entry(&home);
+        cluster.witnesses.missing_agents = has_backup.into();
+        cluster.restore(backup);
+        cluster.confirm_with(Confirmation { without_missing_agents: true, ..Confirmation::default() });
+        cluster.witnesses.missing_agents = 0;
+        cluster.assert_untouched(|cluster| cluster.submit("db", "service", file, 20));
+        cluster.assert_explains("db", "empty volume");
+        if returns {
+            cluster.agents.extend(late);
+            cluster.run(5);
+        } else {
+            cluster.submit("db", "service", file, 5);
+        }
+        assert_eq!(cluster.launched[2].agent_id == home, returns);
+    }
 }

@@ -51,6 +51,15 @@ impl ModelCluster {
         }
     }
 
+    /// Confirms the recovery, and lets the job `sim` run if it is held because it cannot count the tasks of a lost job.
+    fn confirm_and_release(&mut self) {
+        self.confirm();
+        if self.jobs.tables.jobs["sim"].hold.is_some() {
+            self.jobs.release_hold(&id("sim"), crate::Mandate::Member).unwrap();
+            self.run(5);
+        }
+    }
+
     fn launches_of(&self, program: &str) -> usize {
         self.launched.iter().filter(|task| command(task) == program).count()
     }
@@ -165,7 +174,7 @@ fn new_file_does_not_get_the_result_of_a_lost_version_with_its_number() {
             cluster.detect_older_copy();
         }
         cluster.run(1);
-        cluster.confirm();
+        cluster.confirm_and_release();
         assert_eq!(cluster.census(command), "third", "precedes the hold: {precedes_hold}, {error:?}");
     }
 }
@@ -291,7 +300,7 @@ fn new_file_does_not_get_the_result_of_a_job_with_its_number_from_an_earlier_res
         cluster.submit("sim", "batch", file, 1);
         cluster.agents = agents;
         cluster.run(1);
-        cluster.confirm();
+        cluster.confirm_and_release();
     }
     assert_eq!(cluster.census(command), "third");
 }
@@ -372,7 +381,7 @@ fn job_with_an_open_size_continues_with_another_size_unless_its_file_sets_one() 
         submit(cluster, change);
         cluster.agents.extend(late);
         cluster.run(1);
-        cluster.confirm();
+        cluster.confirm_and_release();
         assert_eq!(cluster.launched.len() - 1, launches, "awaits the agents: {awaits_agents}, {change}");
     }
 }
@@ -414,7 +423,7 @@ fn job_from_the_cluster_network_continues_in_the_network_of_its_host() {
         assert!(!cluster.submit_client("batch", &format!("command='exit 0';{change}")));
         cluster.agents = agents;
         cluster.run(1);
-        cluster.confirm();
+        cluster.confirm_and_release();
         assert_eq!(cluster.launches_of("exit 0"), launches, "{change}");
     }
 }
@@ -428,7 +437,7 @@ fn job_from_the_network_of_its_host_continues_in_the_cluster_network() {
         cluster.restore(backup);
         cluster.submit("db", "service", DATABASE, 2);
         assert!(cluster.submit_client("batch", &format!("command='exit 0';{change}")));
-        cluster.confirm();
+        cluster.confirm_and_release();
         assert_eq!(cluster.launches_of("exit 0"), launches, "{change}");
     }
 }
@@ -441,7 +450,7 @@ fn job_starts_over_in_the_cluster_network_if_its_file_no_longer_names_the_host()
     assert!(!cluster.submit_client("batch", "command='exit 0';network='host'"));
     cluster.restore(backup);
     assert!(cluster.submit_client("batch", "command='exit 0'"));
-    cluster.confirm();
+    cluster.confirm_and_release();
     assert_eq!(cluster.launches_of("exit 0"), 2);
 }
 
@@ -492,7 +501,7 @@ fn settled_execution_does_not_become_a_predecessor_in_the_next_recovery() {
     cluster.submit("sim", "batch", "command='exit 0'", 3);
     cluster.detect_older_copy();
     cluster.draining.clear();
-    cluster.confirm();
+    cluster.confirm_and_release();
 
     assert_eq!(cluster.launches_of("exit 0"), 2);
 }
@@ -554,4 +563,21 @@ fn array_retains_the_results_from_both_of_its_networks() {
     cluster.finish_tasks(4);
 
     assert_eq!((cluster.launches_of("work"), cluster.result("sim")), (10, Some(JobResult::Succeeded)));
+}
+
+#[test]
+fn job_whose_first_submission_had_a_wrong_clock_repeats_no_task_in_a_second_recovery() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.now = cluster.now.with_time_of_day(cluster.now + CLOCK_ERROR);
+    cluster.submit("sim", "batch", ARRAY, 2);
+    cluster.finish_tasks(2);
+    cluster.now = cluster.now.with_time_of_day(cluster.now - CLOCK_ERROR);
+    for finished in [2, 1] {
+        cluster.restore(Default::default());
+        cluster.submit("sim", "batch", ARRAY, 1);
+        cluster.confirm();
+        cluster.finish_tasks(finished);
+    }
+    assert_eq!(cluster.launches_of("work"), 5);
+    cluster.assert_explains("sim", "release");
 }
