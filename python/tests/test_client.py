@@ -44,10 +44,15 @@ def test_long_output_is_complete_and_usage_is_recorded(meseta_client: Client) ->
 
 
 def test_removed_output_causes_a_warning(meseta_client: Client) -> None:
-    job = meseta_client.submit(JobSpec(name="flood", type="batch", command="head -c 22000000 /dev/zero"))
-    job.wait()
-    with pytest.warns(meseta.IncompleteOutputWarning, match="bytes of stdout"):
-        next(job.logs())
+    # The output of a batch task is stored whole.
+    command = "head -c 22000000 /dev/zero; echo written >&2; exec sleep 1000"
+    job = meseta_client.submit(JobSpec(name="flood", type="service", command=command))
+    try:
+        eventually(lambda: job.status().state == "running" and "written" in job.output("stderr"))
+        with pytest.warns(meseta.IncompleteOutputWarning, match="bytes of stdout"):
+            next(job.logs())
+    finally:
+        job.change("stop")
 
 
 def test_mistakes_have_their_own_exceptions(meseta_client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
