@@ -169,7 +169,9 @@ impl FakeRegistry {
             stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;
             return self.serve(stream);
         }
-        let path = head.split(' ').nth(1).unwrap();
+        // A request to a proxy has the whole URL.
+        let target = head.split(' ').nth(1).unwrap();
+        let path = target.strip_prefix("http://").map_or(target, |url| &url[url.find('/').unwrap()..]);
         let fault = self.contents().faults.extract_if(.., |fault| path.contains(&fault.path)).next();
         if let Some(status) = fault.as_ref().and_then(|fault| fault.status) {
             return write!(stream, "HTTP/1.1 {status} -\r\nRetry-After: 1\r\nContent-Length: 0\r\n\r\n");
