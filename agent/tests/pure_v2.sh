@@ -47,7 +47,7 @@ exec chroot . /bin/bash -c '
     exec sleep infinity' init "$directory" "$modules"
 END
 chmod +x "$directory/init"
-cc -O2 -Wall -Werror -shared -fPIC -Wl,-z,now -o "$directory/registers.so" "$(dirname "$0")/uml_registers.c"
+cc -std=gnu23 -O2 -Wall -Werror -shared -fPIC -Wl,-z,now -o "$directory/registers.so" "$(dirname "$0")/uml_registers.c"
 timeout --kill-after=5 "${PURE_V2_TIMEOUT:-600}" env LD_PRELOAD="$directory/registers.so" \
     linux.uml mem="${PURE_V2_MEMORY:-1G}" rootfstype=hostfs rootflags=/ ro init="$directory/init" \
     con=null con0=fd:0,fd:1 ssl=null quiet loglevel=0 </dev/null 2>&1 | sed -u 's/\r$//' || true

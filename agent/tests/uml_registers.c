@@ -15,7 +15,7 @@ typedef long (*ptrace_function)(int request, int pid, void *address, void *data)
 
 static ptrace_function real_ptrace;
 
-__attribute__((constructor)) static void find_real_ptrace(void) {
+[[gnu::constructor]] static void find_real_ptrace() {
     real_ptrace = (ptrace_function)dlsym(RTLD_NEXT, "ptrace");
 }
 

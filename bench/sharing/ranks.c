@@ -4,7 +4,8 @@
 #include <unistd.h>
 
 int main(int argc, char **argv) {
-    int one = 1, ranks = 0;
+    constexpr int one = 1;
+    int ranks = 0;
     MPI_Init(&argc, &argv);
     sleep(atoi(argv[2]));
     MPI_Allreduce(&one, &ranks, 1, MPI_INT, MPI_SUM, MPI_COMM_WORLD);

@@ -11,7 +11,9 @@
  *   fail symbol=nvmlDeviceGetName rc=3
  *
  * rc is the return code of all calls for that GPU, or of that function. With -DBARE the library only has the functions that are
- * needed to initialize it. */
+ * needed to initialize it.
+ *
+ * The test servers compile this file with Debian's GCC 12, which has only a part of C23. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <stdio.h>
@@ -79,7 +81,7 @@ R nvmlInit_v2(void) {
     char line[1024];
     return find("init", NULL, 0, NULL, 0, line, sizeof line) ? (R)number(line, "rc", 0) : OK;
 }
-R nvmlInitWithFlags(u32 flags) { (void)flags; return nvmlInit_v2(); }
+R nvmlInitWithFlags(u32) { return nvmlInit_v2(); }
 
 #ifndef BARE
 /* Finds the line of a handle. The handle of a GPU is its index plus one; that of a MIG instance has the bit 0x1000. */
@@ -150,7 +152,7 @@ R nvmlDeviceGetMinorNumber(H h, u32 *into) { LOOK(h); return small(line, "minor"
 R nvmlDeviceGetNumaNodeId(H h, u32 *into) { LOOK(h); return small(line, "numa", into); }
 R nvmlDeviceGetGpuInstanceId(H h, u32 *into) { LOOK(h); return small(line, "gi", into); }
 R nvmlDeviceGetComputeInstanceId(H h, u32 *into) { LOOK(h); return small(line, "ci", into); }
-R nvmlDeviceGetTemperature(H h, int sensor, u32 *into) { (void)sensor; LOOK(h); return small(line, "temp", into); }
+R nvmlDeviceGetTemperature(H h, int, u32 *into) { LOOK(h); return small(line, "temp", into); }
 R nvmlDeviceGetPowerUsage(H h, u32 *into) { LOOK(h); return small(line, "power", into); }
 R nvmlDeviceGetTotalEnergyConsumption(H h, u64 *into) { LOOK(h); return large(line, "energy", into); }
 R nvmlDeviceGetTotalEccErrors(H h, int type, int counter, u64 *into) {
@@ -220,11 +222,10 @@ R nvmlDeviceGetMigDeviceHandleByIndex(H h, u32 index, H *into) {
 struct event { H device; u64 type, data; u32 gi, ci; };
 static u64 delivered;
 R nvmlEventSetCreate(H *set) { *set = (H)1; return failing(__func__); }
-R nvmlEventSetFree(H set) { (void)set; return OK; }
+R nvmlEventSetFree(H) { return OK; }
 R nvmlDeviceGetSupportedEventTypes(H h, u64 *into) { LOOK(h); *into = 0x11b; return OK; }
-R nvmlDeviceRegisterEvents(H h, u64 types, H set) { (void)types; (void)set; LOOK(h); return OK; }
-R nvmlEventSetWait_v2(H set, struct event *into, u32 timeout_ms) {
-    (void)set;
+R nvmlDeviceRegisterEvents(H h, u64, H) { LOOK(h); return OK; }
+R nvmlEventSetWait_v2(H, struct event *into, u32 timeout_ms) {
     for (u32 waited = 0;; waited += 5) {
         char line[1024];
         if (find("event", "seq", delivered + 1, NULL, 0, line, sizeof line)) {

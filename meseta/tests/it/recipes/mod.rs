@@ -152,7 +152,7 @@ fn postgresql_keeps_its_rows_through_a_crash_and_the_loss_of_the_primary() {
 fn adapt_opensearch_to_test_machine(site: &RecipeSite) {
     fs::write(site.path().join("open_files.c"), include_str!("open_files.c")).unwrap();
     site.run(
-        r#"cc -shared -fPIC open_files.c -o open_files.so
+        r#"cc -std=gnu23 -shared -fPIC open_files.c -o open_files.so
         sed -i "/^exec /i export LD_PRELOAD=$PWD/open_files.so" job.toml
         sed -i '/^END$/i node.store.allow_mmap: false' job.toml"#,
     );

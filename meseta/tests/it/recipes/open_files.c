@@ -1,10 +1,9 @@
 /* Reports the limit of open files that OpenSearch demands. OpenSearch has no setting that turns its check off. */
 #define _GNU_SOURCE
-#include <stddef.h>
 #include <sys/resource.h>
 
 int getrlimit64(__rlimit_resource_t resource, struct rlimit64 *limit) {
-    int result = prlimit64(0, resource, NULL, limit);
+    int result = prlimit64(0, resource, nullptr, limit);
     if (result == 0 && resource == RLIMIT_NOFILE) {
         limit->rlim_cur = 65535;
     }

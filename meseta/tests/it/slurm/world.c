@@ -12,12 +12,11 @@
  * if all have left their last call before the first one finalizes. So the ranks meet at a file. */
 static void prepare_to_finalize(int size) {
     char name[64];
-    int sent[64] = {0}, received[64];
+    int sent[64] = {}, received[64];
     struct stat meeting;
-    FILE *file;
     snprintf(name, sizeof name, "meeting-%s", getenv("MESETA_JOB_NUMBER"));
     MPI_Alltoall(sent, 1, MPI_INT, received, 1, MPI_INT, MPI_COMM_WORLD);
-    file = fopen(name, "a");
+    FILE *file = fopen(name, "a");
     fputc('.', file);
     fclose(file);
     while (stat(name, &meeting) == 0 && meeting.st_size < size) {
