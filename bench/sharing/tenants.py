@@ -65,13 +65,15 @@ class Spark(JavaTenant):
 
     def __init__(self, machine, cluster):
         home = machine.installed("spark") / "pyspark"
-        classes = self.compile(machine, "javac", "SparkJobs", f"{home}/jars/*")
+        java_home = machine.installed("spark") / "java"
+        classes = self.compile(machine, java_home / "bin/javac", "SparkJobs", f"{home}/jars/*")
         settings = {
             "master": f"mesos://{cluster.address}",
             "app.name": "spark",
             "mesos.role": "spark",
             "mesos.executor.home": home,
             "executorEnv.SPARK_HOME": home,
+            "executorEnv.JAVA_HOME": java_home,
             "executor.extraClassPath": classes,
             "executor.cores": HOST_CPUS,
             "executor.memory": f"{HOST_MEGABYTES - SPARK_OVERHEAD_MEGABYTES}m",
@@ -84,7 +86,7 @@ class Spark(JavaTenant):
         }
         options = [f"-Dspark.{name}={value}" for name, value in settings.items()]
         options += [f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in ("sun.nio.ch", "java.nio", "java.lang.invoke")]
-        command = ["java", *options, "-cp", f"{classes}:{home}/jars/*", "SparkJobs"]
+        command = [java_home / "bin/java", *options, "-cp", f"{classes}:{home}/jars/*", "SparkJobs"]
         super().__init__(machine.start("spark", command, {"MESOS_NATIVE_JAVA_LIBRARY": machine.library}, has_pipes=True))
 
 
@@ -144,7 +146,7 @@ class Mpi(BatchTenant):
     def __init__(self, machine, cluster):
         self.cluster = cluster
         self.logs = machine.logs
-        machine.run(["mpicc.openmpi", SOURCES / "ranks.c", "-o", WORK / "ranks"])
+        machine.run(["mpicc.openmpi", "-std=gnu23", SOURCES / "ranks.c", "-o", WORK / "ranks"])
 
     def run(self, job):
         self.cluster.run([
