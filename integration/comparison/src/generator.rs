@@ -20,6 +20,8 @@ pub(crate) const URGENT: &str = "urgent";
 pub(crate) const MIN_WORK_SECS: u64 = 12;
 /// Probability of each further feature of a job, in thousandths.
 const FEATURE_THOUSANDTHS: u64 = 250;
+/// Probability that a user prefers flags to a job file, in thousandths.
+const FLAGS_THOUSANDTHS: u64 = 600;
 
 /// A job has at most one feature of each group. Other combinations are invalid, or have no predictable result.
 const ALTERNATIVES: &[&[JobFeature]] = &[
@@ -210,6 +212,10 @@ impl JobGenerator<'_> {
         let mut fields = plain_fields(&program, "batch");
         fields["resources"] = json!({ "cpus": 6, "mem": 128 });
         let mut size = 1;
+        let ends_with_rank_0 = features.contains(&Gang) && self.random.chance(300);
+        if ends_with_rank_0 {
+            fields["end_with_rank_0"] = json!(true);
+        }
         for feature in &features {
             match feature {
                 Array => {
@@ -218,7 +224,7 @@ impl JobGenerator<'_> {
                 }
                 Gang => {
                     fields["nodes"] = json!(2);
-                    fields["end_with_rank_0"] = json!(self.random.chance(300));
+                    program.rank_1_delay = Duration::from_secs(one_of(self.random, &[0, 15, 25]));
                 }
                 Steps => {
                     fields["nodes"] = json!(2);
@@ -255,7 +261,8 @@ impl JobGenerator<'_> {
         }
         fields["env"] = environment(&program);
         merge(&mut fields, &self.batch_tuning(&features));
-        DrawnJob { program, features, size, fields, ..DrawnJob::default() }
+        let prefers_flags = self.random.chance(FLAGS_THOUSANDTHS);
+        DrawnJob { program, features, size, fields, ends_with_rank_0, prefers_flags, ..DrawnJob::default() }
     }
 
     /// Draws settings that change when a batch task starts or stops, but not its result.
@@ -342,7 +349,7 @@ impl JobGenerator<'_> {
     }
 
     fn service(
-        &self,
+        &mut self,
         program: &Program,
         features: &BTreeSet<JobFeature>,
         text: u32,
@@ -400,7 +407,9 @@ impl JobGenerator<'_> {
         merge(&mut fields, tuning);
         let program = program.clone();
         let features = features.clone();
-        Rc::new(DrawnJob { program, features, is_service: true, size, text, fields, ..DrawnJob::default() })
+        let prefers_flags = self.random.chance(FLAGS_THOUSANDTHS);
+        let job = DrawnJob { program, features, size, text, fields, prefers_flags, ..DrawnJob::default() };
+        Rc::new(DrawnJob { is_service: true, ..job })
     }
 }
 

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `program` | the behavior of a command, and the record of each of its runs |
 //! | `workload`, `generator` | jobs, and the actions of their users |
+//! | `flags` | the flags of `meseta submit` for a job file |
 //! | `scenario` | the workload and the faults of a seed |
 //! | `testbed` | the interface of a cluster |
 //! | `extremes` | jobs with extreme values, for a hostile team |
@@ -17,6 +18,7 @@
 #![warn(missing_docs)]
 
 mod extremes;
+mod flags;
 mod generator;
 mod observation;
 mod program;

@@ -40,6 +40,8 @@ pub struct Program {
     pub part: ProgramPart,
     /// The duration of the work. Without one, the program runs until it is stopped.
     pub work: Option<Duration>,
+    /// The time that rank 1 of a gang needs after the common work, on its own, to complete its result.
+    pub rank_1_delay: Duration,
     /// The exit status after the work, for the first element of an array. All others exit with 0.
     pub exit_status: i32,
     /// The time between SIGTERM and the exit. Connections close at once.

@@ -8,6 +8,7 @@ use api::job_file::JobFile;
 use api::jobs::exit_status::TIMED_OUT;
 use serde_json::Value;
 
+use crate::flags::flags_of;
 use crate::{Program, ProgramPart, ProgramRun};
 
 /// Number of runs of each scheduled job.
@@ -148,6 +149,10 @@ pub(crate) struct DrawnJob {
     pub(crate) lender: Option<Rc<DrawnJob>>,
     /// The job file as a user writes it, except for `after`.
     pub(crate) fields: Value,
+    /// Whether the user has chosen that a gang ends with its rank 0.
+    pub(crate) ends_with_rank_0: bool,
+    /// Whether the user submits the job by flags, if all its fields have one.
+    pub(crate) prefers_flags: bool,
 }
 
 impl DrawnJob {
@@ -177,8 +182,22 @@ impl DrawnJob {
         if self.has(JobFeature::TimeLimit) { TIMED_OUT } else { self.program.exit_status }
     }
 
-    /// Returns the job file, which waits only for the jobs that still exist.
+    /// Returns the flags by which the user submits the job, if not by its file.
+    pub(crate) fn flags(&self, exists: impl Fn(&Self) -> bool) -> Option<Vec<String>> {
+        flags_of(&self.all_fields(exists)).filter(|_| self.prefers_flags)
+    }
+
+    /// Returns the job as the command line sends it. It waits only for the jobs that still exist.
     pub(crate) fn file(&self, exists: impl Fn(&Self) -> bool) -> JobFile {
+        if let Some(words) = self.flags(&exists) {
+            let job = cli::tasks::job_of_flags(&words);
+            return job.unwrap_or_else(|error| panic!("{words:?} must be valid: {error:#}"));
+        }
+        let fields = self.all_fields(exists);
+        JobFile::parse(&fields.to_string()).unwrap_or_else(|error| panic!("{fields} must be valid: {error}"))
+    }
+
+    fn all_fields(&self, exists: impl Fn(&Self) -> bool) -> Value {
         let mut fields = self.fields.clone();
         let mut after = Vec::new();
         let named = self.after.iter().filter(|one| exists(&one.job) && !self.has(JobFeature::Singleton));
@@ -192,7 +211,7 @@ impl DrawnJob {
             after.push(format!("{condition}:{}", job.name()));
         }
         fields["after"] = after.into();
-        JobFile::parse(&fields.to_string()).unwrap_or_else(|error| panic!("{fields} must be valid: {error}"))
+        fields
     }
 }
 

@@ -174,7 +174,11 @@ fn work(run: &RunIdentity, teamwork: Teamwork) -> Result<Ending> {
     let is_done = match (teamwork, run.program.work) {
         (Teamwork::Gang, Some(time)) => {
             let stream = connect_ranks(run.rank)?;
-            work_with(PEER.get_or_init(|| stream), time).is_ok()
+            let is_done = work_with(PEER.get_or_init(|| stream), time).is_ok();
+            if is_done && run.rank > 0 {
+                thread::sleep(run.program.rank_1_delay);
+            }
+            is_done
         }
         (Teamwork::Script, _) => {
             // `env` unblocks the signals that this process has blocked.

@@ -1,6 +1,7 @@
 //! The promises for batch jobs and scheduled jobs.
 
 use std::collections::BTreeSet;
+use std::slice::from_ref;
 use std::time::Duration;
 
 use api::jobs::JobState;
@@ -148,10 +149,38 @@ pub(super) fn work_done(facts: &TrialFacts<'_>) -> Result<(), Breach> {
     Ok(())
 }
 
+pub(super) fn all_ranks(facts: &TrialFacts<'_>) -> Result<(), Breach> {
+    let gangs =
+        facts.trial.seen.iter().filter(|seen| seen.job.has(JobFeature::Gang) && !seen.job.ends_with_rank_0);
+    for SeenJob { job, at, details, results } in gangs {
+        let summaries =
+            if job.has(JobFeature::Schedule) { &details.runs[..] } else { from_ref(&details.summary) };
+        for summary in summaries.iter().filter(|summary| summary.state == JobState::Succeeded) {
+            for (element, rank) in (0..job.size).flat_map(|element| [(element, 0), (element, 1)]) {
+                let has_completed = facts.runs_of(job).any(|run| {
+                    run.run_name == summary.name.as_str()
+                        && (run.element, run.rank) == (element, rank)
+                        && run.has_ended(Ending::Completed)
+                        && run.ended_at() <= *at
+                });
+                let file = results.iter().find(|file| (file.element, file.rank) == (element, rank));
+                let has_file = file.map_or(!job.has(JobFeature::Results), |file| file.is_complete);
+                require(has_completed && has_file, job, || {
+                    format!(
+                        "{} has succeeded without the output of rank {rank} of its element {element}",
+                        summary.name
+                    )
+                })?;
+            }
+        }
+    }
+    Ok(())
+}
+
 pub(super) fn results(facts: &TrialFacts<'_>) -> Result<(), Breach> {
     let succeeded = facts.ended_jobs().filter(|seen| seen.details.summary.state == JobState::Succeeded);
     for SeenJob { job, results, .. } in succeeded {
-        // The end of rank 0 can stop the other rank.
+        // `all_ranks` checks the other rank, which the end of rank 0 can stop.
         let files: Vec<&ResultFile> = results.iter().filter(|file| file.rank == 0).collect();
         for element in 0..job.size {
             let file = files.iter().find(|file| file.element == element);

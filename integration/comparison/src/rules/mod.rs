@@ -28,6 +28,7 @@ pub(crate) const RULES: &[PromiseRule] = &[
     PromiseRule { name: "progress", check: progress },
     PromiseRule { name: "outcome", check: batch::outcome },
     PromiseRule { name: "work-done", check: batch::work_done },
+    PromiseRule { name: "all-ranks", check: batch::all_ranks },
     PromiseRule { name: "results", check: batch::results },
     PromiseRule { name: "order", check: batch::order },
     PromiseRule { name: "reruns", check: batch::reruns },
@@ -152,9 +153,9 @@ impl<'t> TrialFacts<'t> {
     fn is_disturbed(&self, own: JobRun<'_>) -> bool {
         let JobRun { job, run } = own;
         let disturbs = |fault: &InjectedFault| {
-            // The end of a script counts only after the other node has stopped.
-            let node =
-                self.peer_of(run).filter(|peer| job.has(JobFeature::Steps) && fault.host == Some(peer.host));
+            // The end of rank 0 counts only after the other rank has ended.
+            let ends_later = job.has(JobFeature::Steps) || !job.program.rank_1_delay.is_zero();
+            let node = self.peer_of(run).filter(|peer| ends_later && fault.host == Some(peer.host));
             let decided_at = self.reported_at(run).max(self.reported_at(node.unwrap_or(run)));
             let is_present = fault.affects(run.started_at, decided_at);
             match fault.mishap {

@@ -55,7 +55,7 @@ const OMISSIONS: &[Omission] = &[
         reason: "a testbed has no registry, file server, uploads, Docker, CSI plugin or GPU",
         fields: "docker fetch force_pull image project pull_secret workplace Sidecar.fetch Sidecar.image \
                  TaskSize.gpu_mem TaskSize.gpu_type TaskSize.gpus \
-                 VolumeSpec.local VolumeSpec.profile VolumeSpec.upload",
+                 VolumeSpec.local VolumeSpec.profile VolumeSpec.prune VolumeSpec.upload",
     },
     Omission { reason: "it only waives a check at the submission", fields: "VolumeSpec.multi_writer" },
     Omission { reason: "a testbed has no storage for copies of volumes", fields: "VolumeSpec.backup" },

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use api::job_file::JobSpec;
+use api::jobs::JobState;
 use serde_json::{Value, json};
 
 use crate::Ending::{Completed, Stopped, UnfitHost, Vanished};
@@ -106,6 +107,20 @@ fn only_a_pause_excuses_two_copies_of_a_task() {
     assert_eq!(history.objections(Mishap::Restore, 1), ["reruns", "overlaps", "hold"]);
     history.trial.runs[0].paused_at = Some(Duration::from_secs(60));
     assert_eq!(history.objections(Mishap::LongPartition, 1), NONE);
+}
+
+#[test]
+fn gang_may_succeed_without_its_second_rank_only_by_its_own_choice() {
+    let mut history = MadeUp::new(JobFeature::Gang);
+    history.run(0, Completed).run_name = "job".to_owned();
+    let second = history.run(1, Stopped);
+    second.run_name = "job".to_owned();
+    second.rank = 1;
+    history.see_end("other_rank");
+    history.trial.seen[0].details.summary.state = JobState::Succeeded;
+    assert_eq!(history.objections(Mishap::NewLeader, 1), ["all-ranks"]);
+    Rc::make_mut(&mut history.trial.seen[0].job).ends_with_rank_0 = true;
+    assert_eq!(history.objections(Mishap::NewLeader, 1), NONE);
 }
 
 #[test]

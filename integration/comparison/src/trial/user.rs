@@ -104,6 +104,7 @@ impl TrialUser {
             self.next_watch = trial.cluster.now() + WATCH_INTERVAL;
             // The next look repeats a request that has failed.
             self.last_failure = self.files.iter().filter_map(|job| watch(trial, job).err()).last();
+            self.last_failure = self.last_failure.take().or(self.accept_empty_volumes(trial).err());
         }
         while self.paused_until <= trial.cluster.now()
             && let Some(action) = self.script.front().cloned()
@@ -165,12 +166,28 @@ impl TrialUser {
         if job.is_service && !exists(job) {
             trial.record.add_deed(trial.cluster.now(), name, DeedKind::Replacement);
         }
+        let way = if job.flags(exists).is_some() { "flags" } else { "file" };
         trial.submit(job.file(exists), format!("submission-{}", self.submissions))?;
         self.submissions += 1;
-        trial.note(name, format!("user: submit {name}, release {}, {:?}", job.program.release, job.features));
+        let release = job.program.release;
+        trial.note(name, format!("user: submit {name} by {way}, release {release}, {:?}", job.features));
         match self.files.iter_mut().find(|own| own.name() == name) {
             Some(own) => *own = job.clone(),
             None => self.files.push(job.clone()),
+        }
+        Ok(())
+    }
+
+    /// Submits the jobs again that wait for the volume of a missing host, once no further host will return.
+    fn accept_empty_volumes(&mut self, trial: &mut Trial<'_>) -> Result<(), RequestFailure> {
+        if !trial.is_calm() || trial.record.hold.is_none() {
+            return Ok(());
+        }
+        for job in self.files.clone() {
+            let summary = trial.cluster.status(job.name())?.summary;
+            if summary.waiting == Some(WaitReason::Recovery) && summary.message.contains("an empty volume") {
+                self.submit(trial, &job)?;
+            }
         }
         Ok(())
     }
@@ -362,6 +379,12 @@ fn watch(trial: &mut Trial<'_>, job: &Rc<DrawnJob>) -> Result<(), RequestFailure
     if let Some(held) = held.find(|one| lone_ranks.clone().any(|run| run.run_name == one.name.as_str())) {
         trial.record.add_deed(at, job.name(), DeedKind::Release);
         return trial.change(held.name.as_str(), JobAction::Release);
+    }
+    // The user has submitted the job after a recovery, and wants it to run.
+    let is_unmatched = details.events.iter().any(|event| event.message.contains("may repeat finished tasks"));
+    if is_unmatched && details.summary.waiting == Some(WaitReason::Held) {
+        trial.note(job.name(), "user: release the job that cannot count earlier tasks".to_owned());
+        return trial.change(job.name(), JobAction::Release);
     }
     let has_lost_host = record.faults.iter().any(|fault| fault.mishap == Mishap::GoneHost);
     if has_lost_host && trial.is_calm() && details.summary.waiting == Some(WaitReason::VolumeAgent) {

@@ -41,6 +41,8 @@ pub(super) struct ProgramContainer {
     /// The time at which the program does something next.
     wakes_at: Option<Time>,
     paused_at: Option<Time>,
+    /// The end of the common work of a gang, after which rank 1 continues on its own.
+    parted_at: Option<Time>,
 }
 
 fn variable<'t>(task: &'t TaskInfo, name: &str) -> Option<&'t str> {
@@ -61,6 +63,7 @@ impl ProgramContainer {
             stopping: None,
             wakes_at: None,
             paused_at: None,
+            parted_at: None,
         }
     }
 
@@ -155,6 +158,7 @@ impl ProgramContainer {
         let Some(number) = self.process.filter(|_| is_paused != self.paused_at.is_some()) else { return };
         if let Some(since) = self.paused_at {
             self.started_at = self.started_at + now.since(since);
+            self.parted_at = self.parted_at.map(|at| at + now.since(since));
             self.wakes_at = self.wakes_at.map(|at| at.max(now));
         }
         self.paused_at = is_paused.then_some(now);
@@ -217,12 +221,12 @@ impl ProgramContainer {
             return Some(self.exit(now, Ending::UnfitHost, 1));
         }
         let has_steps = self.info.execution.has_steps;
-        let mut working_since = self.started_at;
         if has_steps && rank > 0 {
             // Only the step server runs here, until the job ends.
             return None;
         }
-        if self.world.borrow().processes[number].gang.is_some() {
+        let mut working_since = self.started_at;
+        if self.parted_at.is_none() && self.world.borrow().processes[number].gang.is_some() {
             self.wakes_at = Some(now + EXCHANGE_INTERVAL);
             let link = self.world.borrow_mut().contact_peer(number, now);
             match link {
@@ -231,7 +235,10 @@ impl ProgramContainer {
                 PeerLink::Broken => return Some(self.exit(now, Ending::PeerLost, i32::from(!has_steps))),
             }
         }
-        let done_at = working_since + self.program.work?;
+        let mut done_at = working_since + self.program.work?;
+        if rank > 0 && (done_at <= now || self.parted_at.is_some()) {
+            done_at = *self.parted_at.get_or_insert(now) + self.program.rank_1_delay;
+        }
         if now < done_at {
             self.wakes_at = self.wakes_at.into_iter().chain([done_at]).min();
             return None;
