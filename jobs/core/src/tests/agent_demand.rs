@@ -1,5 +1,7 @@
 //! The agents that the queue needs, and those that are idle.
 
+use std::time::Duration;
+
 use api::scaling::AgentTie;
 
 use super::*;

@@ -181,7 +181,7 @@ fn foreign_file_that_fills_the_disk_costs_no_output() {
         place.gate("go"),
         place.path("end")
     );
-    place.spawn("submit --name=late --disk=100MB --command", &[&script]).wait();
+    place.spawn("submit --name=late --command", &[&script]).wait();
     let executors = place.sandbox().ancestors().nth(3).unwrap().to_owned();
     let has_temporary = |executor: fs::DirEntry| executor.path().join("runs/latest/temporary").exists();
     let filler = File::create(format!("{disk}/foreign")).unwrap();
