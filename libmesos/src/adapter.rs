@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use jni::JNIEnv;
+use jni::Env;
 use jni::objects::JObject;
 use libactor::sync::lock;
 use protocol::messages::Call;
@@ -85,7 +85,7 @@ fn spawn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Throws
     thread::Builder::new().name("mesos-adapter".to_owned()).spawn(work).map(drop).map_err(invalid)
 }
 
-fn initialize(env: &mut JNIEnv<'_>, this: &JObject<'_>) -> Throws<()> {
+fn initialize(env: &mut Env<'_>, this: &JObject<'_>) -> Throws<()> {
     let scheduler = java::field(env, this, "scheduler", "v1/scheduler/Scheduler")?;
     let callbacks = JavaCallbacks::new(env, &scheduler, this, "v1/scheduler/Mesos")?;
     let adapter = Arc::new(Adapter { callbacks, is_subscribed: Mutex::new(false), driver: Mutex::default() });
@@ -93,7 +93,7 @@ fn initialize(env: &mut JNIEnv<'_>, this: &JObject<'_>) -> Throws<()> {
     spawn(move || adapter.report_connection())
 }
 
-fn send(env: &mut JNIEnv<'_>, this: &JObject<'_>, call: &JObject<'_>) -> Throws<()> {
+fn send(env: &mut Env<'_>, this: &JObject<'_>, call: &JObject<'_>) -> Throws<()> {
     let adapter = java::attached::<Adapter>(env, this, ADAPTER)?;
     let (_, call) = convert::scheduler_call(java::message(env, call)?).map_err(invalid)?;
     let mut current = lock(&adapter.driver);

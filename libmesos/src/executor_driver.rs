@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use executor::{Executor, ExecutorDriver, Status};
-use jni::JNIEnv;
+use jni::Env;
 use jni::objects::JObject;
 use protocol::wire::{convert, v1};
 use protocol::{
@@ -40,7 +40,7 @@ natives! { "MesosExecutorDriver";
 }
 
 fn with_driver<'j>(
-    env: &mut JNIEnv<'j>,
+    env: &mut Env<'j>,
     this: &JObject<'_>,
     method: impl FnOnce(&ExecutorDriver) -> Status,
 ) -> Throws<JObject<'j>> {

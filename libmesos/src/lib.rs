@@ -24,11 +24,12 @@ mod session;
 mod state;
 mod store;
 
+use jni::jni_sig;
 use jni::objects::JObject;
 
 natives! { "MesosNativeLibrary";
     "_1version"(env, _class) -> JObject<'j> {
         let version = [1_i64, 11, 0].map(Into::into);
-        Ok(env.new_object("org/apache/mesos/MesosNativeLibrary$Version", "(JJJ)V", &version)?)
+        java::new_object(env, "org/apache/mesos/MesosNativeLibrary$Version", &jni_sig!("(JJJ)V"), &version)
     }
 }

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use jni::JNIEnv;
 use jni::objects::JObject;
+use jni::{Env, jni_sig, jni_str};
 use libactor::sync::lock;
 use protocol::store::{StoreError, Transaction};
 
@@ -97,8 +97,8 @@ natives! { "Log_00024Reader";
         java::list(env, &entries.wait(timeout, READ_FAILED)?, |env, (number, data)| {
             let position = position(env, *number)?;
             let data = env.byte_array_from_slice(data)?;
-            let signature = "(Lorg/apache/mesos/Log$Position;[B)V";
-            Ok(env.new_object("org/apache/mesos/Log$Entry", signature, &[(&position).into(), (&data).into()])?)
+            let signature = jni_sig!("(Lorg/apache/mesos/Log$Position;[B)V");
+            java::new_object(env, "org/apache/mesos/Log$Entry", &signature, &[(&position).into(), (&data).into()])
         })
     }
 }
@@ -133,28 +133,28 @@ fn key(prefix: &str, position: i64) -> String {
     format!("{prefix}{position:020}")
 }
 
-fn open(env: &mut JNIEnv<'_>, this: &JObject<'_>, servers: &JObject<'_>, znode: &JObject<'_>) -> Throws<()> {
+fn open(env: &mut Env<'_>, this: &JObject<'_>, servers: &JObject<'_>, znode: &JObject<'_>) -> Throws<()> {
     let folder = StoreFolder::of_znode(env, "log", servers, znode)?;
     java::attach(env, this, LOG, folder)
 }
 
 /// Gives a reader or a writer access to its log.
-fn share(env: &mut JNIEnv<'_>, this: &JObject<'_>, log: &JObject<'_>) -> Throws<Arc<StoreFolder>> {
+fn share(env: &mut Env<'_>, this: &JObject<'_>, log: &JObject<'_>) -> Throws<Arc<StoreFolder>> {
     let folder = java::attached::<StoreFolder>(env, log, LOG)?;
     java::attach(env, this, LOG, folder.clone())?;
     Ok(folder)
 }
 
-fn number(env: &mut JNIEnv<'_>, position: &JObject<'_>) -> Throws<i64> {
-    Ok(env.get_field(position, "value", "J")?.j()?)
+fn number(env: &mut Env<'_>, position: &JObject<'_>) -> Throws<i64> {
+    Ok(env.get_field(position, jni_str!("value"), jni_sig!("J"))?.j()?)
 }
 
-fn position<'j>(env: &mut JNIEnv<'j>, number: i64) -> Throws<JObject<'j>> {
-    Ok(env.new_object("org/apache/mesos/Log$Position", "(J)V", &[number.into()])?)
+fn position<'j>(env: &mut Env<'j>, number: i64) -> Throws<JObject<'j>> {
+    java::new_object(env, "org/apache/mesos/Log$Position", &jni_sig!("(J)V"), &[number.into()])
 }
 
 fn bound<'j>(
-    env: &mut JNIEnv<'j>,
+    env: &mut Env<'j>,
     reader: &JObject<'_>,
     timeout: Duration,
     select: fn(LogHead) -> i64,
@@ -188,7 +188,7 @@ async fn read(
 
 /// Runs a write at the next position. After a failure, whose effect is unknown, the writer accepts no further ones.
 fn write<'j>(
-    env: &mut JNIEnv<'j>,
+    env: &mut Env<'j>,
     writer: &JObject<'_>,
     timeout: Duration,
     operation: impl AsyncFnOnce(LogHead, RetryingStore, String) -> Result<LogHead, StoreError> + Send + 'static,

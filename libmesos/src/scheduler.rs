@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use jni::JNIEnv;
 use jni::objects::JObject;
+use jni::{Env, jni_sig};
 use protocol::messages::{Call, ReconcileTask};
 use protocol::wire::convert::libprocess::schedulers::launch;
 use protocol::wire::v1::scheduler::{Call as WireCall, call};
@@ -104,7 +104,7 @@ natives! { "MesosSchedulerDriver";
     }
 }
 
-fn initialize(env: &mut JNIEnv<'_>, this: &JObject<'_>) -> Throws<()> {
+fn initialize(env: &mut Env<'_>, this: &JObject<'_>) -> Throws<()> {
     let scheduler = java::field(env, this, "scheduler", "Scheduler")?;
     let callbacks = JavaCallbacks::new(env, &scheduler, this, "SchedulerDriver")?;
     let framework = java::field(env, this, "framework", "Protos$FrameworkInfo")?;
@@ -114,10 +114,11 @@ fn initialize(env: &mut JNIEnv<'_>, this: &JObject<'_>) -> Throws<()> {
     };
     let mut builder = session::builder(env, this, "Protos$Credential", framework, notify)?;
     // Jars before 0.22 have no explicit acknowledgements, and those before 1.9 no suppressed roles.
-    if let Some(is_implicit) = java::newer_field(env, this, "implicitAcknowledgements", "Z")? {
+    if let Some(is_implicit) = java::newer_field(env, this, "implicitAcknowledgements", &jni_sig!("Z"))? {
         builder = builder.implicit_acknowledgements(is_implicit.z()?);
     }
-    if let Some(names) = java::newer_field(env, this, "suppressedRoles", "Ljava/util/Collection;")? {
+    if let Some(names) = java::newer_field(env, this, "suppressedRoles", &jni_sig!("Ljava/util/Collection;"))?
+    {
         let names = names.l()?;
         if !names.is_null() {
             builder = builder.suppressed_roles(roles(env, &names)?);
@@ -180,7 +181,7 @@ fn callback(notification: Notification) -> Option<(&'static str, Vec<Argument>)>
 }
 
 fn with_driver<'j>(
-    env: &mut JNIEnv<'j>,
+    env: &mut Env<'j>,
     this: &JObject<'_>,
     method: impl FnOnce(&SchedulerDriver) -> Status,
 ) -> Throws<JObject<'j>> {
@@ -188,7 +189,7 @@ fn with_driver<'j>(
     java::status(env, method(&driver))
 }
 
-fn send<'j>(env: &mut JNIEnv<'j>, this: &JObject<'_>, call: Call) -> Throws<JObject<'j>> {
+fn send<'j>(env: &mut Env<'j>, this: &JObject<'_>, call: Call) -> Throws<JObject<'j>> {
     with_driver(env, this, |driver| driver.call(call))
 }
 
@@ -197,12 +198,12 @@ fn converted(kind: call::Type, call: WireCall) -> Throws<Call> {
     Ok(convert::scheduler_call(call).map_err(invalid)?.1)
 }
 
-fn roles(env: &mut JNIEnv<'_>, names: &JObject<'_>) -> Throws<BTreeSet<Role>> {
+fn roles(env: &mut Env<'_>, names: &JObject<'_>) -> Throws<BTreeSet<Role>> {
     Ok(elements(env, names, java::text)?.into_iter().map(Role::from).collect())
 }
 
 fn update<'j>(
-    env: &mut JNIEnv<'j>,
+    env: &mut Env<'j>,
     this: &JObject<'_>,
     framework: &JObject<'_>,
     suppressed: &JObject<'_>,

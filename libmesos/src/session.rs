@@ -1,7 +1,7 @@
 //! The parts that the scheduler classes share: the creation of the driver, and its callbacks as events.
 
-use jni::JNIEnv;
 use jni::objects::JObject;
+use jni::{Env, jni_sig, jni_str};
 use protocol::messages::{Event, MasterInfo};
 use protocol::wire::convert::{self, EventContext};
 use protocol::wire::v1;
@@ -21,7 +21,7 @@ pub(crate) enum Notification {
 
 /// Prepares a driver with the fields `master` and `credential` of an object. If `notify` returns `false`, the driver aborts.
 pub(crate) fn builder(
-    env: &mut JNIEnv<'_>,
+    env: &mut Env<'_>,
     object: &JObject<'_>,
     credential_class: &str,
     mut framework: FrameworkInfo,
@@ -29,7 +29,7 @@ pub(crate) fn builder(
 ) -> Throws<Builder> {
     check_variables()?;
     fill_user(env, &mut framework)?;
-    let master = env.get_field(object, "master", "Ljava/lang/String;")?.l()?;
+    let master = env.get_field(object, jni_str!("master"), jni_sig!("Ljava/lang/String;"))?.l()?;
     let masters = crate::masters::of_driver(&java::text(env, &master)?)?;
     let notifier = Notifier { notify, context: EventContext::of(&framework), framework_id: "".into() };
     // Frameworks for Mesos reconcile by themselves, and their principal must not depend on who has logged in.
@@ -74,14 +74,14 @@ fn check_variables() -> Throws<()> {
 }
 
 /// Replaces an empty user by that of this process, as Mesos does.
-pub(crate) fn fill_user(env: &mut JNIEnv<'_>, framework: &mut FrameworkInfo) -> Throws<()> {
+pub(crate) fn fill_user(env: &mut Env<'_>, framework: &mut FrameworkInfo) -> Throws<()> {
     if framework.user.is_empty() {
         let name = env.new_string("user.name")?;
         let user = env
             .call_static_method(
-                "java/lang/System",
-                "getProperty",
-                "(Ljava/lang/String;)Ljava/lang/String;",
+                jni_str!("java/lang/System"),
+                jni_str!("getProperty"),
+                jni_sig!("(Ljava/lang/String;)Ljava/lang/String;"),
                 &[(&name).into()],
             )?
             .l()?;

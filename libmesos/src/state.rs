@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use jni::JNIEnv;
 use jni::objects::JObject;
+use jni::{Env, jni_sig, jni_str};
 use protocol::store::{StoreEntry, StoreError, Transaction};
 
 use crate::java::{self, Exception, Throws};
@@ -134,13 +134,13 @@ macro_rules! futures_by_handle {
 
 futures_by_handle!("fetch", "store", "expunge", "names");
 
-fn open(env: &mut JNIEnv<'_>, this: &JObject<'_>, servers: &JObject<'_>, znode: &JObject<'_>) -> Throws<()> {
+fn open(env: &mut Env<'_>, this: &JObject<'_>, servers: &JObject<'_>, znode: &JObject<'_>) -> Throws<()> {
     let folder = StoreFolder::of_znode(env, "state", servers, znode)?;
     java::attach(env, this, STATE, folder)
 }
 
 fn start(
-    env: &mut JNIEnv<'_>,
+    env: &mut Env<'_>,
     this: &JObject<'_>,
     operation: impl AsyncFnOnce(RetryingStore, String) -> Result<StateValue, StoreError> + Send + 'static,
 ) -> Throws<i64> {
@@ -158,25 +158,30 @@ async fn commit_if_unchanged(
     }
 }
 
-fn entry(env: &mut JNIEnv<'_>, variable: &JObject<'_>) -> Throws<StoreEntry> {
+fn entry(env: &mut Env<'_>, variable: &JObject<'_>) -> Throws<StoreEntry> {
     java::attached(env, variable, VARIABLE).map(Arc::unwrap_or_clone)
 }
 
-fn variable<'j>(env: &mut JNIEnv<'j>, entry: StoreEntry) -> Throws<JObject<'j>> {
-    let variable = env.new_object("org/apache/mesos/state/Variable", "()V", &[])?;
+fn variable<'j>(env: &mut Env<'j>, entry: StoreEntry) -> Throws<JObject<'j>> {
+    let variable = java::new_object(env, "org/apache/mesos/state/Variable", &jni_sig!("()V"), &[])?;
     java::attach(env, &variable, VARIABLE, Arc::new(entry))?;
     Ok(variable)
 }
 
-fn get<'j>(env: &mut JNIEnv<'j>, promise: &Promise<StateValue>, timeout: Duration) -> Throws<JObject<'j>> {
+fn get<'j>(env: &mut Env<'j>, promise: &Promise<StateValue>, timeout: Duration) -> Throws<JObject<'j>> {
     match promise.wait(timeout, "java/util/concurrent/ExecutionException")? {
         StateValue::Variable(entry) => entry.map_or(Ok(JObject::null()), |entry| variable(env, entry)),
         StateValue::Expunged(expunged) => Ok(env
-            .call_static_method("java/lang/Boolean", "valueOf", "(Z)Ljava/lang/Boolean;", &[expunged.into()])?
+            .call_static_method(
+                jni_str!("java/lang/Boolean"),
+                jni_str!("valueOf"),
+                jni_sig!("(Z)Ljava/lang/Boolean;"),
+                &[expunged.into()],
+            )?
             .l()?),
         StateValue::Names(names) => {
             let list = java::list(env, &names, |env, name| Ok(env.new_string(name)?.into()))?;
-            Ok(env.call_method(list, "iterator", "()Ljava/util/Iterator;", &[])?.l()?)
+            Ok(env.call_method(list, jni_str!("iterator"), jni_sig!("()Ljava/util/Iterator;"), &[])?.l()?)
         }
     }
 }

@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
-use jni::JNIEnv;
+use jni::Env;
 use jni::objects::JObject;
 use libactor::sync::lock;
 use protocol::store::StoreError;
@@ -34,7 +34,7 @@ pub(crate) struct Promise<T> {
 impl StoreFolder {
     /// Opens the keys that take the place of a node of ZooKeeper.
     pub(crate) fn of_znode(
-        env: &mut JNIEnv<'_>,
+        env: &mut Env<'_>,
         kind: &str,
         servers: &JObject<'_>,
         znode: &JObject<'_>,
