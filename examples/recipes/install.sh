@@ -15,7 +15,7 @@ if [ -e "$directory" ] && [ -n "$(ls -A "$directory")" ]; then
     exit 1
 fi
 if ! command -v mvn >/dev/null; then
-    echo "cannot find Maven; on Debian, run: sudo apt install maven default-jdk-headless curl" >&2
+    echo "cannot find Maven; install it from https://maven.apache.org" >&2
     exit 1
 fi
 

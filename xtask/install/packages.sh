@@ -73,11 +73,11 @@ chaos)
     need libfaketime compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1'
     ;;
 bank)
-    programs go:golang-go strip:binutils
+    programs strip:binutils
     need postgresql compgen -G '/usr/lib/postgresql/*/bin/initdb'
     ;;
 sharing)
-    programs javac:default-jdk-headless curl
+    programs curl
     open_mpi
     ;;
 nightly)
@@ -89,7 +89,9 @@ nightly)
     programs docker-registry skopeo newuidmap:uidmap slirp4netns
     # Interactive jobs.
     programs tmux ssh:openssh-client rsync
-    programs javac:default-jdk-headless mvn:maven c++:g++ curl
+    programs c++:g++ curl
+    # For Cassandra. The other tests need Java 25 and Maven 3.10, which Debian 12 lacks.
+    need openjdk-17-jre-headless compgen -G '/usr/lib/jvm/*-17*/bin/java'
     programs rpmbuild:rpm dpkg-deb:dpkg shellcheck systemctl:systemd linux.uml:user-mode-linux insmod:kmod
     programs mkfs.xfs:xfsprogs mkfs.ext4:e2fsprogs nft:nftables
     need busybox-static is_static /bin/busybox

@@ -8,7 +8,7 @@
   <artifactId>storm</artifactId>
   <packaging>pom</packaging>
   <properties>
-    <storm.version>2.8.3</storm.version>
+    <storm.version>3.2.0</storm.version>
   </properties>
   <dependencies>
     <dependency>
@@ -28,7 +28,7 @@
     <dependency>
       <groupId>org.xerial.snappy</groupId>
       <artifactId>snappy-java</artifactId>
-      <version>1.1.10.7</version>
+      <version>1.1.10.13</version>
     </dependency>
   </dependencies>
 </project>

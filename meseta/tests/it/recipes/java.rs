@@ -56,8 +56,10 @@ impl JavaSystem {
         let mut site = RecipeSite::start(name, agents);
         site.log_in("alice");
         let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/recipes/clients");
+        // The clients run on the same Java as their system.
+        let release = if name == "cassandra" { 17 } else { 25 };
         site.run(&format!(
-            "javac -proc:none -d classes -cp '{0}/lib/*' '{1}/Writer.java' '{1}'/{class}*.java
+            "javac --release {release} -proc:none -d classes -cp '{0}/lib/*' '{1}/Writer.java' '{1}'/{class}*.java
              jar cf clients.jar -C classes .",
             prefix.display(),
             sources.display()
