@@ -7,6 +7,6 @@ if ! command -v micromamba >/dev/null; then
 fi
 # The oldest Rust that Meseta supports. Its dependencies would only add a second C compiler.
 micromamba create -q -y -p "$1/rust" -c conda-forge --no-deps \
-    rust=1.90.0 rust-std-x86_64-unknown-linux-gnu=1.90.0 rust-std-aarch64-apple-darwin=1.90.0
+    rust=1.100 rust-std-x86_64-unknown-linux-gnu=1.100 rust-std-aarch64-apple-darwin=1.100
 python3 -m venv "$1/zig"
-"$1/zig/bin/pip" install --quiet ziglang==0.14.1 cargo-zigbuild==0.24.0
+"$1/zig/bin/pip" install --quiet ziglang==0.17.1 cargo-zigbuild==0.25.1

@@ -6,7 +6,7 @@ if ! command -v micromamba >/dev/null; then
     exit 1
 fi
 platform=linux-$(uname -m | sed 's/x86_64/64/')
-micromamba create -q -y -p "$1/env" -c conda-forge "gcc_impl_$platform=13" "sysroot_$platform=2.28"
+micromamba create -q -y -p "$1/env" -c conda-forge "gcc_impl_$platform=16" "sysroot_$platform=2.28"
 # With conda's settings, each program would search this directory for libraries, on whichever host it runs.
 sed -i 's/%{!static:-rpath [^}]*}//' "$1"/env/lib/gcc/*/*/specs
 # The build ID connects a program with its separate symbols.
