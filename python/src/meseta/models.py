@@ -2909,7 +2909,7 @@ class VolumeSpec(ClosedModel):
 
     local: str | None = None
     """Upload this file or directory, relative to the job file, and mount a copy of it. With `name`, the
-    directory is the first content of that volume."""
+    directory is the first content of that volume, and a file is stored at its `subpath`."""
 
     multi_writer: bool | None = None
     """Let several tasks write to the named volume at once: those of this job, and those of other jobs.
@@ -2929,6 +2929,10 @@ class VolumeSpec(ClosedModel):
     profile: str | None = None
     """Create the volume as a network disk that follows its instance to other agents. The operator defines the
     available profiles with `--disk_profiles`."""
+
+    prune: bool | None = None
+    """With `name` and `local`: delete the files of earlier uploads that `local` no longer has, unless a task
+    has changed them. Use this for source code."""
 
     read_only: bool | None = None
     """Mount the volume read-only."""
