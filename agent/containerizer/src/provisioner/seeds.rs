@@ -4,12 +4,14 @@
 //! complete. The files have the IDs of the team's range for images, and are mounted without a mapping. So containers
 //! with different users see the same owners, as under Docker.
 
+use std::ffi::OsStr;
 use std::io::{self, Seek, SeekFrom, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::fchown;
 use std::path::{Path, PathBuf};
 
-use linux::task_dir::{FileKind, TaskDir, TaskFile};
+use linux::if_present;
+use linux::task_dir::{Create, FileKind, TaskDir, TaskFile};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use protocol::container_options::{SeedSource, UploadTerms};
@@ -43,7 +45,7 @@ struct Seeder<'a> {
     sandbox: &'a TaskDir,
     /// The task's account on the host, unless that is root.
     account: Option<UserIds>,
-    /// The container's user, with the IDs that the host sees.
+    /// The owner of new files, with the IDs that the host sees. Except in source code, that is the container's user.
     user: UserIds,
 }
 
@@ -60,18 +62,20 @@ impl Provisioner {
         let image_user = plan.confinement.user.as_ref().filter(|_| !rootless::has_single_id());
         let sandbox =
             TaskDir::open(&self.config.work_dir.join(&spec.sandbox)).during("cannot open the sandbox")?;
+        let user = image_user.map_or(UserIds { uid: 0, gid: 0, groups: Vec::new() }, |user| {
+            Account::from_numbers(user, first_id).numbers()
+        });
         let mut seeder = Seeder {
             overlay: &root.overlay,
             mount_point: self.directory(&spec.container_id).join("seed"),
             image: None,
             sandbox: &sandbox,
             account: host_user(spec.user.as_deref())?.map(|account| account.numbers()),
-            user: image_user.map_or(UserIds { uid: 0, gid: 0, groups: Vec::new() }, |user| {
-                Account::from_numbers(user, first_id).numbers()
-            }),
+            user: user.clone(),
         };
         let named = spec.resources.filtered(|one| one.is_named_volume());
         for seed in &options.seeds {
+            seeder.user.clone_from(&user);
             let path = Path::new(&seed.directory);
             let found = volumes::all(&self.config.work_dir, &named)
                 .find(|(volume, _)| path.starts_with(&volume.container_path));
@@ -94,6 +98,9 @@ impl Provisioner {
                 .change_exclusively(|top| {
                     if seeder.account.is_some() || !volume.read_only {
                         volumes::assign_import(top, seeder.account.as_ref())?;
+                    }
+                    if seed.upload.prune || seeder.uploaded_file(&seed.source).is_some() {
+                        seeder.choose_source_owner(top, below, volume.read_only)?;
                     }
                     // Nobody can claim a volume once a part of it exists.
                     if !is_guest || !below.as_os_str().is_empty() {
@@ -136,6 +143,41 @@ fn append_line(sandbox: &TaskDir, name: &str, line: &str) -> io::Result<()> {
 }
 
 impl Seeder<'_> {
+    /// Returns the path in the sandbox of a source that is a single file.
+    fn uploaded_file<'s>(&self, source: &'s SeedSource) -> Option<&'s OsStr> {
+        let SeedSource::Sandbox(path) = source else { return None };
+        self.sandbox
+            .status_of(path)
+            .is_ok_and(|status| status.kind == FileKind::RegularFile)
+            .then(|| path.as_ref())
+    }
+
+    /// Gives uploaded source code or a single file to its first writer other than root, who needs no ownership. Services
+    /// with different users share these files, so their owner must not depend on the order of the launches.
+    fn choose_source_owner(&mut self, top: &TaskDir, below: &Path, is_read_only: bool) -> io::Result<()> {
+        let root = self.overlay.first_id;
+        // Without a user namespace, root of the container would be that of the host.
+        if root == 0 && self.account.is_some() {
+            return Ok(());
+        }
+        let present = if settle(top)? { None } else { if_present(top.resolve(below, Create::Nothing))? };
+        let owner = present.as_ref().map(TaskFile::status).transpose()?;
+        let is_unclaimed = owner.is_none_or(|owner| owner.uid == root);
+        if is_read_only || !is_unclaimed {
+            let (uid, gid) = owner.map_or((root, root), |owner| (owner.uid, owner.gid));
+            self.user = UserIds { uid, gid, groups: Vec::new() };
+            return Ok(());
+        }
+        let UserIds { uid, gid, .. } = self.user;
+        match present.filter(|_| uid != root) {
+            Some(files) if files.status()?.kind == FileKind::Directory => {
+                files.into_directory()?.change_owners(root, uid, gid)
+            }
+            Some(file) => file.set_owner(uid, Some(gid)),
+            None => Ok(()),
+        }
+    }
+
     /// Gives an empty volume to the container's user, unless it belongs to another one.
     fn claim_volume(&self, top: &TaskDir) -> io::Result<()> {
         // A job of root may have come first without leaving a file.
@@ -160,14 +202,8 @@ impl Seeder<'_> {
         terms: UploadTerms,
         is_foreign: bool,
     ) -> io::Result<u32> {
-        let file = match source {
-            SeedSource::Sandbox(path)
-                if self.sandbox.status_of(path).is_ok_and(|status| status.kind == FileKind::RegularFile) =>
-            {
-                below.file_name().map(|in_volume| SeedFile { in_upload: path.as_ref(), in_volume })
-            }
-            _ => None,
-        };
+        let names = self.uploaded_file(source).zip(below.file_name());
+        let file = names.map(|(in_upload, in_volume)| SeedFile { in_upload, in_volume });
         let mut directory = top.try_clone()?;
         for name in below.parent().filter(|_| file.is_some()).unwrap_or(below) {
             directory = match directory.create_directory(name, 0o700) {

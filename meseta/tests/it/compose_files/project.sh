@@ -57,7 +57,14 @@ cd ../code
 echo one | tee main deleted notes settings
 cat >compose.yaml <<'END'
 services:
-  app: { image: busybox, command: sleep 600, init: true, restart: always, volumes: [".:/app", "./settings:/etc/settings"] }
+  reader: { image: busybox, command: sleep 600, init: true, user: "7", volumes: [".:/app:ro", "./settings:/settings:ro"] }
+  app:
+    image: busybox
+    command: sleep 600
+    init: true
+    user: "1000"
+    volumes: [".:/app", "./settings:/etc/settings"]
+    depends_on: [reader]
   old: { image: busybox, command: sleep 600, init: true, profiles: [old], volumes: [".:/app"] }
 END
 files() {
@@ -85,10 +92,12 @@ echo notes >.mesetaignore
 meseta up --wait_timeout=2m
 test "$(files)" = 'three own row own'
 
-# A rollback brings back the earlier code.
+# A rollback brings back the earlier code once no other service has the later code.
 echo four >main
 meseta up --wait_timeout=2m
 meseta rollback code/app --wait
+test "$(files)" = 'four own row own'
+meseta rollback code/reader --wait
 test "$(files)" = 'three own row own'
 meseta down code
 cd ../shop
