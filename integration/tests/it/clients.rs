@@ -36,8 +36,9 @@ fn pymesos_runs_a_custom_executor() {
 #[test]
 #[ignore = "system test: needs Node.js and mesos-framework"]
 fn mesos_framework_runs_tasks() {
-    let mut node = Command::new("node");
-    node.env("NODE_PATH", installed_client("mesos-framework").join("node_modules"));
+    let client = installed_client("mesos-framework");
+    let mut node = Command::new(client.join("env/bin/node"));
+    node.env("NODE_PATH", client.join("node_modules"));
     run_with(node, "mesos_framework.js", &[SCRIPT_TIMEOUT_SECS]);
 }
 
