@@ -15,9 +15,14 @@ install -D "$busybox" "$root/bin/busybox"
 for name in $("$busybox" --list | grep -vx busybox); do
     ln -s busybox "$root/bin/$name"
 done
+libc=$(ldd "$program" | grep -o '/[^ ]*/libc\.so\.6')
 # A static BusyBox has no libraries.
 for library in $({ ldd "$program"; ldd "$busybox" 2>/dev/null || true; } | grep -o '/[^ ]*'); do
-    install -D "$library" "$root$library"
+    case $library in
+    */ld-*) install -D "$library" "$root$library" ;;
+    # The image has no ld.so.cache, without which the loader would miss the libgcc of a compiler in another directory.
+    *) install -D -t "$root${libc%/*}" "$library" ;;
+    esac
 done
 mkdir -p "$root"/{dev,proc,root,run,sys,var/lib/meseta}
 mkdir -m 1777 "$root/tmp"

@@ -30,7 +30,8 @@ while [ "$1" != -- ]; do
 done
 shift
 copy_file "$1"
-cp /etc/passwd /etc/group "$root/etc/"
+# The cache leads the loader to libraries outside of its default directories.
+cp /etc/passwd /etc/group /etc/ld.so.cache "$root/etc/"
 printf '%q ' "$@" >"$root/command"
 cat >"$root/init" <<END
 #!$(type -P bash)

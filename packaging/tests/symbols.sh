@@ -11,7 +11,7 @@ fn main() {
     println!("meseta 1.0.0");
 }
 END
-rustc -C debuginfo=line-tables-only sample.rs
+rustc -C debuginfo=line-tables-only -C link-arg=-Wl,--build-id sample.rs
 mkdir -p lib/debug
 tar -xf "$("$packaging/build-symbols.sh" . sample)" -C lib/debug
 strip -S sample

@@ -8,7 +8,14 @@ add() {
     cp -rL --parents "$@" root
     # ldd fails for scripts.
     { find -L "$@" -type f \( -name '*.so' -o -perm -u+x \) -exec ldd {} + 2>/dev/null || true; } |
-        awk '/\(0x/ && $(NF - 1) ~ /^\// { print $(NF - 1) }' | sort -u | xargs cp -L --parents -t root
+        awk '/\(0x/ && $(NF - 1) ~ /^\// { print $(NF - 1) }' | sort -u |
+        while read -r library; do
+            case $library in
+            /lib* | /usr/lib*) cp -L --parents "$library" root ;;
+            # The image has no ld.so.cache, so its loader searches only the default directories.
+            *) install -D -t root/usr/lib "$library" ;;
+            esac
+        done
 }
 
 add_system() {
