@@ -24,6 +24,7 @@ use protocol::{Ranges, Role, Scalar};
 use registry::replication::Leadership;
 use tokio::sync::watch;
 
+use crate::backups::BackupScope;
 use crate::disks::{self, DiskFlags};
 use crate::flags::parsers::{duration, port, port_ranges, role};
 use crate::flags::{InvalidFlag, invalid};
@@ -229,25 +230,24 @@ impl SchedulerSettings {
         master: &GroupHandle,
         logins: Option<&DaemonPolicy>,
         work_dir: &Path,
-        backups: Option<BackupConfig>,
+        backups: BackupConfig,
+        scope: BackupScope,
         zk_port: Option<u16>,
     ) -> Result<()> {
         let flags = self.flags.borrow().clone();
         flags.listen_for_marathon(node).await?;
         let accounting = crate::usage::start(node, master, work_dir, self.accounting.subscribe())?;
-        let backups = backups.map(|config| Backups::start(node, config, master.clone(), accounting.clone()));
+        let backups = Backups::start(node, backups, master.clone(), accounting.clone());
         let peers = Box::new(crate::uploads::VotingPeers(master.clone()));
-        let volume_backups = backups.clone().map(|backups| VolumeBackups::new(node, backups, peers));
+        let volume_backups = VolumeBackups::new(node, backups.clone(), peers);
         let own = OwnMaster { node: node.clone(), handle: master.clone() };
         let routes = |install: &mut Install<Stateless>| {
             master.install_settings_routes(install);
             accounting.install_routes(install);
-            if let Some(backups) = backups {
+            if scope == BackupScope::Cluster {
                 backups.install_routes(install);
             }
-            if let Some(backups) = volume_backups.clone() {
-                backups.install_routes(install);
-            }
+            volume_backups.clone().install_routes(install);
             prometheus::install_routes(own.clone(), install);
         };
         if !flags.jobs {
@@ -266,9 +266,7 @@ impl SchedulerSettings {
             disks::report_calls(node);
         }
         let service = JobsService::install(node, config.clone(), routes)?;
-        if let Some(backups) = volume_backups {
-            backups.start(&service)?;
-        }
+        volume_backups.start(&service)?;
         crate::job_secrets::connect(master, service.clone());
         service.accept_uploads(crate::uploads::config(master, work_dir, self.uploads.subscribe()))?;
         if let Some(policy) = logins {

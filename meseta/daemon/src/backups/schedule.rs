@@ -13,6 +13,34 @@ use tokio::sync::watch;
 use crate::flags::parsers::{duration, positive_number};
 use crate::node::security_directory;
 
+/// Default number of days whose last backup is kept.
+const DEFAULT_DAYS: usize = 7;
+
+/// The data that a master backs up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BackupScope {
+    /// The state of the cluster, and the volumes whose jobs ask for it.
+    Cluster,
+    /// Only those volumes.
+    Volumes,
+}
+
+/// Returns the settings for the master of a local cluster, which schedules no backups of its own state.
+///
+/// # Errors
+/// The directory for keys cannot be created.
+pub fn local_backup_config(work_dir: &Path) -> io::Result<BackupConfig> {
+    let flags = BackupScheduleFlags {
+        backup_interval: Duration::ZERO,
+        backup_count: 1,
+        backup_days: DEFAULT_DAYS,
+        backup_dir: None,
+        backup_url: None,
+    };
+    let (_, schedule) = watch::channel(flags.schedule());
+    flags.config(MemberId(1), work_dir, schedule)
+}
+
 /// Flags for scheduled backups.
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case", next_help_heading = "Backups")]
@@ -24,7 +52,7 @@ pub struct BackupScheduleFlags {
     #[arg(long, value_name = "N", default_value = "24", value_parser = positive_number::<usize>)]
     backup_count: usize,
     /// Also keep each day's last backup for this many days.
-    #[arg(long, value_name = "N", default_value = "7")]
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_DAYS)]
     backup_days: usize,
     /// Directory for the backups (default: 'backups' in the work directory).
     #[arg(long, value_name = "DIR")]

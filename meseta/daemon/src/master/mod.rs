@@ -65,6 +65,7 @@ use self::founding::FoundingDoubts;
 use self::membership::{Bootstrap, Membership, RegistryStorage, format_members};
 use self::settings::{MasterSettings, master_config};
 use self::storage::OpenedRegistry;
+use crate::backups::BackupScope;
 use crate::flags::{FlagError, FlagSources, FlagValues, InvalidFlag};
 use crate::login::LoginService;
 use crate::migrations::{self, StateKind};
@@ -244,7 +245,7 @@ async fn serve(
     let zk_port = flags.zookeeper_clients.zk_port;
     settings
         .scheduler
-        .embed(&node, &handle, policy.as_deref(), work_dir.path(), Some(backups), zk_port)
+        .embed(&node, &handle, policy.as_deref(), work_dir.path(), backups, BackupScope::Cluster, zk_port)
         .await?;
     node.readiness().set_starting(false);
 

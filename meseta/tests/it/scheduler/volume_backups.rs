@@ -97,6 +97,21 @@ fn master_gets_the_backups_that_it_lacks_and_their_loss_is_shown() {
 }
 
 #[test]
+fn local_cluster_backs_up_a_volume_and_restores_it() {
+    let mut local = Meseta::start(&["local", "--port=0"]);
+    let address = local.wait_for("Web interface: http://").replace('/', "");
+    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let cluster = StoringCluster { _agents: Vec::new(), user: JobsUser::of(&address), directories };
+    cluster.submit(json!({ "every": "1h", "command": "printf flushed >>data/rows" }));
+    cluster.await_message("was backed up");
+    cluster.user.expect(&["exec", "db", "--", "rm", "data/rows"], 0, "");
+    cluster.user.expect(&["volume", "restore", "db", "--yes"], 0, "the jobs continue");
+    cluster.await_rows("startflushedstart");
+    local.signal(nix::sys::signal::Signal::SIGTERM);
+    local.wait();
+}
+
+#[test]
 fn archive_of_a_command_is_a_backup_only_if_that_command_succeeds() {
     let directory = tempfile::tempdir().unwrap();
     let (_master, address) = crate::support::start_master_with(directory.path(), &[]);
