@@ -18,7 +18,6 @@ use crate::host::os;
 use crate::host::process_tree::{frozen, identity, session};
 use crate::launch::logger::kill_notice::KillCause;
 use crate::launch::logger::process::{FINISH_SIGNAL, LoggerSpec};
-use crate::launch::logger::settings::OutputMode;
 use crate::launch::output::PipeEnds;
 use crate::launch::server::ProcessKind;
 use crate::plan::{ContainerSpec, LaunchSpec, Limitation};
@@ -44,12 +43,9 @@ pub(super) fn fork(
 ) -> Result<ForkedLogger, StartError> {
     let variables = &spec.executor.command.environment.0;
     let mode = variables.iter().rfind(|(name, _)| name == MODE_VARIABLE);
-    let mode = match spec.needs.kept_output {
-        _ if mode.is_some_and(|(_, value)| value == ATTACHED) => OutputMode::Attached,
-        Some(kept) => OutputMode::Whole { max_bytes: kept.max_bytes },
-        None => OutputMode::Log,
-    };
-    let logger_spec = encode(&LoggerSpec::new(launch, parts.config.logger, mode))?;
+    let is_attached = mode.is_some_and(|(_, value)| value == ATTACHED);
+    let whole_bytes = spec.needs.kept_output.map(|kept| kept.max_bytes);
+    let logger_spec = encode(&LoggerSpec::new(launch, parts.config.logger, is_attached, whole_bytes))?;
     let (socket, remote) = UnixStream::pair().map_err(StartError::Socket)?;
     socket.set_nonblocking(true).map_err(StartError::Socket)?;
     pipes.send(&socket).map_err(StartError::Socket)?;

@@ -73,11 +73,19 @@ pub(crate) struct LoggerSpec {
     /// Whether the task may ignore the modes of files, if it runs as root.
     overrides_modes: bool,
     settings: LoggerSettings,
-    mode: OutputMode,
+    is_attached: bool,
+    /// The size up to which each stream is stored whole, if it must be.
+    #[serde(default)]
+    whole_bytes: Option<u64>,
 }
 
 impl LoggerSpec {
-    pub(crate) fn new(launch: &LaunchSpec, settings: LoggerSettings, mode: OutputMode) -> Self {
+    pub(crate) fn new(
+        launch: &LaunchSpec,
+        settings: LoggerSettings,
+        is_attached: bool,
+        whole_bytes: Option<u64>,
+    ) -> Self {
         Self {
             sandbox: launch.sandbox.clone(),
             cgroups: launch.plan.cgroups.clone(),
@@ -90,7 +98,16 @@ impl LoggerSpec {
                 .as_ref()
                 .is_none_or(|sets| sets.bounding.contains(&DAC_OVERRIDE)),
             settings,
-            mode,
+            is_attached,
+            whole_bytes,
+        }
+    }
+
+    fn mode(&self) -> OutputMode {
+        match self.whole_bytes {
+            _ if self.is_attached => OutputMode::Attached,
+            Some(max_bytes) => OutputMode::Whole { max_bytes },
+            None => OutputMode::Log,
         }
     }
 }
@@ -295,7 +312,7 @@ fn create_files(
     }
     // An earlier container with the same ID may have had this sandbox.
     sandbox.remove_tree(DIRECTORY)?;
-    let create = || OutputWriter::create(sandbox, &spec.settings, spec.mode);
+    let create = || OutputWriter::create(sandbox, &spec.settings, spec.mode());
     let writer = match user {
         Some(user) => user.with_access(create)?,
         None => create()?,

@@ -20,7 +20,7 @@ pub struct LoggerSettings {
 }
 
 /// The effect that limits and a full disk have on the output of a container.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) enum OutputMode {
     /// Old output is removed, and new output is dropped while the disk is full.
     Log,
