@@ -455,14 +455,7 @@ async fn server_certificates_are_verified() {
 
 #[libactor::test]
 async fn proxy_is_used() {
-    let tunnel: Handler = Arc::new(|stream| {
-        stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").unwrap();
-        let lines = BufReader::new(stream.try_clone().unwrap()).lines();
-        let head: Vec<String> = lines.map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
-        assert!(head[0].starts_with("GET /hello "), "{head:?}");
-        page(b"hello")(stream);
-    });
-    let server = Server::start(vec![("nowhere.invalid:80", tunnel)]);
+    let server = Server::start(vec![("http://nowhere.invalid/hello", page(b"hello"))]);
     let test = test_with_variable("ALL_PROXY", &format!("http://{}", server.address));
     test.fetch(uri("http://nowhere.invalid/hello")).await.unwrap();
     assert_eq!((test.read("hello"), server.requests()), ("hello".into(), 1));

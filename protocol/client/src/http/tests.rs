@@ -100,7 +100,7 @@ fn oversized_bodies_are_rejected() {
     for (body, accepted) in [("123456789", true), ("1234567890", true), ("12345678901", false)] {
         let (address, thread) = server(format!("HTTP/1.0 200 OK\r\n\r\n{body}"));
         let response = ureq::get(format!("http://{address}/")).call().unwrap();
-        let read = Response::read(response, 11);
+        let read = Response::read(response, 10);
         assert_eq!(read.is_ok(), accepted, "{read:?}");
         thread.join().unwrap();
     }
