@@ -282,7 +282,7 @@ class AgentCapacity(Model):
     """Resources used by other frameworks' tasks and executors."""
 
 
-type AgentTie = Annotated[Literal["volumes", "reservations", "queue"], OPEN_ENUM]
+type AgentTie = Annotated[Literal["volumes", "reservations", "results", "output", "queue"], OPEN_ENUM]
 """A reason why an idle agent must not be removed."""
 
 
@@ -367,7 +367,11 @@ class AgentDemand(Model):
     """The waiting tasks, grouped by their owners and requirements. The oldest 1,000 groups are listed."""
 
     settling: bool
-    """Whether agents are still returning after a failover or a restore. Both lists are empty until then."""
+    """Whether agents are still returning after a failover or a restore. `needs` and `idle` are empty until
+    then."""
+
+    with_unfetched_data: Sequence[str] | None = None
+    """The agents, idle or not, that have the only copy of unfetched results or of unread output."""
 
 
 class ConditionNotice(Model):
@@ -1587,6 +1591,19 @@ class DownRequest(ClosedModel):
     """Destroy the data in its persistent volumes."""
 
 
+class EarlierJob(Model):
+    """A batch job whose name a later job has taken."""
+
+    number: int
+    """The number of the job."""
+
+    spec: Mapping[str, Any]
+    """Its last version."""
+
+    submitted_at: float
+    """The time of its submission, in seconds since 1970."""
+
+
 type Empty = Mapping[str, Any]
 """Body of a request without parameters, or of a response without a result: `{}`."""
 
@@ -1783,6 +1800,25 @@ class ExecutorUsage(Model):
 
     statistics: UsageCounters | None = None
     """The measurement. Zero until the container has started."""
+
+
+type FetchedData = Annotated[Literal["results", "output"], OPEN_ENUM]
+"""Data that a batch task leaves on its host."""
+
+
+class FetchReport(ClosedModel):
+    """Reports that a client has a complete copy of what ended tasks have left on their hosts. Meseta may then
+    remove the originals to make room, and no longer needs the hosts for them."""
+
+    data: FetchedData
+    """The kind of data that was copied."""
+
+    name: JobId
+    """The name of the job."""
+
+    tasks: Sequence[str]
+    """Up to 1,000 tasks of the job. Reporting a task again, or one that has left the history, has no
+    effect."""
 
 
 class FetchSpec(ClosedModel):
@@ -3331,6 +3367,8 @@ class JobSpec(ClosedModel):
 
 class JobTasks(Model):
     """The tasks found by a search of the job history."""
+
+    earlier: EarlierJob | None = None
 
     jobs: Mapping[str, Sequence[TaskReport]]
     """The matching tasks, grouped by job or run name."""
