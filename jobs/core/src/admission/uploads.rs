@@ -14,9 +14,13 @@ fn uploads(spec: &JobSpec) -> impl Iterator<Item = &VolumeSpec> {
     spec.task.all_volumes().filter(|volume| volume.is_filled_by_upload())
 }
 
+fn is_same_upload(one: &VolumeSpec, other: &VolumeSpec) -> bool {
+    one.name == other.name && one.subpath == other.subpath && one.upload == other.upload
+}
+
 fn have_same_uploads(one: &JobSpec, other: &JobSpec) -> bool {
-    let content = |volume: &VolumeSpec| (volume.name.clone(), volume.subpath.clone(), volume.upload.clone());
-    uploads(one).map(content).eq(uploads(other).map(content))
+    uploads(one).count() == uploads(other).count()
+        && uploads(one).zip(uploads(other)).all(|(one, other)| is_same_upload(one, other))
 }
 
 impl Admission<'_> {
@@ -34,30 +38,45 @@ impl Admission<'_> {
             return if continues { previous.uploaded_at } else { now };
         }
         // A rollback brings back the earlier files only once no other service needs the present ones.
-        if submission.is_derived && self.has_service_on_uploads_of(previous) {
+        if submission.is_derived && self.has_service_on_uploads_of(previous, spec) {
             return UnixTime::default();
         }
         now.max(UnixTime(previous.uploaded_at.0 + 1))
     }
 
     /// Reports whether another service has put the uploads of a version, or later ones, into the same volume.
-    fn has_service_on_uploads_of(&self, version: &JobVersion) -> bool {
+    fn has_service_on_uploads_of(&self, version: &JobVersion, restored: &JobSpec) -> bool {
         let spec = &version.spec;
         uploads(spec).any(|own| {
             let Some(name) = spec.volume_name(own) else { return false };
+            let is_reverted = !uploads(restored).any(|earlier| is_same_upload(earlier, own));
+            let needs_files = |other: &JobVersion, mount: &VolumeSpec| {
+                // A repeated attempt gives the same files a later time than they have in the other services. Their hashes
+                // differ if the jobs have different mount points.
+                let has_same_files =
+                    mount.upload == own.upload || self.has_uploaded(spec, own, other.uploaded_at);
+                other.uploaded_at >= version.uploaded_at || (is_reverted && has_same_files)
+            };
             let users = self.queue.sites.volumes.volume_users(&name);
             users
                 .iter()
                 .filter(|job| **job != spec.name)
                 .filter_map(|job| self.tables.active_version(job))
+                .filter(|other| other.spec.kind() == JobKind::Service)
                 .any(|other| {
-                    other.spec.kind() == JobKind::Service
-                        && other.uploaded_at >= version.uploaded_at
-                        && other
-                            .spec
-                            .mounts_of(&name)
-                            .any(|mount| mount.local.is_some() && mount.subpath == own.subpath)
+                    other.spec.mounts_of(&name).any(|mount| {
+                        mount.local.is_some() && mount.subpath == own.subpath && needs_files(other, mount)
+                    })
                 })
         })
+    }
+
+    /// Reports whether a version of a job has got the files of a mount at a certain time.
+    fn has_uploaded(&self, spec: &JobSpec, mount: &VolumeSpec, time: UnixTime) -> bool {
+        time != UnixTime::default()
+            && self.tables.versions.of(&spec.name).any(|(_, version)| {
+                version.uploaded_at == time
+                    && uploads(&version.spec).any(|other| is_same_upload(other, mount))
+            })
     }
 }

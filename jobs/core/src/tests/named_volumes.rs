@@ -304,3 +304,25 @@ fn only_new_files_and_the_rollback_of_their_last_service_make_an_upload_the_late
     cluster.jobs.roll_back(&id("shop/worker"), None, crate::Requester::SCHEDULER).unwrap();
     assert!(last_upload(cluster) > third);
 }
+
+#[test]
+fn rollback_of_a_repeated_update_reverts_no_files_of_another_service() {
+    let submit = |cluster: &mut ModelCluster, name: &str, content: &str, seconds| {
+        let hash = protocol::upload::ChunkHash::of(content.as_bytes());
+        let volume = format!("{{path='/app',name='code',local='.',upload='{hash}',multi_writer=true}}");
+        cluster.submit(name, "service", &format!("image='app';volumes=[{volume}]"), seconds);
+    };
+    // The worker has either the same archive, or one with other mount points from the same moment.
+    for (of_worker, delay) in [("2", 30), ("2 with mount points", 0)] {
+        let cluster = &mut ModelCluster { build: Some('a'), ..ModelCluster::new(1) };
+        submit(cluster, "shop/web", "1", 30);
+        submit(cluster, "shop/worker", of_worker, delay);
+        for attempt in 1..=2 {
+            submit(cluster, "shop/web", "2", 30);
+            cluster.jobs.roll_back(&id("shop/web"), None, crate::Requester::SCHEDULER).unwrap();
+            cluster.run(30);
+            let upload = cluster.launched.last().unwrap().needs.options.seeds[0].upload;
+            assert_eq!(upload.uploaded_at, protocol::UnixTime::default(), "{of_worker}, attempt {attempt}");
+        }
+    }
+}
