@@ -20,6 +20,8 @@ use super::seed_update::SeedFile;
 const SKIPPED: [&str; 2] = [".git", "__pycache__"];
 /// Extensions of binary files that are no part of a database.
 const ASSETS: &str = "avif class ds_store gif ico jar jpeg jpg mo mp3 mp4 node otf pdf png so swp ttf war wasm webp woff woff2";
+/// The bit of a mode that lets the owner execute a file.
+const EXECUTABLE: u32 = 0o100;
 /// Maximum length of all paths of a listing, in bytes.
 const MAX_PATH_BYTES: usize = 16 << 20;
 /// Maximum number of entries of a listing.
@@ -129,7 +131,11 @@ impl SeedEntry {
     /// Reports whether the entry may be one of the placeholders on which a job mounts its other volumes. Deleting it
     /// would detach that mount from running tasks.
     pub(super) fn may_be_mount_point(&self) -> bool {
-        self.content == SeedContent::Directory || (self.size == 0 && self.mode & 0o100 != 0)
+        self.content == SeedContent::Directory || (self.size == 0 && self.is_executable())
+    }
+
+    pub(super) fn is_executable(&self) -> bool {
+        self.mode & EXECUTABLE != 0
     }
 
     pub(super) fn with_origin(&self, origin: SeedOrigin) -> Self {
@@ -194,19 +200,72 @@ impl SeedListing {
             self.entries.insert(entry.path.clone(), entry);
         }
     }
-}
 
-impl SeedRecord<'_> {
-    pub(super) fn listing(&self) -> io::Result<SeedListing> {
-        let mut listing = SeedListing::default();
-        for entry in self.load::<Vec<SeedEntry>>(self.name)? {
-            listing.remember(entry);
+    /// Returns this record with those changes of an interrupted update that have reached the volume.
+    fn with_arrived(&self, pending: &Self, volume: &TaskDir) -> io::Result<Self> {
+        let mut listing = Self::default();
+        for new in pending.entries.values().filter(|new| new.is_in(volume)) {
+            let has_new_content = self.entries.get(&new.path).is_none_or(|old| old.content != new.content);
+            let status = if_present(volume.status_of(&new.path))?;
+            if has_new_content || status.is_some_and(|status| (status.mode ^ new.mode) & EXECUTABLE == 0) {
+                listing.remember(new.clone());
+            }
+        }
+        for old in self.entries.values() {
+            let is_untouched = pending.entries.get(&old.path).is_some_and(|new| new.content == old.content);
+            if !listing.entries.contains_key(&old.path)
+                && (is_untouched || volume.status_of(&old.path).is_ok())
+            {
+                listing.remember(old.clone());
+            }
         }
         Ok(listing)
     }
+}
 
-    pub(super) fn store_listing(&self, listing: &SeedListing) -> io::Result<()> {
+impl FromIterator<SeedEntry> for SeedListing {
+    fn from_iter<T: IntoIterator<Item = SeedEntry>>(entries: T) -> Self {
+        let mut listing = Self::default();
+        for entry in entries {
+            listing.remember(entry);
+        }
+        listing
+    }
+}
+
+impl SeedRecord<'_> {
+    /// Returns the files that uploads have put into the volume. First records the changes of an interrupted update.
+    pub(super) fn recover(&self, volume: &TaskDir) -> io::Result<SeedListing> {
+        let listing = SeedListing::from_iter(self.load::<Vec<SeedEntry>>(self.name)?);
+        let Some(pending) = self.load::<Option<Vec<SeedEntry>>>(&self.pending_name())? else {
+            return Ok(listing);
+        };
+        let listing = listing.with_arrived(&SeedListing::from_iter(pending), volume)?;
+        self.store_listing(&listing, volume)?;
+        self.remove_pending()?;
+        Ok(listing)
+    }
+
+    /// Stores the listing once the files that it describes are durable.
+    pub(super) fn store_listing(&self, listing: &SeedListing, volume: &TaskDir) -> io::Result<()> {
+        nix::unistd::syncfs(volume.reopen()?)?;
         self.store(self.name, &Vec::from_iter(listing.entries.values()))
+    }
+
+    /// Stores the listing that an update will have if all its edits arrive.
+    pub(super) fn store_pending(&self, listing: &SeedListing) -> io::Result<()> {
+        self.store(&self.pending_name(), &Vec::from_iter(listing.entries.values()))
+    }
+
+    pub(super) fn remove_pending(&self) -> io::Result<()> {
+        if if_present(self.directory.remove_file(self.pending_name()))?.is_some() {
+            self.directory.sync()?;
+        }
+        Ok(())
+    }
+
+    fn pending_name(&self) -> String {
+        format!("{}.pending", self.name)
     }
 
     /// Returns the time of the latest upload that a launch has begun to apply.

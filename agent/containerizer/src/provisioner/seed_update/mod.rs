@@ -1,8 +1,11 @@
 //! Merges an upload into the volume that earlier uploads have filled, file by file.
-//! `docs/jobs/files-and-secrets.md` has the rules. After a crash, the next launch applies the remaining edits.
+//! `docs/jobs/files-and-secrets.md` has the rules.
 //!
 //! For a volume with `local`, `volumes/uploaded/` has the hashes of the applied files. They tell the user's edits from
 //! the changes of containers. A file that differs from this record is never replaced or deleted.
+//!
+//! An update stores its intended record before it changes the volume. After a crash, the next launch thus recognizes the
+//! edits that have arrived, whichever upload that launch has.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -94,26 +97,29 @@ impl SeedCopier<'_> {
         upload: SeedUpload<'_>,
         record: &SeedRecord<'_>,
     ) -> io::Result<Vec<SeedNotice>> {
-        let previous = if upload.is_first { SeedListing::default() } else { record.listing()? };
+        let previous = if upload.is_first { SeedListing::default() } else { record.recover(volume)? };
         let next = match SeedListing::scan(upload.top, upload.file, self) {
             Ok(next) => next,
             Err(error) => return Ok(vec![SeedNotice::Unlisted(error)]),
         };
         let update = SeedUpdate { copier: self, upload, volume, previous: &previous, next: &next };
         let recorded_at = record.uploaded_at()?;
-        if upload.terms.uploaded_at < recorded_at && !upload.is_first {
+        let mut notices = Vec::new();
+        let applied = if upload.terms.uploaded_at < recorded_at && !upload.is_first {
             if update.differs_from_record() {
                 return Ok(vec![SeedNotice::Outdated]);
             }
-        } else if upload.terms.uploaded_at != recorded_at {
-            record.store_uploaded_at(upload.terms.uploaded_at)?;
-        }
-        let mut notices = Vec::new();
-        let applied = update.apply(&mut notices)?;
+            update.add_mount_points(&mut notices)?
+        } else {
+            if upload.terms.uploaded_at != recorded_at {
+                record.store_uploaded_at(upload.terms.uploaded_at)?;
+            }
+            update.apply(record, &mut notices)?
+        };
         if applied.entries != previous.entries || upload.is_first {
-            nix::unistd::syncfs(volume.reopen()?)?;
-            record.store_listing(&applied)?;
+            record.store_listing(&applied, volume)?;
         }
+        record.remove_pending()?;
         Ok(notices)
     }
 }
@@ -135,10 +141,30 @@ impl<'a> SeedUpdate<'a> {
 
     /// Reports whether the upload has other files than the recorded one. The mount points of each job do not count.
     fn differs_from_record(&self) -> bool {
-        let prunes = self.upload.terms.prune;
-        let mut files = self.next.entries.values().filter(|entry| !entry.may_be_mount_point());
-        files.any(|entry| self.before(entry).map_or(prunes, |old| old.content != entry.content))
+        let differs = |entry: &SeedEntry| match self.before(entry) {
+            Some(old) => old.content != entry.content || old.is_executable() != entry.is_executable(),
+            None => self.upload.terms.prune || !entry.is_in(self.volume),
+        };
+        self.next.entries.values().filter(|entry| !self.is_mount_point(entry)).any(differs)
             || self.dropped().any(|old| self.may_prune(old))
+    }
+
+    /// Reports whether an entry may be a mount point, and takes the place of no recorded file.
+    fn is_mount_point(&self, entry: &SeedEntry) -> bool {
+        entry.may_be_mount_point() && self.before(entry).is_none_or(SeedEntry::may_be_mount_point)
+    }
+
+    /// Creates the missing mount points of an earlier upload, without which a reader cannot start. Returns the new record.
+    fn add_mount_points(&self, notices: &mut Vec<SeedNotice>) -> io::Result<SeedListing> {
+        let mut missing =
+            Vec::from_iter(self.edits().into_iter().filter_map(|path| self.next.entries.get(path)));
+        missing.retain(|entry| self.is_mount_point(entry) && !self.exists(&entry.path));
+        let written = self.write(&missing, notices)?;
+        let mut record = self.previous.clone();
+        for entry in missing.into_iter().filter(|entry| written.contains(entry.path.as_os_str())) {
+            record.remember(entry.clone());
+        }
+        Ok(record)
     }
 
     /// Reports whether a dropped file was source code. Other files stay, because a teammate may never have had them.
@@ -216,16 +242,29 @@ impl<'a> SeedUpdate<'a> {
         Ok(used)
     }
 
+    /// Returns the uploaded files and their directories. Hidden files such as `.keep` do not count.
+    fn occupied_paths(&self) -> BTreeSet<&'a Path> {
+        let files = self.next.entries.values().filter(|entry| entry.content != SeedContent::Directory);
+        let is_visible =
+            |path: &&Path| path.file_name().is_some_and(|name| !name.as_encoded_bytes().starts_with(b"."));
+        let visible = files.map(|entry| Path::new(&entry.path)).filter(is_visible);
+        visible.flat_map(Path::ancestors).chain([Path::new("")]).collect()
+    }
+
     /// Deletes the source code that the upload has lost. A directory or a database that a container has changed remains
     /// whole: its user may only have listed it in `.mesetaignore`.
     fn prune(&self, used: &BTreeSet<PathBuf>) -> io::Result<()> {
+        let occupied = self.occupied_paths();
         let mut kept = BTreeSet::new();
         for old in self.dropped() {
             let path = Path::new(&old.path);
-            if old.may_be_database() {
-                kept.extend(used.get(&self.database_of(path)).map(PathBuf::as_path));
+            let database = used.get(&self.database_of(path)).filter(|_| old.may_be_database());
+            if database.is_some() {
+                // An unchanged binary file may be a mere fixture, so it protects no text in a directory with other code.
+                kept.extend(path.ancestors().take_while(|above| !occupied.contains(above)).last());
             }
             if !old.is_in(self.volume) {
+                kept.extend(database.map(PathBuf::as_path));
                 let is_dropped = |path: &&Path| {
                     *path != Path::new("") && !self.next.entries.contains_key(path.as_os_str())
                 };
@@ -244,7 +283,7 @@ impl<'a> SeedUpdate<'a> {
     }
 
     /// Changes the volume, and returns its new record.
-    fn apply(&self, notices: &mut Vec<SeedNotice>) -> io::Result<SeedListing> {
+    fn apply(&self, record: &SeedRecord<'_>, notices: &mut Vec<SeedNotice>) -> io::Result<SeedListing> {
         let edits = Vec::from_iter(self.edits().into_iter().filter_map(|path| self.next.entries.get(path)));
         let is_database = |entry: &&SeedEntry| {
             entry.may_be_database() || self.before(entry).is_some_and(SeedEntry::may_be_database)
@@ -253,6 +292,10 @@ impl<'a> SeedUpdate<'a> {
         let changed = edits.iter().copied().chain(dropped).filter(is_database);
         let used =
             self.databases_in_use(changed.map(|entry| self.database_of(entry.path.as_ref())).collect())?;
+        let edited = edits.iter().map(|entry| entry.path.as_os_str()).collect();
+        if !edits.is_empty() || self.dropped().any(|old| self.may_prune(old)) {
+            record.store_pending(&self.record(&edited, &edited))?;
+        }
         if self.upload.terms.prune {
             self.prune(&used)?;
         }
@@ -269,7 +312,9 @@ impl<'a> SeedUpdate<'a> {
         let mut allowed = edits.clone();
         allowed.retain(|entry| !Path::new(&entry.path).ancestors().any(|above| withheld.contains(above)));
         let written = self.write(&allowed, notices)?;
-        Ok(self.record(&edits.iter().map(|entry| entry.path.as_os_str()).collect(), &written, notices))
+        let remaining = self.dropped().find(|old| !old.may_be_mount_point());
+        notices.extend(remaining.map(|old| SeedNotice::Kept(old.path.clone())));
+        Ok(self.record(&edited, &written))
     }
 
     /// Copies edits into the volume. Returns the paths of those that have met no change of a container.
@@ -320,12 +365,7 @@ impl<'a> SeedUpdate<'a> {
     }
 
     /// Returns the new record. An edit that was not written is missing there, so the next launch tries it again.
-    fn record(
-        &self,
-        edits: &BTreeSet<&OsStr>,
-        written: &BTreeSet<&OsStr>,
-        notices: &mut Vec<SeedNotice>,
-    ) -> SeedListing {
+    fn record(&self, edits: &BTreeSet<&OsStr>, written: &BTreeSet<&OsStr>) -> SeedListing {
         let own = if self.upload.terms.prune { SeedOrigin::Source } else { SeedOrigin::Data };
         let mut record = SeedListing::default();
         for entry in self.next.entries.values() {
@@ -341,8 +381,6 @@ impl<'a> SeedUpdate<'a> {
                 record.remember(old.clone());
             }
         }
-        let mut files = self.dropped().filter(|old| !old.may_be_mount_point());
-        notices.extend(files.next().map(|old| SeedNotice::Kept(old.path.clone())));
         // Among source code, a file that has remained belongs to the containers from now on.
         for old in self.dropped().filter(|old| !self.upload.terms.prune || old.may_be_mount_point()) {
             record.remember(old.clone());

@@ -1,4 +1,5 @@
-//! Tests of the merge. They describe files as `PATH=CONTENT`, with spaces between them.
+//! Tests of the merge. They describe files as `PATH=CONTENT`, with spaces between them. A `*` before the path
+//! makes a file executable.
 
 use std::io::Write;
 
@@ -9,8 +10,9 @@ use super::*;
 
 fn write(top: &TaskDir, files: &str) {
     for (path, content) in files.split(' ').filter_map(|file| file.split_once('=')) {
+        let (path, mode) = path.strip_prefix('*').map_or((path, 0o600), |path| (path, 0o700));
         top.resolve(Path::new(path).parent().unwrap(), Create::Directories).unwrap();
-        top.create_file("new", 0o600).unwrap().write_all(content.as_bytes()).unwrap();
+        top.create_file("new", mode).unwrap().write_all(content.as_bytes()).unwrap();
         top.rename("new", path).unwrap();
     }
 }
@@ -37,13 +39,24 @@ impl MergeScene {
 
     /// Starts a task of an upload from a certain time, and returns the notices.
     fn launch(&mut self, files: &str, at: u64) -> String {
+        format!("{:?}", self.try_launch(files, at).unwrap())
+    }
+
+    fn try_launch(&mut self, files: &str, at: u64) -> io::Result<Vec<SeedNotice>> {
         self.uploads += 1;
         let top = &self.root.create_directory(self.uploads.to_string(), 0o700).unwrap();
         write(top, files);
         let terms = UploadTerms { prune: self.prune, uploaded_at: UnixTime(at) };
         let upload = SeedUpload { top, file: None, terms, is_first: self.uploads == 1 };
         let record = SeedRecord { directory: &self.root, name: "record" };
-        format!("{:?}", SeedCopier::default().update(&self.volume, upload, &record).unwrap())
+        SeedCopier::default().update(&self.volume, upload, &record)
+    }
+
+    /// Applies an upload that fails when it stores its record.
+    fn interrupt(&mut self, files: &str) {
+        self.root.create_directory("record.new", 0o700).unwrap();
+        self.try_launch(files, self.uploads + 1).unwrap_err();
+        self.root.remove_directory("record.new").unwrap();
     }
 
     fn upload(&mut self, files: &str) -> String {
@@ -55,7 +68,8 @@ impl MergeScene {
         let files = listing.entries.values().filter(|entry| entry.content != SeedContent::Directory);
         let describe = |entry: &SeedEntry| {
             let content = io::read_to_string(self.volume.read_file(&entry.path).unwrap()).unwrap();
-            format!("{}={content}", entry.path.display())
+            let mark = if entry.is_executable() { "*" } else { "" };
+            format!("{mark}{}={content}", entry.path.display())
         };
         Vec::from_iter(files.map(describe)).join(" ")
     }
@@ -126,7 +140,15 @@ fn deleted_code_leaves_the_volume() {
 }
 
 #[test]
+fn deleted_code_leaves_a_directory_in_which_a_container_has_a_database() {
+    let steps = ["src/fixture.gz=\0 src/main.py=1 src/plugin.py=1", "src/app.db=\0", "src/main.py=1"];
+    assert_update(true, steps, "src/app.db=\0 src/fixture.gz=\0 src/main.py=1", "Kept");
+}
+
+#[test]
 fn ignored_data_remains_whole() {
+    let steps = ["pg/.keep=1 pg/version=1 pg/base/a=\0", "pg/base/b=\0", "pg/.keep=1"];
+    assert_update(true, steps, "pg/.keep=1 pg/base/a=\0 pg/base/b=\0 pg/version=1", "Kept");
     assert_update(true, ["a=1 d/a=1 d/b=1", "d/a=2", ""], "d/a=2 d/b=1", "Kept");
     assert_update(true, ["a=1 db=\0", "db-wal=\0", ""], "db=\0 db-wal=\0", "Kept");
     let steps = ["pg/.keep= pg/version=1 pg/a=\0", "pg/a=\0a", "pg/.keep="];
@@ -160,6 +182,49 @@ fn task_of_an_earlier_upload_reverts_nothing() {
     }
     assert_eq!(scene.launch("a=2 added=1", 1), "[]");
     assert_eq!(scene.files(), "a=2 added=1");
+}
+
+#[test]
+fn task_of_an_earlier_upload_reverts_no_mode_and_empties_no_script() {
+    for (earlier, later) in [("run=1", "*run=1"), ("*run=1", "run=1"), ("*run=", "*run=1")] {
+        let mut scene = MergeScene::new(true, earlier);
+        assert_eq!(scene.upload(later), "[]");
+        assert_eq!(scene.launch(earlier, 1), "[Outdated]");
+        assert_eq!(scene.files(), later);
+    }
+}
+
+#[test]
+fn task_of_an_earlier_upload_gets_its_mount_points() {
+    let mut scene = MergeScene::new(true, "a=1");
+    scene.upload("a=1");
+    assert_eq!(scene.launch("a=1 *d/secret=", 1), "[]");
+    assert_eq!(scene.files(), "a=1 *d/secret=");
+    assert_eq!(scene.upload("a=1 d/secret=x"), "[]");
+}
+
+#[test]
+fn any_upload_can_follow_an_interrupted_one() {
+    let [first, second] = ["a=1 old=1 run=1", "a=2 added=2 *run=1"];
+    for next in [first, second, "a=3 added=3"] {
+        let mut scene = MergeScene::new(true, first);
+        scene.interrupt(second);
+        assert_eq!(scene.files(), second);
+        assert_eq!(scene.upload(next), "[]");
+        assert_eq!(scene.files(), next);
+        assert_eq!(scene.upload("b=1"), "[]");
+        assert_eq!(scene.files(), "b=1");
+    }
+}
+
+#[test]
+fn interrupted_update_claims_no_file_of_a_container() {
+    let mut scene = MergeScene::new(true, "a=1 b=1");
+    write(&scene.volume, "b=own report=x");
+    scene.interrupt("a=2 b=2 report=x");
+    assert_eq!(scene.launch("a=1 b=1", 1), "[Outdated]");
+    assert_eq!(scene.upload("a=3 b=3"), r#"[Conflict("b"), Kept("report")]"#);
+    assert_eq!(scene.files(), "a=3 b=own report=x");
 }
 
 #[test]
