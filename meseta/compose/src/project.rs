@@ -9,7 +9,7 @@ use api::job_file::JobId;
 use crate::key::ComposeKey;
 use crate::limits::MAX_SERVICES;
 use crate::service::{ComposeService, WrittenPaths, check_networks};
-use crate::writers::mark_shared_volumes;
+use crate::writers::{align_readers, mark_shared_volumes};
 use crate::{ImageBuild, LocalReads, RefusalHints};
 
 /// A translated project.
@@ -128,6 +128,7 @@ impl<'a> ComposeProject<'a> {
             application.jobs.push(service.translate(&written, &mut application.secrets));
         }
         mark_shared_volumes(&mut application.jobs);
+        align_readers(&mut application.jobs);
         self.root.refuse_unknown_keys();
         ComposeApplication {
             application,

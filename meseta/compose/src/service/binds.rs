@@ -143,9 +143,17 @@ impl ComposeService<'_> {
         let working_dir = self.key.get("working_dir");
         self.key.get("build").is_used()
             || self.is_replicated()
-            || volume.read_only
             || CODE_PATHS.iter().any(|code| Path::new(&volume.path).starts_with(code))
             || working_dir.text().is_some_and(|path| Path::new(path).starts_with(&volume.path))
+    }
+
+    /// Reports whether `x-meseta` mounts the volumes of single instances, which exclude named volumes.
+    fn has_instance_volumes(&self) -> bool {
+        let volumes = self.key.get("x-meseta").entry("volumes");
+        volumes.iter().flat_map(ComposeKey::items).any(|volume| {
+            let has = |field: &str| volume.entry(field).is_some_and(|key| key.is_used());
+            has("from") || (has("size") && !has("name") && !has("tmpfs"))
+        })
     }
 
     pub(super) fn bind_project_path(
@@ -160,8 +168,15 @@ impl ComposeService<'_> {
         // A named volume is on one host.
         let is_spread =
             self.job.is_on_every_agent() || (is_source && self.is_replicated() && self.is_placed());
+        let obstacle = if is_spread {
+            Some("its tasks run on several hosts")
+        } else if is_source && self.has_instance_volumes() {
+            Some("a volume with 'size' or 'from' in 'x-meseta' excludes a named volume")
+        } else {
+            None
+        };
         let is_written = if is_source { written.sources.contains(path) } else { written.overlaps(path) };
-        let is_stored = !volume.read_only || (is_written && !is_spread);
+        let is_stored = !volume.read_only || (is_written && obstacle.is_none());
         let exists = path.exists();
         if exists {
             volume.local = Some(name.clone());
@@ -173,10 +188,10 @@ impl ComposeService<'_> {
         }
         if !is_stored {
             volume.scratch = !exists;
-        } else if is_spread {
+        } else if let Some(obstacle) = obstacle {
             let local = if exists { format!(", local: {name}") } else { String::new() };
             key.refuse(&format!(
-                "would lose what the service writes to {name}, because its tasks run on several hosts: add ':ro', mount a \
+                "would lose what the service writes to {name}, because {obstacle}: add ':ro', mount a \
                  path of the hosts, or discard the changes with 'x-meseta: {{volumes: [{{path: {}{local}, scratch: true}}]}}' \
                  in place of this entry",
                 volume.path

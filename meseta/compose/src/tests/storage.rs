@@ -98,6 +98,28 @@ fn a_project_that_is_mounted_as_code_retains_its_data_and_follows_deletions() {
 }
 
 #[test]
+fn a_reader_of_the_project_follows_deletions_only_if_its_writer_does() {
+    for (path, prunes) in [("/etc/wireguard", false), ("/app", true)] {
+        let writer = format!("{{image: a, volumes: ['.:{path}']}}");
+        let reader = "{image: a, scale: 2, volumes: ['.:/backup:ro']}";
+        for job in jobs(&format!("services: {{reader: {reader}, writer: {writer}}}")) {
+            assert_eq!(job.volumes[0].prune, prunes, "{path}");
+        }
+    }
+}
+
+#[test]
+fn a_service_with_a_volume_for_each_instance_can_only_read_a_mounted_file() {
+    let text = |mode: &str| {
+        let keys =
+            format!("volumes: ['./conf:/conf{mode}'], x-meseta: {{volumes: [{{path: /data, size: 1GB}}]}}");
+        with_keys(&keys) + "  writer: {image: a, volumes: ['./conf:/conf']}\n=== conf\n"
+    };
+    assert_refused(&text(""), "excludes a named volume: add ':ro'");
+    assert!(jobs(&text(":ro"))[0].draft().named_volumes().is_empty());
+}
+
+#[test]
 fn a_service_on_several_hosts_must_choose_to_discard_its_changes() {
     for keys in ["deploy: {mode: global}", "scale: 2, x-meseta: {constraints: [hostname UNIQUE]}"] {
         assert_refused(
