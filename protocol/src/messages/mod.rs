@@ -119,7 +119,8 @@ mod tests {
     fn task_in_a_message_is_no_larger_than_in_memory() {
         let task = TaskInfo::command("t", "S".into(), Resources::new(), CommandInfo::shell("x"));
         let size = libactor_codec::named::encode(&task, usize::MAX).unwrap().len();
-        assert!(size <= size_of::<TaskInfo>(), "{size} > {}", size_of::<TaskInfo>());
+        let in_memory = size_of_val(&task) + size_of_val(&*task.needs);
+        assert!(size <= in_memory, "{size} > {in_memory}");
     }
 
     #[test]

@@ -85,6 +85,7 @@ fn task_size(task: &TaskInfo) -> usize {
         + task.details.as_ref().map_or(0, Carried::len)
         + task.details_secrets.len()
         + task.files.as_deref().map_or(0, crate::task_files::TaskFiles::size)
+        + size_of_val(&*task.needs)
         + instructions(&*task.needs)
         + instructions(&task.execution)
 }
