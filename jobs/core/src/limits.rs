@@ -7,8 +7,8 @@ use std::time::Duration;
 /// complete lists would grow with the square of the service's size.
 pub(crate) const MAX_LISTED_PEERS: u32 = 16;
 
-/// Time after a recovery within which a new job may be a lost one whose volume is on an agent that has not reported.
-pub(crate) const LOST_VOLUME_PERIOD: Duration = Duration::from_secs(7 * 86_400);
+/// Time after a recovery within which a new job may be a lost one, with finished tasks or with a volume on a missing agent.
+pub(crate) const LOST_JOB_PERIOD: Duration = Duration::from_secs(7 * 86_400);
 
 /// Maximum number of unfinished jobs and of groups in the team `default`. Other teams have their limits in the policy.
 pub(crate) const MAX_JOBS: u64 = 1_000_000;

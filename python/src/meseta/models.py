@@ -371,7 +371,8 @@ class AgentDemand(Model):
     then."""
 
     with_unfetched_data: Sequence[str] | None = None
-    """The agents, idle or not, that have the only copy of unfetched results or of unread output."""
+    """The agents, idle or not, that have the only copy of unfetched results or of unread output, or run a
+    task with results."""
 
 
 class ConditionNotice(Model):

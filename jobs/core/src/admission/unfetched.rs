@@ -79,6 +79,17 @@ impl Tables {
         ties
     }
 
+    /// Returns the agents of the active tasks that will leave results.
+    pub(crate) fn agents_with_coming_results(&self) -> impl Iterator<Item = &AgentId> {
+        let has_results = |job: &JobId, task: &Attempt| {
+            self.find_version(job, task.version).is_some_and(|version| !version.spec.results().is_empty())
+        };
+        self.tasks
+            .iter()
+            .filter(move |(key, task)| has_results(&key.job, task))
+            .map(|(_, task)| &task.agent_id)
+    }
+
     /// Records that a client has a copy of the data of some ended tasks. Returns the messages for their agents.
     pub(crate) fn mark_fetched(&mut self, name: &JobId, data: FetchedData, tasks: &[TaskId]) -> Vec<Call> {
         let reported = BTreeSet::from_iter(tasks);

@@ -234,7 +234,10 @@ impl Jobs {
         } else {
             self.queue_view().demand_for_agents(&data_ties)
         };
-        AgentDemand { with_unfetched_data: data_ties.into_keys().cloned().collect(), ..demand }
+        let with_data = std::collections::BTreeSet::from_iter(
+            data_ties.into_keys().chain(self.tables.agents_with_coming_results()),
+        );
+        AgentDemand { with_unfetched_data: with_data.into_iter().cloned().collect(), ..demand }
     }
 
     /// Returns the next time at which a job may start without any input. A simulation can skip the other timers.

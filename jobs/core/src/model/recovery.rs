@@ -21,7 +21,9 @@ pub(crate) struct Witnesses {
 
 impl Witnesses {
     pub(super) fn record(&mut self, framework_id: &FrameworkId, info: &TaskInfo, status: &TaskStatus) {
-        let running = TaskStatus { state: TaskState::Running, ..status.clone() };
+        let minute_before =
+            status.timestamp.map(|end| protocol::UnixTime(end.0.saturating_sub(60_000_000_000)));
+        let running = TaskStatus { state: TaskState::Running, timestamp: minute_before, ..status.clone() };
         let task = Task {
             statuses: vec![running, status.clone()],
             ..Task::new(framework_id.clone(), info, status.state)

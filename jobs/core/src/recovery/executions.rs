@@ -15,6 +15,7 @@ use super::evidence::{ReportedEnd, suffix_of};
 use super::findings::submitted_at;
 use super::identity::have_same_file;
 use crate::launch::fingerprint;
+use crate::limits::LOST_JOB_PERIOD;
 use crate::store::JobVersion;
 
 /// Reports whether a task belongs to the execution that a job with this version continues.
@@ -176,12 +177,13 @@ impl RecoveryView<'_> {
         later.into_iter().any(|work| !is_own(work) && has_run(work, version))
     }
 
-    /// Reports whether the current version of a job is its first one since the state was restored.
+    /// Reports whether the current version of a job is its first one since the state was restored, and that was recently.
     pub(super) fn is_first_submission_since_recovery(&self, name: &JobId) -> bool {
         let previous = self.tables.versions.of(name).rev().nth(1);
         self.is_fresh(name)
             && self.memory.last.is_some_and(|hold| {
-                previous.is_none_or(|(_, version)| version.at.as_nanos() < hold.restored_at.0)
+                self.now < Time::from_nanos(hold.restored_at.0) + LOST_JOB_PERIOD
+                    && previous.is_none_or(|(_, version)| version.at.as_nanos() < hold.restored_at.0)
             })
     }
 

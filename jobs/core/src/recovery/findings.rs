@@ -306,9 +306,9 @@ impl RecoveryView<'_> {
         let running = self.running_positions(name, findings);
         let continuing: BTreeSet<_> =
             running.difference(&leaving).map(|position| spec.element(*position)).collect();
-        let last_start = findings.past.iter().filter_map(PastLaunch::started_at).max();
+        let last_progress = findings.past.iter().filter_map(PastLaunch::last_progress).max();
         let has_job_continued =
-            |launch: &PastLaunch| !is_fresh || !continuing.is_empty() || launch.ended_at() < last_start;
+            |launch: &PastLaunch| !is_fresh || !continuing.is_empty() || launch.ended_at() < last_progress;
         let killed =
             findings.past.iter().filter(|launch| launch.was_cancelled(spec) && has_job_continued(launch));
         let leaving = leaving.iter().filter(|_| !is_fresh || !continuing.is_empty());

@@ -12,7 +12,7 @@ use super::RecoveryView;
 use super::evidence::Stray;
 use super::findings::is_storable;
 use crate::launch::image_volume;
-use crate::limits::LOST_VOLUME_PERIOD;
+use crate::limits::LOST_JOB_PERIOD;
 use crate::store::{RecordKey, Reserver, TaskKey, UnownedVolume, VolumeClaim, VolumeKey};
 use crate::volumes::{claim_of, named_keys};
 
@@ -155,9 +155,13 @@ impl RecoveryView<'_> {
         let confirmed = self.tables.recoveries.get(&self.memory.epoch.0);
         let lacks_agents = last.cause == HoldCause::NoState
             || confirmed.map_or(self.memory.missing_agents > 0, |confirmed| confirmed.lacked_agents);
-        let is_recent = self.now < Time::from_nanos(last.restored_at.0) + LOST_VOLUME_PERIOD;
+        let is_recent = self.now < Time::from_nanos(last.restored_at.0) + LOST_JOB_PERIOD;
         let Some(spec) = self.tables.active_spec(name) else { return false };
-        if !lacks_agents || !is_recent || !self.is_fresh(name) {
+        if !lacks_agents
+            || !is_recent
+            || !self.is_fresh(name)
+            || self.has_flag(name, |own| own.has_all_volumes)
+        {
             return false;
         }
         let instances = if spec.task.has_data() { spec.size() } else { 0 };

@@ -108,9 +108,12 @@ impl PastLaunch {
         self.has_gap && !self.is_undelivered && !self.is_followed && !self.is_stopping
     }
 
-    /// Returns the latest start among the ended members, by the clocks of their agents.
-    pub(super) fn started_at(&self) -> Option<UnixTime> {
-        self.ended.iter().filter_map(|task| task.entry?.started_at).max()
+    /// Returns the latest start or success of an ended member, by the clocks of their agents. Neither follows the stop of a job.
+    pub(super) fn last_progress(&self) -> Option<UnixTime> {
+        let progress = |entry: LedgerEntry| {
+            if entry.state == TaskState::Finished { Some(entry.at) } else { entry.started_at }
+        };
+        self.ended.iter().filter_map(|task| progress(task.entry?)).max()
     }
 
     /// Returns the latest end of a member, by the clocks of the agents.

@@ -556,6 +556,9 @@ pub(crate) struct JobRecovery {
     /// Whether the user was warned that a missing agent may have the job's volume. The next submission accepts a new one.
     #[serde(default)]
     pub(crate) may_lack_volume: bool,
+    /// Whether the job has had all its volumes since the recovery, so that further ones are new.
+    #[serde(default)]
+    pub(crate) has_all_volumes: bool,
     /// The reason why the job is not reviewed before its next submission.
     pub(crate) blocker: Option<String>,
     /// The agent of an earlier run, if that run is the only reason for the blocker.

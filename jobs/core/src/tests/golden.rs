@@ -79,6 +79,9 @@ fn describe_call(call: &Call) -> Vec<String> {
             let agents: Vec<_> = requests.iter().flat_map(|one| &one.agent_id).map(AgentId::as_str).collect();
             format!("reserve [{}]", agents.join(" "))
         }
+        Call::Message { executor_id, data, .. } => {
+            format!("message {} {}", short(&executor_id.as_str().into()), String::from_utf8_lossy(data))
+        }
         other => panic!("no script expects {other:?}"),
     };
     vec![line]

@@ -1015,6 +1015,34 @@ fn stopped_task_of_an_array_does_not_run_again() {
 }
 
 #[test]
+fn stopped_task_stays_stopped_if_the_rest_of_its_array_has_finished_later() {
+    let cluster = &mut ModelCluster::new(1);
+    let lines = "command='work';array='0-1'";
+    cluster.submit("sim", "batch", lines, 2);
+    let part = crate::JobPart { name: id("sim"), elements: Some([(0, 0)].into_iter().collect()) };
+    cluster.jobs.stop_part(&part).unwrap();
+    cluster.run(5);
+    let end = protocol::UnixTime(cluster.now.as_nanos());
+    cluster.report(&cluster.first_task(), TaskState::Finished, |status| status.timestamp = Some(end));
+    cluster.run(3);
+    cluster.restore(BTreeMap::new());
+    cluster.submit("sim", "batch", lines, 1);
+    cluster.confirm();
+    assert_eq!((cluster.launched.len(), cluster.result("sim")), (2, Some(JobResult::Stopped)));
+}
+
+#[test]
+fn service_that_has_found_its_volume_gets_further_ones_without_waiting() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.submit("db", "service", DATABASE, 5);
+    cluster.restore(BTreeMap::new());
+    cluster.submit("db", "service", DATABASE, 5);
+    cluster.confirm();
+    cluster.submit("db", "service", &format!("{DATABASE};instances=2"), 10);
+    assert_eq!(cluster.running.len(), 2);
+}
+
+#[test]
 fn job_that_was_stopped_during_a_requeue_stays_stopped() {
     for has_requeue in [false, true] {
         let cluster = &mut ModelCluster::new(1);

@@ -46,6 +46,13 @@ fn agent_is_needed_until_its_results_and_its_output_are_fetched() {
 }
 
 #[test]
+fn agent_of_a_running_task_with_results_counts_as_having_them() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.submit("fit", "batch", "command='x';results=['model']", 10);
+    assert_eq!(cluster.jobs.agent_demand().with_unfetched_data, [cluster.launched[0].agent_id.clone()]);
+}
+
+#[test]
 fn unread_output_needs_its_agent_only_for_the_configured_time() {
     let cluster = &mut ModelCluster::new(1);
     cluster.jobs.settings.output_time = Duration::from_secs(100);
