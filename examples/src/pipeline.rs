@@ -139,7 +139,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let sink = pool.supervise(PieceSink { totals: TextTotals::default(), store: store.clone() }).await?;
     let counter = pool.supervise(LineCounter(sink)).await?;
     let first = pool.supervise(Lowercaser(counter)).await?;
-    for (number, bytes) in text.chunks_exact(PIECE_BYTES).cycle().take(pieces).enumerate() {
+    for (number, bytes) in text.as_chunks::<PIECE_BYTES>().0.iter().cycle().take(pieces).enumerate() {
         first.send(TextPiece { number, text: String::from_utf8_lossy(bytes).into_owned() }).await?;
         if number % (pieces / 10) == 0 {
             println!("sent {}%", 100 * number / pieces);

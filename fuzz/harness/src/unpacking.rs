@@ -91,7 +91,11 @@ impl Surroundings {
 /// Corrects the checksums of tar headers. Otherwise, nearly every mutation of a header would end at its checksum.
 fn with_tar_checksums(archive: &[u8]) -> Vec<u8> {
     let mut archive = archive.to_vec();
-    for header in archive.chunks_exact_mut(TAR_BLOCK_BYTES).filter(|block| block[257..].starts_with(b"ustar"))
+    for header in archive
+        .as_chunks_mut::<TAR_BLOCK_BYTES>()
+        .0
+        .iter_mut()
+        .filter(|block| block[257..].starts_with(b"ustar"))
     {
         header[148..156].fill(b' ');
         let sum: u32 = header.iter().map(|byte| u32::from(*byte)).sum();

@@ -77,7 +77,7 @@ impl ImageBuild {
     pub(crate) fn of(service: &ComposeKey<'_>, project: &ComposeProject<'_>) -> Option<Self> {
         let key = Some(service.get("build")).filter(ComposeKey::is_set)?;
         let context = location(&key.get("context"));
-        let directory = Some(PathBuf::from(&context)).filter(|_| !is_remote(&context));
+        let directory = (!is_remote(&context)).then(|| PathBuf::from(&context));
         let is_missing = directory.as_ref().is_some_and(|directory| !directory.is_dir());
         let recipe = match (key.get("dockerfile").text(), key.get("dockerfile_inline").string()) {
             (None, None) => BuildRecipe::Default,

@@ -10,7 +10,7 @@ use accounting::AccountingRetention;
 use anyhow::Result;
 use api::job_file::Workplace;
 use api::jobs::JobDefaults;
-use backup::{BackupConfig, Backups, VolumeBackups};
+use backup::{Backups, VolumeBackups};
 use clap::Args;
 use jobs::core::{ClusterRange, MasterContact, ShareSettings};
 use jobs::delivery::Courier;
@@ -24,7 +24,7 @@ use protocol::{Ranges, Role, Scalar};
 use registry::replication::Leadership;
 use tokio::sync::watch;
 
-use crate::backups::BackupScope;
+use crate::backups::MasterBackups;
 use crate::disks::{self, DiskFlags};
 use crate::flags::parsers::{duration, port, port_ranges, role};
 use crate::flags::{InvalidFlag, invalid};
@@ -230,21 +230,20 @@ impl SchedulerSettings {
         master: &GroupHandle,
         logins: Option<&DaemonPolicy>,
         work_dir: &Path,
-        backups: BackupConfig,
-        scope: BackupScope,
+        MasterBackups { config, covers_cluster }: MasterBackups,
         zk_port: Option<u16>,
     ) -> Result<()> {
         let flags = self.flags.borrow().clone();
         flags.listen_for_marathon(node).await?;
         let accounting = crate::usage::start(node, master, work_dir, self.accounting.subscribe())?;
-        let backups = Backups::start(node, backups, master.clone(), accounting.clone());
+        let backups = Backups::start(node, config, master.clone(), accounting.clone());
         let peers = Box::new(crate::uploads::VotingPeers(master.clone()));
         let volume_backups = VolumeBackups::new(node, backups.clone(), peers);
         let own = OwnMaster { node: node.clone(), handle: master.clone() };
         let routes = |install: &mut Install<Stateless>| {
             master.install_settings_routes(install);
             accounting.install_routes(install);
-            if scope == BackupScope::Cluster {
+            if covers_cluster {
                 backups.install_routes(install);
             }
             volume_backups.clone().install_routes(install);

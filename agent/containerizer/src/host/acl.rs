@@ -54,12 +54,13 @@ impl FileAcl {
     }
 
     pub(crate) fn decode(encoded: &[u8]) -> Self {
-        let decode = |mut entry: &[u8]| {
+        let decode = |entry: &[u8; 8]| {
+            let mut entry = entry.as_slice();
             let tag = entry.get_u16_le();
             let permissions = entry.get_u16_le();
             (AclSubject { tag, id: entry.get_u32_le() }, permissions)
         };
-        Self(encoded.get(4..).unwrap_or_default().chunks_exact(8).map(decode).collect())
+        Self(encoded.get(4..).unwrap_or_default().as_chunks().0.iter().map(decode).collect())
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {

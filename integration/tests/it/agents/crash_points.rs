@@ -57,8 +57,8 @@ fn crash_at(
     let exit = cluster.wait_for_agent_exit();
     assert_eq!(exit.signal, Some(Signal::SIGKILL as i32), "{crash_point}: {:#?}", exit.log);
     cluster.start_agent(&[], &[]);
-    Some(framework.wait_terminated(id))
-        .filter(|_| BEFORE_CHECKPOINT.contains(&crash_point) || framework.run_count(id) > 0)
+    let history = framework.wait_terminated(id);
+    (BEFORE_CHECKPOINT.contains(&crash_point) || framework.run_count(id) > 0).then_some(history)
 }
 
 #[test]

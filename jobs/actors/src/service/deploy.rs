@@ -152,7 +152,7 @@ impl Deployment {
             return Err(self.invalid(format!("it needs 1 to {MAX_SERVICE_TASKS} tasks")));
         }
         file.kind = Some(JobKind::Service);
-        file.instances = Some(self.size).filter(|_| given.get("autoscale").is_none());
+        file.instances = given.get("autoscale").is_none().then_some(self.size);
         file.network = Some("host".into());
         file.kill_grace.get_or_insert(span(GRACE));
         if given.get("restart").is_none() {

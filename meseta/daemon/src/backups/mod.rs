@@ -6,6 +6,6 @@ mod source;
 mod summary;
 
 pub use self::commands::{BackupKeyFlags, BackupStatusFlags, CreateBackupFlags, InspectBackupFlags};
-pub use self::schedule::{BackupScheduleFlags, BackupScope, local_backup_config};
+pub use self::schedule::{BackupScheduleFlags, MasterBackups, local_backups};
 pub use self::source::{BackupSource, read_keys};
 pub use self::summary::RegistrySummary;

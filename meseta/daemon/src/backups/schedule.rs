@@ -16,20 +16,19 @@ use crate::node::security_directory;
 /// Default number of days whose last backup is kept.
 const DEFAULT_DAYS: usize = 7;
 
-/// The data that a master backs up.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BackupScope {
-    /// The state of the cluster, and the volumes whose jobs ask for it.
-    Cluster,
-    /// Only those volumes.
-    Volumes,
+/// The backups of one master.
+#[derive(Debug)]
+pub struct MasterBackups {
+    pub config: BackupConfig,
+    /// Whether it also serves backups of the cluster's state, besides those of volumes.
+    pub covers_cluster: bool,
 }
 
 /// Returns the settings for the master of a local cluster, which schedules no backups of its own state.
 ///
 /// # Errors
 /// The directory for keys cannot be created.
-pub fn local_backup_config(work_dir: &Path) -> io::Result<BackupConfig> {
+pub fn local_backups(work_dir: &Path) -> io::Result<MasterBackups> {
     let flags = BackupScheduleFlags {
         backup_interval: Duration::ZERO,
         backup_count: 1,
@@ -38,7 +37,7 @@ pub fn local_backup_config(work_dir: &Path) -> io::Result<BackupConfig> {
         backup_url: None,
     };
     let (_, schedule) = watch::channel(flags.schedule());
-    flags.config(MemberId(1), work_dir, schedule)
+    Ok(MasterBackups { config: flags.config(MemberId(1), work_dir, schedule)?, covers_cluster: false })
 }
 
 /// Flags for scheduled backups.

@@ -28,7 +28,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use super::directory::{agent_directory, existing_agents, master_directory};
 use super::flags::LocalFlags;
 use crate::agent::{ACTOR, FollowedCluster, PreparedContainerizer};
-use crate::backups::{BackupScope, local_backup_config};
+use crate::backups::local_backups;
 use crate::master::{start_parameters, start_single, web};
 use crate::migrations;
 use crate::node::diagnosis::RunRecord;
@@ -183,15 +183,7 @@ impl LocalCluster {
         let handle = start_single(&master, start, kept)?;
         handle.set_secrets_key(secrets_key(kept)?);
         SchedulerSettings::new(&flags.scheduler)
-            .embed(
-                &master,
-                &handle,
-                listen.policy.as_deref(),
-                master_dir,
-                local_backup_config(master_dir)?,
-                BackupScope::Volumes,
-                None,
-            )
+            .embed(&master, &handle, listen.policy.as_deref(), master_dir, local_backups(master_dir)?, None)
             .await?;
         handle.leads().await;
         tracing::info!(directory = %directory.display(), "listening on {}", handle.pid());

@@ -65,7 +65,7 @@ use self::founding::FoundingDoubts;
 use self::membership::{Bootstrap, Membership, RegistryStorage, format_members};
 use self::settings::{MasterSettings, master_config};
 use self::storage::OpenedRegistry;
-use crate::backups::BackupScope;
+use crate::backups::MasterBackups;
 use crate::flags::{FlagError, FlagSources, FlagValues, InvalidFlag};
 use crate::login::LoginService;
 use crate::migrations::{self, StateKind};
@@ -245,7 +245,14 @@ async fn serve(
     let zk_port = flags.zookeeper_clients.zk_port;
     settings
         .scheduler
-        .embed(&node, &handle, policy.as_deref(), work_dir.path(), backups, BackupScope::Cluster, zk_port)
+        .embed(
+            &node,
+            &handle,
+            policy.as_deref(),
+            work_dir.path(),
+            MasterBackups { config: backups, covers_cluster: true },
+            zk_port,
+        )
         .await?;
     node.readiness().set_starting(false);
 

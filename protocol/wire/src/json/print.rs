@@ -81,13 +81,11 @@ impl Printer<'_> {
                 self.value(field, &raw, depth)
             }
             (Label::Map, Kind::Message(entry)) => {
-                self.list(field, bytes, [b'{', b'}'], |printer, raw| {
-                    printer.entry(entry, raw.content, depth)
-                });
+                self.list(field, bytes, *b"{}", |printer, raw| printer.entry(entry, raw.content, depth));
                 true
             }
             _ => {
-                self.list(field, bytes, [b'[', b']'], |printer, raw| printer.value(field, raw, depth));
+                self.list(field, bytes, *b"[]", |printer, raw| printer.value(field, raw, depth));
                 true
             }
         }

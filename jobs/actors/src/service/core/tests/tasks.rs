@@ -184,8 +184,8 @@ impl ModelTask {
             idle_after: Duration::from_millis(200) + random.delay(3000),
             memory_bytes: 64 << 20,
         };
-        let drain_at = Some(now + Duration::from_secs(3) + random.delay(40_000))
-            .filter(|_| !world.borrow().scenario.has_poison);
+        let drain_at = (!world.borrow().scenario.has_poison)
+            .then_some(now + Duration::from_secs(3) + random.delay(40_000));
         let task = ServiceTask::new(config, now);
         Self {
             world,

@@ -204,7 +204,8 @@ fn probes_name_the_blocked_traffic_and_the_printed_commands_open_it() {
     ] {
         host.shell(&firewall);
         assert_eq!(probe(), [format!("gets no answer from 192.0.2.2 for {traffic}")], "{firewall}");
-        let commands = host.run(|| opening_commands(&NeededPorts::Agent(5052, vec![31000..=32000]))).unwrap();
+        let task_ports = 31000..=32000;
+        let commands = host.run(|| opening_commands(&NeededPorts::Agent(5052, vec![task_ports]))).unwrap();
         let opens_bans = commands.iter().any(|command| command.contains("inet bans"));
         assert!(!(opens_bans && firewall.contains("input")), "{commands:?}");
         host.shell(&commands.join("\n").replace("iptables ", "iptables-nft "));
