@@ -52,7 +52,7 @@ import meseta
 __lazy_modules__ = ["fractions", "xml.dom.minidom"]
 import xml.dom.minidom
 from fractions import Fraction
-def work(): return xml.dom.minidom.parseString("<a/>").firstChild.tagName, str(Fraction(1, 2))
+def work(): return (lambda: xml.dom.minidom.parseString("<a/>"))().firstChild.tagName, str(Fraction(1, 2))
 with meseta.ClusterExecutor(1) as executor:
     print(*executor.submit(work).result())
 """)

@@ -7,7 +7,9 @@ their module. cloudpickle fails on both, and drops the annotations of classes.
 import functools
 from annotationlib import Format, ForwardRef, call_evaluate_function, get_annotations
 from types import FunctionType
-from typing import Any, TypeAliasType
+from typing import Any, NewType, TypeAliasType
+
+import cloudpickle
 
 
 def of_definition(definition: FunctionType | type) -> dict[str, Any]:
@@ -16,6 +18,22 @@ def of_definition(definition: FunctionType | type) -> dict[str, Any]:
         return get_annotations(definition)
     except Exception:
         return get_annotations(definition, format=Format.STRING)
+
+
+def of_class(definition: type) -> dict[str, Any]:
+    """Returns the annotations, with the source text in place of each one that cannot be pickled."""
+    annotations = of_definition(definition)
+    for name, annotation in annotations.items():
+        try:
+            cloudpickle.dumps(annotation)
+        except Exception:
+            annotations[name] = get_annotations(definition, format=Format.STRING)[name]
+    return annotations
+
+
+def reduce_new_type(new_type: NewType) -> tuple[Any, ...]:
+    """Pickles a `NewType` of the script by value."""
+    return NewType, (new_type.__name__, new_type.__supertype__), {"__module__": "__main__"}
 
 
 def with_fixed_annotations(function: FunctionType) -> FunctionType:

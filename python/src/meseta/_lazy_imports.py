@@ -4,7 +4,7 @@ import functools
 import sys
 from collections.abc import Mapping
 from contextlib import suppress
-from types import FunctionType, ModuleType
+from types import CodeType, FunctionType, ModuleType
 
 
 def resolve(function: FunctionType, used_globals: Mapping[str, object]) -> bool:
@@ -17,11 +17,18 @@ def resolve(function: FunctionType, used_globals: Mapping[str, object]) -> bool:
             # The first use of such a name replaces it by the imported object.
             value = eval(name, function.__globals__)
         if isinstance(value, ModuleType):
-            _import_submodules(value, function.__code__.co_names)
+            _import_submodules(value, _names_in(function.__code__))
     return has_placeholders or len(sys.modules) != module_count
 
 
-def _import_submodules(package: ModuleType, used_names: tuple[str, ...]) -> None:
+def _names_in(code: CodeType) -> set[str]:
+    """Includes the names in inner functions and generators."""
+    return set(code.co_names).union(
+        *(_names_in(part) for part in code.co_consts if isinstance(part, CodeType))
+    )
+
+
+def _import_submodules(package: ModuleType, used_names: set[str]) -> None:
     """After `lazy import a.b`, the use of `a` does not import `b`, and a worker would not either."""
     prefix = f"{package.__name__}."
     for name in tuple(getattr(sys, "lazy_modules", ())):

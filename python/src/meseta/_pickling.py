@@ -10,7 +10,7 @@ from collections import ChainMap
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from types import BuiltinFunctionType, CodeType, FunctionType, ModuleType
-from typing import Any, ClassVar, TypeAliasType, cast
+from typing import Any, ClassVar, NewType, TypeAliasType, cast
 
 import cloudpickle
 
@@ -132,6 +132,8 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             self.needs.update({name: None for name in value._needs if name in _script.script_globals()})
         if type(value) is TypeAliasType and value.__module__ == "__main__":
             return _annotations.reduce_alias(value)
+        if type(value) is NewType and value.__module__ == "__main__":
+            return _annotations.reduce_new_type(value)
         reduced = (
             self._reduce_function(value)
             if isinstance(value, FunctionType)
@@ -146,7 +148,7 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             # Python adds these caches at their first use, which would change the class's version.
             attributes.pop("__slotnames__", None)
             attributes.pop("__annotations_cache__", None)
-            if annotations := _annotations.of_definition(value):
+            if annotations := _annotations.of_class(value):
                 attributes["__annotations__"] = annotations
         if _script.is_global(value):
             self.needs[value.__qualname__] = None

@@ -4,7 +4,7 @@ import functools
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar, NamedTuple, get_type_hints
+from typing import TYPE_CHECKING, ClassVar, NamedTuple, NewType, get_type_hints
 
 import meseta
 
@@ -29,6 +29,18 @@ class Price(NamedTuple):
 
 class Counter:
     count: ClassVar[int] = 0
+
+
+UserId = NewType("UserId", int)
+
+
+class Pool:
+    lock = threading.Lock()
+
+
+class Session:
+    user: UserId
+    pool: Pool
 
 
 class Account:
@@ -66,6 +78,7 @@ with meseta.ClusterExecutor(1) as executor:
     assert executor.submit(depth, [1, [2]]).result() == 2
     assert executor.submit(Node, 1, Node(2)).result() == Node(1, Node(2))
     assert executor.submit(Price, 3).result() == Price(3)
+    assert isinstance(executor.submit(Session).result(), Session)
     assert executor.spawn(Account, 5).read().result() == 5
 
     assert executor.submit(increment).result() == 1
