@@ -21,6 +21,22 @@ def resolve(function: FunctionType, used_globals: Mapping[str, object]) -> bool:
     return has_placeholders or len(sys.modules) != module_count
 
 
+def submodules_of_inner_code(function: FunctionType, used_globals: Mapping[str, object]) -> list[ModuleType]:
+    """Returns the submodules that inner functions and generators may use, which cloudpickle overlooks."""
+    names = _names_in(function.__code__)
+    packages = [value for value in used_globals.values() if isinstance(value, ModuleType)]
+    if not packages or names == set(function.__code__.co_names):
+        return []
+    found: list[ModuleType] = []
+    while packages:
+        prefix = f"{packages.pop().__name__}."
+        children = [module for name in sorted(names) if (module := sys.modules.get(prefix + name))]
+        children = [module for module in children if module not in found]
+        found += children
+        packages += children
+    return found
+
+
 def _names_in(code: CodeType) -> set[str]:
     """Includes the names in inner functions and generators."""
     return set(code.co_names).union(

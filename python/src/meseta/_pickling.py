@@ -166,7 +166,11 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             return reduced
         _, _, (_, slots), *_ = reduced
         if _lazy_imports.resolve(function, slots["__globals__"]):
-            return super().reducer_override(function)
+            reduced = super().reducer_override(function)
+            _, _, (_, slots), *_ = reduced
+        slots["_cloudpickle_submodules"] += _lazy_imports.submodules_of_inner_code(
+            function, slots["__globals__"]
+        )
         return reduced
 
     def _without_globals(self, constructor: object, arguments: Any, state: Any, *rest: object) -> Any:
