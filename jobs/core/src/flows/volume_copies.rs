@@ -12,7 +12,6 @@ use crate::volumes::{DueBackup, StoredBackups};
 impl Jobs {
     /// Returns the backups that should start, the most neglected first. If jobs share a volume, one with a command precedes.
     pub fn due_backups(&mut self) -> Vec<DueBackup> {
-        self.volumes.has_backup_service = true;
         let mut due = Vec::new();
         for name in self.tables.jobs_with(JobUse::Backups) {
             let _focus = self.focus.on(name);

@@ -322,9 +322,6 @@ impl<'v> VolumeView<'v> {
             {
                 "has no backup that the masters can find".to_owned()
             }
-            None if !memory.has_backup_service => {
-                "has no backup yet; note that 'meseta local' writes none".to_owned()
-            }
             None => "has no backup yet".to_owned(),
         };
         let problem = volume.problem().map(|problem| format!("; the last try has failed: {problem}"));

@@ -65,8 +65,6 @@ pub(super) struct VolumeMemory {
     destroyed_at: Time,
     /// Agents with volumes that the master has reported as unreachable, unknown or gone.
     absent_agents: BTreeMap<AgentId, Absence>,
-    /// Whether a master has asked this scheduler for due backups.
-    pub(super) has_backup_service: bool,
     /// Whether the last listing of the stored backups has failed.
     pub(super) are_backups_unreadable: bool,
     pub(super) disks: DiskMemory,

@@ -161,6 +161,7 @@ fn batch_task_fails_if_its_output_exceeds_the_limit() {
     let place = Workplace::start_with(&[], &["--max_stdout_size=64KB"]);
     place.submit("--name=endless", "truncate -s 2G stdout; seq 100000");
     assert_eq!(place.spawn("wait endless", &[]).wait().0.code(), Some(74));
+    place.fail("logs endless", 74, "the output is incomplete");
     assert!(place.succeed("status endless -o json").contains("Its stdout exceeded 1GB"));
 }
 

@@ -68,8 +68,10 @@ fn result_is_older_than_a_source_file_that_was_edited_after_the_upload() {
     let script = r#"touch -d '1 hour ago' source
         meseta submit --workplace=upload --name=build --results=out -- touch out >../log 2>&1; meseta wait build >../log 2>&1
         meseta job results build; [ out -nt source ] && echo current; rm out
-        touch -d '1 minute ago' source; meseta job results build; [ out -ot source ] && echo stale"#;
-    assert_eq!(in_project(&site, script), "current\nstale");
+        touch -d '1 minute ago' source; meseta job results build; [ out -ot source ] && echo stale; rm out
+        touch source; meseta submit --workplace=upload --name=quick --results=out -- touch out >../log 2>&1; touch source
+        meseta wait quick >../log 2>&1; meseta job results quick; [ out -ot source ] && echo stale"#;
+    assert_eq!(in_project(&site, script), "current\nstale\nstale");
 }
 
 #[test]

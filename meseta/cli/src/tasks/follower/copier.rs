@@ -137,6 +137,9 @@ impl Copier {
                     if let Some(presence) = &self.presence {
                         presence.remove(&task.sandbox);
                     }
+                    if task.has_gaps {
+                        self.outcome.with_gaps.push(task.sandbox.task_id.clone());
+                    }
                     if task.has_reached_end {
                         self.outcome.copied.push(task.sandbox.task_id);
                     }
@@ -187,6 +190,7 @@ struct FollowedTask {
     has_sandbox: bool,
     /// Whether the task has terminated, and its last output was printed.
     has_reached_end: bool,
+    has_gaps: bool,
     /// Number of failed turns since the last successful one.
     failures: u32,
     /// Number of turns to skip, so that an agent that does not answer does not delay the output of other
@@ -215,6 +219,7 @@ impl FollowedTask {
             stage: Stage::Running,
             has_sandbox: false,
             has_reached_end: false,
+            has_gaps: false,
             failures: 0,
             skipped: 0,
             stalled_since: None,
@@ -260,6 +265,7 @@ impl FollowedTask {
         }
         for (piece, bytes) in part.contents() {
             if piece.missing {
+                self.has_gaps = true;
                 self.printer.flush(piece.stream);
                 print_note(&format!(
                     "{} bytes of {} of {task_id} are missing here: its agent has removed them to limit the size of the \

@@ -75,13 +75,15 @@ enum CopyRequest {
     Finish,
 }
 
-/// The result of the thread.
+/// The result of the thread that copies the output.
 #[derive(Debug, Default)]
-struct CopyOutcome {
+pub struct CopyOutcome {
     /// Exit status for the last failure, or zero.
     status: u8,
     /// The ended tasks whose selected output was written up to its end.
-    copied: Vec<TaskId>,
+    pub copied: Vec<TaskId>,
+    /// The tasks of whose output a part was no longer stored.
+    pub with_gaps: Vec<TaskId>,
 }
 
 /// Thread that copies the output of tasks.
@@ -91,7 +93,7 @@ pub struct OutputFollower {
     /// Requests that did not fit into the channel, because the reader of this process's output is slow.
     queued: VecDeque<CopyRequest>,
     finished: oneshot::Receiver<CopyOutcome>,
-    copied: Vec<TaskId>,
+    outcome: CopyOutcome,
     clock: Clock,
 }
 
@@ -110,7 +112,7 @@ impl OutputFollower {
             // The job may have stopped waiting.
             let _ = sender.send(outcome);
         })?;
-        Ok(Self { requests, queued: VecDeque::new(), finished, copied: Vec::new(), clock })
+        Ok(Self { requests, queued: VecDeque::new(), finished, outcome: CopyOutcome::default(), clock })
     }
 
     /// Starts to copy the output of a task from its beginning, or from its last `tail` lines. Does nothing if
@@ -155,13 +157,13 @@ impl OutputFollower {
         while !self.send_queued() {
             self.clock.sleep(QUEUE_INTERVAL).await;
         }
-        let Ok(CopyOutcome { status, copied }) = (&mut self.finished).await else { return exit::FAILED };
-        self.copied = copied;
-        status
+        let Ok(outcome) = (&mut self.finished).await else { return exit::FAILED };
+        self.outcome = outcome;
+        self.outcome.status
     }
 
-    /// Returns the ended tasks whose selected output was written up to its end, once the thread has ended.
-    pub fn copied_tasks(&self) -> &[TaskId] {
-        &self.copied
+    /// Returns the result of the thread, once that has ended.
+    pub fn outcome(&self) -> &CopyOutcome {
+        &self.outcome
     }
 }

@@ -240,7 +240,7 @@ pub enum JobCommand {
         #[command(flatten)]
         change: JobChangeArgs,
     },
-    /// Stop a job and remove its history
+    /// Stop a job, and remove its history and its unfetched results
     Rm {
         /// The jobs to remove
         #[arg(value_name = "JOB", required = true)]

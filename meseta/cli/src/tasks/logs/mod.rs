@@ -23,7 +23,7 @@ use super::job::headline;
 use super::lookup::{FrameworkArg, NamedTasks, TaskEntry};
 use super::scheduler::SchedulerArgs;
 use crate::exit::{self, not_found, usage};
-use crate::output::{Progress, REFRESH_INTERVAL, print_progress};
+use crate::output::{Progress, REFRESH_INTERVAL, print_note, print_progress};
 
 /// Number of requests for which a followed task may be unknown, as it is after a failover.
 const MAX_MISSES: u32 = 60;
@@ -160,9 +160,15 @@ impl LogsArgs {
                     FollowEnd::OutputEnded(status) => return Ok(status.into()),
                 }
             }
-            let status = output.finish().await;
+            let mut status = output.finish().await;
             if self.tail.is_none() && self.since.is_none() && self.streams() == Stream::ALL {
-                report_read_output(&client, &names, output.copied_tasks());
+                report_read_output(&client, &names, &output.outcome().copied);
+            }
+            if names.iter().any(|named| named.has_batch_task_among(&output.outcome().with_gaps)) {
+                print_note(
+                    "the output is incomplete; if the job has an output file, such as NAME-NUMBER.out, that has all of it",
+                );
+                status = exit::FAILED;
             }
             if wanted != Wanted::Previous {
                 for named in &names {
@@ -288,6 +294,12 @@ struct Named {
 }
 
 impl Named {
+    /// Reports whether this is a job whose output is a result, and one of these tasks belongs to it.
+    fn has_batch_task_among(&self, tasks: &[TaskId]) -> bool {
+        self.job.as_ref().is_some_and(|job| job.kind != JobKind::Service)
+            && self.tasks.all.iter().any(|entry| tasks.contains(&entry.task.id) && entry.history.is_some())
+    }
+
     /// Looks up a name. A job need not have any task.
     fn find(client: &Client, name: &str, framework: Option<&str>) -> anyhow::Result<Self> {
         // A job may launch and end its last task between the two requests, so its state is read first.

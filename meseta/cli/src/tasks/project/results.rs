@@ -229,8 +229,11 @@ impl<'a> ResultTransfer<'a> {
         }
         let lacking = self.report_missing(&tasks);
         // A result must not look newer than a source file that its task has not seen, or `make` would skip its build.
-        let first_edit =
-            self.stamps.values().filter_map(|stamps| stamps.first_edit(&self.destination.root)).min();
+        let first_edit = self
+            .stamps
+            .values()
+            .filter_map(|stamps| stamps.first_edit(&self.destination.root, self.job.summary.submitted_at))
+            .min();
         self.destination.date = first_edit.and_then(|time| time.checked_sub(Duration::from_secs(1)));
         let mut fetched = self.copy_all(&tasks);
         fetched.retain(|task| !lacking.contains(task));
@@ -248,7 +251,7 @@ impl<'a> ResultTransfer<'a> {
         if !is_complete {
             let number = self.job.summary.number;
             print_note(&format!(
-                "the results are incomplete; 'meseta job results {number} [PATH]...' tries again"
+                "the results are incomplete; 'meseta job results {number} [PATH]...' tries again, and the path . selects all new files"
             ));
         }
         is_complete

@@ -65,11 +65,13 @@ impl UploadStamps {
     }
 
     /// Returns the earliest time at which one of the uploaded files was changed in a directory after the upload.
-    pub(super) fn first_edit(&self, directory: &Path) -> Option<SystemTime> {
+    pub(super) fn first_edit(&self, directory: &Path, submitted_at: f64) -> Option<SystemTime> {
         let edit = |(path, stamp): (&String, &FileStamp)| {
             let local = directory.join(path).symlink_metadata().ok()?;
-            // An upload dates its files one second earlier.
-            local.modified().ok().filter(|_| local.mtime() > stamp.modified.saturating_add(1))
+            // A stamp has whole seconds, and is one second earlier than its file.
+            let is_edited = local.mtime() > stamp.modified.saturating_add(1)
+                || local.mtime() as f64 + local.mtime_nsec() as f64 / 1e9 > submitted_at;
+            local.modified().ok().filter(|_| is_edited)
         };
         self.files.iter().filter_map(edit).min()
     }
