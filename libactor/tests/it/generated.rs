@@ -542,9 +542,9 @@ async fn run_program(seed: u64) {
     if let [node] = &nodes[..] {
         node.shutdown_gracefully(LONG).await;
     } else {
-        for number in 1..=ACTORS {
+        for (number, other) in main.others.iter().enumerate().take(ACTORS + 1).skip(1) {
             history.add(HistoryEntry::Finishing(number));
-            main.others[number].stop().await;
+            other.stop().await;
             if rates.disconnects > 0 {
                 // The stop may have been lost with a connection.
                 performer(number).others[number].stop().await;

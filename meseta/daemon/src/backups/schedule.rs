@@ -37,7 +37,7 @@ pub fn local_backups(work_dir: &Path) -> io::Result<MasterBackups> {
         backup_url: None,
     };
     let (_, schedule) = watch::channel(flags.schedule());
-    Ok(MasterBackups { config: flags.config(MemberId(1), work_dir, schedule)?, covers_cluster: false })
+    Ok(MasterBackups { covers_cluster: false, ..flags.config(MemberId(1), work_dir, schedule)? })
 }
 
 /// Flags for scheduled backups.
@@ -71,13 +71,14 @@ impl BackupScheduleFlags {
         id: MemberId,
         work_dir: &Path,
         schedule: watch::Receiver<BackupSchedule>,
-    ) -> io::Result<BackupConfig> {
-        Ok(BackupConfig {
+    ) -> io::Result<MasterBackups> {
+        let config = BackupConfig {
             id,
             directory: self.directory(work_dir),
             security: security_directory(work_dir)?,
             schedule,
-        })
+        };
+        Ok(MasterBackups { config, covers_cluster: true })
     }
 
     /// Returns the directory for the backups of a master.

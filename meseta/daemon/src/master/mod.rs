@@ -65,7 +65,6 @@ use self::founding::FoundingDoubts;
 use self::membership::{Bootstrap, Membership, RegistryStorage, format_members};
 use self::settings::{MasterSettings, master_config};
 use self::storage::OpenedRegistry;
-use crate::backups::MasterBackups;
 use crate::flags::{FlagError, FlagSources, FlagValues, InvalidFlag};
 use crate::login::LoginService;
 use crate::migrations::{self, StateKind};
@@ -243,17 +242,7 @@ async fn serve(
         libactor::task::spawn_local(publisher.follow(handle.clone(), node.clock().clone()));
     }
     let zk_port = flags.zookeeper_clients.zk_port;
-    settings
-        .scheduler
-        .embed(
-            &node,
-            &handle,
-            policy.as_deref(),
-            work_dir.path(),
-            MasterBackups { config: backups, covers_cluster: true },
-            zk_port,
-        )
-        .await?;
+    settings.scheduler.embed(&node, &handle, policy.as_deref(), work_dir.path(), backups, zk_port).await?;
     node.readiness().set_starting(false);
 
     let failure = wait_for_end(&node, &handle, &flags, &membership, signals).await;
