@@ -123,6 +123,9 @@ pub struct ObjectLimits {
 pub struct ChangeTeam {
     /// A shared team, a user, or `users` for the defaults of personal teams.
     pub name: String,
+    /// Creates a deleted team again, with its ended jobs, logs and backups. Only a request to create a team can set this.
+    #[serde(default)]
+    pub restore: bool,
     /// Entries to add. Adding an existing member or group updates its access level.
     #[serde(default)]
     pub add: TeamSettings,
@@ -181,6 +184,9 @@ pub struct UserDescription {
 pub struct AddUser {
     /// The name that the user logs in with.
     pub name: String,
+    /// Brings a removed user back, with their personal secrets, volumes and logs.
+    #[serde(default)]
+    pub restore: bool,
     /// The user's Unix account. If omitted, an existing user keeps their account, and a new user gets the
     /// account that matches their name.
     pub account: Option<String>,

@@ -67,7 +67,7 @@ pub enum PolicyRejection {
     InvalidAccount,
     #[error("there is no such team: 'meseta team list' shows all")]
     UnknownTeam,
-    #[error("a member was removed from the cluster: 'meseta auth user add' brings a user back")]
+    #[error("a member was removed from the cluster: 'meseta auth user add --restore' brings a user back")]
     RemovedMember,
     #[error("the team was changed at the same time: repeat the request")]
     Outdated,
@@ -84,7 +84,7 @@ pub enum PolicyRejection {
     )]
     TooMany,
     #[error(
-        "this user was removed from the cluster: an administrator can undo that with 'meseta auth user add'"
+        "this user was removed from the cluster: an administrator can undo that with 'meseta auth user add --restore'"
     )]
     RemovedUser,
     #[error("this user has logged in too often: try again in ten minutes")]

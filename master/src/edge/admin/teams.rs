@@ -67,8 +67,25 @@ pub(crate) async fn create_team(
     if team.roles.is_empty() {
         team.roles.push(Role::from(name.as_str()));
     }
+    let is_deleted = admin.registry().await?.access.policy.directory.removed_teams.contains(&name);
+    check_restoration(is_deleted, request.restore)?;
     let policy = commit(&admin, PolicyChange::CreateTeam { name: name.clone(), team }).await?;
     Ok(Json(describe(&policy.directory, &name)))
+}
+
+/// Checks that a name is used again only for its former owner. The name is the identity under which hosts, backups and
+/// reports retain the data of a removed team or user.
+fn check_restoration(is_removed: bool, restore: bool) -> Result<(), ApiError> {
+    if is_removed == restore {
+        return Ok(());
+    }
+    let reason = if is_removed {
+        "this name belongs to a removed team or user, whose logs, secrets and backups may still exist; choose another \
+         name, or add --restore to bring the same team or person back"
+    } else {
+        "no removed team or user has this name, so there is nothing to restore; omit --restore"
+    };
+    Err(ApiError::new(ErrorCode::Conflict, reason))
 }
 
 /// Updates a team. Team managers can change its membership; all other changes require an administrator.
@@ -84,6 +101,9 @@ pub(crate) async fn update_team(
     let name: TeamName = request.name.parse().map_err(ApiError::invalid)?;
     let directory = client.api.policy.current().directory;
     client.require(ActionKind::ManageMembers, &name)?;
+    if request.restore {
+        return Err(ApiError::invalid("only a request to create a team can restore one").into());
+    }
     let expected = directory.team(&name).clone();
     let team = changed(expected.clone(), &request).map_err(ApiError::invalid)?;
     if let Err(denial) = client.require(ActionKind::ManageTeams, &name) {
@@ -198,6 +218,7 @@ fn describe_user(directory: &Directory, name: &str) -> UserDescription {
 /// Creates or updates a user, or restores a removed user.
 #[utoipa::path(post, path = ADD_USER, tag = "teams", request_body = AddUser, responses(
     (status = OK, description = "The user after the change", body = UserDescription),
+    (status = CONFLICT, description = "The name belongs to a team, or to a removed user", body = ApiError),
 ))]
 pub(crate) async fn add_user(
     admin: Administrator,
@@ -207,10 +228,11 @@ pub(crate) async fn add_user(
     for (team, right) in &request.teams {
         teams.insert(team.parse().map_err(ApiError::invalid)?, right.parse().map_err(ApiError::invalid)?);
     }
+    let directory = admin.registry().await?.access.policy.directory.clone();
+    check_restoration(directory.is_removed(&request.name), request.restore)?;
     let mut queue = None;
     if !request.queue.is_empty() {
-        let registry = admin.registry().await?;
-        let old = registry.access.policy.directory.users.get(&request.name).map(|user| user.queue);
+        let old = directory.users.get(&request.name).map(|user| user.queue);
         queue = Some(changed_queue(old.unwrap_or_default(), &request.queue).map_err(ApiError::invalid)?);
     }
     let change = PolicyChange::AddUser { name: request.name.clone(), account: request.account, teams, queue };

@@ -37,6 +37,9 @@ pub enum TeamVerb {
     Create {
         /// Lowercase letters, digits, hyphens, underscores and dots
         name: String,
+        /// Bring a deleted team back, with its ended jobs, logs and backups
+        #[arg(long)]
+        restore: bool,
         #[command(flatten)]
         entries: TeamEntryArgs,
         #[command(flatten)]
@@ -158,9 +161,9 @@ impl TeamVerb {
                     if found.rows.is_empty() { Err(unknown_team(&team)) } else { Ok(found) }
                 });
             }
-            Self::Create { name, entries, limits, connection } => {
+            Self::Create { name, restore, entries, limits, connection } => {
                 let client = connection.connect()?;
-                let request = ChangeTeam { name, add: entries.into(), ..limits.change() };
+                let request = ChangeTeam { name, restore, add: entries.into(), ..limits.change() };
                 let team = client.create_team(&request).context("cannot create the team")?;
                 print(&format!("team {} is created\n", team.name));
                 limits.apply_to_role(&client, &team)?;

@@ -45,6 +45,9 @@ pub struct UserArgs {
     /// Shared teams to join, each with an access level: charge, view, deploy (the default) or manage
     #[arg(long, value_name = "TEAM[:RIGHT],...", value_delimiter = ',')]
     teams: Vec<String>,
+    /// Bring a removed user back, with their personal secrets, volumes and logs
+    #[arg(long)]
+    restore: bool,
     #[command(flatten)]
     queue: QueueLimitArgs,
     #[command(flatten)]
@@ -87,6 +90,7 @@ impl UserArgs {
         let name = &self.name;
         let request = AddUser {
             name: name.clone(),
+            restore: self.restore,
             account: self.account.clone(),
             teams: parse_rights(&self.teams),
             queue: self.queue.changes(),

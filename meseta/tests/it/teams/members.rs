@@ -78,6 +78,22 @@ fn task_gets_the_secret_of_its_own_team() {
 }
 
 #[test]
+fn name_of_a_removed_team_or_user_passes_to_nobody_else() {
+    let cluster = University::start();
+    assert_refused(cluster.command("", "team create new --restore"), "nothing to restore");
+    assert_refused(cluster.command("", "auth user set alice --restore"), "nothing to restore");
+    cluster.command("", "team delete web").unwrap();
+    cluster.command("", "auth user rm alice").unwrap();
+    for command in ["team create web", "auth user add alice", "auth user set alice --teams=ml"] {
+        assert_refused(cluster.command("", command), "belongs to a removed team or user");
+    }
+    assert_refused(cluster.command("", "team create alice"), "has this name already");
+    cluster.command("", "team create web --restore").unwrap();
+    let token = cluster.command("", "auth user add alice --restore").unwrap();
+    wait_until("the restored user cannot log in", || cluster.command(&token, "status").is_ok());
+}
+
+#[test]
 fn user_who_leaves_loses_logins_and_personal_work_but_the_team_keeps_its_service() {
     let cluster = University::start();
     let shared = cluster.start_service("api", "ml", "true");
