@@ -21,6 +21,8 @@ pub const USAGE: u8 = 64;
 pub const NOT_FOUND: u8 = 66;
 /// The cluster or the agent cannot be reached.
 pub const UNREACHABLE: u8 = 69;
+/// Output or results are missing.
+pub const INCOMPLETE: u8 = 74;
 /// The login is missing or invalid, or lacks the permission.
 pub const DENIED: u8 = 77;
 
@@ -31,6 +33,7 @@ pub(crate) const MEANINGS: &[(&str, &str)] = &[
     ("64", "Invalid command, flags or arguments"),
     ("66", "The task, host, file or other object does not exist"),
     ("69", "The cluster or the host cannot be reached, or no master leads"),
+    ("74", "A part of a job's output or results is missing"),
     ("77", "The login is missing or invalid, or lacks the permission"),
 ];
 

@@ -93,7 +93,7 @@ pub struct AgentDemand {
     pub needs: Vec<AgentNeed>,
     /// The connected agents that run nothing but the services for every agent.
     pub idle: Vec<IdleAgent>,
-    /// The agents, idle or not, that have the only copy of unfetched results or of unread output, or run a task with results.
+    /// The agents, idle or not, that have the only copy of unfetched results or of unread output, or run a task that will leave such data.
     #[serde(default)]
     #[schema(value_type = Vec<String>)]
     pub with_unfetched_data: Vec<AgentId>,

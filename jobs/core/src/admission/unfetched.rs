@@ -79,14 +79,15 @@ impl Tables {
         ties
     }
 
-    /// Returns the agents of the active tasks that will leave results.
-    pub(crate) fn agents_with_coming_results(&self) -> impl Iterator<Item = &AgentId> {
-        let has_results = |job: &JobId, task: &Attempt| {
-            self.find_version(job, task.version).is_some_and(|version| !version.spec.results().is_empty())
+    /// Returns the agents of the active tasks that will leave results or output.
+    pub(crate) fn agents_with_coming_data(&self) -> impl Iterator<Item = &AgentId> {
+        let leaves_data = |job: &JobId, task: &Attempt| {
+            let version = self.find_version(job, task.version);
+            version.is_some_and(|version| version.keeps_output() || !version.spec.results().is_empty())
         };
         self.tasks
             .iter()
-            .filter(move |(key, task)| has_results(&key.job, task))
+            .filter(move |(key, task)| leaves_data(&key.job, task))
             .map(|(_, task)| &task.agent_id)
     }
 

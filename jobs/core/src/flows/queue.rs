@@ -235,7 +235,7 @@ impl Jobs {
             self.queue_view().demand_for_agents(&data_ties)
         };
         let with_data = std::collections::BTreeSet::from_iter(
-            data_ties.into_keys().chain(self.tables.agents_with_coming_results()),
+            data_ties.into_keys().chain(self.tables.agents_with_coming_data()),
         );
         AgentDemand { with_unfetched_data: with_data.into_iter().cloned().collect(), ..demand }
     }

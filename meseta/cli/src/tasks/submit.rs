@@ -12,7 +12,7 @@ use client::Client;
 use super::changes::difference;
 use super::flags::{Attendance, LifetimeFlags, TaskFlags, UpdateFlags, UploadMode};
 use super::job::{self, JobReportArgs};
-use super::project::{RESULTS_INCOMPLETE, fetch_results};
+use super::project::fetch_results;
 use crate::exit;
 use crate::output::{Format, print, print_note, print_progress};
 
@@ -221,5 +221,5 @@ fn report(
         }
     }
     let lacks_results = has_results && !fetch_results(client, &receipt.name.exact());
-    Ok(if lacks_results && status == ExitCode::SUCCESS { RESULTS_INCOMPLETE.into() } else { status })
+    Ok(if lacks_results && status == ExitCode::SUCCESS { exit::INCOMPLETE.into() } else { status })
 }

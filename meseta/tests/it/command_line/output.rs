@@ -161,7 +161,9 @@ fn batch_task_fails_if_its_output_exceeds_the_limit() {
     let place = Workplace::start_with(&[], &["--max_stdout_size=64KB"]);
     place.submit("--name=endless", "truncate -s 2G stdout; seq 100000");
     assert_eq!(place.spawn("wait endless", &[]).wait().0.code(), Some(74));
-    place.fail("logs endless", 74, "the output is incomplete");
+    for name in ["endless", &place.succeed("task list -a -o name")] {
+        place.fail(&format!("logs {name}"), 74, "the output is incomplete");
+    }
     assert!(place.succeed("status endless -o json").contains("Its stdout exceeded 1GB"));
 }
 
@@ -271,6 +273,18 @@ fn output_is_stored_while_no_agent_runs() {
 }
 
 #[test]
+fn output_of_a_service_is_rotated_while_no_agent_runs() {
+    let mut place = Workplace::start_with(&[], &["--max_stdout_size=64KB", "--max_log_files=20"]);
+    let script = format!("pwd -P >{}; ({}; seq 100000) & true", place.path("where"), place.gate("go"));
+    place.serve("steady", &script);
+    let sandbox = place.sandbox();
+    place.agent = None;
+    place.open("go");
+    wait_until("the output is rotated", || sandbox.join("stdout.5").exists());
+    place.restart_agent(&[]);
+}
+
+#[test]
 fn last_output_is_stored_although_the_logger_was_stopped() {
     let place = Workplace::start();
     let script = format!("{}; echo last words; kill -9 $PPID", place.gate("go"));
@@ -290,7 +304,7 @@ fn task_whose_logger_is_killed_fails_with_the_reason() {
         !status.success() && errors.concat().contains("the process that stores its output"),
         "{errors:?}"
     );
-    place.fail("logs deaf", 0, " may be missing: the process that stored it");
+    place.fail("logs deaf", 74, " may be missing: the process that stored it");
 }
 
 #[test]

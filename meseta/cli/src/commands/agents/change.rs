@@ -77,7 +77,7 @@ fn request_change(client: &Client, agent: &KnownAgent, change: AgentChange) -> a
         let demand = client::if_served(client.agent_demand())?.unwrap_or_default();
         ensure!(
             !demand.with_unfetched_data.contains(&agent.id),
-            "agent {agent} has results or output of batch jobs that nobody has fetched, which --mark_gone would lose; drain it \
+            "agent {agent} has batch jobs whose results or output nobody has fetched, which --mark_gone would lose; drain it \
              without that flag, and mark it gone when 'meseta host demand' reports that it can be removed"
         );
     }

@@ -317,6 +317,7 @@ impl FollowedTask {
 
     fn give_up_end(&mut self, reason: &str) -> CopyTurn {
         let turn = self.done();
+        self.has_gaps = true;
         print_note(&format!("the last output of {} may be missing: {reason}", self.sandbox.task_id));
         if self.reader == Reader::Attached {
             self.status = exit::FAILED;

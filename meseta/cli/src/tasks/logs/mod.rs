@@ -92,18 +92,34 @@ fn parse_since(text: &str) -> anyhow::Result<UnixTime> {
     Ok(UnixTime((Clock::real().now() - age).as_nanos()))
 }
 
-/// Reports the tasks of jobs whose whole output was shown.
-fn report_read_output(client: &Client, names: &[Named], copied: &[TaskId]) {
-    let copied = BTreeSet::from_iter(copied);
+/// Groups tasks by their job, and omits those of other frameworks.
+fn tasks_by_job<'a>(names: &'a [Named], tasks: &[TaskId]) -> BTreeMap<&'a String, Vec<TaskId>> {
+    let tasks = BTreeSet::from_iter(tasks);
     let mut by_job: BTreeMap<&String, Vec<TaskId>> = BTreeMap::new();
     for TaskEntry { task, .. } in names.iter().flat_map(|named| &named.tasks.all) {
-        if let Some(job) = task.job.as_ref().filter(|_| copied.contains(&task.id)) {
+        if let Some(job) = task.job.as_ref().filter(|_| tasks.contains(&task.id)) {
             by_job.entry(job).or_default().push(task.id.clone());
         }
     }
-    for (job, tasks) in by_job {
+    by_job
+}
+
+/// Reports the tasks of jobs whose whole output was shown.
+fn report_read_output(client: &Client, names: &[Named], copied: &[TaskId]) {
+    for (job, tasks) in tasks_by_job(names, copied) {
         report_fetched(client, &job.as_str().into(), FetchedData::Output, &tasks);
     }
+}
+
+/// Reports whether one of these tasks belongs to a job whose output is a result.
+fn has_batch_task_among(client: &Client, names: &[Named], tasks: &[TaskId]) -> anyhow::Result<bool> {
+    for name in tasks_by_job(names, tasks).into_keys() {
+        let job = client.find_job(&JobId::from(name.as_str()).exact())?;
+        if job.is_some_and(|job| job.kind != JobKind::Service) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 impl LogsArgs {
@@ -164,11 +180,11 @@ impl LogsArgs {
             if self.tail.is_none() && self.since.is_none() && self.streams() == Stream::ALL {
                 report_read_output(&client, &names, &output.outcome().copied);
             }
-            if names.iter().any(|named| named.has_batch_task_among(&output.outcome().with_gaps)) {
+            if has_batch_task_among(&client, &names, &output.outcome().with_gaps)? {
                 print_note(
                     "the output is incomplete; if the job has an output file, such as NAME-NUMBER.out, that has all of it",
                 );
-                status = exit::FAILED;
+                status = exit::INCOMPLETE;
             }
             if wanted != Wanted::Previous {
                 for named in &names {
@@ -294,12 +310,6 @@ struct Named {
 }
 
 impl Named {
-    /// Reports whether this is a job whose output is a result, and one of these tasks belongs to it.
-    fn has_batch_task_among(&self, tasks: &[TaskId]) -> bool {
-        self.job.as_ref().is_some_and(|job| job.kind != JobKind::Service)
-            && self.tasks.all.iter().any(|entry| tasks.contains(&entry.task.id) && entry.history.is_some())
-    }
-
     /// Looks up a name. A job need not have any task.
     fn find(client: &Client, name: &str, framework: Option<&str>) -> anyhow::Result<Self> {
         // A job may launch and end its last task between the two requests, so its state is read first.

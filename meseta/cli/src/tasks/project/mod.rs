@@ -54,7 +54,7 @@ mod tree;
 
 pub(super) use self::mounts::scan_mount;
 pub(super) use self::permission::{ReadFlags, ReadPermission};
-pub(super) use self::results::{RESULTS_INCOMPLETE, ResultsArgs, fetch_in_background, fetch_results};
+pub(super) use self::results::{ResultsArgs, fetch_in_background, fetch_results};
 pub(super) use self::selection::ResultPatterns;
 pub(super) use self::tree::{FileTree, TreeKind};
 

@@ -25,15 +25,13 @@ use super::selection::{MAX_RESULTS, ResultPatterns};
 use super::stamps::UploadStamps;
 use super::{Notes, STAMPS_FILE};
 use crate::connection::DEFAULT_MASTER_TIMEOUT;
-use crate::exit::usage;
+use crate::exit::{self, usage};
 use crate::output::{Progress, print_note, units};
 use crate::tasks::cp::{is_part_of, permission_bits};
 use crate::tasks::fetched::report_fetched;
 use crate::tasks::lookup::sandbox_path;
 use crate::tasks::scheduler::SchedulerArgs;
 
-/// Exit status if results are missing or cannot be copied. Source: `sysexits.h`.
-pub(in crate::tasks) const RESULTS_INCOMPLETE: u8 = 74;
 /// Maximum size of the list of a project's files, in bytes.
 const MAX_STAMPS_BYTES: u64 = 64 << 20;
 
@@ -84,7 +82,7 @@ impl ResultsArgs {
         let mut transfer = ResultTransfer::new(&client, &job, &self.into)?;
         transfer.expected_tasks = expected_tasks;
         transfer.has_own_patterns = has_own_patterns;
-        Ok(if transfer.run() { ExitCode::SUCCESS } else { RESULTS_INCOMPLETE.into() })
+        Ok(if transfer.run() { ExitCode::SUCCESS } else { exit::INCOMPLETE.into() })
     }
 }
 
@@ -234,6 +232,8 @@ impl<'a> ResultTransfer<'a> {
             .values()
             .filter_map(|stamps| stamps.first_edit(&self.destination.root, self.job.summary.submitted_at))
             .min();
+        // A result with a date in the future would also look newer than the next edit.
+        let first_edit = first_edit.filter(|time| time.elapsed().is_ok());
         self.destination.date = first_edit.and_then(|time| time.checked_sub(Duration::from_secs(1)));
         let mut fetched = self.copy_all(&tasks);
         fetched.retain(|task| !lacking.contains(task));

@@ -19,7 +19,7 @@ use super::queue_wait::QueueWait;
 use super::session::{JobSession, SessionEvent};
 use super::signals::{JobSignals, SignalEffect};
 use super::states::ContainerStates;
-use crate::exit::ExitError;
+use crate::exit::{self, ExitError};
 use crate::output::streams::for_stderr;
 use crate::output::{Progress, REFRESH_INTERVAL, print_note, printable};
 use crate::tasks::follower::{CopyOptions, OutputFollower, Reader, TaskEnd};
@@ -27,7 +27,7 @@ use crate::tasks::job::{culprit, last_output, network_advice};
 use crate::tasks::project::fetch_in_background;
 
 /// Exit status if the tasks have succeeded, but some of their output could not be delivered.
-const OUTPUT_INCOMPLETE: i32 = 74;
+const OUTPUT_INCOMPLETE: i32 = exit::INCOMPLETE as i32;
 /// Time for the tasks of an interrupted job to end, besides their grace period.
 const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time after an interrupt at which the user learns why the command still waits.
