@@ -5,11 +5,23 @@ their module. cloudpickle fails on both, and drops the annotations of classes.
 """
 
 import functools
-from annotationlib import Format, ForwardRef, call_evaluate_function, get_annotations
+from annotationlib import (
+    Format,
+    ForwardRef,
+    annotations_to_string,
+    call_annotate_function,
+    call_evaluate_function,
+    get_annotations,
+)
+from collections.abc import Callable
+from contextvars import ContextVar
 from types import FunctionType
-from typing import Any, NewType, TypeAliasType
+from typing import Any, NewType, TypeAliasType, TypeVar
+from weakref import WeakKeyDictionary
 
-import cloudpickle
+_is_probing = ContextVar("is_probing", default=False)
+# The source text of each annotation of a class that cannot be pickled.
+_replacements: WeakKeyDictionary[type, dict[str, str]] = WeakKeyDictionary()
 
 
 def of_definition(definition: FunctionType | type) -> dict[str, Any]:
@@ -20,15 +32,37 @@ def of_definition(definition: FunctionType | type) -> dict[str, Any]:
         return get_annotations(definition, format=Format.STRING)
 
 
-def of_class(definition: type) -> dict[str, Any]:
-    """Returns the annotations, with the source text in place of each one that cannot be pickled."""
+def of_class(definition: type, probe: Callable[[object], object]) -> dict[str, Any]:
+    """Returns the annotations, with the source text in place of each one for which `probe` has failed.
+
+    A probe may take long, so it runs once for a class. It omits the annotations of the classes that it meets.
+    """
+    if _is_probing.get():
+        return {}
     annotations = of_definition(definition)
-    for name, annotation in annotations.items():
-        try:
-            cloudpickle.dumps(annotation)
-        except Exception:
-            annotations[name] = get_annotations(definition, format=Format.STRING)[name]
-    return annotations
+    if definition not in _replacements:
+        replacements = {}
+        for name, annotation in annotations.items():
+            try:
+                with _is_probing.set(True):
+                    probe(annotation)
+            except Exception:
+                replacements[name] = get_annotations(definition, format=Format.STRING)[name]
+        _replacements[definition] = replacements
+    return annotations | _replacements[definition]
+
+
+def reduce_annotate(annotate: FunctionType) -> tuple[Any, ...]:
+    """Pickles the result of an `__annotate__` function, which `update_wrapper` copies to any object."""
+    try:
+        annotations = call_annotate_function(annotate, Format.VALUE)
+    except Exception:
+        annotations = call_annotate_function(annotate, Format.STRING)
+    return functools.partial, (_annotate, annotations)
+
+
+def _annotate(annotations: dict[str, Any], form: Format) -> dict[str, Any]:
+    return annotations_to_string(annotations) if form == Format.STRING else dict(annotations)
 
 
 def reduce_new_type(new_type: NewType) -> tuple[Any, ...]:
@@ -73,6 +107,12 @@ def _create_alias(name: str, parameters: list[str], holder: list[object]) -> obj
     return namespace[name]
 
 
-def _complete_alias(_alias: object, state: tuple[list[object], object]) -> None:
+def _complete_alias(alias: TypeAliasType, state: tuple[list[object], Any]) -> None:
     holder, value = state
+    # The new alias has its own parameters, and the value has copies of the original ones.
+    own = {parameter.__name__: parameter for parameter in alias.__type_params__}
+    if isinstance(value, TypeVar):
+        value = own.get(value.__name__, value)
+    elif own and not isinstance(value, type) and (used := getattr(value, "__parameters__", ())):
+        value = value[tuple(own.get(parameter.__name__, parameter) for parameter in used)]
     holder.append(value)

@@ -134,6 +134,8 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             return _annotations.reduce_alias(value)
         if type(value) is NewType and value.__module__ == "__main__":
             return _annotations.reduce_new_type(value)
+        if type(value) is FunctionType and value.__name__ == "__annotate__":
+            return _annotations.reduce_annotate(value)
         reduced = (
             self._reduce_function(value)
             if isinstance(value, FunctionType)
@@ -148,7 +150,7 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             # Python adds these caches at their first use, which would change the class's version.
             attributes.pop("__slotnames__", None)
             attributes.pop("__annotations_cache__", None)
-            if annotations := _annotations.of_class(value):
+            if annotations := _annotations.of_class(value, _probe):
                 attributes["__annotations__"] = annotations
         if _script.is_global(value):
             self.needs[value.__qualname__] = None
@@ -182,6 +184,11 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             self.needs["__package__"] = None
         arguments = (code, Deferred(_script.script_globals), *other_arguments)
         return constructor, arguments, (attributes, slots | {"__globals__": {}}), *rest
+
+
+def _probe(value: object) -> None:
+    """Raises an error unless a value and the global variables that it needs can be pickled."""
+    _in_order(_Pickler(value).needs, lambda name: _Pickler(_script.look_up(name)).needs)
 
 
 def _as_global(value: object, constructor: object, arguments: object, state: Any, *rest: object) -> Any:

@@ -46,7 +46,7 @@ class JobFailedError(MesetaError):
         summary: The state of the job, with `exit_status` and `failed_indices`.
     """
 
-    def __init__(self, summary: JobSummary) -> None:
+    def __init__(self, summary: "JobSummary") -> None:  # noqa: UP037, for `inspect.signature`
         super().__init__(summary)
         self.summary = summary
 

@@ -66,7 +66,7 @@ class ClusterExecutor(Executor, Handle):
         *,
         initializer: Callable[..., object] | None = None,
         initargs: Sequence[Any] = (),
-        client: Client | None = None,
+        client: "Client | None" = None,  # noqa: UP037, because `inspect.signature` evaluates it
         cpus: float | None = None,
         mem: str | None = None,
         gpus: float = 0,

@@ -1,10 +1,13 @@
 """Sends definitions whose annotations Python has not evaluated yet, or cannot evaluate."""
 
 import functools
+import inspect
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar, NamedTuple, NewType, get_type_hints
+
+from pydantic import TypeAdapter
 
 import meseta
 
@@ -38,9 +41,40 @@ class Pool:
     lock = threading.Lock()
 
 
+class Guarded:
+    def lock(self) -> bool:
+        return LOCK.acquire()
+
+
+type MaybePool = Pool | None
+type Pair[T] = tuple[T, T]
+
+
 class Session:
     user: UserId
     pool: Pool
+    spare: MaybePool
+    guarded: Guarded
+
+
+class Doubled:
+    def __init__(self, function: Callable[[int], int]) -> None:
+        functools.update_wrapper(self, function)
+        self.function = function
+
+    def __call__(self, number: int) -> int:
+        return 2 * self.function(number)
+
+
+class Table:
+    @Doubled
+    @staticmethod
+    def square(number: int) -> int:
+        return number * number
+
+
+def parse_pair() -> tuple[int, int]:
+    return TypeAdapter(Pair[int]).validate_python(("1", "2"))
 
 
 class Account:
@@ -79,6 +113,8 @@ with meseta.ClusterExecutor(1) as executor:
     assert executor.submit(Node, 1, Node(2)).result() == Node(1, Node(2))
     assert executor.submit(Price, 3).result() == Price(3)
     assert isinstance(executor.submit(Session).result(), Session)
+    assert executor.submit(lambda: Table.square(3)).result() == 18
+    assert executor.submit(parse_pair).result() == (1, 2)
     assert executor.spawn(Account, 5).read().result() == 5
 
     assert executor.submit(increment).result() == 1
@@ -86,3 +122,5 @@ with meseta.ClusterExecutor(1) as executor:
     hints = get_type_hints(Counter)
     assert executor.submit(increment).result() == 2
     assert executor.submit(get_type_hints, Counter).result() == hints == {"count": ClassVar[int]}
+
+assert "client" in inspect.signature(meseta.ClusterExecutor).parameters
