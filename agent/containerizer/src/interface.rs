@@ -86,7 +86,7 @@ pub trait Meter: Send + Sync + 'static {
         None
     }
 
-    /// Reports whether such a container is known to have printed nothing until the last measurement. Does not block.
+    /// Reports whether such a container is known to have printed nothing so far. May block.
     fn is_silent(&self, _container_id: &ContainerId) -> bool {
         false
     }

@@ -5,7 +5,7 @@ use containerizer::plan::ContainerReport;
 use libactor::{Time, message_size};
 use protocol::conditions::LaunchFault;
 use protocol::messages::{AgentCall, ExecutorEvent};
-use protocol::task::StatusCause;
+use protocol::task::{SandboxRelease, StatusCause};
 use protocol::{
     AgentId, ContainerId, FrameworkId, FrameworkInfo, Reason, Source, Task, TaskId, TaskState, TaskStatus,
     UnixTime, Uuid,
@@ -252,6 +252,14 @@ impl Agent {
             && let Some(task) = framework.tasks.get(task_id)
         {
             status.executor_id = Some(task.executor_id.clone());
+            if termination.reason == Reason::ContainerLimitationDisk {
+                // Otherwise the files for which the task was killed would keep the disk full.
+                out.push(Output::ReleaseSandbox {
+                    framework_id: framework_id.clone(),
+                    executor_id: task.executor_id.clone(),
+                    release: SandboxRelease::All,
+                });
+            }
             if let Some(executor) = framework.executors.get_mut(&task.executor_id) {
                 executor.confirm_delivery(task_id);
             }

@@ -44,19 +44,27 @@ impl UsageSource {
             gpu_percent: total.gpu_percent(),
             peak_gpu_mem_bytes: total.peak_gpu_mem_bytes,
             steps: meter.step_history(container_id),
-            is_silent: meter.is_silent(container_id),
+            is_silent: false,
         })
+    }
+
+    /// Uses the meter on another thread. Returns `None` if that takes too long.
+    async fn in_time<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&dyn Meter) -> T + Send + 'static,
+    ) -> Option<T> {
+        let meter = self.0.clone()?;
+        let thread = tokio::task::spawn_blocking(move || work(&*meter));
+        let Ok(Ok(result)) = tokio::time::timeout(FINAL_MEASUREMENT_TIMEOUT, thread).await else {
+            tracing::debug!("measurement of containers is late; using their last samples");
+            return None;
+        };
+        Some(result)
     }
 
     /// Measures containers now. If that takes too long, their last samples count.
     pub(crate) async fn measure(&self, containers: Vec<ContainerId>) {
-        let Some(meter) = self.0.clone() else { return };
-        let thread = tokio::task::spawn_blocking(move || {
-            containers.iter().for_each(|id| meter.measure_consumption(id))
-        });
-        if tokio::time::timeout(FINAL_MEASUREMENT_TIMEOUT, thread).await.is_err() {
-            tracing::debug!("measurement of containers is late; using their last samples");
-        }
+        self.in_time(move |meter| containers.iter().for_each(|id| meter.measure_consumption(id))).await;
     }
 
     /// Adds the last measurement to the terminal updates in a call, in place of any claim of the executor.
@@ -68,9 +76,21 @@ impl UsageSource {
 
     /// Adds a new measurement to the terminal updates in a call.
     pub(crate) async fn measure_for(&self, call: &mut ExecutorCall) {
-        if !terminal_updates(&mut call.call).is_empty() {
-            self.measure(vec![call.container_id.clone()]).await;
-            self.add_to(call);
+        if terminal_updates(&mut call.call).is_empty() {
+            return;
+        }
+        let id = call.container_id.clone();
+        let measure = move |meter: &dyn Meter| {
+            meter.measure_consumption(&id);
+            meter.is_silent(&id)
+        };
+        // No earlier sample can show that a task has left no output.
+        let is_silent = self.in_time(measure).await.unwrap_or(false);
+        self.add_to(call);
+        for status in terminal_updates(&mut call.call) {
+            if let Some(usage) = &mut status.usage {
+                usage.is_silent = is_silent;
+            }
         }
     }
 }

@@ -210,8 +210,6 @@ fn kill(parts: &ContainerParts, culprit: Culprit, shortage: Shortage) {
          more of the resource 'disk', give its volumes a size, or write less"
     );
     let limitation = Limitation::new(Reason::ContainerLimitationDisk, message);
-    // Otherwise its files would keep the disk full.
-    parts.reclaimer.cancel_claim(container_id.root());
     parts.actor.tell(ContainerMessage::Limit { container_id, limitation });
     parts.reclaimer.ledger.outdate();
 }

@@ -27,8 +27,6 @@ struct LedgerEntry {
     /// The sum of the parts that have ended.
     ended: Consumption,
     step_history: Option<Arc<StepHistory>>,
-    /// Whether the container had printed nothing at the last measurement.
-    is_silent: bool,
     /// Number of intervals since a part was running.
     idle_intervals: u32,
 }
@@ -57,16 +55,6 @@ impl UsageLedger {
 
     pub(super) fn step_history(&self, root: &ContainerId) -> Option<Arc<StepHistory>> {
         lock(&self.0).get(root)?.step_history.clone()
-    }
-
-    pub(super) fn record_silence(&self, root: &ContainerId, is_silent: bool) {
-        if let Some(entry) = lock(&self.0).get_mut(root) {
-            entry.is_silent = is_silent;
-        }
-    }
-
-    pub(super) fn is_silent(&self, root: &ContainerId) -> bool {
-        lock(&self.0).get(root).is_some_and(|entry| entry.is_silent)
     }
 
     pub(super) fn close(&self, id: &ContainerId) {

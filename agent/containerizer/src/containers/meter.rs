@@ -66,7 +66,9 @@ impl Meter for ContainerMeter {
     }
 
     fn is_silent(&self, container_id: &ContainerId) -> bool {
-        self.0.upgrade().is_some_and(|parts| parts.ledger.is_silent(container_id))
+        let container = self.0.upgrade().and_then(|parts| parts.family.find(container_id));
+        let sandbox = container.and_then(|container| TaskDir::open(&container.sandbox).ok());
+        sandbox.is_some_and(|sandbox| crate::sandbox_gc::is_silent(&sandbox))
     }
 
     fn processes(&self, container_id: &ContainerId, main: u32) -> Option<Vec<i32>> {
@@ -131,17 +133,12 @@ impl ContainerParts {
             self.ledger.record(&id, reading);
         }
         self.read_step_history(root);
-        let sandbox = self.family.find(root).and_then(|container| TaskDir::open(&container.sandbox).ok());
-        self.ledger
-            .record_silence(root, sandbox.is_some_and(|sandbox| crate::sandbox_gc::is_silent(&sandbox)));
     }
 
     /// Records the last counters of a container whose cgroups are about to be removed. May block.
     pub(super) fn finish_consumption(&self, id: &ContainerId) {
         self.ledger.record(id, self.counters(id));
         self.read_step_history(id);
-        // It may have printed since the last measurement.
-        self.ledger.record_silence(id, false);
         self.ledger.close(id);
     }
 

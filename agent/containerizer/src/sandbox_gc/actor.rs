@@ -11,7 +11,7 @@ use protocol::task::SandboxRelease;
 use protocol::{ContainerId, ExecutorId, FrameworkId, TeamName};
 
 use super::caches::{DiskCaches, RoomTest};
-use super::claim::{SandboxClaim, remove_marks};
+use super::claim::SandboxClaim;
 use super::policy::{Millionths, Policy, Removal};
 use super::settings::SandboxGcSettings;
 use super::work_dir::{self, FoundSandbox, ParentsLock};
@@ -60,7 +60,6 @@ pub(super) enum GcMessage {
         executor_id: ExecutorId,
         release: SandboxRelease,
     },
-    CancelClaim(ContainerId),
     /// A release has been recorded beside the sandboxes of these runs.
     Released {
         runs: io::Result<Vec<ContainerId>>,
@@ -167,7 +166,6 @@ impl Service for GcActor {
                 let record = move || work_dir::release(&work_dir, &framework_id, &executor_id, release);
                 self.address.delegate(record, move |runs| GcMessage::Released { runs, release });
             }
-            GcMessage::CancelClaim(container_id) => self.cancel_claim(container_id),
             GcMessage::Released { runs: Ok(runs), release } => {
                 for container_id in runs {
                     self.policy.release(&container_id, release);
@@ -228,15 +226,6 @@ impl GcActor {
             failed: metrics.gauge("gc/path_removals_failed"),
             pending: metrics.gauge("gc/path_removals_pending"),
             max_age,
-        }
-    }
-
-    fn cancel_claim(&mut self, container_id: ContainerId) {
-        let release = SandboxRelease::All;
-        self.policy.release(&container_id, release);
-        if let Some(runs) = self.policy.sandbox(&container_id).and_then(Path::parent).map(Path::to_owned) {
-            let record = move || remove_marks(&runs, release).map(|()| Vec::new());
-            self.address.delegate(record, move |runs| GcMessage::Released { runs, release });
         }
     }
 

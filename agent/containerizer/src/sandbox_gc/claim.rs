@@ -30,7 +30,7 @@ impl SandboxClaim {
         Self { has_results: needs.has_results, output_time: needs.kept_output.map(|kept| kept.time) }
     }
 
-    pub(super) fn is_empty(self) -> bool {
+    pub(crate) fn is_empty(self) -> bool {
         self == Self::default()
     }
 
@@ -56,7 +56,7 @@ impl SandboxClaim {
     }
 
     /// Reads the marks in the directory with the runs of an executor.
-    pub(super) fn read(runs: &Path) -> Self {
+    pub(crate) fn read(runs: &Path) -> Self {
         let target = fs::read_link(runs.join(OUTPUT_MARK)).ok();
         let seconds = target.and_then(|target| target.to_str()?.parse().ok());
         Self { has_results: runs.join(RESULTS_MARK).exists(), output_time: seconds.map(Duration::from_secs) }

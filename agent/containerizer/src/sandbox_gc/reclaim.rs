@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use protocol::{ContainerId, TeamName};
+use protocol::TeamName;
 
 use super::actor::{GcMessage, Goal};
 use super::caches::{DiskCache, DiskCaches, share_disk};
@@ -80,13 +80,6 @@ impl Reclaimer {
     /// Removes cached data, and then the oldest sandboxes, while less of the disk is free than `--gc_disk_headroom`. May block.
     pub(crate) fn restore_headroom(&self) {
         self.collect(Goal::Headroom);
-    }
-
-    /// Ends the protection of the results and the output of a running executor.
-    pub(crate) fn cancel_claim(&self, container_id: ContainerId) {
-        if let Some(collector) = self.collector.get() {
-            collector.address.tell(GcMessage::CancelClaim(container_id));
-        }
     }
 
     fn collect(&self, goal: Goal) {

@@ -18,6 +18,7 @@ use crate::containers::shared::ContainerParts;
 use crate::disk_ledger::balance::DiskBalance;
 use crate::host::sandbox_end;
 use crate::host::sandbox_mounts::CONTAINERS;
+use crate::sandbox_gc::SandboxClaim;
 
 /// Name of a sandbox while it is removed. No container has it, because dots separate the levels of an ID.
 const REMOVED: &str = ".removed";
@@ -53,7 +54,7 @@ pub(crate) fn collect(parts: &ContainerParts) {
     });
     let can_nest = |one: &Relative| one.origin.kind != ContainerKind::Session && one.pid().is_some();
     let parents = Vec::from_iter(lock(&parts.family.relatives).values().filter(|one| can_nest(one)).cloned());
-    for parent in parents.iter().filter(|parent| has_nested_sandboxes(parent)) {
+    for parent in parents.iter().filter(|parent| has_nested_sandboxes(parent) && !is_claimed(parent)) {
         let of_team = |(balance, cached): &(DiskBalance, u64)| {
             settings.max_age(work_dir, balance.relief_millionths(&parent.origin.team) + cached)
         };
@@ -62,6 +63,12 @@ pub(crate) fn collect(parts: &ContainerParts) {
             tracing::warn!(container_id = %parent.id, %error, "cannot remove the sandbox of a nested container");
         }
     }
+}
+
+/// Reports whether a container is the pod of a batch task, whose results and output are in nested sandboxes.
+fn is_claimed(parent: &Relative) -> bool {
+    let runs = parent.sandbox.parent().filter(|_| parent.origin.kind == ContainerKind::Executor);
+    runs.is_some_and(|runs| !SandboxClaim::read(runs).is_empty())
 }
 
 /// The user of a sandbox that the agent does not own could replace `containers` by a link.
