@@ -97,6 +97,8 @@ pub struct UploadTerms {
     pub prune: bool,
     /// The time at which the job has got these files. They never replace those of a later time.
     pub uploaded_at: UnixTime,
+    /// Whether the container must not start without all of these files, because its success would vouch for them.
+    pub must_apply: bool,
 }
 
 /// The origin of the first content of a directory.

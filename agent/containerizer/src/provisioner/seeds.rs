@@ -237,6 +237,9 @@ impl Seeder<'_> {
                 .update(&directory, SeedUpload { top: &files, file, terms, is_first }, &record)
                 .during("cannot apply the edits of the uploaded files")?;
             self.report(&notices).during("cannot report the edits that the volume lacks")?;
+            if let Some(failure) = notices.iter().find(|notice| terms.must_apply && notice.is_failure()) {
+                return Err(io::Error::other(format!("it {failure}")));
+            }
         }
         Ok(top.status()?.uid)
     }

@@ -54,7 +54,11 @@ fn seed(version: &JobVersion, volume: &VolumeSpec, position: u32) -> Option<Volu
     } else {
         SeedSource::Image(volume.path.clone())
     };
-    let upload = UploadTerms { prune: volume.prune, uploaded_at: version.uploaded_at };
+    let upload = UploadTerms {
+        prune: volume.prune,
+        uploaded_at: version.uploaded_at,
+        must_apply: version.is_finite(),
+    };
     Some(VolumeSeed { directory, source, upload })
 }
 

@@ -45,7 +45,7 @@ pub(super) enum SeedNotice {
     #[error("lacks your edits: {0}")]
     Unlisted(io::Error),
     #[error(
-        "had the files of a later upload when this task started. Restart the job if they are the right ones by now, or \
+        "had the files of a later upload when this task was launched. Restart the job if they are the right ones by now, or \
          else stop it and submit it again"
     )]
     Outdated,
@@ -130,7 +130,7 @@ impl<'a> SeedUpdate<'a> {
     }
 
     fn exists(&self, path: impl AsRef<Path>) -> bool {
-        self.volume.status_of(path).is_ok()
+        path.as_ref().as_os_str().is_empty() || self.volume.status_of(path).is_ok()
     }
 
     /// Returns the entries that the upload has lost, and that the volume still has.
@@ -199,7 +199,15 @@ impl<'a> SeedUpdate<'a> {
         if main.extension().is_some_and(|extension| extension == "sqlite" || extension == "sqlite3") {
             return main.to_owned();
         }
-        main.iter().take(usize::from(self.upload.terms.prune)).collect()
+        if !self.upload.terms.prune {
+            return PathBuf::new();
+        }
+        let mut names = main.iter();
+        match (names.next(), names.next()) {
+            (Some(directory), Some(_)) => directory.into(),
+            // A file such as `app.duckdb` has its log in `app.duckdb.wal`.
+            _ => main.file_prefix().unwrap_or_default().into(),
+        }
     }
 
     /// Reports whether a file of the volume is as an upload has left it, and will not outlast the next one.

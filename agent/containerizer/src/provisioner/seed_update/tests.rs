@@ -46,7 +46,7 @@ impl MergeScene {
         self.uploads += 1;
         let top = &self.root.create_directory(self.uploads.to_string(), 0o700).unwrap();
         write(top, files);
-        let terms = UploadTerms { prune: self.prune, uploaded_at: UnixTime(at) };
+        let terms = UploadTerms { prune: self.prune, uploaded_at: UnixTime(at), must_apply: false };
         let upload = SeedUpload { top, file: None, terms, is_first: self.uploads == 1 };
         let record = SeedRecord { directory: &self.root, name: "record" };
         SeedCopier::default().update(&self.volume, upload, &record)
@@ -120,7 +120,8 @@ fn two_versions_of_a_database_are_never_mixed() {
     assert_update(false, ["db=\0a", "db-wal=\0", "db=\0b"], "db=\0a db-wal=\0", "Database");
     assert_update(true, ["db=\0a", "db-wal=\0", "db=\0b"], "db=\0a db-wal=\0", "Database");
     assert_update(false, ["db=\0a db-wal=\0", "", "db=\0b"], "db=\0a db-wal=\0", "Database");
-    assert_update(false, ["", "a/1=\0", "b/2=\0 b/index=1"], "a/1=\0", "Database");
+    assert_update(true, ["a.db=\0a", "a.db.wal=\0", "a.db=\0b"], "a.db=\0a a.db.wal=\0", "Database");
+    assert_update(false, ["", "a/1=\0", "b/2=\0 b/index=1 c=1"], "a/1=\0 c=1", "Database");
     assert_update(true, ["pg/a=\0 pg/b=\0", "pg/a=\0a", "pg/a=\0 pg/b=\0b"], "pg/a=\0a pg/b=\0", "Database");
 }
 
