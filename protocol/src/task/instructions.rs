@@ -84,6 +84,9 @@ pub struct ContainerNeeds {
     /// Whether the container must not start while a `VOLUME` of its image has no mount.
     #[serde(default)]
     pub requires_image_volumes: bool,
+    /// Whether a stored image is used only after its registry has been asked whether the tag has moved.
+    #[serde(default)]
+    pub checks_tag: bool,
     /// Present if the container's output is a result. The container then succeeds only if all of it is stored.
     #[serde(default)]
     pub kept_output: Option<KeptOutput>,
@@ -106,6 +109,7 @@ impl ContainerNeeds {
             session_start: SessionStart::default(),
             primary_group: None,
             requires_image_volumes: false,
+            checks_tag: false,
             ..self.clone()
         } == Self::default()
     }

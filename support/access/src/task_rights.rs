@@ -99,6 +99,7 @@ impl<'a> TaskRights<'a> {
             awaits_client: _,
             session_start: _,
             requires_image_volumes: _,
+            checks_tag: _,
             // The agent accepts only a group that the task's user has anyway.
             primary_group: _,
         } = &**needs;

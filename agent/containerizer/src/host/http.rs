@@ -54,6 +54,10 @@ impl Reply {
         lines.into_iter().filter_map(|line| line.to_str().ok()).min_by_key(|line| !is_bearer(line))
     }
 
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+        self.0.headers().get(name)?.to_str().ok()
+    }
+
     /// Returns whether no redirect has led away from a server.
     pub(crate) fn is_from(&self, origin: &str) -> bool {
         ureq::ResponseExt::get_uri(&self.0).to_string().starts_with(&format!("{origin}/"))
@@ -118,6 +122,13 @@ pub(crate) fn escape(value: &str) -> String {
     value.bytes().map(escape).collect()
 }
 
+/// The part of a response that a request asks for.
+#[derive(Clone, Copy)]
+pub(crate) enum Fetch {
+    Content,
+    Headers,
+}
+
 /// Client for servers that a framework names.
 pub(crate) struct WebClient(ureq::Agent);
 
@@ -135,8 +146,16 @@ impl WebClient {
 
     /// Sends a request and follows redirects, which get no `Authorization`.
     pub(crate) fn get(&self, url: &str, headers: &[(&str, &str)]) -> io::Result<Reply> {
-        let request =
-            headers.iter().fold(self.0.get(url), |request, (name, value)| request.header(*name, *value));
+        self.send(Fetch::Content, url, headers)
+    }
+
+    /// Like [`Self::get`], but may omit the body.
+    pub(crate) fn send(&self, fetch: Fetch, url: &str, headers: &[(&str, &str)]) -> io::Result<Reply> {
+        let request = match fetch {
+            Fetch::Content => self.0.get(url),
+            Fetch::Headers => self.0.head(url),
+        };
+        let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
         // The URL may lead to a daemon of this host, which takes the owner of a socket for its administrator if that is root.
         let own = setfsuid(NOBODY.into());
         crate::host::rootless::stay_visible();

@@ -140,7 +140,7 @@ impl Provisioner {
                 resolve(name, pull.digest());
             };
             let upload = UploadedImage::named(name, &spec.team, uploads);
-            let lease = self.store.get(&image, &spec.team, provision.stored_first_id, upload, follow).await;
+            let lease = self.store.get(&image, spec, provision.stored_first_id, upload, follow).await;
             let lease = lease.map_err(|cause| ProvisionError::Pull { name: name.to_owned(), cause })?;
             resolve(name, lease.image.digest.clone());
             // A copy takes too long for the threads that fork containers.

@@ -11,6 +11,7 @@ use std::path::Path;
 
 use access::{Action, ActionKind, decide};
 use api::job_file::{JobKind, JobSpec, Rule, UpdatePolicy, VolumeSpec, Workload, volume_word};
+use protocol::container::ResolvedImage;
 use protocol::container_options::data_directory;
 
 use super::{Admission, AdmittedVersions, Submission};
@@ -54,7 +55,7 @@ impl Submission {
         let task = &self.spec.task;
         self.spec.kind() == JobKind::Service
             && self.origin == JobOrigin::Native
-            && task.image.is_some()
+            && task.images().next().is_some()
             && task.docker.is_none()
     }
 
@@ -88,15 +89,26 @@ impl Admission<'_> {
     /// Returns the version that also mounts the directories which an agent has reported.
     ///
     /// # Errors
-    /// The job's other settings exclude a named volume, or its submitter may not create one.
+    /// The image is that of a sidecar, the job's other settings exclude a named volume, or its submitter may not create one.
     pub(crate) fn with_image_mounts(
         &self,
         current: &JobVersion,
-        directories: &[String],
+        image: &ResolvedImage,
     ) -> Result<AdmittedVersions, Refusal> {
+        let task = &current.spec.task;
+        let is_reported = |name: &String| {
+            *name == image.name
+                || current.digests.pinned_name(name).is_some_and(|pinned| pinned == image.name)
+        };
+        if !task.image.as_ref().is_some_and(is_reported)
+            && let Some(sidecar) =
+                task.sidecars.iter().find(|sidecar| sidecar.image.as_ref().is_some_and(is_reported))
+        {
+            return Err(Refusal::Conflict(format!("that is the image of the sidecar '{}'", sidecar.name)));
+        }
         let mut submission = Submission::from(current);
         let mut paths = Vec::new();
-        for directory in directories.iter().filter_map(|declared| data_directory(declared)) {
+        for directory in image.unmounted_volumes.iter().filter_map(|declared| data_directory(declared)) {
             let mount = image_mount(&current.spec, &directory);
             self.check_creator(current, &mount)?;
             if add_mount(&mut submission.spec.task.volumes, mount) {

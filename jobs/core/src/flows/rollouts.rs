@@ -52,7 +52,7 @@ impl Jobs {
         {
             return;
         }
-        match self.admission(Requester::SCHEDULER).with_image_mounts(&current, &image.unmounted_volumes) {
+        match self.admission(Requester::SCHEDULER).with_image_mounts(&current, image) {
             Ok(admitted) => {
                 // The end of this task is no failure of the service.
                 self.stop_task(key, StopCause::Update);

@@ -135,7 +135,11 @@ impl TaskContext<'_> {
                 umask: None,
             },
             primary_group: None,
-            requires_image_volumes: member.is_own && self.version.requires_image_volumes,
+            requires_image_volumes: self.version.requires_image_volumes
+                && member.fields.image.is_some()
+                && !member.fields.init,
+            // A Compose file expects Docker's rule, by which `postgres:latest` does not change under its data.
+            checks_tag: member.fields.image.is_some() && !spec.task.runtime.docker_defaults,
             kept_output: self.version.kept_output(self.output_time).filter(|_| member.is_own),
         }
     }

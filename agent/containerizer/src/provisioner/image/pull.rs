@@ -50,11 +50,7 @@ impl Puller<'_> {
             return Ok(self.pull_url()?);
         }
         let image = ImageName::parse(self.name)?;
-        let sources = if image.registry.is_some() {
-            image.registry.as_slice()
-        } else {
-            &self.store.settings.registries
-        };
+        let sources = self.sources(&image);
         let mut errors = Vec::new();
         let mut troubled = Vec::new();
         for (index, source) in sources.iter().enumerate() {
@@ -81,6 +77,24 @@ impl Puller<'_> {
         })
     }
 
+    fn sources<'s>(&'s self, image: &'s ImageName) -> &'s [String] {
+        if image.registry.is_some() { image.registry.as_slice() } else { &self.store.settings.registries }
+    }
+
+    /// Asks the first registry that has the image whether its tag still names a build. Repeats no request.
+    pub(super) fn is_latest(&self, build: &Digest) -> Result<bool, PullError> {
+        let image = ImageName::parse(self.name)?;
+        let mut messages = Vec::new();
+        let is_registry = |source: &&String| !source.starts_with('/') && !source.starts_with("hdfs://");
+        for source in self.sources(&image).iter().filter(is_registry) {
+            match self.in_repository(source, &image, |repository| repository.confirms(&image, build)) {
+                Ok(is_latest) => return Ok(is_latest),
+                Err(error) => messages.push(describe_failure(source, &error)),
+            }
+        }
+        Err(PullError::Sources { messages, is_temporary: false })
+    }
+
     fn pull_url(&self) -> io::Result<ImageLease> {
         let client = web_client(self.name, self)?;
         let receive = || {
@@ -104,25 +118,34 @@ impl Puller<'_> {
         if source.starts_with("hdfs://") {
             return self.load(ImageArchive::from_hdfs(source, image, self)?);
         }
-        let resolve = |name: String| {
-            let repository = Repository::new(source, name, self)?;
+        let resolve = |repository: Repository| {
             repository.resolve(image, self.progress, retry_time).map(|resolved| (repository, resolved))
         };
+        let (repository, Resolution { digest, config, layers }) =
+            self.in_repository(source, image, resolve)?;
+        self.assemble(&config, Some(digest), layers.len(), &LayerSource::Registry(repository, layers))
+    }
+
+    /// Sends a request to the repository in which a registry has an image.
+    fn in_repository<T>(
+        &self,
+        source: &str,
+        image: &ImageName,
+        request: impl Fn(Repository) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let send = |name: String| request(Repository::new(source, name, self)?);
         // Mirrors of Docker Hub have official images in `library`. Other default registries need no prefix, as in Mesos.
         let is_official = image.registry.is_none() && !image.repository.contains('/');
-        let (repository, Resolution { digest, config, layers }) = match is_official
-            .then(|| resolve(format!("library/{}", image.repository)))
-        {
+        match is_official.then(|| send(format!("library/{}", image.repository))) {
             Some(Err(error))
                 if login::host(source) != DOCKER_HUB[0]
                     && matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied) =>
             {
-                resolve(image.repository.clone())?
+                send(image.repository.clone())
             }
-            Some(resolved) => resolved?,
-            None => resolve(image.repository.clone())?,
-        };
-        self.assemble(&config, Some(digest), layers.len(), &LayerSource::Registry(repository, layers))
+            Some(result) => result,
+            None => send(image.repository.clone()),
+        }
     }
 
     fn assemble(

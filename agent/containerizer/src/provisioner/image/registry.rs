@@ -17,7 +17,7 @@ use super::progress::PullProgress;
 use super::puller::Puller;
 use super::reach::PullReach;
 use super::reference::ImageName;
-use crate::host::http::{Reply, WebClient, escape, read_document};
+use crate::host::http::{Fetch, Reply, WebClient, escape, read_document};
 use crate::host::retry::{RETRY_TIME, Retries, Trouble};
 
 const MANIFEST_TYPES: &str = "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, \
@@ -108,14 +108,27 @@ impl Repository {
         Ok(Resolution { digest, config, layers })
     }
 
-    /// Sends a request, and logs in if the registry demands it. Tokens may expire during a pull.
+    /// Reports whether the registry confirms that a tag names a build. Docker Hub does not count this as a pull.
+    pub(super) fn confirms(&self, image: &ImageName, build: &Digest) -> io::Result<bool> {
+        let path = format!("manifests/{}", image.version());
+        let reply = self.send(Fetch::Headers, &path, ("accept", MANIFEST_TYPES))?;
+        Ok(reply.header("docker-content-digest") == Some(build.to_string().as_str()))
+    }
+
     fn get(&self, path: &str, header: (&str, &str)) -> io::Result<Reply> {
+        self.send(Fetch::Content, path, header)
+    }
+
+    /// Sends a request, and logs in if the registry demands it. Tokens may expire during a pull.
+    fn send(&self, fetch: Fetch, path: &str, header: (&str, &str)) -> io::Result<Reply> {
         let url = format!("{}/v2/{}/{path}", self.origin, self.name);
         let latest = || lock(&self.authorization);
         let send = || {
             let authorization = latest().clone();
             let authorization = authorization.as_deref().map(|value| ("authorization", value));
-            self.client.get(&url, &Vec::from_iter(authorization.into_iter().chain([header])))?.unless_busy()
+            self.client
+                .send(fetch, &url, &Vec::from_iter(authorization.into_iter().chain([header])))?
+                .unless_busy()
         };
         let reply = send()?;
         let Some(challenge) =

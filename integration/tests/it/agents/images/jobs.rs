@@ -61,3 +61,46 @@ fn agent_reports_the_digest_of_a_tag_and_retains_that_build_after_the_tag_has_mo
     );
     assert_eq!(test.run("earlier", pinned()), "1");
 }
+
+#[test]
+#[ignore = "system test: needs root and tools for images"]
+fn new_job_runs_the_build_that_its_tag_names_now() {
+    let test = ImageCluster::start("", &[]);
+    let push = |text| {
+        test.registry.push(
+            "app",
+            &json!({}),
+            &[TarLayer::busybox(), TarLayer::new().file("build", text).finish()],
+        )
+    };
+    let run = |name| run_job(&test, name, "image = 'app'\ncommand = 'cat /build'");
+    push("1");
+    assert_eq!(run("first"), "1");
+    let downloads = test.registry.requests("get /v2/library/app/");
+    assert_eq!(run("same"), "1");
+    assert!(downloads > 0 && test.registry.requests("get /v2/library/app/") == downloads);
+    push("2");
+    assert_eq!(run("moved"), "2");
+    test.registry.contents().blobs.clear();
+    assert_eq!(run("outage"), "2");
+}
+
+#[test]
+#[ignore = "system test: needs root and tools for images"]
+fn sidecar_of_a_service_needs_a_mount_for_the_volume_of_its_image() {
+    let test = ImageCluster::start("", &[]);
+    test.registry.push("cache", &json!({"Volumes": {"/data": {}}}), &[TarLayer::busybox()]);
+    let describe = |mounts: &str| {
+        let sidecar = format!("name = 'side'\nimage = 'cache'\ncommand = 'sleep 999'\nvolumes = [{mounts}]");
+        let own =
+            "name = 'web'\ntype = 'service'\nimage = 'busybox'\ncommand = 'sleep 999'\nnetwork = 'host'";
+        write("/run/job.toml", format!("{own}\n[[sidecars]]\n{sidecar}"));
+    };
+    describe("");
+    test.meseta("submit", "/run/job.toml");
+    poll("the update has failed", || {
+        test.meseta("status", "web || true").contains("sidecar 'side'").then_some(())
+    });
+    describe("{ path = '/data', scratch = true }");
+    test.meseta("submit", "--wait /run/job.toml");
+}

@@ -200,6 +200,9 @@ impl FakeRegistry {
             stream,
             "HTTP/1.1 {status} -\r\nContent-Type: {kind}\r\nContent-Length: {length}\r\nConnection: close\r\n"
         )?;
+        if status == 200 && path.contains("/manifests/") {
+            write!(stream, "Docker-Content-Digest: {}\r\n", Digest::of(&body))?;
+        }
         if status == 401 {
             write!(stream, "WWW-Authenticate: Bearer realm=\"http://{own}/token\",service=\"fake\"\r\n")?;
         }

@@ -139,10 +139,10 @@ pub(super) struct TaskFlags {
     #[arg(long, value_name = "N", allow_negative_numbers = true, help_heading = RESOURCES)]
     priority: Option<i32>,
 
-    /// Container image, such as python:3.12; if you give no command, the image's default command runs
+    /// Container image, such as python:3.15; if you give no command, the image's default command runs
     #[arg(long, help_heading = CONTAINER)]
     image: Option<String>,
-    /// When to ask the registry for the image (default: missing, which uses the copy that the host has)
+    /// When to pull the image: 'always' also at each restart (default: missing, if the host lacks the job's build)
     #[arg(long, value_enum, value_name = "WHEN", help_heading = CONTAINER)]
     pull: Option<PullOccasion>,
     /// Secret that holds registry credentials, in the format of Docker's config.json

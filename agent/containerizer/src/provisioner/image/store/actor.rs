@@ -22,7 +22,6 @@ use crate::host::threads::on_thread;
 use crate::provisioner::image::error::PullError;
 use crate::provisioner::image::login::Logins;
 use crate::provisioner::image::progress::PullProgress;
-use crate::provisioner::image::puller::Puller;
 use crate::provisioner::image::settings::ImageSettings;
 use crate::sandbox_gc::reclaim::Reclaimer;
 
@@ -338,17 +337,7 @@ fn run_pull(
     progress: &PullProgress,
 ) -> Result<ImageLease, PullError> {
     store.directory.create().during("cannot create the store")?;
-    let puller = Puller {
-        store: &store.directory,
-        keeper: store,
-        name: &request.name,
-        team: &request.team,
-        is_public: request.is_public(),
-        logins,
-        first_id: request.first_id,
-        progress,
-    };
-    let outcome = puller.pull(request.upload.as_ref());
+    let outcome = store.puller(request, logins, progress).pull(request.upload.as_ref());
     // The layers of a cancelled pull stay until the next collection, because its task is often launched again.
     if outcome.is_err()
         && progress.check().is_ok()

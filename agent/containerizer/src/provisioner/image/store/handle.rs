@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::TeamName;
+use protocol::container::has_movable_tag;
 use protocol::wire::v1;
 use serde::Serialize;
 
@@ -15,17 +16,23 @@ use super::directory::{StoreDirectory, team_suffix};
 use super::message::{Availability, GarbageScope, StoreMessage};
 use crate::disk_ledger::survey::DiskUsers;
 use crate::host::actor::{ActorStopped, Address};
+use crate::host::context::During;
 use crate::host::files;
 use crate::host::threads::on_thread;
+use crate::plan::ContainerSpec;
 use crate::provisioner::image::error::PullError;
+use crate::provisioner::image::login::Logins;
 use crate::provisioner::image::progress::PullProgress;
-use crate::provisioner::image::puller::LayerKeeper;
+use crate::provisioner::image::puller::{LayerKeeper, Puller};
 use crate::provisioner::image::reference::normalize;
 use crate::provisioner::image::upload::UploadedImage;
 use crate::sandbox_gc::caches::{DiskCache, RoomTest};
 
 /// Time between two updates of the progress of a pull.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Time for which a task waits for the check of a tag, before it uses the stored build.
+const TAG_CHECK_TIME: Duration = Duration::from_secs(5);
 
 /// An image as operators see it.
 #[derive(Clone, Debug, Serialize)]
@@ -50,18 +57,18 @@ impl ImageStore {
         self.directory.path(name)
     }
 
-    /// Returns an image, which is pulled if necessary. Its user 0 has the ID `first_id` on the host. Cancel safe.
+    /// Returns a container's image, which is pulled if necessary. Its user 0 has the ID `first_id` on the host. Cancel safe.
     pub(crate) async fn get(
         &self,
         image: &v1::Image,
-        team: &TeamName,
+        spec: &ContainerSpec,
         first_id: u32,
         upload: Option<UploadedImage>,
         report: impl Fn(&PullProgress),
     ) -> Result<ImageLease, PullError> {
         let docker = image.docker.as_ref().ok_or(PullError::Unnamed)?;
-        let request = ImageRequest {
-            team: team.clone(),
+        let mut request = ImageRequest {
+            team: spec.team.clone(),
             given_name: docker.name.clone(),
             name: normalize(&docker.name)?,
             first_id,
@@ -69,9 +76,18 @@ impl ImageStore {
             accepts_stored: image.cached(),
             upload,
         };
-        let pull = match self.address.ask(|responder| StoreMessage::Get { request, responder }).await?? {
-            Availability::Stored(lease) => return Ok(lease),
-            Availability::Pulling(pull) => pull,
+        let checks_tag = spec.needs.checks_tag && has_movable_tag(&docker.name);
+        let pull = loop {
+            let own = request.clone();
+            match self.address.ask(|responder| StoreMessage::Get { request: own, responder }).await?? {
+                Availability::Pulling(pull) => break pull,
+                Availability::Stored(lease)
+                    if checks_tag && self.is_outdated(&request, &lease.image).await =>
+                {
+                    request.accepts_stored = false;
+                }
+                Availability::Stored(lease) => return Ok(lease),
+            }
         };
         let mut outcome = pull.outcome.subscribe();
         while !self.address.is_stopped() {
@@ -83,6 +99,45 @@ impl ImageStore {
             }
         }
         Err(ActorStopped.into())
+    }
+
+    /// Reports whether the tag of a stored image names another build by now. Without an answer of the registry, the stored
+    /// build counts, so that its outage stops no job. Cancel safe.
+    async fn is_outdated(&self, request: &ImageRequest, stored: &StoredImage) -> bool {
+        let Some(build) = stored.digest.clone() else { return false };
+        let store = self.clone();
+        let own = request.clone();
+        let check = on_thread(move || {
+            let logins =
+                store.directory.settings.logins.with(own.login.as_deref()).during("its login is invalid")?;
+            store.puller(&own, &logins, &PullProgress::default()).is_latest(&build)
+        });
+        let timed_out = |_| Err(io::Error::from(io::ErrorKind::TimedOut).into());
+        match tokio::time::timeout(TAG_CHECK_TIME, check).await.unwrap_or_else(timed_out) {
+            Ok(is_latest) => !is_latest,
+            Err(error) => {
+                tracing::warn!(image = stored.name, %error, "cannot check the tag of an image; using the stored build");
+                false
+            }
+        }
+    }
+
+    pub(super) fn puller<'a>(
+        &'a self,
+        request: &'a ImageRequest,
+        logins: &'a Logins,
+        progress: &'a PullProgress,
+    ) -> Puller<'a> {
+        Puller {
+            store: &self.directory,
+            keeper: self,
+            name: &request.name,
+            team: &request.team,
+            is_public: request.is_public(),
+            logins,
+            first_id: request.first_id,
+            progress,
+        }
     }
 
     /// Lists the images by name.
