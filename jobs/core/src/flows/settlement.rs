@@ -116,7 +116,7 @@ impl Jobs {
         let may_lack_volume = self.recovery().may_lack_volume(name, &BTreeMap::new());
         let was_warned = self.recovery().was_warned_of_absent_volume(name);
         let is_empty_volume_accepted = was_warned && self.recovery().blocker(name).is_none();
-        if !may_lack_volume && self.recovery().is_fresh(name) {
+        if !may_lack_volume && self.is_active(name) && self.recovery().is_fresh(name) {
             self.edit_recovery(name).has_all_volumes = true;
         }
         if was_warned && !may_lack_volume {

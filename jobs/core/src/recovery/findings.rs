@@ -327,9 +327,14 @@ impl RecoveryView<'_> {
         let mut explained: BTreeSet<u32> = decided.map(|launch| launch.element).collect();
         let ending = self.tables.tasks(name).filter(|task| task.is_stopping() || task.has_failed_sidecar());
         explained.extend(ending.map(|task| spec.element(task.position)));
-        let cancelled = self.memory.survivors(name).filter(|(_, task)| task.is_cancelled);
-        let positions = cancelled.map(|(_, task)| task.origin.position);
-        positions.filter(|position| !explained.contains(&spec.element(*position))).collect()
+        let positions = |is_cancelled: bool| -> BTreeSet<u32> {
+            let tasks = self.memory.survivors(name).filter(|(_, task)| task.is_cancelled == is_cancelled);
+            tasks.map(|(_, task)| task.origin.position).collect()
+        };
+        // A task that has returned from an outage continues, and only its replacement is killed.
+        let mut cancelled = &positions(true) - &positions(false);
+        cancelled.retain(|position| !explained.contains(&spec.element(*position)));
+        cancelled
     }
 
     /// Reports whether an incomplete gang may start again without the consent of its user.

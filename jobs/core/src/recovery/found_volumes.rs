@@ -18,7 +18,7 @@ use crate::volumes::{claim_of, named_keys};
 
 /// The problem of a job for which [`RecoveryView::may_lack_volume`] holds.
 pub(crate) const ABSENT_VOLUME: &str = "may have its data on a host that has not reported since the recovery; wait for that \
-                                        host, or submit the job again to start with an empty volume";
+                                        host, or submit the job again, with the same name, to start with an empty volume";
 
 /// The volumes of an instance, or only their reservation.
 pub(super) struct FoundVolume {

@@ -1032,6 +1032,22 @@ fn stopped_task_stays_stopped_if_the_rest_of_its_array_has_finished_later() {
 }
 
 #[test]
+fn job_that_was_stopped_during_the_hold_gets_no_empty_volume_without_consent() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.submit("db", "service", DATABASE, 5);
+    cluster.jobs.stop(&id("db"));
+    cluster.run(20);
+    cluster.agents.remove(&cluster.launched[0].agent_id);
+    cluster.restore(BTreeMap::new());
+    cluster.submit("db", "service", DATABASE, 5);
+    cluster.jobs.stop(&id("db"));
+    cluster.run(5);
+    cluster.confirm();
+    cluster.assert_untouched(|cluster| cluster.submit("db", "service", DATABASE, 20));
+    cluster.assert_explains("db", "empty volume");
+}
+
+#[test]
 fn service_that_has_found_its_volume_gets_further_ones_without_waiting() {
     let cluster = &mut ModelCluster::new(2);
     cluster.submit("db", "service", DATABASE, 5);
