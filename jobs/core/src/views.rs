@@ -188,9 +188,10 @@ pub fn earlier_job(
     jobs: &Jobs,
     team: &protocol::TeamName,
     number: u64,
+    is_visible: impl Fn(&JobVersion) -> bool,
 ) -> Option<(EarlierJob, Vec<TaskReport>)> {
     let tables = jobs.tables();
-    let last = jobs.indexes.history.earlier_job(tables, team, number)?;
+    let last = jobs.indexes.history.earlier_job(tables, team, number).filter(|last| is_visible(last))?;
     let name = &last.spec.name;
     let own = || tables.versions.of(name).map(|(_, version)| version).filter(|one| one.job_number == number);
     let submitted_at = seconds(own().next()?.at);

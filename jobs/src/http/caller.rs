@@ -133,9 +133,11 @@ impl<'a> Caller<'a> {
 
     /// Reports whether a job exists, and the client may see it.
     pub fn is_visible(&self, name: &JobId) -> bool {
-        self.jobs.tables().find_current(name).is_some_and(|version| {
-            self.token_reaches(version) && may_view(self.policy, &self.subject, version)
-        })
+        self.jobs.tables().find_current(name).is_some_and(|version| self.may_see(version))
+    }
+
+    pub(super) fn may_see(&self, version: &JobVersion) -> bool {
+        self.token_reaches(version) && may_view(self.policy, &self.subject, version)
     }
 
     /// Reports whether the client may see a job, and that job has no result yet.

@@ -384,8 +384,9 @@ impl Caller<'_> {
     fn tasks_of_earlier_job(&self, wanted: &JobId) -> Option<JobTasks> {
         let selector = JobSelector::of_id(wanted).filter(|selector| selector.indices.is_none())?;
         let team = wanted.or_team(&self.home_team()).team();
-        let (mut job, tasks) = views::earlier_job(self.jobs, &team, selector.number)?;
-        let name = Some(job.spec.name.clone()).filter(|name| self.is_visible(name))?;
+        let (mut job, tasks) =
+            views::earlier_job(self.jobs, &team, selector.number, |version| self.may_see(version))?;
+        let name = job.spec.name.clone();
         if self.may_read_scripts(&job.spec).is_err() {
             job.spec.hide_scripts();
         }
