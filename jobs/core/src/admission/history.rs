@@ -15,8 +15,8 @@ use protocol::TeamName;
 
 use super::submissions::prerequisites;
 use crate::limits::{
-    CROWDED_BYTES, MAX_ENDED_ATTACHED, MAX_ENDED_TASKS, MAX_VERSIONS, MIN_HISTORY, RECENT_WORK_BYTES,
-    SWEEP_INTERVAL,
+    CROWDED_BYTES, MAX_ENDED_ATTACHED, MAX_ENDED_TASKS, MAX_STORED_BYTES, MAX_VERSIONS, MIN_HISTORY,
+    RECENT_WORK_BYTES, SWEEP_INTERVAL,
 };
 use crate::reconcile::same_indices;
 use crate::store::{Attempt, EnvironmentKey, JobVersion, Tables, TaskKey, UnfetchedData, VersionKey};
@@ -393,7 +393,9 @@ impl Retention<'_> {
         let items = self.history_of(team);
         let needed = bytes - total_bytes(&items);
         let mut keys = oldest_beyond(items, (limit - limit / 8).saturating_sub(needed));
-        keys.extend(self.surplus_results(team, needed.saturating_sub(limit.saturating_mul(2))));
+        keys.extend(
+            self.surplus_results(team, needed.saturating_sub(limit.saturating_mul(2).min(MAX_STORED_BYTES))),
+        );
         keys
     }
 
@@ -437,9 +439,7 @@ impl Retention<'_> {
                 }
                 HistoryKey::Version(_) | HistoryKey::Environment(_) => false,
                 HistoryKey::Job(name) => {
-                    is_over(name)
-                        && self.tables.current(name).is_finite()
-                        && !self.tables.ended.of(name).any(|(_, task)| has_output(task))
+                    is_over(name) && self.tables.current(name).is_finite() && !self.has_unread_output(name)
                 }
             }
         });
@@ -457,9 +457,22 @@ impl Retention<'_> {
         oldest_beyond(self.history_of(team), max_bytes)
     }
 
-    /// Returns the jobs that have ended up to a time, and the surplus attached ones.
+    fn has_unread_output(&self, name: &JobId) -> bool {
+        self.tables.ended.of(name).any(|(_, task)| task.has_unread_output(self.output_time, self.now))
+    }
+
+    /// Returns the jobs that have ended up to a time and keep no output, and the surplus attached ones.
     pub(crate) fn expired_jobs(&self, horizon: Time) -> Vec<JobId> {
-        [self.tables.jobs.ended_until(horizon), self.surplus_attached_jobs()].concat()
+        let mut ended = self.tables.jobs.ended_until(horizon);
+        ended.retain(|name| !self.has_unread_output(name));
+        [ended, self.surplus_attached_jobs()].concat()
+    }
+
+    /// Returns the tasks that have ended up to a time, and keep no output.
+    pub(crate) fn expired_tasks(&self, horizon: Time) -> Vec<TaskKey> {
+        let mut ended = self.tables.ended.ended_until(horizon);
+        ended.retain(|key| !self.tables.ended[key].has_unread_output(self.output_time, self.now));
+        ended
     }
 
     pub(super) fn removable_bytes(&self, team: &TeamName) -> u64 {

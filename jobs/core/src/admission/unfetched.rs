@@ -9,6 +9,7 @@
 //! times itself, so a lost release only delays the removal.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::time::Duration;
 
 use api::job_file::{JobId, JobKind};
@@ -23,12 +24,28 @@ use crate::limits::KEPT_OUTPUT_BYTES;
 use crate::store::{Attempt, JobVersion, Tables, UnfetchedData};
 
 impl JobVersion {
-    /// Reports whether the output of the job is a result. An attached client reads it at once, and a file needs no agent.
+    /// Reports whether the output of the job is a result. An attached client reads it at once, and a lasting file replaces it.
     fn keeps_output(&self) -> bool {
         let file = self.spec.streams().and_then(|streams| streams.stdout.as_ref());
         self.spec.kind() == JobKind::Batch
             && self.lease.is_none()
-            && file.is_none_or(|file| matches!(file.to_string().as_str(), "/dev/stdout" | "/dev/stderr"))
+            && file.is_none_or(|file| !self.outlasts_task(&file.to_string()))
+    }
+
+    /// Reports whether an output file is outside of the sandbox and the image, or among the results of an upload.
+    fn outlasts_task(&self, file: &str) -> bool {
+        let task = &self.spec.task;
+        let path = Path::new(task.cwd.as_deref().unwrap_or_default()).join(file);
+        if path.starts_with("/dev") {
+            return !matches!(file, "/dev/stdout" | "/dev/stderr");
+        }
+        if task.is_shared()
+            || task.volumes.iter().any(|volume| !volume.scratch && path.starts_with(&volume.path))
+        {
+            return true;
+        }
+        let is_absolute = path.is_absolute() || path.starts_with("~");
+        if is_absolute { task.image.is_none() } else { task.works_in_upload() }
     }
 
     pub(crate) fn kept_output(&self, time: Duration) -> Option<KeptOutput> {
@@ -62,7 +79,7 @@ impl Tables {
         unfetched.map(|(_, task)| task.version).chain(self.used_versions(name)).collect()
     }
 
-    pub(super) fn has_unfetched_results(&self, name: &JobId) -> bool {
+    pub(crate) fn has_unfetched_results(&self, name: &JobId) -> bool {
         self.ended.of(name).any(|(_, task)| task.unfetched.results)
     }
 

@@ -87,7 +87,9 @@ impl Jobs {
         let mut runs = self.tables.runs(name);
         let surplus = runs.len().saturating_sub(MAX_RUNS);
         runs.retain(|run| self.tables.jobs[run].ended_at.is_some());
-        for run in runs.iter().take(surplus) {
+        runs.truncate(surplus);
+        runs.retain(|run| !self.tables.has_unfetched_results(run));
+        for run in &runs {
             self.forget(run);
         }
     }

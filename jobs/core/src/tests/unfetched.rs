@@ -8,7 +8,7 @@ use protocol::messages::Call;
 use protocol::task::{SandboxRelease, TaskOrder};
 
 use super::{ModelCluster, id};
-use crate::limits::{MIN_HISTORY, RECENT_WORK_BYTES};
+use crate::limits::{MAX_RUNS, MIN_HISTORY, RECENT_WORK_BYTES};
 
 fn tie(cluster: &ModelCluster) -> Option<AgentTie> {
     cluster.jobs.agent_demand().idle[0].needed_for
@@ -46,10 +46,48 @@ fn agent_is_needed_until_its_results_and_its_output_are_fetched() {
 }
 
 #[test]
-fn agent_of_a_running_task_with_results_counts_as_having_them() {
-    let cluster = &mut ModelCluster::new(2);
-    cluster.submit("fit", "batch", "command='x';results=['model']", 10);
-    assert_eq!(cluster.jobs.agent_demand().with_unfetched_data, [cluster.launched[0].agent_id.clone()]);
+fn agent_of_a_running_task_counts_as_having_the_data_that_only_it_will_have() {
+    for (lines, leaves_data) in [
+        ("results=['model'];streams.stdout='/dev/null'", true),
+        ("retries=1", true),
+        ("streams.stdout='out.log'", true),
+        ("streams.stdout='/var/out.log';image='app'", true),
+        ("streams.stdout='/var/out.log'", false),
+        ("streams.stdout='/dev/null';image='app'", false),
+    ] {
+        let cluster = &mut ModelCluster::new(2);
+        cluster.submit("fit", "batch", &format!("command='x';{lines}"), 10);
+        let expected = Vec::from_iter(leaves_data.then(|| cluster.launched[0].agent_id.clone()));
+        assert_eq!(cluster.jobs.agent_demand().with_unfetched_data, expected, "{lines}");
+    }
+}
+
+#[test]
+fn short_history_does_not_shorten_the_time_for_output() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.jobs.settings.history = Duration::from_secs(60);
+    cluster.jobs.settings.output_time = Duration::from_secs(1000);
+    cluster.submit("table", "batch", "command='exit 0'", 900);
+    assert_eq!(tie(cluster), Some(AgentTie::Output));
+    cluster.run(900);
+    assert!(!cluster.jobs.tables.jobs.contains_key(&id("table")));
+}
+
+#[test]
+fn later_runs_of_a_schedule_displace_no_unfetched_results() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit(
+        "report",
+        "scheduled",
+        "command='exit 0';results=['table'];schedule.cron='* * * * *'",
+        200,
+    );
+    fetch(cluster, "report:2", FetchedData::Results);
+    cluster.run(60 * (MAX_RUNS as u64 + 2));
+    assert_eq!(
+        ["report:1", "report:2"].map(|run| cluster.jobs.tables.ended.has_any(&id(run))),
+        [true, false]
+    );
 }
 
 #[test]

@@ -188,7 +188,10 @@ impl LogsArgs {
             }
             if wanted != Wanted::Previous {
                 for named in &names {
-                    followed.report_omitted(named);
+                    followed.report_hidden_failures(named);
+                    if followed.report_forgotten(named) {
+                        status = exit::INCOMPLETE;
+                    }
                 }
             }
             Ok(status.into())
@@ -448,8 +451,8 @@ impl Followed {
         }
     }
 
-    /// Tells the user about the tasks of a job whose output was not shown, although they might expect it.
-    fn report_omitted(&self, named: &Named) {
+    /// Notes the failed tasks of a job whose output was not shown, although the user might expect it.
+    fn report_hidden_failures(&self, named: &Named) {
         let Some(job) = &named.job else { return };
         let is_hidden_failure = |task: &&TaskEntry| {
             let has_failed = task.history.is_some_and(|history| history.failed && history.is_current);
@@ -462,15 +465,21 @@ impl Followed {
                 &format!("{hidden} older tasks of {} have failed too; --all shows them", job.name),
             );
         }
+    }
+
+    /// Notes the ended tasks of a batch job whose output cannot be found. Returns whether there are any.
+    fn report_forgotten(&self, named: &Named) -> bool {
+        let Some(job) = named.job.as_ref().filter(|job| job.kind == JobKind::Batch) else { return false };
         let shown = self.indices.get(scheduled_name(&job.name)).map_or(0, BTreeSet::len);
         let forgotten = (job.succeeded + job.failed).saturating_sub(shown as u64);
-        if job.kind == JobKind::Batch && forgotten > 0 {
+        if forgotten > 0 {
             let message = format!(
                 "the output of {forgotten} tasks of {} is not shown: the job no longer lists them",
                 job.name
             );
             print_progress("logs", &message);
         }
+        forgotten > 0
     }
 }
 
