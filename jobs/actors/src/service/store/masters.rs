@@ -201,7 +201,7 @@ impl MastersStore {
             ActorStoreResponse::Conflict(key) => Ok(WriteOutcome::Conflict(key)),
             ActorStoreResponse::Full(_) => Ok(WriteOutcome::Full(
                 "the actor services of the team have filled their part of the masters' store; delete actors, deploy with \
-                 `.postgres(..)`, or let an administrator raise --store_quota"
+                 `.postgres(..)`, or let an administrator raise the cluster's setting 'store_quota'"
                     .to_owned(),
             )),
             _ => Err(unavailable("it has answered a write with something else")),
