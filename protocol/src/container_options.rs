@@ -98,6 +98,7 @@ pub struct UploadTerms {
     /// The time at which the job has got these files. They never replace those of a later time.
     pub uploaded_at: UnixTime,
     /// Whether the container must not start without all of these files, because its success would vouch for them.
+    #[serde(default)]
     pub must_apply: bool,
 }
 

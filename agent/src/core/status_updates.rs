@@ -1,7 +1,7 @@
 //! Status-update streams: the updates of a task are forwarded to its framework in order, one at a time, and retried
 //! until they are acknowledged.
 
-use containerizer::plan::ContainerReport;
+use containerizer::plan::{ContainerReport, Limitation};
 use libactor::{Time, message_size};
 use protocol::conditions::LaunchFault;
 use protocol::messages::{AgentCall, ExecutorEvent};
@@ -252,7 +252,10 @@ impl Agent {
             && let Some(task) = framework.tasks.get(task_id)
         {
             status.executor_id = Some(task.executor_id.clone());
-            if termination.reason == Reason::ContainerLimitationDisk {
+            // A sidecar has another ID than its executor, and may be killed after its job has succeeded.
+            if termination.limitation.is_some_and(Limitation::is_for_full_disk)
+                && task.executor_id.as_str() == task_id.as_str()
+            {
                 // Otherwise the files for which the task was killed would keep the disk full.
                 out.push(Output::ReleaseSandbox {
                     framework_id: framework_id.clone(),

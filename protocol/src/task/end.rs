@@ -39,6 +39,11 @@ impl Limitation {
         Self { reason, cause: None, message, resources: Resources::new() }
     }
 
+    /// Reports whether the container has filled its agent's disk, as opposed to exceeding a limit of its own.
+    pub fn is_for_full_disk(&self) -> bool {
+        self.reason == Reason::ContainerLimitationDisk && self.resources.is_empty()
+    }
+
     /// Returns the resources as Mesos reports them.
     pub fn to_wire(&self) -> wire::v1::TaskResourceLimitation {
         let resources = wire::convert::resources_to_wire(&self.resources, None, true);

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use libactor::Time;
@@ -140,11 +140,6 @@ impl Policy {
         let claim = self.claims.get(container_id)?;
         let time = if claim.has_results { self.delay } else { claim.output_time? };
         Some((run.ended_at + time).max(run.known_since + time.min(MIN_RETENTION)))
-    }
-
-    pub(super) fn sandbox(&self, container_id: &ContainerId) -> Option<&Path> {
-        let completed = || Some(self.completed.get(container_id)?.sandbox.as_path());
-        self.running.get(container_id).map_or_else(completed, Option::as_deref)
     }
 
     /// Records that a task has failed in a running or completed run.

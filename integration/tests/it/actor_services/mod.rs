@@ -627,9 +627,10 @@ async fn full_store_refuses_growth_but_allows_reading_and_deleting() {
                 full => break full,
             }
         };
-        assert_refused(full, RefusalKind::StoreFull, "--store_quota");
+        assert_refused(full, RefusalKind::StoreFull, "setting 'store_quota'");
     }
-    bank.await_report(|view| view.problems.iter().any(|problem| problem.contains("--store_quota"))).await;
+    bank.await_report(|view| view.problems.iter().any(|problem| problem.contains("setting 'store_quota'")))
+        .await;
     assert_eq!(bank.balance("0").await, 0);
     bank.account("0").delete(LONG).await.unwrap();
     assert_eq!(bank.account("ada").ask(Deposit(1), LONG).await, Ok(1));

@@ -54,10 +54,12 @@ fn seed(version: &JobVersion, volume: &VolumeSpec, position: u32) -> Option<Volu
     } else {
         SeedSource::Image(volume.path.clone())
     };
+    // The runs of a schedule and the members of an application share their files on purpose.
+    let is_independent = version.spec.name.parent().is_none() && version.spec.application.is_none();
     let upload = UploadTerms {
         prune: volume.prune,
         uploaded_at: version.uploaded_at,
-        must_apply: version.is_finite(),
+        must_apply: version.is_finite() && is_independent,
     };
     Some(VolumeSeed { directory, source, upload })
 }

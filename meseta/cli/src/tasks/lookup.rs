@@ -70,7 +70,7 @@ pub(super) struct TaskHistory {
     /// Number of the service's instance, or index in the array.
     pub(super) index: u32,
     /// Number of the node in a job that has several.
-    rank: u32,
+    pub(super) rank: u32,
     pub(super) has_started: bool,
     pub(super) failed: bool,
     /// Whether the task belongs to the job or run that the name stands for now, and not to an earlier one.

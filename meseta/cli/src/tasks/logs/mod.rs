@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 use api::job_file::{JobKind, parse_time};
-use api::jobs::{FetchedData, JobId, JobSummary};
+use api::jobs::{FetchedData, JobId, JobSelector, JobSummary};
 use clap::Args;
 use client::Client;
 use libactor::Clock;
@@ -390,6 +390,13 @@ fn scheduled_name(job: &str) -> &str {
     job.split_once(':').map_or(job, |(parent, _)| parent)
 }
 
+/// A part of a batch job that succeeds at most once.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct TaskPlace {
+    index: u32,
+    rank: u32,
+}
+
 /// Tracks which tasks are shown.
 struct Followed {
     /// Tasks of the last list. Any other one is new, even if it has ended already.
@@ -397,14 +404,14 @@ struct Followed {
     shown: BTreeSet<TaskKey>,
     /// Shown tasks whose end has not been reported to the copier.
     open: Vec<TaskEntry>,
-    /// The indices of the shown tasks, by their job.
-    indices: BTreeMap<String, BTreeSet<u32>>,
+    /// The places of the shown tasks that have not failed, by their job.
+    places: BTreeMap<String, BTreeSet<TaskPlace>>,
 }
 
 impl Followed {
     fn new(names: &[Named]) -> Self {
         let listed = names.iter().flat_map(|named| &named.tasks.all).map(TaskKey::of).collect();
-        Self { listed, shown: BTreeSet::new(), open: Vec::new(), indices: BTreeMap::new() }
+        Self { listed, shown: BTreeSet::new(), open: Vec::new(), places: BTreeMap::new() }
     }
 
     /// Adds tasks, and returns those whose output must be copied. Tasks of a custom executor share its
@@ -415,9 +422,10 @@ impl Followed {
             let shares_output = |other: &TaskEntry| OutputPlace::of(other) == OutputPlace::of(&entry);
             if self.shown.insert(TaskKey::of(&entry)) && !self.open.iter().any(shares_output) {
                 if let Some(job) = &entry.task.job
-                    && let Some(history) = entry.history
+                    && let Some(history) = entry.history.filter(|history| !history.failed)
                 {
-                    self.indices.entry(scheduled_name(job).to_owned()).or_default().insert(history.index);
+                    let place = TaskPlace { index: history.index, rank: history.rank };
+                    self.places.entry(scheduled_name(job).to_owned()).or_default().insert(place);
                 }
                 self.open.push(entry);
             }
@@ -467,11 +475,16 @@ impl Followed {
         }
     }
 
-    /// Notes the ended tasks of a batch job whose output cannot be found. Returns whether there are any.
+    /// Notes the successful tasks of a whole batch job whose output cannot be found. Its history drops those first. Returns whether there are any.
     fn report_forgotten(&self, named: &Named) -> bool {
         let Some(job) = named.job.as_ref().filter(|job| job.kind == JobKind::Batch) else { return false };
-        let shown = self.indices.get(scheduled_name(&job.name)).map_or(0, BTreeSet::len);
-        let forgotten = (job.succeeded + job.failed).saturating_sub(shown as u64);
+        if JobSelector::of_id(&named.tasks.name.as_str().into())
+            .is_some_and(|selector| selector.indices.is_some())
+        {
+            return false;
+        }
+        let shown = self.places.get(scheduled_name(&job.name)).map_or(0, BTreeSet::len);
+        let forgotten = job.succeeded.saturating_sub(shown as u64);
         if forgotten > 0 {
             let message = format!(
                 "the output of {forgotten} tasks of {} is not shown: the job no longer lists them",
