@@ -246,6 +246,9 @@ class AddUser(ClosedModel):
     """Queue limits to change: `gpus`, `running_jobs`, `waiting_jobs`, `default_time_secs`, `max_time_secs`,
     `idle_session_secs` or `idle_gpu_secs`. Set a limit to `null` to remove it."""
 
+    restore: bool | None = None
+    """Brings a removed user back, with their personal secrets, volumes and logs."""
+
     teams: Mapping[str, str] | None = None
     """Shared teams to add the user to, with an access level for each."""
 
@@ -372,7 +375,7 @@ class AgentDemand(Model):
 
     with_unfetched_data: Sequence[str] | None = None
     """The agents, idle or not, that have the only copy of unfetched results or of unread output, or run a
-    task with results."""
+    task that will leave such data."""
 
 
 class ConditionNotice(Model):
@@ -1187,6 +1190,10 @@ class ChangeTeam(ClosedModel):
 
     remove: TeamSettings | None = None
     """Entries to remove. Each must exist. Members and groups are removed regardless of access level."""
+
+    restore: bool | None = None
+    """Creates a deleted team again, with its ended jobs, logs and backups. Only a request to create a team
+    can set this."""
 
 
 type ImageCheckSetting = Annotated[Literal["interval", "timeout", "retries"], OPEN_ENUM]
