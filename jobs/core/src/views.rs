@@ -10,6 +10,7 @@ use api::jobs::{
 };
 use api::scaling::IngressScaling;
 
+use crate::admission::remove_implied_surge;
 use crate::launch::sidecar_id;
 use crate::time::seconds;
 use crate::{Attempt, JobVersion, Jobs, LoggedEvent, PanicSite, Wait, is_scaling};
@@ -215,6 +216,10 @@ fn replaces(new: &JobVersion, old: &JobVersion) -> bool {
     let mut deployed = new.spec.clone();
     deployed.task.volumes.retain(|volume| !volume.is_of_image());
     adjusted.task.volumes.retain(|volume| !volume.is_of_image());
+    if new.spec.task.has_image_volume() {
+        remove_implied_surge(&mut adjusted);
+        remove_implied_surge(&mut deployed);
+    }
     let differs = !is_scaling(&adjusted, &deployed) || new.digests.contradict(&old.digests);
     new.spec.kind() == JobKind::Service && (returns_to_earlier_tasks || differs)
 }

@@ -58,14 +58,14 @@ impl Submission {
             && task.images().next().is_some()
             && task.docker.is_none()
     }
+}
 
-    /// Removes the surge that the `parallelism` of a Compose service implies. It has no effect beside any other volume either.
-    fn remove_implied_surge(&mut self) {
-        if let Workload::Service(service) = &mut self.spec.workload
-            && self.spec.task.runtime.docker_defaults
-        {
-            service.update.max_surge = UpdatePolicy::default().max_surge;
-        }
+/// Removes the surge that Compose has implied for a service. It has no effect beside any other volume either.
+pub(crate) fn remove_implied_surge(spec: &mut JobSpec) {
+    if let Workload::Service(service) = &mut spec.workload
+        && spec.task.runtime.docker_defaults
+    {
+        service.update.max_surge = UpdatePolicy::default().max_surge;
     }
 }
 
@@ -81,7 +81,7 @@ impl Admission<'_> {
             }
         }
         if has_added {
-            submission.remove_implied_surge();
+            remove_implied_surge(&mut submission.spec);
         }
         has_added
     }
@@ -118,7 +118,7 @@ impl Admission<'_> {
         if paths.is_empty() {
             return Err(Refusal::Conflict("the job has a mount there already".to_owned()));
         }
-        submission.remove_implied_surge();
+        remove_implied_surge(&mut submission.spec);
         let spec = &submission.spec;
         // Later updates build on this description, so it must pass as a file.
         spec.to_file().validate_new()?;

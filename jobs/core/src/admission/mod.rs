@@ -64,6 +64,7 @@ pub(super) use catalog::CatalogEntry;
 pub use catalog::{JobCatalog, Shelf, ShelfKey, merge};
 pub use environments::EnvironmentParts;
 pub(super) use history::{HistoryKey, Retention};
+pub(crate) use image_volumes::remove_implied_surge;
 pub use numbers::JobPart;
 pub use requester::Requester;
 pub use submissions::{Submission, is_scaling};

@@ -52,6 +52,14 @@ fn directory_outlives_crashes_updates_and_the_leader() {
 }
 
 #[test]
+fn added_mount_does_not_count_as_another_deployment_of_a_compose_service() {
+    let cluster = &mut cluster_with(&["/data"]);
+    deploy(cluster, "image='store:1';runtime.docker_defaults=true;update.max_surge=0;update.min_healthy=0");
+    let versions = crate::views::details(&cluster.jobs, &id("store")).versions;
+    assert_eq!(Vec::from_iter(versions.iter().map(|version| version.replaces_previous)), [false; 2]);
+}
+
+#[test]
 fn each_instance_has_its_own_directory() {
     let cluster = &mut cluster_with(&["/data"]);
     deploy(cluster, "image='store:1';instances=3");

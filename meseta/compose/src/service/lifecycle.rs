@@ -269,6 +269,10 @@ impl ComposeService<'_> {
                 "a failed update is rolled back, or paused with 'pause'",
             ),
         }
+        if is_exclusive {
+            // The number that the host's network has implied would forbid scaling down.
+            service.update.min_healthy = None;
+        }
         if is_exclusive || service.scale == Scale::EveryAgent {
             return key.without_effect(
                 &["order", "parallelism"],
