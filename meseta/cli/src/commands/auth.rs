@@ -9,7 +9,7 @@ use client::contexts::Contexts;
 use serde::Serialize;
 
 use crate::connection::ConnectionArgs;
-use crate::output::{print, printable};
+use crate::output::{print, printable, printable_json};
 
 /// The verbs of `meseta auth`.
 #[derive(Debug, Subcommand)]
@@ -92,6 +92,6 @@ fn export(mut connection: ConnectionArgs) -> anyhow::Result<ExitCode> {
             certificate: trust.certificate,
         }),
     };
-    print(&format!("{}\n", serde_json::to_string_pretty(&login)?));
+    print(&format!("{}\n", printable_json(&serde_json::to_string_pretty(&login)?)));
     Ok(ExitCode::SUCCESS)
 }

@@ -10,6 +10,7 @@ use ratatui::crossterm::cursor::MoveTo;
 use ratatui::crossterm::terminal::{Clear, ClearType, DisableLineWrap, EnableLineWrap};
 use serde::Serialize;
 
+use super::escape::printable_json;
 use super::listing::{Listing, to_json};
 use super::streams::{has_colors, is_terminal, print, print_error, terminal_size, write};
 use super::yaml;
@@ -48,16 +49,20 @@ impl Format {
     /// Formats a value for scripts, if the format is JSON or YAML.
     pub fn structured(self, value: &impl Serialize) -> Option<String> {
         match self {
-            Self::Json => Some(format!("{:#}\n", to_json(value))),
+            Self::Json => Some(json_document(value)),
             Self::Yaml => Some(yaml::document(&to_json(value))),
             Self::Table | Self::Wide | Self::Name | Self::Csv => None,
         }
     }
 }
 
+fn json_document(value: &impl Serialize) -> String {
+    printable_json(&format!("{:#}\n", to_json(value)))
+}
+
 /// Prints a value as JSON.
 pub fn print_json(value: &impl Serialize) {
-    print(&format!("{:#}\n", to_json(value)));
+    print(&json_document(value));
 }
 
 /// The flag of commands that print one result, as a text or as JSON.

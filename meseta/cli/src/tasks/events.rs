@@ -10,7 +10,7 @@ use client::{Client, ClientError};
 use super::scheduler::SchedulerArgs;
 use super::usage::parse_moment;
 use crate::output::units::date;
-use crate::output::{print_error, single_line, write};
+use crate::output::{print_error, printable_json, single_line, write};
 
 /// Number of past events that are printed by default.
 const DEFAULT_TAIL: usize = 100;
@@ -87,7 +87,7 @@ impl EventsArgs {
         let mut text = String::new();
         for event in events {
             if self.json {
-                text += &serde_json::to_string(event)?;
+                text += &printable_json(&serde_json::to_string(event)?);
             } else {
                 text += &format!(
                     "{}  {:13}  {}",

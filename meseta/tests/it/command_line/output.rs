@@ -5,6 +5,8 @@ use std::io::Read;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use nix::fcntl::OFlag;
+use nix::pty::{posix_openpt, ptsname_r, unlockpt};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -26,6 +28,21 @@ impl Workplace {
         let status = self.command(line).stdout(file.try_clone().unwrap()).stderr(file).status().unwrap();
         assert!(status.success(), "{line}");
         fs::read_to_string(self.path("both")).unwrap()
+    }
+
+    /// Returns what a command writes to a terminal.
+    fn on_terminal(&self, line: &str, last_word: &str) -> String {
+        // With `openpty`, the daemons of other tests could inherit the terminal, and keep it open.
+        let mut terminal = posix_openpt(OFlag::O_RDWR | OFlag::O_NOCTTY | OFlag::O_CLOEXEC).unwrap();
+        unlockpt(&terminal).unwrap();
+        let path = ptsname_r(&terminal).unwrap();
+        let open = || File::options().write(true).open(&path).unwrap();
+        let mut child = self.command(line).arg(last_word).stdout(open()).stderr(open()).spawn().unwrap();
+        let mut shown = Vec::new();
+        // A terminal reports the end of its last writer as an error.
+        terminal.read_to_end(&mut shown).unwrap_err();
+        assert!(child.wait().unwrap().success(), "{line}");
+        String::from_utf8(shown).unwrap()
     }
 
     /// Runs a batch job to its end.
@@ -398,4 +415,19 @@ fn copy_from_an_array_fails_and_names_the_tasks_that_have_not_started() {
     place.fail(&copy, 66, "copied from 2 of 4 tasks");
     place.fail(&copy, 66, "nothing from 2 tasks (index 3, 4)");
     assert_eq!(place.succeed("task cp sweep.2:stdout -"), "done");
+}
+
+#[test]
+fn log_cannot_control_a_terminal_but_pipes_and_attached_commands_get_its_bytes() {
+    let place = Workplace::start();
+    let text = "\x1b]0;title\x07\u{9b}\x1b[2J\x1b[31mred\x1b[0m\r\x1b[2K100%";
+    let script = format!("printf %s '{text}'");
+    place.submit("--name=loud", &format!("{script}; {script} >&2"));
+    assert_eq!(place.on_terminal("logs", "loud"), "\x1b[31mred\x1b[0m\r\x1b[2K100%".repeat(2));
+    assert_eq!(place.interleaved("logs loud"), text.repeat(2));
+    assert_eq!(place.on_terminal("run --quiet --command", &script), text);
+    for line in ["job file", "status -o json"] {
+        let shown = place.on_terminal(line, "loud").to_lowercase();
+        assert!(shown.contains("\\u009b") && !shown.contains(['\u{9b}', '\x1b']), "{shown:?}");
+    }
 }

@@ -299,6 +299,6 @@ impl Application {
         let Self { name, team, variables, secrets, .. } = self;
         let text =
             toml::to_string(&WrittenApplication { name, team: team.as_ref(), variables, secrets, jobs })?;
-        Ok(text.replace(OPENING, &format!("${OPENING}")))
+        crate::job_file::escape_c1_controls(text.replace(OPENING, &format!("${OPENING}")))
     }
 }

@@ -91,6 +91,7 @@ pub use values::{Array, Dependency, DependencyScope, Portion, Progression};
 pub use words::{WordCondition, attribute_words};
 pub use workplace::{PRIVATE_SCRIPT, StreamFiles, Workplace};
 pub use write::TEMPLATE_NAME;
+pub(crate) use write::escape_c1_controls;
 pub use written::{Notation, Written};
 
 /// The JSON schema of job files.

@@ -45,7 +45,44 @@ impl JobFile {
         }
         let rest = toml::to_string(&job)?;
         let gap = if rest.starts_with('[') { "\n" } else { "" };
-        Ok(format!("{text}{gap}{rest}"))
+        escape_c1_controls(format!("{text}{gap}{rest}"))
+    }
+}
+
+fn is_c1_control(letter: char) -> bool {
+    letter.is_control() && !letter.is_ascii()
+}
+
+/// Returns the same TOML without the C1 control characters, which the library leaves in strings and terminals obey.
+///
+/// # Errors
+/// The text has such characters, and is not TOML.
+pub(crate) fn escape_c1_controls(text: String) -> Result<String, toml::ser::Error> {
+    if !text.contains(is_c1_control) {
+        return Ok(text);
+    }
+    let document: toml::Table = text.parse().map_err(<toml::ser::Error as serde::ser::Error>::custom)?;
+    let mut text = toml::to_string(&mark_c1_controls(document.into()))?;
+    for letter in (char::MIN..'\u{a0}').filter(|letter| is_c1_control(*letter)) {
+        text = text.replace(&format!("\\u007F{letter}"), &format!("\\u{:04X}", u32::from(letter)));
+    }
+    Ok(text)
+}
+
+/// Puts DEL before each C1 control. The library escapes DEL, so it chooses a kind of string that permits escapes.
+fn mark_c1_controls(value: toml::Value) -> toml::Value {
+    let mark = |text: String| -> String {
+        text.chars()
+            .flat_map(|letter| is_c1_control(letter).then_some('\x7f').into_iter().chain([letter]))
+            .collect()
+    };
+    match value {
+        toml::Value::String(text) => mark(text).into(),
+        toml::Value::Array(items) => toml::Value::Array(items.into_iter().map(mark_c1_controls).collect()),
+        toml::Value::Table(fields) => toml::Value::Table(
+            fields.into_iter().map(|(key, field)| (mark(key), mark_c1_controls(field))).collect(),
+        ),
+        other => other,
     }
 }
 
@@ -64,5 +101,21 @@ fn prune(value: &mut Value, shape: FieldShape) {
         for item in items {
             prune(item, shape);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn toml_has_the_same_values_without_control_characters() {
+        let mut job = JobFile::default();
+        for text in ["\u{9d}0;title\u{9c}", "\"quoted\" \\u007F\u{9b}", "two\\\nlines\x7f\u{85}\x1b"] {
+            job.env.insert(text.to_owned(), text.to_owned());
+        }
+        let text = job.to_toml().unwrap();
+        assert!(!text.contains(|letter: char| letter.is_control() && letter != '\n'), "{text:?}");
+        assert_eq!(toml::from_str::<JobFile>(&text).unwrap().env, job.env);
     }
 }

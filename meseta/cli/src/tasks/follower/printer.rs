@@ -1,14 +1,14 @@
 //! Writes the output of one task to the same streams of this process, in the order of its arrival.
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal as _, Write};
 
 use api::job_file::format_time;
 use protocol::UnixTime;
 use protocol::output::Stream;
 use ratatui::crossterm::style::{Color, Stylize as _};
 
-use super::CopyOptions;
-use crate::output::{has_colors, single_line};
+use super::{CopyOptions, Reader};
+use crate::output::{LogFilter, has_colors, single_line};
 
 /// Longest incomplete line that is kept back, in bytes. Not in Mesos.
 const MAX_LINE_BYTES: usize = 64 << 10;
@@ -27,6 +27,8 @@ pub(super) struct Printer {
 
 #[derive(Default)]
 struct PrintedStream {
+    /// Absent if the reader gets the exact bytes.
+    filter: Option<LogFilter>,
     /// Start of a line whose end has not arrived yet.
     line: Vec<u8>,
     /// Time at which that line has started.
@@ -35,13 +37,27 @@ struct PrintedStream {
     is_closed: bool,
 }
 
+impl PrintedStream {
+    /// A user who has launched a command expects it to control the terminal, but the reader of a log does not.
+    fn new(stream: Stream, reader: Reader) -> Self {
+        let is_terminal = match stream {
+            Stream::Stdout => io::stdout().is_terminal(),
+            Stream::Stderr => io::stderr().is_terminal(),
+        };
+        Self {
+            filter: (is_terminal && reader == Reader::Observer).then(LogFilter::default),
+            ..Self::default()
+        }
+    }
+}
+
 impl Printer {
     pub(super) fn new(task_id: &str, options: CopyOptions) -> Self {
         Self {
             prefix: if options.has_prefix { prefix(task_id) } else { String::new() },
             has_timestamps: options.has_timestamps,
             whole_lines: options.whole_lines || options.has_prefix || options.has_timestamps,
-            streams: Default::default(),
+            streams: Stream::ALL.map(|stream| PrintedStream::new(stream, options.reader)),
             pending: Vec::new(),
             pending_stream: Stream::Stdout,
             write_error: None,
@@ -64,6 +80,8 @@ impl Printer {
     /// Adds bytes that have arrived at a time. They are written by [`write_pending`](Self::write_pending) at
     /// the latest.
     pub(super) fn print(&mut self, stream: Stream, time: Option<UnixTime>, bytes: &[u8]) {
+        let filtered = self.streams[stream.number()].filter.as_mut().map(|filter| filter.pass(bytes));
+        let bytes = filtered.as_ref().map_or(bytes, String::as_bytes);
         if !self.whole_lines {
             return self.pending_of(stream).extend_from_slice(bytes);
         }
@@ -82,6 +100,9 @@ impl Printer {
     /// Writes everything of a stream, including an incomplete line.
     pub(super) fn flush(&mut self, stream: Stream) {
         self.end_line(stream);
+        if let Some(reset) = self.streams[stream.number()].filter.as_mut().map(LogFilter::reset_style) {
+            self.pending_of(stream).extend_from_slice(reset.as_bytes());
+        }
         self.write_pending();
     }
 
