@@ -22,6 +22,16 @@ pub const WATCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// Memory that a master needs for an entry besides its key and value, in bytes.
 const ENTRY_OVERHEAD: usize = 100;
 
+/// The starts of the administrators' keys under which the scheduler stores private values. Their records are sealed.
+pub const PRIVATE_PREFIXES: &[&str] = &["jobs/environments/", "jobs/receivers/"];
+/// Size that the seal adds to a private record, in bytes.
+pub const SEAL_BYTES: usize = 29;
+
+/// Reports whether a key of the administrators starts with one of the [`PRIVATE_PREFIXES`].
+pub fn is_private_key(key: &str) -> bool {
+    PRIVATE_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+}
+
 /// Returns the size of an entry for limits and quotas, in bytes.
 pub fn entry_bytes(key: &str, value: &[u8]) -> usize {
     key.len() + value.len() + ENTRY_OVERHEAD

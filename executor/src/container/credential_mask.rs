@@ -6,8 +6,11 @@ use protocol::job_access::{KEY_VARIABLE, TOKEN_VARIABLE};
 
 const HIDDEN_VARIABLES: [&str; 3] = [KEY_VARIABLE, TOKEN_VARIABLE, "MESETA_TOKEN"];
 
-/// Replaces all but the first eight bytes of each credential by asterisks, so it never has to delay output. Those bytes
-/// are the public ID of a token, or 40 of the 160 bits of a key.
+/// Number of bytes by which a credential is recognized.
+const START_BYTES: usize = size_of::<u64>();
+
+/// Replaces each credential by asterisks. It never delays output, so those of the first eight bytes that an earlier chunk
+/// had stay visible. They are the public ID of a token, or 40 of the 160 bits of a key.
 #[derive(Clone)]
 pub(super) struct CredentialMask(Vec<CredentialSearch>);
 
@@ -28,10 +31,12 @@ impl CredentialSearch {
     }
 
     fn hide(&mut self, chunk: &mut [u8]) {
-        for byte in chunk {
-            self.recent = (self.recent << u8::BITS) | u64::from(*byte);
-            if self.rest.get(self.next) == Some(&*byte) {
-                *byte = b'*';
+        for at in 0..chunk.len() {
+            let byte = chunk[at];
+            self.recent = (self.recent << u8::BITS) | u64::from(byte);
+            if self.rest.get(self.next) == Some(&byte) {
+                let first = if self.next == 0 { at.saturating_sub(START_BYTES) } else { at };
+                chunk[first..=at].fill(b'*');
                 self.next += 1;
             } else {
                 self.next = if self.recent == self.start { 0 } else { self.rest.len() };
@@ -66,7 +71,9 @@ mod tests {
             let mut search = CredentialSearch::new("abcdefgh.secret").unwrap();
             let mut output = *b"abcdefgh abcabcdefgh.secret secret";
             output.chunks_mut(size).for_each(|chunk| search.hide(chunk));
-            assert_eq!(&output, b"abcdefgh abcabcdefgh******* secret");
+            let visible = (20 / size * size).saturating_sub(12);
+            let expected = format!("abcdefgh abc{:*<15} secret", &"abcdefgh"[..visible]);
+            assert_eq!(output, expected.as_bytes(), "{size}");
         }
     }
 }

@@ -357,10 +357,8 @@ impl JobsHost {
                     .task
                     .is_shared()
                     .then_some(api::jobs::SubmitterEnvironment { variables, ..Default::default() });
-                let parts = submission.inherit(environment).expect("the environment must be valid");
-                jobs.at(now)
-                    .submit_with(submission, parts, Requester::SCHEDULER)
-                    .expect("the file must be valid");
+                submission.inherit(environment, jobs.digest_key).expect("the environment must be valid");
+                jobs.at(now).submit(vec![submission], Requester::SCHEDULER).expect("the file must be valid");
                 self.world.borrow_mut().parts.act(jobs);
             }
             self.step(now, Some(Input::Confirm(RequestId(number))), cx);

@@ -112,8 +112,8 @@ use scheduler_driver::core::Callback;
 
 pub use actors::ActorReports;
 pub use admission::{
-    Admission, ApplicationSubmission, EnvironmentParts, JobCatalog, JobPart, Requester, Shelf, ShelfKey,
-    Submission, is_scaling, merge,
+    Admission, ApplicationSubmission, DigestKey, EnvironmentParts, JobCatalog, JobPart, Requester, Shelf,
+    ShelfKey, Submission, is_scaling, merge,
 };
 pub use answers::{Refusal, Wait};
 pub use events::{DeliveryAbilities, DeliveryFailure, Notification};
@@ -264,6 +264,8 @@ pub struct Jobs {
     pub focus: JobFocus,
     /// The operator's choices that apply to all jobs.
     pub settings: CoreSettings,
+    /// The key that names private records. It is empty in simulations and in an open cluster.
+    pub digest_key: DigestKey,
 
     // The state of each part, in the order of the table above.
     /// The recent panics, and the deferred ends of frozen jobs.
@@ -327,6 +329,7 @@ impl Jobs {
             random: Random::new(seed),
             policy: AccessPolicy::mesos(Acls::default()),
             focus,
+            digest_key: DigestKey::default(),
             settings: CoreSettings { history, output_time: DEFAULT_OUTPUT_TIME, ..CoreSettings::default() },
             panics: PanicMemory::default(),
             events: EventLog::default(),

@@ -265,7 +265,7 @@ impl Caller<'_> {
         self.requester.detached_volumes = std::mem::take(&mut request.detach_volumes);
         let environment = self.take_environment(&mut request)?;
         let mut submission = self.read_submission(request)?;
-        submission.inherit(environment)?;
+        submission.inherit(environment, self.jobs.digest_key)?;
         self.build_on(base_version, &mut submission)?;
         let secrets = NeededSecrets::of(&submission);
         Ok((self.jobs.admission(&self.requester).plan(submission)?, secrets))
@@ -286,12 +286,12 @@ impl Caller<'_> {
         self.requester.detached_volumes = std::mem::take(&mut request.detach_volumes);
         let environment = self.take_environment(&mut request)?;
         let mut submission = self.read_submission(request)?;
-        let parts = submission.inherit(environment)?;
+        submission.inherit(environment, self.jobs.digest_key)?;
         let name = submission.spec.name.clone();
         let secrets = NeededSecrets::of(&submission);
         let receipt = self.apply_once(&name, token, |caller| {
             caller.build_on(base_version, &mut submission)?;
-            caller.jobs.submit_with(submission, parts, &caller.requester)?;
+            caller.jobs.submit(vec![submission], &caller.requester)?;
             if is_held && caller.jobs.is_active(&name) {
                 caller.jobs.hold_job(&name, Mandate::Member)
             } else {

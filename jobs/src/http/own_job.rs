@@ -16,7 +16,7 @@ pub(crate) const OWN_JOB_ONLY: &str = "the token of a job can only inspect, sign
     for anything else, store a login in your shared home directory with 'meseta auth login' or 'meseta auth context add'";
 const NO_SUBMISSION: &str = "without your login, a job can only submit new sbatch jobs, and both \
     jobs must run under your own account in a shared directory, without images, secrets, volumes or webhooks; store a \
-    login in your shared home directory with 'meseta auth login' or 'meseta auth context add', or pass MESETA_TOKEN as a secret";
+    login in your shared home directory with 'meseta auth login' or 'meseta auth context add', or submit the first job with --export=ALL,MESETA_TOKEN";
 
 impl Caller<'_> {
     /// Lets a client with the token of a task act as that task's submitter, but only on its job.

@@ -10,6 +10,7 @@ mod certificates;
 mod controller;
 mod logins;
 mod requests;
+mod sealed_store;
 mod server;
 mod supervisor;
 #[cfg(test)]
@@ -33,14 +34,16 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::JoinError;
 
 pub use logins::{JobLoginError, JobLogins};
+pub use sealed_store::RecordKeySource;
 
 use self::actor::{Chore, ClusterInterest};
+use self::sealed_store::SealedStore;
 use self::server::{JobsServer, ServerInput};
 use self::supervisor::{SupervisedServer, TermSupervisor};
-use crate::core::{Input, Jobs, MasterContact, RecordChange, SchedulerPanic, SecretIndex};
+use crate::core::{DigestKey, Input, Jobs, MasterContact, RecordChange, SchedulerPanic, SecretIndex};
 use crate::http::AdapterFactory;
 use crate::limits::{MAILBOX_REQUESTS, MAX_CHORES, MAX_REQUESTS, MAX_WATCHES, RETRY_INTERVAL};
-use crate::storage::{PREFIX, RecordStorage};
+use crate::storage::RecordStorage;
 use crate::uploads::{UploadConfig, Uploads};
 
 /// Settings of the scheduler.
@@ -72,6 +75,8 @@ pub struct JobsConfig {
     pub adapters: Vec<AdapterFactory>,
     /// The sender of notifications.
     pub courier: Arc<crate::delivery::Courier>,
+    /// The keys that seal the private records. Without them, these records are stored as they are.
+    pub record_keys: Option<Arc<dyn RecordKeySource>>,
     /// The kinds of network disks, by their names.
     pub disk_profiles: BTreeMap<String, crate::core::DiskProfile>,
 }
@@ -93,6 +98,7 @@ impl JobsConfig {
             ports: Default::default(),
             adapters: Vec::new(),
             courier: Arc::default(),
+            record_keys: None,
             disk_profiles: BTreeMap::new(),
         }
     }
@@ -107,6 +113,8 @@ enum TermError {
     Superseded,
     #[error(transparent)]
     Store(StoreError),
+    #[error(transparent)]
+    Keys(#[from] access::keyring::KeyError),
     #[error(transparent)]
     Spawn(#[from] SpawnError),
     #[error("cannot load the jobs: {0}")]
@@ -310,10 +318,10 @@ impl JobsService {
     /// Loads the records, stores the mark of the last panic, and creates a machine.
     async fn recover(
         &self,
-        store: &StateStore,
+        store: &SealedStore,
         supervisor: &mut TermSupervisor,
     ) -> Result<(RecordStorage, Jobs), TermError> {
-        let entries = store.list(PREFIX).await?.entries;
+        let entries = store.list().await?;
         let now = self.node.clock().now();
         let (mut storage, mut tables) =
             supervisor.prepare(now, || RecordStorage::load_running(entries)).await?;
@@ -348,7 +356,9 @@ impl JobsService {
     ) -> Result<Infallible, TermError> {
         let store = StateStore::on_node(&self.node, &self.config.masters)
             .map_err(|error| TermError::Masters(error.into()))?;
+        let store = SealedStore { store, source: self.config.record_keys.clone() };
         let (storage, mut jobs) = self.recover(&store, supervisor).await?;
+        jobs.digest_key = DigestKey(store.keys()?.digest_secret());
         let mut contacts = self.contact.subscribe();
         jobs.set_contact(contacts.borrow().clone());
         jobs.inputs.issuer.secret = Some(Token::generate().ok_or(TermError::NoRandomness)?);
@@ -457,10 +467,10 @@ async fn feed(shell: &ShellHandle<ServerInput>, input: Input) -> Result<(), Term
 }
 
 async fn write(
-    store: &StateStore,
+    store: &SealedStore,
     storage: &mut RecordStorage,
     changes: Vec<RecordChange>,
-) -> Result<(), StoreError> {
+) -> Result<(), TermError> {
     let mut next = Some(storage.write(changes));
     while let Some(transaction) = next {
         next = storage.committed(store.commit(transaction).await?);
@@ -470,7 +480,7 @@ async fn write(
 
 async fn do_chores(
     mut queue: mpsc::Receiver<Chore>,
-    store: &StateStore,
+    store: &SealedStore,
     mut storage: RecordStorage,
     shell: &ShellHandle<ServerInput>,
 ) -> Result<Infallible, TermError> {

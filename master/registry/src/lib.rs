@@ -1,7 +1,8 @@
 //! The registry: the state that every master of a cluster replicates.
 //!
 //! [`State`] is a value, and so are [`Operation`]s. [`State::apply`] is total and deterministic: replicas
-//! that apply the same operations in the same order hold the same bytes ([`codec`]). The leading master
+//! that apply the same operations in the same order hold the same bytes ([`codec`]), apart from the seals
+//! that an upgrade adds to private records. The leading master
 //! (`core`) reads these facts from its own [`State`] and keeps no copies of them.
 //!
 //! | data | why it outlives a leader |
@@ -29,6 +30,7 @@ pub mod limits;
 mod maintenance;
 mod member;
 mod operation;
+mod private_records;
 mod recovery;
 pub mod replication;
 mod secrets;

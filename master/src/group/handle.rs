@@ -4,8 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::keyring::KeyError;
 use access::login::SealingKey;
 use access::master_keys::MasterKeys;
+use access::record_keys::RecordKeys;
 use access::{AccessState, PolicyChange, SharedPolicy, Subject};
 use api::cluster::{ClusterQuery, ClusterUpdate};
 use libactor::{Node, Pid};
@@ -157,12 +159,27 @@ impl GroupHandle {
     pub fn use_keys(&self, keys: Arc<MasterKeys>) {
         self.secrets.set_keys(SecretKeys::Keyring(keys.clone()));
         libactor::task::spawn_local(super::rotation::follow(self.clone(), keys.clone()));
+        libactor::task::spawn_local(super::rotation::adopt_records(self.clone(), keys.clone()));
         libactor::task::spawn_local(super::rotation::complete(self.clone(), keys));
     }
 
     /// Sets the key that encrypts the secrets of a master without a keyring. The first call counts.
     pub fn set_secrets_key(&self, key: SealingKey) {
         self.secrets.set_keys(SecretKeys::Fixed(Box::new(key)));
+    }
+
+    /// Returns the keys of the scheduler's private records, as far as this master has applied the registry.
+    ///
+    /// # Errors
+    /// The registry has newer keys, which this master cannot write to its disk.
+    pub fn record_keys(&self) -> Result<RecordKeys, KeyError> {
+        let access = self.access_state.borrow().clone();
+        if let Some(keys) = self.secrets.master_keys()
+            && access.keys.generation > keys.keyring().history.generation
+        {
+            keys.follow(&access)?;
+        }
+        Ok(RecordKeys(self.secrets.sealing_keys().unwrap_or_default()))
     }
 
     /// Connects a scheduler, which protects the secrets of its jobs from removal. Returns the encrypted secrets.

@@ -7,8 +7,9 @@ use std::time::Duration;
 use access::keyring::KeyError;
 use access::master_keys::MasterKeys;
 use protocol::UnixTime;
-use registry::AccessChange;
-use registry::replication::{MembersRequest, ReplicaResponse};
+use protocol::store::StoreError;
+use registry::replication::{Leadership, MembersRequest, ReplicaResponse};
+use registry::{ADMINISTRATORS, AccessChange, StoreWrite};
 
 use super::GroupHandle;
 use crate::edge::admin::current_keys::CurrentKeys;
@@ -84,17 +85,56 @@ async fn advance(master: &GroupHandle, keys: &MasterKeys) -> Result<bool, StepEr
     for names in outdated.chunks(SECRETS_PER_OPERATION) {
         commit(master, current.reseal(names)?).await?;
     }
+    if !reseal_records(master, &current).await? {
+        return Ok(false);
+    }
     if !current.lagging_masters().await.is_empty() || master.node.security().unconfirmed_connections() > 0 {
         return Ok(false);
     }
     // A secret that was set at the start may have the old key, and still be on its way. An empty change waits for it.
     commit(master, current.reseal(&[])?).await?;
-    if !read(master, keys).await?.scan_secrets().await.outdated.is_empty() {
+    let latest = read(master, keys).await?;
+    if !latest.scan_secrets().await.outdated.is_empty() || !reseal_records(master, &latest).await? {
         return Ok(false);
     }
     commit(master, current.change_to(current.keyring.finished())?).await?;
     tracing::info!("rotation of keys finished");
     Ok(true)
+}
+
+/// Seals the private records that no leader has sealed, at the start of each term of this master. They date from before
+/// an upgrade, or from a time when the cluster was open.
+pub(super) async fn adopt_records(master: GroupHandle, keys: Arc<MasterKeys>) {
+    while master.leads().await {
+        let adopt = async || reseal_records(&master, &read(&master, &keys).await?).await;
+        match adopt().await {
+            Ok(true) => {
+                if master.leadership().wait_for(|standing| *standing != Leadership::Leading).await.is_err() {
+                    return;
+                }
+                continue;
+            }
+            Ok(false) | Err(StepError::NotLeading) => {}
+            Err(error) => tracing::warn!(%error, "cannot seal the private records of jobs; trying again"),
+        }
+        master.node.clock().sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Seals the outdated records of the scheduler with the newest key. Returns `false` if some have changed meanwhile.
+async fn reseal_records(master: &GroupHandle, current: &CurrentKeys) -> Result<bool, StepError> {
+    let mut is_complete = true;
+    for transaction in current.reseal_records().await? {
+        let write = StoreWrite { owner: ADMINISTRATORS.to_owned(), quota: u64::MAX, transaction };
+        match master.request(MembersRequest::WriteStore(write)).await {
+            ReplicaResponse::Written(Ok(_)) => {}
+            ReplicaResponse::Written(Err(StoreError::Conflict { .. })) => is_complete = false,
+            ReplicaResponse::Written(Err(error)) => return Err(StepError::Rejected(error.to_string())),
+            ReplicaResponse::Rejected(reason) => return Err(StepError::Rejected(reason)),
+            _ => return Err(StepError::NotLeading),
+        }
+    }
+    Ok(is_complete)
 }
 
 async fn read(master: &GroupHandle, keys: &MasterKeys) -> Result<CurrentKeys, StepError> {

@@ -2,10 +2,20 @@
 
 use std::sync::{Arc, Weak};
 
+use access::keyring::KeyError;
+use access::record_keys::RecordKeys;
 use api::secrets::SecretList;
-use jobs::shell::JobsService;
+use jobs::shell::{JobsService, RecordKeySource};
 use master::{GroupHandle, SecretUsers, SecretUsersFuture, describe_secret};
 use registry::SecretId;
+
+use crate::monitoring::OwnMaster;
+
+impl RecordKeySource for OwnMaster {
+    fn record_keys(&self) -> Result<RecordKeys, KeyError> {
+        self.handle.record_keys()
+    }
+}
 
 #[derive(Debug)]
 struct EmbeddedJobs(Weak<JobsService>);

@@ -257,6 +257,7 @@ impl SchedulerSettings {
             disk_profiles: flags.disks.profiles()?,
             adapters: marathon::adapters(),
             courier: Arc::new(Courier { secrets: Some(Box::new(own.clone())), ..Courier::default() }),
+            record_keys: Some(Arc::new(own.clone())),
             output_time: flags.keep_output,
             ..JobsConfig::new(node.address().to_string(), flags.jobs_history, master.policy())
         };

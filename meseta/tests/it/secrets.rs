@@ -57,7 +57,7 @@ fn traces(secret: &str) -> [String; 2] {
 }
 
 /// Returns the files below a directory that contain one of the texts.
-fn files_with(directory: &Path, texts: &[&str]) -> String {
+pub(crate) fn files_with(directory: &Path, texts: &[&str]) -> String {
     let mut grep = Command::new("grep");
     grep.args(["--recursive", "--files-with-matches", "--text", "--fixed-strings", "--devices=skip"]);
     grep.env("LC_ALL", "C");

@@ -11,8 +11,8 @@
 //!
 //! 1. **Start.** The leader commits the new keyring, encrypted once for the old authority and once for the new one.
 //!    Each master that applies the entry writes the keyring to its disk, and then trusts only the new authority.
-//! 2. **Encrypt again.** The leader replaces the values of the secrets in batches. A secret that was set meanwhile is
-//!    skipped.
+//! 2. **Encrypt again.** The leader replaces the values of the secrets in batches, and the scheduler's private
+//!    records too. A secret that was set meanwhile is skipped.
 //! 3. **Finish.** When all masters and all peers of the leader show new certificates, the leader commits the keyring
 //!    without the old keys.
 //!

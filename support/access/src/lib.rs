@@ -131,6 +131,7 @@ mod provider_identity;
 mod provider_login;
 mod queue_bypass;
 pub mod realm;
+pub mod record_keys;
 mod shared_map;
 mod shared_teams;
 pub mod shares;

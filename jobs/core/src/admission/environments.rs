@@ -4,10 +4,11 @@
 //! functions take most of the space, so short and long variables are separate records.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use api::jobs::SubmitterEnvironment;
 use protocol::TeamName;
-use ring::digest::{SHA256, digest};
+use ring::hmac;
 
 use super::submissions::Submission;
 use crate::answers::Refusal;
@@ -18,50 +19,63 @@ const LONG_VALUE_BYTES: usize = 64;
 /// Length of a digest, in bytes.
 const DIGEST_BYTES: usize = 20;
 
-/// The records for the environment of a request, by their digests.
-#[derive(Debug, Default)]
+/// The secret of the digests that name private records. Without it, a digest would confirm a guessed password.
+#[derive(Clone, Copy, Default)]
+pub struct DigestKey(pub [u8; 32]);
+
+impl fmt::Debug for DigestKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("DigestKey(..)")
+    }
+}
+
+/// The private records that arrive with a submission, by their digests.
+#[derive(Clone, Debug, Default)]
 pub struct EnvironmentParts(BTreeMap<String, SubmitterEnvironment>);
 
+impl EnvironmentParts {
+    /// Adds a record of a submission's team, and returns its digest.
+    fn add(&mut self, team: &TeamName, variables: BTreeMap<String, String>, key: DigestKey) -> String {
+        let content = serde_json::to_vec(&(team, &variables)).expect("the names of variables must be texts");
+        let hash = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key.0), &content);
+        let digest: String = hash.as_ref()[..DIGEST_BYTES].iter().map(|byte| format!("{byte:02x}")).collect();
+        self.0.insert(digest.clone(), SubmitterEnvironment { variables, ..SubmitterEnvironment::default() });
+        digest
+    }
+}
+
 impl Submission {
-    /// Lets the job inherit an environment. Returns the records for `Jobs::submit_with`.
+    /// Lets the job inherit an environment.
     ///
     /// # Errors
     /// The environment is invalid, or the job does not work in a shared directory.
     pub fn inherit(
         &mut self,
         environment: Option<SubmitterEnvironment>,
-    ) -> Result<EnvironmentParts, Refusal> {
-        let mut parts = EnvironmentParts::default();
-        let Some(environment) = environment else { return Ok(parts) };
+        key: DigestKey,
+    ) -> Result<(), Refusal> {
+        let Some(environment) = environment else { return Ok(()) };
         environment.validate().map_err(|error| Refusal::Invalid(error.to_string()))?;
         if !self.spec.task.is_shared() {
             return Err(Refusal::Invalid("'environment' needs a job with workplace = \"shared\"".to_owned()));
         }
+        let team = self.spec.name.team();
         let (long, short): (BTreeMap<_, _>, BTreeMap<_, _>) =
             environment.variables.into_iter().partition(|(_, value)| value.len() >= LONG_VALUE_BYTES);
-        for variables in [long, short].into_iter().filter(|variables| !variables.is_empty()) {
-            let part = SubmitterEnvironment { variables, ..SubmitterEnvironment::default() };
-            let hash = digest(&SHA256, &part.to_json());
-            parts.0.insert(
-                hash.as_ref()[..DIGEST_BYTES].iter().map(|byte| format!("{byte:02x}")).collect(),
-                part,
-            );
-        }
-        let digests = parts.0.keys().cloned().collect();
+        let parts = [long, short].into_iter().filter(|variables| !variables.is_empty());
+        let digests = parts.map(|variables| self.parts.add(&team, variables, key)).collect();
         let group = environment.group;
         self.environment = Some(Box::new(EnvironmentReference { digests, umask: environment.umask, group }));
-        Ok(parts)
+        Ok(())
     }
-}
 
-impl EnvironmentParts {
-    /// Stores the parts that a team lacks, and returns their keys.
-    pub(crate) fn store(self, tables: &mut Tables, team: &TeamName) -> Vec<EnvironmentKey> {
+    /// Stores the private records that the job's team lacks, and returns their keys.
+    pub(crate) fn store_parts(&self, tables: &mut Tables) -> Vec<EnvironmentKey> {
         let mut added = Vec::new();
-        for (digest, part) in self.0 {
-            let key = EnvironmentKey { team: team.clone(), digest };
+        for (digest, part) in &self.parts.0 {
+            let key = EnvironmentKey { team: self.spec.name.team(), digest: digest.clone() };
             if !tables.environments.contains_key(&key) {
-                tables.environments.insert(key.clone(), part);
+                tables.environments.insert(key.clone(), part.clone());
                 added.push(key);
             }
         }

@@ -62,7 +62,7 @@ pub use applications::ApplicationSubmission;
 pub(super) use applications::ApplicationUpdate;
 pub(super) use catalog::CatalogEntry;
 pub use catalog::{JobCatalog, Shelf, ShelfKey, merge};
-pub use environments::EnvironmentParts;
+pub use environments::{DigestKey, EnvironmentParts};
 pub(super) use history::{HistoryKey, Retention};
 pub(crate) use image_volumes::remove_implied_surge;
 pub use numbers::JobPart;

@@ -10,7 +10,7 @@ use api::jobs::{MAX_LEASE, MIN_LEASE};
 use libactor::Time;
 use protocol::notation::Span;
 
-use super::{Admission, AdmittedVersions};
+use super::{Admission, AdmittedVersions, EnvironmentParts};
 use crate::answers::Refusal;
 use crate::launch;
 use crate::limits::MAX_ENDED_TASKS;
@@ -30,6 +30,8 @@ pub struct Submission {
     pub sets_image_user: bool,
     /// The environment of the submitter, which [`Self::inherit`] sets.
     pub environment: Option<Box<EnvironmentReference>>,
+    /// The private records to which the submission refers, and which its team may lack.
+    pub parts: EnvironmentParts,
     /// Whether the scheduler chooses the CPUs and the memory that the job file leaves out.
     pub is_size_open: bool,
     /// The fingerprint of the file before the scheduler's choices; absent while it is that of `spec`.
@@ -49,6 +51,7 @@ impl From<&JobVersion> for Submission {
             principal: version.principal.clone(),
             sets_image_user: version.sets_image_user,
             environment: version.environment.clone(),
+            parts: EnvironmentParts::default(),
             is_size_open: version.is_size_open,
             submitted_fingerprint: version.submitted_fingerprint,
             lease: None,

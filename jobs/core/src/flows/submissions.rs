@@ -8,8 +8,7 @@ use api::events::EventKind;
 use api::job_file::JobId;
 
 use crate::admission::{
-    AdmittedVersions, ApplicationSubmission, ApplicationUpdate, CatalogEntry, EnvironmentParts, Requester,
-    Submission,
+    AdmittedVersions, ApplicationSubmission, ApplicationUpdate, CatalogEntry, Requester, Submission,
 };
 use crate::answers::Refusal;
 use crate::store::{JobRecord, JobVersion, VersionKey};
@@ -22,6 +21,13 @@ impl Jobs {
     /// # Errors
     /// As [`crate::Admission::check_submissions`].
     pub fn submit(&mut self, submissions: Vec<Submission>, requester: &Requester) -> Result<(), Refusal> {
+        let added = submissions.iter().flat_map(|one| one.store_parts(&mut self.tables)).collect();
+        let result = self.submit_stored(submissions, requester);
+        self.tables.remove_unused_environments(added);
+        result
+    }
+
+    fn submit_stored(&mut self, submissions: Vec<Submission>, requester: &Requester) -> Result<(), Refusal> {
         let mut names = BTreeSet::new();
         for submission in &submissions {
             let name = &submission.spec.name;
@@ -46,28 +52,6 @@ impl Jobs {
             }
         }
         Ok(())
-    }
-
-    /// Submits a job together with the records of its environment.
-    ///
-    /// # Errors
-    /// As [`Self::submit`].
-    pub fn submit_with(
-        &mut self,
-        submission: Submission,
-        parts: EnvironmentParts,
-        requester: &Requester,
-    ) -> Result<(), Refusal> {
-        let name = submission.spec.name.clone();
-        let added = parts.store(&mut self.tables, &name.team());
-        let result = self.submit(vec![submission], requester);
-        for key in added {
-            let current = self.tables.find_current(&name);
-            if !current.is_some_and(|version| version.environment_keys().any(|own| own == key)) {
-                self.tables.environments.remove(&key);
-            }
-        }
-        result
     }
 
     /// Makes versions the current ones.

@@ -61,11 +61,15 @@ impl Tables {
 
     /// Removes the environments of a team's jobs that have left the history.
     pub(crate) fn sweep_environments(&mut self, team: &TeamName) {
-        let is_unused = |key: &&EnvironmentKey| self.count_environment_uses(key) == 0;
-        let unused: Vec<EnvironmentKey> =
-            self.environments.keys_in(team).filter(is_unused).cloned().collect();
-        for key in unused {
-            self.environments.remove(&key);
+        self.remove_unused_environments(self.environments.keys_in(team).cloned().collect());
+    }
+
+    /// Removes those of these records to which no version refers.
+    pub(crate) fn remove_unused_environments(&mut self, keys: Vec<EnvironmentKey>) {
+        for key in keys {
+            if self.count_environment_uses(&key) == 0 {
+                self.environments.remove(&key);
+            }
         }
     }
 

@@ -505,7 +505,7 @@ pub struct ImageDigests {
     pub bypasses_cache: bool,
 }
 
-/// A version's reference to its environment. No response may contain it, because a digest confirms a guessed password.
+/// A version's reference to its environment. No response may contain it, because the digests of release 0.3.0 confirm a guess.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EnvironmentReference {
     pub(crate) digests: Vec<String>,

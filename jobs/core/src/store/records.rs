@@ -167,7 +167,7 @@ tables! {
     notices: Notice(NoticeKey => LoggedEvent),
     /// The framework that launches the tasks.
     frameworks: Framework(FrameworkId => FrameworkRecord),
-    /// The parts of the submitters' environments. Only launches may read them.
+    /// The parts of the submitters' environments. Only launches may read them, and they are stored with a seal.
     environments: Environment(EnvironmentKey => api::jobs::SubmitterEnvironment),
     /// The retained versions of all jobs.
     versions: Version(VersionKey => Arc<JobVersion>, VersionIndex),

@@ -219,8 +219,12 @@ fn search_for_idle_environments_visits_no_waiting_job() {
         for (name, lines) in [("over", "command='exit 0'"), ("waits", "command='x';resources.cpus=9")] {
             let mut job = submission(name, "batch", &format!("workplace='shared';cwd='/tmp';{lines}"));
             let variables = [("NAME".to_owned(), name.to_owned())].into();
-            let parts = job.inherit(Some(SubmitterEnvironment { variables, ..Default::default() })).unwrap();
-            cluster.jobs.at(cluster.now).submit_with(job, parts, Requester::SCHEDULER).unwrap();
+            job.inherit(
+                Some(SubmitterEnvironment { variables, ..Default::default() }),
+                cluster.jobs.digest_key,
+            )
+            .unwrap();
+            cluster.jobs.at(cluster.now).submit(vec![job], Requester::SCHEDULER).unwrap();
         }
         cluster.run(3);
         cluster.submit_waiting(size);

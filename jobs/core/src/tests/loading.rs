@@ -137,8 +137,8 @@ fn framework_and_environment_stay_while_all_their_jobs_are_encoded() {
     let mut submission = crate::Submission { spec: spec.unwrap(), ..Default::default() };
     let variables = [("INHERITED".to_owned(), "value".to_owned())].into();
     let environment = api::jobs::SubmitterEnvironment { variables, ..Default::default() };
-    let parts = submission.inherit(Some(environment)).unwrap();
-    cluster.jobs.submit_with(submission, parts, crate::Requester::SCHEDULER).unwrap();
+    submission.inherit(Some(environment), cluster.jobs.digest_key).unwrap();
+    cluster.jobs.submit(vec![submission], crate::Requester::SCHEDULER).unwrap();
     cluster.run(1);
     let framework = cluster.jobs.own_framework().cloned();
     cluster.fail_over_without_decoding();

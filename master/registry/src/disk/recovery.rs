@@ -30,9 +30,12 @@ pub fn read(directory: &Path) -> Result<Option<Recovered>, DiskError> {
 ///
 /// # Errors
 /// An operation of the file system failed.
-pub fn create(directory: &Path, state: Recovered) -> Result<(), DiskError> {
+pub fn create(directory: &Path, mut state: Recovered) -> Result<(), DiskError> {
     fs::create_dir(directory).context("create", directory)?;
-    Opened::open(directory, || state).map(drop)
+    // A whole log can exceed the size of one record.
+    let entries = std::mem::take(&mut state.entries);
+    let mut opened = Opened::open(directory, || state)?;
+    opened.writer.append_log(&entries).context("write into", directory)
 }
 
 /// Returns the cluster that has replaced that of a replica, if the replica has met it.

@@ -19,7 +19,7 @@ use super::replay::Extent;
 use super::served_snapshots::ServedSnapshots;
 use super::snapshot_file::{SnapshotFile, remove_older};
 use super::{Coverage, DiskEvent};
-use crate::replication::{HardState, Identity, Persist, Snapshot, SnapshotPosition};
+use crate::replication::{Entry, HardState, Identity, Persist, Snapshot, SnapshotPosition};
 use journal::{Journal, catch_panic};
 
 /// Commands to the journal's thread.
@@ -96,6 +96,22 @@ impl Writer {
         events.send(DiskEvent::Failed(failure));
         // Later commands are neither executed nor reported.
         while queue.take_all().is_some() {}
+    }
+
+    /// Appends entries durably, for a writer that is closed without having run.
+    pub(super) fn append_log(&mut self, entries: &[Entry]) -> io::Result<()> {
+        let mut bytes = 0;
+        let groups = entries.split_inclusive(|entry| {
+            bytes = if bytes >= GROUP_BYTES { 0 } else { bytes } + entry_bytes(entry);
+            bytes >= GROUP_BYTES
+        });
+        for group in groups {
+            let mut record = Record::default();
+            record.entries(group);
+            self.journal.append(record.bytes())?;
+            self.journal.sync()?;
+        }
+        Ok(())
     }
 
     fn close(self) {

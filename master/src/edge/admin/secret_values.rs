@@ -115,7 +115,7 @@ impl SecretValues {
     }
 
     /// Returns the keys that decrypt. The first one encrypts.
-    fn sealing_keys(&self) -> Option<Vec<SealingKey>> {
+    pub(crate) fn sealing_keys(&self) -> Option<Vec<SealingKey>> {
         Some(match self.keys.get()? {
             SecretKeys::Keyring(keys) => keys.keyring().sealing_keys(),
             SecretKeys::Fixed(key) => vec![(**key).clone()],

@@ -8,6 +8,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use access::login::SealingKey;
+use access::record_keys::RecordKeys;
 use agent::checkpoint::{self, DiskStore, NullStore};
 use agent::containerizer::host::rootless;
 use agent::containerizer::isolation::gpu::GpuSettings;
@@ -165,8 +166,12 @@ impl LocalCluster {
         adjust_log_over_http(&master, log.clone());
         let master_dir = &master_directory(directory);
         fs::create_dir_all(master_dir)?;
-        if flags.work_dir.is_some() {
-            migrations::upgrade_local(directory, master_dir, &Vec::from_iter(existing_agents(directory)))?;
+        let keeps_state = flags.work_dir.is_some();
+        let kept = keeps_state.then_some(master_dir.as_path());
+        let key = secrets_key(kept)?;
+        if keeps_state {
+            let agents = Vec::from_iter(existing_agents(directory));
+            migrations::upgrade_local(directory, master_dir, &agents, RecordKeys(vec![key.clone()]))?;
         }
         RunRecord::new(program).serve(&master, master_dir, LogDirectory::new(master_dir, "master"))?;
         // Other threads prepare the next agent while this one starts the master or the previous agent.
@@ -178,10 +183,8 @@ impl LocalCluster {
         let mut start = start_parameters(config, process.clone(), program);
         start.store_quota = flags.scheduler.store_quota.bytes();
         start.web = web::settings(program, listen.policy.as_deref());
-        let keeps_state = flags.work_dir.is_some();
-        let kept = keeps_state.then_some(master_dir.as_path());
         let handle = start_single(&master, start, kept)?;
-        handle.set_secrets_key(secrets_key(kept)?);
+        handle.set_secrets_key(key);
         SchedulerSettings::new(&flags.scheduler)
             .embed(&master, &handle, listen.policy.as_deref(), master_dir, local_backups(master_dir)?, None)
             .await?;

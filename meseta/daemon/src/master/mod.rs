@@ -204,7 +204,7 @@ async fn serve(
     let node = listen.bind(master::NAME, &program.version).await?;
     node.readiness().set_starting(true);
     report::adjust_log_over_http(&node, log);
-    prepare_directory(&node, &flags, work_dir.path())?;
+    prepare_directory(&node, &flags, work_dir.path(), policy.is_some())?;
     check_founding(&flags, &membership, work_dir.path(), join_token.is_some())?;
     run.serve(&node)?;
     let token = join_token.clone();
@@ -270,9 +270,10 @@ fn check_founding(
 }
 
 /// Completes an interrupted recovery, and upgrades the data of an earlier release.
-fn prepare_directory(node: &Node, flags: &MasterFlags, work_dir: &Path) -> Result<()> {
+fn prepare_directory(node: &Node, flags: &MasterFlags, work_dir: &Path, has_keys: bool) -> Result<()> {
     rejoin::prepare(node, work_dir)?;
-    Ok(migrations::upgrade_master(work_dir, &flags.backups.directory(work_dir))?)
+    let keys = || if has_keys { migrations::stored_keys(work_dir) } else { Ok(Default::default()) };
+    Ok(migrations::upgrade_master(work_dir, &flags.backups.directory(work_dir), keys)?)
 }
 
 /// Opens the registry, logs the start, and checks that no other master has the same ID.

@@ -151,6 +151,7 @@ impl RecoverFlags {
         let hold = RecoveryHold { cause, restored_at: now, state_at: saved_at };
         state.apply(&Operation::set_recovery_hold(Some(&hold)));
         let identity = Identity { id, disk: new_disk_id()?, cluster: Some(newest.successor(now)) };
+        migrations::seal_restored(&mut state, &migrations::stored_keys(staged)?)?;
         disk::create(&disk::directory(staged), Recovered::rebuilt(state, identity, masters))?;
         Ok(self.next_steps(id, masters))
     }

@@ -5,6 +5,7 @@
 //! | data | when its steps run |
 //! |---|---|
 //! | a master's registry | when a replica applies the first entry of a newer leader; see `master/registry/src/format.rs` |
+//! | a master's private records | before the master opens its registry; see `sealing` |
 //! | a backup | when it is opened |
 //! | an agent's work directory | before the agent opens its checkpoint |
 //!
@@ -13,10 +14,13 @@
 
 mod format_6;
 mod mark;
+mod sealing;
 
 use std::io;
 use std::path::{Path, PathBuf};
 
+use access::keyring::{KeyError, Keyring};
+use access::record_keys::RecordKeys;
 use backup::{BackupError, StoppedMaster, UpgradeBackup};
 use jiff::Timestamp;
 use libactor::Clock;
@@ -25,6 +29,7 @@ use registry::disk::{self, DiskError};
 use registry::{DataFormat, RegistryMigrations, State};
 
 pub use self::mark::{StateFormatError, StateKind};
+pub use self::sealing::seal_restored;
 
 /// The conversion from the preceding format.
 struct MigrationStep {
@@ -57,6 +62,8 @@ pub enum UpgradeError {
     Disk(#[from] DiskError),
     #[error(transparent)]
     Registry(#[from] Unreadable),
+    #[error(transparent)]
+    Keys(#[from] KeyError),
     #[error(
         "cannot write the backup that must precede the upgrade: {0}. The data is unchanged: fix the cause and start again, \
          or run the previous release"
@@ -68,12 +75,35 @@ pub enum UpgradeError {
     Clock(#[from] jiff::Error),
 }
 
-/// Prepares the locked work directory of a master for this release. One of an earlier release is backed up first.
+/// Returns the keys of the secrets in the directory of a stopped master.
 ///
 /// # Errors
-/// The registry cannot be read, or the backup cannot be written. The previous release can still use the directory.
-pub fn upgrade_master(work_dir: &Path, backup_dir: &Path) -> Result<(), UpgradeError> {
+/// The keyring cannot be read.
+pub fn stored_keys(work_dir: &Path) -> Result<RecordKeys, KeyError> {
+    let keyring = Keyring::read(&work_dir.join("security"))?;
+    Ok(RecordKeys(keyring.map(|keyring| keyring.sealing_keys()).unwrap_or_default()))
+}
+
+/// Prepares the locked work directory of a master for this release. One of an earlier release is backed up first.
+/// `keys` returns the keys with which the master will run.
+///
+/// # Errors
+/// The registry cannot be read, or the backup cannot be written. The previous release can still use the directory then.
+/// Or the private records cannot be sealed, which the next start continues.
+pub fn upgrade_master(
+    work_dir: &Path,
+    backup_dir: &Path,
+    keys: impl FnOnce() -> Result<RecordKeys, KeyError>,
+) -> Result<(), UpgradeError> {
+    change_master_format(work_dir, backup_dir)?;
+    if sealing::is_pending(work_dir) { sealing::finish(work_dir, &keys()?) } else { Ok(()) }
+}
+
+fn change_master_format(work_dir: &Path, backup_dir: &Path) -> Result<(), UpgradeError> {
     let is_outdated = StateKind::Master.outdated_format(work_dir)?.is_some();
+    if is_outdated {
+        sealing::request(work_dir)?;
+    }
     let backup = if is_outdated { back_up(work_dir, backup_dir)? } else { None };
     let recorded = StateKind::Master.record(work_dir);
     let Some(backup) = backup else { return Ok(recorded?) };
@@ -121,8 +151,13 @@ pub fn upgrade_agent(work_dir: &Path) -> Result<(), UpgradeError> {
 ///
 /// # Errors
 /// As [`upgrade_master`] and [`upgrade_agent`].
-pub fn upgrade_local(cluster: &Path, master: &Path, agents: &[PathBuf]) -> Result<(), UpgradeError> {
-    upgrade_master(master, &master.join("backups"))?;
+pub fn upgrade_local(
+    cluster: &Path,
+    master: &Path,
+    agents: &[PathBuf],
+    keys: RecordKeys,
+) -> Result<(), UpgradeError> {
+    upgrade_master(master, &master.join("backups"), || Ok(keys))?;
     upgrade_agents(StateKind::Local, cluster, agents)
 }
 

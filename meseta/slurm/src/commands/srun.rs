@@ -97,7 +97,9 @@ fn enter(call: &Invocation<'_>, job: &JobSelector) -> Result<ExitCode> {
     words.push("--".to_owned());
     words.extend_from_slice(&options.operands);
     let mut command = CommandInfo::argv(&words[0], &words);
-    for (name, value) in std::env::vars_os().filter(|(name, _)| shares_files || name == "TERM") {
+    let export = step::exported_variables(options)?.unwrap_or_default();
+    let own = std::env::vars_os().filter(|(name, _)| !export.withholds_login(&name.to_string_lossy()));
+    for (name, value) in own.filter(|(name, _)| shares_files || name == "TERM") {
         match name.to_str().zip(value.to_str()) {
             Some((name, _)) if is_cluster_variable(name) => {}
             Some((name, value)) => command = command.env(name, value),

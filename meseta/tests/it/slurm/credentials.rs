@@ -7,7 +7,7 @@ use crate::support::{get, get_with, post, wait_until};
 
 /// Runs a script as a job without Alice's login, and returns its output.
 fn run_as_job(site: &Site, script: &str) -> String {
-    site.write("job.sh", &format!("#!/bin/bash -e\nunset MESETA_TOKEN\n{script}"));
+    site.write("job.sh", &format!("#!/bin/bash -e\n{script}"));
     site.run("trap 'cat job.out' EXIT; sbatch --wait --open-mode=append -A lab -o job.out job.sh >&2")
 }
 
@@ -75,8 +75,21 @@ fn token_reaches_only_its_job_and_ends_with_it() {
 }
 
 #[test]
+fn job_gets_the_login_of_its_submitter_only_on_request() {
+    let script = r#"
+        probe='echo ${MESETA_TOKEN:+login} ${HOME:+home}'
+        for export in ALL ALL,MESETA_TOKEN; do
+            sbatch -QW -o out --export=$export --wrap="$probe"; cat out
+            srun -Q --export=$export sh -c "$probe"
+            salloc -Q srun --export=$export sh -c "$probe"
+        done"#;
+    assert_eq!(Site::start().run(script), "home\nhome\nhome\nlogin home\nlogin home\nlogin home");
+}
+
+#[test]
 fn printed_environment_reveals_no_credential() {
-    let output = Site::start().run("sbatch -QW -N2 -o out --wrap='env; srun -r1 -n1 env'; cat out");
+    let output = Site::start()
+        .run("sbatch -QW -N2 -o out --export=ALL,MESETA_TOKEN --wrap='env; srun -r1 -n1 env'; cat out");
     assert!(
         !["JOB_KEY", "JOB_TOKEN", "AUTHENTICATION_TOKEN"].iter().any(|name| output.contains(name)),
         "{output}"

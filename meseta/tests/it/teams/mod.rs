@@ -3,6 +3,7 @@
 mod disks;
 mod local_files;
 mod members;
+mod planted;
 mod table;
 mod volumes;
 
@@ -19,7 +20,7 @@ use crate::support::{Meseta, TIMEOUT, start_agent, start_master, wait_until};
 /// A cluster with the teams `ml` and `web`, set up as docs/operations/teams.md shows it.
 struct University {
     agent: Option<Meseta>,
-    _master: Meseta,
+    master: Meseta,
     address: String,
     /// The token of Alice, who manages `ml`. Only her account exists on this host.
     owner: String,
@@ -29,7 +30,7 @@ struct University {
     viewer: String,
     /// The token of Dave, who manages `web`.
     stranger: String,
-    _directory: TempDir,
+    directory: TempDir,
 }
 
 /// A response whose body may be an endless stream.
@@ -52,9 +53,9 @@ impl University {
             viewer: admin("auth user add carol"),
             stranger: admin("auth user add dave"),
             agent: Some(start_agent(directory.path(), &address)),
-            _master: master,
+            master,
             address,
-            _directory: directory,
+            directory,
         }
     }
 

@@ -22,14 +22,14 @@ const VOLUME: &str =
 
 /// A request as the table writes it.
 #[derive(Clone, Copy)]
-struct TableRequest {
+pub(super) struct TableRequest {
     /// Either `master` or `agent`.
-    daemon: &'static str,
-    method: &'static str,
+    pub(super) daemon: &'static str,
+    pub(super) method: &'static str,
     /// The part of a stream that is read: `head`, `line` or `record`. Empty: the whole body.
     part: &'static str,
-    target: &'static str,
-    body: &'static str,
+    pub(super) target: &'static str,
+    pub(super) body: &'static str,
 }
 
 struct Row {
@@ -66,6 +66,12 @@ fn rows() -> Vec<Row> {
         }
     }
     rows
+}
+
+/// Returns the requests that only read, and whose responses end.
+pub(super) fn readings() -> impl Iterator<Item = TableRequest> {
+    let reads = |request: &TableRequest| request.method == "GET" || request.body.contains("\"GET_");
+    rows().into_iter().map(|row| row.request).filter(move |request| request.part.is_empty() && reads(request))
 }
 
 /// A cluster in which the team `ml` owns one object of each kind.

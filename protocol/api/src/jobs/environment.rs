@@ -30,6 +30,8 @@ const OF_OUTER_JOB: &str = "RANK NODE_RANK LOCAL_RANK GROUP_RANK WORLD_SIZE LOCA
     PET_* TORCHELASTIC_* PORT PORTS PORT_* PORT0 PORT1* PORT2* PORT3* PORT4* PORT5* PORT6* PORT7 PORT8 PORT9 HYDRA_LAUNCHER* \
     HYDRA_HOST_FILE HYDRA_RMK OMPI_COMM_* OMPI_MCA_plm* OMPI_MCA_orte_* OMPI_MCA_ess* OMPI_MCA_ras* PRTE_MCA_* CUDA_MPS_* \
     SLURM_RLIMIT_* SLURM_EXPORT_ENV";
+/// The variable with the user's login. A job gets it only if the user names it.
+const LOGIN_VARIABLE: &str = "MESETA_TOKEN";
 
 fn is_listed(list: &str, name: &str) -> bool {
     list.split(' ')
@@ -165,6 +167,11 @@ impl Export {
         self.is_selective.then(|| if names.is_empty() { "NONE".to_owned() } else { names.join(",") })
     }
 
+    /// Reports whether a variable is the user's login, and the user has not asked to pass it on.
+    pub fn withholds_login(&self, name: &str) -> bool {
+        name == LOGIN_VARIABLE && !self.names.contains(name)
+    }
+
     /// Returns the part of a process's environment that a step inherits. A step belongs to the same job, so no
     /// variable is stale. It always gets the `PATH`, because the default could lead to another program of the same name.
     pub fn select_for_step(
@@ -186,7 +193,8 @@ impl Export {
         for (raw_name, value) in own {
             let name = raw_name.to_string_lossy().into_owned();
             let is_stale = is_cluster_variable(&name) || (is_in_job && is_listed(OF_OUTER_JOB, &name));
-            if (self.is_selective || is_stale) && !self.names.contains(&name) {
+            if ((self.is_selective || is_stale) && !self.names.contains(&name)) || self.withholds_login(&name)
+            {
                 continue;
             }
             if let Some(value) = raw_name.to_str().and(value.to_str()) {
@@ -227,6 +235,12 @@ mod tests {
         assert_eq!(exported("A,C=x=y", "A B"), "A=own C=x=y");
         assert_eq!(exported("B='1,2',ALL,C=it's", "A B"), "A=own B=1,2 C=it's");
         assert_eq!("=1".parse::<Export>(), Err(EnvironmentError::Export));
+    }
+
+    #[test]
+    fn login_is_inherited_only_by_name() {
+        assert_eq!(exported("ALL", "A MESETA_TOKEN"), "A=own");
+        assert_eq!(exported("ALL,MESETA_TOKEN", "A MESETA_TOKEN"), "A=own MESETA_TOKEN=own");
     }
 
     #[test]

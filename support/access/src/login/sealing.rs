@@ -15,15 +15,29 @@ pub fn random_secret() -> Option<Vec<u8>> {
 /// Encrypts and decrypts secrets with ChaCha20-Poly1305. Each one is bound to its name, so that stored secrets cannot be
 /// exchanged.
 #[derive(Clone)]
-pub struct SealingKey(LessSafeKey);
+pub struct SealingKey {
+    cipher: LessSafeKey,
+    digest_secret: [u8; 32],
+}
 
 impl SealingKey {
     /// Derives the key that belongs to another secret key and a purpose, with HKDF.
     pub fn derive(key: &[u8], purpose: &str) -> Option<Self> {
         let derived = Salt::new(HKDF_SHA256, &[]).extract(key);
+        let mut digest_secret = [0; 32];
+        derived
+            .expand(&[purpose.as_bytes(), b" digests"], HKDF_SHA256)
+            .ok()?
+            .fill(&mut digest_secret)
+            .ok()?;
         let purpose = [purpose.as_bytes()];
         let derived = derived.expand(&purpose, &CHACHA20_POLY1305).ok()?;
-        Some(Self(LessSafeKey::new(UnboundKey::from(derived))))
+        Some(Self { cipher: LessSafeKey::new(UnboundKey::from(derived)), digest_secret })
+    }
+
+    /// Returns an independent secret, for digests that must not confirm a guessed value.
+    pub fn digest_secret(&self) -> [u8; 32] {
+        self.digest_secret
     }
 
     /// Encrypts a secret. Returns `None` if the operating system provides no randomness.
@@ -32,7 +46,7 @@ impl SealingKey {
         let nonce: [u8; NONCE_LEN] = entropy()?.to_ne_bytes()[..NONCE_LEN].try_into().ok()?;
         let mut sealed = secret.to_vec();
         let aad = Aad::from(name.as_bytes());
-        self.0.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), aad, &mut sealed).ok()?;
+        self.cipher.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), aad, &mut sealed).ok()?;
         Some([nonce.as_slice(), &sealed].concat())
     }
 
@@ -41,7 +55,7 @@ impl SealingKey {
         let (nonce, secret) = sealed.split_at_checked(NONCE_LEN)?;
         let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
         let mut secret = secret.to_vec();
-        let length = self.0.open_in_place(nonce, Aad::from(name.as_bytes()), &mut secret).ok()?.len();
+        let length = self.cipher.open_in_place(nonce, Aad::from(name.as_bytes()), &mut secret).ok()?.len();
         secret.truncate(length);
         Some(secret)
     }

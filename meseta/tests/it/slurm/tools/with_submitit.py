@@ -37,7 +37,7 @@ class Training:
 
 def timeout():
     # The job must requeue itself with its own token.
-    executor.update_parameters(timeout_min=1, slurm_signal_delay_s=40, slurm_setup=["unset MESETA_TOKEN"])
+    executor.update_parameters(timeout_min=1, slurm_signal_delay_s=40)
     assert executor.submit(Training()).result() == ("saved", "1")
 
 

@@ -1,0 +1,150 @@
+//! Seals the private records that format 5 has stored as plain text.
+//!
+//! This is no step of the registry, because it needs the master's keys, and because a new write would leave the old
+//! values in the log, in the snapshot and in the unused space of the journal. So each master writes its replica anew.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+
+use access::keyring::KeyError;
+use access::record_keys::{RecordKeys, SealOrigin};
+use linux::if_present;
+use registry::State;
+use registry::disk::{self, DiskError};
+
+use super::UpgradeError;
+
+/// The file that exists from before the change of the format until no plain copy is left.
+const PENDING: &str = "sealing.pending";
+/// The directory in which the new replica is written.
+const SEALED_REPLICA: &str = "replica.sealed";
+/// The old replica, between its replacement and its removal.
+const PLAIN_REPLICA: &str = "replica.plain";
+
+fn seal(keys: &RecordKeys, key: &str, stored: &[u8]) -> Result<Vec<u8>, KeyError> {
+    if SealOrigin::of(stored).is_some() {
+        return Ok(stored.to_vec());
+    }
+    keys.seal(key, stored, SealOrigin::StoppedMaster)
+}
+
+/// Seals the plain records in the registry of a backup.
+///
+/// # Errors
+/// The operating system provides no random numbers.
+pub fn seal_restored(state: &mut State, keys: &RecordKeys) -> Result<(), KeyError> {
+    state.convert_private_records(|key, stored| seal(keys, key, stored))
+}
+
+fn failure(work_dir: &Path) -> impl Fn(io::Error) -> UpgradeError {
+    move |error| UpgradeError::Step { path: work_dir.to_owned(), error }
+}
+
+/// Notes durably that [`finish`] has work to do. The previous release ignores this note.
+pub(super) fn request(work_dir: &Path) -> Result<(), UpgradeError> {
+    linux::durable::replace(&work_dir.join(PENDING), b"").map_err(failure(work_dir))
+}
+
+pub(super) fn is_pending(work_dir: &Path) -> bool {
+    work_dir.join(PENDING).exists()
+}
+
+/// Seals the records, and removes the note. After a crash, it continues with whatever it has left.
+pub(super) fn finish(work_dir: &Path, keys: &RecordKeys) -> Result<(), UpgradeError> {
+    let directory = disk::directory(work_dir);
+    let sealed = work_dir.join(SEALED_REPLICA);
+    // Without a replica, the sealed one is complete.
+    if directory.exists() {
+        remove_copies(work_dir).map_err(failure(work_dir))?;
+        if !keys.0.is_empty() {
+            write_sealed(&directory, &sealed, keys)?;
+        }
+    }
+    replace(work_dir, &directory, &sealed).map_err(failure(work_dir))
+}
+
+fn write_sealed(directory: &Path, sealed: &Path, keys: &RecordKeys) -> Result<(), UpgradeError> {
+    crate::process::journal::inspect("master", directory, false).map_err(DiskError::from)?;
+    let Some(mut replica) = disk::read(directory)? else { return Ok(()) };
+    replica.convert_private_records(|key, stored| seal(keys, key, stored))?;
+    Ok(disk::create(sealed, replica)?)
+}
+
+fn replace(work_dir: &Path, directory: &Path, sealed: &Path) -> io::Result<()> {
+    if sealed.exists() {
+        journal::sync_directory(work_dir)?;
+        if_present(fs::rename(directory, work_dir.join(PLAIN_REPLICA)))?;
+        fs::rename(sealed, directory)?;
+        journal::sync_directory(work_dir)?;
+    }
+    remove_copies(work_dir)?;
+    fs::remove_file(work_dir.join(PENDING))?;
+    journal::sync_directory(work_dir)
+}
+
+fn remove_copies(work_dir: &Path) -> io::Result<()> {
+    for name in [SEALED_REPLICA, PLAIN_REPLICA] {
+        if_present(fs::remove_dir_all(work_dir.join(name)))?;
+    }
+    journal::sync_directory(work_dir)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::sync::Arc;
+
+    use access::login::SealingKey;
+    use protocol::Uuid;
+    use protocol::store::Transaction;
+    use registry::replication::{Entry, EntryKind, Recovered};
+    use registry::{ADMINISTRATORS, DiskId, MemberId, Operation, RegistryMigrations, StoreWrite, codec};
+
+    use super::*;
+
+    fn put(key: &str) -> Operation {
+        let transaction = Transaction::default().put(key, "{plain}");
+        Operation::WriteStore(StoreWrite { owner: ADMINISTRATORS.to_owned(), quota: u64::MAX, transaction })
+    }
+
+    #[test]
+    fn records_of_the_snapshot_and_of_the_log_are_sealed_and_retain_their_versions() {
+        let masters = BTreeMap::from([(MemberId(1), "a:1".to_owned())]);
+        let mut replica = Recovered::founders(MemberId(1), DiskId(Uuid([1; 16])), &masters);
+        Arc::make_mut(&mut replica.snapshot.state).apply(&put("jobs/environments/a"));
+        let data = codec::encode_operations(&[put("jobs/environments/b"), put("jobs/jobs/c")]).into();
+        replica.entries.push(Entry {
+            kind: EntryKind::Normal,
+            term: 1,
+            index: 2,
+            data,
+            context: Vec::new().into(),
+        });
+        let keys = RecordKeys(vec![SealingKey::derive(b"key", "test").unwrap()]);
+        // A crash can repeat the conversion.
+        for _ in 0..2 {
+            replica.convert_private_records(|key, stored| seal(&keys, key, stored)).unwrap();
+        }
+        let state = replica.into_newest_state(RegistryMigrations::NONE).unwrap();
+        assert_eq!(Vec::from_iter(state.private_records().iter().map(|entry| entry.version)), [1, 2]);
+        for entry in state.private_records() {
+            assert_eq!(SealOrigin::of(&entry.value), Some(SealOrigin::StoppedMaster));
+            assert_eq!(keys.open(&entry.key, &entry.value).unwrap(), b"{plain}");
+        }
+        assert_eq!(state.store[ADMINISTRATORS].get("jobs/jobs/c").entries[0].value, "{plain}");
+    }
+
+    #[test]
+    fn crash_between_the_renames_loses_nothing() {
+        let directory = tempfile::tempdir().unwrap();
+        let work_dir = directory.path();
+        request(work_dir).unwrap();
+        for name in [SEALED_REPLICA, PLAIN_REPLICA] {
+            fs::create_dir_all(work_dir.join(name).join(name)).unwrap();
+        }
+        finish(work_dir, &RecordKeys::default()).unwrap();
+        assert!(disk::directory(work_dir).join(SEALED_REPLICA).exists());
+        assert!(!is_pending(work_dir) && !work_dir.join(PLAIN_REPLICA).exists());
+    }
+}
