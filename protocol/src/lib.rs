@@ -66,6 +66,7 @@ pub mod output;
 pub mod pattern;
 pub mod planning;
 pub mod pod;
+pub mod private_text;
 mod quota;
 pub mod rate_budget;
 mod reason;

@@ -70,6 +70,12 @@ impl WrittenFiles {
         }
         self.sandbox = sandbox_of(context);
         self.env.clone_from(&command.environment.0);
+        // A template names the cluster's secrets in another way, and never gets credentials.
+        let private =
+            command.secrets.iter().filter(|one| one.reference.is_none() && !one.name.starts_with("MESETA_"));
+        self.env.extend(
+            private.filter_map(|one| Some((one.name.clone(), one.value.as_ref()?.reveal().to_owned()))),
+        );
         self.env.push(("MESOS_SANDBOX".to_owned(), self.sandbox.to_string_lossy().into_owned()));
         self.write_all(*files)?;
         Ok(())

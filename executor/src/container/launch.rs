@@ -10,6 +10,7 @@ use std::process::{ExitStatus, Stdio};
 
 use protocol::container::{MARK_VARIABLE, ProxyRequest, SpawnRequest, TaskRuntime};
 use protocol::job_access::{PROGRAM_VARIABLE, path_with_program};
+use protocol::private_text::WORD_VARIABLE_PREFIX;
 use protocol::{Command, CommandInfo, TaskInfo};
 use tokio::process::{Child, ChildStderr, ChildStdout};
 
@@ -107,13 +108,24 @@ pub(crate) struct LaunchedProcess {
     pub(super) docker: Option<DockerTask>,
     /// Present if the process is a step server.
     pub(super) server: Option<StepServer>,
+    /// The secret variables of a task, which the agent passes to its sessions.
+    _secrets: Option<File>,
     _awaited: AwaitedChild,
 }
 
 impl LaunchedProcess {
     fn new(spawned: SpawnedChild, child: Option<Child>, context: &LaunchContext) -> Self {
         let SpawnedChild { pid, stdout, stderr } = spawned;
-        Self { child, stdout, stderr, pid, docker: None, server: None, _awaited: context.awaited.add(pid) }
+        Self {
+            child,
+            stdout,
+            stderr,
+            pid,
+            docker: None,
+            server: None,
+            _secrets: None,
+            _awaited: context.awaited.add(pid),
+        }
     }
 
     /// Waits for the end of the process, and reaps it. It is safe to cancel.
@@ -132,6 +144,7 @@ pub(super) fn launch(
     place: &CommandPlace,
 ) -> Result<LaunchedProcess, LaunchFailure> {
     let info = task.command.as_ref().ok_or(LaunchFailure::NoCommand)?;
+    let info = &info.with_private_words(info);
     let of_image;
     let info = match &context.runtime {
         TaskRuntime::Image(image) => {
@@ -174,7 +187,17 @@ pub(super) fn launch(
         Some(socket) => start_by_spawner(socket, make(ExecMode::Direct)?, info, context, has_terminal)?,
         None => start(make, info, context)?,
     };
-    Ok(LaunchedProcess { docker, server, ..started })
+    Ok(LaunchedProcess { docker, server, _secrets: hold_secrets(task), ..started })
+}
+
+fn hold_secrets(task: &TaskInfo) -> Option<File> {
+    let secrets =
+        task.command.as_ref().map(|command| &command.secrets).filter(|secrets| !secrets.is_empty())?;
+    let variables = secrets.iter().filter(|secret| !secret.name.starts_with(WORD_VARIABLE_PREFIX));
+    let values = variables.filter_map(|secret| Some((secret.name.as_str(), secret.value.as_ref()?.reveal())));
+    let held = linux::held_variables::hold(values);
+    held.inspect_err(|error| tracing::warn!(%error, "sessions may lack the secret variables of the task"))
+        .ok()
 }
 
 /// Replaces a command by the proxy that runs it, if the task has a Docker container. See [`ProxyRequest::joins`].
@@ -202,6 +225,7 @@ pub(crate) fn launch_check(
     mark: &(&str, String),
     is_quiet: bool,
 ) -> Result<LaunchedProcess, LaunchFailure> {
+    let info = &info.with_private_words(task.command.as_ref().unwrap_or(info));
     let own_user = task.command.as_ref().and_then(|own| own.user.as_ref());
     if context.runtime != TaskRuntime::Host && info.user.as_ref().is_some_and(|user| Some(user) != own_user) {
         return Err(LaunchFailure::UserOfCheck);
@@ -327,7 +351,9 @@ fn find_program(name: &str, search: Option<&OsStr>) -> PathBuf {
 }
 
 fn set_variables(command: &mut std::process::Command, info: &CommandInfo) -> Result<(), LaunchFailure> {
-    for (name, value) in info.variables()? {
+    for (name, value) in
+        info.variables()?.into_iter().filter(|(name, _)| !name.starts_with(WORD_VARIABLE_PREFIX))
+    {
         if name.is_empty() || name.contains(['=', '\0']) || value.contains('\0') {
             return Err(LaunchFailure::Variable(name.to_string()));
         }

@@ -185,6 +185,8 @@ impl Caller<'_> {
             None => DefaultUser::Submitter(request.default_user.as_deref()),
         };
         let mut submission = self.submission(spec, JobOrigin::Native, default_user)?;
+        // This comes first, because even a fingerprint of a private text would confirm a guess.
+        self.jobs.admission(&self.requester).seal_private_texts(&mut submission, self.jobs.digest_key)?;
         self.resolve_dependencies(&mut submission.spec)?;
         if let Some(spread) = request.spread {
             submission = self.jobs.admission(&self.requester).choose_nodes(&submission, spread)?;

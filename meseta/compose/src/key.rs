@@ -9,6 +9,7 @@ use std::str::FromStr;
 
 use api::job_file::Written;
 use protocol::notation::{ByteSize, Span};
+use protocol::private_text::mark;
 
 use crate::document::{ComposeFile, YamlNode, YamlValue};
 use crate::remarks::{MISSING_GRANT, RemarkLog};
@@ -175,6 +176,16 @@ impl<'a> ComposeKey<'a> {
         }
     }
 
+    /// Reports whether the value of a variable has become a part of this key's text.
+    pub(crate) fn is_private(&self) -> bool {
+        self.node.is_some_and(|node| node.template.is_some())
+    }
+
+    /// Returns a string, which may be empty, with a mark if it is private.
+    pub(crate) fn marked(&self) -> Option<String> {
+        self.raw().map(|text| if self.is_private() { mark(text) } else { text.to_owned() })
+    }
+
     /// Returns a string that is not empty.
     pub(crate) fn text(&self) -> Option<&'a str> {
         self.raw().filter(|text| !text.is_empty())
@@ -192,19 +203,29 @@ impl<'a> ComposeKey<'a> {
         self.items().iter().filter_map(Self::string).collect()
     }
 
-    /// Returns the words of a command, from a list or from a string with the quotes of a shell.
+    /// Returns the words of a command, from a list or from a string with the quotes of a shell. The private ones have marks.
     pub(crate) fn words(&self) -> Option<Vec<String>> {
         if matches!(self.value(), YamlValue::List(_)) {
-            return Some(self.items().iter().map(|item| item.raw().unwrap_or_default().to_owned()).collect());
+            return Some(self.items().iter().map(|item| item.marked().unwrap_or_default()).collect());
         }
         // Compose has no comments in commands, so the library must not see a '#'. No argument can contain a NUL.
-        let Some(words) = shlex::split(&self.raw()?.replace('#', "\0")) else {
+        let split = |text: &str| shlex::split(&text.replace('#', "\0"));
+        let Some(words) = split(self.raw()?) else {
             return self.fail("has a quote that is not closed: close it, or write the command as a list");
         };
         if let Some(word) = words.iter().find(|word| ["&&", "||", "|", ">", ">>"].contains(&word.as_str())) {
             self.warn(&format!("runs without a shell, so '{word}' is only an argument: use sh -c '...'"));
         }
-        Some(words.iter().map(|word| word.replace('\0', "#")).collect())
+        let written = self
+            .place
+            .template
+            .as_deref()
+            .map(|template| split(&template.replace("$$", "$")).unwrap_or_default());
+        let finish = |word: &String| {
+            let text = word.replace('\0', "#");
+            if written.as_ref().is_some_and(|written| !written.contains(word)) { mark(&text) } else { text }
+        };
+        Some(words.iter().map(finish).collect())
     }
 
     pub(crate) fn boolean(&self) -> Option<bool> {

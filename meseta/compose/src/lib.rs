@@ -50,6 +50,6 @@ mod writers;
 
 pub use build::{BuildRecipe, BuildSecret, ImageBuild};
 pub use project::ComposeApplication;
-pub use remarks::{ComposeError, ComposeRemark, LocalReads, RefusalHints};
+pub use remarks::{ComposeError, ComposeRemark, LocalReads, RefusalHints, is_private_file};
 pub use service::is_directory_volume;
 pub use sources::{ComposeSources, default_files};

@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use crate::limits::{MAX_PROJECT_BYTES, MAX_REMARKS};
@@ -65,6 +66,11 @@ pub struct LocalReads {
     pub variables: BTreeSet<String>,
 }
 
+/// Reports whether the mode of a file keeps other users from reading it.
+pub fn is_private_file(path: &Path) -> bool {
+    path.metadata().is_ok_and(|metadata| metadata.mode() & 0o004 == 0)
+}
+
 /// The remarks about a project so far, and the memory that it has used.
 #[derive(Default)]
 pub(crate) struct RemarkLog {
@@ -73,6 +79,8 @@ pub(crate) struct RemarkLog {
     hints: RefCell<RefusalHints>,
     reads: RefCell<LocalReads>,
     used_bytes: Cell<usize>,
+    /// Number of times that the value of a variable has become a part of a text.
+    pub(crate) substitutions: Cell<usize>,
 }
 
 fn record(remarks: &RefCell<BTreeSet<ComposeRemark>>, remark: ComposeRemark) {

@@ -97,6 +97,14 @@ fn authority(url: &str) -> Option<&str> {
     rest.split(['/', '?', '#']).next().filter(|authority| !authority.is_empty())
 }
 
+/// Returns the host and the port of an HTTP URL. Without a host, it returns a dash, so that a URL with it is valid.
+fn host(url: &str) -> &str {
+    authority(url)
+        .and_then(|authority| authority.rsplit('@').next())
+        .filter(|host| !host.is_empty())
+        .unwrap_or("-")
+}
+
 fn is_mail_address(text: &str) -> bool {
     let consists_of = |part: &str, signs: &str| {
         let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || signs.contains(letter);
@@ -107,10 +115,28 @@ fn is_mail_address(text: &str) -> bool {
 }
 
 impl Recipient {
-    /// Reports whether the text is known to contain a password.
-    pub fn has_password(&self) -> bool {
-        let Self::Webhook(_, UrlSource::Literal(url)) = self else { return false };
-        authority(url).is_some_and(|authority| authority.contains('@') || authority == "hooks.slack.com")
+    /// Replaces a URL by one with only its host, and with the reference that `seal` returns for the URL.
+    pub fn seal(&mut self, seal: impl FnOnce(&str) -> String) {
+        if self.sealed_digest().is_none()
+            && let Self::Webhook(_, UrlSource::Literal(url)) = self
+        {
+            let scheme = url.split(':').next().unwrap_or_default();
+            *url = format!("{scheme}://{:.255}/{}", host(url), seal(url));
+        }
+    }
+
+    /// Returns the digest of the real URL, if that is sealed.
+    pub fn sealed_digest(&self) -> Option<&str> {
+        let Self::Webhook(_, UrlSource::Literal(url)) = self else { return None };
+        protocol::private_text::digest_of(url.rsplit('/').next()?)
+    }
+
+    /// Returns the recipient with its real URL, unless `reveal` lacks the URL for its digest.
+    pub fn unsealed<'a>(&self, reveal: impl FnOnce(&str) -> Option<&'a str>) -> Option<Self> {
+        let (Self::Webhook(format, _), Some(digest)) = (self, self.sealed_digest()) else {
+            return Some(self.clone());
+        };
+        Some(Self::Webhook(*format, UrlSource::Literal(reveal(digest)?.to_owned())))
     }
 }
 
@@ -162,8 +188,7 @@ impl fmt::Display for Recipient {
             Self::Mail(address) => f.write_str(address),
             Self::Webhook(format, UrlSource::Secret(name)) => write!(f, "{}secret:{name}", format.prefix()),
             Self::Webhook(format, UrlSource::Literal(url)) => {
-                let host = authority(url).and_then(|authority| authority.rsplit('@').next());
-                write!(f, "{}{}/...", format.prefix(), host.unwrap_or_default())
+                write!(f, "{}{}/...", format.prefix(), host(url))
             }
         }
     }

@@ -58,7 +58,7 @@ fn service_value(service: &TemplateService) -> Value {
 }
 
 impl TaskFiles {
-    /// Returns the content of one of the files. `env` has the task's variables that are not secret.
+    /// Returns the content of one of the files. `env` has the task's variables, without the cluster's secrets.
     ///
     /// # Errors
     /// The template fails or exceeds a limit, or a secret is missing.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`cpus`] | sets of CPUs, with their cores and NUMA nodes |
 //! | [`durable`] | writes that survive a crash or a power failure |
+//! | [`held_variables`] | variables that one process holds in memory for another |
 //! | [`netlink`] | requests that read or change the network |
 //! | [`own_files`] | keeps a helper's program and memory from the task that it serves |
 //! | [`procfs`] | the processes of this host, read from `/proc` |
@@ -12,6 +13,7 @@
 
 pub mod cpus;
 pub mod durable;
+pub mod held_variables;
 pub mod netlink;
 pub mod own_files;
 pub mod procfs;

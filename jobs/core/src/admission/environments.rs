@@ -8,6 +8,7 @@ use std::fmt;
 
 use api::jobs::SubmitterEnvironment;
 use protocol::TeamName;
+use protocol::private_text::DIGEST_BYTES;
 use ring::hmac;
 
 use super::submissions::Submission;
@@ -16,8 +17,6 @@ use crate::store::{EnvironmentKey, EnvironmentReference, Tables};
 
 /// Minimum length of a long value, in bytes.
 const LONG_VALUE_BYTES: usize = 64;
-/// Length of a digest, in bytes.
-const DIGEST_BYTES: usize = 20;
 
 /// The secret of the digests that name private records. Without it, a digest would confirm a guessed password.
 #[derive(Clone, Copy, Default)]
@@ -35,12 +34,28 @@ pub struct EnvironmentParts(BTreeMap<String, SubmitterEnvironment>);
 
 impl EnvironmentParts {
     /// Adds a record of a submission's team, and returns its digest.
-    fn add(&mut self, team: &TeamName, variables: BTreeMap<String, String>, key: DigestKey) -> String {
+    pub(super) fn add(
+        &mut self,
+        team: &TeamName,
+        variables: BTreeMap<String, String>,
+        key: DigestKey,
+    ) -> String {
         let content = serde_json::to_vec(&(team, &variables)).expect("the names of variables must be texts");
         let hash = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key.0), &content);
-        let digest: String = hash.as_ref()[..DIGEST_BYTES].iter().map(|byte| format!("{byte:02x}")).collect();
+        self.add_as(
+            hash.as_ref()[..DIGEST_BYTES].iter().map(|byte| format!("{byte:02x}")).collect(),
+            variables,
+        )
+    }
+
+    /// Adds a record whose digest is known, and returns that digest.
+    pub(super) fn add_as(&mut self, digest: String, variables: BTreeMap<String, String>) -> String {
         self.0.insert(digest.clone(), SubmitterEnvironment { variables, ..SubmitterEnvironment::default() });
         digest
+    }
+
+    pub(super) fn contains(&self, digest: &str) -> bool {
+        self.0.contains_key(digest)
     }
 }
 

@@ -104,6 +104,7 @@ impl Admission<'_> {
                 return Err(Refusal::Invalid(format!("a description has more than {MAX_SPEC_BYTES} bytes")));
             }
             self.check_lease(submission)?;
+            self.check_references(submission)?;
             self.check_requested_qos(submission)?;
         }
         for spec in specs.values() {

@@ -93,6 +93,7 @@ pub struct EventWriter<'a> {
     events: &'a mut Table<EventId, LoggedEvent>,
     receivers: &'a mut Table<ReceiverKey, ReceiverRecord>,
     notices: &'a mut Table<NoticeKey, LoggedEvent>,
+    environments: &'a Table<crate::store::EnvironmentKey, api::jobs::SubmitterEnvironment>,
     timers: &'a mut Timers<Alarm>,
     random: &'a mut Random,
     conditions: EventConditions,
@@ -106,8 +107,8 @@ impl EventLog {
         random: &'a mut Random,
         conditions: EventConditions,
     ) -> EventWriter<'a> {
-        let Tables { events, receivers, notices, .. } = tables;
-        EventWriter { log: self, events, receivers, notices, timers, random, conditions }
+        let Tables { events, receivers, notices, environments, .. } = tables;
+        EventWriter { log: self, events, receivers, notices, environments, timers, random, conditions }
     }
 
     pub(super) fn activity(&self) -> &BTreeMap<TeamName, TeamActivity> {

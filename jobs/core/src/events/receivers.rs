@@ -146,11 +146,19 @@ impl EventWriter<'_> {
 
     pub(super) fn notify_for_job(&mut self, version: &JobVersion, event: &LoggedEvent) {
         for rule in version.spec.notify.iter().filter(|rule| rule.includes(event.kind)) {
-            let covers = |other: &NotifyRule| other.to == rule.to && other.includes(event.kind);
+            let environments = self.environments;
+            let Some(to) = rule.to.unsealed(|digest| environments.private_text(&version.spec.name, digest))
+            else {
+                let message =
+                    format!("cannot notify {}: its URL is no longer stored; submit the job again", rule.to);
+                self.publish_undelivered(&event.team, &message);
+                continue;
+            };
+            let covers = |other: &NotifyRule| other.to == to && other.includes(event.kind);
             if self.team_rules(&event.team).any(|key| covers(&self.receivers[key].rule)) {
                 continue;
             }
-            if let Some(key) = self.job_receiver(&event.team, &rule.to, version.owner()) {
+            if let Some(key) = self.job_receiver(&event.team, &to, version.owner()) {
                 self.enqueue_notice(&key, event);
             } else {
                 let message = format!(

@@ -147,6 +147,7 @@ impl Jobs {
             restarts,
             peers,
             inherited,
+            private_texts: self.tables.private_texts_of(version),
             bound_peers,
             is_first_start: self.tables.jobs[name].is_first_start,
             borrowed,

@@ -147,9 +147,14 @@ impl Jobs {
         request: ApplicationSubmission,
         requester: &Requester,
     ) -> Result<Vec<MemberChange>, Refusal> {
-        let ApplicationUpdate { mut changes, versions } =
-            self.admission(requester).compare_application(application, request)?;
-        self.install(versions, requester);
+        let added = request.jobs.iter().flat_map(|one| one.store_parts(&mut self.tables)).collect();
+        let update = self.admission(requester).compare_application(application, request);
+        let installed = update.map(|ApplicationUpdate { changes, versions }| {
+            self.install(versions, requester);
+            changes
+        });
+        self.tables.remove_unused_environments(added);
+        let mut changes = installed?;
         self.apply_removals(&changes);
         for change in changes.iter_mut().filter(|change| change.effect == MemberEffect::Unchanged) {
             let name = &change.name;

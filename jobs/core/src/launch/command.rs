@@ -1,12 +1,13 @@
 //! The command of a container.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use api::job_file::{CommandLine, FetchSpec, Sidecar};
+use api::job_file::{CommandLine, FetchSpec, Sidecar, can_be_private};
 use api::jobs::exit_status::NOT_STARTED;
 use protocol::container::{IMAGE_USER_VARIABLE, host_account};
+use protocol::private_text::{WORD_VARIABLE_PREFIX, digest_of, reference};
 use protocol::upload::ChunkHash;
-use protocol::{Command, CommandInfo, Environment, SecretVariable, Uri};
+use protocol::{Command, CommandInfo, Environment, SecretText, SecretVariable, Uri};
 
 use super::{Member, TaskContext};
 
@@ -58,12 +59,13 @@ impl TaskContext<'_> {
         if let Some(user) = &member.runtime.image_user {
             variables.insert(IMAGE_USER_VARIABLE.to_owned(), user.clone());
         }
+        let private = self.private_variables(member, &mut variables);
         let mounted = fields.volumes.iter().filter_map(|volume| volume.upload.as_deref());
         let project = self.version.spec.task.project.as_deref().filter(|_| member.is_own);
         CommandInfo {
             user: self.named_user(fields).or_else(|| self.account()),
             environment: Environment(variables.into_iter().collect()),
-            secrets: fields.secrets.iter().map(secret_variable).collect(),
+            secrets: fields.secrets.iter().map(secret_variable).chain(private).collect(),
             uris: project
                 .into_iter()
                 .chain(mounted)
@@ -72,6 +74,35 @@ impl TaskContext<'_> {
                 .collect(),
             command: self.program(member, &preamble.text),
         }
+    }
+
+    /// Takes the sealed values out of a container's variables. Returns them as secrets, together with the sealed words of
+    /// its commands.
+    fn private_variables(
+        &self,
+        member: Member<'_>,
+        variables: &mut BTreeMap<String, String>,
+    ) -> Vec<SecretVariable> {
+        let spec = &self.version.spec;
+        let mut private = Vec::new();
+        variables.retain(|name, value| {
+            let digest = digest_of(value).filter(|_| can_be_private(name));
+            private.extend(digest.map(|digest| self.private_variable(name.clone(), digest)));
+            digest.is_none()
+        });
+        let of_job =
+            spec.task.args.iter().chain(spec.readiness().into_iter().flat_map(|check| check.command_texts()));
+        let words = member.fields.command_texts().chain(of_job.filter(|_| member.is_own));
+        for digest in BTreeSet::from_iter(words.filter_map(|word| digest_of(word))) {
+            private.push(self.private_variable(format!("{WORD_VARIABLE_PREFIX}{digest}"), digest));
+        }
+        private
+    }
+
+    /// If the text is lost, the variable names a secret that cannot exist, so that no task starts without the text.
+    fn private_variable(&self, name: String, digest: &str) -> SecretVariable {
+        let value = self.private_texts.get(digest).copied().map(SecretText::new);
+        SecretVariable { name, reference: value.is_none().then(|| reference(digest)), value }
     }
 
     /// Returns the job's account on the agents; none for the agent's own user.

@@ -36,6 +36,7 @@ pub(super) fn validate(spec: &JobSpec, example: &TaskInfo) -> Result<(), SpecErr
             || name.starts_with("MESETA_PEER")
             || name == super::SCHEDULED_AT
             || name == "MESOS_SANDBOX"
+            || spec.task.env.contains_key(name)
             || example.command.iter().flat_map(|command| &command.environment.0).any(|(own, _)| own == name)
     };
     for file in spec.task.files.iter() {

@@ -61,6 +61,8 @@ pub(crate) struct TaskContext<'a> {
     pub(crate) peers: Option<&'a [AllocatedNode]>,
     /// The parts of the submitter's environment.
     pub(crate) inherited: Vec<&'a api::jobs::SubmitterEnvironment>,
+    /// The sealed texts of the job, by their digests.
+    pub(crate) private_texts: BTreeMap<&'a str, &'a str>,
     /// The addresses of the instances of a service that volumes bind to their agents, by index.
     pub(crate) bound_peers: BTreeMap<u32, String>,
     /// Whether no instance of the service has ever been ready with its volumes.
@@ -180,6 +182,7 @@ pub(crate) fn example(spec: &JobSpec) -> Operation {
         restarts: 0,
         peers: None,
         inherited: Vec::new(),
+        private_texts: spec.sealed_digests().map(|digest| (digest, "")).collect(),
         bound_peers: BTreeMap::new(),
         is_first_start: false,
         borrowed: &[],

@@ -1,6 +1,6 @@
-//! The records with the environments of submitters, which versions share.
+//! The records with the environments of submitters, which versions share, and with the private texts of jobs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::job_file::JobId;
 use api::jobs::SubmitterEnvironment;
@@ -10,18 +10,49 @@ use protocol::TeamName;
 use super::cluster::EnvironmentKey;
 use super::job::JobVersion;
 use super::records::Tables;
+use super::table::Table;
+
+/// Returns the name under which a record has a private text of a job. A run uses the texts of its parent.
+pub(crate) fn holder_of(job: &JobId) -> String {
+    job.parent().as_ref().unwrap_or(job).base().to_owned()
+}
+
+fn key_in(job: &JobId, digest: &str) -> EnvironmentKey {
+    EnvironmentKey { team: job.team(), digest: digest.to_owned() }
+}
+
+impl Table<EnvironmentKey, SubmitterEnvironment> {
+    /// Returns a private text of a job, unless its record is lost or belongs to another job.
+    pub(crate) fn private_text(&self, job: &JobId, digest: &str) -> Option<&str> {
+        self.get(&key_in(job, digest))?.variables.get(&holder_of(job)).map(String::as_str)
+    }
+}
 
 impl JobVersion {
+    fn inherited_digests(&self) -> impl Iterator<Item = &str> {
+        self.environment.iter().flat_map(|environment| &environment.digests).map(String::as_str)
+    }
+
+    /// Returns the keys of the records with the version's environment and with its private texts.
     pub(crate) fn environment_keys(&self) -> impl Iterator<Item = EnvironmentKey> {
-        let digests = self.environment.iter().flat_map(|environment| &environment.digests);
-        digests.map(|digest| EnvironmentKey { team: self.spec.name.team(), digest: digest.clone() })
+        let digests = BTreeSet::from_iter(self.inherited_digests().chain(self.spec.sealed_digests()));
+        digests.into_iter().map(|digest| key_in(&self.spec.name, digest))
     }
 }
 
 impl Tables {
     /// Returns the parts of the environment that the tasks of a version inherit.
     pub(crate) fn environment_of(&self, version: &JobVersion) -> Vec<&SubmitterEnvironment> {
-        version.environment_keys().filter_map(|key| self.environments.get(&key)).collect()
+        version
+            .inherited_digests()
+            .filter_map(|digest| self.environments.get(&key_in(&version.spec.name, digest)))
+            .collect()
+    }
+
+    /// Returns the private texts of a version by their digests.
+    pub(crate) fn private_texts_of<'a>(&'a self, version: &'a JobVersion) -> BTreeMap<&'a str, &'a str> {
+        let find = |digest| Some((digest, self.environments.private_text(&version.spec.name, digest)?));
+        version.spec.sealed_digests().filter_map(find).collect()
     }
 
     /// Returns the stored size of a version's environment, in bytes.

@@ -60,6 +60,7 @@ pub use cluster::{
 };
 pub(super) use cluster::{ConfirmedRecovery, FrameworkRecord};
 pub(crate) use encoded::EncodedRecord;
+pub(crate) use environments::holder_of;
 pub(super) use events::TeamMailbox;
 pub use events::{EventId, LoggedEvent, NoticeKey, ReceiverKey, ReceiverRecord, Shortage};
 pub(super) use gate::WriteGate;

@@ -7,6 +7,7 @@ use access::{Right, Subject};
 use api::job_file::{BackupSpec, JobId};
 use api::volumes::{VolumeAddress, VolumeSummary, to_bytes};
 use libactor::Time;
+use protocol::private_text::digest_of;
 use protocol::volumes::{ACCOUNT_IN_ARCHIVE, IMAGE_USER_IN_ARCHIVE};
 use protocol::{FrameworkId, TaskId, TaskState, TeamName};
 
@@ -219,7 +220,13 @@ impl<'v> VolumeView<'v> {
         let task = &self.tables.current(name).spec.task;
         let has_image_ids = key.name().is_some() && task.image.is_some() && !task.runtime.privileged;
         let owners = if has_image_ids { IMAGE_USER_IN_ARCHIVE } else { ACCOUNT_IN_ARCHIVE };
-        let command = own.zip(command_of(spec).cloned()).map(|(task, text)| BackupCommand {
+        // If a private text is lost, its reference fails as an unknown command.
+        let reveal = |text: &String| {
+            let private =
+                digest_of(text).and_then(|digest| self.tables.environments.private_text(name, digest));
+            private.unwrap_or(text).to_owned()
+        };
+        let command = own.zip(command_of(spec).map(reveal)).map(|(task, text)| BackupCommand {
             text,
             archive_owners: spec.archive.as_ref().map(|_| owners),
             framework_id: task.framework_id.clone(),

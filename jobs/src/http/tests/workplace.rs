@@ -178,3 +178,41 @@ fn written_size_needs_no_search_of_the_agents() {
     cluster.submit_and_run(&job("type='batch';command='x';resources={gpus=1,cpus=1,mem=64}"), 1);
     assert!(!cluster.jobs.current(&"a".into()).is_size_open);
 }
+
+fn private_service(user: &str, value: &str) -> SubmitRequest {
+    job(&format!("type='service';command='x';user='{user}';env.KEY='{value}'"))
+}
+
+#[test]
+fn private_text_changes_its_job_only_with_its_value_and_leaves_with_the_job() {
+    let cluster = &mut ModelCluster::new(1);
+    let submit = |cluster: &mut ModelCluster, value: &str| {
+        let changed = cluster.post(jobs::SUBMIT, &private_service("ada", value)).unwrap()["changed"] == true;
+        cluster.run(20);
+        changed
+    };
+    assert!(submit(cluster, "meseta-private:hunter2"));
+    assert_eq!(value(&cluster.launched[0], "KEY"), Some(PASSWORD));
+    assert!(!format!("{:?} {:?}", cluster.launched, cluster.jobs.tables()).contains(PASSWORD));
+    cluster.jobs.digest_key = crate::core::DigestKey([1; 32]);
+    assert!(!submit(cluster, "meseta-private:hunter2"));
+    let reference = cluster.jobs.current(&"a".into()).spec.task.env["KEY"].clone();
+    assert!(!submit(cluster, &reference));
+    assert!(submit(cluster, "meseta-private:new"));
+    assert_eq!(value(&cluster.launched[1], "KEY"), Some("new"));
+    cluster.jobs.remove(&"a".into());
+    cluster.run(120);
+    assert!(cluster.jobs.tables().environments.is_empty());
+}
+
+#[test]
+fn reference_is_worthless_for_another_job_or_account() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit_and_run(&private_service("ada", "meseta-private:hunter2"), 2);
+    let reference = cluster.jobs.current(&"a".into()).spec.task.env["KEY"].clone();
+    let mut renamed = private_service("ada", &reference);
+    renamed.job.name = "b".into();
+    for theft in [renamed, private_service("eve", &reference)] {
+        assert!(cluster.post(jobs::SUBMIT, &theft).unwrap_err().to_string().contains("give the value again"));
+    }
+}

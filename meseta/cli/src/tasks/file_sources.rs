@@ -6,7 +6,8 @@ use std::path::Path;
 
 use api::job_file::JobFile;
 use api::job_file::limits::MAX_SPEC_BYTES;
-use compose::LocalReads;
+use compose::{LocalReads, is_private_file};
+use protocol::private_text::mark;
 
 use crate::exit::usage;
 
@@ -17,6 +18,7 @@ pub(crate) fn read_file_sources(
     directory: &Path,
     reads: &mut LocalReads,
 ) -> anyhow::Result<()> {
+    let has_image = spec.image.is_some();
     for file in spec.files.iter_mut().filter(|file| file.content.is_none()) {
         let Some(source) = file.source.take() else { continue };
         let path = directory.join(source);
@@ -25,7 +27,13 @@ pub(crate) fn read_file_sources(
         let failed = |error| {
             usage(format!("cannot read {} as the text of the file '{}': {error}", path.display(), file.path))
         };
-        file.content = Some(text.map_err(failed)?);
+        let text = text.map_err(failed)?;
+        let is_private = is_private_file(&path);
+        file.content = Some(if is_private { mark(&text) } else { text });
+        // The whole team can read the other files of a sandbox.
+        if is_private && !has_image {
+            file.mode.get_or_insert_with(|| "400".to_owned());
+        }
         reads.paths.insert(path);
     }
     let volumes = spec.volumes.iter().chain(spec.sidecars.iter().flat_map(|sidecar| &sidecar.volumes));

@@ -69,7 +69,9 @@ pub(super) fn merge(base: &mut YamlNode, later: YamlNode) {
         }
         (YamlValue::List(items), YamlValue::List(additions)) => items.extend(additions),
         (YamlValue::Map(_) | YamlValue::List(_), YamlValue::Null) => {}
-        (_, value) => *base = YamlNode::new(&later.file, later.line, value),
+        (_, value) => {
+            *base = YamlNode { template: later.template, ..YamlNode::new(&later.file, later.line, value) }
+        }
     }
 }
 

@@ -123,8 +123,12 @@ impl ProjectReader<'_> {
     fn interpolate(self, node: &mut YamlNode) {
         if let YamlValue::Text { text, .. } = &mut node.value {
             let scopes = [&*node.file.variables];
-            *text = Interpolation { scopes: &scopes, file: &node.file.path, line: node.line, log: self.log }
-                .apply(text);
+            let before = self.log.substitutions.get();
+            let context =
+                Interpolation { scopes: &scopes, file: &node.file.path, line: node.line, log: self.log };
+            let template = std::mem::take(text);
+            *text = context.apply(&template);
+            node.template = (self.log.substitutions.get() > before).then(|| template.into());
         }
         for child in node.children_mut() {
             self.interpolate(child);

@@ -68,18 +68,27 @@ pub(crate) struct YamlNode {
     pub tag: MergeTag,
     pub file: Rc<ComposeFile>,
     pub line: usize,
+    /// The text as the file has it, if the value of a variable has become a part of it.
+    pub template: Option<Rc<str>>,
     /// The keys that the translation has looked up in this mapping. All others are unknown.
     pub known_keys: RefCell<BTreeSet<&'static str>>,
 }
 
 impl YamlNode {
     pub(crate) fn new(file: &Rc<ComposeFile>, line: usize, value: YamlValue) -> Self {
-        Self { value, tag: MergeTag::Merge, file: Rc::clone(file), line, known_keys: RefCell::default() }
+        Self {
+            value,
+            tag: MergeTag::Merge,
+            file: Rc::clone(file),
+            line,
+            template: None,
+            known_keys: RefCell::default(),
+        }
     }
 
     /// Returns another value at the same place.
     pub(crate) fn with(&self, value: YamlValue) -> Self {
-        Self::new(&self.file, self.line, value)
+        Self { template: self.template.clone(), ..Self::new(&self.file, self.line, value) }
     }
 
     pub(crate) fn remark(&self, message: impl Into<String>) -> ComposeRemark {

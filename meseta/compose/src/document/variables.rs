@@ -93,6 +93,7 @@ impl Interpolation<'_> {
             return Some(String::new());
         };
         self.log.charge(self.file, value.len())?;
+        self.log.substitutions.update(|count| count + usize::from(!value.is_empty()));
         Some(value.clone())
     }
 

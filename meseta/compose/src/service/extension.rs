@@ -2,7 +2,7 @@
 
 use api::application::merge_tables;
 use api::job_file::limits::MAX_LIST_ITEMS;
-use api::job_file::{CheckSpec, JobFile, PortSpec, RouteSpec};
+use api::job_file::{CheckSpec, JobFile, PortSpec, RouteSpec, can_be_private};
 use serde_json::Value;
 
 use super::ComposeService;
@@ -14,22 +14,43 @@ const GROWING_LISTS: [&str; 6] = ["after", "aliases", "constraints", "files", "p
 /// Fields that contain only strings, even if these look like numbers.
 const TEXT_FIELDS: [&str; 8] =
     ["args", "command", "content", "env", "labels", "mode", "program", "variables"];
+/// Those of them whose strings can be private.
+const PRIVATE_FIELDS: [&str; 5] = ["args", "command", "content", "env", "program"];
 
-fn to_json(key: &ComposeKey<'_>, is_text: bool) -> Value {
+/// The way in which the values within a field are read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FieldKind {
+    Any,
+    Text,
+    PrivateText,
+}
+
+impl FieldKind {
+    /// Returns the kind of an entry within a field of this kind.
+    fn of_entry(self, name: &str) -> Self {
+        match self {
+            Self::Any if PRIVATE_FIELDS.contains(&name) => Self::PrivateText,
+            Self::Any if TEXT_FIELDS.contains(&name) => Self::Text,
+            Self::PrivateText if !can_be_private(name) => Self::Text,
+            Self::Any | Self::Text | Self::PrivateText => self,
+        }
+    }
+}
+
+fn to_json(key: &ComposeKey<'_>, kind: FieldKind) -> Value {
     match key.value() {
         YamlValue::Null => Value::Null,
+        YamlValue::Text { .. } if kind == FieldKind::PrivateText => key.marked().into(),
         YamlValue::Text { text, is_quoted } => {
             let literal = serde_json::from_slice::<Value>(text.as_bytes())
                 .ok()
                 .filter(|value| value.is_number() || value.is_boolean());
-            literal.filter(|_| !is_text && !is_quoted).unwrap_or_else(|| text.as_str().into())
+            literal.filter(|_| kind == FieldKind::Any && !is_quoted).unwrap_or_else(|| text.as_str().into())
         }
-        YamlValue::List(_) => key.items().iter().map(|item| to_json(item, is_text)).collect(),
+        YamlValue::List(_) => key.items().iter().map(|item| to_json(item, kind)).collect(),
         YamlValue::Map(_) => {
             let entries = key.entries().into_iter();
-            entries
-                .map(|(name, entry)| (name, to_json(&entry, is_text || TEXT_FIELDS.contains(&name))))
-                .collect()
+            entries.map(|(name, entry)| (name, to_json(&entry, kind.of_entry(name)))).collect()
         }
     }
 }
@@ -37,7 +58,7 @@ fn to_json(key: &ComposeKey<'_>, is_text: bool) -> Value {
 /// Reads the table of a route, or `HOST[/PATH]`, or a list of those with the same path.
 fn route(key: &ComposeKey<'_>) -> Option<RouteSpec> {
     if key.is_map() {
-        return serde_json::from_value(to_json(key, false))
+        return serde_json::from_value(to_json(key, FieldKind::Any))
             .map_or_else(|error| key.fail(&format!("is invalid: {error}")), Some);
     }
     let mut route = RouteSpec::default();
@@ -82,7 +103,7 @@ impl ComposeService<'_> {
         if ["name", "application", "image"].contains(&name) {
             return key.refuse("comes from the service: remove it");
         }
-        let mut value = to_json(key, TEXT_FIELDS.contains(&name));
+        let mut value = to_json(key, FieldKind::Any.of_entry(name));
         if name == "schedule" && value.is_string() {
             value = Value::from_iter([("cron", value)]);
         }

@@ -5,12 +5,14 @@ use std::path::Path;
 
 use api::application::SecretOrigin;
 use api::job_file::{JobFileEntry, TaskTemplate, VolumeSpec};
+use protocol::private_text::mark;
 
 use super::ComposeService;
 use super::binds::relative;
 use super::mounts::container_path;
 use crate::document::read_bytes;
 use crate::key::ComposeKey;
+use crate::remarks::is_private_file;
 
 /// Maximum size of a config that is part of its job, in bytes. A larger one is uploaded.
 const MAX_INLINE_BYTES: usize = 32 << 10;
@@ -129,7 +131,9 @@ impl<'a> ComposeService<'a> {
         }
         let source = definition.get("file");
         if !source.is_set() {
-            return Some(JobFileEntry { content: Some(inline_text(&definition)?), ..file });
+            let text = inline_text(&definition)?;
+            let content = definition.get("content").marked().unwrap_or_else(|| mark(&text));
+            return Some(JobFileEntry { content: Some(content), ..file });
         }
         let path = source.path().filter(|path| path.is_dir()).or_else(|| source.existing_file())?;
         if file.mode.is_some() || file.uid.or(file.gid).is_some() {
@@ -137,6 +141,7 @@ impl<'a> ComposeService<'a> {
             let bytes = read_bytes(&path, item.log).ok().filter(|bytes| bytes.len() <= MAX_INLINE_BYTES);
             if let Some(content) = bytes.and_then(|bytes| String::from_utf8(bytes).ok()) {
                 item.log.charge(&path, content.len())?;
+                let content = if is_private_file(&path) { mark(&content) } else { content };
                 return Some(JobFileEntry { content: Some(content), ..file });
             }
             item.without_effect(&["uid", "gid", "mode"], "a large or binary file is uploaded as it is");

@@ -47,7 +47,14 @@ fn probe(healthcheck: &ComposeKey<'_>) -> Option<CheckSpec> {
     if healthcheck.get("disable").is_true() {
         return None;
     }
-    let words: Vec<&str> = test.items().iter().map(|word| word.raw().unwrap_or_default()).collect();
+    let mut texts: Vec<String> = test.items().iter().map(|word| word.marked().unwrap_or_default()).collect();
+    // A variable can also choose the form of the check.
+    if let Some(first) = texts.first_mut()
+        && let Some(form @ ("NONE" | "CMD" | "CMD-SHELL")) = protocol::private_text::marked(first)
+    {
+        *first = form.to_owned();
+    }
+    let words: Vec<&str> = texts.iter().map(String::as_str).collect();
     let mut check = CheckSpec::default();
     match words.as_slice() {
         [] => check.from_image = true,

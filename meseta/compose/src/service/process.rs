@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api::job_file::CommandLine;
+use api::job_file::{CommandLine, private_variable};
 
 use super::ComposeService;
 use crate::document::{EnvFile, read_text};
@@ -71,10 +71,21 @@ impl ComposeService<'_> {
         if self.key.get("stdin_open").is_true() && !self.job.task.tty {
             self.key.without_effect(&["stdin_open"], "add 'tty: true' to use 'meseta task attach'");
         }
-        self.job.task.env = read_env_files(&self.key.get("env_file"));
-        for (name, value) in passed_variables(&self.key.get("environment")) {
-            self.job.task.env.remove(&name);
-            self.job.task.env.extend(value.map(|value| (name, value)));
+        self.read_variables();
+    }
+
+    /// Only the values that the Compose file itself has are public.
+    fn read_variables(&mut self) {
+        let env = &mut self.job.task.env;
+        for (name, value) in read_env_files(&self.key.get("env_file")) {
+            env.insert(name.clone(), private_variable(&name, &value));
+        }
+        let key = self.key.get("environment");
+        for (name, value) in passed_variables(&key) {
+            env.remove(&name);
+            let Some(value) = value else { continue };
+            let is_public = key.entry(&name).is_some_and(|entry| entry.is_set() && !entry.is_private());
+            env.insert(name.clone(), if is_public { value } else { private_variable(&name, &value) });
         }
     }
 

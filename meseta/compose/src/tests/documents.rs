@@ -13,7 +13,8 @@ fn variables_are_substituted() {
         ("$$SET $1 $(date) $", "$SET $1 $(date) $"),
         ("$COMPOSE_PROJECT_NAME", "myshop"),
     ] {
-        assert_eq!(job(&format!("environment: {{A: '{written}'}}")).env["A"], value);
+        let found = &job(&format!("environment: {{A: '{written}'}}")).env["A"];
+        assert_eq!(protocol::private_text::marked(found).unwrap_or(found), value);
     }
     assert_warned(&with_keys("user: '$U:$G'"), "the variable U is not set");
     assert_refused(&with_keys("user: '${U:?choose}'"), "U is required (choose)");
@@ -33,8 +34,23 @@ C="${A:-x}\n\$
 end"
 D=file"#;
     let keys = "env_file: [web.env, {path: none, required: false}], environment: [D=1, SET, DOT, UNSET]";
-    let env = r#"env = {A = 'two words', B = '$SET#', C = "two words\n$\nend", D = '1', SET = 'shell', DOT = 'dot'}"#;
-    assert_eq!(jobs(&(with_keys(keys) + files))[0].env, expected(env).env);
+    let env = r#"env = {A = '!two words', B = '!$SET#', C = "!two words\n$\nend", D = '1', SET = '!shell', DOT = '!dot'}"#;
+    assert_eq!(jobs(&(with_keys(keys) + files))[0].env, expected(&env.replace('!', "meseta-private:")).env);
+}
+
+#[test]
+fn texts_with_the_value_of_a_variable_are_private() {
+    let keys = "environment: ['A=x$SET', 'B=${UNSET:-b}', 'NVIDIA_X=$SET'], command: 'serve --key \"a $SET\" $$V', \
+                healthcheck: {test: [CMD, ping, '-p$SET']}, x-meseta: {env: {C: $SET}, labels: {command: $SET}}";
+    let web = job(keys);
+    let fields = "env = {A = '!xshell', B = 'b', C = '!shell', NVIDIA_X = 'shell'}\nlabels.command = 'shell'\n\
+                  args = ['serve', '--key', '!a shell', '$V']\nreadiness.program = ['ping', '!-pshell']";
+    let wanted = expected(&fields.replace('!', "meseta-private:"));
+    assert_eq!((&web.env, &web.args, &web.labels), (&wanted.env, &wanted.args, &wanted.labels));
+    assert_eq!(web.readiness.unwrap().program, wanted.readiness.unwrap().program);
+    let text = with_keys("environment: {A: a}")
+        + "=== compose.override.yaml\nservices: {web: {environment: {A: $SET}}}";
+    assert_eq!(jobs(&text)[0].env["A"], "meseta-private:shell");
 }
 
 #[test]
@@ -75,7 +91,7 @@ services: {db: {image: 'postgres:$TAG'}}
 TAG=15";
     let jobs = jobs(text);
     assert_eq!(jobs[0].image.as_deref(), Some("postgres:15"));
-    assert_eq!(jobs[1].env["A"], "1");
+    assert_eq!(jobs[1].env["A"], "meseta-private:1");
 }
 
 #[test]

@@ -61,7 +61,7 @@ fn secrets_and_configs_become_files() {
     let text = with_keys("secrets: [a, {source: b, target: /key, mode: 0400, uid: '7'}], configs: [c]")
         + "secrets: {a: {environment: SET}, b: {external: true, name: tls}}\nconfigs: {c: {content: '{{ $SET }}'}}";
     let application = load(&text).unwrap().application;
-    let files = "files = [{path = '/c', content = '{{ shell }}'}, {path = '/key', secret = 'tls', mode = '400', uid = 7}, \
+    let files = "files = [{path = '/c', content = 'meseta-private:{{ shell }}'}, {path = '/key', secret = 'tls', mode = '400', uid = 7}, \
                  {path = '/run/secrets/a', secret = 'a'}]";
     assert_eq!(application.jobs[0].files, expected(files).files);
     assert_eq!(

@@ -15,7 +15,8 @@ fn exec_has_the_environment_of_the_task_and_passes_streams_signals_and_status() 
         "--env=A=1",
         "--env=B=2",
         "--secret_env=C=db",
-        "--command=touch mark; echo ready now; sleep 600",
+        // Like a program that overwrites its environment, this one no longer shows the secret.
+        "--command=touch mark; echo ready now; exec env -u C sleep 600",
     ]);
     run.wait_for("ready now");
     for via in ["--via=agent", "--via=master"] {

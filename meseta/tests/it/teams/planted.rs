@@ -49,6 +49,55 @@ impl Project {
         run_in(&self.directory, &self.cluster.address, &self.cluster.owner, &words)
     }
 
+    /// Writes a file that only its owner can read.
+    fn write_private(&self, name: &str, text: &str) {
+        let path = self.directory.join(name);
+        fs::write(&path, text).unwrap();
+        fs::set_permissions(path, Permissions::from_mode(0o600)).unwrap();
+    }
+
+    /// Starts a service that becomes ready only if its command, its check and its template have their private texts.
+    fn plant_in_service(&self) {
+        self.write_private("app.conf", "planted-in-a-template {{ env.CLOUD_KEY }} {{ secret('db') }}");
+        let job = r#"
+            name = "running"
+            type = "service"
+            resources = { cpus = 0.1, mem = "64MB" }
+            command = ["sh", "-c", "echo $0 $CLOUD_KEY | cat - conf | sed 's/[a-z]*-in-//g' >seen; sleep 600", "!an-argument"]
+            readiness = { program = ["sh", "-c", "grep -q ${0#*-in-} seen", "!a-template"], interval = 0.1 }
+            files = [{ path = "conf", source = "app.conf", template = true }]
+            notify = [{ to = "slack:https://hooks.invalid/planted-in-a-job", on = ["rolled_back"] }]"#;
+        fs::write(self.directory.join("job.toml"), job.replace('!', "meseta-private:planted-in-")).unwrap();
+        self.run("submit job.toml --wait -e CLOUD_KEY", &[]);
+        let read =
+            |path: &str| self.cluster.command(&self.cluster.viewer, &format!("task cp running@ml:{path} -"));
+        assert_eq!(read("seen").unwrap(), "an-argument the-shell\na-template the-shell a-secret");
+        assert!(!read("conf").unwrap_or_default().contains(PLANTED));
+    }
+
+    /// No task of this application starts, because the test has no images.
+    fn plant_in_compose_file(&self) {
+        let compose = "
+            name: shop
+            services:
+              web:
+                image: box
+                scale: 0
+                env_file: web.env
+                environment: [CLOUD_KEY, 'URL=db://${DOT}@db']
+                command: serve --key=${DOT}
+                healthcheck: {test: 'ping ${DOT}'}
+                configs: [a, {source: b, mode: 0444}]
+                x-meseta: {env: {MORE: $DOT}}
+            configs: {a: {content: 'key $DOT'}, b: {file: web.conf}}";
+        fs::write(self.directory.join("compose.yaml"), compose).unwrap();
+        self.write_private(".env", "DOT=planted-in-dot-env");
+        self.write_private("web.env", "PASSWORD=planted-in-an-env-file");
+        self.write_private("web.conf", "planted-in-a-config");
+        self.run("up --allow_read=CLOUD_KEY --no-wait", &[]);
+        assert!(self.run("up --allow_read=CLOUD_KEY --no-wait", &[]).contains("is unchanged"));
+    }
+
     /// Plants all values, and returns the names of the jobs.
     fn plant(&self) -> Vec<&'static str> {
         assert_eq!(
@@ -65,8 +114,9 @@ impl Project {
         self.run(&shared, &["--name=ended", "--wait", check]);
         self.run(&shared, &["--name=removed", "--wait", "--export=ALL,MESETA_TOKEN", "--command=true"]);
         self.run("job rm removed@ml", &[]);
-        self.run(&shared, &["--name=running", "--command=sleep 600"]);
-        vec!["ended", "running"]
+        self.plant_in_service();
+        self.plant_in_compose_file();
+        vec!["ended", "running", "shop/web"]
     }
 
     /// Returns the requests for which somebody other than Alice gets a planted value.

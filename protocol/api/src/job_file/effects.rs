@@ -98,9 +98,6 @@ fn check_host_paths(spec: &JobFile) -> Validity {
 fn check_notifications(spec: &JobFile) -> Validity {
     require_at_most(spec.notify.len(), MAX_RULES, "notify")?;
     for rule in spec.notify.iter() {
-        let problem = "contains a password, which all who see the job could read: store the URL with \
-                       'meseta secret set NAME', and write secret:NAME in its place";
-        require(!rule.to.has_password(), "notify.to", problem)?;
         for event in &rule.on {
             let problem = format!("has '{event}', which never happens to this type of job: remove it");
             require(can_happen(*event, spec), "notify.on", &problem)?;

@@ -58,6 +58,7 @@ impl JobSpec {
             || self.task.has_uploaded_image()
             || !self.task.files.is_empty()
             || !is_default(&self.task.runtime)
+            || self.has_sealed_words()
     }
 }
 

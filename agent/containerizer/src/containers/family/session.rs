@@ -94,16 +94,19 @@ fn find_user(parent: &Heritage, pid: i32, name: &str) -> Result<UserIds, Inherit
     Ok(user)
 }
 
-/// Reads secret variables from a command, or from the task of an executor, because the agent stores no secrets.
+/// Reads secret variables from a command, or from the task of an executor, because the agent stores no secrets. The
+/// built-in executor also holds them, for a task that runs elsewhere or has overwritten its environment.
 fn secret_values(pid: i32, names: &[String]) -> Vec<(String, String)> {
     if names.is_empty() {
         return Vec::new();
     }
     let processes = [pid].into_iter().chain(linux::procfs::children(pid).first().copied());
+    let held = processes.clone().find_map(linux::held_variables::read).unwrap_or_default();
     let environments: Vec<_> =
         processes.filter_map(Stat::read).map(|stat| Environment::read(&stat)).collect();
     let read = |name: &String| {
-        let value = environments.iter().find_map(|environment| environment.value(name))?;
+        let inherited = || environments.iter().find_map(|environment| environment.value(name));
+        let value = held.get(name).map(String::as_bytes).or_else(inherited)?;
         Some((name.clone(), String::from_utf8_lossy(value).into_owned()))
     };
     names.iter().filter_map(read).collect()

@@ -9,6 +9,7 @@ use protocol::AgentId;
 use protocol::directory::instance_name;
 use protocol::features::HostFeature;
 use protocol::limits::MAX_TASK_BYTES;
+use protocol::private_text::digest_of;
 use protocol::task_files::{
     ConfiguredFile, FileBody, TaskFiles, TemplateInstance, TemplateNeeds, TemplateService,
 };
@@ -25,12 +26,16 @@ pub(super) fn resolve(job: &JobId, written: &str) -> JobId {
     JobId::from(path.trim_start_matches('/')).in_team(&job.team())
 }
 
-fn configured(file: &JobFileEntry) -> ConfiguredFile {
-    let text = file.content.clone().unwrap_or_default();
-    let body = match &file.secret {
-        Some(name) => FileBody::Secret(name.clone()),
-        None if file.template => FileBody::Template(text),
-        None => FileBody::Literal(text),
+fn configured(file: &JobFileEntry, job: &JobId, tables: &Tables) -> ConfiguredFile {
+    let written = file.content.as_deref().unwrap_or_default();
+    let text =
+        digest_of(written).map_or(Some(written), |digest| tables.environments.private_text(job, digest));
+    let body = match (&file.secret, text) {
+        (Some(name), _) => FileBody::Secret(name.clone()),
+        // The task fails for a missing secret, instead of starting without its lost text.
+        (None, None) => FileBody::Secret(written.to_owned()),
+        (None, Some(text)) if file.template => FileBody::Template(text.to_owned()),
+        (None, Some(text)) => FileBody::Literal(text.to_owned()),
     };
     let mode = file.mode_bits().unwrap_or_default();
     ConfiguredFile {
@@ -97,7 +102,7 @@ impl TemplateView<'_> {
 
     pub(crate) fn task_files(&self, spec: &JobSpec, needs: &TemplateNeeds) -> TaskFiles {
         TaskFiles {
-            files: spec.task.files.iter().map(configured).collect(),
+            files: spec.task.files.iter().map(|file| configured(file, &spec.name, self.tables)).collect(),
             ..self.template_inputs(spec, needs)
         }
     }

@@ -459,7 +459,7 @@ impl TaskFlags {
 
     /// Adds variables and files to the job's own container.
     fn apply_inputs(&self, spec: &mut JobFile) -> anyhow::Result<()> {
-        let env = Assignments::merge(&self.env);
+        let env = Assignments::merge_for_job(&self.env);
         let secrets = Assignments::merge(&self.secret_env);
         let mut fetch = Vec::new();
         for file in &self.file {

@@ -32,12 +32,29 @@ pub(crate) enum FlagValueError {
 
 /// The value of `--env` and similar flags: one `NAME=VALUE`, or a JSON object as `mesos-execute` takes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Assignments(BTreeMap<String, String>);
+pub(crate) struct Assignments {
+    values: BTreeMap<String, String>,
+    /// Whether the values come from the environment of this process.
+    are_private: bool,
+}
 
 impl Assignments {
     /// Returns the names and values of all occurrences of a flag. The last value of a name counts.
     pub(crate) fn merge(all: &[Self]) -> BTreeMap<String, String> {
-        all.iter().flat_map(|one| one.0.clone()).collect()
+        all.iter().flat_map(|one| one.values.clone()).collect()
+    }
+
+    /// As [`Self::merge`], with a mark on each value that the masters must seal.
+    pub(crate) fn merge_for_job(all: &[Self]) -> BTreeMap<String, String> {
+        let mut merged = BTreeMap::new();
+        for Self { values, are_private } in all {
+            for (name, value) in values {
+                let value =
+                    if *are_private { api::job_file::private_variable(name, value) } else { value.clone() };
+                merged.insert(name.clone(), value);
+            }
+        }
+        merged
     }
 }
 
@@ -56,7 +73,7 @@ impl FromStr for Assignments {
                 return Err(FlagValueError::Assignment);
             }
         }
-        Ok(Self(values))
+        Ok(Self { values, are_private: false })
     }
 }
 
@@ -66,7 +83,7 @@ pub(crate) fn parse_variables(text: &str) -> Result<Assignments, FlagValueError>
         return text.parse();
     }
     let value = std::env::var(text).map_err(|_| FlagValueError::UnsetVariable)?;
-    format!("{text}={value}").parse()
+    Ok(Assignments { are_private: true, ..format!("{text}={value}").parse()? })
 }
 
 /// Parses `SOURCE:PATH[:OPTION]`, where the source is the name of a volume, an absolute path of the host, or `tmpfs`.
@@ -173,7 +190,11 @@ mod tests {
     #[test]
     fn name_alone_passes_a_variable_on() {
         let path = std::env::var("PATH").unwrap();
-        assert_eq!(parse_variables("PATH"), format!("PATH={path}").parse());
+        let flags = ["PATH", "A=1"].map(|text| parse_variables(text).unwrap());
+        assert_eq!(Assignments::merge(&flags)["PATH"], path);
+        let for_job = Assignments::merge_for_job(&flags);
+        assert_eq!(for_job["PATH"], protocol::private_text::mark(&path));
+        assert_eq!(for_job["A"], "1");
         assert_eq!(parse_variables("NO_SUCH_VARIABLE"), Err(FlagValueError::UnsetVariable));
     }
 

@@ -1,0 +1,143 @@
+//! The places in a job that can have [private texts](protocol::private_text).
+
+use std::collections::BTreeMap;
+use std::slice;
+
+use protocol::private_text::{digest_of, mark};
+
+use super::{CheckSpec, CommandLine, JobSpec, Sidecar, TaskTemplate, Workload};
+use crate::jobs::is_cluster_variable;
+
+/// Reports whether a variable can be private. The scheduler and the agents read the others.
+pub fn can_be_private(name: &str) -> bool {
+    !is_cluster_variable(name) && !name.starts_with("NVIDIA_")
+}
+
+/// Returns the value of a variable that comes from the submitter's machine, with a mark if it can be private.
+pub fn private_variable(name: &str, value: &str) -> String {
+    if can_be_private(name) { mark(value) } else { value.to_owned() }
+}
+
+impl CommandLine {
+    fn texts(&self) -> &[String] {
+        match self {
+            Self::Shell(line) => slice::from_ref(line),
+            Self::Words(words) => words,
+        }
+    }
+
+    fn texts_mut(&mut self) -> &mut [String] {
+        match self {
+            Self::Shell(line) => slice::from_mut(line),
+            Self::Words(words) => words,
+        }
+    }
+}
+
+impl CheckSpec {
+    /// Returns the texts of the check's command.
+    pub fn command_texts(&self) -> impl Iterator<Item = &String> {
+        self.command.iter().chain(self.program.iter())
+    }
+
+    fn command_texts_mut(&mut self) -> impl Iterator<Item = &mut String> {
+        self.command.iter_mut().chain(self.program.iter_mut())
+    }
+}
+
+impl Sidecar {
+    /// Returns the texts of the container's command, and of the commands of its checks.
+    pub fn command_texts(&self) -> impl Iterator<Item = &String> {
+        let checks = self.health.iter().chain(&self.ready).flat_map(|check| check.command_texts());
+        self.command.iter().flat_map(CommandLine::texts).chain(checks)
+    }
+}
+
+impl JobSpec {
+    /// Returns the variables of all containers, and of the task before an update.
+    pub fn all_variables(&self) -> impl Iterator<Item = (&String, &String)> {
+        let hook = self.service().and_then(|service| service.before_update.as_ref());
+        let of_sidecars = self.task.sidecars.iter().map(|sidecar| &sidecar.env);
+        of_sidecars.chain([&self.task.env]).chain(hook.map(|hook| &hook.env)).flat_map(BTreeMap::iter)
+    }
+
+    /// Returns the texts that can be private: variables, commands, and the contents of files.
+    pub fn private_places(&self) -> impl Iterator<Item = &String> {
+        let task = &self.task;
+        let hook = self.service().and_then(|service| service.before_update.as_ref());
+        let commands = task.command.iter().chain(hook.and_then(|hook| hook.command.as_ref()));
+        let readiness = self.service().and_then(|service| service.readiness.as_ref());
+        let checks = task.health.iter().chain(&task.ready).chain(readiness);
+        self.all_variables()
+            .map(|(_, value)| value)
+            .chain(commands.flat_map(CommandLine::texts))
+            .chain(&task.args)
+            .chain(checks.flat_map(|check| check.command_texts()))
+            .chain(task.sidecars.iter().flat_map(Sidecar::command_texts))
+            .chain(task.volumes.iter().filter_map(|volume| volume.backup.as_ref()?.command.as_ref()))
+            .chain(task.files.iter().flat_map(|file| &file.content))
+    }
+
+    /// Returns the same texts as [`Self::private_places`].
+    pub fn private_places_mut(&mut self) -> Vec<&mut String> {
+        let TaskTemplate { env, command, args, health, ready, sidecars, files, volumes, .. } = &mut self.task;
+        let mut variables = vec![env];
+        let mut commands = vec![command];
+        let mut checks = vec![health, ready];
+        for sidecar in sidecars {
+            variables.push(&mut sidecar.env);
+            commands.push(&mut sidecar.command);
+            checks.extend([&mut sidecar.health, &mut sidecar.ready]);
+        }
+        if let Workload::Service(service) = &mut self.workload {
+            checks.push(&mut service.readiness);
+            if let Some(hook) = &mut service.before_update {
+                variables.push(&mut hook.env);
+                commands.push(&mut hook.command);
+            }
+        }
+        let mut texts = Vec::from_iter(args);
+        texts.extend(variables.into_iter().flat_map(BTreeMap::values_mut));
+        texts.extend(commands.into_iter().flatten().flat_map(CommandLine::texts_mut));
+        texts.extend(checks.into_iter().flatten().flat_map(|check| check.command_texts_mut()));
+        texts.extend(volumes.iter_mut().filter_map(|volume| volume.backup.as_mut()?.command.as_mut()));
+        texts.extend(files.iter_mut().flat_map(|file| &mut file.content));
+        texts
+    }
+
+    /// Returns the digests of the job's sealed texts, including the URLs of its webhooks. A digest can occur repeatedly.
+    pub fn sealed_digests(&self) -> impl Iterator<Item = &str> {
+        let of_webhooks = self.notify.iter().filter_map(|rule| rule.to.sealed_digest());
+        self.private_places().filter_map(|text| digest_of(text)).chain(of_webhooks)
+    }
+
+    /// Reports whether the job has sealed texts other than variables, which only Meseta's executor puts into place.
+    pub(super) fn has_sealed_words(&self) -> bool {
+        let is_sealed = |text: &&String| digest_of(text).is_some();
+        self.private_places().filter(is_sealed).count()
+            > self.all_variables().map(|(_, value)| value).filter(is_sealed).count()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::job_file::JobFile;
+
+    #[test]
+    fn both_lists_have_the_same_places() {
+        let text = "type = 'service'\ncommand = ['1', '2']\nenv.A = '3'\nhealth.command = '4'\nready.program = ['5']\n\
+            readiness.command = '6'\nbefore_update = { command = '7', env.A = '8' }\nfiles = [{ path = 'a', content = '9' }]\n\
+            sidecars = [{ name = 's', command = 'a', env.A = 'b', health.command = 'c', ready.command = 'd' }]\n\
+            args = ['e']\nvolumes = [{ path = 'a', backup = { every = '1h', command = 'f' } }]";
+        let mut spec = toml::from_str::<JobFile>(text).unwrap().draft();
+        let sorted = |mut texts: Vec<String>| {
+            texts.sort();
+            texts.concat()
+        };
+        assert_eq!(sorted(spec.private_places().cloned().collect()), "123456789abcdef");
+        assert_eq!(
+            sorted(spec.private_places_mut().into_iter().map(std::mem::take).collect()),
+            "123456789abcdef"
+        );
+    }
+}
