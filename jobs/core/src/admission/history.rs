@@ -439,7 +439,9 @@ impl Retention<'_> {
                 }
                 HistoryKey::Version(_) | HistoryKey::Environment(_) => false,
                 HistoryKey::Job(name) => {
-                    is_over(name) && self.tables.current(name).is_finite() && !self.has_unread_output(name)
+                    is_over(name)
+                        && self.tables.current(name).is_finite()
+                        && !self.tables.ended.of(name).any(|(_, task)| has_output(task))
                 }
             }
         });
@@ -457,22 +459,9 @@ impl Retention<'_> {
         oldest_beyond(self.history_of(team), max_bytes)
     }
 
-    fn has_unread_output(&self, name: &JobId) -> bool {
-        self.tables.ended.of(name).any(|(_, task)| task.has_unread_output(self.output_time, self.now))
-    }
-
-    /// Returns the jobs that have ended up to a time and keep no output, and the surplus attached ones.
+    /// Returns the jobs that have ended up to a time, and the surplus attached ones.
     pub(crate) fn expired_jobs(&self, horizon: Time) -> Vec<JobId> {
-        let mut ended = self.tables.jobs.ended_until(horizon);
-        ended.retain(|name| !self.has_unread_output(name));
-        [ended, self.surplus_attached_jobs()].concat()
-    }
-
-    /// Returns the tasks that have ended up to a time, and keep no output.
-    pub(crate) fn expired_tasks(&self, horizon: Time) -> Vec<TaskKey> {
-        let mut ended = self.tables.ended.ended_until(horizon);
-        ended.retain(|key| !self.tables.ended[key].has_unread_output(self.output_time, self.now));
-        ended
+        [self.tables.jobs.ended_until(horizon), self.surplus_attached_jobs()].concat()
     }
 
     pub(super) fn removable_bytes(&self, team: &TeamName) -> u64 {

@@ -98,7 +98,7 @@ impl Jobs {
                 self.forget(&name);
             }
         }
-        for key in self.retention().expired_tasks(horizon) {
+        for key in self.tables.ended.ended_until(horizon) {
             self.tables.ended.remove(&key);
         }
         self.tables.abandoned.retain(|task| self.tables.frameworks.contains_key(&task.framework_id));

@@ -63,17 +63,6 @@ fn agent_of_a_running_task_counts_as_having_the_data_that_only_it_will_have() {
 }
 
 #[test]
-fn short_history_does_not_shorten_the_time_for_output() {
-    let cluster = &mut ModelCluster::new(1);
-    cluster.jobs.settings.history = Duration::from_secs(60);
-    cluster.jobs.settings.output_time = Duration::from_secs(1000);
-    cluster.submit("table", "batch", "command='exit 0'", 900);
-    assert_eq!(tie(cluster), Some(AgentTie::Output));
-    cluster.run(900);
-    assert!(!cluster.jobs.tables.jobs.contains_key(&id("table")));
-}
-
-#[test]
 fn later_runs_of_a_schedule_displace_no_unfetched_results() {
     let cluster = &mut ModelCluster::new(1);
     cluster.submit(
