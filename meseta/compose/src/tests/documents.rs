@@ -43,7 +43,7 @@ fn texts_with_the_value_of_a_variable_are_private() {
     let keys = "environment: ['A=x$SET', 'B=${UNSET:-b}', 'NVIDIA_X=$SET'], command: 'serve --key \"a $SET\" $$V', \
                 healthcheck: {test: [CMD, ping, '-p$SET']}, x-meseta: {env: {C: $SET}, labels: {command: $SET}}";
     let web = job(keys);
-    let fields = "env = {A = '!xshell', B = 'b', C = '!shell', NVIDIA_X = 'shell'}\nlabels.command = 'shell'\n\
+    let fields = "env = {A = '!xshell', B = 'b', C = '!shell', NVIDIA_X = '!shell'}\nlabels.command = 'shell'\n\
                   args = ['serve', '--key', '!a shell', '$V']\nreadiness.program = ['ping', '!-pshell']";
     let wanted = expected(&fields.replace('!', "meseta-private:"));
     assert_eq!((&web.env, &web.args, &web.labels), (&wanted.env, &wanted.args, &wanted.labels));

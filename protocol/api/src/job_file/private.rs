@@ -10,7 +10,7 @@ use crate::jobs::is_cluster_variable;
 
 /// Reports whether a variable can be private. The scheduler and the agents read the others.
 pub fn can_be_private(name: &str) -> bool {
-    !is_cluster_variable(name) && !name.starts_with("NVIDIA_")
+    !is_cluster_variable(name)
 }
 
 /// Returns the value of a variable that comes from the submitter's machine, with a mark if it can be private.
