@@ -8,6 +8,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
+use containerizer::network::PublishedAddresses;
 use containerizer::network::cluster::RootlessHub;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -28,6 +29,8 @@ pub(crate) struct HostSettings {
     pub(crate) mtu: Option<u32>,
     /// Replaces the network of the host if the agent is not root.
     pub(crate) hub: Option<RootlessHub>,
+    /// The addresses of the host that have the service ports.
+    pub(crate) published_on: PublishedAddresses,
 }
 
 /// A request of the agent. Each one also makes the process read the records of the attached containers.

@@ -1,9 +1,10 @@
 //! `meseta cluster dns` and `meseta cluster lb`, through which clients find the tasks of services.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use agent::containerizer::network::INGRESS_IP_VARIABLE;
 use anyhow::{Context as _, Result};
 use clap::Args;
 use cli::connection::ConnectionArgs;
@@ -91,9 +92,9 @@ fn resolver(text: &str) -> Result<SocketAddr> {
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case", next_help_heading = "Load balancer")]
 pub struct BalancerFlags {
-    /// IP address for all ports.
-    #[arg(long, value_name = "ADDRESS", default_value = "0.0.0.0", value_parser = ip_address)]
-    bind: IpAddr,
+    /// IP address for all ports (default: 0.0.0.0, or 127.0.0.1 for 'meseta local').
+    #[arg(long, value_name = "ADDRESS", value_parser = ip_address)]
+    bind: Option<IpAddr>,
     /// Port for routes over HTTP, opened if a service has one (default: 80, or 8080 without root).
     #[arg(long, value_name = "PORT", value_parser = port)]
     http_port: Option<u16>,
@@ -119,6 +120,15 @@ pub struct BalancerFlags {
     log: LogFlags,
 }
 
+/// Returns the address on which the cluster publishes its ports.
+fn default_bind(client: &Client) -> Result<IpAddr> {
+    if let Ok(text) = std::env::var(INGRESS_IP_VARIABLE) {
+        return text.parse().with_context(|| format!("{INGRESS_IP_VARIABLE} is not an IP address"));
+    }
+    let is_local = client.masters().iter().any(|address| client::contexts::is_local_cluster(address));
+    Ok(if is_local { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED }.into())
+}
+
 impl BalancerFlags {
     /// Runs HAProxy until a signal ends the process, or prints its configuration.
     ///
@@ -134,7 +144,7 @@ impl BalancerFlags {
             self.connection.connect()?
         };
         let settings = BalancerSettings {
-            bind: self.bind,
+            bind: self.bind.map_or_else(|| default_bind(&client), Ok)?,
             http_port: self.http_port,
             https_port: self.https_port,
             is_job: self.as_job,

@@ -128,6 +128,11 @@ fn on_host(support: NamespaceSupport) -> Command {
     command
 }
 
+/// Reports whether a port that answers on 127.0.0.1 is still free on another address of this host.
+fn is_only_on_localhost(port: u16) -> bool {
+    TcpListener::bind(("127.0.0.2", port)).is_ok()
+}
+
 fn await_content(path: &Path, expected: &str) {
     wait_until(expected, || fs::read_to_string(path).is_ok_and(|text| text == expected));
 }
@@ -284,6 +289,7 @@ fn images_have_their_users_and_ports_with_subordinate_ids() {
     let mut web = laptop.spawn(&["run", "--name=web", "--image=app", &mapping, server]);
     web.wait_for("listening");
     assert!(get(&format!("127.0.0.1:{port}"), "/").ends_with("welcome\n"));
+    assert!(is_only_on_localhost(port));
     assert_eq!(laptop.output(&["exec", "web", "--", "cat", "/srv/index.html"]), "welcome");
     laptop.output(&["local", "stop", "--delete"]);
     assert_eq!(fs::read_dir(laptop.work_dir()).unwrap().count(), 0);
@@ -355,6 +361,7 @@ fn services_have_names_and_service_ports_without_root() {
     drop(other_program);
     shows(&format!(":{} (every host", address.port()));
     assert!(get(&address.to_string(), "/").ends_with("welcome\n"));
+    assert!(is_only_on_localhost(address.port()));
     assert_eq!(laptop.in_image(&[], "busybox wget -qO- $(busybox wget -qO- web/name)"), "welcome");
     assert_eq!(laptop.output(&["run", "--command=busybox wget -qO- $(echo bew | busybox rev)"]), "welcome");
     assert!(

@@ -37,6 +37,7 @@ use crate::isolation::requirements;
 use crate::launch::child::COMMAND_EXECUTOR_READY;
 use crate::launch::output::OutputPipes;
 use crate::launch::server::ProcessKind;
+use crate::network::INGRESS_IP_VARIABLE;
 use crate::plan::{ContainerSpec, DEFAULT_PATH, LaunchSpec};
 use crate::provisioner::admit::Provision;
 use crate::provisioner::error::ProvisionError;
@@ -213,6 +214,10 @@ fn fork(
     launch.plan.primary_group = spec.needs.primary_group;
     expose_domain_socket(parts, &container, &mut launch);
     super::program::expose(parts, &container, &mut launch)?;
+    if spec.needs.is_ingress() {
+        let ip = parts.config.provisioner.networks.published_on.listen_ip();
+        launch.environment.push((INGRESS_IP_VARIABLE.to_owned(), ip.to_string()));
+    }
     share_cgroups(parts, &spec, &mut launch.plan);
     add_rdma(parts, &spec, &mut launch)?;
     if let Some(provision) = provision {

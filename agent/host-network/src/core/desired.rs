@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 
-use containerizer::network::Subnet;
 use containerizer::network::cluster::{
     Audience, ClusterOutline, HostNetwork, NetworkMember, PeerHost, PortTargets, PublishedPort, TeamPort,
 };
+use containerizer::network::{PublishedAddresses, Subnet};
 use protocol::TeamName;
 use protocol::directory::{LabeledTarget, ListedHost, ListedService};
 
@@ -70,7 +70,12 @@ impl RuleBudget<'_> {
 
 impl NetworkView {
     /// Returns the state of the kernel, unless this host lacks an IPv4 address or a usable subnet.
-    pub(crate) fn desired_state(&self, private_key: [u8; 32], mtu: Option<u32>) -> Option<HostNetwork> {
+    pub(crate) fn desired_state(
+        &self,
+        private_key: [u8; 32],
+        mtu: Option<u32>,
+        published_on: PublishedAddresses,
+    ) -> Option<HostNetwork> {
         let own = &self.catalog.own;
         Some(HostNetwork {
             subnet: kernel_subnet(own)?,
@@ -87,6 +92,7 @@ impl NetworkView {
             virtual_addresses: self.virtual_addresses(),
             team_ports: self.team_ports(),
             service_ports: self.service_ports(),
+            published_on,
         })
     }
 

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use containerizer::host::StepError;
+use containerizer::network::PublishedAddresses;
 use containerizer::network::cluster::{ClusterKernel, NetworkConflict};
 use libactor::shell::ShellHandle;
 use libactor::sync::lock;
@@ -21,6 +22,7 @@ pub(super) struct KernelWriter {
     kernel: Option<ClusterKernel>,
     private_key: [u8; 32],
     mtu: Option<u32>,
+    published_on: PublishedAddresses,
     logged_conflicts: Vec<NetworkConflict>,
 }
 
@@ -30,13 +32,14 @@ impl KernelWriter {
             kernel: Some(ClusterKernel::new(folder, settings.hub.clone())),
             private_key,
             mtu: settings.mtu,
+            published_on: settings.published_on,
             logged_conflicts: Vec::new(),
         }
     }
 
     fn apply(&mut self, view: &NetworkView) -> OrderOutcome {
         let Some(kernel) = &mut self.kernel else { return OrderOutcome::default() };
-        let Some(desired) = view.desired_state(self.private_key, self.mtu) else {
+        let Some(desired) = view.desired_state(self.private_key, self.mtu, self.published_on) else {
             return OrderOutcome::failed(&"the agent needs an IPv4 address; start it with --ip");
         };
         let conflicts = match kernel.apply(&desired) {

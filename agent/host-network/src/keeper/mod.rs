@@ -82,6 +82,7 @@ impl NetworkKeeper {
             runtime_dir: config.runtime_dir.clone(),
             mtu: config.provisioner.networks.bridge_mtu,
             hub: config.provisioner.networks.hub.clone(),
+            published_on: config.provisioner.networks.published_on,
         };
         let keeper = Self {
             public_key: public_key(files.private_key()?),

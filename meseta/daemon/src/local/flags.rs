@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use agent::containerizer::image::ImageSettings;
+use agent::containerizer::network::PublishedAddresses;
 use agent::containerizer::provisioner::ProvisionerSettings;
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
@@ -41,7 +42,7 @@ pub struct LocalFlags {
     /// Resources of each agent (default: an equal share of this host, but at least 4 CPUs).
     #[arg(long, value_name = "RESOURCES")]
     pub resources: Option<ResourcesText>,
-    /// IP address to listen on.
+    /// IP address to listen on, also for the ports of services; 0.0.0.0 opens them to your network.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1", value_parser = ip_address)]
     ip: IpAddr,
     /// Port of the master; 0 selects any free port (default: 5050, or 0 with --run).
@@ -118,7 +119,18 @@ impl LocalFlags {
     /// # Errors
     /// A file that a flag names is not valid.
     pub fn provisioner(&self) -> Result<ProvisionerSettings, InvalidFlag> {
-        self.images.settings(&self.networks, &Names(Vec::new()), ImageSettings::default().stall_timeout)
+        let mut settings = self.images.settings(
+            &self.networks,
+            &Names(Vec::new()),
+            ImageSettings::default().stall_timeout,
+        )?;
+        settings.networks.published_on = self.published_on();
+        Ok(settings)
+    }
+
+    /// Returns the addresses that have the ports of services.
+    pub fn published_on(&self) -> PublishedAddresses {
+        PublishedAddresses::of_cluster(self.ip)
     }
 
     /// Returns the address and the name that the master and all agents have.

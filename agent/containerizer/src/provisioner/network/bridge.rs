@@ -24,6 +24,7 @@ use super::cluster::layout::{
 };
 use super::error::NetworkError;
 use super::nftables::{Chain, IpVersion, TCP, Term, UDP, has_rules, has_table, list_chains, replace_table};
+use super::published::PublishedAddresses;
 use super::request::{protocol_name, replaces_host};
 use super::settings::NetworkSettings;
 use super::subnet::{AddressRange, Ipv6Prefix, Subnet};
@@ -268,25 +269,38 @@ fn assigned_addresses(added: &NetworkInfo) -> impl Iterator<Item = IpAddr> {
     added.ip_addresses.iter().filter_map(|one| one.ip_address().parse().ok())
 }
 
+/// Returns the addresses of a container to which the host's ports lead. A single published address is one of IPv4.
+fn mapped_addresses(added: &NetworkInfo, published_on: PublishedAddresses) -> impl Iterator<Item = IpAddr> {
+    assigned_addresses(added)
+        .filter(move |address| address.is_ipv4() || published_on == PublishedAddresses::All)
+}
+
 /// Sets the mapped ports of a container, whose addresses must be recorded for [`remove`].
 pub(super) fn map_ports(
     container_id: &ContainerId,
     added: &NetworkInfo,
     resources: &Resources,
+    published_on: PublishedAddresses,
 ) -> io::Result<()> {
     let ports = mapped_ports(added, resources);
     if ports.is_empty() && !replaces_host(added) {
         return Ok(());
     }
-    for address in assigned_addresses(added) {
-        let rules = ports.iter().map(|one| {
+    for address in mapped_addresses(added, published_on) {
+        let rule = |one: &MappedPorts, conditions: &[Term<'static>]| {
             let mut rule = vec![Term::ToPorts(one.protocol, one.first, one.last), Term::ToThisHost(true)];
+            rule.extend(conditions);
             // The kernel cannot forward from ::1. Clients of `localhost` must be refused there, so that they try 127.0.0.1.
             rule.extend(address.is_ipv6().then_some(Term::NotTo(IPV6_LOOPBACK)));
             rule.push(Term::Redirect(address, one.container_port));
             rule
-        });
-        let chains = [Chain::PREROUTING, Chain::OUTPUT].map(|chain| (chain, rules.clone().collect()));
+        };
+        let mut received = Vec::new();
+        for conditions in published_on.for_received() {
+            received.extend(ports.iter().map(|one| rule(one, &conditions)));
+        }
+        let sent = ports.iter().map(|one| rule(one, &published_on.for_sent())).collect();
+        let chains = [(Chain::PREROUTING, received), (Chain::OUTPUT, sent)];
         replace_table(IpVersion::of(address), &table(container_id), &chains)?;
         redirect_udp_clients(container_id, IpVersion::of(address), &ports);
     }
@@ -298,14 +312,15 @@ pub(super) fn restore_ports(
     container_id: &ContainerId,
     added: &NetworkInfo,
     resources: &Resources,
+    published_on: PublishedAddresses,
 ) -> io::Result<()> {
     if mapped_ports(added, resources).is_empty() {
         return Ok(());
     }
-    for version in assigned_addresses(added).map(IpVersion::of) {
+    for version in mapped_addresses(added, published_on).map(IpVersion::of) {
         if !has_rules(version, &table(container_id), Chain::PREROUTING)? {
             tracing::warn!(%container_id, "another program has removed the mapped ports; restoring them");
-            return map_ports(container_id, added, resources);
+            return map_ports(container_id, added, resources, published_on);
         }
     }
     Ok(())

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
@@ -65,6 +66,8 @@ struct CniPortMapping {
     host_port: u32,
     container_port: u32,
     protocol: &'static str,
+    #[serde(rename = "hostIP", skip_serializing_if = "Option::is_none")]
+    host_ip: Option<Ipv4Addr>,
 }
 
 /// The argument `org.apache.mesos`. Source: Mesos.
@@ -163,7 +166,7 @@ impl PluginChain {
             for key in ["name", "cniVersion"] {
                 input.extend(config.get(key).map(|value| (key.to_owned(), value.clone())));
             }
-            plugin.add_request(request, &mut input).during("cannot encode the network")?;
+            plugin.add_request(settings, request, &mut input).during("cannot encode the network")?;
             chain.program(&input)?;
             chain.plugins.push(input);
         }
@@ -241,7 +244,12 @@ impl PluginConfig {
     }
 
     /// Adds the arguments and the mapped ports of a container to the input of this plugin.
-    fn add_request(self, request: &NetworkInfo, input: &mut Map<String, Value>) -> serde_json::Result<()> {
+    fn add_request(
+        self,
+        settings: &NetworkSettings,
+        request: &NetworkInfo,
+        input: &mut Map<String, Value>,
+    ) -> serde_json::Result<()> {
         let maps_ports = self.maps_ports();
         let mut arguments = self.args.unwrap_or_default();
         let network_info = serde_json::from_slice(&wire::encode(wire::Format::Json, request))?;
@@ -256,6 +264,7 @@ impl PluginConfig {
                 host_port: one.host_port,
                 container_port: one.container_port,
                 protocol: protocol_name(one.protocol()),
+                host_ip: Some(settings.published_on.listen_ip()).filter(|ip| !ip.is_unspecified()),
             });
             runtime.insert("portMappings".into(), to_value(Vec::from_iter(ports))?);
         }

@@ -24,6 +24,7 @@ use super::cni::{Interface, PluginChain};
 use super::dns::{self, NetworkMode};
 use super::error::NetworkError;
 use super::nftables::IpVersion;
+use super::published::PublishedAddresses;
 use super::request::{describe_address, replaces_host};
 use super::settings::NetworkSettings;
 use super::slirp::{self, Slirp};
@@ -189,7 +190,8 @@ impl ContainerNetwork<'_> {
                     files::write_json(&self.directory.join(RESOURCES), resources)
                         .during("cannot record the ports")?;
                 }
-                bridge::map_ports(self.container_id, &added, resources).during("cannot map the ports")?;
+                bridge::map_ports(self.container_id, &added, resources, settings.published_on)
+                    .during("cannot map the ports")?;
             }
             let limit = || {
                 if let Some(limit) = settings.egress {
@@ -218,7 +220,7 @@ impl ContainerNetwork<'_> {
 
     /// Maps the ports again if another program has removed their rules. Skips a container that is being changed or removed.
     #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
-    pub(crate) fn restore_ports(&self) -> io::Result<()> {
+    pub(crate) fn restore_ports(&self, published_on: PublishedAddresses) -> io::Result<()> {
         let Some(directory) = if_present(File::open(self.directory))? else { return Ok(()) };
         match directory.try_lock() {
             Err(TryLockError::WouldBlock) => return Ok(()),
@@ -230,7 +232,7 @@ impl ContainerNetwork<'_> {
         let resources = files::read_optional(&self.directory.join(RESOURCES))?.unwrap_or_else(Resources::new);
         for Attachment { plugins, status, .. } in self.attachments()? {
             if let Some(added) = status.filter(|_| plugins.is_none()) {
-                bridge::restore_ports(self.container_id, &added.read(), &resources)?;
+                bridge::restore_ports(self.container_id, &added.read(), &resources, published_on)?;
             }
         }
         Ok(())
@@ -265,12 +267,14 @@ impl ContainerNetwork<'_> {
             && let [request] = requests
             && request.name() == CLUSTER_NETWORK
         {
-            hub.connect()?;
+            hub.connect(settings)?;
+            // Only slirp4netns, which listens on the published addresses, leads into the hub.
+            let inside = NetworkSettings { published_on: PublishedAddresses::All, ..settings.clone() };
             hub.enter(|| {
                 self.create(settings, identity, requests, hostname)?;
-                self.apply_resources(settings, &Resources::new())
+                self.apply_resources(&inside, &Resources::new())
             })?;
-            return hub.forward(request).map(|()| None);
+            return hub.forward(settings, request).map(|()| None);
         }
         self.create_namespace().during("cannot create a network namespace")?;
         let hostname = hostname.choose(None);
@@ -285,7 +289,7 @@ impl ContainerNetwork<'_> {
                 let attachment = Attachment { interface: "eth0".to_owned(), plugins: None, status };
                 files::write_json(&self.directory.join(RECORD), &[attachment])
                     .during("cannot record the network")?;
-                Slirp::start(self.directory, &self.namespace(), request).map(Some)
+                Slirp::start(settings, self.directory, &self.namespace(), request).map(Some)
             }
             _ => Err(io::Error::other("use one of cluster, bridge, none and host"))
                 .during("CNI networks and fixed addresses need root"),
@@ -412,7 +416,7 @@ impl ContainerNetwork<'_> {
         // A container of an earlier process has lost its namespace, and its hub too.
         let Some(hub) = settings.hub.as_ref().filter(|_| namespace.is_some()) else { return Ok(()) };
         let Some(added) = added.filter(|added| added.name() == CLUSTER_NETWORK) else { return Ok(()) };
-        hub.release(&added).during("cannot free its ports")?;
+        hub.release(settings, &added).during("cannot free its ports")?;
         let leave = || bridge::remove(self.container_id, namespace, interface, Some(&added));
         Ok(hub.enter(|| leave().during("cannot leave the network"))?)
     }

@@ -14,6 +14,7 @@ pub(super) mod error;
 pub mod firewalls;
 mod forwarding;
 mod nftables;
+mod published;
 mod removal;
 pub(super) mod repair;
 pub(super) mod request;
@@ -24,6 +25,7 @@ mod subnet;
 
 pub use bandwidth::{BandwidthLimit, MIN_RATE};
 pub use dns::DnsDefaults;
+pub use published::{INGRESS_IP_VARIABLE, PublishedAddresses};
 pub use removal::remove_shared_parts;
 pub use settings::NetworkSettings;
 pub use subnet::{Ipv6Prefix, Subnet};

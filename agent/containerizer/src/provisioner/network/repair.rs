@@ -52,7 +52,7 @@ impl Provisioner {
             let directory = &self.directory(&container_id);
             let restored = recorded_host_id(directory, &container_id).and_then(|host_id| {
                 ContainerNetwork { container_id: &host_id, directory }
-                    .restore_ports()
+                    .restore_ports(self.settings().networks.published_on)
                     .during(format_args!("cannot restore the mapped ports of {container_id}"))
             });
             outcome = outcome.and(restored);

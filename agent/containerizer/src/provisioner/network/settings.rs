@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::bandwidth::BandwidthLimit;
 use super::cluster::{ClusterHost, RootlessHub};
 use super::dns::DnsDefaults;
+use super::published::PublishedAddresses;
 use super::subnet::{Ipv6Prefix, Subnet};
 
 #[derive(Clone, Debug, Default)]
@@ -27,6 +28,8 @@ pub struct NetworkSettings {
     /// Limit of the traffic that a container receives.
     pub ingress: Option<BandwidthLimit>,
     pub dns: DnsDefaults,
+    /// The addresses of the host that have the mapped ports and the service ports.
+    pub published_on: PublishedAddresses,
     /// Maintains the network `cluster`. Absent if this agent cannot join that network.
     pub cluster: Option<Arc<dyn ClusterHost>>,
     /// Contains the network `cluster` if the agent is not root.

@@ -17,6 +17,7 @@ use protocol::wire::v1::network_info::PortMapping;
 use serde::{Deserialize, Serialize};
 
 use super::request::protocol_name;
+use super::settings::NetworkSettings;
 use crate::host::context::{During, StepError};
 use crate::host::process_tree::session;
 use crate::host::terminal;
@@ -40,6 +41,7 @@ pub(crate) struct Slirp {
 impl Slirp {
     /// Connects a network namespace, and forwards the requested ports. `directory` belongs to the container.
     pub(super) fn start(
+        settings: &NetworkSettings,
         directory: &Path,
         namespace: &Path,
         request: &NetworkInfo,
@@ -54,7 +56,7 @@ impl Slirp {
             .map_err(|error| fs::read_to_string(directory.join(LOG)).map_or(error, io::Error::other))
             .during("slirp4netns has not started")?;
         for mapping in &request.port_mappings {
-            ForwardedPort::of(mapping).add(directory, mapping.container_port)?;
+            ForwardedPort::of(mapping, settings).add(directory, mapping.container_port)?;
         }
         Ok(slirp)
     }
@@ -96,9 +98,9 @@ pub(super) struct ForwardedPort {
 }
 
 impl ForwardedPort {
-    pub(super) fn of(mapping: &PortMapping) -> Self {
+    pub(super) fn of(mapping: &PortMapping, settings: &NetworkSettings) -> Self {
         let proto = protocol_name(mapping.protocol()).to_owned();
-        Self { proto, host_addr: Ipv4Addr::UNSPECIFIED, host_port: mapping.host_port }
+        Self { proto, host_addr: settings.published_on.listen_ip(), host_port: mapping.host_port }
     }
 
     pub(super) fn add(&self, directory: &Path, guest_port: u32) -> Result<(), StepError> {

@@ -131,6 +131,9 @@ fn subnet_is_lost_only_while_the_scheduler_and_this_host_agree() {
         world.hosts[0].deliver(world.millis, Input::Directory(catalog(0, directory)));
         world.hosts[2].condition = condition;
         world.run(12_000);
-        assert_eq!(world.hosts[0].view.desired_state([0; 32], None).unwrap().lost_subnets.len(), lost);
+        assert_eq!(
+            world.hosts[0].view.desired_state([0; 32], None, Default::default()).unwrap().lost_subnets.len(),
+            lost
+        );
     }
 }

@@ -166,6 +166,7 @@ mod tests {
             virtual_addresses: [].into(),
             team_ports: Vec::new(),
             service_ports: Vec::new(),
+            published_on: Default::default(),
         };
         let instance = Ipv4Addr::new(10, 200, 1, 2);
         let member = NetworkMember {

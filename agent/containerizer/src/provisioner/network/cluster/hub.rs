@@ -28,6 +28,7 @@ use super::state::{HostNetwork, PublishedPort};
 use crate::host::context::{During, StepError};
 use crate::host::namespace::{in_namespace, on_own_thread};
 use crate::network::slirp::{self, ForwardedPort, Slirp};
+use crate::network::{NetworkSettings, PublishedAddresses};
 
 /// The hub of this process.
 static SHARED: Mutex<Option<RootlessHub>> = Mutex::new(None);
@@ -93,25 +94,29 @@ impl RootlessHub {
     }
 
     /// Starts slirp4netns, unless it runs.
-    pub(crate) fn connect(&self) -> Result<(), StepError> {
+    pub(crate) fn connect(&self, settings: &NetworkSettings) -> Result<(), StepError> {
         let mut uplink = lock(&UPLINK);
         if !uplink.as_mut().is_some_and(Slirp::is_running) {
-            *uplink = Some(Slirp::start(&self.directory, &self.namespace, &NetworkInfo::default())?);
+            *uplink =
+                Some(Slirp::start(settings, &self.directory, &self.namespace, &NetworkInfo::default())?);
         }
         Ok(())
     }
 
     /// Forwards the mapped ports of a container to the same ports of the hub.
-    pub(crate) fn forward(&self, request: &NetworkInfo) -> Result<(), StepError> {
+    pub(crate) fn forward(&self, settings: &NetworkSettings, request: &NetworkInfo) -> Result<(), StepError> {
         request
             .port_mappings
             .iter()
-            .try_for_each(|one| ForwardedPort::of(one).add(&self.directory, one.host_port))
+            .try_for_each(|one| ForwardedPort::of(one, settings).add(&self.directory, one.host_port))
     }
 
     /// Frees the mapped ports of a container on the host.
-    pub(crate) fn release(&self, request: &NetworkInfo) -> io::Result<()> {
-        request.port_mappings.iter().try_for_each(|one| ForwardedPort::of(one).remove(&self.directory))
+    pub(crate) fn release(&self, settings: &NetworkSettings, request: &NetworkInfo) -> io::Result<()> {
+        request
+            .port_mappings
+            .iter()
+            .try_for_each(|one| ForwardedPort::of(one, settings).remove(&self.directory))
     }
 
     /// Forwards the service ports that have backends, and frees the others in `published`. All agents do the same.
@@ -121,7 +126,7 @@ impl RootlessHub {
         published: &mut BTreeSet<ForwardedPort>,
     ) -> io::Result<Vec<NetworkConflict>> {
         let served = network.service_ports.iter().filter(|port| !port.targets.backends.is_empty());
-        let wanted: BTreeSet<_> = served.map(forwarded).collect();
+        let wanted: BTreeSet<_> = served.map(|port| forwarded(port, network)).collect();
         // Without the lock, another agent could add a port between the listing and the change.
         let turn = File::create(self.directory.join("ports.lock"))?;
         turn.lock()?;
@@ -132,7 +137,7 @@ impl RootlessHub {
         let existing = slirp::forwarded_ports(&self.directory)?;
         let mut conflicts = Vec::new();
         for port in &network.service_ports {
-            let outer = forwarded(port);
+            let outer = forwarded(port, network);
             if existing.contains_key(&outer) {
                 continue;
             }
@@ -140,7 +145,8 @@ impl RootlessHub {
                 outer.add(&self.directory, outer.host_port)
             } else {
                 // The conflict must be known when the first instance is ready, because users then get the address.
-                try_bind(port).during(format_args!("cannot listen on port {}", outer.host_port))
+                try_bind(port, outer.host_addr)
+                    .during(format_args!("cannot listen on port {}", outer.host_port))
             };
             if let Err(error) = outcome {
                 conflicts.push(NetworkConflict::NotForwarded {
@@ -153,32 +159,28 @@ impl RootlessHub {
     }
 }
 
-fn host_address(port: &PublishedPort) -> Ipv4Addr {
-    if port.is_loopback_only { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED }
-}
-
-fn forwarded(port: &PublishedPort) -> ForwardedPort {
+fn forwarded(port: &PublishedPort, network: &HostNetwork) -> ForwardedPort {
     let protocol = if port.targets.transport == PortTransport::Udp { "udp" } else { "tcp" };
     ForwardedPort {
         proto: protocol.to_owned(),
-        host_addr: host_address(port),
+        host_addr: if port.is_loopback_only { Ipv4Addr::LOCALHOST } else { network.published_on.listen_ip() },
         host_port: port.targets.port.into(),
     }
 }
 
 /// Checks that a port of the host is available, without accepting a connection.
-fn try_bind(port: &PublishedPort) -> io::Result<()> {
+fn try_bind(port: &PublishedPort, ip: Ipv4Addr) -> io::Result<()> {
     let kind =
         if port.targets.transport == PortTransport::Udp { SockType::Datagram } else { SockType::Stream };
     let trial = socket::socket(AddressFamily::Inet, kind, SockFlag::SOCK_CLOEXEC, None)?;
     socket::setsockopt(&trial, sockopt::ReuseAddr, &true)?;
-    let address = SocketAddrV4::new(host_address(port), port.targets.port);
+    let address = SocketAddrV4::new(ip, port.targets.port);
     Ok(socket::bind(trial.as_raw_fd(), &SockaddrIn::from(address))?)
 }
 
 /// Returns the network as it appears from within the hub.
 pub(super) fn seen_from_hub(network: &HostNetwork) -> HostNetwork {
-    let mut inside = network.clone();
+    let mut inside = HostNetwork { published_on: PublishedAddresses::All, ..network.clone() };
     for port in &mut inside.service_ports {
         port.is_loopback_only = false;
     }

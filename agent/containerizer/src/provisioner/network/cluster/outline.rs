@@ -150,6 +150,7 @@ mod tests {
             virtual_addresses: [].into(),
             team_ports: Vec::new(),
             service_ports: Vec::new(),
+            published_on: Default::default(),
         };
         let mut host = Surroundings::default();
         let first = AdmittedOutline::renew(None, &network, &host).unwrap();

@@ -8,8 +8,8 @@ use protocol::TeamName;
 use protocol::directory::PortTransport;
 use serde::{Deserialize, Serialize};
 
-use crate::network::Subnet;
 use crate::network::nftables::{TCP, UDP};
+use crate::network::{PublishedAddresses, Subnet};
 use crate::provisioner::image::digest::Digest;
 
 /// Everything that the kernel needs to carry the traffic of one agent's containers.
@@ -35,6 +35,8 @@ pub struct HostNetwork {
     pub team_ports: Vec<TeamPort>,
     /// The ports of this host that lead to containers.
     pub service_ports: Vec<PublishedPort>,
+    /// The addresses of this host that have the service ports.
+    pub published_on: PublishedAddresses,
 }
 
 /// The facts that change only with the directory.

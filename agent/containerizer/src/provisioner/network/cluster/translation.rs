@@ -39,11 +39,17 @@ pub(super) fn add_rules(
     let to_virtual = Term::Dispatch(Destination, VIRTUAL_ADDRESSES);
     let to_listed = Term::InSet(Destination, LISTED_ADDRESSES);
     rules.share(LISTED_ADDRESSES, &outline.virtual_addresses);
+    let to_service_ports = |conditions: &[Term<'static>]| {
+        [&[Term::ToThisHost(true)], conditions, &[Term::Jump(SERVICE_PORTS)]].concat()
+    };
+    for mut conditions in network.published_on.for_received() {
+        // A neighbor of the host can address a packet to 127.0.0.1.
+        conditions.push(Term::NotTo(LOOPBACK));
+        rules.hook(Chain::LATE_PREROUTING, &[&to_service_ports(&conditions)]);
+    }
     rules.hook(
         Chain::LATE_PREROUTING,
         &[
-            // A neighbor of the host can address a packet to 127.0.0.1.
-            &[Term::ToThisHost(true), Term::NotTo(LOOPBACK), Term::Jump(SERVICE_PORTS)],
             &[Term::Dispatch(Source, TEAM_PORTS)],
             &[from_own, to_virtual],
             &[from_own, to_listed, Term::Jump(REFUSE)],
@@ -54,9 +60,14 @@ pub(super) fn add_rules(
             ],
         ],
     );
+    let published_ip = network.published_on.listen_ip();
+    if !published_ip.is_unspecified() && !published_ip.is_loopback() {
+        // A port can be limited to the loopback, whatever the published address is.
+        rules.hook(Chain::LATE_OUTPUT, &[&to_service_ports(&[Term::To(LOOPBACK)])]);
+    }
     rules.hook(
         Chain::LATE_OUTPUT,
-        &[&[Term::ToThisHost(true), Term::Jump(SERVICE_PORTS)], &[Term::Jump(FOR_OUTSIDER)]],
+        &[&to_service_ports(&network.published_on.for_sent()), &[Term::Jump(FOR_OUTSIDER)]],
     );
     // Outsiders are refused only after all translations, because another agent on this host may use the address.
     rules.hook(Chain::LOCAL, &[&[to_listed, Term::Unsolicited, Term::Jump(REFUSE)]]);

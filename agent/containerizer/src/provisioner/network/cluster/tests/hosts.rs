@@ -224,6 +224,7 @@ impl TestSwitch {
             virtual_addresses: [].into(),
             team_ports: Vec::new(),
             service_ports: Vec::new(),
+            published_on: Default::default(),
         };
         Self { router, hosts, agents, desired }
     }

@@ -15,7 +15,7 @@ use crate::network::cluster::{
 };
 use crate::network::firewalls::{NeededPorts, opening_commands};
 use crate::network::request::describe_address;
-use crate::network::{NetworkSettings, bridge};
+use crate::network::{NetworkSettings, PublishedAddresses, bridge};
 
 /// Checks the paths between four agents, and from them to the outside.
 fn assert_all_connected(site: &mut TestSwitch) {
@@ -109,13 +109,32 @@ fn service_ports_yield_to_the_host_and_can_be_limited_to_loopback() {
     );
 }
 
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
+fn service_ports_and_mapped_ports_exist_only_on_the_published_address() {
+    for (published_ip, from_outside) in [(Ipv4Addr::LOCALHOST, "refused"), (host_address(0), "web")] {
+        let mut site = TestSwitch::new(&[0]);
+        let web = site.start(0, "shop", "web");
+        site.desired.published_on = PublishedAddresses::Only(published_ip);
+        site.desired.service_ports = vec![web.published_at(81)];
+        site.apply();
+        map_port_on(&site.hosts[0], 82, web.address.into(), site.desired.published_on);
+        assert_eq!([81, 82].map(|port| site.router.call(host_address(0), port)), [from_outside; 2]);
+        assert_eq!([81, 82].map(|port| site.hosts[0].call(published_ip, port)), ["web"; 2]);
+    }
+}
+
 pub(super) fn map_port(host: &TestNetwork, host_port: u32, address: std::net::IpAddr) {
+    map_port_on(host, host_port, address, PublishedAddresses::All);
+}
+
+fn map_port_on(host: &TestNetwork, host_port: u32, address: std::net::IpAddr, on: PublishedAddresses) {
     let added = NetworkInfo {
         ip_addresses: vec![describe_address(address)],
         port_mappings: vec![PortMapping { host_port, container_port: PORT.into(), protocol: None }],
         ..NetworkInfo::default()
     };
-    host.run(|| bridge::map_ports(&host_port.to_string().into(), &added, &Resources::new())).unwrap();
+    host.run(|| bridge::map_ports(&host_port.to_string().into(), &added, &Resources::new(), on)).unwrap();
 }
 
 #[test]
