@@ -70,14 +70,15 @@ const portLink = (target, mayServeHttp) =>
   mayServeHttp ? h('a', { href: `http://${target}/`, target: '_blank', rel: 'noreferrer' }, target) : h('span', target);
 
 /** The addresses of a service in the network 'cluster', which needs no declared ports. */
-function clusterAddresses({ addresses, network, spec, tasks }) {
+function clusterAddresses({ addresses, exposures, network, spec, tasks }) {
   const ready = tasks.filter(({ healthy }) => healthy);
   const line = ({ service_port, loopback, protocol }, index) => {
-    const one = (host, port) => portLink(`${host}:${port}`, protocol !== 'udp');
+    const isLoopback = exposures?.[index] === 'loopback';
+    const one = (host, port) => portLink(`${isLoopback ? '127.0.0.1' : host}:${port}`, protocol !== 'udp');
     if (service_port) {
       const blocked = network.blocked_ports?.find(({ port }) => port === service_port);
       const host = blocked ? blocked.serving_host : ready[0].host;
-      const note = blocked ? sentence(blocked.message) : 'on every host';
+      const note = blocked ? sentence(blocked.message) : isLoopback ? 'not for other computers' : 'on every host';
       return h('div.addresses', host && one(loopback ? '127.0.0.1' : host, service_port), quiet(note));
     }
     const mapped = ready.filter(({ ports, outdated }) => !outdated && ports?.[index]).slice(0, MAX_ADDRESSES);

@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use api::events::ClusterEvent;
 use api::job_file::{Array, JobId, JobKind, JobSpec};
 use api::jobs::{
-    ConditionNotice, EarlierJob, EventReport, JobDetails, JobState, JobSummary, OutageNotice,
+    ConditionNotice, EarlierJob, EventReport, JobDetails, JobState, JobSummary, OutageNotice, PortExposure,
     ServiceEndpoints, ServicePort, SidecarReport, TaskReport, VersionReport, WaitReason,
 };
 use api::scaling::IngressScaling;
 
-use crate::admission::remove_implied_surge;
+use crate::admission::{exposure, remove_implied_surge};
 use crate::launch::sidecar_id;
 use crate::time::seconds;
 use crate::{Attempt, JobVersion, Jobs, LoggedEvent, PanicSite, Wait, is_scaling};
@@ -241,6 +241,17 @@ fn versions(jobs: &Jobs, name: &JobId) -> Vec<VersionReport> {
     reports
 }
 
+fn exposures(jobs: &Jobs, version: &JobVersion) -> Vec<PortExposure> {
+    let local_ip = jobs.queue_view().sites.network.port_settings().local_ip;
+    let tasks = jobs.tables().tasks(&version.spec.name).filter(|task| task.template == version.template);
+    let of_port = |index| {
+        let is_mapped =
+            tasks.clone().any(|task| task.ports.get(index).is_some_and(|number: &u16| *number != 0));
+        exposure(&version.spec, index, is_mapped, local_ip)
+    };
+    (0..version.spec.task.ports.len()).map(of_port).collect()
+}
+
 /// Returns the whole status of an existing job.
 pub fn details(jobs: &Jobs, name: &JobId) -> JobDetails {
     let version = jobs.current(name);
@@ -254,6 +265,7 @@ pub fn details(jobs: &Jobs, name: &JobId) -> JobDetails {
         summary: summary(jobs, name, Depth::InspectAgents),
         spec: JobSpec::clone(&version.spec),
         service_ports: version.service_ports.clone(),
+        exposures: exposures(jobs, version),
         network: jobs.reach_of(name),
         addresses: jobs.ingress_view().addresses_of(name),
         images: version.digests.pinned_names(),

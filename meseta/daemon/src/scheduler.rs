@@ -1,6 +1,7 @@
 //! The scheduler of jobs, which runs within the leading master.
 
 use std::convert::Infallible;
+use std::net::Ipv4Addr;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -201,6 +202,7 @@ pub struct SchedulerSettings {
     flags: watch::Sender<SchedulerFlags>,
     uploads: watch::Sender<UploadLimits>,
     accounting: watch::Sender<AccountingRetention>,
+    local_ip: Option<Ipv4Addr>,
 }
 
 impl SchedulerSettings {
@@ -210,7 +212,13 @@ impl SchedulerSettings {
             flags: watch::Sender::new(flags.clone()),
             uploads: watch::Sender::new(flags.uploads.limits()),
             accounting: watch::Sender::new(flags.accounting.retention()),
+            local_ip: None,
         }
+    }
+
+    /// Starts with the flags of a local cluster, whose agents publish ports on `ip`.
+    pub fn of_local_cluster(flags: &SchedulerFlags, ip: Ipv4Addr) -> Self {
+        Self { local_ip: Some(ip), ..Self::new(flags) }
     }
 
     /// Replaces the limits of uploads and of accounting at once, and the rest for the next term of the master.
@@ -261,6 +269,7 @@ impl SchedulerSettings {
             output_time: flags.keep_output,
             ..JobsConfig::new(node.address().to_string(), flags.jobs_history, master.policy())
         };
+        config.ports.local_ip = self.local_ip;
         config.ports.of_daemons.extend(flags.marathon_port.into_iter().chain(zk_port));
         if !config.disk_profiles.is_empty() {
             disks::report_calls(node);

@@ -359,7 +359,7 @@ fn services_have_names_and_service_ports_without_root() {
     let shows = |text: &str| wait_until(text, || laptop.output(&["status", "web"]).contains(text));
     shows("belongs to another program");
     drop(other_program);
-    shows(&format!(":{} (every host", address.port()));
+    shows(&format!("{address} (not reachable from other computers)"));
     assert!(get(&address.to_string(), "/").ends_with("welcome\n"));
     assert!(is_only_on_localhost(address.port()));
     assert_eq!(laptop.in_image(&[], "busybox wget -qO- $(busybox wget -qO- web/name)"), "welcome");

@@ -66,6 +66,7 @@ pub use catalog::{JobCatalog, Shelf, ShelfKey, merge};
 pub use environments::{DigestKey, EnvironmentParts};
 pub(super) use history::{HistoryKey, Retention};
 pub(crate) use image_volumes::remove_implied_surge;
+pub(super) use networks::exposure;
 pub use numbers::JobPart;
 pub use requester::Requester;
 pub use submissions::{Submission, is_scaling};

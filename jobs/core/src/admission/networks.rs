@@ -1,4 +1,4 @@
-//! The network of a job that names none.
+//! The network of a job that names none, and the clients that can connect to its ports.
 //!
 //! A service joins the network `cluster`, and so does a job that may be its client. All other jobs stay in the network
 //! of their host, where they start faster. The choice is stored in the job, and its updates retain it.
@@ -8,7 +8,10 @@
 //! not join, because a network of their own also takes away the host's `localhost`. Names in the host's network would
 //! not help them: the rules could not tell the tasks of different teams apart there.
 
+use std::net::Ipv4Addr;
+
 use api::job_file::{CommandLine, JobId, JobKind, JobSpec, TaskTemplate};
+use api::jobs::PortExposure;
 use protocol::directory::SERVICE_DOMAIN;
 
 use super::{Admission, Submission};
@@ -47,6 +50,36 @@ fn relies_on_host(submission: &Submission) -> bool {
     is_pool || serves_host || has_port_of_host
 }
 
+/// Returns the widest circle of clients that can connect to the port at an index. `is_mapped`: a running task has
+/// a port of its host for it, as routes need on some agents. `local_ip` is the address of a local cluster.
+pub(crate) fn exposure(
+    spec: &JobSpec,
+    index: usize,
+    is_mapped: bool,
+    local_ip: Option<Ipv4Addr>,
+) -> PortExposure {
+    let task = &spec.task;
+    let port = &task.ports[index];
+    let is_shared = spec.service().is_some_and(|service| {
+        service.discovery.open_to.iter().any(|team| team != spec.name.team().as_str())
+    });
+    let widest =
+        if is_mapped || task.needs_host_port(index) || (port.service_port.is_some() && !port.loopback) {
+            PortExposure::Hosts
+        } else if task.is_routed(index) {
+            PortExposure::Route
+        } else if port.service_port.is_some() {
+            PortExposure::Loopback
+        } else if is_shared {
+            PortExposure::NamedTeams
+        } else {
+            PortExposure::Team
+        };
+    // In the network of the host, the program chooses its addresses itself.
+    let is_confined = task.network.is_some() && local_ip.is_some_and(|ip| ip.is_loopback());
+    if is_confined { widest.min(PortExposure::Loopback) } else { widest }
+}
+
 impl Admission<'_> {
     /// Chooses the network for a job whose file names none.
     pub fn choose_network(&self, submission: &mut Submission) {
@@ -71,9 +104,11 @@ impl Admission<'_> {
         }
         let mut joined = submission.clone();
         joined.record_joined_network();
-        for port in &mut joined.spec.task.ports {
-            // Clients expect such a port on its host. With a route, they could bypass the paths and TLS there.
-            port.on_host |= port.container_port.is_none() && port.host_port.is_none() && port.route.is_none();
+        if spec.task.serves_actors() {
+            // The program has opened these ports for clients on any computer, and each requires a key or a token.
+            for port in joined.spec.task.ports.iter_mut().filter(|port| port.route.is_none()) {
+                port.on_host |= port.inner_number().is_none();
+            }
         }
         joined.spec.task.join_cluster_network();
         if joined.spec.validate().is_ok() && (is_member || self.has_agents_for(&joined, submission)) {

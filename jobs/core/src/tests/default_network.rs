@@ -61,13 +61,42 @@ fn services_and_their_clients_join_the_cluster_network() {
 fn routed_or_private_port_is_not_mapped_to_its_host() {
     let cluster = with_teams(1);
     for (lines, is_mapped) in [
-        ("ports=[{}]", true),
+        ("ports=[{}]", false),
+        ("ports=[{name='http',service_port=8080}]", false),
+        ("ports=[{on_host=true}]", true),
+        ("ports=[{name='meseta-actors'}]", true),
         ("ports=[{route.hosts=['a.example']}]", false),
         ("ports=[{}];network_access.segments=['back']", false),
     ] {
         let mut job = submission("web", "service", &format!("command='x';{lines}"));
         cluster.jobs.admission(Requester::SCHEDULER).choose_network(&mut job);
         assert_eq!(job.spec.task.needs_host_port(0), is_mapped, "{lines}");
+    }
+}
+
+#[test]
+fn port_is_exposed_only_as_far_as_its_file_asks() {
+    use api::jobs::PortExposure::{Hosts, Loopback, NamedTeams, Route, Team};
+    let cluster = with_teams(1);
+    for (lines, on_servers, on_laptop) in [
+        ("ports=[{name='http'}]", Team, Team),
+        ("ports=[{}];discovery.open_to=['ml']", NamedTeams, NamedTeams),
+        ("ports=[{service_port=8080,loopback=true}]", Loopback, Loopback),
+        ("ports=[{route.hosts=['a.example']}]", Route, Loopback),
+        ("ports=[{service_port=8080}]", Hosts, Loopback),
+        ("ports=[{on_host=true}]", Hosts, Loopback),
+        ("ports=[{host_port=31000}]", Hosts, Hosts),
+    ] {
+        let mut job = submission("web", "service", &format!("command='x';{lines}"));
+        if job.spec.task.network.is_none() {
+            cluster.jobs.admission(Requester::SCHEDULER).choose_network(&mut job);
+        }
+        let exposure = |local_ip| crate::admission::exposure(&job.spec, 0, false, local_ip);
+        assert_eq!(
+            (exposure(None), exposure(Some([127, 0, 0, 1].into()))),
+            (on_servers, on_laptop),
+            "{lines}"
+        );
     }
 }
 

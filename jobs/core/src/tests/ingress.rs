@@ -178,7 +178,7 @@ fn team_cannot_capture_ports_through_a_load_balancer() {
 fn automatic_service_ports_of_teams_are_in_the_range_of_the_operator() {
     let cluster = &mut ModelCluster::new(1);
     let of_services = [(5050, 5060)].into_iter().collect();
-    cluster.jobs.set_port_settings(PortSettings { of_services, of_daemons: [5052].into() });
+    cluster.jobs.set_port_settings(PortSettings { of_services, of_daemons: [5052].into(), local_ip: None });
     cluster.submit("web@ml", "service", "command='x';ports=[{}]", 1);
     assert_eq!(cluster.jobs.current(&id("web@ml")).service_ports, [5053]);
 }

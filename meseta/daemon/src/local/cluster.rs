@@ -185,7 +185,7 @@ impl LocalCluster {
         start.web = web::settings(program, listen.policy.as_deref());
         let handle = start_single(&master, start, kept)?;
         handle.set_secrets_key(key);
-        SchedulerSettings::new(&flags.scheduler)
+        SchedulerSettings::of_local_cluster(&flags.scheduler, flags.published_on().listen_ip())
             .embed(&master, &handle, listen.policy.as_deref(), master_dir, local_backups(master_dir)?, None)
             .await?;
         handle.leads().await;

@@ -24,7 +24,7 @@ pub use self::files::{JobFileQuery, JobText, ParsedJob, StoredJobText, TemplateQ
 pub use self::nodes::{
     NodeList, NodeQuery, NodeReport, NodeState, PartitionReport, QosReport, ShareList, ShareReport,
 };
-pub use self::reach::{BlockedPort, ServiceReach};
+pub use self::reach::{BlockedPort, PortExposure, ServiceReach};
 pub use self::rows::{JobRow, JobRowPage, RowFilter, RowState};
 pub use self::selector::JobSelector;
 pub use self::signals::{SignalScope, TaskSignal};
@@ -732,6 +732,9 @@ pub struct JobDetails {
     pub spec: JobSpec,
     /// The load balancer port for each of the service's ports.
     pub service_ports: Vec<u16>,
+    /// The clients that can connect to each of the job's ports.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exposures: Vec<PortExposure>,
     /// The names and addresses of a service in the network `cluster`.
     pub network: Option<ServiceReach>,
     /// The addresses of a service at the ingress, and whether they work.

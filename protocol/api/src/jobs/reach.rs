@@ -29,3 +29,19 @@ pub struct BlockedPort {
     /// A host on which the port works. Null if there is none.
     pub serving_host: Option<String>,
 }
+
+/// The widest circle of clients that can connect to a port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum PortExposure {
+    /// The team's own jobs in the network `cluster`.
+    Team,
+    /// Also the jobs of the teams in `discovery.open_to`.
+    NamedTeams,
+    /// Every program on a host of the cluster, through 127.0.0.1.
+    Loopback,
+    /// Every client of the ingress, under the port's route.
+    Route,
+    /// Everybody who can reach a host of the cluster.
+    Hosts,
+}

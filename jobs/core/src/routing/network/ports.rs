@@ -1,6 +1,7 @@
 //! The ports of hosts that belong to daemons and services, and that the tasks of teams therefore cannot bind.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 
 use access::AccessPolicy;
 use api::ingress::{HTTP_PORT, HTTPS_PORT, JOB_NAME};
@@ -18,12 +19,14 @@ pub struct PortSettings {
     pub of_services: Ranges,
     /// The ports in `--zk_port`, `--marathon_port` and `--daemon_ports`.
     pub of_daemons: BTreeSet<u16>,
+    /// Present on a local cluster: the address on which its agents publish ports.
+    pub local_ip: Option<Ipv4Addr>,
 }
 
 impl Default for PortSettings {
     fn default() -> Self {
         let range = (u64::from(*TEAM_SERVICE_PORTS.start()), u64::from(*TEAM_SERVICE_PORTS.end()));
-        Self { of_services: Ranges::from_iter([range]), of_daemons: BTreeSet::new() }
+        Self { of_services: Ranges::from_iter([range]), of_daemons: BTreeSet::new(), local_ip: None }
     }
 }
 

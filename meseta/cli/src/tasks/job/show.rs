@@ -220,7 +220,8 @@ pub(super) fn status(client: &Client, name: &JobId, list: &ListArgs) -> anyhow::
 
 /// Returns the ports, names and virtual addresses of a service.
 fn network_lines(job: &api::jobs::JobDetails) -> Vec<String> {
-    let mut lines = super::reach_lines(job);
+    let mut lines = super::addresses::exposure_lines(job);
+    lines.extend(super::reach_lines(job));
     if let Some(reach) = &job.network {
         lines.extend(reach.virtual_address.iter().map(|address| format!("virtual address: {address}")));
         lines.extend(reach.vips.iter().map(|vip| format!("VIP: {vip}")));
