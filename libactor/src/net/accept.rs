@@ -67,8 +67,14 @@ pub(crate) async fn accept_unix(node: Node, listener: UnixListener, http: Arc<Ht
             node.report_incident(Incident::TooManyConnections, &"a client of the Unix socket");
             continue;
         };
-        let client =
-            RemoteClient { address, is_encrypted: true, certificate: None, user: None, socket: None };
+        let client = RemoteClient {
+            address,
+            is_encrypted: true,
+            certificate: None,
+            user: None,
+            socket: None,
+            is_guest: false,
+        };
         let http = http.clone();
         node.spawn_task(async move { Box::pin(http.serve(Sniffed { stream, client, connection })).await });
     }
@@ -143,15 +149,18 @@ pub(super) fn client_of(
     peer: Option<&PeerCertificate>,
     is_encrypted: bool,
 ) -> RemoteClient {
-    let is_closed = node.security().policy().is_some();
-    let own = own.filter(|_| is_closed);
-    let owner = own.and_then(|own| local::owner_of(address, own));
+    let inspected = node.security().policy().zip(own);
+    let owner = inspected.and_then(|(_, own)| local::owner_of(address, own));
+    let is_guest = inspected
+        .zip(owner)
+        .is_some_and(|((policy, own), owner)| local::is_guest(policy.as_ref(), address, own, owner));
     RemoteClient {
         address,
         is_encrypted,
         certificate: peer.map(|peer| peer.identity.clone()),
         user: owner.map(|owner| owner.user),
         socket: owner.map(|owner| owner.inode),
+        is_guest,
     }
 }
 

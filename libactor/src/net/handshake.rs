@@ -158,17 +158,18 @@ fn identity(
     if let Stream::Tls(_) = stream {
         return Err(ConnectionError::Join("the peer has no certificate".to_owned()));
     }
-    let user = local::user_of(socket, stream.local_addr()?);
-    if let (Some(login), Some(_)) = (login, user) {
+    let own = stream.local_addr()?;
+    let owner = local::owner_of(socket, own);
+    if let (Some(login), Some(_)) = (login, owner) {
         let identity = policy.log_in(login);
         return identity.map(|identity| (identity, true)).ok_or(ConnectionError::BadLogin);
     }
     // A node without certificate has found that its cluster is open, or has not contacted it yet.
     let may_be_open = node.security().certified_identity().is_none() && !policy.expects_certificate();
-    match user {
-        Some(user) if local::is_trusted_user(user) && may_be_open => Ok((Identity::Trusted, false)),
-        _ => Err(ConnectionError::TlsRequired),
-    }
+    let is_trusted = owner.is_some_and(|owner| {
+        local::is_trusted_user(owner.user) && !local::is_guest(policy, socket, own, owner)
+    });
+    if is_trusted && may_be_open { Ok((Identity::Trusted, false)) } else { Err(ConnectionError::TlsRequired) }
 }
 
 /// Returns whether a peer can have the address that it claims, as far as this host can tell.

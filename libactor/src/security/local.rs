@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use nix::unistd::geteuid;
 
+use super::Policy;
 use crate::net::claims;
 use crate::net::host::{SocketOwner, is_local};
 
@@ -26,6 +27,14 @@ pub(crate) fn owner_of(peer: SocketAddr, own: SocketAddr) -> Option<SocketOwner>
         tracing::debug!(%peer, %error, "cannot determine the owner of a connection");
         None
     })
+}
+
+/// Whether the other end of a connection, which had this owner, may be a guest of the policy.
+pub(crate) fn is_guest(policy: &dyn Policy, peer: SocketAddr, own: SocketAddr, owner: SocketOwner) -> bool {
+    // The search misses a socket that its process has closed meanwhile.
+    policy
+        .guest_sockets()
+        .is_some_and(|guests| guests.contains(owner.inode) || owner_of(peer, own) != Some(owner))
 }
 
 /// Whether the process that listens at an address is on this host, and belongs to root or the user of this process.

@@ -79,7 +79,7 @@ pub use crate::net::host::{is_local, is_remote};
 pub(crate) use policy::Forbidden;
 #[cfg(feature = "http")]
 pub use policy::{Exchange, HttpHead, RequestLimit};
-pub use policy::{Policy, RemoteClient};
+pub use policy::{GuestSockets, Policy, RemoteClient};
 pub use private_file::{open_private, write_private};
 #[cfg(feature = "tls")]
 pub use signer::expiry_of;

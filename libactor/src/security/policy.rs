@@ -21,12 +21,20 @@ pub struct RemoteClient {
     pub user: Option<u32>,
     /// Inode of the client's socket, by which its process can be found. Known if the user is.
     pub socket: Option<u32>,
+    /// Whether the socket is one of the policy's [guests](Policy::guest_sockets).
+    pub is_guest: bool,
+}
+
+/// The sockets of processes that have a trusted user, but act for others.
+pub trait GuestSockets: Send + Sync {
+    /// Reports whether such a process has the socket with this inode.
+    fn contains(&self, inode: u32) -> bool;
 }
 
 impl RemoteClient {
-    /// Whether the client is a process of this host that belongs to root, or to the user of this process.
+    /// Whether the client is a process of this host that belongs to root, or to the user of this process, and is no guest.
     pub fn is_trusted(&self) -> bool {
-        self.user.is_some_and(local::is_trusted_user)
+        !self.is_guest && self.user.is_some_and(local::is_trusted_user)
     }
 
     /// Returns the identity that the connection itself proves.
@@ -133,6 +141,11 @@ pub trait Policy: Send + Sync + 'static {
     /// because they would otherwise take the cluster for an open one, and discard their certificates.
     fn expects_certificate(&self) -> bool {
         false
+    }
+
+    /// Returns the sockets of this host whose user does not make them trusted. By default, there are none.
+    fn guest_sockets(&self) -> Option<&dyn GuestSockets> {
+        None
     }
 
     /// Returns whether this process has all valid tokens. While it does not, a client whose token seems to be revoked is asked to

@@ -372,3 +372,34 @@ fn services_have_names_and_service_ports_without_root() {
     laptop.output(&["local", "stop"]);
     wait_until("the service port must close", || TcpStream::connect(address).is_err());
 }
+
+#[test]
+#[ignore = "system test: needs root, uidmap and slirp4netns"]
+fn containers_need_a_login_and_reach_localhost_only_if_it_is_shared() {
+    let laptop = Laptop::without_root(NamespaceSupport::SubordinateIds);
+    let request = |summary: &Value, ip: &str| {
+        let port = summary["address"].as_str().unwrap().rsplit_once(':').unwrap().1;
+        format!("busybox wget -qO /dev/null http://{ip}:{port}/state 2>&1 && echo served || true")
+    };
+    let summary = laptop.start(&["--agents=1"]);
+    assert!(laptop.in_image(&[], &request(&summary, "10.0.2.2")).contains("can't connect"));
+    let on_host = request(&summary, "127.0.0.1");
+    assert!(laptop.in_image(&["--network=host"], &on_host).contains("401"));
+    laptop.output(&[
+        "submit",
+        "--name=app",
+        "--instances=1",
+        "--image=app",
+        "--network=host",
+        "--wait",
+        "--command=busybox sleep 600",
+    ]);
+    assert!(laptop.output(&["exec", "app", "--", "sh", "-c", &on_host]).contains("401"));
+    assert_eq!(laptop.output(&["run", "--command", &on_host]), "served");
+
+    laptop.output(&["local", "stop"]);
+    let summary = laptop.start(&["--share_localhost"]);
+    for network in ["--network=cluster", "--network=bridge"] {
+        assert!(laptop.in_image(&[network], &request(&summary, "10.0.2.2")).contains("401"), "{network}");
+    }
+}

@@ -25,7 +25,10 @@ fn mentions(task: &TaskTemplate, names: &[&str]) -> bool {
         Some(CommandLine::Words(words)) => words.as_slice(),
         None => &[],
     };
-    let mut texts = command.iter().chain(&task.args).chain(task.env.values()).chain(task.scripts.values());
+    // Nearly every exception from a proxy names `localhost`.
+    let values =
+        task.env.iter().filter(|(name, _)| !name.eq_ignore_ascii_case("no_proxy")).map(|(_, value)| value);
+    let mut texts = command.iter().chain(&task.args).chain(values).chain(task.scripts.values());
     texts.any(|text| names.iter().any(|name| text.contains(name)))
 }
 
@@ -128,7 +131,17 @@ impl Admission<'_> {
         let spec = &submission.spec;
         self.policy.separates_teams()
             && !relies_on_host(submission)
-            && (spec.kind() == JobKind::Service || spec.application.is_some() || self.may_be_client(spec))
+            && (spec.kind() == JobKind::Service
+                || spec.application.is_some()
+                || self.may_be_client(spec)
+                || self.is_laptop_guest(spec))
+    }
+
+    /// On a local cluster, the host's `localhost` has its owner's private servers, which an image must not reach unasked.
+    fn is_laptop_guest(&self, spec: &JobSpec) -> bool {
+        self.queue.sites.network.port_settings().local_ip.is_some()
+            && spec.task.image.is_some()
+            && !mentions(&spec.task, &LOOPBACK_NAMES)
     }
 
     /// The services of other teams have only full names.

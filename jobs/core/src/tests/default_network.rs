@@ -58,6 +58,22 @@ fn services_and_their_clients_join_the_cluster_network() {
 }
 
 #[test]
+fn images_on_a_laptop_get_its_localhost_only_if_they_name_it() {
+    let mut cluster = with_teams(1);
+    assert_eq!(chosen(&cluster, submission("new", "batch", "image='i'")), "host");
+    let local_ip = Some([127, 0, 0, 1].into());
+    cluster.jobs.set_port_settings(crate::PortSettings { local_ip, ..Default::default() });
+    for (lines, network) in [
+        ("image='i'", "cluster"),
+        ("image='i';env.NO_PROXY='localhost'", "cluster"),
+        ("image='i';command='curl localhost'", "host"),
+        ("command='x'", "host"),
+    ] {
+        assert_eq!(chosen(&cluster, submission("new", "batch", lines)), network, "{lines}");
+    }
+}
+
+#[test]
 fn routed_or_private_port_is_not_mapped_to_its_host() {
     let cluster = with_teams(1);
     for (lines, is_mapped) in [

@@ -57,6 +57,7 @@ impl Cluster {
             certificate: former.and_then(CertifiedIdentity::of_certificate),
             user: None,
             socket: None,
+            is_guest: false,
         };
         let now = Time::default() + DAY;
         match self

@@ -2,7 +2,9 @@
 
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 
+use agent::containerizer::host::guests::GuestProcesses;
 use agent::containerizer::image::ImageSettings;
 use agent::containerizer::network::PublishedAddresses;
 use agent::containerizer::provisioner::ProvisionerSettings;
@@ -45,6 +47,9 @@ pub struct LocalFlags {
     /// IP address to listen on, also for the ports of services; 0.0.0.0 opens them to your network.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1", value_parser = ip_address)]
     ip: IpAddr,
+    /// Without root: let containers reach this computer's 127.0.0.1 at 10.0.2.2. They still need a login for the cluster.
+    #[arg(long)]
+    share_localhost: bool,
     /// Port of the master; 0 selects any free port (default: 5050, or 0 with --run).
     #[arg(long, value_name = "PORT", value_parser = port)]
     port: Option<u16>,
@@ -72,6 +77,9 @@ pub struct LocalFlags {
     http: HttpFlags,
     #[command(flatten)]
     logins: LoginFlags,
+    /// The agents collect these processes, and the rules for logins distrust them.
+    #[arg(skip)]
+    guests: Arc<GuestProcesses>,
 }
 
 /// Flags for the task of a local cluster.
@@ -105,7 +113,9 @@ impl LocalFlags {
         self.http.apply(&mut listen.http);
         // The owner's browser needs no password, and a laptop joins networks whose name servers nobody trusts.
         listen.http.browsers.distrusts_short_names = true;
-        listen.policy = self.logins.policy(|| Ok(LoginRules::new("master")))?;
+        listen.policy = self
+            .logins
+            .policy(|| Ok(LoginRules { guests: Some(self.guests.clone()), ..LoginRules::new("master") }))?;
         if let Some(policy) = &listen.policy {
             // A local cluster has no certificate, and its passwords belong to its one person.
             policy.accounts.set_own_rules(access::AccessPolicy::mesos(access::Acls::default()).rules);
@@ -125,6 +135,8 @@ impl LocalFlags {
             ImageSettings::default().stall_timeout,
         )?;
         settings.networks.published_on = self.published_on();
+        settings.networks.shares_localhost = self.share_localhost;
+        settings.networks.guests = Some(self.guests.clone());
         Ok(settings)
     }
 

@@ -13,7 +13,7 @@ use access::shares::{ExecutorShares, TEAM_CLAIM};
 use jobs::shell::{JobLoginError, JobLogins};
 use libactor::http::{HttpResponse, Method, StatusCode};
 use libactor::login::LoginError;
-use libactor::security::{Exchange, HttpHead, Policy, RemoteClient, RequestLimit};
+use libactor::security::{Exchange, GuestSockets, HttpHead, Policy, RemoteClient, RequestLimit};
 use libactor::sync::{read, write};
 use libactor::{Clock, Identity};
 use master::BrowserSessions;
@@ -51,6 +51,8 @@ pub struct LoginRules {
     pub authenticators: Option<Arc<Authenticators>>,
     /// Verifies the tokens of executors. Only an agent has one.
     pub executor_key: Option<JwtKey>,
+    /// The sockets of containers that have the daemon's own user. Only a local cluster has any.
+    pub guests: Option<Arc<dyn GuestSockets>>,
 }
 
 impl LoginRules {
@@ -70,6 +72,7 @@ impl LoginRules {
             passwords: Vec::new(),
             authenticators: None,
             executor_key: None,
+            guests: None,
         }
     }
 }
@@ -93,6 +96,7 @@ pub struct DaemonPolicy {
     /// Verifies the tokens of executors.
     executors: Option<JwtKey>,
     executor_shares: ExecutorShares,
+    guests: Option<Arc<dyn GuestSockets>>,
     clock: Clock,
     /// Opened when the work directory is known.
     audit: OnceLock<Arc<AuditLog>>,
@@ -116,6 +120,7 @@ impl DaemonPolicy {
             authenticators: rules.authenticators,
             executors: rules.executor_key,
             executor_shares: ExecutorShares::default(),
+            guests: rules.guests,
             clock: Clock::real(),
             audit: OnceLock::new(),
             job_logins: OnceLock::new(),
@@ -337,6 +342,10 @@ impl Policy for DaemonPolicy {
         self.expects_certificate
     }
 
+    fn guest_sockets(&self) -> Option<&dyn GuestSockets> {
+        self.guests.as_deref()
+    }
+
     // The edges of masters and agents identify the senders.
     fn accepts_libprocess(&self, client: &RemoteClient) -> bool {
         !self.protected().requires_https || client.is_trusted()
@@ -422,7 +431,14 @@ mod tests {
         let mut headers = HeaderMap::new();
         headers.insert("authorization", login.parse().unwrap());
         let address = ([192, 0, 2, 1], 1).into();
-        let client = RemoteClient { address, certificate: None, is_encrypted, user: None, socket: None };
+        let client = RemoteClient {
+            address,
+            certificate: None,
+            is_encrypted,
+            user: None,
+            socket: None,
+            is_guest: false,
+        };
         let head = HttpHead { method: &Method::GET, path: &["state".into()], headers: &headers };
         let identity = policy.authenticate(&head, &client).map_err(|response| response.status.as_u16())?;
         Ok(identity.role().to_owned())

@@ -298,8 +298,14 @@ mod tests {
     /// Returns the objects of a request in the form of [`REQUESTS`].
     fn objects_of(line: &str) -> Vec<String> {
         let address = ([10, 0, 0, 1], 1).into();
-        let client =
-            RemoteClient { address, certificate: None, is_encrypted: true, user: None, socket: None };
+        let client = RemoteClient {
+            address,
+            certificate: None,
+            is_encrypted: true,
+            user: None,
+            socket: None,
+            is_guest: false,
+        };
         let words: Vec<&str> = line.split_whitespace().collect();
         let (path, query) = words[1].split_once('?').unwrap_or((words[1], ""));
         let exchange = Exchange {

@@ -8,6 +8,7 @@ use super::cluster::{ClusterHost, RootlessHub};
 use super::dns::DnsDefaults;
 use super::published::PublishedAddresses;
 use super::subnet::{Ipv6Prefix, Subnet};
+use crate::host::guests::GuestProcesses;
 
 #[derive(Clone, Debug, Default)]
 pub struct NetworkSettings {
@@ -30,6 +31,10 @@ pub struct NetworkSettings {
     pub dns: DnsDefaults,
     /// The addresses of the host that have the mapped ports and the service ports.
     pub published_on: PublishedAddresses,
+    /// `--share_localhost`: whether the containers of an agent without root reach the host's 127.0.0.1.
+    pub shares_localhost: bool,
+    /// Present on a local cluster: collects the processes that open connections for containers.
+    pub guests: Option<Arc<GuestProcesses>>,
     /// Maintains the network `cluster`. Absent if this agent cannot join that network.
     pub cluster: Option<Arc<dyn ClusterHost>>,
     /// Contains the network `cluster` if the agent is not root.

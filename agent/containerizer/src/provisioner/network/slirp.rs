@@ -24,7 +24,7 @@ use crate::host::terminal;
 
 /// Content of the container's `/etc/resolv.conf`. Source: slirp4netns(1).
 pub(super) const RESOLVER: &str = "nameserver 10.0.2.3\n";
-/// The address that leads to the host's 127.0.0.1. Source: slirp4netns(1).
+/// The address that leads to the host's 127.0.0.1, if the user shares that. Source: slirp4netns(1).
 pub(super) const HOST_LOOPBACK: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 2);
 const SOCKET: &str = "slirp.sock";
 const LOG: &str = "slirp.log";
@@ -47,7 +47,7 @@ impl Slirp {
         request: &NetworkInfo,
     ) -> Result<Self, StepError> {
         let (mut ready, remote) = UnixStream::pair().during("cannot create a socket")?;
-        let slirp = Self::spawn(directory, namespace, remote).during(
+        let slirp = Self::spawn(settings, directory, namespace, remote).during(
             "without root, the networks 'bridge' and 'cluster' and container ports need the program slirp4netns; install it, or let the task listen on $PORT",
         )?;
         ready
@@ -65,16 +65,27 @@ impl Slirp {
         matches!(self.child.try_wait(), Ok(None))
     }
 
-    fn spawn(directory: &Path, namespace: &Path, ready: UnixStream) -> io::Result<Self> {
+    fn spawn(
+        settings: &NetworkSettings,
+        directory: &Path,
+        namespace: &Path,
+        ready: UnixStream,
+    ) -> io::Result<Self> {
         let (lifeline, remote) = UnixStream::pair()?;
         let mut command = Command::new("slirp4netns");
         command.args(["--configure", "--mtu=65520", "--ready-fd=0", "--exit-fd=1", "--api-socket", SOCKET]);
+        if !settings.shares_localhost {
+            command.arg("--disable-host-loopback");
+        }
         command.arg("--netns-type=path").arg(namespace).arg("eth0");
         command.stdin(OwnedFd::from(ready)).stdout(OwnedFd::from(remote));
         let log = File::options().create(true).append(true).open(directory.join(LOG))?;
         log.set_len(0)?;
         command.stderr(log).current_dir(directory).process_group(0);
         let child = session::spawn_awaited(&mut command)?;
+        if let Some(guests) = &settings.guests {
+            guests.add(child.id().cast_signed(), None);
+        }
         Ok(Self { child, _lifeline: lifeline })
     }
 }
