@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 
+use agent::containerizer::isolation::filesystem::PrivateTmp;
 use agent::containerizer::{Containerizer, LauncherKind, ProcessConfig};
 use agent::core::ContainerSpec;
 use protocol::wire::v1::linux_info::IpcMode;
@@ -259,7 +260,7 @@ async fn output_is_not_written_through_a_symlink() {
 #[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn tmp_is_private() {
-    let private = |config: &mut ProcessConfig| config.settings.filesystem.private_tmp = true;
+    let private = |config: &mut ProcessConfig| config.settings.filesystem.private_tmp = PrivateTmp::Always;
     let mut containers = containers_configured("filesystem/linux", private);
     let id = unique("tmp");
     let beacon = tempfile::NamedTempFile::new_in("/tmp").unwrap();
@@ -273,6 +274,24 @@ async fn tmp_is_private() {
     assert!(!Path::new("/tmp").join(&id).exists() && !Path::new("/var/tmp").join(&id).exists());
     assert!(sandbox.join(".meseta-tmp/tmp").join(&id).exists());
     containers.assert_no_mounts();
+}
+
+#[libactor::test]
+#[ignore = "system test: needs root and cgroups"]
+async fn teams_share_no_tmp_but_retain_their_working_directory_there() {
+    let mut containers = containers_with("filesystem/linux");
+    let project = tempfile::tempdir_in("/tmp").unwrap();
+    let name = unique("left");
+    let of_team = |team: &str, script: String| ContainerSpec {
+        team: team.parse().unwrap(),
+        ..spec(&unique(team), CommandInfo::shell(&script))
+    };
+    let script = format!("touch /tmp/{name} {}/result", project.path().display());
+    let writer = ContainerSpec { command_paths: vec![project.path().to_owned()], ..of_team("ml", script) };
+    assert_eq!(containers.run(writer).await, (0, String::new()));
+    assert!(project.path().join("result").exists());
+    let script = format!("test ! -e /tmp/{name} && test ! -e {}", project.path().display());
+    assert_eq!(containers.run(of_team("web", script)).await, (0, String::new()));
 }
 
 fn limits(rlimits: Vec<RLimit>) -> ContainerInfo {

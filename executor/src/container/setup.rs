@@ -101,6 +101,7 @@ impl CommandPlace {
         }
         if context.runtime == TaskRuntime::Host {
             settle_variables(command, &setup, context);
+            create_inherited_tmpdir(command);
         }
         let base = self.directory.as_ref().or(context.sandbox.as_ref()).cloned().unwrap_or_default();
         let mask = CredentialMask::of(command);
@@ -158,6 +159,18 @@ pub(super) fn has_rights_of(command: &CommandInfo, context: &LaunchContext) -> R
 pub(super) fn sandbox_of(context: &LaunchContext) -> PathBuf {
     let variable = context.environment.iter().rfind(|(name, _)| name == "MESOS_SANDBOX");
     context.sandbox.clone().or_else(|| variable.map(|(_, path)| path.into())).unwrap_or_default()
+}
+
+/// Creates a `TMPDIR` such as `/tmp/ann`, which the submitter has but a private `/tmp` lacks.
+fn create_inherited_tmpdir(command: &CommandInfo) {
+    let mut variables = command.variables().into_iter().flatten();
+    let Some((_, path)) = variables.rfind(|(name, _)| *name == "TMPDIR") else { return };
+    let path = Path::new(path);
+    if (path.starts_with("/tmp") || path.starts_with("/var/tmp"))
+        && let Err(error) = DirBuilder::new().recursive(true).mode(0o700).create(path)
+    {
+        tracing::debug!(%error, "cannot create TMPDIR");
+    }
 }
 
 /// Creates the scratch directory, and sets its variables unless the job has its own values.

@@ -243,7 +243,7 @@ async fn confine(
         let mut plan =
             LaunchPlan { cgroups: parts.isolators.prepare_limits(&container)?, ..LaunchPlan::default() };
         share_cgroups(&parts, &spec, &mut plan);
-        let has_private_tmp = parts.config.settings.filesystem.private_tmp;
+        let has_private_tmp = parts.config.settings.filesystem.private_tmp.applies_to(&spec.team);
         let temporary = SHARED_DIRECTORIES.into_iter().filter(|_| has_private_tmp).map(|(shared, _)| shared);
         Ok(FetchConfinement {
             cgroups: of_launcher.into_iter().chain(plan.cgroups).collect(),

@@ -4,6 +4,7 @@
     reason = "only checks that paths exist, and creates directories of the operator"
 )]
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::DirBuilder;
 use std::io;
@@ -30,7 +31,7 @@ use crate::host::os;
 use crate::host::volumes::{self, VolumeDirectory};
 use crate::plan::{LaunchPlan, Mount, SecretContent};
 
-pub use super::settings::FilesystemSettings;
+pub use super::settings::{FilesystemSettings, PrivateTmp};
 
 /// Directories that all users can write to, and their replacements in the sandbox's [`PRIVATE_TMP_DIRECTORY`].
 pub(crate) const SHARED_DIRECTORIES: [(&str, &str); 2] = [("/tmp", "tmp"), ("/var/tmp", "var_tmp")];
@@ -107,8 +108,9 @@ impl FilesystemIsolator {
 
 impl Isolator for FilesystemIsolator {
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
-        if self.settings.private_tmp && !container.has_image() {
-            private_tmp(container.sandbox, plan).during("cannot create a private /tmp")?;
+        if self.settings.private_tmp.applies_to(&container.spec.team) && !container.has_image() {
+            private_tmp(container.sandbox, &container.spec.command_paths, plan)
+                .during("cannot create a private /tmp")?;
         }
         for requested in &container.info().volumes {
             let resolved = if is_time_zone_volume(requested) {
@@ -150,10 +152,30 @@ fn add(mut mount: Mount, container: &NewContainer<'_>, plan: &mut LaunchPlan) {
     plan.mounts.push(mount);
 }
 
-/// Adds mounts that replace `/tmp` and `/var/tmp` by directories in the sandbox.
-fn private_tmp(sandbox: &Path, plan: &mut LaunchPlan) -> io::Result<()> {
+/// Returns the directories in `shared` that contain the paths of a command. Returns `None` if the command needs `shared`
+/// itself, for example for an output file, which would otherwise be lost.
+fn needed_directories(shared: &Path, command_paths: &[PathBuf]) -> Option<BTreeSet<PathBuf>> {
+    let below = command_paths.iter().filter_map(|path| path.strip_prefix(shared).ok());
+    let top = |rest: &Path| {
+        let Component::Normal(name) = rest.components().next()? else { return None };
+        Some(shared.join(name)).filter(|path| path.symlink_metadata().is_ok_and(|about| about.is_dir()))
+    };
+    below.map(top).collect()
+}
+
+/// Adds mounts that replace `/tmp` and `/var/tmp` by directories in the sandbox, which lead on to the paths of the command.
+fn private_tmp(sandbox: &Path, command_paths: &[PathBuf], plan: &mut LaunchPlan) -> io::Result<()> {
     let base = TaskDir::open(sandbox)?;
     for (shared, name) in SHARED_DIRECTORIES.iter().filter(|(shared, _)| Path::new(shared).is_dir()) {
+        let Some(needed) = needed_directories(Path::new(shared), command_paths) else {
+            // The tasks of a pod inherit this mount from their executor, which alone has the paths.
+            plan.mounts.push(Mount {
+                source: Some(shared.into()),
+                target: shared.into(),
+                ..Mount::default()
+            });
+            continue;
+        };
         let private = format!("{PRIVATE_TMP_DIRECTORY}/{name}");
         let Ok(directory) = base.resolve(&private, Create::Directories)?.into_directory() else {
             // A fetched file has this name.
@@ -167,6 +189,14 @@ fn private_tmp(sandbox: &Path, plan: &mut LaunchPlan) -> io::Result<()> {
             options: "nosuid,nodev".to_owned(),
             ..Mount::default()
         });
+        for target in needed {
+            plan.mounts.push(Mount {
+                source: Some(target.clone()),
+                target,
+                rejects_links: true,
+                ..Mount::default()
+            });
+        }
     }
     if SHARED_DIRECTORIES.iter().any(|(shared, _)| sandbox.starts_with(shared)) {
         // Otherwise the private directory would hide the sandbox itself.
@@ -410,18 +440,32 @@ mod tests {
     }
 
     #[test]
+    fn command_retains_only_its_own_directories_in_tmp() {
+        let shared = tempfile::tempdir().unwrap();
+        let path = |name| shared.path().join(name);
+        std::fs::create_dir(path("project")).unwrap();
+        std::os::unix::fs::symlink("project", path("link")).unwrap();
+        let needed = |paths: &[PathBuf]| needed_directories(shared.path(), paths).map(Vec::from_iter);
+        assert_eq!(needed(&["/home/ann".into(), "out.txt".into()]), Some(vec![]));
+        assert_eq!(needed(&[path("project/run"), path("project/out.txt")]), Some(vec![path("project")]));
+        for name in ["", "out.txt", "link/run"] {
+            assert_eq!(needed(&[path(name)]), None, "{name}");
+        }
+    }
+
+    #[test]
     fn fetched_file_in_the_place_of_a_private_tmp_is_not_changed() {
         let sandbox = tempfile::tempdir().unwrap();
         let file = sandbox.path().join(".meseta-tmp/tmp");
         std::fs::create_dir(sandbox.path().join(PRIVATE_TMP_DIRECTORY)).unwrap();
         std::fs::write(&file, "").unwrap();
         std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600)).unwrap();
-        let error = private_tmp(sandbox.path(), &mut LaunchPlan::default()).unwrap_err();
+        let error = private_tmp(sandbox.path(), &[], &mut LaunchPlan::default()).unwrap_err();
         assert!(error.to_string().contains("'.meseta-tmp/tmp' in the sandbox is not a directory"), "{error}");
         assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o7777, 0o600);
         std::fs::remove_file(&file).unwrap();
         let mut plan = LaunchPlan::default();
-        private_tmp(sandbox.path(), &mut plan).unwrap();
+        private_tmp(sandbox.path(), &[], &mut plan).unwrap();
         assert!(plan.mounts.len() >= 2 && file.is_dir());
     }
 }

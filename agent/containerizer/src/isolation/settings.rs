@@ -92,11 +92,34 @@ pub struct NamespaceSettings {
     pub shm_bytes: Option<u64>,
 }
 
+/// The containers without an image that get their own `/tmp` and `/var/tmp`, in their sandbox.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PrivateTmp {
+    /// `--no-private_tmp`: all containers share the directories of the host.
+    Never,
+    /// Those of all teams but `default`, which has the tasks of administrators and of clusters without teams.
+    #[default]
+    ForTeams,
+    /// `--private_tmp`: also those of the team `default`.
+    Always,
+}
+
+impl PrivateTmp {
+    /// Reports whether the containers of a team get such directories.
+    pub(crate) fn applies_to(self, team: &protocol::TeamName) -> bool {
+        match self {
+            Self::Never => false,
+            Self::ForTeams => !team.is_default(),
+            Self::Always => true,
+        }
+    }
+}
+
 /// Settings of the [`FilesystemIsolator`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FilesystemSettings {
-    /// `--private_tmp`: whether each container gets its own `/tmp` and `/var/tmp`, in its sandbox.
-    pub private_tmp: bool,
+    /// `--private_tmp`: the containers that get their own temporary directories.
+    pub private_tmp: PrivateTmp,
     /// `--no-follow_host_path_links`: whether a path of the host must not contain symbolic links.
     pub rejects_links: bool,
     /// `--host_path_volume_force_creation`: directories in which the missing host paths of volumes are created.

@@ -25,6 +25,11 @@ const MAX_COMMAND_CHARS: usize = 15;
 /// Length to which longer commands are truncated, in characters. Source: Mesos.
 const TRUNCATED_COMMAND_CHARS: usize = 12;
 
+/// Reports whether the paths of a task are those in an image.
+fn has_image(task: &TaskInfo) -> bool {
+    task.details().container.is_some_and(|info| protocol::container::image_name(&info).is_some())
+}
+
 /// Returns the program, the working directory and the files of a task's streams.
 fn command_paths(task: &TaskInfo) -> Vec<PathBuf> {
     let mut paths = Vec::new();
@@ -98,7 +103,7 @@ impl Agent {
             limits,
             needs,
             gpus: first.supervision.gpus.clone(),
-            command_paths: tasks().flat_map(command_paths).collect(),
+            command_paths: tasks().filter(|task| !has_image(task)).flat_map(command_paths).collect(),
             container: container.as_ref().or(self.default_container(info)).and_then(Carried::new),
         }
     }

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use agent::containerizer::isolation::filesystem::PrivateTmp;
 use agent::containerizer::isolation::privileges::CapabilitySet;
 use agent::containerizer::{LauncherKind, ProcessConfig};
 use clap::{Args, ValueEnum};
@@ -75,9 +76,10 @@ pub struct PrivilegeFlags {
     /// Capability bounding set of every container (linux/capabilities).
     #[arg(long, value_name = "NAME,...")]
     bounding_capabilities: Option<CapabilitySet>,
-    /// Give each container its own /tmp and /var/tmp, stored in its sandbox (filesystem/linux).
+    /// Give each container its own /tmp and /var/tmp, stored in its sandbox (filesystem/linux; default: in all
+    /// teams but 'default').
     #[arg(long)]
-    private_tmp: bool,
+    private_tmp: Option<bool>,
     /// Follow symbolic links in the host paths of volumes (never done for a team's tasks). Turn this off if you
     /// restrict paths with the mount_host_paths ACL (filesystem/linux).
     #[arg(long, default_value_t = true)]
@@ -108,7 +110,11 @@ impl PrivilegeFlags {
         let settings = &mut config.settings;
         settings.capabilities.effective.clone_from(&self.effective_capabilities);
         settings.capabilities.bounding.clone_from(&self.bounding_capabilities);
-        settings.filesystem.private_tmp = self.private_tmp;
+        settings.filesystem.private_tmp = match self.private_tmp {
+            Some(true) => PrivateTmp::Always,
+            Some(false) => PrivateTmp::Never,
+            None => PrivateTmp::ForTeams,
+        };
         settings.filesystem.rejects_links = !self.follow_host_path_links;
         settings.filesystem.creatable_paths =
             Names::of(&self.host_path_volume_force_creation).iter().map(PathBuf::from).collect();

@@ -128,6 +128,8 @@ impl ThreeHosts {
             &format!("--join_token={}", self.token().display()),
             flag,
             &format!("--hostname=n{index}"),
+            // The work directories, and the files through which tests watch tasks, are in /tmp.
+            "--no-private_tmp",
             "--resources=cpus:4;mem:4096;disk:1024",
         ];
         self.agents[index].insert(Meseta::start_as(self.hosts[index].command(PROGRAM), &arguments, &[]))

@@ -36,3 +36,26 @@ fn native_job_has_a_scratch_directory() {
     assert!(path.parent().unwrap().exists(), "{output}");
     wait_until("the directory is removed", || !path.exists());
 }
+
+#[test]
+#[ignore = "system test: needs root"]
+fn job_has_its_own_tmp_unless_it_names_that_of_the_host() {
+    let site = Site::start();
+    let name = crate::support::unique_mark().replace(|letter: char| !letter.is_ascii_alphanumeric(), "");
+    let file = format!("/tmp/{name}");
+    let take = format!("cat {file} 2>/dev/null && rm {file} || echo absent");
+    assert_eq!(site.run(&format!("sbatch -W --wrap='echo own >{file}' >&2; {take}")), "absent");
+    assert_eq!(site.run(&format!("sbatch -W -o {file} --wrap='echo output' >&2; {take}")), "output");
+    assert_eq!(
+        site.run(&format!(
+            "TMPDIR={file}/own sbatch -W -o out --wrap='mktemp -d >/dev/null && echo made' >&2; cat out"
+        )),
+        "made"
+    );
+    let pod = format!(
+        "name = 'pod'\ntype = 'batch'\nstreams.stdout = '{file}'\ncommand = 'echo pod'\n\
+         sidecars = [{{ name = 'idle', command = 'sleep 600' }}]"
+    );
+    site.write("pod.toml", &pod);
+    assert_eq!(site.run(&format!("meseta run --job_file=pod.toml >&2; {take}")), "pod");
+}

@@ -20,6 +20,7 @@ use crate::containers::records::ContainerRecord;
 use crate::containers::shared::ContainerParts;
 use crate::host::context::During;
 use crate::host::volumes::volume_paths;
+use crate::isolation::filesystem::SHARED_DIRECTORIES;
 use crate::isolation::links;
 use crate::launch::init::command_of;
 use crate::launch::spawner::inner_init;
@@ -212,7 +213,17 @@ fn inherit_volumes(
     };
     let mut volumes = heritage.volumes.clone();
     volumes.retain(|volume| is_shared(&volume.target));
-    if launch.plan.root.is_some() {
+    if launch.plan.root.is_none() {
+        // The parent has the paths of the pod's commands, and knows whether those need the host's /tmp.
+        let private = launch.sandbox.join(PRIVATE_TMP_DIRECTORY);
+        let is_private = |own: &Mount| own.source.as_ref().is_some_and(|source| source.starts_with(&private));
+        launch
+            .plan
+            .mounts
+            .retain(|own| !is_private(own) || volumes.iter().all(|volume| volume.target != own.target));
+    } else {
+        // An image needs a grant to see any directory of the host.
+        volumes.retain(|volume| !is_retained_tmp(volume));
         // The parent's IPC namespace may be that of the host, which no sysctl of a task may change.
         let tunes_ipc = launch.plan.tuning.sysctls.keys().any(|name| !is_network_sysctl(name));
         adapt_to_image(&mut launch.plan, &mut volumes, shares_ipc(info) && !tunes_ipc);
@@ -264,6 +275,12 @@ fn shared_mounts(LaunchSpec { plan, sandbox, .. }: &LaunchSpec) -> Vec<SharedMou
     shared
         .chain(plan.namespaces.pid.then(|| SharedMount { target: "/proc".into(), ..Default::default() }))
         .collect()
+}
+
+/// Reports whether a mount is no volume, but the host's `/tmp` or a directory in it that a command needs.
+fn is_retained_tmp(mount: &SharedMount) -> bool {
+    let is_temporary = |path: &Path| SHARED_DIRECTORIES.iter().any(|(shared, _)| path == Path::new(shared));
+    !mount.checks_access && !mount.maps_owners && mount.target.ancestors().take(2).any(is_temporary)
 }
 
 /// Removes the defaults of an image that a nested container must take from its parent: IPC, and files such as `/etc/hosts`.
