@@ -142,7 +142,7 @@ class Cluster:
             f"--executor_environment_variables={json.dumps(VARIABLES)}",
             "--gc_disk_headroom=0",
             # Cgroups would outlive the namespaces.
-            "--launcher=posix", "--isolation=auto,-cgroups/all,-network/reserved_ports",
+            "--launcher=posix", "--isolation=auto,-cgroups/all,-network/reserved_ports,-network/localhost",
         ])
 
     def run(self, command):

@@ -294,6 +294,45 @@ async fn teams_share_no_tmp_but_retain_their_working_directory_there() {
     assert_eq!(containers.run(of_team("web", script)).await, (0, String::new()));
 }
 
+#[libactor::test]
+#[ignore = "system test: needs root, cgroups, IPv6 and Python"]
+async fn localhost_of_a_task_is_closed_only_to_other_teams() {
+    const SERVER: &str = "import socket, sys, time
+server = socket.create_server((sys.argv[1], 0), family=socket.AF_INET6 if ':' in sys.argv[1] else socket.AF_INET)
+open(sys.argv[2], 'w').write(f'{server.getsockname()[1]}\\n')
+time.sleep(600)";
+    const CLIENT: &str = "import socket, sys; socket.create_connection(sys.argv[1:], 2)";
+    let mut containers = containers_with("network/localhost");
+    let of_team = |team: &str, script: String| ContainerSpec {
+        team: team.parse().unwrap(),
+        ..spec(&unique(team), CommandInfo::shell(&script))
+    };
+    for (team, bound, ip, is_open) in [
+        ("ml", "127.0.0.1", "127.0.0.1", false),
+        ("ml", "::1", "::1", false),
+        ("ml", "0.0.0.0", "127.0.0.2", false),
+        ("ml", "0.0.0.0", "127.0.1.1", true),
+        ("default", "::1", "::1", false),
+        ("default", "0.0.0.0", "127.0.0.1", true),
+    ] {
+        let report = containers.directory.path().join(unique("port"));
+        nix::unistd::mkfifo(&report, nix::sys::stat::Mode::S_IRWXU).unwrap();
+        let server = of_team(team, format!("exec python3 -c \"{SERVER}\" {bound} {}", report.display()));
+        let server_id = server.container_id.clone();
+        containers.containerizer.launch(server);
+        containers.launched().await.unwrap();
+        let port = tokio::task::spawn_blocking(|| fs::read_to_string(report)).await.unwrap().unwrap();
+        for (client, is_served) in [(team, true), ("default", true), ("web", is_open)] {
+            let (status, output) =
+                containers.run(of_team(client, format!("python3 -c '{CLIENT}' {ip} {port}"))).await;
+            assert_eq!(status == 0, is_served, "{client} to {team} on {bound}: {output}");
+        }
+        std::net::TcpStream::connect((ip, port.trim().parse().unwrap())).unwrap();
+        containers.containerizer.destroy(&server_id);
+        containers.exited().await;
+    }
+}
+
 fn limits(rlimits: Vec<RLimit>) -> ContainerInfo {
     ContainerInfo { rlimit_info: Some(RLimitInfo { rlimits }), ..ContainerInfo::default() }
 }

@@ -13,6 +13,7 @@ use super::cgroups::blkio::BlkioIsolator;
 use super::cgroups::cpu::CpuIsolator;
 use super::cgroups::cpuset::CpusetIsolator;
 use super::cgroups::devices::DevicesIsolator;
+use super::cgroups::localhost::LocalhostIsolator;
 use super::cgroups::membership::MembershipIsolator;
 use super::cgroups::memory::MemoryIsolator;
 use super::cgroups::pids::PidsIsolator;
@@ -93,6 +94,7 @@ const KINDS: &[IsolatorKind] = &[
     kind("disk/xfs", &[], QuotaIsolator::is_wanted, QuotaIsolator::create),
     kind("network/ports", &[], always, PortsIsolator::create),
     kind("network/reserved_ports", &[], as_root_of_host, ReservedPortsIsolator::create),
+    kind("network/localhost", &[], as_root_of_host, LocalhostIsolator::create),
 ];
 
 const fn kind(
@@ -305,7 +307,7 @@ impl Isolators {
         Ok((plan, states))
     }
 
-    /// Creates the cgroups that limit the CPU time, the memory, the processes and the I/O of a container, ahead of
+    /// Creates the cgroups that limit the CPU time, the memory, the processes and the I/O of a container, and its `localhost`, ahead of
     /// [`Self::prepare`]. Returns those that a process must join besides the launcher's.
     pub(crate) fn prepare_limits(
         &self,
@@ -313,7 +315,10 @@ impl Isolators {
     ) -> Result<Vec<PathBuf>, IsolationError> {
         let mut plan = LaunchPlan::default();
         let limits = |named: &&NamedIsolator| {
-            matches!(named.name, "cgroups/cpu" | "cgroups/mem" | "cgroups/pids" | "cgroups/blkio")
+            matches!(
+                named.name,
+                "cgroups/cpu" | "cgroups/mem" | "cgroups/pids" | "cgroups/blkio" | "network/localhost"
+            )
         };
         for named in self.of(&container.spec.container_id).filter(limits) {
             named.isolator.prepare(container, &mut plan)?;

@@ -25,6 +25,8 @@ const MAX_PROGRAMS: usize = 64;
 /// The operation that a program permits or denies, with its `enum bpf_attach_type` of `linux/bpf.h`.
 #[derive(Clone, Copy)]
 pub(super) enum Hook {
+    Receive = 0,
+    Send = 1,
     Device = 6,
     BindIpv4 = 8,
     BindIpv6 = 9,
@@ -34,6 +36,7 @@ impl Hook {
     /// Returns the `enum bpf_prog_type` of `linux/bpf.h`.
     fn program_type(self) -> u32 {
         match self {
+            Self::Receive | Self::Send => 8,
             Self::Device => 15,
             Self::BindIpv4 | Self::BindIpv6 => 18,
         }
@@ -49,6 +52,12 @@ pub(super) struct Instruction {
     pub(super) registers: u8,
     pub(super) offset: i16,
     pub(super) value: i32,
+}
+
+impl Instruction {
+    pub(super) const fn new(code: u8, target: u8, source: u8, offset: i16, value: i32) -> Self {
+        Self { code, registers: source << 4 | target, offset, value }
+    }
 }
 
 #[derive(Default)]

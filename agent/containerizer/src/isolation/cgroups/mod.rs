@@ -4,10 +4,10 @@
 //! |---|---|
 //! | [`hierarchy`] | finds the mounted cgroup hierarchy of each controller |
 //! | [`driver`], `v1`, `v2` | operations on a cgroup, and their implementation for both versions |
-//! | [`cpu`], [`memory`], [`pids`], [`devices`], [`blkio`], [`cpuset`], [`reserved_ports`] | one isolator each |
+//! | [`cpu`], [`memory`], [`pids`], [`devices`], [`blkio`], [`cpuset`], [`reserved_ports`], [`localhost`] | one isolator each |
 //! | `membership` | isolators that only give each container a cgroup |
 //! | `oom` | detects and describes processes that were killed because they ran out of memory |
-//! | `bpf` | eBPF programs that control access to devices and ports in cgroup v2 |
+//! | `bpf` | eBPF programs that control access to devices, ports and the loopback in cgroup v2 |
 //!
 //! In each hierarchy the cgroup of a container is `<mount>/<IsolatorContext.cgroup>/<container ID>`. In
 //! cgroup v2 the launcher uses the same directory to track the container's processes. Both create it and both
@@ -27,6 +27,7 @@ mod device_program;
 pub mod devices;
 pub(crate) mod driver;
 pub(crate) mod hierarchy;
+pub mod localhost;
 pub(super) mod membership;
 pub mod memory;
 mod oom;

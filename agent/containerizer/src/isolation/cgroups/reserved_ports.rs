@@ -137,12 +137,7 @@ fn program(
     const SET_RETVAL: i32 = 187;
     const MAP_VALUE: u8 = 2;
     const USER_PORT_OFFSET: i16 = 24;
-    let step = |code, target: u8, source: u8, offset, value| Instruction {
-        code,
-        registers: source << 4 | target,
-        offset,
-        value,
-    };
+    let step = Instruction::new;
     let set = |register, value| step(0xb7, register, 0, 0, value);
     let call = |helper| step(0x85, 0, 0, 0, helper);
     let exit = step(0x95, 0, 0, 0, 0);

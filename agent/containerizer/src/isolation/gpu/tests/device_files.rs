@@ -90,7 +90,7 @@ async fn automatic_isolator_hides_only_gpus_and_what_their_group_opens() {
     gpu.proc = temp.path().join("proc");
     let (context, _limitations, _totals) = isolator_context(temp.path(), gpu);
     fs::create_dir_all(&context.runtime_dir).unwrap();
-    let names = "auto,-cgroups/cpu,-cgroups/mem,-cgroups/pids,-filesystem/linux,-disk/du,-network/ports,-network/reserved_ports";
+    let names = "auto,-cgroups/cpu,-cgroups/mem,-cgroups/pids,-filesystem/linux,-disk/du,-network/ports,-network/reserved_ports,-network/localhost";
     let isolators = Isolators::from_names(names, &context).unwrap();
     let spec = spec("one", "gpus:1");
     let (plan, _) = isolators.prepare(&NewContainer { spec: &spec, sandbox: temp.path() }).unwrap();
