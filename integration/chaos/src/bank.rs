@@ -125,7 +125,7 @@ impl BankRun {
         self.start_postgres()?;
         let mut command = self.command(&self.cluster.tools.program)?;
         let mut setting = command.args(["secret", "set", "database"]).stdin(Stdio::piped()).spawn()?;
-        let address = format!("postgres://bank:secret@{}/postgres", self.client_host().ip());
+        let address = format!("postgres://bank:secret@{}/postgres?sslmode=disable", self.client_host().ip());
         setting.stdin.take().context("no pipe")?.write_all(address.as_bytes())?;
         ensure!(setting.wait()?.success(), "cannot store the address of PostgreSQL");
         Ok(())

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::error::Error as _;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use protocol::actor_store::{KeyRange, READ_BYTES, RangePage, read_ranges};
@@ -174,6 +175,15 @@ fn public_address(config: &Config) -> String {
     format!("{user}@{}{port}/{}", hosts.join(","), config.get_dbname().unwrap_or(user))
 }
 
+/// Reports whether the connections stay within this host, so that they need no encryption.
+fn is_on_this_host(config: &Config) -> bool {
+    let is_local = |host: &Host| match host {
+        Host::Tcp(name) => name == "localhost" || name.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()),
+        Host::Unix(_) => true,
+    };
+    config.get_hosts().iter().all(is_local) && config.get_hostaddrs().iter().all(IpAddr::is_loopback)
+}
+
 impl PostgresState {
     /// Does not connect yet.
     pub(super) fn new(url: &str, id: String) -> Result<Self, DatabaseAddressError> {
@@ -182,6 +192,12 @@ impl PostgresState {
             return Err(DatabaseAddressError::Malformed);
         }
         let mut config: Config = url.trim().parse().map_err(|_| DatabaseAddressError::Malformed)?;
+        if config.get_ssl_mode() == SslMode::Prefer
+            && !url.contains("sslmode=prefer")
+            && !is_on_this_host(&config)
+        {
+            config.ssl_mode(SslMode::Require);
+        }
         config.application_name("meseta").target_session_attrs(TargetSessionAttrs::ReadWrite);
         let tls = tls_connector()?;
         Ok(Self { config, tls, id, reader: Mutex::default(), writer: Mutex::default() })
@@ -189,7 +205,7 @@ impl PostgresState {
 
     async fn connect(&self) -> Result<PostgresConnection, tokio_postgres::Error> {
         let mut connected = self.config.connect(self.tls.clone()).await;
-        // As in libpq, the default mode does not fail because of a certificate.
+        // As in libpq, this mode does not fail because of a certificate.
         if connected.as_ref().is_err_and(|error| error.code().is_none())
             && self.config.get_ssl_mode() == SslMode::Prefer
         {
@@ -350,6 +366,20 @@ impl StateStore for PostgresState {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn other_hosts_need_tls_unless_the_address_says_otherwise() {
+        for (rest, mode) in [
+            ("db/bank", SslMode::Require),
+            ("localhost/bank?hostaddr=192.0.2.1", SslMode::Require),
+            ("db/bank?sslmode=disable", SslMode::Disable),
+            ("db/bank?sslmode=prefer", SslMode::Prefer),
+            ("127.0.0.1/bank", SslMode::Prefer),
+        ] {
+            let state = PostgresState::new(&format!("postgres://bank@{rest}"), String::new()).unwrap();
+            assert_eq!(state.config.get_ssl_mode(), mode, "{rest}");
+        }
+    }
 
     #[test]
     fn password_with_an_at_sign_must_be_encoded() {
