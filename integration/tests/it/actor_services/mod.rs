@@ -723,6 +723,10 @@ async fn offered_messages_are_json_over_http_for_those_with_the_token() {
     let program = cluster.program(types).await.unwrap();
     let private = program.deploy("private", 1, SMALL).await.unwrap();
     assert_eq!(private.http_addresses().await.unwrap(), []);
+    let Err(refusal) = program.deploy("open", 1, SMALL).publish("open.example").await else {
+        panic!("a service must not be published without a token by accident");
+    };
+    assert!(refusal.to_string().contains(".open_to_everybody()"), "{refusal}");
     let bank =
         program.deploy("bank", 1, SMALL).with("env.MESETA_ACTORS_HTTP_TOKEN = 'sesame'").await.unwrap();
     // A response shows that the task has entered the layout, which has the addresses.

@@ -62,6 +62,7 @@ pub struct Deployment {
     postgres_secret: Option<String>,
     http_token_secret: Option<String>,
     hosts: Vec<String>,
+    is_open_to_everybody: bool,
 }
 
 impl Deployment {
@@ -84,6 +85,7 @@ impl Deployment {
             postgres_secret: None,
             http_token_secret: None,
             hosts: Vec::new(),
+            is_open_to_everybody: false,
         }
     }
 
@@ -122,10 +124,16 @@ impl Deployment {
         self
     }
 
-    /// Lets the ingress serve the messages of [`ActorTypes::http`] under a host name. Without [`Self::http_token`],
-    /// everybody who reaches the cluster can send them.
+    /// Lets the ingress serve the messages of [`ActorTypes::http`] under a host name. It also needs
+    /// [`Self::http_token`] or [`Self::open_to_everybody`].
     pub fn publish(mut self, host: &str) -> Self {
         self.hosts.push(host.to_owned());
+        self
+    }
+
+    /// Lets everybody who reaches the ingress send the [published](Self::publish) messages without a token.
+    pub fn open_to_everybody(mut self) -> Self {
+        self.is_open_to_everybody = true;
         self
     }
 
@@ -167,10 +175,16 @@ impl Deployment {
             secrets.into_iter().filter_map(|(name, secret)| Some((name.to_owned(), secret.clone()?))),
         );
         file.ports.push(PortSpec { name: Some(SERVICE_PORT_NAME.to_owned()), ..PortSpec::default() });
-        if sets_variable(&file, HTTP_TOKEN_VARIABLE) || !self.hosts.is_empty() {
+        let has_token = sets_variable(&file, HTTP_TOKEN_VARIABLE);
+        if has_token || !self.hosts.is_empty() {
             if self.types.http.is_empty() {
                 return Err(self.invalid(
                     "it offers no message over HTTP; add `.http::<Actor, Message>()` to the `ActorTypes`",
+                ));
+            }
+            if has_token == self.is_open_to_everybody {
+                return Err(self.invalid(
+                    "its HTTP clients need either `.http_token(secret)` or `.open_to_everybody()`",
                 ));
             }
             let route = (!self.hosts.is_empty())
