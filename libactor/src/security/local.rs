@@ -37,6 +37,11 @@ pub(crate) fn is_guest(policy: &dyn Policy, peer: SocketAddr, own: SocketAddr, o
         .is_some_and(|guests| guests.contains(owner.inode) || owner_of(peer, own) != Some(owner))
 }
 
+/// Whether the other end of a connection is on this host, and belongs to root or the user of this process.
+pub fn is_trusted_peer(peer: SocketAddr, own: SocketAddr) -> bool {
+    user_of(peer, own).is_some_and(is_trusted_user)
+}
+
 /// Whether the process that listens at an address is on this host, and belongs to root or the user of this process.
 pub(crate) fn is_trusted_listener(address: SocketAddr) -> bool {
     user_of_listener(address).is_some_and(is_trusted_user)

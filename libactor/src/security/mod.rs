@@ -73,7 +73,7 @@ pub use files::{
     INVITATION_FILE, PemSections, read_authority, read_certificate, read_pem, write_authority,
     write_certificate,
 };
-pub use local::user_of_listener;
+pub use local::{is_trusted_peer, user_of_listener};
 
 pub use crate::net::host::{is_local, is_remote};
 pub(crate) use policy::Forbidden;

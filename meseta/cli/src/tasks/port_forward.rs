@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::io::{self, Write as _};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::process::ExitCode;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow};
 use clap::Args;
 use client::session::TransferError;
+use libactor::security::{is_trusted_peer, user_of_listener};
 use protocol::interactive::SessionTool;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
@@ -34,9 +35,10 @@ pub struct PortForwardArgs {
     /// Ports to forward, such as 8888 or 9000:8888; :8888 chooses a free local port
     #[arg(value_name = "[LOCAL:]REMOTE", required = true)]
     ports: Vec<ForwardedPort>,
-    /// Local address to listen on; everybody who can reach it can use the ports
-    #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
-    address: IpAddr,
+    /// Local address to listen on; everybody who can reach it can use the ports (default: 127.0.0.1, and on Linux only
+    /// for your account)
+    #[arg(long, value_name = "IP")]
+    address: Option<IpAddr>,
     #[command(flatten)]
     target: ContainerFlags,
 }
@@ -75,8 +77,9 @@ impl PortForwardArgs {
         let route = watch::Sender::new(container);
         let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
         let mut loops = JoinSet::new();
+        let address = self.address.unwrap_or(Ipv4Addr::LOCALHOST.into());
         for &ForwardedPort { local, remote } in &self.ports {
-            let listener = TcpListener::bind((self.address, local)).await.map_err(|error| {
+            let listener = TcpListener::bind((address, local)).await.map_err(|error| {
                 anyhow!("cannot listen on port {local}: {error}; write :{remote} to get a free local port")
             })?;
             writeln!(
@@ -85,7 +88,9 @@ impl PortForwardArgs {
                 listener.local_addr()?,
                 self.name
             )?;
-            loops.spawn_local(accept(listener, remote, route.subscribe(), slots.clone()));
+            // Other systems do not report the owners of sockets.
+            let is_private = self.address.is_none() && user_of_listener(listener.local_addr()?).is_some();
+            loops.spawn_local(accept(listener, is_private, remote, route.subscribe(), slots.clone()));
         }
         loops.spawn_local(follow_task(self.target, route));
         loops.join_next().await.expect("the set must have a task")?
@@ -110,17 +115,28 @@ async fn follow_task(
     }
 }
 
+/// Forwards the connections of a port. A private port serves only this user and root.
 async fn accept(
     listener: TcpListener,
+    is_private: bool,
     port: u16,
     route: watch::Receiver<ReachedContainer>,
     slots: Arc<Semaphore>,
 ) -> anyhow::Result<Infallible> {
     loop {
-        let stream = match listener.accept().await {
+        let (stream, peer) = match listener.accept().await {
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => continue,
-            accepted => accepted.context("cannot accept a connection")?.0,
+            accepted => accepted.context("cannot accept a connection")?,
         };
+        if is_private && !is_trusted_peer(peer, listener.local_addr()?) {
+            print_progress(
+                "job port-forward",
+                &format!(
+                    "refused a connection to port {port} that is not from your account; --address=127.0.0.1 admits all users"
+                ),
+            );
+            continue;
+        }
         let slot = slots.clone().acquire_owned().await?;
         let container = route.borrow().clone();
         libactor::task::spawn_local(async move {

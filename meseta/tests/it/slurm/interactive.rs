@@ -3,6 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt as _;
 
 use super::Site;
 use crate::support::installed_client;
@@ -91,6 +92,23 @@ fn forwarded_connection_belongs_to_the_user_and_closes_each_direction_alone() {
     let token = site.administer("auth user add bob");
     let attempt = format!("MESETA_TOKEN={token} meseta job port-forward box :{port} || echo $?");
     assert_eq!(site.run(&attempt), "66");
+}
+
+#[test]
+#[ignore = "system test: needs root and busybox"]
+fn forwarded_port_is_closed_to_other_users_of_the_host() {
+    let site = Site::start();
+    site.run(START_BOX);
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = server.local_addr().unwrap().port();
+    std::thread::spawn(move || server.incoming().try_for_each(|stream| stream?.write_all(b"private")));
+    for (flags, expected) in [("", ""), ("--address=127.0.0.1", "private")] {
+        let mut forwarder = site.spawn(&format!("exec meseta job port-forward {flags} box :{port}"));
+        let address = forwarder.wait_for("Forwarding ");
+        let mut client = std::process::Command::new("busybox");
+        client.arg("nc").args(address.split(':')).uid(54_321);
+        assert_eq!(String::from_utf8_lossy(&client.output().unwrap().stdout), expected, "{flags}");
+    }
 }
 
 #[test]
