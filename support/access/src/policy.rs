@@ -33,7 +33,7 @@ pub struct Rules {
     pub acls: Acls,
     /// Whether not even administrators may run tasks as root (`--no-root_submissions`).
     pub forbids_root: bool,
-    /// Whether tokens and sessions may cross the network unencrypted (`--allow_plain_http_tokens`).
+    /// Whether tokens, passwords and sessions may cross the network unencrypted (`--allow_plain_http_tokens`).
     pub allows_plain_tokens: bool,
     /// Node names of the agents that may vouch for the users of their hosts (`--login_hosts`).
     pub login_hosts: BTreeSet<String>,

@@ -23,7 +23,7 @@ pub struct ModelFlags {
     /// Whether anyone may run tasks as root; with --no-root_submissions, not even administrators may.
     #[arg(long, default_value_t = true)]
     root_submissions: bool,
-    /// Accept tokens and sessions from other hosts without TLS, even though anyone on the network can read them.
+    /// Accept tokens, passwords and sessions from other hosts without TLS, even though anyone on the network can read them.
     #[arg(long)]
     allow_plain_http_tokens: bool,
     /// Node names of the agents on which users are logged in automatically. Root on these hosts can act as any

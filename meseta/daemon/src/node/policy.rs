@@ -183,6 +183,10 @@ impl DaemonPolicy {
             self.require_private(client)?;
             return identity.ok_or_else(|| HttpResponse::text(StatusCode::UNAUTHORIZED, reason));
         }
+        // An agent of Mesos's masters never receives the cluster's rules, and has no certificate for HTTPS either.
+        if self.accounts.are_tokens_complete() {
+            self.require_private(client)?;
+        }
         if let Some(programs) = &self.authenticators
             && let Some(identity) = programs.recall(login, client.address.ip(), self.clock.now())
         {
@@ -208,7 +212,7 @@ impl DaemonPolicy {
         })
     }
 
-    /// Rejects a connection on which others could read a token.
+    /// Rejects a connection on which others could read a token or a password.
     #[allow(clippy::result_large_err, reason = "a response is returned once per rejected request")]
     fn require_private(&self, client: &RemoteClient) -> Result<(), HttpResponse> {
         if client.is_encrypted || client.user.is_some() || client.address.ip().to_canonical().is_loopback() {
@@ -218,7 +222,7 @@ impl DaemonPolicy {
         if policy.rules.allows_plain_tokens || !policy.separates_teams() {
             return Ok(());
         }
-        let text = "Tokens and sessions must not cross the network unencrypted: use https:// with the same port, \
+        let text = "Tokens, passwords and sessions must not cross the network unencrypted: use https:// with the same port, \
                     or turn on --allow_plain_http_tokens in 'meseta cluster settings'\n";
         Err(HttpResponse::text(StatusCode::FORBIDDEN, text))
     }
@@ -484,7 +488,8 @@ mod tests {
     fn password_is_the_login_of_a_framework_until_its_user_is_removed() {
         let passwords = vec![Credential { principal: "spark".into(), secret: "secret".into(), role: None }];
         let policy = DaemonPolicy::new(LoginRules { passwords, ..LoginRules::new("master") });
-        assert_eq!(role_from_other_host(&policy, PASSWORD, false).unwrap(), "framework");
+        assert_eq!(role_from_other_host(&policy, PASSWORD, false), Err(403));
+        assert_eq!(role_from_other_host(&policy, PASSWORD, true).unwrap(), "framework");
         let mut stored = AccessPolicy::mesos(Acls::default());
         policy.accounts.set_policy(stored.clone());
         assert_eq!(role_from_other_host(&policy, PASSWORD, false).unwrap(), "operator");
