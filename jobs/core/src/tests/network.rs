@@ -230,6 +230,18 @@ fn team_reserves_only_granted_ports_and_those_in_the_automatic_range() {
 }
 
 #[test]
+fn every_port_of_a_service_is_reserved_while_it_has_instances() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.jobs.set_policy(&AccessPolicy::default());
+    let mut agents = AgentDirectories::default();
+    for (instances, reserved) in [(0, vec![]), (1, vec![8888]), (0, vec![])] {
+        let lines = format!("command='x';instances={instances};ports=[{{service_port=8888}}]");
+        cluster.submit("web@ml", "service", &lines, 5);
+        assert_eq!(Vec::from_iter(agents.exchange(cluster).reserved_ports.clone()), reserved);
+    }
+}
+
+#[test]
 fn new_leader_without_reserved_ports_releases_those_of_the_previous_one() {
     let cluster = &mut ModelCluster::new(1);
     cluster.jobs.set_policy(&AccessPolicy::default());

@@ -30,8 +30,16 @@ impl Default for PortSettings {
     }
 }
 
-/// The ports that agents or load balancers open, by their services.
-pub(super) type OpenedPorts = BTreeMap<JobId, BTreeSet<u16>>;
+/// The ports that agents or load balancers open for a service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct PortClaim {
+    ports: BTreeSet<u16>,
+    /// Whether the service has a task on an agent, which its team pays for.
+    has_instances: bool,
+}
+
+/// The claims by their services.
+pub(super) type OpenedPorts = BTreeMap<JobId, PortClaim>;
 
 /// Returns the ports in a list of addresses that commas separate.
 pub(crate) fn ports_of(addresses: &str) -> impl Iterator<Item = u16> {
@@ -51,9 +59,9 @@ fn opened_ports(version: &JobVersion) -> BTreeSet<u16> {
     ports
 }
 
-/// Reports whether a team's service makes its port unavailable to the tasks of all teams.
+/// Reports whether a team's service makes its port unavailable to the tasks of all teams even without instances.
 ///
-/// A claim costs nothing, so a member could otherwise deny the usual ports of Jupyter or Redis on every host.
+/// Such a claim costs nothing, so a member could otherwise deny the usual ports of Jupyter or Redis on every host.
 fn may_reserve(policy: &AccessPolicy, team: &TeamName, port: u16) -> bool {
     let wanted = Ranges::from_iter([(u64::from(port), u64::from(port))]);
     team.is_default() || SERVICE_PORTS.contains(&port) || policy.directory.team(team).ports.contains(&wanted)
@@ -75,9 +83,11 @@ impl ClusterNetwork {
         let has_ports = version.spec.service().is_some()
             && (tables.jobs[name].ended_at.is_none() || name.as_str() == JOB_NAME);
         let ports = has_ports.then(|| opened_ports(version)).filter(|ports| !ports.is_empty());
-        if self.opened.get(name) != ports.as_ref() {
+        let claim =
+            ports.map(|ports| PortClaim { ports, has_instances: tables.tasks(name).next().is_some() });
+        if self.opened.get(name) != claim.as_ref() {
             self.opened.remove(name);
-            self.opened.extend(ports.map(|ports| (name.clone(), ports)));
+            self.opened.extend(claim.map(|claim| (name.clone(), claim)));
             self.is_outdated = true;
         }
     }
@@ -95,9 +105,10 @@ impl ClusterNetwork {
         }
         let mut reserved: BTreeSet<u16> = ports_of(masters).collect();
         reserved.extend(&self.ports.of_daemons);
-        for (name, ports) in &self.opened {
+        for (name, PortClaim { ports, has_instances }) in &self.opened {
             let team = name.team();
-            reserved.extend(ports.iter().filter(|port| may_reserve(policy, &team, **port)));
+            // A task that listened on the port would receive the requests of the service's clients.
+            reserved.extend(ports.iter().filter(|port| *has_instances || may_reserve(policy, &team, **port)));
         }
         reserved
     }
