@@ -27,6 +27,8 @@ pub(crate) struct HostSettings {
     pub(crate) runtime_dir: PathBuf,
     /// `--bridge_mtu`, in bytes.
     pub(crate) mtu: Option<u32>,
+    /// `--allow_unencrypted_network`: whether VXLAN may replace WireGuard.
+    pub(crate) allows_vxlan: bool,
     /// Replaces the network of the host if the agent is not root.
     pub(crate) hub: Option<RootlessHub>,
     /// The addresses of the host that have the service ports.

@@ -115,6 +115,7 @@ impl LabDaemon {
         command.args(["env", &format!("LD_PRELOAD={}", libfaketime.display())]);
         command.arg(&self.program).arg(self.kind.name()).args(&self.flags);
         command.args([format!("--ip={}", host.ip()), self.work_dir_flag()]);
+        command.args(matches!(self.kind, LabRole::Agent).then_some("--allow_unencrypted_network"));
         command.args(self.join_token.iter().map(|token| format!("--join_token={token}")));
         self.process = Some(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?);
         self.is_frozen = false;

@@ -65,7 +65,7 @@ class Cluster:
         self.wait_for_agent(host)
 
     def spawn_agent(self, host, flags=""):
-        self.agents[host] = self.start("agent", host, f"--hostname={host} {self.token('agent')} {flags}")
+        self.agents[host] = self.start("agent", host, f"--hostname={host} --allow_unencrypted_network {self.token('agent')} {flags}")
 
     def wait_for_agent(self, host):
         run(f"curl -skf --retry 100 --retry-delay 1 --retry-all-errors https://{host}:5051/ready")

@@ -15,6 +15,14 @@ use super::catalog::NameCatalog;
 use super::limits::MAX_TEAM_RULES;
 use super::view::NetworkView;
 
+/// The operator's choices for one host, which [`HostNetwork`] describes.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct HostRules {
+    pub(crate) mtu: Option<u32>,
+    pub(crate) allows_vxlan: bool,
+    pub(crate) published_on: PublishedAddresses,
+}
+
 /// Returns the subnet of a host, unless the kernel cannot use it.
 pub(crate) fn kernel_subnet(host: &ListedHost) -> Option<Subnet> {
     Subnet::new(host.subnet.network(), host.subnet.prefix_len())
@@ -70,17 +78,14 @@ impl RuleBudget<'_> {
 
 impl NetworkView {
     /// Returns the state of the kernel, unless this host lacks an IPv4 address or a usable subnet.
-    pub(crate) fn desired_state(
-        &self,
-        private_key: [u8; 32],
-        mtu: Option<u32>,
-        published_on: PublishedAddresses,
-    ) -> Option<HostNetwork> {
+    pub(crate) fn desired_state(&self, private_key: [u8; 32], rules: HostRules) -> Option<HostNetwork> {
+        let HostRules { mtu, allows_vxlan, published_on } = rules;
         let own = &self.catalog.own;
         Some(HostNetwork {
             subnet: kernel_subnet(own)?,
             address: ipv4(own.address)?,
             private_key: own.identity.wireguard.then_some(private_key),
+            allows_vxlan,
             mtu,
             outline: self.catalog.outline.clone(),
             lost_subnets: self

@@ -52,7 +52,7 @@ use protocol::ContainerId;
 
 pub(crate) use announcement::HostAnnouncement;
 pub(crate) use catalog::NameCatalog;
-pub(crate) use desired::kernel_subnet;
+pub(crate) use desired::{HostRules, kernel_subnet};
 use gate::ReportGate;
 use limits::{BATCH, SETTLING, STALL, SWEEP_HOSTS, TICK};
 use local::LocalHost;

@@ -4,7 +4,6 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use containerizer::host::StepError;
-use containerizer::network::PublishedAddresses;
 use containerizer::network::cluster::{ClusterKernel, NetworkConflict};
 use libactor::shell::ShellHandle;
 use libactor::sync::lock;
@@ -13,7 +12,7 @@ use tokio::time::sleep;
 
 use super::peers::feed;
 use crate::control::{HostSettings, NumberedOutcome, OrderOutcome};
-use crate::core::{Input, NetworkView};
+use crate::core::{HostRules, Input, NetworkView};
 use crate::limits::REPAIR_INTERVAL;
 
 /// The only writer of the network's devices, routes and rules. All methods block.
@@ -21,8 +20,7 @@ pub(super) struct KernelWriter {
     /// Absent after the removal, which a late change must not undo.
     kernel: Option<ClusterKernel>,
     private_key: [u8; 32],
-    mtu: Option<u32>,
-    published_on: PublishedAddresses,
+    rules: HostRules,
     logged_conflicts: Vec<NetworkConflict>,
 }
 
@@ -31,15 +29,18 @@ impl KernelWriter {
         Self {
             kernel: Some(ClusterKernel::new(folder, settings.hub.clone())),
             private_key,
-            mtu: settings.mtu,
-            published_on: settings.published_on,
+            rules: HostRules {
+                mtu: settings.mtu,
+                allows_vxlan: settings.allows_vxlan,
+                published_on: settings.published_on,
+            },
             logged_conflicts: Vec::new(),
         }
     }
 
     fn apply(&mut self, view: &NetworkView) -> OrderOutcome {
         let Some(kernel) = &mut self.kernel else { return OrderOutcome::default() };
-        let Some(desired) = view.desired_state(self.private_key, self.mtu, self.published_on) else {
+        let Some(desired) = view.desired_state(self.private_key, self.rules) else {
             return OrderOutcome::failed(&"the agent needs an IPv4 address; start it with --ip");
         };
         let conflicts = match kernel.apply(&desired) {

@@ -81,6 +81,7 @@ impl NetworkKeeper {
         let settings = HostSettings {
             runtime_dir: config.runtime_dir.clone(),
             mtu: config.provisioner.networks.bridge_mtu,
+            allows_vxlan: config.provisioner.networks.allows_vxlan,
             hub: config.provisioner.networks.hub.clone(),
             published_on: config.provisioner.networks.published_on,
         };

@@ -247,6 +247,9 @@ pub struct NetworkFlags {
     /// MTU of containers on the bridge, in bytes (default: the smallest MTU of the host's interfaces).
     #[arg(long, value_name = "N", value_parser = mtu)]
     bridge_mtu: Option<u32>,
+    /// Connect the network 'cluster' without encryption where this host or another one lacks WireGuard.
+    #[arg(long)]
+    allow_unencrypted_network: bool,
     /// Directory that contains CNI network configurations.
     #[arg(long, value_name = "DIR", value_parser = absolute_path)]
     network_cni_config_dir: Option<PathBuf>,
@@ -275,6 +278,7 @@ impl NetworkFlags {
             plugin_dirs: self.network_cni_plugins_dir.split(':').flat_map(absolute).collect(),
             bridge_subnet: self.bridge_subnet,
             bridge_mtu: self.bridge_mtu,
+            allows_vxlan: self.allow_unencrypted_network,
             bridge_prefix: self.bridge_subnet6,
             replaces_host: isolation.contains("network/port_mapping"),
             dns,

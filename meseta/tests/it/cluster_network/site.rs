@@ -131,6 +131,7 @@ impl ThreeHosts {
             // The work directories, and the files through which tests watch tasks, are in /tmp.
             "--no-private_tmp",
             "--resources=cpus:4;mem:4096;disk:1024",
+            "--allow_unencrypted_network",
         ];
         self.agents[index].insert(Meseta::start_as(self.hosts[index].command(PROGRAM), &arguments, &[]))
     }

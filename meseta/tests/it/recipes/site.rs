@@ -114,7 +114,7 @@ impl RecipeSite {
         } else {
             self.run(&format!("ip link set v{host} up"));
             format!(
-                "agent --master={master}:5050 --join_token={root}/{master}/security/agent_token \
+                "agent --master={master}:5050 --join_token={root}/{master}/security/agent_token --allow_unencrypted_network \
                  --resources=cpus:8;mem:16384;disk:40000 --gc_disk_headroom=0 --isolation=auto,-cgroups/cpuset"
             )
         };

@@ -21,10 +21,10 @@ use serde_json::Value;
 
 use super::bpf::{self, Hook, Instruction};
 use crate::host::context::During;
+use crate::image::Digest;
 use crate::isolation::error::{IsolationError, UnsupportedError};
 use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer};
 use crate::plan::LaunchPlan;
-use crate::image::Digest;
 
 /// Offsets in `struct __sk_buff` and `struct bpf_sock`. Source: `linux/bpf.h`.
 const PACKET_PROTOCOL: i16 = 16;

@@ -31,6 +31,8 @@ pub struct NetworkSettings {
     pub dns: DnsDefaults,
     /// The addresses of the host that have the mapped ports and the service ports.
     pub published_on: PublishedAddresses,
+    /// `--allow_unencrypted_network`: whether VXLAN replaces WireGuard where a host lacks that.
+    pub allows_vxlan: bool,
     /// `--share_localhost`: whether the containers of an agent without root reach the host's 127.0.0.1.
     pub shares_localhost: bool,
     /// Present on a local cluster: collects the processes that open connections for containers.

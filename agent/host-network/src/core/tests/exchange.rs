@@ -132,7 +132,7 @@ fn subnet_is_lost_only_while_the_scheduler_and_this_host_agree() {
         world.hosts[2].condition = condition;
         world.run(12_000);
         assert_eq!(
-            world.hosts[0].view.desired_state([0; 32], None, Default::default()).unwrap().lost_subnets.len(),
+            world.hosts[0].view.desired_state([0; 32], Default::default()).unwrap().lost_subnets.len(),
             lost
         );
     }

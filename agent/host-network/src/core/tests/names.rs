@@ -109,7 +109,7 @@ fn services_of_one_team_share_a_label() {
     let view = view_of(directory, std::iter::empty());
     assert_eq!(view.resolve(&client("alice", ""), name), Addresses(vec![labeled]));
     assert_eq!(view.resolve(&client("carol", ""), name), Missing);
-    let ports = view.desired_state([0; 32], None, Default::default()).unwrap().team_ports;
+    let ports = view.desired_state([0; 32], Default::default()).unwrap().team_ports;
     assert_eq!(ports.iter().map(|port| port.targets.backends.len()).collect::<Vec<_>>(), [2]);
 }
 

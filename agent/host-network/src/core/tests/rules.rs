@@ -30,7 +30,7 @@ fn many_ports_of_a_team_share_a_bounded_number_of_rules() {
         };
         directory.services.get_mut(DB).unwrap().published_ports = (0..ports).map(published).collect();
         let view = view_of(directory, (0..200).map(instance));
-        let ports = view.desired_state([0; 32], None, Default::default()).unwrap().service_ports;
+        let ports = view.desired_state([0; 32], Default::default()).unwrap().service_ports;
         let backends: Vec<_> = ports.into_iter().flat_map(|port| port.targets.backends).collect();
         assert_eq!(backends.len(), expected);
         assert_eq!(BTreeSet::from_iter(backends).len(), 200);

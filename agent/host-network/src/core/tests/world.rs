@@ -184,7 +184,7 @@ impl NetworkWorld {
             Output::Publish(view) => {
                 if view.serial.is_some() && !self.hosts[from].rejects_rules {
                     self.hosts[from].deliver(self.millis, Input::Applied { revision: view.revision });
-                    let desired = view.desired_state([0; 32], None, Default::default()).unwrap();
+                    let desired = view.desired_state([0; 32], Default::default()).unwrap();
                     self.hosts[from].backends =
                         desired.virtual_addresses.get(&DB_ADDRESS).cloned().unwrap_or_default();
                     self.entries += 1 + desired.members.len() + desired.virtual_addresses.len();

@@ -30,6 +30,11 @@ pub enum NetworkConflict {
         /// The error of the attempt.
         reason: String,
     },
+    /// This host or another one lacks WireGuard. The address is that of the first host without a tunnel.
+    #[error(
+        "containers cannot reach the host {0}, because that host or this one lacks WireGuard; load the kernel's module wireguard and restart the agents, or start them with --allow_unencrypted_network"
+    )]
+    Unencrypted(Ipv4Addr),
     /// The tunnels could not be set up, for this reason.
     #[error("containers cannot reach other hosts: {0}")]
     NoTunnel(String),
@@ -44,7 +49,11 @@ impl NetworkConflict {
         match self {
             Self::PortInUse(address) => Some(address.port()),
             Self::NotForwarded { port, .. } => Some(*port),
-            Self::Overlap(_) | Self::AddressInUse(_) | Self::NoTunnel(_) | Self::NotRecorded(_) => None,
+            Self::Overlap(_)
+            | Self::AddressInUse(_)
+            | Self::Unencrypted(_)
+            | Self::NoTunnel(_)
+            | Self::NotRecorded(_) => None,
         }
     }
 }

@@ -159,6 +159,7 @@ mod tests {
             subnet: "10.200.0.0/24".parse().unwrap(),
             address: "192.0.2.1:5051".parse().unwrap(),
             private_key: None,
+            allows_vxlan: true,
             mtu: None,
             outline: Arc::new(ClusterOutline { peers: vec![peer], ..ClusterOutline::default() }),
             lost_subnets: [].into(),

@@ -34,7 +34,7 @@
 //! reuses addresses as late as possible, and first deletes their tracked connections. A host with outdated rules thus
 //! cannot reach another team's container at an old address.
 //!
-//! VXLAN has no authentication. A host accepts it only from a peer's address and a source port below 1024, and keeps
+//! VXLAN has no authentication, so the operator must allow it. A host accepts it only from a peer's address and a source port below 1024, and keeps
 //! its own containers and processes from sending such datagrams. No rule admits a datagram by its payload, because
 //! one packet can contain several datagrams. Masquerading never gives a container one of the network's UDP ports,
 //! whose incoming datagrams would then count as replies to that container.

@@ -17,6 +17,7 @@ struct LocalEnd {
     subnet: Subnet,
     address: SocketAddrV4,
     uses_wireguard: bool,
+    allows_vxlan: bool,
     interface_addresses: BTreeSet<Ipv4Addr>,
 }
 
@@ -26,6 +27,7 @@ impl LocalEnd {
             subnet: network.subnet,
             address: network.address,
             uses_wireguard: network.private_key.is_some(),
+            allows_vxlan: network.allows_vxlan,
             interface_addresses: host.addresses.clone(),
         }
     }
@@ -97,17 +99,21 @@ impl AdmittedOutline {
         let (in_use, free): (Vec<Ipv4Addr>, _) =
             source.virtual_addresses.iter().partition(|address| taken.contains(**address));
         let overlaps = overlapping.iter().map(|peer| NetworkConflict::Overlap(peer.subnet));
-        let remote_peers: BTreeSet<_> = peers
+        let (remote_peers, refused): (BTreeSet<_>, BTreeSet<_>) = peers
             .iter()
             .filter(|peer| !host.shares_host(network, peer))
             .map(|peer| PeerHost { public_key: network.private_key.and(peer.public_key), ..*peer })
-            .collect();
+            .partition(|peer| peer.public_key.is_some() || network.allows_vxlan);
+        let unconnected = refused.first().map(|peer| NetworkConflict::Unencrypted(*peer.address.ip()));
         let unencrypted = remote_peers.iter().filter(|peer| peer.public_key.is_none());
         Ok(Arc::new(Self {
             source: source.clone(),
             local_end,
             taken,
-            conflicts: overlaps.chain(in_use.into_iter().map(NetworkConflict::AddressInUse)).collect(),
+            conflicts: overlaps
+                .chain(unconnected)
+                .chain(in_use.into_iter().map(NetworkConflict::AddressInUse))
+                .collect(),
             subnets: AddressSet::of(
                 peers.iter().map(|peer| peer.subnet.address).chain([network.subnet.address]),
             ),
@@ -143,6 +149,7 @@ mod tests {
             subnet: Subnet::new([10, 200, 0, 0].into(), 24).unwrap(),
             address: "192.0.2.1:5051".parse().unwrap(),
             private_key: None,
+            allows_vxlan: true,
             mtu: None,
             outline: Arc::default(),
             lost_subnets: [].into(),

@@ -21,6 +21,8 @@ pub struct HostNetwork {
     pub address: SocketAddrV4,
     /// The X25519 key for WireGuard. Absent if this host does not use WireGuard.
     pub private_key: Option<[u8; 32]>,
+    /// Whether VXLAN, which has no encryption, leads to the hosts that WireGuard cannot reach.
+    pub allows_vxlan: bool,
     /// The MTU of the network between the hosts, in bytes. Absent to follow this host's interfaces.
     pub mtu: Option<u32>,
     /// The hosts and services of the whole cluster. They cost no work for as long as the pointer stays the same.

@@ -217,6 +217,7 @@ impl TestSwitch {
             subnet: agents[0].entry.subnet,
             address: agents[0].entry.address,
             private_key: None,
+            allows_vxlan: true,
             mtu: None,
             outline: Arc::default(),
             lost_subnets: [].into(),

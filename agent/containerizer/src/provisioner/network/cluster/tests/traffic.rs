@@ -11,7 +11,7 @@ use protocol::{Resources, TeamName};
 
 use super::hosts::{PORT, ROUTER, TestNetwork, TestSwitch, VIRTUAL, exchange, host_address, tcp_port};
 use crate::network::cluster::{
-    PROBE_REPLY, PublishedPort, TeamPort, probe_peers, recorded_problems, supports_wireguard,
+    NetworkConflict, PROBE_REPLY, PublishedPort, TeamPort, probe_peers, recorded_problems, supports_wireguard,
 };
 use crate::network::firewalls::{NeededPorts, opening_commands};
 use crate::network::request::describe_address;
@@ -42,6 +42,18 @@ fn assert_all_connected(site: &mut TestSwitch) {
 #[ignore = "system test: needs root, ip, nft and iptables"]
 fn containers_reach_each_other_also_with_two_agents_on_a_host() {
     assert_all_connected(&mut TestSwitch::new(&[0, 0, 1, 2]));
+}
+
+#[test]
+#[ignore = "system test: needs root, ip, nft and iptables"]
+fn hosts_without_wireguard_get_no_tunnel_unless_the_operator_allows_it() {
+    let mut site = TestSwitch::new(&[0, 1]);
+    site.desired.allows_vxlan = false;
+    assert_eq!(site.apply_on(0), [NetworkConflict::Unencrypted(host_address(1))]);
+    assert_eq!(site.hosts[0].shell("ip link show type vxlan").trim(), "");
+    site.desired.allows_vxlan = true;
+    site.apply();
+    assert_ne!(site.hosts[0].shell("ip link show type vxlan").trim(), "");
 }
 
 #[test]
