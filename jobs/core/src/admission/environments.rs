@@ -8,12 +8,12 @@ use std::fmt;
 
 use api::jobs::SubmitterEnvironment;
 use protocol::TeamName;
-use protocol::private_text::DIGEST_BYTES;
+use protocol::private_text::{DIGEST_BYTES, digest_of};
 use ring::hmac;
 
 use super::submissions::Submission;
 use crate::answers::Refusal;
-use crate::store::{EnvironmentKey, EnvironmentReference, Tables};
+use crate::store::{EnvironmentKey, EnvironmentReference, Tables, holder_of};
 
 /// Minimum length of a long value, in bytes.
 const LONG_VALUE_BYTES: usize = 64;
@@ -60,6 +60,12 @@ impl EnvironmentParts {
 }
 
 impl Submission {
+    /// Returns the private text for which a reference stands, if that text has arrived with the submission.
+    pub(super) fn private_text(&self, reference: &str) -> Option<&str> {
+        let record = self.parts.0.get(digest_of(reference)?)?;
+        record.variables.get(&holder_of(&self.spec.name)).map(String::as_str)
+    }
+
     /// Lets the job inherit an environment.
     ///
     /// # Errors

@@ -19,7 +19,8 @@ use super::{Admission, Submission};
 /// The names that would no longer lead to the host in another network.
 const LOOPBACK_NAMES: [&str; 2] = ["localhost", "127.0.0.1"];
 
-fn mentions(task: &TaskTemplate, names: &[&str]) -> bool {
+fn mentions(submission: &Submission, names: &[&str]) -> bool {
+    let task = &submission.spec.task;
     let command = match &task.command {
         Some(CommandLine::Shell(line)) => std::slice::from_ref(line),
         Some(CommandLine::Words(words)) => words.as_slice(),
@@ -28,8 +29,10 @@ fn mentions(task: &TaskTemplate, names: &[&str]) -> bool {
     // Nearly every exception from a proxy names `localhost`.
     let values =
         task.env.iter().filter(|(name, _)| !name.eq_ignore_ascii_case("no_proxy")).map(|(_, value)| value);
-    let mut texts = command.iter().chain(&task.args).chain(values).chain(task.scripts.values());
-    texts.any(|text| names.iter().any(|name| text.contains(name)))
+    let texts = command.iter().chain(&task.args).chain(values).chain(task.scripts.values());
+    texts
+        .map(|text| submission.private_text(text).unwrap_or(text))
+        .any(|text| names.iter().any(|name| text.contains(name)))
 }
 
 /// Reports whether a job's description relies on the ports or the addresses of its host.
@@ -133,21 +136,21 @@ impl Admission<'_> {
             && !relies_on_host(submission)
             && (spec.kind() == JobKind::Service
                 || spec.application.is_some()
-                || self.may_be_client(spec)
-                || self.is_laptop_guest(spec))
+                || self.may_be_client(submission)
+                || self.is_laptop_guest(submission))
     }
 
     /// On a local cluster, the host's `localhost` has its owner's private servers, which an image must not reach unasked.
-    fn is_laptop_guest(&self, spec: &JobSpec) -> bool {
+    fn is_laptop_guest(&self, submission: &Submission) -> bool {
         self.queue.sites.network.port_settings().local_ip.is_some()
-            && spec.task.image.is_some()
-            && !mentions(&spec.task, &LOOPBACK_NAMES)
+            && submission.spec.task.image.is_some()
+            && !mentions(submission, &LOOPBACK_NAMES)
     }
 
     /// The services of other teams have only full names.
-    fn may_be_client(&self, spec: &JobSpec) -> bool {
-        (self.has_neighbor(spec) || mentions(&spec.task, &[SERVICE_DOMAIN]))
-            && !mentions(&spec.task, &LOOPBACK_NAMES)
+    fn may_be_client(&self, submission: &Submission) -> bool {
+        (self.has_neighbor(&submission.spec) || mentions(submission, &[SERVICE_DOMAIN]))
+            && !mentions(submission, &LOOPBACK_NAMES)
     }
 
     /// Reports whether a job would share a segment with a service of its team.
