@@ -210,6 +210,10 @@ pub(super) fn order(facts: &TrialFacts<'_>) -> Result<(), Breach> {
             if first.exit_status() != 0 && has_ended && facts.has_failed_everywhere(first) {
                 continue;
             }
+            // A singleton waits for any end, which includes a failure that `outcome` allows.
+            if job.has(JobFeature::Singleton) && has_ended && facts.may_fail(first) {
+                continue;
+            }
             let mut awaited =
                 (0..first.size).filter(|element| !prerequisite.is_by_element || *element == run.element);
             require(awaited.all(|element| facts.is_done(first, element, run.started_at)), job, || {
