@@ -2217,6 +2217,10 @@ class JobDefaults(Model):
     """The place in which a job works unless its submitter chooses another one."""
 
 
+type PortExposure = Annotated[Literal["team", "named_teams", "loopback", "route", "hosts"], OPEN_ENUM]
+"""The widest circle of clients that can connect to a port."""
+
+
 class ServiceReach(Model):
     """The names and addresses under which containers reach a service."""
 
@@ -2405,6 +2409,9 @@ class JobDetails(JobSummary):
 
     events: Sequence[EventReport]
     """Recent events, oldest first."""
+
+    exposures: Sequence[PortExposure] | None = None
+    """The clients that can connect to each of the job's ports."""
 
     images: Sequence[str]
     """The exact images that the current version runs, as `NAME@DIGEST`."""
