@@ -65,14 +65,9 @@ fn agent_of_a_running_task_counts_as_having_the_data_that_only_it_will_have() {
 #[test]
 fn later_runs_of_a_schedule_displace_no_unfetched_results() {
     let cluster = &mut ModelCluster::new(1);
-    cluster.submit(
-        "report",
-        "scheduled",
-        "command='exit 0';results=['table'];schedule.cron='* * * * *'",
-        200,
-    );
+    cluster.submit("report", "scheduled", "command='exit 0';results=['table'];schedule.interval='5s'", 20);
     fetch(cluster, "report:2", FetchedData::Results);
-    cluster.run(60 * (MAX_RUNS as u64 + 2));
+    cluster.run(5 * (MAX_RUNS as u64 + 2));
     assert_eq!(
         ["report:1", "report:2"].map(|run| cluster.jobs.tables.ended.has_any(&id(run))),
         [true, false]
