@@ -481,7 +481,7 @@ fn wide_gang_cannot_have_addresses_in_its_templates() {
     let mut client = cluster();
     let file = json!({ "path": "f", "template": true, "content": "{{ instances('api') }}" });
     let gang = |nodes: u32| json!({ "type": "batch", "nodes": nodes, "files": [file] });
-    client.by("eve").submit(200, "api", json!({ "instances": 0, "ports": [{}] }));
+    client.by("eve").submit(200, "api", json!({ "instances": 0, "ports": [{ "on_host": true }] }));
     client.submit(200, "narrow", gang(100));
     let error = client.submit(400, "wide", gang(200));
     assert!(text(&error["message"]).contains("addresses for the 200 nodes"), "{error}");
