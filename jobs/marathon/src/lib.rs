@@ -26,6 +26,8 @@
 //!     default_user: None,
 //!     masters: "127.0.0.1:5050".to_owned(),
 //!     history: std::time::Duration::from_secs(3600),
+//!     output_time: std::time::Duration::from_secs(3600),
+//!     record_keys: Default::default(),
 //!     shares: Default::default(),
 //!     policy: Default::default(),
 //!     courier: Default::default(),
