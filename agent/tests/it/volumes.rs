@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::PathBuf;
 
+use agent::containerizer::host::volumes;
 use agent::core::ContainerSpec;
 use protocol::CommandInfo;
 
@@ -19,8 +20,10 @@ fn with_volume(script: &str, resources: &str, user: Option<&str>) -> ContainerSp
 
 /// Creates the directory of a volume, as the agent does when an operation creates the volume.
 fn create(containers: &TestContainerizer, id: &str) -> PathBuf {
-    let path = containers.directory.path().join("work/volumes/roles/a b").join(id);
+    let work_dir = containers.directory.path().join("work");
+    let path = work_dir.join("volumes/roles/a b").join(id);
     fs::create_dir_all(&path).unwrap();
+    volumes::mark_existing(&work_dir, &format!("disk(a/b)[{id}:data]:1").parse().unwrap()).unwrap();
     path
 }
 

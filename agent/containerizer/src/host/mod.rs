@@ -11,7 +11,7 @@
 //! | [`guests`] | the processes of a local cluster that must log in, although they have the account of its owner |
 //! | `files` | the agent's own records; for paths that a task controls, see [`linux::task_dir`] |
 //! | [`sandbox_mounts`], `sandbox_end`, `shared_files`, `disk_label` | extended attributes of sandboxes and volumes |
-//! | [`volumes`], `volume_watch` | directories of persistent volumes, and their exports and imports in progress |
+//! | [`volumes`], `volume_marker`, `volume_watch` | directories of persistent volumes, their identities, and their exports and imports in progress |
 //! | `linker_cache` | the file in which the dynamic linker looks up libraries |
 //! | `acl`, `quota`, `walk` | access control lists and project quotas of directory trees |
 //! | [`disk_space`], `descriptors` | free space and free file descriptors |
@@ -57,6 +57,7 @@ pub(crate) mod syscalls;
 pub mod terminal;
 pub(crate) mod threads;
 pub(crate) mod usage;
+mod volume_marker;
 pub(crate) mod volume_watch;
 pub mod volumes;
 mod walk;

@@ -22,6 +22,7 @@ use protocol::resources::{DiskSource, PersistentVolume, Resource, Resources};
 use super::account::Account;
 use super::context::{During, StepError};
 use super::namespace::ID_COUNT;
+use super::volume_marker::{VolumeMarker, is_empty};
 use super::volume_watch::{self, VolumeEvent};
 use super::{acl, files};
 use crate::plan::UserIds;
@@ -53,6 +54,8 @@ pub(crate) struct VolumeDirectory {
     pub(crate) root: PathBuf,
     /// Relative to `root`. Empty for the root itself.
     pub(crate) below: PathBuf,
+    /// Absent for the disk of a plugin, which vouches for its identity.
+    marker: Option<VolumeMarker>,
 }
 
 /// Reason why a container cannot use a persistent volume.
@@ -67,15 +70,16 @@ pub(crate) enum VolumeError {
 impl VolumeDirectory {
     pub(crate) fn of(work_dir: &Path, resource: &Resource, volume: &PersistentVolume) -> Self {
         let name = || Path::new(VOLUMES).join(resource.role_name().replace('/', " ")).join(&volume.id);
-        match resource.disk.as_ref().and_then(|disk| disk.source.as_ref()) {
-            None => Self { root: work_dir.to_owned(), below: name() },
-            Some(DiskSource::Path { root }) => Self { root: work_dir.join(root), below: name() },
-            Some(DiskSource::Mount { root }) => Self { root: work_dir.join(root), below: PathBuf::new() },
-        }
+        let (root, below) = match resource.disk.as_ref().and_then(|disk| disk.source.as_ref()) {
+            None => (work_dir.to_owned(), name()),
+            Some(DiskSource::Path { root }) => (work_dir.join(root), name()),
+            Some(DiskSource::Mount { root }) => (work_dir.join(root), PathBuf::new()),
+        };
+        Self { root, below, marker: Some(VolumeMarker::new(resource.role_name(), &volume.id)) }
     }
 
     pub(crate) fn whole_disk(root: &Path) -> Self {
-        Self { root: root.to_owned(), below: PathBuf::new() }
+        Self { root: root.to_owned(), below: PathBuf::new(), marker: None }
     }
 
     pub(crate) fn path(&self) -> PathBuf {
@@ -89,6 +93,22 @@ impl VolumeDirectory {
     /// Opens the root, whose path the operator has chosen.
     pub(crate) fn open_root(&self) -> io::Result<TaskDir> {
         TaskDir::open_trusted(&self.root)
+    }
+
+    /// Opens the volume, unless another directory has taken its place.
+    pub(crate) fn open(&self) -> io::Result<TaskDir> {
+        let directory = self.open_root()?.directory(&self.below)?;
+        match &self.marker {
+            Some(marker) if self.is_whole_disk() => marker.check_disk(&directory)?,
+            Some(marker) => marker.check_directory(&directory)?,
+            None => {}
+        }
+        Ok(directory)
+    }
+
+    /// Marks a directory as this volume.
+    pub(crate) fn mark(&self, directory: &TaskDir) -> io::Result<()> {
+        self.marker.as_ref().map_or(Ok(()), |marker| marker.write(directory))
     }
 
     /// Returns the path of the records of uploaded files, relative to `root`.
@@ -238,7 +258,7 @@ impl VolumeDirectory {
     pub(crate) fn change<T>(&self, change: impl FnOnce(&TaskDir) -> io::Result<T>) -> Result<T, VolumeError> {
         let path = self.path();
         volume_watch::report(&path, VolumeEvent::Mounted);
-        match self.open_root().and_then(|root| change(&root.directory(&self.below)?)) {
+        match self.open().and_then(|directory| change(&directory)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Err(VolumeError::Missing(path)),
             changed => Ok(changed.during(path.display())?),
         }
@@ -329,8 +349,9 @@ pub fn create(work_dir: &Path, volumes: &Resources) -> Result<(), StepError> {
 fn create_directory(directory: &VolumeDirectory) -> io::Result<()> {
     let root = directory.open_root()?;
     if directory.is_whole_disk() {
+        directory.marker.iter().try_for_each(|marker| marker.check_unclaimed(&root))?;
         // The operator has chosen its mode.
-        return Ok(());
+        return directory.mark(&root);
     }
     let volume = root.resolve(&directory.below, Create::Directories)?.into_directory()?;
     if volume.names()?.next().is_some() {
@@ -338,7 +359,24 @@ fn create_directory(directory: &VolumeDirectory) -> io::Result<()> {
         return Err(io::Error::new(io::ErrorKind::DirectoryNotEmpty, error));
     }
     volume.set_mode(VOLUME_MODE)?;
+    directory.mark(&volume)?;
     directory.sync_parents(&root)
+}
+
+/// Declares the directories at the paths of these volumes to be those volumes, as far as they exist. May block.
+///
+/// # Errors
+/// Names the volume and its directory.
+pub fn mark_existing(work_dir: &Path, volumes: &Resources) -> Result<(), StepError> {
+    all(work_dir, volumes).try_for_each(|(volume, place)| {
+        if_present(place.open_root().and_then(|root| place.mark(&root.directory(&place.below)?)))
+            .map(drop)
+            .during(format_args!(
+                "cannot mark the persistent volume '{}' in {}",
+                volume.id,
+                place.path().display()
+            ))
+    })
 }
 
 /// Erases volumes. Their files may be deleted later by [`delete_erased`]. May block.
@@ -359,6 +397,10 @@ fn erase_directory(directory: &VolumeDirectory, volume: &PersistentVolume) -> io
     volume_watch::report(&directory.path(), VolumeEvent::Replaced);
     let root = directory.open_root()?;
     if directory.is_whole_disk() {
+        if !is_empty(&root)? {
+            // The files of another volume must survive a wrong mount.
+            directory.open()?;
+        }
         // The next volume must not belong to the user of this one.
         match root.set_owner(0, Some(0)) {
             // Then the agent has never changed the owner either.
@@ -368,7 +410,8 @@ fn erase_directory(directory: &VolumeDirectory, volume: &PersistentVolume) -> io
         if volume.shared {
             acl::stop_sharing(&root)?;
         }
-        return root.clear();
+        root.clear()?;
+        return VolumeMarker::remove(&root);
     }
     if root.status_of(directory.upload_records()).is_ok() {
         root.remove_tree(directory.upload_records())?;
@@ -472,6 +515,62 @@ mod tests {
         create(&work_dir, &resources("disk(db)[a:p]:1")).unwrap();
         delete_erased(&work_dir, &Resources::new());
         assert!(work_dir.join(ERASED).read_dir().unwrap().next().is_none() && volume.is_dir());
+    }
+
+    fn open(work_dir: &Path, volume: &str) -> Result<(), String> {
+        let directory = all(work_dir, &resources(volume)).next().unwrap().1;
+        directory.change(|_| Ok(())).map_err(|error| error.to_string())
+    }
+
+    /// Returns a directory on a file system with extended attributes, which `/tmp` lacks on old kernels.
+    fn disk() -> tempfile::TempDir {
+        tempfile::tempdir_in("/var/tmp").unwrap()
+    }
+
+    #[test]
+    fn empty_directory_does_not_replace_a_volume() {
+        let work_dir = disk();
+        let volume = "disk(db)[a:p]:1";
+        let path = work_dir.path().join("volumes/roles/db/a");
+        create(work_dir.path(), &resources(volume)).unwrap();
+        open(work_dir.path(), volume).unwrap();
+
+        fs::remove_dir(&path).unwrap();
+        fs::create_dir(&path).unwrap();
+        for _ in 0..2 {
+            assert!(
+                open(work_dir.path(), volume).unwrap_err().contains("not the directory that was created")
+            );
+        }
+        // An operator copies the files back, and a task deletes them later.
+        fs::write(path.join("file"), "data").unwrap();
+        open(work_dir.path(), volume).unwrap();
+        fs::remove_file(path.join("file")).unwrap();
+        open(work_dir.path(), volume).unwrap();
+    }
+
+    #[test]
+    fn whole_disks_are_neither_used_nor_erased_in_the_wrong_place() {
+        let work_dir = disk();
+        let work_dir = work_dir.path();
+        let [first, second] = ["disk(a)[MOUNT:1,v:p]:1", "disk(b)[MOUNT:2,v:p]:1"];
+        for (disk, volume) in [("1", first), ("2", second)] {
+            fs::create_dir(work_dir.join(disk)).unwrap();
+            create(work_dir, &resources(volume)).unwrap();
+            fs::write(work_dir.join(disk).join("file"), volume).unwrap();
+        }
+        fs::rename(work_dir.join("1"), work_dir.join("unmounted")).unwrap();
+        fs::create_dir(work_dir.join("1")).unwrap();
+        assert!(open(work_dir, first).unwrap_err().contains("mount its disk"));
+        fs::write(work_dir.join("1/stray"), "").unwrap();
+        assert!(open(work_dir, first).unwrap_err().contains("lacks the volume's marker"));
+
+        fs::remove_dir_all(work_dir.join("1")).unwrap();
+        fs::rename(work_dir.join("2"), work_dir.join("1")).unwrap();
+        assert!(open(work_dir, first).unwrap_err().contains("holds the volume 'b/v'"));
+        assert!(erase(work_dir, &resources(first)).is_err());
+        assert!(create(work_dir, &resources("disk(c)[MOUNT:1,new:p]:1")).is_err());
+        assert_eq!(fs::read_to_string(work_dir.join("1/file")).unwrap(), second);
     }
 
     #[test]

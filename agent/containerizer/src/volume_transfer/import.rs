@@ -138,6 +138,7 @@ impl VolumeTransfer {
 impl<'a> Importer<'a> {
     fn new(volume: &'a VolumeTransfer, staging: &StagingArea, terms: ImportTerms<'a>) -> io::Result<Self> {
         let directory = staging.directory.create_directory(STAGED_FILES, 0o700)?;
+        volume.place.mark(&directory)?;
         volume.label.write(&volume.place.root.join(&staging.path).join(STAGED_FILES))?;
         for attribute in [ACCOUNT_ATTRIBUTE, GROUP_ATTRIBUTE, RANGE_ATTRIBUTE] {
             if let Some(id) = recorded_id(&volume.directory, attribute) {

@@ -115,12 +115,12 @@ impl VolumeTransfer {
     /// ones afterwards. `first_id` is `--user_namespace_first_id`.
     ///
     /// # Errors
-    /// The resource is no volume, or its directory is missing.
+    /// The resource is no volume, or its directory is missing or was replaced.
     pub fn open(work_dir: &Path, resource: &Resource, first_id: u32) -> Result<Self, TransferError> {
         let volume = resource.volume().ok_or(io::Error::from(io::ErrorKind::InvalidInput))?;
         let place = VolumeDirectory::of(work_dir, resource, volume);
         let watch = VolumeWatch::start(place.path());
-        let directory = place.open_root()?.directory(&place.below)?;
+        let directory = place.open()?;
         let owners = VolumeOwners::of(&directory, first_id)?;
         let label = DiskLabel { team: TeamName::default(), requested_bytes: requested_bytes(resource) };
         Ok(Self { work_dir: work_dir.to_owned(), place, directory, owners, watch, label })

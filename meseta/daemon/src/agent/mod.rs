@@ -232,8 +232,7 @@ async fn serve(
     let mut containers = containerizer_config(&flags, work_dir)?;
     StateKind::Runtime.check(&containers.runtime_dir)?;
     let claim = identity::claim(work_dir, &containers.runtime_dir)?;
-    prepare_directories(work_dir, &containers.runtime_dir)?;
-    let checkpoint = flags.recovery.open_checkpoint(work_dir)?;
+    let checkpoint = open_work_dir(&flags, work_dir, &containers.runtime_dir)?;
     origin.retain_lost_address(&mut listen, PreviousExecutors::find(&flags.recovery, &checkpoint));
     let hostname = flags.address.hostname();
     let signing_keys = flags.security.protect(&mut listen, &flags.logins, hostname, token, work_dir)?;
@@ -319,10 +318,13 @@ fn detect_masters(
     Ok(libprocess::detect::start(node, source, masters, accepts_mesos, memory)?)
 }
 
-/// Upgrades the data of an earlier release, which needs room on a disk that tasks may have filled.
-fn prepare_directories(work_dir: &Path, runtime_dir: &Path) -> Result<()> {
+/// Opens the checkpoint, and upgrades the data of an earlier release, which needs room on a disk that tasks may have filled.
+fn open_work_dir(flags: &AgentFlags, work_dir: &Path, runtime_dir: &Path) -> Result<OpenCheckpoint> {
     make_room_to_start(work_dir, runtime_dir);
-    Ok(migrations::upgrade_agent(work_dir)?)
+    migrations::upgrade_agent(work_dir)?;
+    let checkpoint = flags.recovery.open_checkpoint(work_dir)?;
+    migrations::mark_old_volumes(work_dir, &checkpoint)?;
+    Ok(checkpoint)
 }
 
 /// Informs the isolators of the resources that the agent offers, and of the ports that it and its masters need.

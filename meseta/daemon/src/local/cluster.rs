@@ -117,6 +117,7 @@ impl NewAgent {
         } else {
             NullStore::open()
         };
+        migrations::mark_old_volumes(&self.work_dir, &checkpoint)?;
         let memory = libactor::detect::GroupMemory::default();
         let is_leaderless = memory.is_leaderless.subscribe();
         let leader = agent::shell::detect(&node, vec![master.into()], memory)?;

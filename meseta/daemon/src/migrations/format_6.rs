@@ -1,4 +1,4 @@
-//! The step from format 5, which releases 0.2.0 and 0.3.0 have written. Only data of 0.2.0 needs changes.
+//! The step from format 5, which releases 0.2.0 and 0.3.0 have written.
 
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -74,8 +74,14 @@ fn job_of(version: &StoreEntry) -> Option<JobId> {
     Some(version.key.strip_prefix(VERSIONS)?.rsplit_once('@')?.0.into())
 }
 
+/// Upgrades the work directory of an agent.
+pub(super) fn upgrade_work_dir(work_dir: &Path) -> io::Result<()> {
+    hide_task_names(work_dir)?;
+    super::volume_markers::request(work_dir)
+}
+
 /// Hides the names of tasks in the directories that release 0.2.0 has created for everyone to read.
-pub(super) fn hide_task_names(work_dir: &Path) -> io::Result<()> {
+fn hide_task_names(work_dir: &Path) -> io::Result<()> {
     for agent in subdirectories(&work_dir.join("slaves"))? {
         for framework in subdirectories(&agent.join("frameworks"))? {
             if let Some(executors) = if_present(File::open(framework.join("executors")))? {

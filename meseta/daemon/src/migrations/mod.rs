@@ -8,6 +8,7 @@
 //! | a master's private records | before the master opens its registry; see `sealing` |
 //! | a backup | when it is opened |
 //! | an agent's work directory | before the agent opens its checkpoint |
+//! | an agent's volumes | after the agent has opened its checkpoint; see `volume_markers` |
 //!
 //! A file in each directory names its format (`mark`). It changes after a master's backup and after an agent's steps, so
 //! a crash only repeats those. From then on, the previous release refuses the directory.
@@ -15,6 +16,7 @@
 mod format_6;
 mod mark;
 mod sealing;
+mod volume_markers;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -30,6 +32,7 @@ use registry::{DataFormat, RegistryMigrations, State};
 
 pub use self::mark::{StateFormatError, StateKind};
 pub use self::sealing::seal_restored;
+pub use self::volume_markers::mark_old_volumes;
 
 /// The conversion from the preceding format.
 struct MigrationStep {
@@ -43,7 +46,7 @@ const STEP_COUNT: usize = (DataFormat::CURRENT.0 - DataFormat::OLDEST.0) as usiz
 
 /// The steps, in the order of their formats.
 const STEPS: [MigrationStep; STEP_COUNT] =
-    [MigrationStep { registry: format_6::identify_sized_runs, agent: format_6::hide_task_names }];
+    [MigrationStep { registry: format_6::identify_sized_runs, agent: format_6::upgrade_work_dir }];
 
 /// The steps for a registry.
 pub const REGISTRY: RegistryMigrations =
