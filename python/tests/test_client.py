@@ -79,3 +79,12 @@ def test_jobs_are_strict_and_responses_are_tolerant() -> None:
         JobSpec.model_validate({"name": "a", "type": "service", "replicas": 2})
     newer = {"code": "new_code", "message": "", "new_field": 1}
     assert models.ApiError.model_validate(newer).to_dict() == newer
+
+
+def test_handle_stays_with_its_batch_job(meseta_client: Client) -> None:
+    first = meseta_client.submit(JobSpec(name="twice", type="batch", command="echo old; exit 3"))
+    first.wait(check=False)
+    second = meseta_client.submit(JobSpec(name="twice", type="batch", command="echo new"))
+    second.wait()
+    assert (first.wait(check=False).exit_status, first.output()) == (3, "old\n")
+    assert second.output() == "new\n"

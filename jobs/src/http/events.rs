@@ -40,7 +40,9 @@ impl Caller<'_> {
             self.may_view_team(team)?;
         }
         let is_selected = |team: &TeamName| query.team.as_ref().is_none_or(|wanted| wanted == team);
+        let earlier = query.job.as_ref().and_then(|number| self.find_earlier(number));
         let job = match &query.job {
+            _ if earlier.is_some() => earlier.as_ref().map(|earlier| earlier.version.spec.name.exact()),
             Some(number) if JobSelector::of_id(number).is_some() => {
                 Some(self.find(number)?.map_or_else(|| number.clone(), |name| name.exact()))
             }
@@ -51,6 +53,7 @@ impl Caller<'_> {
                 && (kinds.is_empty() || kinds.contains(&event.kind))
                 && query.since.is_none_or(|since| since <= seconds(event.at))
                 && job.iter().all(|wanted| event.job.as_ref().is_some_and(|job| is_named(job, wanted)))
+                && earlier.as_ref().is_none_or(|earlier| earlier.lifetime().contains(&event.at))
                 && self.may_view_event(event)
         };
         let after = EventId(query.after.unwrap_or(0));

@@ -10,9 +10,10 @@ use api::job_file::{JobId, JobKind};
 use api::jobs::{
     ChangeRequest, EndpointsQuery, FetchReport, JobAction, JobDetails, JobFileQuery, JobPlan, JobReceipt,
     JobSelector, JobSummary, JobTasks, JobTasksQuery, JobUpdate, MAX_FETCHED_TASKS, RenewRequest,
-    ServiceEndpoints, SignalScope, StoredJobText, SubmitRequest, SubmitterEnvironment, WatchQuery,
+    ServiceEndpoints, SignalScope, StoredJobText, SubmitRequest, SubmitterEnvironment, TaskReport,
+    WatchQuery,
 };
-use protocol::TeamName;
+use protocol::{Ranges, TeamName};
 
 use super::secrets::NeededSecrets;
 use super::{Caller, DefaultUser};
@@ -31,6 +32,10 @@ fn docker_warning(spec: &api::job_file::JobSpec, action: JobAction) -> Option<St
     Some(warning)
 }
 
+fn has_index(indices: &Ranges, task: &TaskReport) -> bool {
+    indices.iter().any(|(first, last)| (first..=last).contains(&task.index.into()))
+}
+
 impl Caller<'_> {
     pub(super) fn resolve(&self, name: &JobId) -> Result<JobId, Refusal> {
         Ok(self.resolve_part(name)?.name)
@@ -42,6 +47,13 @@ impl Caller<'_> {
                 // `scancel` ignores unknown jobs, and would seem to have succeeded.
                 return Refusal::Forbidden(super::OWN_JOB_ONLY.to_owned());
             }
+            if let Some(earlier) = self.find_earlier(name) {
+                let version = earlier.version;
+                return Refusal::Unknown(format!(
+                    "job {} has ended, and a later job has taken its name '{}'",
+                    version.job_number, version.spec.name
+                ));
+            }
             let advice = self
                 .application_advice(name)
                 .or_else(|| Some(format!("did you mean '{}'?", self.similar_job(name)?)))
@@ -51,8 +63,10 @@ impl Caller<'_> {
     }
 
     pub(super) fn details(&self, name: &JobId) -> Result<JobDetails, Refusal> {
-        let name = &self.resolve(name)?;
-        let mut details = views::details(self.jobs, name);
+        let mut details = match self.find_earlier(name) {
+            Some(earlier) => views::earlier::details(self.jobs, &earlier),
+            None => views::details(self.jobs, &self.resolve(name)?),
+        };
         if self.may_read_scripts(&details.spec).is_err() {
             details.spec.hide_scripts();
         }
@@ -84,11 +98,20 @@ impl Caller<'_> {
     }
 
     pub(super) fn summary(&self, name: &JobId) -> Result<JobSummary, Refusal> {
+        if let Some(earlier) = self.find_earlier(name) {
+            return Ok(views::earlier::summary(&earlier));
+        }
         let name = &self.resolve(name)?;
         Ok(views::summary(self.jobs, name, Depth::InspectAgents))
     }
 
     pub(super) fn update(&self, query: &WatchQuery) -> Result<JobUpdate, Refusal> {
+        if let Some(earlier) = self.find_earlier(&query.name) {
+            let summary = views::earlier::summary(&earlier);
+            let mut tasks = if query.tasks { views::earlier::tasks(self.jobs, &earlier) } else { Vec::new() };
+            tasks.reverse();
+            return Ok(JobUpdate { revision: self.jobs.revisions.present(), summary, tasks });
+        }
         let summary = self.summary(&query.name)?;
         let mut tasks = Vec::new();
         if query.tasks {
@@ -110,21 +133,20 @@ impl Caller<'_> {
         if let Some(team) = &query.team {
             wanted = wanted.or_team(team);
         }
-        let part = self.find_part(&wanted)?;
-        if part.is_none()
-            && let Some(found) = self.tasks_of_earlier_job(&wanted)
-        {
-            return Ok(found);
+        if let Some(earlier) = self.find_earlier(&wanted) {
+            let name = earlier.version.spec.name.clone();
+            let mut tasks = views::earlier::tasks(self.jobs, &earlier);
+            tasks.retain(|task| earlier.indices.as_ref().is_none_or(|indices| has_index(indices, task)));
+            return Ok(JobTasks { named: Some(name.clone()), jobs: [(name, tasks)].into(), similar: None });
         }
+        let part = self.find_part(&wanted)?;
         let mut found =
             JobTasks { named: part.as_ref().map(|part| part.name.clone()), ..JobTasks::default() };
         if let Some(indices) = part.as_ref().and_then(|part| self.indices_of(part))
             && let Some(name) = &found.named
         {
             let mut tasks = views::tasks(self.jobs, name);
-            tasks.retain(|task| {
-                indices.iter().any(|(first, last)| (first..=last).contains(&task.index.into()))
-            });
+            tasks.retain(|task| has_index(&indices, task));
             found.jobs.insert(name.clone(), tasks);
             return Ok(found);
         }
@@ -373,31 +395,16 @@ impl Caller<'_> {
     }
 
     pub(super) fn note_fetched(&mut self, report: &FetchReport) -> Result<Empty, Refusal> {
-        let name = &self.resolve(&report.name)?;
+        let name = &match self.find_earlier(&report.name) {
+            Some(earlier) => earlier.version.spec.name.clone(),
+            None => self.resolve(&report.name)?,
+        };
         self.may_stop(name)?;
         if report.tasks.len() > MAX_FETCHED_TASKS {
             return Err(Refusal::Invalid(format!("report at most {MAX_FETCHED_TASKS} tasks at once")));
         }
         self.jobs.note_fetched(name, report.data, &report.tasks);
         Ok(Empty {})
-    }
-
-    /// Returns the tasks of the job with a number, if a later job has taken its name.
-    fn tasks_of_earlier_job(&self, wanted: &JobId) -> Option<JobTasks> {
-        let selector = JobSelector::of_id(wanted).filter(|selector| selector.indices.is_none())?;
-        let team = wanted.or_team(&self.home_team()).team();
-        let (mut job, tasks) =
-            views::earlier_job(self.jobs, &team, selector.number, |version| self.may_see(version))?;
-        let name = job.spec.name.clone();
-        if self.may_read_scripts(&job.spec).is_err() {
-            job.spec.hide_scripts();
-        }
-        Some(JobTasks {
-            named: Some(name.clone()),
-            jobs: [(name, tasks)].into(),
-            similar: None,
-            earlier: Some(job),
-        })
     }
 
     fn receipt(&self, name: &JobId, changed: bool) -> JobReceipt {

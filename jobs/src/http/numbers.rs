@@ -5,7 +5,7 @@ use api::jobs::{JobSelector, SubmitRequest};
 use protocol::{Ranges, stable_hash};
 
 use super::Caller;
-use crate::core::{JobPart, Refusal};
+use crate::core::{EarlierJob, JobPart, Refusal, views};
 
 /// Number of a team's services, and of its other jobs, that are compared with a mistyped name.
 const MAX_COMPARED_NAMES: usize = 200;
@@ -44,6 +44,17 @@ impl Caller<'_> {
         Ok(self.find_in_other_teams(name)?.map(JobPart::from))
     }
 
+    /// Returns the visible job that a number stands for, if a later job has taken its name.
+    pub(super) fn find_earlier(&self, name: &JobId) -> Option<EarlierJob<'_>> {
+        let selector = JobSelector::of_id(name)?;
+        if self.is_visible(&name.or_team(&self.home_team()).canonical())
+            || self.jobs.catalog().find_number(self.jobs.tables(), &selector).is_some()
+        {
+            return None;
+        }
+        views::earlier::find(self.jobs, &selector).filter(|earlier| self.may_see(earlier.version))
+    }
+
     /// Names a job after its title. A repeated request has the same token, and so gets the same name from any leader.
     pub(super) fn generated_name(&self, request: &SubmitRequest) -> Option<JobId> {
         let title = request.job.title.as_deref().filter(|_| request.job.name.is_empty())?;
@@ -76,6 +87,14 @@ impl Caller<'_> {
                 spec.lifecycle.after.push(dependency);
                 continue;
             };
+            if let Some(earlier) = self.find_earlier(&selector.to_id()) {
+                if earlier.meets(&dependency) {
+                    continue;
+                }
+                return Err(Refusal::Invalid(format!(
+                    "the job depends on job {selector}, which has ended otherwise; remove the dependency"
+                )));
+            }
             let has_left_history = (1..=self.jobs.catalog().last_number(self.jobs.tables()))
                 .contains(&selector.number)
                 && self.jobs.catalog().find_number(self.jobs.tables(), &selector.number.into()).is_none();
@@ -111,8 +130,6 @@ impl Caller<'_> {
 
     /// Returns ranges that contain the indices of a part, and no other index of its array.
     pub(super) fn indices_of(&self, part: &JobPart) -> Option<Ranges> {
-        let array = self.jobs.current(&part.name).spec.array()?;
-        let index = |element: u64| u64::from(array.index(element as u32));
-        Some(part.elements.as_ref()?.iter().map(|(first, last)| (index(first), index(last))).collect())
+        part.indices_in(&self.jobs.current(&part.name).spec)
     }
 }

@@ -73,7 +73,7 @@ class Client:
         receipt = self._transport.post("/jobs/submit", self._submission(job), JobReceipt)
         if receipt.warning:
             warnings.warn(receipt.warning, stacklevel=2)
-        return Job(self._transport, receipt.name)
+        return Job(self._transport, receipt.name, receipt.number or 0)
 
     def plan(self, job: JobSpec | str | os.PathLike[str]) -> JobPlan:
         """Returns the changes that `submit` would make, and whether the job fits now."""

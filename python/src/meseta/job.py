@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from http import HTTPStatus
 
 from meseta import models
-from meseta._transport import Transport
+from meseta._transport import Parameter, Transport
 from meseta.errors import IncompleteOutputWarning, JobFailedError, NotFoundError, RequestError
 from meseta.sandbox import BOTH_STREAMS, LogChunk, OutputReader, Stream, sandbox_target, warn_of_gap
 
@@ -35,12 +35,15 @@ def _has_outcome(job: models.JobSummary) -> bool:
 class Job:
     """A handle from `Client.submit` or `Client.job`. Each method asks the cluster for the current state.
 
+    The handle of a submitted batch job stays with that job when a later one takes its name.
+
     Attributes:
         name: The name of the job, as commands print it.
     """
 
-    def __init__(self, transport: Transport, name: str) -> None:
+    def __init__(self, transport: Transport, name: str, number: int = 0) -> None:
         self.name = name
+        self._number = number
         self._transport = transport
         # Responses omit the team `default`, but in a request a short name can mean the job of another team.
         self._id = name if "@" in name else f"{name}@default"
@@ -50,7 +53,8 @@ class Job:
 
     def status(self) -> models.JobDetails:
         """Returns the state of the job with its tasks, versions and events."""
-        return self._transport.get("/jobs/status", models.JobDetails, name=self._id)
+        details = self._transport.get("/jobs/status", models.JobDetails, name=self._id)
+        return self.status() if self._leave_successor(details) else details
 
     def wait(self, timeout: float | None = None, *, check: bool = True) -> models.JobSummary:
         """Waits until a batch job has ended, or until a service or its canaries are ready.
@@ -76,8 +80,14 @@ class Job:
 
     def change(self, action: models.JobAction) -> models.JobReceipt:
         """Requests any change, such as `"restart"`, `"hold"` or `"promote"`, and returns at once."""
+        if self._number:
+            self._watch()
         request = models.ChangeRequest(name=self._id, action=action, token=secrets.token_hex(8))
-        return self._transport.post("/jobs/change", request, models.JobReceipt)
+        receipt = self._transport.post("/jobs/change", request, models.JobReceipt)
+        if self._number:
+            # A restart gives an ended job a new number.
+            self._number = receipt.number or 0
+        return receipt
 
     def output(self, stream: Stream = "stdout", *, index: int | None = None) -> str:
         """Returns one stream of all tasks in the order of their indices, or of the tasks with one index."""
@@ -99,7 +109,7 @@ class Job:
         readers: dict[str, OutputReader] = {}
         finished: set[str] = set()
         while True:
-            update = self._snapshot()
+            update = self._watch(tasks=True)
             if update.summary.kind == "scheduled":
                 raise ValueError(f"the scheduled job {self.name} has no output; read that of one of its runs")
             is_last_pass = not follow or update.summary.state in ENDED_STATES
@@ -131,7 +141,7 @@ class Job:
 
     def read_file(self, path: str, *, index: int = 0) -> bytes:
         """Returns a file of the attempt that counts for an index, or raises `NotFoundError`."""
-        tasks = reversed(self._snapshot().tasks)
+        tasks = reversed(self._watch(tasks=True).tasks)
         for task in sorted(tasks, key=lambda task: task.rank or 0):
             if task.index == index and not task.superseded:
                 return self._transport.request(sandbox_target("download", task, path=path))
@@ -139,14 +149,25 @@ class Job:
             f"{self.name} has no task with the index {index}", HTTPStatus.NOT_FOUND, "not_found"
         )
 
-    def _snapshot(self) -> models.JobUpdate:
-        return self._transport.get("/jobs/watch", models.JobUpdate, name=self._id, tasks=True)
+    def _leave_successor(self, job: models.JobSummary) -> bool:
+        """Addresses the job by its number if `job` is a later one with its name. Returns whether it is."""
+        if self._number in (0, job.number) or job.kind != "batch":
+            return False
+        self._id = f"#{self._number}"
+        self._number = 0
+        return True
+
+    def _watch(self, **query: Parameter) -> models.JobUpdate:
+        update = self._transport.get("/jobs/watch", models.JobUpdate, name=self._id, **query)
+        if self._leave_successor(update.summary):
+            return self._watch(tasks=query.get("tasks", False))
+        return update
 
     def _wait_until(
         self, is_done: Callable[[models.JobSummary], bool], timeout: float | None
     ) -> models.JobSummary:
         deadline = math.inf if timeout is None else time.monotonic() + timeout
-        update = self._transport.get("/jobs/watch", models.JobUpdate, name=self._id)
+        update = self._watch()
         while not is_done(update.summary):
             remaining = deadline - time.monotonic()
             if remaining <= 0:
@@ -154,7 +175,5 @@ class Job:
                     f"job {self.name} is still {update.summary.state}: {update.summary.message}"
                 )
             timeout_ms = math.ceil(min(remaining, _WATCH_SECS) * 1000)
-            update = self._transport.get(
-                "/jobs/watch", models.JobUpdate, name=self._id, after=update.revision, timeout_ms=timeout_ms
-            )
+            update = self._watch(after=update.revision, timeout_ms=timeout_ms)
         return update.summary

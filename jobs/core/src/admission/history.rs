@@ -10,9 +10,11 @@ use std::time::Duration;
 
 use access::AccessPolicy;
 use api::job_file::JobId;
+use api::jobs::JobSelector;
 use libactor::Time;
 use protocol::TeamName;
 
+use super::endings::EarlierJob;
 use super::submissions::prerequisites;
 use crate::limits::{
     CROWDED_BYTES, MAX_ENDED_ATTACHED, MAX_ENDED_TASKS, MAX_STORED_BYTES, MAX_VERSIONS, MIN_HISTORY,
@@ -116,16 +118,13 @@ impl HistoryIndex {
         self.prerequisites.range(first..).take_while(move |link| link.job == *name).map(|link| &link.follower)
     }
 
-    /// Returns the last version of a team's batch job with this number, if a later job has taken its name.
+    /// Returns the job with a number, if a later job has taken its name.
     pub(crate) fn earlier_job<'t>(
         &self,
         tables: &'t Tables,
-        team: &TeamName,
-        number: u64,
-    ) -> Option<&'t JobVersion> {
-        let mut versions = self.revised.of(team).flat_map(|name| tables.versions.of(name).rev());
-        let (_, version) = versions.find(|(_, version)| version.job_number == number && number != 0)?;
-        Some(version)
+        selector: &JobSelector,
+    ) -> Option<EarlierJob<'t>> {
+        self.revised.all().find_map(|name| EarlierJob::find(tables, name, selector))
     }
 
     /// Adds a job to the index, after it has got a version or has ended.
@@ -274,10 +273,22 @@ impl Tables {
         }
     }
 
+    /// Removes the oldest versions of a job. An earlier job with this name stays for as long as one of its tasks.
     pub(crate) fn trim_versions(&mut self, name: &JobId) {
         let used = self.needed_versions(name);
-        let old = self.versions.of(name).rev().skip(MAX_VERSIONS).map(|(_, version)| version.number);
-        let unused: Vec<u64> = old.filter(|number| !used.contains(number)).collect();
+        let old = self.versions.of(name).rev().skip(MAX_VERSIONS).map(|(_, version)| version);
+        let mut unused = Vec::from_iter(old.filter(|version| !used.contains(&version.number)));
+        if unused.iter().any(|version| version.ending.is_some()) {
+            let of_tasks: BTreeSet<u64> = self.ended.of(name).map(|(_, task)| task.version).collect();
+            unused.retain(|version| {
+                let ending =
+                    version.ending.as_ref().filter(|_| version.is_finite() && version.lease.is_none());
+                ending.is_none_or(|ending| {
+                    of_tasks.range(ending.first_version..=version.number).next().is_none()
+                })
+            });
+        }
+        let unused: Vec<u64> = unused.into_iter().map(|version| version.number).collect();
         for number in unused {
             self.versions.remove(&VersionKey::new(name, number));
         }

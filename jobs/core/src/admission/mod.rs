@@ -21,6 +21,7 @@
 //! | `fingerprints` | the hash of a file, before the scheduler chooses its network or size |
 //! | `requester` | the caller of a change |
 //! | `previews` | the effect that a submission would have |
+//! | `endings` | the results of jobs whose name a later job has taken |
 //! | `catalog`, `history` | the lists of jobs, and the records that may be removed |
 //! | `unfetched` | the results and the output that agents keep until somebody fetches them |
 //! | `children` | the schedules that the removal of a job would leave waiting |
@@ -32,6 +33,7 @@ mod changes;
 mod children;
 mod claims;
 mod detachments;
+mod endings;
 mod environments;
 mod fingerprints;
 mod history;
@@ -63,6 +65,7 @@ pub use applications::ApplicationSubmission;
 pub(super) use applications::ApplicationUpdate;
 pub(super) use catalog::CatalogEntry;
 pub use catalog::{JobCatalog, Shelf, ShelfKey, merge};
+pub use endings::EarlierJob;
 pub use environments::{DigestKey, EnvironmentParts};
 pub(super) use history::{HistoryKey, Retention};
 pub(crate) use image_volumes::remove_implied_surge;

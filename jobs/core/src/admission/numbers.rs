@@ -36,12 +36,36 @@ impl JobPart {
     }
 }
 
+impl JobPart {
+    /// Returns ranges that contain the indices of the part, and no other index of the job's array.
+    pub fn indices_in(&self, spec: &JobSpec) -> Option<Ranges> {
+        let array = spec.array()?;
+        let index = |element: u64| u64::from(array.index(element as u32));
+        Some(self.elements.as_ref()?.iter().map(|(first, last)| (index(first), index(last))).collect())
+    }
+}
+
 impl JobVersion {
     /// Returns the number of the array task at a position, or else that of the job.
     pub fn number_at(&self, position: u32) -> u64 {
         let has_tasks = self.spec.array().is_some() && self.spec.kind() == JobKind::Batch;
         let offset = if has_tasks { u64::from(self.spec.element(position)) + 1 } else { 0 };
         self.job_number.saturating_add(offset)
+    }
+
+    /// Returns the job or its array tasks, if a number is one of theirs.
+    pub(super) fn select(&self, selector: &JobSelector) -> Option<JobPart> {
+        let name = &self.spec.name;
+        let offset = selector.number.checked_sub(self.job_number)?;
+        let elements = match &selector.indices {
+            None if offset == 0 => return Some(name.clone().into()),
+            None if selector.number <= self.last_number() => only((offset - 1) as u32),
+            Some(indices) if offset == 0 && self.last_number() > self.job_number => {
+                self.spec.array()?.elements_with(indices)
+            }
+            None | Some(_) => return None,
+        };
+        (!elements.is_empty()).then(|| JobPart { name: name.clone(), elements: Some(elements) })
     }
 
     /// Returns the highest number that belongs to the job.
@@ -81,18 +105,8 @@ impl JobCatalog {
 
     /// Returns the job or the array tasks with a number, if the scheduler still has that job.
     pub fn find_number(&self, tables: &Tables, selector: &JobSelector) -> Option<JobPart> {
-        let (first, name) = self.numbers().range(..=selector.number).next_back()?;
-        let version = tables.current(name);
-        let offset = selector.number - first;
-        let elements = match &selector.indices {
-            None if offset == 0 => return Some(name.clone().into()),
-            None if selector.number <= version.last_number() => only((offset - 1) as u32),
-            Some(indices) if offset == 0 && version.last_number() > *first => {
-                version.spec.array()?.elements_with(indices)
-            }
-            None | Some(_) => return None,
-        };
-        (!elements.is_empty()).then(|| JobPart { name: name.clone(), elements: Some(elements) })
+        let (_, name) = self.numbers().range(..=selector.number).next_back()?;
+        tables.current(name).select(selector)
     }
 
     pub(crate) fn check_numbers(&self, tables: &Tables) {

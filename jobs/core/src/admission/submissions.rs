@@ -350,6 +350,7 @@ impl Admission<'_> {
             is_size_open: submission.is_size_open,
             submitted_fingerprint,
             digests,
+            ending: None,
             parsed_needs: Default::default(),
         }
     }

@@ -79,6 +79,7 @@ impl Jobs {
         let running = self.tables.active_version(name).cloned();
         let scaled_to = self.admission(Requester::SCHEDULER).inherited_size(&version);
         self.work_on(name, |jobs| jobs.indexes.history.unindex_job(&jobs.tables, name));
+        self.tables.record_ending(name, self.clock.now());
         self.replace_unreadable(name);
         if !self.tables.jobs.contains_key(name) {
             // Task IDs lack the team, so only the tag tells the jobs of many teams with the same name apart.

@@ -50,7 +50,7 @@ impl JobOrigin {
     }
 }
 
-/// A description of a job. Only its digests and an open size are added later.
+/// A description of a job. Only its digests, an open size and its ending are added later.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct JobVersion {
     /// Counts from 1.
@@ -102,6 +102,9 @@ pub struct JobVersion {
     /// The number of the job in the cluster, which all versions share until the job ends. The short name saves memory.
     #[serde(default, rename = "job", skip_serializing_if = "is_default")]
     pub job_number: u64,
+    /// The result of the job, if this is its last version and a later job has taken its name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) ending: Option<Box<JobEnding>>,
     /// The result of [`Self::file_needs`]. The files of a version never change.
     #[serde(skip)]
     pub(crate) parsed_needs: OnceLock<Arc<TemplateNeeds>>,
@@ -321,6 +324,17 @@ pub(crate) struct SettledDependency {
     pub(crate) failed: Ranges,
     /// Whether `failed` omits the elements that other answers have.
     pub(crate) is_abridged: bool,
+}
+
+/// The part of a [`JobRecord`] that outlasts the reuse of the job's name.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct JobEnding {
+    /// The number of the job's first version.
+    pub(crate) first_version: u64,
+    pub(crate) submitted_at: Time,
+    pub(crate) ended_at: Time,
+    pub(crate) outcome: Outcome,
+    pub(crate) tally: Tally,
 }
 
 /// The result of a job with its reason. It is stored as a pair.

@@ -71,7 +71,7 @@ pub use job::{
     responsible_team,
 };
 pub(super) use job::{
-    InstanceEnd, JobRecovery, LimitDelivery, Outcome, RecordedEvent, RestartCount, Retry, Rollout,
+    InstanceEnd, JobEnding, JobRecovery, LimitDelivery, Outcome, RecordedEvent, RestartCount, Retry, Rollout,
     SeenInputs, SettledDependency, Tally,
 };
 pub(super) use keys::{JobKey, RecordKey};

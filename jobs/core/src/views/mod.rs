@@ -1,11 +1,13 @@
 //! Converts records into the responses of [`api::jobs`].
 
+pub mod earlier;
+
 use std::net::SocketAddr;
 
 use api::events::ClusterEvent;
 use api::job_file::{Array, JobId, JobKind, JobSpec};
 use api::jobs::{
-    ConditionNotice, EarlierJob, EventReport, JobDetails, JobState, JobSummary, OutageNotice, PortExposure,
+    ConditionNotice, EventReport, JobDetails, JobState, JobSummary, OutageNotice, PortExposure,
     ServiceEndpoints, ServicePort, SidecarReport, TaskReport, VersionReport, WaitReason,
 };
 use api::scaling::IngressScaling;
@@ -182,26 +184,6 @@ pub fn tasks(jobs: &Jobs, name: &JobId) -> Vec<TaskReport> {
     let owner = jobs.tables().runs(name).pop().filter(|_| is_scheduled).unwrap_or_else(|| name.clone());
     let ended = jobs.tables().ended.of(&owner).rev().map(|(_, task)| task);
     jobs.tasks(&owner).chain(ended).map(|one| task(jobs, &owner, one)).collect()
-}
-
-/// Returns the job of a team with a number, and its tasks, if a later job has taken its name.
-pub fn earlier_job(
-    jobs: &Jobs,
-    team: &protocol::TeamName,
-    number: u64,
-    is_visible: impl Fn(&JobVersion) -> bool,
-) -> Option<(EarlierJob, Vec<TaskReport>)> {
-    let tables = jobs.tables();
-    let last = jobs.indexes.history.earlier_job(tables, team, number).filter(|last| is_visible(last))?;
-    let name = &last.spec.name;
-    let own = || tables.versions.of(name).map(|(_, version)| version).filter(|one| one.job_number == number);
-    let submitted_at = seconds(own().next()?.at);
-    let mut reports = tasks(jobs, name);
-    reports.retain(|report| own().any(|version| version.number == report.version));
-    for report in &mut reports {
-        report.earlier = false;
-    }
-    Some((EarlierJob { number, submitted_at, spec: last.spec.clone() }, reports))
 }
 
 /// Reports whether the new version of a service deploys something else than the old one.

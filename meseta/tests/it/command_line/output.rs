@@ -378,6 +378,29 @@ fn logs_of_a_job_omit_an_earlier_job_of_the_same_name() {
 }
 
 #[test]
+fn number_leads_to_a_job_whose_name_was_taken() {
+    let place = Workplace::start();
+    place.submit("--name=sweep --array=0-1", "exit $((MESETA_INDEX * 3))");
+    place.submit("--name=other --array=4-5", "echo old $MESETA_INDEX");
+    for name in ["sweep", "other"] {
+        place.submit(&format!("--name={name}"), "echo new");
+    }
+    assert!(place.succeed("status 1").contains("#1: failed"));
+    place.fail("wait 1", 3, "");
+    assert!(place.succeed("wait 4").contains("a later job has taken its name 'other'"));
+    assert_eq!(place.succeed("logs 4_5 --no-prefix"), "old 5");
+    assert_eq!(place.succeed("logs 5 --no-prefix"), "old 4");
+    assert!(place.succeed("job events 1").contains("failed"));
+    assert!(!place.succeed("job events 1").contains("version 2"));
+
+    place.fail("submit --name=next --after=ok:1 --command=true", 64, "has ended otherwise");
+    place.submit("--name=next --after=ok:4 --after=ok:1_0", "true");
+    // Nothing reaches the later job through the number.
+    place.fail("job rm 4", 66, "a later job has taken its name");
+    assert_eq!(place.succeed("logs other"), "new");
+}
+
+#[test]
 fn logs_of_a_service_include_the_task_that_has_crashed() {
     let place = Workplace::start();
     let mark = place.path("has crashed");

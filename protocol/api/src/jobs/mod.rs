@@ -644,7 +644,7 @@ pub struct QueueEntry {
 /// numbers of tasks.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobSummary {
-    /// The name of the job.
+    /// The name of the job. If a later job has taken that name, this is the number, such as `#17`.
     pub name: JobId,
     /// The number of the job, which is never reused. It is 0 if the job ended before Meseta had numbers.
     #[serde(default)]
@@ -768,22 +768,6 @@ pub struct JobTasks {
     /// A job with a similar name, if nothing was found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub similar: Option<JobId>,
-    /// Present if the requested number is that of a job whose name a later job has taken. `named` is then that name, and
-    /// only the tasks of the requested job are listed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub earlier: Option<EarlierJob>,
-}
-
-/// A batch job whose name a later job has taken.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct EarlierJob {
-    /// The number of the job.
-    pub number: u64,
-    /// The time of its submission, in seconds since 1970.
-    pub submitted_at: f64,
-    /// Its last version.
-    #[schema(value_type = Object)]
-    pub spec: JobSpec,
 }
 
 /// A task that belongs to a job. If it has sidecars, these fields describe the main container.

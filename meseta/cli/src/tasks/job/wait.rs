@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::ingress::AddressState;
 use api::job_file::JobKind;
-use api::jobs::{JobId, JobState, JobSummary, TaskReport, VersionReport};
+use api::jobs::{JobId, JobSelector, JobState, JobSummary, TaskReport, VersionReport};
 use client::Client;
 
 use super::failure::{
@@ -184,31 +184,35 @@ fn wait_for(client: &Client, name: &JobId) -> anyhow::Result<JobOutcome> {
     let mut watch = JobWatch::new(client.clone(), name.clone(), REFRESH_INTERVAL);
     let mut progress = Progress::transient();
     let mut explain_at = Some(client.clock().now() + EXPLAIN_AFTER);
-    let mut has_answered = false;
+    let mut first_number = None;
     let mut failures = FailureLog::default();
     loop {
         let update = match watch.next() {
             Ok(update) => update,
             // The job continues without a master, so the command waits for the next one.
-            Err(error) if has_answered && error.is_unreachable() => {
+            Err(error) if first_number.is_some() && error.is_unreachable() => {
                 progress.update(&error.to_string(), 0, 0);
                 client.pause();
                 continue;
             }
             Err(error) => return Err(error.into()),
         };
-        let job = update.summary;
+        let mut job = update.summary;
+        if let Some(number) = first_number.filter(|number| ![0, job.number].contains(number)) {
+            // The job has ended between two requests, and a later one has taken its name.
+            job = client.job_summary(&JobSelector::from(number).to_id())?;
+        }
         if let Some(tasks) = super::selected_tasks(name, &job.name, job.number) {
             return Err(usage(format!(
                 "cannot wait for the {tasks} alone; wait for the whole job {}, or use --after={name}",
                 job.number
             )));
         }
-        if !has_answered && job.kind == JobKind::Service && exit_status(&job).is_none() {
+        if first_number.is_none() && job.kind == JobKind::Service && exit_status(&job).is_none() {
             // An array may have millions of tasks, so only those of services are followed.
             watch = JobWatch::new(client.clone(), job.name.exact(), REFRESH_INTERVAL).with_tasks();
         }
-        has_answered = true;
+        first_number = Some(job.number);
         failures.report(client, &job, &update.tasks, &mut progress);
         if job.kind == JobKind::Scheduled {
             return Err(usage(format!(

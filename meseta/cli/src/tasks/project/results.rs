@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use api::job_file::{JobFile, JobSpec};
-use api::jobs::{FetchedData, JobDetails, JobId, JobState, TaskReport};
+use api::jobs::{FetchedData, JobDetails, JobId, TaskReport};
 use api::sandboxes::FileEntry;
 use clap::{Args, ValueHint};
 use client::{Client, ClientError, SandboxClient, TaskSandbox};
@@ -54,7 +54,7 @@ pub struct ResultsArgs {
 impl ResultsArgs {
     pub(in crate::tasks) fn run(self) -> anyhow::Result<ExitCode> {
         let client = self.scheduler.connect()?;
-        let mut job = find_job(&client, &self.name)?;
+        let mut job = client.job(&self.name)?;
         let name = &self.name;
         if let Some(run) = job.runs.iter().rfind(|run| run.state.has_ended()) {
             job = client.job(&run.name.exact())?;
@@ -75,7 +75,7 @@ impl ResultsArgs {
         }
         let mut expected_tasks = job.spec.size() as usize;
         if is_part_of(name, &job) && job.spec.array().is_some() {
-            job.tasks = client.job_tasks(name)?.jobs.remove(&job.summary.name).unwrap_or_default();
+            job.tasks = client.job_tasks(name)?.jobs.remove(&job.spec.name).unwrap_or_default();
             let elements: BTreeSet<u32> = job.tasks.iter().map(|task| task.index).collect();
             expected_tasks = elements.len().max(1) * job.spec.members() as usize;
         }
@@ -84,25 +84,6 @@ impl ResultsArgs {
         transfer.has_own_patterns = has_own_patterns;
         Ok(if transfer.run() { ExitCode::SUCCESS } else { exit::INCOMPLETE.into() })
     }
-}
-
-/// Looks up a job. Its number still leads to it after a later job has taken its name.
-fn find_job(client: &Client, name: &JobId) -> Result<JobDetails, ClientError> {
-    let error = match client.job(name) {
-        Err(error) if error.is_not_found() => error,
-        found => return found,
-    };
-    let found = client.job_tasks(name)?;
-    let Some((earlier, (own_name, tasks))) = found.earlier.zip(found.jobs.into_iter().next()) else {
-        return Err(error);
-    };
-    let mut job =
-        JobDetails { spec: earlier.spec, tasks, runs: Vec::new(), ..client.job(&own_name.exact())? };
-    job.summary.number = earlier.number;
-    job.summary.submitted_at = earlier.submitted_at;
-    // Only an ended job gives up its name.
-    job.summary.state = JobState::Stopped;
-    Ok(job)
 }
 
 /// Copies the results of a job into the current directory, and prints the outcome. Returns whether all have arrived.
