@@ -62,7 +62,7 @@ pub use operation::Operation;
 pub use protocol::{Amounts, Quota};
 pub use recovery::RecoveryRecord;
 pub use secrets::{MAX_SECRETS, MAX_SECRETS_BYTES, SealedValue, Secret, SecretId, Secrets};
-pub use store::{ACTOR_SERVICES, ADMINISTRATORS, Keyspace, StoreWrite};
+pub use store::{ACTOR_SERVICES, ADMINISTRATORS, JOBS, Keyspace, StoreWrite};
 
 /// The replicated state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

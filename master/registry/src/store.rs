@@ -15,6 +15,8 @@ use crate::limits::{MAX_STORE_BYTES, MAX_WATCHED_KEYS};
 
 /// The owner of the keys of all administrators. No principal has this name.
 pub const ADMINISTRATORS: &str = "";
+/// Start of the administrators' keys under which the scheduler stores its jobs. `NAME@TEAM` follows.
+pub const JOBS: &str = "jobs/jobs/";
 /// Start of the owner of the keys of a team's actor services. The name of no team or principal starts with a colon.
 pub const ACTOR_SERVICES: &str = "::";
 /// Maximum number of principals with keys, besides the administrators.
@@ -233,6 +235,16 @@ impl State {
     pub fn actor_service_of(&self, team: &protocol::TeamName) -> Option<String> {
         let first = self.store.get(&format!("{ACTOR_SERVICES}{team}"))?.entries().next()?;
         first.key.split(':').next().map(str::to_owned)
+    }
+
+    /// Reports whether a team has jobs, secrets or the state of an actor service. Visits all jobs.
+    pub fn has_data_of(&self, team: &protocol::TeamName) -> bool {
+        let is_own = |job: StoreEntry| job.key.split_once('@').is_some_and(|(_, own)| own == team.as_str());
+        let has_job =
+            |keys: &Keyspace| keys.between(JOBS.to_owned(), format!("{JOBS}{}", char::MAX)).any(is_own);
+        self.secrets.iter().any(|(id, _)| id.team == *team)
+            || self.actor_service_of(team).is_some()
+            || self.store.get(ADMINISTRATORS).is_some_and(|keys| has_job(keys))
     }
 
     /// Returns the size of the keys and values of all owners, in bytes.

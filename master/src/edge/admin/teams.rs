@@ -67,8 +67,11 @@ pub(crate) async fn create_team(
     if team.roles.is_empty() {
         team.roles.push(Role::from(name.as_str()));
     }
-    let is_deleted = admin.registry().await?.access.policy.directory.removed_teams.contains(&name);
-    check_restoration(is_deleted, request.restore)?;
+    let registry = admin.registry().await?;
+    let directory = &registry.access.policy.directory;
+    // A principal with only a token, a password or a certificate has a personal team, but no record.
+    let was_personal = !directory.has_team(&name) && registry.has_data_of(&name);
+    check_restoration(was_personal || directory.removed_teams.contains(&name), request.restore)?;
     let policy = commit(&admin, PolicyChange::CreateTeam { name: name.clone(), team }).await?;
     Ok(Json(describe(&policy.directory, &name)))
 }

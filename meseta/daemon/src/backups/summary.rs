@@ -3,13 +3,11 @@
 use std::fmt;
 
 use cli::output::{single_line, units};
-use registry::{ADMINISTRATORS, ClusterId, State};
+use registry::{ADMINISTRATORS, ClusterId, JOBS, State};
 use serde::Serialize;
 
 use super::source::OpenedBackup;
 
-/// Start of the keys under which the scheduler stores its jobs.
-const JOBS: &str = "jobs/jobs/";
 /// Number of names in a line. JSON has all of them.
 const SHOWN_NAMES: usize = 8;
 
