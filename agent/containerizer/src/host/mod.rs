@@ -39,6 +39,8 @@ pub(crate) mod files;
 pub mod guests;
 pub mod health_program;
 pub(crate) mod http;
+#[cfg(test)]
+pub(crate) mod kernel_layout;
 pub(crate) mod linker_cache;
 pub(crate) mod min_rate;
 pub(crate) mod namespace;

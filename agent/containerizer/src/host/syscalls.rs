@@ -48,6 +48,9 @@ struct PidfdInfo {
     exit_code: i32,
 }
 
+// The request has the number of bytes that the kernel may write.
+const _: () = assert!(size_of::<PidfdInfo>() == (PIDFD_GET_INFO as usize >> 16) & 0x3fff);
+
 /// `struct mount_attr` of `linux/mount.h`.
 #[repr(C)]
 #[derive(Default)]
@@ -110,6 +113,9 @@ pub(super) struct QuotaRecord {
     valid_fields: u32,
 }
 
+/// `struct fs_quota_stat` of `linux/dqblk_xfs.h`.
+type QuotaStatus = [u16; 40];
+
 pub(super) fn inode_attributes(file: BorrowedFd<'_>) -> io::Result<InodeAttributes> {
     const FS_IOC_FSGETXATTR: c_ulong = 0x801c_581f;
     let mut attributes = InodeAttributes::default();
@@ -156,8 +162,8 @@ unsafe fn project_command<T>(
 pub(super) fn enforces_project_quotas(file: BorrowedFd<'_>) -> io::Result<bool> {
     const Q_XGETQSTAT: c_uint = 0x5805;
     const FS_QUOTA_PDQ_ENFD: u16 = 1 << 5;
-    // SAFETY: a `struct fs_quota_stat` has 80 bytes.
-    let [_version, flags, ..] = unsafe { project_command(file, Q_XGETQSTAT, 0, [0_u16; 40]) }?;
+    // SAFETY: the command writes one `struct fs_quota_stat`.
+    let [_version, flags, ..] = unsafe { project_command::<QuotaStatus>(file, Q_XGETQSTAT, 0, [0; _]) }?;
     Ok(flags & FS_QUOTA_PDQ_ENFD != 0)
 }
 
@@ -600,4 +606,43 @@ pub(crate) fn new_session_keyring() -> io::Result<()> {
 pub(super) fn set_groups_of_thread(groups: &[u32]) -> io::Result<()> {
     // SAFETY: the kernel reads as many IDs as the slice has.
     checked(unsafe { libc::syscall(libc::SYS_setgroups, groups.len(), groups.as_ptr()) }).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::kernel_layout::{check, has_value, same_offsets};
+
+    #[test]
+    fn structs_are_those_of_the_kernel() {
+        check(
+            &["linux/capability.h", "linux/dqblk_xfs.h", "linux/fs.h", "linux/mount.h", "linux/quota.h"],
+            &[
+                has_value("sizeof(struct mount_attr)", size_of::<MountAttributes>()),
+                same_offsets!(MountAttributes = "struct mount_attr" {
+                    set: "attr_set", clear: "attr_clr", propagation: "propagation", user_namespace: "userns_fd"
+                }),
+                has_value("sizeof(struct __user_cap_header_struct)", size_of::<CapabilityHeader>()),
+                has_value("sizeof(struct __user_cap_data_struct)", size_of::<CapabilityData>()),
+                same_offsets!(CapabilityData = "struct __user_cap_data_struct" {
+                    effective: "effective", permitted: "permitted", inheritable: "inheritable"
+                }),
+                has_value("sizeof(struct fsxattr)", size_of::<InodeAttributes>()),
+                same_offsets!(InodeAttributes = "struct fsxattr" { flags: "fsx_xflags", project: "fsx_projid" }),
+                has_value("sizeof(struct if_dqblk)", size_of::<QuotaRecord>()),
+                same_offsets!(QuotaRecord = "struct if_dqblk" {
+                    hard_limit_kib: "dqb_bhardlimit", used_bytes: "dqb_curspace", used_inodes: "dqb_curinodes",
+                    valid_fields: "dqb_valid"
+                }),
+                has_value("sizeof(struct fs_quota_stat)", size_of::<QuotaStatus>()),
+            ],
+        );
+        check(
+            &["asm/posix_types.h", "stddef.h", "asm/signal.h"],
+            &[
+                has_value("sizeof(struct sigaction)", size_of::<SignalAction>()),
+                same_offsets!(SignalAction = "struct sigaction" { handler: "sa_handler", mask: "sa_mask" }),
+            ],
+        );
+    }
 }

@@ -123,11 +123,26 @@ struct Id {
     flags: u32,
 }
 
+/// The kernel's `union bpf_attr` with the fields of one command. Linux 6.17 to 7.1 write a result at its place in the whole
+/// union, whatever size the caller states, so the memory always has room for all of it.
+#[repr(C, align(8))]
+struct Attributes([u8; 256]);
+
+/// Runs a command. `T` must be a `repr(C)` struct of integers without padding.
 fn call<T>(command: libc::c_int, attributes: &mut T) -> io::Result<libc::c_int> {
+    const { assert!(size_of::<T>() <= size_of::<Attributes>()) };
     let size = size_of::<T>();
-    // SAFETY: `attributes` is a `repr(C)` prefix of the kernel's union and `size` its length. The callers
-    // keep everything that it points to borrowed for longer than the call.
-    let done = unsafe { libc::syscall(libc::SYS_bpf, command, std::ptr::from_mut(attributes), size) };
+    let own = std::ptr::from_mut(attributes).cast::<u8>();
+    let mut whole = Attributes([0; _]);
+    let whole = whole.0.as_mut_ptr();
+    // SAFETY: both places have `size` bytes, and any bytes are valid integers. The callers keep everything that the
+    // attributes point to borrowed for longer than the call.
+    let done = unsafe {
+        whole.copy_from_nonoverlapping(own, size);
+        let done = libc::syscall(libc::SYS_bpf, command, whole, size);
+        whole.copy_to_nonoverlapping(own, size);
+        done
+    };
     match done {
         0.. => Ok(done as libc::c_int),
         _ => Err(io::Error::last_os_error()),
@@ -222,4 +237,37 @@ pub(super) fn attached(cgroup: BorrowedFd<'_>, hook: Hook) -> io::Result<Vec<Own
         .iter()
         .map(|id| call(PROG_GET_FD_BY_ID, &mut Id { id: *id, ..Id::default() }).map(descriptor))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::kernel_layout::{check, has_value, same_offsets};
+
+    #[test]
+    fn structs_are_those_of_the_kernel() {
+        check(
+            &["linux/bpf.h"],
+            &[
+                has_value(&format!("sizeof(union bpf_attr) <= {}", size_of::<Attributes>()), 1),
+                has_value("sizeof(struct bpf_insn)", size_of::<Instruction>()),
+                same_offsets!(Instruction = "struct bpf_insn" { offset: "off", value: "imm" }),
+                same_offsets!(Load = "union bpf_attr" {
+                    count: "insn_cnt", instructions: "insns", license: "license", name: "prog_name",
+                    hook: "expected_attach_type"
+                }),
+                same_offsets!(CreateMap = "union bpf_attr" {
+                    key_size: "key_size", value_size: "value_size", entries: "max_entries"
+                }),
+                same_offsets!(UpdateMap = "union bpf_attr" { key: "key", value: "value", flags: "flags" }),
+                same_offsets!(Attach = "union bpf_attr" {
+                    program: "attach_bpf_fd", kind: "attach_type", flags: "attach_flags"
+                }),
+                same_offsets!(Query = "union bpf_attr" {
+                    kind: "query.attach_type", ids: "query.prog_ids", count: "query.prog_cnt"
+                }),
+                same_offsets!(Id = "union bpf_attr" { id: "prog_id", flags: "open_flags" }),
+            ],
+        );
+    }
 }

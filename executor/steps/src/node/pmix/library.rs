@@ -229,6 +229,7 @@ pub(super) fn sign_segments(socket: RawFd, key: &SignatureKey) -> nix::Result<()
         interface: c_int,
         key: [u8; 80],
     }
+    const _: () = assert!(size_of::<Setting>() == size_of::<libc::sockaddr_storage>() + 8 + 80);
     const HAS_PREFIX: u8 = 1;
     let mut setting = Setting {
         family: libc::AF_INET as libc::sa_family_t,
