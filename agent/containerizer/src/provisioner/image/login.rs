@@ -34,6 +34,8 @@ enum RegistryLogin {
     Password(String, String),
     /// Path of a credential helper.
     Helper(String),
+    /// An entry of a task that has no password. It fails only the pulls from its own registry.
+    Incomplete,
 }
 
 /// An error in Docker's `config.json`. The message contains no password.
@@ -41,8 +43,6 @@ enum RegistryLogin {
 pub enum LoginsError {
     #[error("'credHelpers' must be an object with the name of a helper for each registry")]
     Helpers,
-    #[error("'{url}' needs 'auth', or 'username' and 'password'; only agents can have credential helpers")]
-    HelperOfTask { url: String },
     #[error("'{url}' needs 'auth', or 'username' and 'password'")]
     NoPassword { url: String },
     #[error("expected the JSON of Docker's config.json")]
@@ -101,8 +101,7 @@ impl Logins {
         let mut all = self.clone();
         let Some(bytes) = of_task else { return Ok(all) };
         for (url, entry) in entries(&serde_json::from_slice(bytes).unwrap_or_default())? {
-            let login = password(entry).ok_or_else(|| LoginsError::HelperOfTask { url: url.to_string() })?;
-            all.0.insert(host(url).to_owned(), login);
+            all.0.insert(host(url).to_owned(), password(entry).unwrap_or(RegistryLogin::Incomplete));
         }
         Ok(all)
     }
@@ -112,6 +111,11 @@ impl Logins {
         match self.0.get(host(registry)) {
             None => Ok(None),
             Some(RegistryLogin::Password(user, password)) => Ok(Some((user.clone(), password.clone()))),
+            Some(RegistryLogin::Incomplete) => Err(io::Error::other(format!(
+                "the login has no password for {}, because Docker keeps it in a credential helper, which only agents can \
+                 have; run 'docker --config=NEW_DIRECTORY login', and use the config.json there",
+                host(registry)
+            ))),
             Some(RegistryLogin::Helper(path)) => ask_helper(path, host(registry))
                 .map_err(|error| io::Error::other(format!("the credential helper {path} failed: {error}"))),
         }
@@ -131,8 +135,17 @@ impl Logins {
     }
 }
 
-fn entries(document: &Value) -> Result<&serde_json::Map<String, Value>, LoginsError> {
-    document.get("auths").unwrap_or(document).as_object().ok_or(LoginsError::Syntax)
+/// Returns one entry for each registry. A key that is only the registry's address precedes those with a path, such as
+/// the tokens that `docker login` stores beside the password for Docker Hub.
+fn entries(document: &Value) -> Result<Vec<(&String, &Value)>, LoginsError> {
+    let all = document.get("auths").unwrap_or(document).as_object().ok_or(LoginsError::Syntax)?;
+    let mut entries = Vec::from_iter(all);
+    entries.retain(|(url, _)| url.strip_prefix(DOCKER_HUB_SERVER).is_none_or(str::is_empty));
+    entries.sort_by_key(|&(url, entry)| {
+        (host(url), password(entry).is_none(), url != DOCKER_HUB_SERVER, url.matches('/').count())
+    });
+    entries.dedup_by(|(one, _), (other, _)| host(one) == host(other));
+    Ok(entries)
 }
 
 /// The login for one registry in Docker's `config.json`.
@@ -230,6 +243,20 @@ mod tests {
     }
 
     #[test]
+    fn tokens_of_docker_login_are_no_passwords() {
+        let file = br#"{"auths": {"https://index.docker.io/v1/": {"auth": "YTpi"},
+            "https://index.docker.io/v1/access-token": {"auth": "Yzpk"},
+            "https://index.docker.io/v1/refresh-token": {"auth": "Yzpk"},
+            "https://own/v2/other": {"auth": "Yzpk"}, "own": {"auth": "YTpi"}}}"#;
+        for logins in [Logins::parse(file), Logins::default().with(Some(file))].map(Result::unwrap) {
+            assert_eq!(
+                [basic(&logins, "docker.io").unwrap(), basic(&logins, "own").unwrap()],
+                ["Basic YTpi"; 2]
+            );
+        }
+    }
+
+    #[test]
     fn only_the_agent_has_credential_helpers() {
         let directory = tempfile::tempdir().unwrap();
         // Another process writes the program: one that this process forks meanwhile would keep it open, and so busy.
@@ -266,7 +293,9 @@ mod tests {
         let logins = parse(r#"{"auths": {"azure": {}}, "credsStore": "test"}"#).unwrap();
         assert_eq!(basic(&logins, "docker.io"), None, "a store is not asked about other registries");
 
-        assert!(logins.with(Some(with_store.as_bytes())).unwrap_err().to_string().contains("only agents"));
+        let of_task = logins.with(Some(with_store.as_bytes())).unwrap();
+        assert!(of_task.basic("docker.io").unwrap_err().to_string().contains("only agents"));
+        assert_eq!(basic(&of_task, "own").unwrap(), "Basic Yzpk");
         assert!(
             parse(r#"{"credHelpers": {"a": "other"}}"#)
                 .unwrap_err()
