@@ -6,6 +6,7 @@
 //! | `login`, `registry`, `archive`, `reach` | sources of images, and those that a team may use |
 //! | `pull`, `puller`, `progress` | downloads and unpacks the layers that are missing |
 //! | `layer`, `stages`, `whiteouts`, `overlay` | unpacks a layer, and stacks layers |
+//! | `layered_files` | reads a file of an image that is not mounted |
 //! | `copy` | copies an image for a container, where overlayfs is missing |
 //! | `store` | the actor that keeps the images of an agent, and removes unused ones |
 //! | `room` | free space and inodes of the disk |
@@ -18,6 +19,7 @@ pub(super) mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 pub(crate) mod layer;
+mod layered_files;
 pub(super) mod login;
 pub(super) mod manifest;
 pub(super) mod progress;

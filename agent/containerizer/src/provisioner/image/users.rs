@@ -5,6 +5,7 @@ use std::path::Path;
 
 use linux::task_dir::TaskDir;
 
+use super::layered_files::LayeredFiles;
 use crate::host::namespace::{ID_COUNT, NOBODY};
 use crate::plan::UserIds;
 
@@ -23,23 +24,10 @@ pub(crate) enum ImageUserError {
     OutOfRange { name: String },
 }
 
-/// Reads a regular file from the highest layer that has the path. Returns nothing if the image has no such file.
+/// Reads a regular file of an image. Returns nothing if the image has no such file.
 pub(crate) fn read_file(store: &Path, layers: &[String], path: &str) -> io::Result<String> {
-    let store = TaskDir::open_trusted(store)?;
-    for layer in layers.iter().rev() {
-        match store.read_file(Path::new(layer).join(path)) {
-            Ok(file) => return read_text(file),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            // A link, a whiteout or another special file hides the files of lower layers.
-            Err(error)
-                if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::NotADirectory) =>
-            {
-                break;
-            }
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(String::new())
+    let files = LayeredFiles { store: TaskDir::open_trusted(store)?, layers };
+    files.open(Path::new(path))?.map_or_else(|| Ok(String::new()), read_text)
 }
 
 fn read_text(file: impl Read) -> io::Result<String> {
