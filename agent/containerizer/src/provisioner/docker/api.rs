@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -235,6 +235,25 @@ pub(super) struct Summary {
 pub(super) struct ImageDetails {
     pub(super) repo_digests: Option<Vec<String>>,
     pub(super) config: Option<RuntimeDefaults>,
+    /// The origins of the image. Only the containerd image store reports them, since Docker 29.2.
+    identity: Option<ImageIdentity>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct ImageIdentity {
+    build: Option<Vec<IgnoredAny>>,
+    pull: Option<Vec<IgnoredAny>>,
+}
+
+impl ImageDetails {
+    /// Reports whether the image may have come from a registry. The containerd image store gives a digest also to the
+    /// images that were built on the host.
+    pub(super) fn is_from_registry(&self) -> bool {
+        let has_any = |records: &Option<Vec<IgnoredAny>>| records.as_ref().is_some_and(|all| !all.is_empty());
+        let is_built = self.identity.as_ref().is_some_and(|own| has_any(&own.build) && !has_any(&own.pull));
+        !is_built && self.repo_digests.as_ref().is_some_and(|digests| !digests.is_empty())
+    }
 }
 
 /// One line of the progress of a pull.
@@ -298,4 +317,21 @@ pub(super) struct JoinedNetwork {
     pub(super) ip_address: Option<String>,
     #[serde(rename = "GlobalIPv6Address")]
     pub(super) global_ipv6_address: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn image_that_was_built_on_the_host_is_recognized_in_both_image_stores() {
+        for (details, expected) in [
+            (r#"{"RepoDigests": []}"#, false),
+            (r#"{"RepoDigests": ["a@b"]}"#, true),
+            (r#"{"RepoDigests": ["a@b"], "Identity": {}}"#, true),
+            (r#"{"RepoDigests": ["a@b"], "Identity": {"Build": [{"Ref": "x"}]}}"#, false),
+            (r#"{"RepoDigests": ["a@b"], "Identity": {"Pull": [{"Repository": "a"}]}}"#, true),
+        ] {
+            let parsed: super::ImageDetails = serde_json::from_str(details).unwrap();
+            assert_eq!(parsed.is_from_registry(), expected, "{details}");
+        }
+    }
 }

@@ -155,7 +155,7 @@ impl DockerDaemon {
     fn inspect(&self, name: &str, image: &ImageName) -> io::Result<DockerImage> {
         let details: ImageDetails = api::decode(self.client.get(&format!("/images/{name}/json"))?)?;
         let names = details.repo_digests.iter().flatten();
-        let is_from_registry = names.clone().next().is_some();
+        let is_from_registry = details.is_from_registry();
         let mut digests: Vec<Digest> = names.filter_map(|other| image.digest_in(other)).collect();
         // With several digests, one may be that of this host's architecture, which other hosts cannot run.
         let digest = digests.pop().filter(|_| digests.is_empty());
