@@ -3,7 +3,9 @@
 use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
 use lettre::transport::smtp::authentication::Credentials;
+use lettre::transport::smtp::extension::ClientId;
 use lettre::{Message, SmtpTransport, Transport};
+use ureq::http::Uri;
 
 use super::formats;
 use crate::core::Notification;
@@ -51,12 +53,16 @@ impl Mailer {
         login: Option<&str>,
         mut domains: Vec<String>,
     ) -> Result<Self, MailError> {
+        let from: Mailbox = from.parse()?;
         let mut builder = SmtpTransport::from_url(url)?.timeout(Some(DELIVERY_TIMEOUT));
+        // The path of the URL is the name for the greeting. Some relays refuse the library's default, 127.0.0.1.
+        if !url.parse::<Uri>().is_ok_and(|url| url.path().len() > 1) {
+            builder = builder.hello_name(ClientId::Domain(from.email.domain().to_owned()));
+        }
         if let Some(login) = login {
             let (user, password) = login.split_once(':').ok_or(MailError::Login)?;
             builder = builder.credentials(Credentials::new(user.to_owned(), password.to_owned()));
         }
-        let from: Mailbox = from.parse()?;
         if domains.is_empty() {
             domains.push(from.email.domain().to_owned());
         }
