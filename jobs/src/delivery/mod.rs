@@ -13,10 +13,13 @@ mod tests;
 use std::sync::Arc;
 
 use api::notifications::{Recipient, UrlSource, WebhookFormat};
-use net_client::blocking::{CertificatesError, HttpOptions, Timeouts, system_tls};
+use net_client::blocking::Timeouts;
+use net_client::proxies::Proxies;
+use net_client::services::ServiceOptions;
+use net_client::trust::CertificatesError;
 use protocol::Owner;
 use tokio::sync::oneshot;
-use ureq::http::{StatusCode, Uri};
+use ureq::http::{Request, StatusCode, Uri};
 
 pub use addresses::AllowedTarget;
 pub use mail::{MailError, Mailer};
@@ -132,21 +135,21 @@ impl Courier {
         if format == WebhookFormat::Alertmanager && parsed.path() == "/" && parsed.query().is_none() {
             url = format!("{}{ALERTS_PATH}", url.trim_end_matches('/'));
         }
-        let mut options =
-            HttpOptions::new(Timeouts::Total { connect: DELIVERY_TIMEOUT, total: DELIVERY_TIMEOUT });
-        if parsed.scheme_str() == Some("https") {
-            options.tls = Some(system_tls()?);
-        }
+        let options =
+            ServiceOptions::new(Timeouts::Total { connect: DELIVERY_TIMEOUT, total: DELIVERY_TIMEOUT })?;
         // Members can replace the secrets of their team, also one that the rule of an administrator names.
         let is_trusted =
             owner.submitter.is_none() && (owner.team.is_default() || matches!(source, UrlSource::Literal(_)));
-        let agent = if is_trusted {
-            options.agent()
+        let client = if is_trusted {
+            options.client()
         } else {
-            options.agent_with_resolver(GuardedResolver(self.allowed_targets.clone()))
+            // A proxy would connect to an address that was not checked.
+            let direct = ServiceOptions { proxies: Proxies::default(), ..options };
+            direct.client_with_resolver(GuardedResolver(self.allowed_targets.clone()))
         };
+        let request = Request::post(url).header("content-type", "application/json");
         let response =
-            agent.post(url).content_type("application/json").send(formats::body(format, notification))?;
+            client.send(request.body(formats::body(format, notification)).map_err(ureq::Error::Http)?)?;
         if response.status().is_success() { Ok(()) } else { Err(SendError::Status(response.status())) }
     }
 

@@ -9,10 +9,11 @@ use std::str::FromStr;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::path::Path as ObjectPath;
 use object_store::{ClientConfigKey, MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig};
 
+use crate::bucket_client::BucketConnector;
 use crate::catalog::{self, BackupName};
 use crate::error::failed;
 use crate::limits::{BUCKET_RETRIES, BUCKET_TIMEOUT, PART_BYTES, VOLUME_PART_BYTES};
@@ -76,40 +77,39 @@ impl BucketUrl {
         name: BackupName,
         retention: BackupRetention,
     ) -> Result<(), BackupError> {
-        self.with_store(async |store| {
-            let mut all = self.list(store).await?;
-            if all.insert(name) {
-                let mut upload = store.put_multipart(&self.object(name)).await.map_err(self.failure())?;
-                let sent = self.send_parts(&directory.join(name.to_string()), upload.as_mut()).await;
-                if sent.is_err()
-                    && let Err(error) = upload.abort().await
-                {
-                    tracing::warn!(%name, %error, "cannot remove an incomplete upload");
-                }
-                sent?;
+        let bucket = self.open()?;
+        let mut all = bucket.runtime.block_on(self.list(&bucket.store))?;
+        if all.insert(name) {
+            let mut upload = BucketUpload::start(&bucket, self.object(name)).map_err(self.failure())?;
+            let sent = self.send_parts(&directory.join(name.to_string()), &mut upload);
+            if sent.is_err()
+                && let Err(error) = upload.abort()
+            {
+                tracing::warn!(%name, %error, "cannot remove an incomplete upload");
             }
-            for expired in retention.expired(&all, name) {
-                match store.delete(&self.object(expired)).await {
-                    // A site may protect its backups from the masters, and let the bucket expire them.
-                    Err(object_store::Error::PermissionDenied { .. }) => {
-                        tracing::info!(url = %self, "this login may not remove old backups; leaving them");
-                        break;
-                    }
-                    result => result.map_err(self.failure())?,
+            sent?;
+        }
+        for expired in retention.expired(&all, name) {
+            match bucket.runtime.block_on(bucket.store.delete(&self.object(expired))) {
+                // A site may protect its backups from the masters, and let the bucket expire them.
+                Err(object_store::Error::PermissionDenied { .. }) => {
+                    tracing::info!(url = %self, "this login may not remove old backups; leaving them");
+                    break;
                 }
+                result => result.map_err(self.failure())?,
             }
-            Ok(())
-        })
+        }
+        Ok(())
     }
 
-    async fn send_parts(&self, path: &Path, upload: &mut dyn MultipartUpload) -> Result<(), BackupError> {
+    fn send_parts(&self, path: &Path, upload: &mut BucketUpload<'_>) -> Result<(), BackupError> {
         let file = File::open(path).map_err(failed("open", path))?;
         loop {
             let part = read_part(&file).map_err(failed("read", path))?;
             if part.is_empty() {
-                return upload.complete().await.map(drop).map_err(self.failure());
+                return upload.complete().map_err(self.failure());
             }
-            upload.put_part(part.into()).await.map_err(self.failure())?;
+            upload.put_part(part.into()).map_err(self.failure())?;
         }
     }
 
@@ -144,6 +144,7 @@ impl BucketUrl {
             .map_err(BackupError::Thread)?;
         let builder = AmazonS3Builder::from_env()
             .with_bucket_name(&self.bucket)
+            .with_http_connector(BucketConnector)
             // The backups are encrypted, and requests carry only a signature of the login.
             .with_allow_http(true)
             .with_config(
@@ -157,8 +158,8 @@ impl BucketUrl {
             let reason = format!("{} is malformed", setting.as_ref().to_uppercase());
             return Err(BackupError::Bucket { url: self.to_string(), reason });
         }
-        let store = runtime.block_on(async { builder.build() }).map_err(self.failure())?;
-        Ok(OpenBucket { url: self.clone(), store, runtime })
+        let store = runtime.block_on(async { builder.clone().build() }).map_err(self.failure())?;
+        Ok(OpenBucket { url: self.clone(), builder, store, runtime })
     }
 
     fn failure(&self) -> impl Fn(object_store::Error) -> BackupError {
@@ -172,6 +173,7 @@ impl BucketUrl {
 /// The backups of volumes in a bucket.
 pub(crate) struct OpenBucket {
     url: BucketUrl,
+    builder: AmazonS3Builder,
     store: AmazonS3,
     runtime: tokio::runtime::Runtime,
 }
@@ -182,7 +184,11 @@ impl OpenBucket {
     }
 
     fn wait<T>(&self, request: impl Future<Output = object_store::Result<T>>) -> io::Result<T> {
-        self.runtime.block_on(request).map_err(self.url.failure()).map_err(io::Error::other)
+        self.runtime.block_on(request).map_err(self.io_failure())
+    }
+
+    fn io_failure(&self) -> impl Fn(object_store::Error) -> io::Error {
+        move |error| io::Error::other(self.url.failure()(error))
     }
 }
 
@@ -205,8 +211,8 @@ impl Shelf for OpenBucket {
     }
 
     fn create(&self, path: &str) -> io::Result<Box<dyn ShelfUpload + '_>> {
-        let upload = self.wait(self.store.put_multipart(&self.object(path)))?;
-        Ok(Box::new(BucketUpload { bucket: self, upload }))
+        let upload = BucketUpload::start(self, self.object(path)).map_err(self.io_failure())?;
+        Ok(Box::new(upload))
     }
 
     fn remove(&self, path: &str) -> io::Result<()> {
@@ -216,16 +222,54 @@ impl Shelf for OpenBucket {
 
 struct BucketUpload<'a> {
     bucket: &'a OpenBucket,
+    path: ObjectPath,
     upload: Box<dyn MultipartUpload>,
+    has_parts: bool,
+}
+
+impl<'a> BucketUpload<'a> {
+    fn start(bucket: &'a OpenBucket, path: ObjectPath) -> object_store::Result<Self> {
+        let upload = bucket.runtime.block_on(bucket.store.put_multipart(&path))?;
+        Ok(Self { bucket, path, upload, has_parts: false })
+    }
+
+    /// Sends the next part. A bucket with Object Lock demands checksums, which some other servers reject. So the upload
+    /// starts again with them if the server asks for one.
+    fn put_part(&mut self, part: Bytes) -> object_store::Result<()> {
+        let bucket = self.bucket;
+        let is_first = !std::mem::replace(&mut self.has_parts, true);
+        bucket.runtime.block_on(async {
+            match self.upload.put_part(part.clone().into()).await {
+                Err(error) if is_first && demands_checksum(&error) => {
+                    if let Err(error) = self.upload.abort().await {
+                        tracing::warn!(path = %self.path, %error, "cannot remove an incomplete upload");
+                    }
+                    let store = bucket.builder.clone().with_checksum_algorithm(Checksum::SHA256).build()?;
+                    self.upload = store.put_multipart(&self.path).await?;
+                    self.upload.put_part(part.into()).await
+                }
+                sent => sent,
+            }
+        })
+    }
+
+    fn complete(&mut self) -> object_store::Result<()> {
+        self.bucket.runtime.block_on(self.upload.complete()).map(drop)
+    }
+}
+
+/// The library has the server's response only as text. Amazon and MinIO name the header in their message.
+fn demands_checksum(error: &object_store::Error) -> bool {
+    error.to_string().to_ascii_lowercase().contains("content-md5")
 }
 
 impl ShelfUpload for BucketUpload<'_> {
     fn append(&mut self, part: Bytes) -> io::Result<()> {
-        self.bucket.wait(self.upload.put_part(part.into()))
+        self.put_part(part).map_err(self.bucket.io_failure())
     }
 
     fn commit(&mut self) -> io::Result<()> {
-        self.bucket.wait(self.upload.complete()).map(drop)
+        self.complete().map_err(self.bucket.io_failure())
     }
 
     fn abort(&mut self) -> io::Result<()> {

@@ -14,6 +14,7 @@
 
 mod archive;
 mod bucket;
+mod bucket_client;
 mod catalog;
 mod error;
 mod http;

@@ -1,4 +1,4 @@
-//! The setup of blocking HTTP clients, which are agents of [`ureq`].
+//! The setup of blocking HTTP clients, which are agents of [`ureq`]. For outside services, see [`crate::services`].
 //!
 //! All of them name Meseta as their user agent, and return a response with any status as `Ok`.
 //!
@@ -7,31 +7,23 @@
 //!
 //! use net_client::blocking::{HttpOptions, Timeouts};
 //!
-//! let options = HttpOptions { max_redirects: 10, ..HttpOptions::new(Timeouts::Stall(Duration::from_secs(60))) };
-//! assert_eq!(options.agent().config().max_redirects(), 10);
+//! let agent = HttpOptions::new(Timeouts::Stall(Duration::from_secs(60))).agent();
+//! assert_eq!(agent.config().max_redirects(), 0);
 //! ```
 
-use std::io;
 use std::net::IpAddr;
-use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 use std::thread;
 use std::time::Duration;
 
 use ureq::config::Config;
 use ureq::http::Uri;
-use ureq::tls::{PemItem, RootCerts, TlsConfig, TlsConfigBuilder, parse_pem};
+use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsConfigBuilder};
 use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{Connector, DefaultConnector, NextTimeout};
-use ureq::{Agent, Error, Proxy};
+use ureq::{Agent, Error};
 
-/// Environment variable with the path of trusted certificates. Source: OpenSSL.
-pub const CERTIFICATES_VARIABLE: &str = "SSL_CERT_FILE";
-/// Default paths of trusted certificates. If none exists, Mozilla's list is used, which the `webpki-roots`
-/// crate contains.
-const SYSTEM_CERTIFICATES: [&str; 3] =
-    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
+use crate::trust::{self, CertificatesError};
 
 /// The time after which a request fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,11 +46,6 @@ pub enum Timeouts {
 pub struct HttpOptions {
     /// The time after which a request fails.
     pub timeouts: Timeouts,
-    /// Number of redirects that are followed, without the header `Authorization`. With zero, the caller gets
-    /// the redirect as the response.
-    pub max_redirects: u32,
-    /// Whether the proxies of `http_proxy` and similar variables are used.
-    pub uses_proxies: bool,
     /// Whether connections stay open for later requests.
     pub reuses_connections: bool,
     /// Trusted authorities and the certificate of the client. Absent: Mozilla's list, and no certificate.
@@ -66,9 +53,9 @@ pub struct HttpOptions {
 }
 
 impl HttpOptions {
-    /// Creates options without redirects, proxies and reuse of connections.
+    /// Creates options without reuse of connections.
     pub fn new(timeouts: Timeouts) -> Self {
-        Self { timeouts, max_redirects: 0, uses_proxies: false, reuses_connections: false, tls: None }
+        Self { timeouts, reuses_connections: false, tls: None }
     }
 
     /// Creates a client that connects to the host of each URL.
@@ -97,14 +84,13 @@ impl HttpOptions {
         Agent::with_parts(self.config(), connector, SystemResolver)
     }
 
-    fn config(&self) -> Config {
-        let proxy = if self.uses_proxies { Proxy::try_from_env() } else { None };
+    pub(crate) fn config(&self) -> Config {
         let mut config = Agent::config_builder()
             .http_status_as_error(false)
             .user_agent(concat!("meseta/", env!("CARGO_PKG_VERSION")))
-            .max_redirects(self.max_redirects)
+            .max_redirects(0)
             .tls_config(self.tls.clone().unwrap_or_else(|| tls_builder().build()))
-            .proxy(proxy);
+            .proxy(None);
         if !self.reuses_connections {
             config = config.max_idle_connections(0);
         }
@@ -163,38 +149,19 @@ impl Resolver for FixedAddress {
     }
 }
 
-/// The file that [`CERTIFICATES_VARIABLE`] names cannot be read.
-#[derive(Debug, thiserror::Error)]
-#[error("cannot read {}: {error}", path.display())]
-pub struct CertificatesError {
-    /// The value of the variable.
-    pub path: PathBuf,
-    /// The reason why the file cannot be read.
-    pub error: io::Error,
-}
-
 /// Starts TLS settings. Those of [`TlsConfig::builder`] have no cryptography, so every connection with them would fail.
-#[expect(deprecated, reason = "ring is the only library of cryptography in the program")]
 pub fn tls_builder() -> TlsConfigBuilder {
-    TlsConfig::builder()
-        .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    TlsConfig::builder().unversioned_rustls_crypto_provider(trust::provider())
 }
 
-/// Returns TLS settings that trust the authorities in [`CERTIFICATES_VARIABLE`], or else those of this host.
+/// Returns TLS settings with the authorities of this host, for a master with a public certificate.
 ///
 /// # Errors
-/// The variable names a file that cannot be read.
+/// The certificates cannot be read.
 pub fn system_tls() -> Result<TlsConfig, CertificatesError> {
-    let text = match std::env::var_os(CERTIFICATES_VARIABLE).map(PathBuf::from) {
-        Some(path) => Some(std::fs::read(&path).map_err(|error| CertificatesError { path, error })?),
-        None => SYSTEM_CERTIFICATES.iter().find_map(|path| std::fs::read(path).ok()),
-    };
-    let roots = text.map_or(RootCerts::WebPki, |text| {
-        let certificates = parse_pem(&text).filter_map(|item| match item {
-            Ok(PemItem::Certificate(certificate)) => Some(certificate),
-            _ => None,
-        });
-        RootCerts::from(certificates.collect::<Vec<_>>())
+    let roots = trust::system_bundle()?.map_or(RootCerts::WebPki, |pem| {
+        let certificates = trust::certificates_in(&pem);
+        RootCerts::from(Vec::from_iter(certificates.iter().map(|der| Certificate::from_der(der).to_owned())))
     });
     Ok(tls_builder().root_certs(roots).build())
 }

@@ -19,8 +19,9 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
 
-use crate::unverified_tls;
+use crate::trust::unverified_config;
 
 /// Maximum size of the head of a response, in bytes.
 pub const MAX_HEAD_BYTES: usize = 64 << 10;
@@ -157,7 +158,8 @@ pub fn get<'a>(
         let exchanged = match encryption {
             Encryption::None => exchange(stream, address, request).await,
             Encryption::UnverifiedTls => {
-                let stream = unverified_tls::connect(stream, address.ip()).await;
+                let stream =
+                    TlsConnector::from(unverified_config()).connect(address.ip().into(), stream).await;
                 exchange(stream.map_err(|error| GetError::Handshake(address, error))?, address, request).await
             }
         };

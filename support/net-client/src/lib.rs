@@ -2,7 +2,9 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`blocking`] | HTTP for code that has its own thread: commands, downloads, registries |
+//! | [`blocking`] | HTTP for code that has its own thread: commands, and daemons on Unix sockets |
+//! | [`services`] | the same for outside services, such as registries |
+//! | [`proxies`], [`trust`], [`tls_transport`] | the rules for their proxies and certificates |
 //! | `http` | asynchronous HTTP requests to an address: health checks, the search for masters of Mesos |
 //! | `grpc` | unary gRPC calls: health checks |
 //! | `csi` | calls to storage plugins |
@@ -16,8 +18,10 @@ pub mod csi;
 pub mod grpc;
 #[cfg(feature = "async")]
 pub mod http;
-#[cfg(feature = "async")]
-mod unverified_tls;
+pub mod proxies;
+pub mod services;
+pub mod tls_transport;
+pub mod trust;
 
 /// Returns the innermost source of an error. The outer errors of hyper and tonic only name a category.
 #[cfg(feature = "async")]

@@ -1,19 +1,166 @@
-//! TLS without verification of the server's certificate: a check tests whether the server responds, not its identity.
+//! The certificates that Meseta accepts from outside services.
 
-use std::net::IpAddr;
+use std::io;
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use tokio_rustls::rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+
+/// Environment variable with the path of trusted certificates. Source: OpenSSL.
+pub const CERTIFICATES_VARIABLE: &str = "SSL_CERT_FILE";
+/// Default paths of trusted certificates. If none exists, Mozilla's list is used.
+const SYSTEM_CERTIFICATES: [&str; 3] =
+    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
+
+/// The reason why no server could be verified.
+#[derive(Debug, thiserror::Error)]
+pub enum CertificatesError {
+    /// The file that [`CERTIFICATES_VARIABLE`] names cannot be read.
+    #[error("cannot read {}: {error}", path.display())]
+    Unreadable {
+        /// The value of the variable.
+        path: PathBuf,
+        /// The reason why the file cannot be read.
+        error: io::Error,
+    },
+    /// A text has no usable certificate.
+    #[error("the trusted certificates are missing or malformed; expected PEM, with 'BEGIN CERTIFICATE'")]
+    Empty,
+}
+
+/// Returns the only library of cryptography in the program.
+#[expect(deprecated, reason = "ring is the only library of cryptography in the program")]
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
+/// Returns the certificates in a text. A bundle may also have keys and comments.
+pub(crate) fn certificates_in(pem: &[u8]) -> Vec<CertificateDer<'static>> {
+    CertificateDer::pem_slice_iter(pem).filter_map(Result::ok).collect()
+}
+
+/// Reads the file in [`CERTIFICATES_VARIABLE`], or else that of this host, if it has one.
+pub(crate) fn system_bundle() -> Result<Option<Vec<u8>>, CertificatesError> {
+    let Some(path) =
+        std::env::var_os(CERTIFICATES_VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from)
+    else {
+        return Ok(SYSTEM_CERTIFICATES.iter().find_map(|path| std::fs::read(path).ok()));
+    };
+    std::fs::read(&path).map(Some).map_err(|error| CertificatesError::Unreadable { path, error })
+}
+
+/// The authorities by which servers are verified. A server may also present one of these certificates as its own.
+#[derive(Debug)]
+pub struct ServerTrust {
+    certificates: Vec<CertificateDer<'static>>,
+    chains: Arc<WebPkiServerVerifier>,
+}
+
+impl ServerTrust {
+    /// Trusts the certificates in [`CERTIFICATES_VARIABLE`], or else those of this host.
+    ///
+    /// # Errors
+    /// The variable names a file that cannot be read, or that has no certificate.
+    pub fn of_system() -> Result<Self, CertificatesError> {
+        match system_bundle()? {
+            Some(pem) => Self::of_pem(&pem),
+            None => Self::new(RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() }, Vec::new()),
+        }
+    }
+
+    /// Trusts only the certificates in a text.
+    ///
+    /// # Errors
+    /// The text has none.
+    pub fn of_pem(pem: &[u8]) -> Result<Self, CertificatesError> {
+        let certificates = certificates_in(pem);
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(certificates.iter().cloned());
+        Self::new(roots, certificates)
+    }
+
+    fn new(
+        roots: RootCertStore,
+        certificates: Vec<CertificateDer<'static>>,
+    ) -> Result<Self, CertificatesError> {
+        let chains = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build();
+        Ok(Self { certificates, chains: chains.map_err(|_| CertificatesError::Empty)? })
+    }
+
+    /// Returns the settings of a client that verifies servers in this way.
+    pub fn into_config(self) -> ClientConfig {
+        config_with(Arc::new(self))
+    }
+}
+
+fn config_with(verifier: Arc<dyn ServerCertVerifier>) -> ClientConfig {
+    ClientConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .expect("ring must support TLS")
+        .dangerous()
+        .with_custom_certificate_verifier(verifier)
+        .with_no_client_auth()
+}
+
+/// Reports whether a certificate is within its dates, but marked as an authority, as `openssl req -x509` does.
+fn is_marked_as_authority(error: &Error) -> bool {
+    let Error::InvalidCertificate(CertificateError::Other(other)) = error else { return false };
+    matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity))
+}
+
+impl ServerCertVerifier for ServerTrust {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        match self.chains.verify_server_cert(own, intermediates, name, ocsp, now) {
+            Err(error) if is_marked_as_authority(&error) => {
+                if !self.certificates.iter().any(|trusted| trusted == own) {
+                    return Err(CertificateError::UnknownIssuer.into());
+                }
+                verify_server_name(&ParsedCertificate::try_from(own)?, name)?;
+                Ok(ServerCertVerified::assertion())
+            }
+            result => result,
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.chains.verify_tls12_signature(message, own, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.chains.verify_tls13_signature(message, own, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.chains.supported_verify_schemes()
+    }
+}
 
 /// Accepts every certificate, as `curl -k` does.
 #[derive(Debug)]
-struct AcceptAnyCertificate(Arc<CryptoProvider>);
+struct AcceptAnyCertificate;
 
 impl ServerCertVerifier for AcceptAnyCertificate {
     fn verify_server_cert(
@@ -46,28 +193,41 @@ impl ServerCertVerifier for AcceptAnyCertificate {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
+        provider().signature_verification_algorithms.supported_schemes()
     }
 }
 
-/// Returns the shared configuration. It is created on first use, because most tasks have no HTTPS check.
-fn config() -> Result<Arc<ClientConfig>, Error> {
+/// Returns the settings of a client that encrypts, but verifies nothing: for health checks, which test whether a server
+/// responds, and for the servers that an operator has exempted.
+pub fn unverified_config() -> Arc<ClientConfig> {
     static CONFIG: OnceLock<Arc<ClientConfig>> = OnceLock::new();
-    if let Some(config) = CONFIG.get() {
-        return Ok(config.clone());
-    }
-    #[expect(deprecated, reason = "ring is the only library of cryptography in the program")]
-    let provider = Arc::new(ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider.clone())
-        .with_safe_default_protocol_versions()?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate(provider)))
-        .with_no_client_auth();
-    Ok(CONFIG.get_or_init(|| Arc::new(config)).clone())
+    CONFIG.get_or_init(|| Arc::new(config_with(Arc::new(AcceptAnyCertificate)))).clone()
 }
 
-/// Performs the TLS handshake.
-pub(crate) async fn connect(stream: TcpStream, host: IpAddr) -> std::io::Result<TlsStream<TcpStream>> {
-    let config = config().map_err(std::io::Error::other)?;
-    TlsConnector::from(config).connect(ServerName::from(host), stream).await
+#[cfg(test)]
+mod tests {
+    use rcgen::{BasicConstraints, Certificate, CertificateParams, IsCa, KeyPair, date_time_ymd};
+
+    use super::*;
+
+    fn self_signed(last_year: i32) -> Certificate {
+        let mut parameters = CertificateParams::new(["registry.test".to_owned()]).unwrap();
+        parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        parameters.not_after = date_time_ymd(last_year, 1, 1);
+        parameters.self_signed(&KeyPair::generate().unwrap()).unwrap()
+    }
+
+    #[test]
+    fn trusted_authority_may_serve_under_its_own_name_until_it_expires() {
+        let [trusted, expired, unknown] = [3000, 2001, 3000].map(self_signed);
+        let trust = ServerTrust::of_pem((trusted.pem() + &expired.pem()).as_bytes()).unwrap();
+        let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(1_800_000_000));
+        let accepts = |own: &Certificate, name: &'static str| {
+            trust.verify_server_cert(own.der(), &[], &name.try_into().unwrap(), &[], now).is_ok()
+        };
+        assert!(accepts(&trusted, "registry.test"));
+        assert!(!accepts(&trusted, "other.test"));
+        assert!(!accepts(&expired, "registry.test"));
+        assert!(!accepts(&unknown, "registry.test"));
+    }
 }

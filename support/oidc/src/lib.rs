@@ -5,6 +5,7 @@
 
 #![warn(missing_docs)]
 
+mod device;
 mod types;
 
 use std::collections::BTreeSet;
@@ -14,9 +15,11 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use net_client::blocking::{CertificatesError, HttpOptions, Timeouts, system_tls};
-use openidconnect::core::{CoreAuthenticationFlow, CoreClient, CoreDeviceAuthorizationResponse};
-use openidconnect::url::form_urlencoded::byte_serialize;
+use net_client::blocking::Timeouts;
+use net_client::services::{ServiceClient, ServiceOptions};
+use net_client::trust::CertificatesError;
+use openidconnect::core::{CoreAuthenticationFlow, CoreClient};
+use openidconnect::url::form_urlencoded::{Serializer, byte_serialize};
 use openidconnect::{
     ClientId, ClientSecret, CsrfToken, DeviceCodeErrorResponse, DeviceCodeErrorResponseType, HttpRequest,
     HttpResponse, IssuerUrl, Nonce, NonceVerifier, PkceCodeChallenge, RedirectUrl, Scope, SyncHttpClient,
@@ -24,6 +27,7 @@ use openidconnect::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub use device::DeviceGrant;
 use types::{DiscoveredClient, DiscoveredMetadata, IssuedTokens, UserInfo};
 
 /// Time for one request to the provider.
@@ -35,16 +39,24 @@ const MAX_RESPONSE_BYTES: u64 = 1 << 20;
 pub struct ProviderSettings {
     /// URL of the provider, exactly as its tokens name it.
     pub issuer: String,
-    /// Name of the cluster at the provider.
-    pub client_id: String,
-    /// Absent for a public client.
-    pub client_secret: Option<String>,
+    /// The client for all logins.
+    pub client: Registration,
+    /// Another client for the logins of commands. Google has a type of client for each flow.
+    pub device_client: Option<Registration>,
     /// Scopes besides `openid`. Absent: those of `profile`, `email` and `groups` that the provider lists.
     pub scopes: Option<Vec<String>>,
     /// The claim with the name of a person.
     pub name_claim: String,
     /// The claim with the groups of a person.
     pub groups_claim: String,
+}
+
+/// A client at a provider.
+pub struct Registration {
+    /// The name of the client.
+    pub id: String,
+    /// Absent for a public client.
+    pub secret: Option<String>,
 }
 
 /// Reason why a login has no result.
@@ -77,22 +89,8 @@ pub struct Person {
     pub subject: String,
     /// The name, which people can choose themselves at some providers.
     pub name: String,
-    /// The groups at the time of the login.
-    pub groups: BTreeSet<String>,
-}
-
-/// A login that a person confirms on another device.
-pub struct DeviceGrant {
-    /// The page that the person opens.
-    pub url: String,
-    /// The code that the person enters or compares there.
-    pub user_code: String,
-    /// The secret for [`Provider::finish_device_login`].
-    pub device_code: String,
-    /// Pause between two calls of that method.
-    pub interval: Duration,
-    /// Time until the codes expire.
-    pub lifetime: Duration,
+    /// The groups at the time of the login. Absent if there are too many for a token, as Entra ID reports beyond 200.
+    pub groups: Option<BTreeSet<String>>,
 }
 
 /// An unfinished login, which a browser stores while it visits the provider.
@@ -110,7 +108,7 @@ pub struct BrowserGrant {
 pub struct Provider {
     settings: ProviderSettings,
     issuer: IssuerUrl,
-    http: ureq::Agent,
+    http: ServiceClient,
     metadata: Mutex<Option<DiscoveredMetadata>>,
 }
 
@@ -125,51 +123,13 @@ impl Provider {
         if issuer.url().scheme() != "https" && !is_loopback {
             return Err(ProviderError::InvalidIssuer);
         }
-        let options = HttpOptions {
-            uses_proxies: !is_loopback,
-            tls: Some(system_tls()?),
-            ..HttpOptions::new(Timeouts::Total { connect: TIMEOUT, total: TIMEOUT })
-        };
-        Ok(Self { settings, issuer, http: options.agent(), metadata: Mutex::default() })
+        let http = ServiceOptions::new(Timeouts::Total { connect: TIMEOUT, total: TIMEOUT })?.client();
+        Ok(Self { settings, issuer, http, metadata: Mutex::default() })
     }
 
     /// Returns the URL of the provider.
     pub fn issuer(&self) -> &str {
         &self.settings.issuer
-    }
-
-    /// Starts the login of a command.
-    ///
-    /// # Errors
-    /// The provider cannot be reached, or does not permit the device flow.
-    pub fn start_device_login(&self) -> Result<DeviceGrant, ProviderError> {
-        let metadata = self.metadata()?;
-        let Some(url) = metadata.additional_metadata().device_authorization_endpoint.clone() else {
-            return Err(ProviderError::Unusable("it offers no device flow; enable that there".into()));
-        };
-        let scopes = self.scopes(&metadata);
-        let client = self.client(metadata).set_device_authorization_url(url);
-        let grant: CoreDeviceAuthorizationResponse =
-            client.exchange_device_code().add_scopes(scopes).request(self).map_err(unusable)?;
-        let complete = grant.verification_uri_complete().map(|url| url.secret().clone());
-        Ok(DeviceGrant {
-            url: complete.unwrap_or_else(|| grant.verification_uri().to_string()),
-            user_code: grant.user_code().secret().clone(),
-            device_code: grant.device_code().secret().clone(),
-            interval: grant.interval(),
-            lifetime: grant.expires_in(),
-        })
-    }
-
-    /// Asks once whether the person has confirmed the login of a command.
-    ///
-    /// # Errors
-    /// [`ProviderError::Pending`] until then.
-    pub fn finish_device_login(&self, device_code: &str) -> Result<Person, ProviderError> {
-        let grant_type = "urn:ietf:params:oauth:grant-type:device_code";
-        let tokens = self.request_tokens(&[("grant_type", grant_type), ("device_code", device_code)])?;
-        // The device flow has no nonce.
-        self.identify(tokens, |_: Option<&Nonce>| Ok(()))
     }
 
     /// Starts the login of a browser. The provider checks that `redirect_uri` is registered.
@@ -179,8 +139,8 @@ impl Provider {
     pub fn start_browser_login(&self, redirect_uri: String) -> Result<BrowserGrant, ProviderError> {
         let metadata = self.metadata()?;
         let scopes = self.scopes(&metadata);
-        let client =
-            self.client(metadata).set_redirect_uri(RedirectUrl::new(redirect_uri.clone()).map_err(denied)?);
+        let client = client_of(&self.settings.client, metadata)
+            .set_redirect_uri(RedirectUrl::new(redirect_uri.clone()).map_err(denied)?);
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         let (url, state, nonce) = client
             .authorize_url(
@@ -205,32 +165,52 @@ impl Provider {
     /// # Errors
     /// The provider cannot be reached, or the code does not belong to the grant.
     pub fn finish_browser_login(&self, grant: BrowserGrant, code: &str) -> Result<Person, ProviderError> {
-        let tokens = self.request_tokens(&[
-            ("grant_type", "authorization_code"),
-            ("code", code),
-            ("code_verifier", &grant.verifier),
-            ("redirect_uri", &grant.redirect_uri),
-        ])?;
-        self.identify(tokens, &Nonce::new(grant.nonce))
+        let tokens = self.request_tokens(
+            &self.settings.client,
+            &[
+                ("grant_type", "authorization_code"),
+                ("code", code),
+                ("code_verifier", &grant.verifier),
+                ("redirect_uri", &grant.redirect_uri),
+            ],
+        )?;
+        self.identify(&self.settings.client, tokens, &Nonce::new(grant.nonce))
+    }
+
+    /// Posts a form with the login of a client.
+    fn post(
+        &self,
+        url: &str,
+        client: &Registration,
+        form: &[(&str, &str)],
+    ) -> Result<HttpResponse, ProviderError> {
+        let mut request = ureq::http::Request::post(url)
+            .header("accept", "application/json")
+            .header("content-type", "application/x-www-form-urlencoded");
+        let mut form = form.to_vec();
+        if let Some(secret) = &client.secret {
+            let login = [&client.id, secret].map(|part| byte_serialize(part.as_bytes()).collect::<String>());
+            request = request.header("authorization", format!("Basic {}", STANDARD.encode(login.join(":"))));
+        } else {
+            form.push(("client_id", &client.id));
+        }
+        let body = Serializer::new(String::new()).extend_pairs(form).finish();
+        self.call(request.body(body.into_bytes()).map_err(unusable)?).map_err(unusable)
     }
 
     /// Calls the token endpoint once. For a device, the library would poll until the person has answered.
-    fn request_tokens(&self, parameters: &[(&str, &str)]) -> Result<IssuedTokens, ProviderError> {
+    fn request_tokens(
+        &self,
+        client: &Registration,
+        form: &[(&str, &str)],
+    ) -> Result<IssuedTokens, ProviderError> {
         let metadata = self.metadata()?;
         let url =
             metadata.token_endpoint().ok_or(ProviderError::Unusable("it has no token endpoint".into()))?;
-        let mut request = self.http.post(url.as_str()).header("accept", "application/json");
-        let mut form = parameters.to_vec();
-        if let Some(secret) = &self.settings.client_secret {
-            let login = [&self.settings.client_id, secret]
-                .map(|part| byte_serialize(part.as_bytes()).collect::<String>());
-            request = request.header("authorization", format!("Basic {}", STANDARD.encode(login.join(":"))));
-        } else {
-            form.push(("client_id", &self.settings.client_id));
-        }
-        let response = request.send_form(form).and_then(read).map_err(unusable)?;
+        let response = self.post(url.as_str(), client, form)?;
         if response.status().is_success() {
-            return serde_json::from_slice(response.body()).map_err(unusable);
+            // The code is used up, so another attempt is pointless.
+            return serde_json::from_slice(response.body()).map_err(denied);
         }
         let error: DeviceCodeErrorResponse = serde_json::from_slice(response.body()).map_err(unusable)?;
         Err(match error.error() {
@@ -241,10 +221,23 @@ impl Provider {
     }
 
     /// Verifies the ID token, and asks the provider for the claims that are not in it.
-    fn identify(&self, tokens: IssuedTokens, nonce: impl NonceVerifier) -> Result<Person, ProviderError> {
+    fn identify(
+        &self,
+        own: &Registration,
+        tokens: IssuedTokens,
+        nonce: impl NonceVerifier,
+    ) -> Result<Person, ProviderError> {
         // The provider may have replaced its keys.
-        let client = self.client(self.discover()?);
-        let verified = tokens.id_token.into_claims(&client.id_token_verifier(), nonce).map_err(denied)?;
+        let client = client_of(own, self.discover()?);
+        let verifier = client.id_token_verifier().set_other_audience_verifier_fn(|_| true);
+        let verified = tokens.id_token.into_claims(&verifier, nonce).map_err(denied)?;
+        // Zitadel adds its project as an audience. Source of the condition: OpenID Connect Core, 3.1.3.7.
+        let is_ours = verified.authorized_party().is_some_and(|party| party.as_str() == own.id);
+        if verified.audiences().len() > 1 && !is_ours {
+            return Err(ProviderError::Denied(
+                "its token has several audiences, and was not issued to this client".into(),
+            ));
+        }
         let subject = verified.subject().clone();
         let mut sources = vec![serde_json::to_value(verified).map_err(unusable)?];
         let ProviderSettings { name_claim, groups_claim, .. } = &self.settings;
@@ -255,11 +248,7 @@ impl Provider {
             sources.push(serde_json::to_value(more).map_err(unusable)?);
         }
         let name = name_in(&sources, name_claim)?;
-        let groups = match sources.iter().find_map(|claims| claims.get(groups_claim)) {
-            Some(Value::Array(groups)) => groups.iter().filter_map(Value::as_str).map(Into::into).collect(),
-            Some(Value::String(only)) => BTreeSet::from([only.clone()]),
-            _ => BTreeSet::new(),
-        };
+        let groups = groups_in(&sources, groups_claim);
         Ok(Person { subject: subject.to_string(), name: name.to_owned(), groups })
     }
 
@@ -272,15 +261,6 @@ impl Provider {
             .into_iter()
             .filter(|scope| metadata.scopes_supported().is_none_or(|all| all.contains(scope)))
             .collect()
-    }
-
-    fn client(&self, metadata: DiscoveredMetadata) -> DiscoveredClient {
-        let id = ClientId::new(self.settings.client_id.clone());
-        CoreClient::from_provider_metadata(
-            metadata,
-            id,
-            self.settings.client_secret.clone().map(ClientSecret::new),
-        )
     }
 
     /// Returns the endpoints as they were at the last login.
@@ -301,10 +281,29 @@ impl SyncHttpClient for Provider {
 
     fn call(&self, request: HttpRequest) -> Result<HttpResponse, ureq::Error> {
         read(if request.body().is_empty() {
-            self.http.run(request.map(drop))
+            self.http.send(request.map(drop))
         } else {
-            self.http.run(request)
+            self.http.send(request)
         }?)
+    }
+}
+
+fn client_of(own: &Registration, metadata: DiscoveredMetadata) -> DiscoveredClient {
+    CoreClient::from_provider_metadata(
+        metadata,
+        ClientId::new(own.id.clone()),
+        own.secret.clone().map(ClientSecret::new),
+    )
+}
+
+/// Returns the groups from the first set of claims that has them, or `None` if the provider only refers to a list.
+fn groups_in(sources: &[Value], groups_claim: &str) -> Option<BTreeSet<String>> {
+    let is_omitted = |claims: &Value| !claims["_claim_names"][groups_claim].is_null();
+    match sources.iter().find_map(|claims| claims.get(groups_claim)) {
+        Some(Value::Array(groups)) => Some(groups.iter().filter_map(Value::as_str).map(Into::into).collect()),
+        Some(Value::String(only)) => Some(BTreeSet::from([only.clone()])),
+        _ if sources.iter().any(is_omitted) => None,
+        _ => Some(BTreeSet::new()),
     }
 }
 
@@ -345,7 +344,15 @@ fn with_causes(error: &dyn Error) -> String {
 mod tests {
     use serde_json::json;
 
-    use super::name_in;
+    use super::{groups_in, name_in};
+
+    #[test]
+    fn omitted_groups_differ_from_no_groups() {
+        assert_eq!(groups_in(&[json!({})], "groups"), Some([].into()));
+        let overage = json!({ "_claim_names": { "groups": "src1" } });
+        assert_eq!(groups_in(&[overage.clone(), json!({})], "groups"), None);
+        assert_eq!(groups_in(&[overage, json!({ "groups": "a" })], "groups"), Some(["a".to_owned()].into()));
+    }
 
     #[test]
     fn email_address_is_a_name_only_if_that_address_is_verified() {

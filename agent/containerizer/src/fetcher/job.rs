@@ -11,7 +11,8 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
-use net_client::blocking::CERTIFICATES_VARIABLE;
+use net_client::proxies::PROXY_VARIABLES;
+use net_client::trust::CERTIFICATES_VARIABLE;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, Command};
@@ -233,25 +234,14 @@ async fn read_limited(from: Option<impl AsyncRead + Unpin>) -> io::Result<String
 
 impl Source {
     /// Returns the environment variables that select the proxy and the trusted certificates for this source.
-    /// Like curl, uses the proxy of the URL's scheme, or else the one for all schemes.
     fn network_environment(&self) -> Vec<(&'static str, OsString)> {
-        let url = match self {
-            Self::Http(url) => url,
-            Self::S3(object) => &object.url,
-            Self::External(_) => return external::inherited_variables(),
-            Self::File(_) | Self::Inline(_) | Self::Upload(_) => return Vec::new(),
-        };
-        let secure = url.starts_with("https:");
-        let names: &[&str] = if secure {
-            &["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"]
-        } else {
-            &["http_proxy", "HTTP_PROXY", "all_proxy", "ALL_PROXY"]
-        };
-        let first =
-            |names: &[&str]| names.iter().find_map(std::env::var_os).filter(|value| !value.is_empty());
-        let proxy = first(names).map(|value| ("ALL_PROXY", value));
-        let no_proxy = first(&["no_proxy", "NO_PROXY"]).map(|value| ("NO_PROXY", value));
-        let certificates = first(&[CERTIFICATES_VARIABLE]).map(|value| (CERTIFICATES_VARIABLE, value));
-        [proxy, no_proxy, certificates].into_iter().flatten().collect()
+        match self {
+            Self::Http(_) | Self::S3(_) => {
+                let names = PROXY_VARIABLES.into_iter().chain([CERTIFICATES_VARIABLE]);
+                names.filter_map(|name| Some((name, std::env::var_os(name)?))).collect()
+            }
+            Self::External(_) => external::inherited_variables(),
+            Self::File(_) | Self::Inline(_) | Self::Upload(_) => Vec::new(),
+        }
     }
 }

@@ -6,7 +6,8 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use net_client::blocking::{HttpOptions, Timeouts, system_tls};
+use net_client::blocking::{HttpOptions, Timeouts};
+use net_client::services::{ServiceClient, ServiceOptions};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, UnixAddr, connect, socket};
 use nix::unistd::setfsuid;
 use serde::Deserialize;
@@ -25,8 +26,6 @@ use super::retry::Trouble;
 pub(crate) const MAX_DOCUMENT_BYTES: u64 = 8 << 20;
 /// Maximum length of an error message of a server, in characters.
 const MAX_ERROR_CHARS: usize = 500;
-/// Maximum number of redirects that lead to a document or a layer.
-const MAX_REDIRECTS: u32 = 10;
 
 /// The body of a failed request. Each kind of server has its own field for the message.
 #[derive(Default, Deserialize)]
@@ -46,8 +45,11 @@ impl Reply {
         self.0.status().as_u16()
     }
 
-    /// Returns the challenge for a login. A server may send a line for each scheme, of which `Bearer` is preferred.
+    /// Returns the challenge of a refusal. A server may send a line for each scheme, of which `Bearer` is preferred.
     pub(crate) fn challenge(&self) -> Option<&str> {
+        if self.status() != 401 {
+            return None;
+        }
         let lines = self.0.headers().get_all("www-authenticate");
         let is_bearer =
             |line: &str| line.get(..7).is_some_and(|scheme| scheme.eq_ignore_ascii_case("bearer "));
@@ -58,9 +60,9 @@ impl Reply {
         self.0.headers().get(name)?.to_str().ok()
     }
 
-    /// Returns whether no redirect has led away from a server.
-    pub(crate) fn is_from(&self, origin: &str) -> bool {
-        ureq::ResponseExt::get_uri(&self.0).to_string().starts_with(&format!("{origin}/"))
+    /// Returns the URL that has responded, after all redirects.
+    pub(crate) fn url(&self) -> &http::Uri {
+        ureq::ResponseExt::get_uri(&self.0)
     }
 
     pub(crate) fn into_reader(self) -> impl Read + Send + 'static {
@@ -130,21 +132,20 @@ pub(crate) enum Fetch {
 }
 
 /// Client for servers that a framework names.
-pub(crate) struct WebClient(ureq::Agent);
+pub(crate) struct WebClient(ServiceClient);
 
 impl WebClient {
-    /// Creates a client that uses the proxies of the agent's environment, unless it is `direct`.
-    pub(crate) fn new(stall_timeout: Duration, direct: bool, resolver: impl Resolver) -> io::Result<Self> {
-        let options = HttpOptions {
-            max_redirects: MAX_REDIRECTS,
-            uses_proxies: !direct,
-            tls: Some(system_tls().map_err(io::Error::other)?),
-            ..HttpOptions::new(Timeouts::Stall(stall_timeout))
-        };
-        Ok(Self(options.agent_with_resolver(resolver)))
+    /// Creates a client with the proxies and the certificates of the agent. It accepts any certificate of `unverified_host`.
+    pub(crate) fn new(
+        stall_timeout: Duration,
+        unverified_host: Option<String>,
+        resolver: impl Resolver,
+    ) -> io::Result<Self> {
+        let options = ServiceOptions::new(Timeouts::Stall(stall_timeout)).map_err(io::Error::other)?;
+        Ok(Self(ServiceOptions { unverified_host, ..options }.client_with_resolver(resolver)))
     }
 
-    /// Sends a request and follows redirects, which get no `Authorization`.
+    /// Sends a request and follows redirects. Other servers get no `Authorization`.
     pub(crate) fn get(&self, url: &str, headers: &[(&str, &str)]) -> io::Result<Reply> {
         self.send(Fetch::Content, url, headers)
     }
@@ -152,14 +153,15 @@ impl WebClient {
     /// Like [`Self::get`], but may omit the body.
     pub(crate) fn send(&self, fetch: Fetch, url: &str, headers: &[(&str, &str)]) -> io::Result<Reply> {
         let request = match fetch {
-            Fetch::Content => self.0.get(url),
-            Fetch::Headers => self.0.head(url),
+            Fetch::Content => http::Request::get(url),
+            Fetch::Headers => http::Request::head(url),
         };
         let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+        let request = request.body(()).map_err(io::Error::other)?;
         // The URL may lead to a daemon of this host, which takes the owner of a socket for its administrator if that is root.
         let own = setfsuid(NOBODY.into());
         crate::host::rootless::stay_visible();
-        let response = request.call();
+        let response = self.0.fetch(request);
         setfsuid(own);
         crate::host::rootless::stay_visible();
         response.map(Reply).map_err(ureq::Error::into_io)

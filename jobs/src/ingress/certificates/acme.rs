@@ -12,13 +12,14 @@ use instant_acme::{
     Account, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeType, Error, HttpClient, Identifier,
     Key, NewOrder, Order, OrderStatus, RetryPolicy,
 };
-use net_client::blocking::{HttpOptions, Timeouts, system_tls, tls_builder};
+use net_client::blocking::Timeouts;
+use net_client::services::{ServiceClient, ServiceOptions};
+use net_client::trust::ServerTrust;
 use rcgen::KeyPair;
 use ring::digest::{SHA256, digest};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use tokio::sync::{Mutex, oneshot};
 use ureq::http::{Method, Request, Response};
-use ureq::tls::{Certificate, RootCerts};
 
 use super::material::{SiteCertificate, SiteCertificateError};
 use crate::ingress::limits::{ACME_REQUEST_TIMEOUT, ORDER_TIMEOUT};
@@ -43,27 +44,20 @@ fn other(error: impl std::error::Error + Send + Sync + 'static) -> Error {
 }
 
 /// Sends each request on a thread of its own, with the proxies and authorities that downloads use too.
-struct AcmeTransport(ureq::Agent);
+struct AcmeTransport(ServiceClient);
 
 impl AcmeTransport {
     fn new(settings: &AcmeSpec) -> Result<Self, Error> {
-        let tls = match &settings.trusted_roots {
-            Some(text) => {
-                let sections = pem::parse_many(text).map_err(other)?;
-                let roots =
-                    sections.iter().map(|section| Certificate::from_der(section.contents()).to_owned());
-                tls_builder().root_certs(RootCerts::from(roots.collect::<Vec<_>>())).build()
-            }
-            None => system_tls().map_err(other)?,
-        };
+        let own = settings.trusted_roots.as_ref().map(|pem| ServerTrust::of_pem(pem.as_bytes()));
+        let trust = own.unwrap_or_else(ServerTrust::of_system).map_err(other)?;
         let timeouts = Timeouts::Total { connect: ACME_REQUEST_TIMEOUT, total: ACME_REQUEST_TIMEOUT };
-        Ok(Self(HttpOptions { uses_proxies: true, tls: Some(tls), ..HttpOptions::new(timeouts) }.agent()))
+        Ok(Self(ServiceOptions::with_trust(timeouts, trust).client()))
     }
 }
 
-fn exchange(agent: &ureq::Agent, request: Request<Vec<u8>>) -> Result<Response<Full<Bytes>>, ureq::Error> {
+fn exchange(client: &ServiceClient, request: Request<Vec<u8>>) -> Result<Response<Full<Bytes>>, ureq::Error> {
     let response =
-        if request.method() == Method::POST { agent.run(request) } else { agent.run(request.map(drop)) };
+        if request.method() == Method::POST { client.send(request) } else { client.send(request.map(drop)) };
     let (head, mut body) = response?.into_parts();
     Ok(Response::from_parts(head, Full::from(body.read_to_vec()?)))
 }
@@ -73,14 +67,14 @@ impl HttpClient for AcmeTransport {
         &self,
         request: Request<BodyWrapper<Bytes>>,
     ) -> BoxFuture<'static, Result<BytesResponse, Error>> {
-        let agent = self.0.clone();
+        let client = self.0.clone();
         Box::pin(async move {
             let (head, body) = request.into_parts();
             let Ok(body) = body.collect().await;
             let request = Request::from_parts(head, body.to_bytes().to_vec());
             let (sender, response) = oneshot::channel();
             // An error of the sender means that the order was cancelled.
-            let send = move || drop(sender.send(exchange(&agent, request)));
+            let send = move || drop(sender.send(exchange(&client, request)));
             std::thread::Builder::new().name("acme".to_owned()).spawn(send).map_err(other)?;
             Ok(BytesResponse::from(response.await.map_err(other)?.map_err(other)?))
         })

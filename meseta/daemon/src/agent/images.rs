@@ -28,7 +28,7 @@ pub struct ImageFlags {
     #[arg(long, value_name = "URL,...", default_value = "https://registry-1.docker.io")]
     #[arg(value_parser = registries)]
     docker_registry: Names,
-    /// Registries on other hosts that may be used without TLS.
+    /// Registries on other hosts that may be used without TLS, or with any certificate.
     #[arg(long, value_name = "HOST:PORT,...")]
     insecure_registries: Option<Names>,
     /// Registry credentials, as the path or contents of a Docker config.json; credential helpers are supported.

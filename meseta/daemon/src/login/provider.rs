@@ -13,7 +13,7 @@ use clap::Args;
 use libactor::Identity;
 use libactor::http::{HttpResponse, Readers};
 use nix::unistd::{Uid, User};
-use oidc::{BrowserGrant, Person, Provider, ProviderError, ProviderSettings};
+use oidc::{BrowserGrant, Person, Provider, ProviderError, ProviderSettings, Registration};
 use protocol::UnixTime;
 use registry::AccessChange;
 use serde::{Deserialize, Serialize};
@@ -42,6 +42,12 @@ pub struct ProviderFlags {
     /// Client secret, preferably given as file:///PATH (default: none).
     #[arg(long, value_name = "SECRET")]
     oidc_client_secret: Option<SecretText>,
+    /// ID of a second client for 'meseta auth login', which Google requires (default: --oidc_client_id).
+    #[arg(long, value_name = "ID")]
+    oidc_device_client_id: Option<String>,
+    /// Secret of that second client, preferably given as file:///PATH (default: none).
+    #[arg(long, value_name = "SECRET")]
+    oidc_device_client_secret: Option<SecretText>,
     /// Use the provider's user names unchanged, including for Unix accounts; safe only if users cannot choose their
     /// own names (default: users are named NAME@oidc).
     #[arg(long)]
@@ -89,10 +95,17 @@ impl ProviderFlags {
             ));
         }
         let or = |value: &Option<String>, default: &str| value.as_deref().unwrap_or(default).to_owned();
+        let registration = |id, secret: &Option<SecretText>| Registration {
+            id,
+            secret: secret.clone().map(|secret| secret.0),
+        };
         let settings = ProviderSettings {
             issuer,
-            client_id: or(&self.oidc_client_id, "meseta"),
-            client_secret: self.oidc_client_secret.clone().map(|secret| secret.0),
+            client: registration(or(&self.oidc_client_id, "meseta"), &self.oidc_client_secret),
+            device_client: self
+                .oidc_device_client_id
+                .clone()
+                .map(|id| registration(id, &self.oidc_device_client_secret)),
             scopes: self.oidc_scopes.clone().map(|names| names.0),
             name_claim: or(&self.oidc_name_claim, "preferred_username"),
             groups_claim: or(&self.oidc_groups_claim, "groups"),
@@ -109,6 +122,7 @@ impl ProviderFlags {
     fn dependent_flag(&self) -> Option<&'static str> {
         let flags = [
             ("oidc_client_id", self.oidc_client_id.is_some()),
+            ("oidc_device_client_id", self.oidc_device_client_id.is_some()),
             ("oidc_trusted_names", self.oidc_trusted_names),
             ("oidc_allowed_groups", self.oidc_allowed_groups.is_some()),
             ("oidc_name_claim", self.oidc_name_claim.is_some()),
@@ -201,14 +215,24 @@ impl LoginService {
     /// Decides as which user a person logs in. The registry checks that no other person has the name.
     async fn login_of(&self, person: Person) -> Result<ProviderLogin, ApiError> {
         let provider = self.provider()?;
+        let directory = self.master.policy().current().directory;
+        let needs_groups = || {
+            provider.allowed_groups.is_some() || directory.teams.values().any(|team| !team.groups.is_empty())
+        };
+        if person.groups.is_none() && needs_groups() {
+            return Err(forbidden(
+                "you are in too many groups, so the identity provider has listed none; ask its administrator to emit \
+                 only the groups that are assigned to this application",
+            ));
+        }
+        let groups = person.groups.unwrap_or_default();
         if provider
             .allowed_groups
             .as_ref()
-            .is_some_and(|allowed| !person.groups.iter().any(|group| allowed.contains(group)))
+            .is_some_and(|allowed| !groups.iter().any(|group| allowed.contains(group)))
         {
             return Err(forbidden("you are in no group that may use this cluster; ask an administrator"));
         }
-        let directory = self.master.policy().current().directory;
         let identity = ProviderIdentity::new(provider.issuer(), &person.subject);
         let mut account = None;
         let name = match directory.user_with_identity(&identity) {
@@ -219,13 +243,7 @@ impl LoginService {
             }
             None => person.name + CHOSEN_NAME_SUFFIX,
         };
-        Ok(ProviderLogin {
-            name,
-            identity,
-            groups: directory.groups_to_store(person.groups),
-            account,
-            token: None,
-        })
+        Ok(ProviderLogin { name, identity, groups: directory.groups_to_store(groups), account, token: None })
     }
 
     /// Returns the Unix account of this name, if there is one. Rejects the names of programs.

@@ -20,8 +20,11 @@ use crate::program::Plugins;
 use crate::scheduler::SchedulerSettings;
 
 /// Secrets of a host, each with the setting without which it has no effect.
-const SECRETS_OF_SETTINGS: [(&str, &str); 2] =
-    [("smtp_credential", "smtp_url"), ("oidc_client_secret", "oidc_issuer")];
+const SECRETS_OF_SETTINGS: [(&str, &str); 3] = [
+    ("smtp_credential", "smtp_url"),
+    ("oidc_client_secret", "oidc_issuer"),
+    ("oidc_device_client_secret", "oidc_device_client_id"),
+];
 
 /// The settings of a running master.
 pub(super) struct MasterSettings {

@@ -3,7 +3,8 @@
 use std::io::{self, ErrorKind, Read};
 
 use http::{HeaderValue, StatusCode};
-use net_client::blocking::{HttpOptions, Timeouts, system_tls};
+use net_client::blocking::Timeouts;
+use net_client::services::{ServiceClient, ServiceOptions};
 use ring::digest;
 
 use super::{BUFFER_BYTES, ProcessError, count_progress};
@@ -12,8 +13,6 @@ use crate::fetcher::s3::S3Object;
 use crate::host::min_rate::MinRate;
 use crate::host::retry::{Retries, Trouble};
 
-/// Maximum number of redirects. Not in Mesos.
-const MAX_REDIRECTS: u32 = 10;
 /// Size of the start of an error document of S3 that is searched for its code, in bytes.
 const MAX_ERROR_BYTES: u64 = 1024;
 
@@ -23,16 +22,8 @@ pub(super) fn open(
     object: Option<S3Object>,
     limits: Limits,
 ) -> Result<Box<dyn Read>, ProcessError> {
-    let options = HttpOptions {
-        // A redirect would send the session token to another server.
-        max_redirects: if object.is_some() { 0 } else { MAX_REDIRECTS },
-        uses_proxies: true,
-        // A redirect may lead from `http` to `https`, so every URL needs the certificates.
-        tls: Some(system_tls()?),
-        ..HttpOptions::new(Timeouts::Stall(limits.stall_timeout))
-    };
     let mut download = Download {
-        client: options.agent(),
+        client: ServiceOptions::new(Timeouts::Stall(limits.stall_timeout))?.client(),
         url: url.to_owned(),
         object,
         body: Box::new(io::empty()),
@@ -48,7 +39,7 @@ pub(super) fn open(
 
 /// The content of a URL, read over as many connections as it takes.
 struct Download {
-    client: ureq::Agent,
+    client: ServiceClient,
     url: String,
     object: Option<S3Object>,
     body: Box<dyn Read>,
@@ -78,7 +69,7 @@ impl Download {
 
     /// Requests the content that has not been delivered yet.
     fn request(&mut self) -> io::Result<()> {
-        let mut request = self.client.get(&self.url);
+        let mut request = http::Request::get(&self.url);
         if let Some(object) = &self.object {
             for (name, value) in &object.sign()? {
                 request = request.header(name, value);
@@ -90,7 +81,11 @@ impl Download {
                 .header("range", format!("bytes={}-", self.delivered_bytes))
                 .header("if-range", version);
         }
-        let response = request.call().map_err(ureq::Error::into_io)?;
+        let request = request.body(()).map_err(io::Error::other)?;
+        // A redirect would send the session token of S3 to another server.
+        let response =
+            if self.object.is_some() { self.client.send(request) } else { self.client.fetch(request) };
+        let response = response.map_err(ureq::Error::into_io)?;
         let status = response.status();
         let headers = response.headers();
         if !status.is_success() {

@@ -75,7 +75,7 @@ pub(super) enum ProcessError {
     #[error(transparent)]
     Program(io::Error),
     #[error(transparent)]
-    Certificates(#[from] net_client::blocking::CertificatesError),
+    Certificates(#[from] net_client::trust::CertificatesError),
     #[error("the transfer was interrupted: {0}")]
     Interrupted(io::Error),
     #[error("cannot create '{name}' in the sandbox: {source}")]

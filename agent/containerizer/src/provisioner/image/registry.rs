@@ -2,16 +2,17 @@
 
 use std::fs::File;
 use std::io::{self, Read};
-use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use http::Uri;
 use libactor::sync::lock;
+use net_client::proxies::{bare_host, is_loopback};
+use net_client::services::is_same_origin;
 use serde::Deserialize;
 
 use super::digest::{Digest, Hashing};
-use super::login;
 use super::manifest::{self, Descriptor};
 use super::progress::PullProgress;
 use super::puller::Puller;
@@ -49,27 +50,26 @@ pub(super) struct Repository {
     authorization: Mutex<Option<String>>,
 }
 
-/// Returns whether a registry or URL is on this host.
-fn is_loopback(url: &str) -> bool {
-    let host = login::host(url);
-    let name =
-        host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(host, |(name, _)| name);
-    name == "localhost" || name.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+/// Returns the host of a registry that may lack a valid certificate, or TLS: one that the operator has listed, or one on
+/// the loopback interface. Source: Docker.
+fn insecure_host(registry: &str, puller: &Puller<'_>) -> Option<String> {
+    let url: Uri = format!("https://{registry}/").parse().ok().filter(|_| !registry.contains("://"))?;
+    let is_listed = puller.store.settings.insecure_registries.iter().any(|listed| listed == registry);
+    Some(bare_host(&url).to_owned()).filter(|host| is_listed || is_loopback(host))
 }
 
 /// Returns a client for a registry or URL, with the reach of the pull's team.
 pub(super) fn web_client(source: &str, puller: &Puller<'_>) -> io::Result<WebClient> {
     let settings = &puller.store.settings;
-    WebClient::new(settings.stall_timeout, is_loopback(source), PullReach::of(puller.team, source, settings))
+    let reach = PullReach::of(puller.team, source, settings);
+    WebClient::new(settings.stall_timeout, insecure_host(source, puller), reach)
 }
 
 impl Repository {
     /// Prepares requests to a registry, which is a URL or a host.
     pub(super) fn new(registry: &str, name: String, puller: &Puller<'_>) -> io::Result<Self> {
-        let settings = &puller.store.settings;
         let client = web_client(registry, puller)?;
-        let may_be_plain =
-            is_loopback(registry) || settings.insecure_registries.iter().any(|host| host == registry);
+        let may_be_plain = insecure_host(registry, puller).is_some();
         let origin = if registry.contains("://") {
             registry.trim_end_matches('/').to_owned()
         } else if may_be_plain && client.get(&format!("https://{registry}/v2/"), &[]).is_err() {
@@ -122,30 +122,33 @@ impl Repository {
     /// Sends a request, and logs in if the registry demands it. Tokens may expire during a pull.
     fn send(&self, fetch: Fetch, path: &str, header: (&str, &str)) -> io::Result<Reply> {
         let url = format!("{}/v2/{}/{path}", self.origin, self.name);
-        let latest = || lock(&self.authorization);
-        let send = || {
-            let authorization = latest().clone();
+        let send = |url: &str, authorization: Option<String>| {
             let authorization = authorization.as_deref().map(|value| ("authorization", value));
             self.client
-                .send(fetch, &url, &Vec::from_iter(authorization.into_iter().chain([header])))?
+                .send(fetch, url, &Vec::from_iter(authorization.into_iter().chain([header])))?
                 .unless_busy()
         };
-        let reply = send()?;
-        let Some(challenge) =
-            reply.challenge().filter(|_| reply.status() == 401 && reply.is_from(&self.origin))
-        else {
-            return reply.success();
-        };
-        let answer = self.answer(challenge)?;
-        *latest() = answer;
-        send()?.success()
+        let latest = lock(&self.authorization).clone();
+        let mut reply = send(&url, latest)?;
+        let origin: Uri = self.origin.parse().map_err(io::Error::other)?;
+        if let Some(challenge) = reply.challenge().filter(|_| is_same_origin(reply.url(), &origin)) {
+            let answer = self.answer(challenge, self.basic.as_deref())?;
+            lock(&self.authorization).clone_from(&answer);
+            reply = send(&url, answer)?;
+        }
+        if let Some(challenge) = reply.challenge().filter(|_| !is_same_origin(reply.url(), &origin)) {
+            // A redirect has led to another registry, which must not get the login of this one.
+            reply = send(&reply.url().to_string(), self.answer(challenge, None)?)?;
+        }
+        reply.success()
     }
 
-    fn answer(&self, challenge: &str) -> io::Result<Option<String>> {
+    /// Returns the header `Authorization` that answers a challenge. `basic` is the header with the user name and password.
+    fn answer(&self, challenge: &str, basic: Option<&str>) -> io::Result<Option<String>> {
         let Some((_, parameters)) =
             challenge.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
         else {
-            return Ok(self.basic.clone());
+            return Ok(basic.map(str::to_owned));
         };
         let parameter = |name: &str| {
             let mut all = parameters.split(',').filter_map(|part| part.trim().split_once('='));
@@ -157,10 +160,13 @@ impl Repository {
             return Err(io::Error::other("the registry demands a login without TLS"));
         }
         let service = escape(parameter("service"));
-        let scope = escape(&format!("repository:{}:pull", self.name));
+        // After a redirect, only the challenge has the name of the repository.
+        let named = parameter("scope").strip_prefix("repository:").and_then(|scope| scope.rsplit_once(':'));
+        let scope =
+            escape(&format!("repository:{}:pull", named.map_or(self.name.as_str(), |(name, _)| name)));
         let url =
             format!("{realm}{}service={service}&scope={scope}", if realm.contains('?') { '&' } else { '?' });
-        let login = self.basic.as_deref().map(|value| ("authorization", value));
+        let login = basic.map(|value| ("authorization", value));
         let reply = self.client.get(&url, login.as_slice())?.unless_busy()?.success()?.json()?;
         let TokenResponse { token, access_token } = Option::deserialize(reply)?.unwrap_or_default();
         Ok(token.or(access_token).map(|token| format!("Bearer {token}")))

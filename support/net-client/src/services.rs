@@ -1,0 +1,207 @@
+//! The blocking client for outside services: registries, downloads, identity providers, ACME and webhooks. All of them
+//! follow the same rules for [proxies](crate::proxies), [certificates](crate::trust) and redirects.
+
+use std::io;
+use std::sync::Arc;
+
+use rustls::pki_types::ServerName;
+use rustls::{CertificateError, ClientConfig, ClientConnection};
+use ureq::http::header::{AUTHORIZATION, LOCATION};
+use ureq::http::{Request, Response, Uri};
+use ureq::unversioned::resolver::Resolver;
+use ureq::unversioned::transport::{
+    ConnectProxyConnector, ConnectionDetails, Connector, Either, TcpConnector, Transport,
+};
+use ureq::{Agent, AsSendBody, Body, Error, Proxy, ProxyProtocol};
+use url::Url;
+
+use crate::blocking::{HttpOptions, SystemResolver, Timeouts};
+use crate::proxies::{Proxies, bare_host};
+use crate::tls_transport::TlsTransport;
+use crate::trust::{CERTIFICATES_VARIABLE, CertificatesError, ServerTrust, unverified_config};
+
+/// Maximum number of redirects that lead to a document.
+const MAX_REDIRECTS: u32 = 10;
+
+/// The settings of a [`ServiceClient`].
+pub struct ServiceOptions {
+    /// The time after which a request fails.
+    pub timeouts: Timeouts,
+    /// The proxies for the requests.
+    pub proxies: Proxies,
+    /// The authorities by which servers are verified.
+    pub trust: ServerTrust,
+    /// A host whose certificate is not verified.
+    pub unverified_host: Option<String>,
+}
+
+impl ServiceOptions {
+    /// Creates options with the proxies and the trusted certificates of this process.
+    ///
+    /// # Errors
+    /// The certificates cannot be read.
+    pub fn new(timeouts: Timeouts) -> Result<Self, CertificatesError> {
+        Ok(Self::with_trust(timeouts, ServerTrust::of_system()?))
+    }
+
+    /// Creates options with the proxies of this process.
+    pub fn with_trust(timeouts: Timeouts, trust: ServerTrust) -> Self {
+        Self { timeouts, proxies: Proxies::from_env(), trust, unverified_host: None }
+    }
+
+    /// Creates a client.
+    pub fn client(self) -> ServiceClient {
+        self.client_with_resolver(SystemResolver)
+    }
+
+    /// Creates a client that connects only to the addresses which a resolver returns.
+    pub fn client_with_resolver(self, resolver: impl Resolver) -> ServiceClient {
+        let tls = TlsConnector {
+            verified: Arc::new(self.trust.into_config()),
+            unverified_host: self.unverified_host,
+        };
+        let connector = ().chain(ConnectProxyConnector::default()).chain(TcpConnector::default()).chain(tls);
+        let agent = Agent::with_parts(HttpOptions::new(self.timeouts).config(), connector, resolver);
+        ServiceClient { agent, proxies: self.proxies }
+    }
+}
+
+/// A client that returns a response with any status as `Ok`.
+#[derive(Clone)]
+pub struct ServiceClient {
+    agent: Agent,
+    proxies: Proxies,
+}
+
+impl ServiceClient {
+    /// Sends a request. A redirect is its response.
+    ///
+    /// # Errors
+    /// The server or its proxy cannot be reached, or is not trusted.
+    pub fn send(&self, request: Request<impl AsSendBody>) -> Result<Response<Body>, Error> {
+        let proxy = self.proxies.proxy_for(request.uri()).map(parse_proxy).transpose()?;
+        self.agent.run(self.agent.configure_request(request).proxy(proxy).build())
+    }
+
+    /// Sends a request without a body, and follows redirects. Only the first server gets the header `Authorization`.
+    /// [`ureq::ResponseExt::get_uri`] returns the URL that has responded.
+    ///
+    /// # Errors
+    /// As [`Self::send`]. Or the redirects do not end.
+    pub fn fetch(&self, mut request: Request<()>) -> Result<Response<Body>, Error> {
+        for _ in 0..=MAX_REDIRECTS {
+            let response = self.send(request.clone())?;
+            let is_redirect = matches!(response.status().as_u16(), 301..=303 | 307 | 308);
+            let Some(location) = response.headers().get(LOCATION).filter(|_| is_redirect) else {
+                return Ok(response);
+            };
+            let location = String::from_utf8_lossy(location.as_bytes());
+            let next = resolve(request.uri(), &location).ok_or(Error::RedirectFailed)?;
+            if !is_same_origin(request.uri(), &next) {
+                request.headers_mut().remove(AUTHORIZATION);
+            }
+            *request.uri_mut() = next;
+        }
+        Err(Error::TooManyRedirects)
+    }
+}
+
+fn resolve(base: &Uri, location: &str) -> Option<Uri> {
+    Url::parse(&base.to_string()).ok()?.join(location).ok()?.as_str().parse().ok()
+}
+
+/// Reports whether two URLs have the same scheme, host and port.
+pub fn is_same_origin(one: &Uri, other: &Uri) -> bool {
+    let origin = |url: &Uri| Url::parse(&url.to_string()).ok().map(|url| url.origin());
+    origin(one).is_some_and(|own| Some(own) == origin(other))
+}
+
+/// The error omits the address, which may have a password.
+fn parse_proxy(address: &str) -> io::Result<Proxy> {
+    let is_supported = |proxy: &Proxy| matches!(proxy.protocol(), ProxyProtocol::Http | ProxyProtocol::Https);
+    let problem =
+        "HTTPS_PROXY, HTTP_PROXY or ALL_PROXY is invalid; expected http://[USER:PASSWORD@]HOST:PORT";
+    Proxy::new(address).ok().filter(is_supported).ok_or_else(|| io::Error::other(problem))
+}
+
+#[derive(Debug)]
+struct TlsConnector {
+    verified: Arc<ClientConfig>,
+    unverified_host: Option<String>,
+}
+
+impl<In: Transport> Connector<In> for TlsConnector {
+    type Out = Either<In, TlsTransport>;
+
+    fn connect(&self, details: &ConnectionDetails<'_>, tcp: Option<In>) -> Result<Option<Self::Out>, Error> {
+        let Some(tcp) = tcp else { return Ok(None) };
+        if !details.needs_tls() || tcp.is_tls() {
+            return Ok(Some(Either::A(tcp)));
+        }
+        let host = bare_host(details.uri);
+        let is_exempt = self.unverified_host.as_deref() == Some(host);
+        let config = if is_exempt { unverified_config() } else { self.verified.clone() };
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        let session = ClientConnection::new(config, name).map_err(io::Error::other)?;
+        let transport =
+            TlsTransport::connect(session, tcp, details).map_err(|error| with_advice(error, host))?;
+        Ok(Some(Either::B(transport)))
+    }
+}
+
+fn with_advice(error: io::Error, host: &str) -> io::Error {
+    let unknown = rustls::Error::from(CertificateError::UnknownIssuer);
+    if error.get_ref().and_then(|cause| cause.downcast_ref()) != Some(&unknown) {
+        return error;
+    }
+    let problem = format!(
+        "the certificate of {host} is not trusted; add its authority to this host's certificates, or to the file in \
+         {CERTIFICATES_VARIABLE}"
+    );
+    io::Error::new(error.kind(), problem)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader, Write};
+    use std::net::TcpListener;
+    use std::time::Duration;
+
+    use super::*;
+
+    /// Redirects `/to/LOCATION`, and answers other requests with their header `Authorization`.
+    fn serve() -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let origin = format!("http://{}", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            for stream in listener.incoming().map(Result::unwrap) {
+                let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+                let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
+                let path = head[0].split(' ').nth(1).unwrap();
+                let login = head.iter().find_map(|line| line.strip_prefix("authorization: ")).unwrap_or("");
+                let response = match path.strip_prefix("/to/") {
+                    Some(location) => {
+                        format!("307 Moved\r\nlocation: {location}\r\ncontent-length: 0\r\n\r\n")
+                    }
+                    None => format!("200 OK\r\ncontent-length: {}\r\n\r\n{login}", login.len()),
+                };
+                (&stream).write_all(format!("HTTP/1.1 {response}").as_bytes()).unwrap();
+            }
+        });
+        origin
+    }
+
+    #[test]
+    fn login_follows_only_the_redirects_within_its_server() {
+        let [first, second] = [serve(), serve()];
+        let client = ServiceOptions::new(Timeouts::Stall(Duration::from_secs(60))).unwrap().client();
+        let fetch = |path: &str| {
+            let request = Request::get(format!("{first}{path}")).header(AUTHORIZATION, "token").body(());
+            client.fetch(request.unwrap()).and_then(|response| response.into_body().read_to_string())
+        };
+        assert_eq!(fetch("/to//renamed").unwrap(), "token");
+        assert_eq!(fetch(&format!("/to/{second}/")).unwrap(), "");
+        assert_eq!(fetch(&format!("/to/{second}/to/{first}/")).unwrap(), "");
+        assert!(matches!(fetch(&"/to/".repeat(12)), Err(Error::TooManyRedirects)));
+    }
+}

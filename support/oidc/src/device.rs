@@ -1,0 +1,102 @@
+//! The logins of commands, by the device flow of RFC 8628.
+
+use std::time::Duration;
+
+use openidconnect::core::CoreDeviceAuthorizationResponse;
+use openidconnect::{DeviceCodeErrorResponse, HttpResponse, Nonce, PkceCodeChallenge};
+
+use crate::{Person, Provider, ProviderError, Registration, unusable};
+
+/// A login that a person confirms on another device.
+pub struct DeviceGrant {
+    /// The page that the person opens.
+    pub url: String,
+    /// The code that the person enters or compares there.
+    pub user_code: String,
+    /// The secret for [`Provider::finish_device_login`]: the verifier of PKCE if there is one, a colon, and the provider's code.
+    pub device_code: String,
+    /// Pause between two calls of that method.
+    pub interval: Duration,
+    /// Time until the codes expire.
+    pub lifetime: Duration,
+}
+
+impl DeviceGrant {
+    fn of(response: &HttpResponse, verifier: &str) -> Result<Self, ProviderError> {
+        let grant: CoreDeviceAuthorizationResponse =
+            serde_json::from_slice(response.body()).map_err(unusable)?;
+        let complete = grant.verification_uri_complete().map(|url| url.secret().clone());
+        Ok(Self {
+            url: complete.unwrap_or_else(|| grant.verification_uri().to_string()),
+            user_code: grant.user_code().secret().clone(),
+            device_code: format!("{verifier}:{}", grant.device_code().secret()),
+            interval: grant.interval(),
+            lifetime: grant.expires_in(),
+        })
+    }
+}
+
+impl Provider {
+    fn device_client(&self) -> &Registration {
+        self.settings.device_client.as_ref().unwrap_or(&self.settings.client)
+    }
+
+    /// Starts the login of a command.
+    ///
+    /// Some providers demand more than the standard, and others reject just those additions. None announces that, so
+    /// each addition is tried only after a refusal.
+    ///
+    /// # Errors
+    /// The provider cannot be reached, or does not permit the device flow.
+    pub fn start_device_login(&self) -> Result<DeviceGrant, ProviderError> {
+        let metadata = self.metadata()?;
+        let Some(url) = &metadata.additional_metadata().device_authorization_endpoint else {
+            return Err(ProviderError::Unusable("it offers no device flow; enable that there".into()));
+        };
+        let scopes = self.scopes(&metadata);
+        let scope =
+            Vec::from_iter(["openid"].into_iter().chain(scopes.iter().map(|scope| scope.as_str()))).join(" ");
+        let client = self.device_client();
+        let ask = |more: &[(&str, &str)]| {
+            self.post(url.as_str(), client, &[&[("scope", scope.as_str())], more].concat())
+        };
+        let standard = ask(&[])?;
+        if standard.status().is_success() {
+            return DeviceGrant::of(&standard, "");
+        }
+        // Google needs the client's ID in the body also beside a secret, and Keycloak may require PKCE.
+        let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
+        let with_id = [("client_id", client.id.as_str())];
+        let with_pkce = [("code_challenge", challenge.as_str()), ("code_challenge_method", "S256")];
+        let additions = [(&with_id[..], ""), (&with_pkce[..], verifier.secret().as_str())];
+        for (addition, verifier) in additions.into_iter().skip(usize::from(client.secret.is_none())) {
+            let response = ask(addition)?;
+            if response.status().is_success() {
+                return DeviceGrant::of(&response, verifier);
+            }
+        }
+        let error = serde_json::from_slice::<DeviceCodeErrorResponse>(standard.body());
+        let reason = error.map_or_else(|_| standard.status().to_string(), |error| error.to_string());
+        Err(ProviderError::Unusable(format!(
+            "it refuses the device flow ({reason:.500}); enable that flow for the client, and check its ID and secret"
+        )))
+    }
+
+    /// Asks once whether the person has confirmed the login of a command.
+    ///
+    /// # Errors
+    /// [`ProviderError::Pending`] until then.
+    pub fn finish_device_login(&self, secret: &str) -> Result<Person, ProviderError> {
+        let (verifier, device_code) = secret.split_once(':').unwrap_or(("", secret));
+        let mut form = vec![
+            ("grant_type", "urn:ietf:params:oauth:grant-type:device_code"),
+            ("device_code", device_code),
+        ];
+        if !verifier.is_empty() {
+            form.push(("code_verifier", verifier));
+        }
+        let tokens = self.request_tokens(self.device_client(), &form)?;
+        // The device flow has no nonce.
+        self.identify(self.device_client(), tokens, |_: Option<&Nonce>| Ok(()))
+    }
+}
