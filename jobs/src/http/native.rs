@@ -9,9 +9,8 @@ use api::job_file::limits::MAX_NAME_BYTES;
 use api::job_file::{JobId, JobKind};
 use api::jobs::{
     ChangeRequest, EndpointsQuery, FetchReport, JobAction, JobDetails, JobFileQuery, JobPlan, JobReceipt,
-    JobSelector, JobSummary, JobTasks, JobTasksQuery, JobUpdate, MAX_FETCHED_TASKS, RenewRequest,
-    ServiceEndpoints, SignalScope, StoredJobText, SubmitRequest, SubmitterEnvironment, TaskReport,
-    WatchQuery,
+    JobSummary, JobTasks, JobTasksQuery, JobUpdate, MAX_FETCHED_TASKS, RenewRequest, ServiceEndpoints,
+    SignalScope, StoredJobText, SubmitRequest, SubmitterEnvironment, TaskReport, WatchQuery,
 };
 use protocol::{Ranges, TeamName};
 

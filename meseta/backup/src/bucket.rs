@@ -135,6 +135,10 @@ impl BucketUrl {
     }
 
     pub(crate) fn open(&self) -> Result<OpenBucket, BackupError> {
+        self.open_with(AmazonS3Builder::from_env())
+    }
+
+    fn open_with(&self, settings: AmazonS3Builder) -> Result<OpenBucket, BackupError> {
         // An error means that the process has a provider already.
         #[expect(deprecated, reason = "ring is the only library of cryptography in the program")]
         let _ = rustls::crypto::ring::default_provider().install_default();
@@ -142,7 +146,7 @@ impl BucketUrl {
             .enable_all()
             .build()
             .map_err(BackupError::Thread)?;
-        let builder = AmazonS3Builder::from_env()
+        let builder = settings
             .with_bucket_name(&self.bucket)
             .with_http_connector(BucketConnector)
             // The backups are encrypted, and requests carry only a signature of the login.
@@ -308,4 +312,56 @@ pub(crate) fn read_part(file: &File) -> io::Result<Vec<u8>> {
     let mut part = Vec::new();
     file.take(PART_BYTES).read_to_end(&mut part)?;
     Ok(part)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader};
+    use std::net::TcpListener;
+
+    use super::*;
+
+    /// Serves the uploads of a bucket that demands checksums for its parts, or else rejects them.
+    fn serve(has_lock: bool) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = format!("http://{}", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            for stream in listener.incoming().map(Result::unwrap) {
+                let mut reader = BufReader::new(&stream);
+                let head = Vec::from_iter(
+                    reader.by_ref().lines().map(Result::unwrap).take_while(|line| !line.is_empty()),
+                );
+                let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+                io::copy(&mut reader.take(length.unwrap_or(0)), &mut io::sink()).unwrap();
+                let has_checksum = head.iter().any(|line| line.starts_with("x-amz-checksum-sha256"));
+                let (status, body) = if head[0].starts_with("PUT") && has_checksum != has_lock {
+                    (
+                        400,
+                        "<Error><Message>Content-MD5 OR x-amz-checksum- HTTP header is required</Message></Error>",
+                    )
+                } else {
+                    (200, "<Result><UploadId>1</UploadId><ETag>e</ETag></Result>")
+                };
+                let response = format!("HTTP/1.1 {status} X\r\netag: e\r\nconnection: close\r\n\r\n{body}");
+                (&stream).write_all(response.as_bytes()).unwrap();
+            }
+        });
+        endpoint
+    }
+
+    #[test]
+    fn only_a_locked_bucket_gets_checksums() {
+        for has_lock in [false, true] {
+            let builder = AmazonS3Builder::new()
+                .with_endpoint(serve(has_lock))
+                .with_access_key_id("id")
+                .with_secret_access_key("key");
+            let bucket = "s3://b/p".parse::<BucketUrl>().unwrap().open_with(builder).unwrap();
+            let mut upload = bucket.create("volume").unwrap();
+            for part in ["one", "two"] {
+                upload.append(part.into()).unwrap();
+            }
+            upload.commit().unwrap();
+        }
+    }
 }

@@ -100,3 +100,78 @@ impl Provider {
         self.identify(self.device_client(), tokens, |_: Option<&Nonce>| Ok(()))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader, Read, Write};
+    use std::net::TcpListener;
+
+    use serde_json::json;
+
+    use super::*;
+    use crate::ProviderSettings;
+
+    /// Returns a provider that accepts a device request only with some texts, and without others.
+    fn provider(required: &'static [&str], rejected: &'static [&str]) -> Provider {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let issuer = format!("http://{}", listener.local_addr().unwrap());
+        // Each endpoint reads only its own fields.
+        let document = json!({
+            "issuer": issuer, "authorization_endpoint": issuer, "token_endpoint": format!("{issuer}/token"),
+            "device_authorization_endpoint": format!("{issuer}/device"), "jwks_uri": issuer, "keys": [],
+            "response_types_supported": ["code"], "subject_types_supported": ["public"],
+            "id_token_signing_alg_values_supported": ["RS256"],
+            "device_code": "a:b", "user_code": "U", "verification_uri": issuer, "expires_in": 60,
+        });
+        std::thread::spawn(move || {
+            for stream in listener.incoming().map(Result::unwrap) {
+                let mut reader = BufReader::new(&stream);
+                let head = Vec::from_iter(
+                    reader.by_ref().lines().map(Result::unwrap).take_while(|line| !line.is_empty()),
+                );
+                let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+                let form = std::io::read_to_string(reader.take(length.unwrap_or(0))).unwrap();
+                let is_valid = required.iter().all(|text| form.contains(text))
+                    && !rejected.iter().any(|text| form.contains(text));
+                let (status, body) = match head[0].split(' ').nth(1).unwrap() {
+                    "/device" if !is_valid => {
+                        (400, json!({ "error": "invalid_request", "error_description": "no" }))
+                    }
+                    "/token" => (400, json!({ "error": "access_denied", "error_description": form })),
+                    _ => (200, document.clone()),
+                };
+                let response = format!(
+                    "HTTP/1.1 {status} X\r\ncontent-type: application/json\r\nconnection: close\r\n\r\n{body}"
+                );
+                (&stream).write_all(response.as_bytes()).unwrap();
+            }
+        });
+        let settings = ProviderSettings {
+            issuer,
+            client: Registration { id: "meseta".into(), secret: Some("secret".into()) },
+            device_client: None,
+            scopes: None,
+            name_claim: "name".into(),
+            groups_claim: "groups".into(),
+        };
+        Provider::new(settings).unwrap()
+    }
+
+    #[test]
+    fn each_provider_gets_only_the_additions_that_it_demands() {
+        let cases: [(&[&str], &[&str]); 3] = [
+            (&["scope=openid"], &["client_id", "code_challenge"]),
+            (&["client_id=meseta"], &["code_challenge"]),
+            (&["code_challenge_method=S256"], &[]),
+        ];
+        for (required, rejected) in cases {
+            let provider = provider(required, rejected);
+            let grant = provider.start_device_login().unwrap();
+            let form = provider.finish_device_login(&grant.device_code).unwrap_err().to_string();
+            assert!(form.contains("device_code=a%3Ab"), "{form}");
+            assert_eq!(form.contains("code_verifier"), rejected.is_empty(), "{form}");
+        }
+        let refusal = provider(&["impossible"], &[]).start_device_login().map(drop).unwrap_err();
+        assert!(refusal.to_string().contains("invalid_request: no"), "{refusal}");
+    }
+}
