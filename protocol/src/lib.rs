@@ -73,6 +73,7 @@ mod reason;
 pub mod recovery;
 mod resource_limits;
 pub mod resources;
+pub mod sealed_upload;
 pub mod secret;
 pub mod serving;
 pub mod setup;

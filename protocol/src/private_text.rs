@@ -15,8 +15,13 @@ const MARK: &str = "meseta-private:";
 const REFERENCE: &str = "meseta-sealed:";
 /// Length of a digest, in bytes. A reference has two hexadecimal digits for each.
 pub const DIGEST_BYTES: usize = 20;
-/// The start of the secret variables that carry the private words of commands. The digest follows.
+/// The start of the secret variables that carry the private words of commands, scripts and files. The digest follows.
 pub const WORD_VARIABLE_PREFIX: &str = "MESETA_SEALED_";
+
+/// Reports whether the mode of a file or a directory keeps other users from reading it.
+pub fn is_private_mode(mode: u32) -> bool {
+    mode & 0o004 == 0
+}
 
 /// Marks a text as private, unless it is empty.
 pub fn mark(text: &str) -> String {
@@ -40,6 +45,14 @@ pub fn digest_of(text: &str) -> Option<&str> {
 }
 
 impl CommandInfo {
+    /// Returns the text for which a reference stands, if the variables of this command carry it.
+    pub fn private_text(&self, reference: &str) -> Option<&str> {
+        let digest = digest_of(reference)?;
+        let variable =
+            self.secrets.iter().find(|one| one.name.strip_prefix(WORD_VARIABLE_PREFIX) == Some(digest));
+        Some(variable?.value.as_ref()?.reveal())
+    }
+
     /// Returns this command with its private words, which the variables of the task's own command carry.
     #[must_use]
     pub fn with_private_words(&self, of_task: &Self) -> Self {

@@ -47,7 +47,7 @@ pub const MAX_CHUNKS: usize = MAX_CHUNK_BYTES / SHA256_OUTPUT_LEN;
 /// The SHA-256 hash of a chunk. It is written as 64 hexadecimal digits in lower case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct ChunkHash([u8; SHA256_OUTPUT_LEN]);
+pub struct ChunkHash(pub(crate) [u8; SHA256_OUTPUT_LEN]);
 
 impl ChunkHash {
     /// Returns the hash of some content.
@@ -145,6 +145,12 @@ pub enum UploadError {
     /// A limit is reached, or a disk has failed.
     #[error("{0}")]
     Rejected(String),
+    /// The upload is [sealed](crate::sealed_upload), and the task lacks its key.
+    #[error(
+        "the upload has private files, and the job's account lacks their key; submit the job again from the directory \
+         with those files"
+    )]
+    Private,
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! The task chooses all paths. That is safe only because this process has exactly the rights of the task. Outside of an
 //! OCI runtime, it has other rights, and writes only to the paths that the agent has named.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, Write as _};
 use std::os::fd::AsRawFd;
@@ -38,14 +38,26 @@ pub(crate) enum TaskFilesError {
     Write { path: String, source: io::Error },
 }
 
+/// The content of a file.
+#[derive(PartialEq)]
+struct RenderedFile {
+    content: Vec<u8>,
+    /// Whether it depends on a private text or a private variable.
+    is_private: bool,
+}
+
 /// The files that a task has now. It has no `Debug`, because the contents are secret.
 #[derive(Default)]
 pub(super) struct WrittenFiles {
     description: TaskFiles,
     /// The last contents that were written completely.
-    contents: Vec<Vec<u8>>,
+    contents: Vec<RenderedFile>,
     sandbox: PathBuf,
     env: Vec<(String, String)>,
+    /// The same variables without the private ones.
+    public_env: Vec<(String, String)>,
+    /// The files that were launched with private texts.
+    private_paths: BTreeSet<String>,
     /// The places of the files by their paths in the container, if this process is outside of it.
     outer_paths: Option<BTreeMap<PathBuf, PathBuf>>,
     /// The files in memory to which links in the sandbox lead.
@@ -59,7 +71,7 @@ impl WrittenFiles {
         task: &mut TaskInfo,
         context: &LaunchContext,
     ) -> Result<(), LaunchFailure> {
-        let Some(files) = task.files.take() else { return Ok(()) };
+        let Some(mut files) = task.files.take() else { return Ok(()) };
         let command = task.command.as_ref().ok_or(LaunchFailure::NoCommand)?;
         if let TaskRuntime::Docker { files: paths, .. } = &context.runtime
             && files.are_mounted
@@ -69,6 +81,8 @@ impl WrittenFiles {
             return Err(TaskFilesError::OtherRights.into());
         }
         self.sandbox = sandbox_of(context);
+        self.public_env.clone_from(&command.environment.0);
+        self.public_env.push(("MESOS_SANDBOX".to_owned(), self.sandbox.to_string_lossy().into_owned()));
         self.env.clone_from(&command.environment.0);
         // A template names the cluster's secrets in another way, and never gets credentials.
         let private =
@@ -76,7 +90,12 @@ impl WrittenFiles {
         self.env.extend(
             private.filter_map(|one| Some((one.name.clone(), one.value.as_ref()?.reveal().to_owned()))),
         );
-        self.env.push(("MESOS_SANDBOX".to_owned(), self.sandbox.to_string_lossy().into_owned()));
+        self.env.extend(self.public_env.last().cloned());
+        for file in &mut files.files {
+            if file.reveal_private_texts(|reference| command.private_text(reference)) {
+                self.private_paths.insert(file.path.clone());
+            }
+        }
         self.write_all(*files)?;
         Ok(())
     }
@@ -100,10 +119,18 @@ impl WrittenFiles {
         FilesReceipt { files_digest: order.digest, failure: result.err().map(|error| error.to_string()) }
     }
 
+    fn render(&self, files: &TaskFiles, file: &ConfiguredFile) -> Result<RenderedFile, RenderError> {
+        let result = files.render(file, &self.env);
+        let is_private = self.private_paths.contains(&file.path)
+            || (self.env != self.public_env && result != files.render(file, &self.public_env));
+        let content = result.map_err(|error| if is_private { error.without_details() } else { error })?;
+        Ok(RenderedFile { content, is_private })
+    }
+
     /// Renders all files before it writes the first one. Returns whether any has changed.
     fn write_all(&mut self, files: TaskFiles) -> Result<bool, TaskFilesError> {
         let contents =
-            files.files.iter().map(|file| files.render(file, &self.env)).collect::<Result<Vec<_>, _>>()?;
+            files.files.iter().map(|file| self.render(&files, file)).collect::<Result<Vec<_>, _>>()?;
         let old = std::mem::take(&mut self.contents);
         for (index, file) in
             files.files.iter().enumerate().filter(|(index, _)| old.get(*index) != contents.get(*index))
@@ -120,7 +147,10 @@ impl WrittenFiles {
                 }
                 self.create(&path, is_secret).map_err(failed)?;
             }
-            write(&path, file, &contents[index]).map_err(failed)?;
+            let RenderedFile { content, is_private } = &contents[index];
+            // The whole team can read the other files of a sandbox.
+            let mode = if *is_private && !files.are_mounted { file.mode & 0o700 } else { file.mode };
+            write(&path, file, mode, content).map_err(failed)?;
         }
         self.description = files;
         self.contents = contents;
@@ -154,18 +184,46 @@ fn descriptor_path(file: &File) -> PathBuf {
 }
 
 /// Replaces the content in place, because the file may be a mount point.
-fn write(path: &Path, description: &ConfiguredFile, content: &[u8]) -> io::Result<()> {
+fn write(path: &Path, description: &ConfiguredFile, mode: u32, content: &[u8]) -> io::Result<()> {
     // The task may have replaced the path by a link to this program, which opening the file detects.
     process::open_at_once(OpenOptions::new().read(true), path)?
-        .set_permissions(Permissions::from_mode(description.mode | 0o200))?;
+        .set_permissions(Permissions::from_mode(mode | 0o200))?;
     let mut file = process::open_at_once(OpenOptions::new().write(true), path)?;
     file.write_all(content)?;
     file.set_len(content.len() as u64)?;
-    file.set_permissions(Permissions::from_mode(description.mode))?;
+    file.set_permissions(Permissions::from_mode(mode))?;
     fchown(&file, description.uid, description.gid).map_err(|error| {
         io::Error::new(
             error.kind(),
             format!("{error}; only root in an image on an agent with root can choose 'uid' and 'gid'"),
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Renders a template in a task with the private variable `KEY`.
+    fn render(template: &str) -> Result<RenderedFile, RenderError> {
+        let written = WrittenFiles { env: vec![("KEY".into(), "hunter2".into())], ..WrittenFiles::default() };
+        let file = ConfiguredFile {
+            path: "conf".to_owned(),
+            body: FileBody::Template(template.to_owned()),
+            variables: BTreeMap::new(),
+            mode: 0o444,
+            uid: None,
+            gid: None,
+        };
+        written.render(&TaskFiles::default(), &file)
+    }
+
+    #[test]
+    fn private_variable_makes_its_file_private_and_stays_out_of_errors() {
+        assert!(render("{{ env.KEY | default('') }}").unwrap().is_private);
+        assert!(!render("{{ 1 }}").unwrap().is_private);
+        let error = |template| render(template).err().unwrap().to_string();
+        assert!(!error("{{ service(env.KEY) }}").contains("hunter2"));
+        assert!(error("{{ service('db') }}").contains("db"));
+    }
 }

@@ -192,13 +192,14 @@ fn add_scratch(command: &mut CommandInfo, context: &LaunchContext) -> io::Result
 /// Writes a script, and inserts its path wherever the command names it.
 fn add_script(command: &mut CommandInfo, sandbox: &Path, name: &str, text: &str) -> io::Result<()> {
     let script = sandbox.join(name);
+    let private = command.private_text(text);
     OpenOptions::new()
         .write(true)
         .create(true)
         .truncate(true)
-        .mode(0o755)
+        .mode(if private.is_some() { 0o700 } else { 0o755 })
         .open(&script)?
-        .write_all(text.as_bytes())?;
+        .write_all(private.unwrap_or(text).as_bytes())?;
     if let Command::Argv { path, arguments } = &mut command.command {
         for word in arguments.iter_mut().chain([path]) {
             if word.strip_prefix(SCRIPT_PREFIX) == Some(name) {

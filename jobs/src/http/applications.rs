@@ -158,7 +158,8 @@ impl Caller<'_> {
             let written_user = job.user.clone();
             let single =
                 SubmitRequest { default_user: request.default_user.clone(), ..SubmitRequest::new(job) };
-            let submission = self.read_submission(single).map_err(|refusal| refusal.of_job(&name))?;
+            let mut submission = self.read_submission(single).map_err(|refusal| refusal.of_job(&name))?;
+            submission.add_upload_keys(&request.upload_keys);
             let spec = &submission.spec;
             if spec.task.user != written_user {
                 read.response.with_default_account.insert(spec.name.clone());

@@ -187,6 +187,7 @@ impl Caller<'_> {
         let mut submission = self.submission(spec, JobOrigin::Native, default_user)?;
         // This comes first, because even a fingerprint of a private text would confirm a guess.
         self.jobs.admission(&self.requester).seal_private_texts(&mut submission, self.jobs.digest_key)?;
+        submission.add_upload_keys(&request.upload_keys);
         self.resolve_dependencies(&mut submission.spec)?;
         if let Some(spread) = request.spread {
             submission = self.jobs.admission(&self.requester).choose_nodes(&submission, spread)?;

@@ -115,6 +115,7 @@ pub(crate) fn router(scheduler: Arc<dyn Scheduler>) -> Router {
         .route(JOBS_CONFIRM, post(confirm))
         .route(jobs::SUBMIT, post(submit))
         .route(api::uploads::MISSING, post(uploads::missing))
+        .route(api::uploads::SALT, get(uploads::salt))
         .route(api::uploads::STORE, post(uploads::store))
         .route(jobs::PLAN, post(plan))
         .route(api::application::STATUS, get(applications::status))

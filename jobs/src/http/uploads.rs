@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use access::ActionKind;
 use api::job_file::JobFile;
-use api::uploads::{self, ChunkList, MAX_LISTED_CHUNKS, UploadQuery};
+use api::uploads::{self, ChunkList, MAX_LISTED_CHUNKS, UploadQuery, UploadSalt};
 use api::{ApiError, Empty, ErrorCode};
 use protocol::TeamName;
 use protocol::upload::{ChunkHash, MAX_CHUNK_BYTES, UploadError};
@@ -21,13 +21,13 @@ const NO_PROJECT: &str = "a job with workplace = \"upload\" needs a 'project'; s
     the project's directory";
 
 #[derive(OpenApi)]
-#[openapi(paths(missing, store))]
+#[openapi(paths(missing, store, salt))]
 pub(super) struct UploadsApi;
 
 fn failure(error: UploadError) -> ApiError {
     let code = match error {
         UploadError::Unavailable => ErrorCode::Unavailable,
-        UploadError::Lost | UploadError::Rejected(_) => ErrorCode::Conflict,
+        UploadError::Lost | UploadError::Rejected(_) | UploadError::Private => ErrorCode::Conflict,
     };
     ApiError::new(code, error)
 }
@@ -42,6 +42,11 @@ impl Caller<'_> {
         self.require(ActionKind::Deploy, None, &team)?;
         self.require_team(&team)?;
         Ok(team)
+    }
+
+    fn upload_salt(&self, named: Option<TeamName>) -> Result<UploadSalt, Refusal> {
+        let team = self.upload_team(named)?;
+        Ok(UploadSalt { salt: self.jobs.digest_key.upload_salt(&team, self.principal().as_deref()) })
     }
 }
 
@@ -126,4 +131,17 @@ pub(super) async fn store(
     let TeamAccess { team, masters } = session.access_uploads(query.team).await?;
     masters.write(&team, request.body.clone()).await.map_err(failure)?;
     Ok(Json(Empty {}))
+}
+
+/// Returns your secret for the encryption of uploads.
+///
+/// The command line encrypts each upload that contains a file which other users cannot read.
+#[utoipa::path(get, path = uploads::SALT, tag = "jobs", operation_id = "get_upload_salt", params(UploadQuery),
+    responses((status = OK, body = UploadSalt), (status = "default", body = ApiError)))]
+pub(super) async fn salt(
+    session: ClientSession,
+    Query(query): Query<UploadQuery>,
+) -> Result<Json<UploadSalt>, Failure> {
+    let timing = Timing { responds_at_once: true, ..Timing::default() };
+    session.ask(timing, |caller| caller.upload_salt(query.team)).await
 }

@@ -68,7 +68,7 @@ pub struct LocalReads {
 
 /// Reports whether the mode of a file keeps other users from reading it.
 pub fn is_private_file(path: &Path) -> bool {
-    path.metadata().is_ok_and(|metadata| metadata.mode() & 0o004 == 0)
+    path.metadata().is_ok_and(|metadata| protocol::private_text::is_private_mode(metadata.mode()))
 }
 
 /// The remarks about a project so far, and the memory that it has used.

@@ -1,6 +1,7 @@
 //! Splits content into chunks, and sends those that the masters lack. The content itself determines where a chunk
 //! ends, so an insertion changes only the chunks around it.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::thread;
@@ -10,6 +11,7 @@ use api::uploads::UploadQuery;
 use api::{ApiError, ErrorCode};
 use fastcdc::v2020::FastCDC;
 use libactor::Time;
+use protocol::sealed_upload::{MARKER, MAX_CONTENT_BYTES, SealedChunk, UploadSealer, UploadSecret};
 use protocol::upload::{ChunkHash, MAX_CHUNK_BYTES, MAX_CHUNKS, write_index};
 
 use crate::{Client, ClientError};
@@ -40,7 +42,7 @@ impl<'a> UploadTarget<'a> {
     }
 
     /// Ensures that the masters have these chunks. Returns the number of bytes that it has sent.
-    fn store(&mut self, chunks: &BTreeMap<ChunkHash, &[u8]>) -> Result<u64, ClientError> {
+    fn store(&mut self, chunks: &BTreeMap<ChunkHash, Cow<'_, [u8]>>) -> Result<u64, ClientError> {
         let client = self.client;
         let owner = &self.owner;
         let mut first = self.stored.len();
@@ -51,7 +53,8 @@ impl<'a> UploadTarget<'a> {
         self.stored.extend(chunks.keys());
         let missing =
             client.patiently(self.note, |client| client.missing_chunks(owner, &self.stored[first..]))?;
-        let contents: Vec<&[u8]> = missing.iter().filter_map(|hash| chunks.get(hash).copied()).collect();
+        let contents: Vec<&[u8]> =
+            missing.iter().filter_map(|hash| chunks.get(hash)).map(|content| &**content).collect();
         thread::scope(|scope| {
             let mut senders = Vec::new();
             for share in contents.chunks(contents.len().div_ceil(CONNECTIONS).max(1)) {
@@ -73,6 +76,8 @@ impl<'a> UploadTarget<'a> {
 pub struct SentUpload {
     /// The name of the upload.
     pub hash: ChunkHash,
+    /// The key of a sealed upload, which its job must bring along.
+    pub key: Option<UploadSecret>,
     /// The size of the chunks that the masters lacked.
     pub sent_bytes: u64,
 }
@@ -81,6 +86,8 @@ pub struct SentUpload {
 pub struct ChunkSender<'a, 'b> {
     /// Absent if only the hash is needed.
     target: Option<&'a mut UploadTarget<'b>>,
+    /// Absent for a plain upload.
+    sealer: Option<UploadSealer>,
     buffer: Vec<u8>,
     index: Vec<ChunkHash>,
     read_bytes: u64,
@@ -95,6 +102,7 @@ impl<'a, 'b> ChunkSender<'a, 'b> {
     pub fn new(target: Option<&'a mut UploadTarget<'b>>, on_progress: &'a mut dyn FnMut(u64)) -> Self {
         Self {
             target,
+            sealer: None,
             buffer: Vec::new(),
             index: Vec::new(),
             read_bytes: 0,
@@ -102,6 +110,12 @@ impl<'a, 'b> ChunkSender<'a, 'b> {
             on_progress,
             failure: None,
         }
+    }
+
+    /// Encrypts the upload, if there is a salt.
+    #[must_use]
+    pub fn sealed_with(self, salt: Option<UploadSecret>) -> Self {
+        Self { sealer: salt.map(UploadSealer::new), ..self }
     }
 
     /// Reports whether a write has failed. [`Self::finish`] returns the reason.
@@ -118,32 +132,51 @@ impl<'a, 'b> ChunkSender<'a, 'b> {
             return Err(failure);
         }
         self.drain(0)?;
+        let mut chunks = BTreeMap::new();
+        let mut key = None;
+        if let Some(SealedChunk { key: of_list, content }) = self.sealer.take().map(UploadSealer::finish) {
+            key = Some(of_list);
+            for start in [Cow::Owned(content), Cow::Borrowed(MARKER)] {
+                let hash = ChunkHash::of(&start);
+                self.index.insert(0, hash);
+                chunks.insert(hash, start);
+            }
+        }
+        self.check_size()?;
         let index = write_index(&self.index);
         let hash = ChunkHash::of(&index);
+        chunks.insert(hash, index.into());
         if let Some(target) = &mut self.target {
-            target.store(&[(hash, index.as_slice())].into())?;
+            target.store(&chunks)?;
         }
-        Ok(SentUpload { hash, sent_bytes: self.sent_bytes })
+        Ok(SentUpload { hash, key, sent_bytes: self.sent_bytes })
+    }
+
+    fn check_size(&self) -> Result<(), ClientError> {
+        if self.index.len() > MAX_CHUNKS {
+            let problem = "they are too large for the masters; put large data on a web server or in S3, and give its URL";
+            return Err(ApiError::new(ErrorCode::Conflict, problem).into());
+        }
+        Ok(())
     }
 
     /// Sends chunks until the buffer has at most this many bytes.
     fn drain(&mut self, remaining: usize) -> Result<(), ClientError> {
         let mut chunks = BTreeMap::new();
         let mut end = 0;
-        for chunk in FastCDC::new(&self.buffer, MIN_CHUNK_BYTES, AVERAGE_CHUNK_BYTES, MAX_CHUNK_BYTES) {
+        let max_bytes = if self.sealer.is_some() { MAX_CONTENT_BYTES } else { MAX_CHUNK_BYTES };
+        for chunk in FastCDC::new(&self.buffer, MIN_CHUNK_BYTES, AVERAGE_CHUNK_BYTES, max_bytes) {
             if self.buffer.len() - end <= remaining {
                 break;
             }
             end = chunk.offset + chunk.length;
-            let content = &self.buffer[chunk.offset..end];
-            let hash = ChunkHash::of(content);
+            let plain = &self.buffer[chunk.offset..end];
+            let content = self.sealer.as_mut().map_or(Cow::Borrowed(plain), |one| one.seal(plain).into());
+            let hash = ChunkHash::of(&content);
             self.index.push(hash);
             chunks.insert(hash, content);
         }
-        if self.index.len() > MAX_CHUNKS {
-            let problem = "they are too large for the masters; put large data on a web server or in S3, and give its URL";
-            return Err(ApiError::new(ErrorCode::Conflict, problem).into());
-        }
+        self.check_size()?;
         if let Some(target) = &mut self.target {
             (self.on_progress)(self.read_bytes);
             self.sent_bytes += target.store(&chunks)?;

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use api::uploads::{self, ChunkList, MAX_LISTED_CHUNKS, UploadQuery};
+use api::uploads::{self, ChunkList, MAX_LISTED_CHUNKS, UploadQuery, UploadSalt};
 use api::{ApiError, Empty, ErrorCode};
+use protocol::sealed_upload::UploadSecret;
 use protocol::upload::ChunkHash;
 use serde::de::DeserializeOwned;
 
@@ -37,6 +38,14 @@ impl Client {
     /// The code is `conflict` if the team or the masters have no room for it.
     pub fn store_chunk(&self, owner: &UploadQuery, content: &[u8]) -> Result<(), ClientError> {
         self.ask_for_upload(owner, Request::post_bytes(uploads::STORE, content)).map(|Empty {}| ())
+    }
+
+    /// Returns the salt for the uploads that contain private files.
+    ///
+    /// # Errors
+    /// The code is `forbidden` unless this client may deploy in the team.
+    pub fn upload_salt(&self, owner: &UploadQuery) -> Result<UploadSecret, ClientError> {
+        self.ask_for_upload(owner, Request::get(uploads::SALT)).map(|UploadSalt { salt }| salt)
     }
 
     fn ask_for_upload<T: DeserializeOwned>(

@@ -18,6 +18,7 @@ pub use inspect::{TemplateError, TemplateNeeds, rename_template_secrets};
 pub use render::RenderError;
 
 use crate::invalid::Invalid;
+use crate::private_text::digest_of;
 use crate::{MissingSecret, TaskId};
 
 /// The receiver of the framework messages that are a [`FilesOrder`] in JSON. No real executor has a slash in its ID.
@@ -125,6 +126,28 @@ pub struct FilesReceipt {
     pub files_digest: u64,
     /// The reason why the task does not have the new files.
     pub failure: Option<String>,
+}
+
+impl ConfiguredFile {
+    /// Replaces the references to [private texts](crate::private_text), and reports whether there were any. If `reveal`
+    /// lacks a text, the file cannot be rendered.
+    pub fn reveal_private_texts<'a>(&mut self, reveal: impl Fn(&str) -> Option<&'a str>) -> bool {
+        let (FileBody::Literal(body) | FileBody::Template(body)) = &mut self.body else { return false };
+        let texts = self.variables.values_mut().chain([body]);
+        let mut is_private = false;
+        let mut lost = None;
+        for text in texts.filter(|text| digest_of(text).is_some()) {
+            is_private = true;
+            match reveal(text) {
+                Some(revealed) => revealed.clone_into(text),
+                None => lost = Some(text.clone()),
+            }
+        }
+        if let Some(reference) = lost {
+            self.body = FileBody::Secret(reference);
+        }
+        is_private
+    }
 }
 
 impl TaskFiles {

@@ -15,10 +15,20 @@ const MAX_TEMPLATE_DEPTH: usize = 100;
 
 /// The reason why a file has no content. It never quotes a secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("cannot render the file '{path}': {problem}")]
+#[error("cannot render the file '{path}': {problem}{details}")]
 pub struct RenderError {
     path: String,
     problem: String,
+    /// Continues the sentence, and may quote the template or any of its values.
+    details: String,
+}
+
+impl RenderError {
+    /// Returns the error for a file with private texts.
+    #[must_use]
+    pub fn without_details(self) -> Self {
+        Self { details: String::new(), ..self }
+    }
 }
 
 /// Returns a syntax in which a line with only a statement leaves no empty line.
@@ -63,7 +73,7 @@ impl TaskFiles {
     /// # Errors
     /// The template fails or exceeds a limit, or a secret is missing.
     pub fn render(&self, file: &ConfiguredFile, env: &[(String, String)]) -> Result<Vec<u8>, RenderError> {
-        let failed = |problem| RenderError { path: file.path.clone(), problem };
+        let failed = |problem| RenderError { path: file.path.clone(), problem, details: String::new() };
         let content = match &file.body {
             FileBody::Literal(text) => text.clone().into_bytes(),
             FileBody::Secret(name) => {
@@ -72,7 +82,7 @@ impl TaskFiles {
             }
             FileBody::Template(text) => {
                 let result = self.engine(file, env).render_str(text, ());
-                result.map_err(|error| failed(self.describe(&error)))?.into_bytes()
+                result.map_err(|error| self.describe(file, &error))?.into_bytes()
             }
         };
         if content.len() > MAX_RENDERED_BYTES {
@@ -100,12 +110,12 @@ impl TaskFiles {
         engine
     }
 
-    fn describe(&self, error: &Error) -> String {
-        let summary = format!("line {}: {}", error.line().unwrap_or(1), error.kind());
-        // The details may quote any value.
-        match error.detail().filter(|_| self.secrets.is_empty()) {
-            Some(detail) => format!("{summary}: {detail:.200}"),
-            None => summary,
+    fn describe(&self, file: &ConfiguredFile, error: &Error) -> RenderError {
+        let details = error.detail().filter(|_| self.secrets.is_empty());
+        RenderError {
+            path: file.path.clone(),
+            problem: format!("line {}: {}", error.line().unwrap_or(1), error.kind()),
+            details: details.map(|details| format!(": {details:.200}")).unwrap_or_default(),
         }
     }
 }

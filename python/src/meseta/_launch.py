@@ -217,6 +217,9 @@ def upload_project(client: Client, project: Path, worker: JobSpec) -> str:
     if worker.image is not None:
         # A team may be allowed to run only images.
         arguments.append(f"--image={worker.image}")
+    if worker.user:
+        # Only jobs with the same account can read the private files of an upload.
+        arguments.append(f"--user={worker.user}")
     try:
         client._transport.run_program([*arguments, "--command=true"], project)
     except subprocess.CalledProcessError as error:

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use libactor::turns::Turns;
+use protocol::sealed_upload::UploadSecret;
 use protocol::{FrameworkId, TeamName, Uri};
 use tokio::sync::oneshot;
 
@@ -109,6 +110,8 @@ impl Fetch {
             directory: directory.to_owned(),
             name: item.name.clone(),
             handling: item.handling,
+            // The archives that the command line has built contain the modes of their files.
+            is_private: self.upload_key(&item.source).is_some() && !item.name.starts_with(".meseta-"),
         };
         // The checksum of a cached file was verified when it was downloaded.
         let sha256 = item.sha256.clone().filter(|_| cached.is_none());
@@ -175,6 +178,11 @@ impl Fetch {
         Ok(file.metadata()?.len())
     }
 
+    fn upload_key(&self, source: &Source) -> Option<UploadSecret> {
+        let Source::Upload(upload) = source else { return None };
+        self.request.variables.upload_key(*upload)
+    }
+
     pub(super) fn client(&self) -> FetchClient {
         if self.request.team.is_default() {
             FetchClient::Framework(self.request.framework_id.clone())
@@ -196,6 +204,7 @@ impl Fetch {
             Content::Fetched(source) | Content::FetchedInto(source, _) => Some(*source),
             Content::Cached(_) => None,
         };
+        let key = source.and_then(|source| self.upload_key(source));
         let pinned = self.request.user.as_deref().and_then(PinnedAccount::current);
         let job = Job {
             account: pinned.and_then(|pinned| pinned.account()).map(|account| account.numbers()),
@@ -210,7 +219,7 @@ impl Fetch {
                 .for_source(source, self.settings.frameworks_home.as_deref()),
         };
         let _turn = self.turns.acquire(self.client()).await;
-        let uploads = UploadReader { source: &self.settings.uploads, team: &self.request.team };
+        let uploads = UploadReader { source: &self.settings.uploads, team: &self.request.team, key };
         job.run(&self.settings.program, content, uploads).await
     }
 }

@@ -64,6 +64,8 @@ pub(super) enum Target {
         /// Path of the file, relative to the sandbox.
         name: String,
         handling: Handling,
+        /// Whether only their owner may read the new files.
+        is_private: bool,
     },
 }
 

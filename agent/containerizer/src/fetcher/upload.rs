@@ -19,6 +19,7 @@ use libactor::detect::{self, Address, Leader};
 use libactor::sync::lock;
 use libactor::{Node, Pid, RequestOf, Time};
 use protocol::TeamName;
+use protocol::sealed_upload::{UploadSecret, split_index};
 use protocol::upload::{ACTOR, ChunkHash, ChunkReply, FetchChunk, UploadError, read_index};
 use tokio::io::AsyncWriteExt;
 use tokio::process::ChildStdin;
@@ -129,6 +130,8 @@ impl UploadSource {
 pub(crate) struct UploadReader<'a> {
     pub(crate) source: &'a UploadSource,
     pub(crate) team: &'a TeamName,
+    /// The key that the container has for the upload, if that is sealed.
+    pub(crate) key: Option<UploadSecret>,
 }
 
 /// The unread chunks of an upload. Dropping it cancels the requests.
@@ -136,17 +139,22 @@ pub(crate) struct UploadStream<'a> {
     reader: UploadReader<'a>,
     unrequested: std::vec::IntoIter<ChunkHash>,
     requested: VecDeque<JoinHandle<ChunkReply>>,
+    /// The keys of the unread chunks. Absent for a plain upload.
+    keys: Option<std::vec::IntoIter<UploadSecret>>,
 }
 
 impl<'a> UploadReader<'a> {
     /// Reads the index of an upload.
     pub(crate) async fn open(self, upload: ChunkHash) -> Result<UploadStream<'a>, UploadError> {
-        let index = self.source.clone().read(self.team.clone(), upload).await?;
-        Ok(UploadStream {
-            reader: self,
-            unrequested: read_index(&index)?.into_iter(),
-            requested: VecDeque::new(),
-        })
+        let mut chunks = read_index(&self.source.clone().read(self.team.clone(), upload).await?)?;
+        let mut keys = None;
+        if let Some((list, content)) = split_index(&chunks) {
+            chunks = content.to_vec();
+            let key = self.key.ok_or(UploadError::Private)?;
+            keys =
+                Some(key.open_list(&self.source.clone().read(self.team.clone(), list).await?)?.into_iter());
+        }
+        Ok(UploadStream { reader: self, unrequested: chunks.into_iter(), requested: VecDeque::new(), keys })
     }
 
     /// Writes an upload to the fetcher process.
@@ -165,14 +173,15 @@ impl<'a> UploadReader<'a> {
 impl UploadStream<'_> {
     /// Returns the next chunk, or `None` after the last one.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, UploadError> {
-        let UploadReader { source, team } = self.reader;
+        let UploadReader { source, team, .. } = self.reader;
         for hash in self.unrequested.by_ref().take(CHUNKS_AHEAD - self.requested.len()) {
             self.requested.push_back(libactor::task::spawn(source.clone().read(team.clone(), hash)));
         }
         let Some(first) = self.requested.front_mut() else { return Ok(None) };
         let reply = first.await.unwrap_or(Err(UploadError::Unavailable));
         self.requested.pop_front();
-        reply.map(Some)
+        let Some(keys) = &mut self.keys else { return reply.map(Some) };
+        Ok(Some(keys.next().ok_or(UploadError::Private)?.open(&reply?)?.into()))
     }
 }
 
@@ -295,7 +304,7 @@ mod tests {
 
     async fn download(source: &UploadSource, team: &str, upload: ChunkHash) -> Vec<u8> {
         let team = TeamName::personal(team);
-        let mut stream = UploadReader { source, team: &team }.open(upload).await.unwrap();
+        let mut stream = UploadReader { source, team: &team, key: None }.open(upload).await.unwrap();
         let mut content = Vec::new();
         while let Some(chunk) = stream.next().await.unwrap() {
             content.extend(chunk);

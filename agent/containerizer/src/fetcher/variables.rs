@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use protocol::sealed_upload::{UploadSecret, key_variable};
+use protocol::upload::ChunkHash;
 use serde::{Deserialize, Serialize};
 
 /// Environment variables of a task, with the values of its secrets. `Debug` shows only their names.
@@ -19,6 +21,11 @@ impl TaskVariables {
         let mut selected = self.clone();
         selected.0.retain(|name, _| filter(name));
         selected
+    }
+
+    /// Returns the key of a sealed upload.
+    pub(super) fn upload_key(&self, upload: ChunkHash) -> Option<UploadSecret> {
+        self.value(&key_variable(upload))?.parse().ok()
     }
 
     /// Returns a value unless it is empty, without the line break that a secret from a file often ends with.

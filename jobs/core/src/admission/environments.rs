@@ -1,6 +1,6 @@
 //! The environments of submitters. They have a table of their own, which only launches read.
 //!
-//! A team stores equal content once. The jobs of a sweep often differ in a short variable, while search paths and shell
+//! A team stores equal content once for each account. The jobs of a sweep often differ in a short variable, while search paths and shell
 //! functions take most of the space, so short and long variables are separate records.
 
 use std::collections::BTreeMap;
@@ -33,14 +33,16 @@ impl fmt::Debug for DigestKey {
 pub struct EnvironmentParts(BTreeMap<String, SubmitterEnvironment>);
 
 impl EnvironmentParts {
-    /// Adds a record of a submission's team, and returns its digest.
+    /// Adds a record of a submission's team and account, and returns its digest.
     pub(super) fn add(
         &mut self,
         team: &TeamName,
+        account: &str,
         variables: BTreeMap<String, String>,
         key: DigestKey,
     ) -> String {
-        let content = serde_json::to_vec(&(team, &variables)).expect("the names of variables must be texts");
+        let content =
+            serde_json::to_vec(&(team, account, &variables)).expect("the names of variables must be texts");
         let hash = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key.0), &content);
         self.add_as(
             hash.as_ref()[..DIGEST_BYTES].iter().map(|byte| format!("{byte:02x}")).collect(),
@@ -84,7 +86,8 @@ impl Submission {
         let (long, short): (BTreeMap<_, _>, BTreeMap<_, _>) =
             environment.variables.into_iter().partition(|(_, value)| value.len() >= LONG_VALUE_BYTES);
         let parts = [long, short].into_iter().filter(|variables| !variables.is_empty());
-        let digests = parts.map(|variables| self.parts.add(&team, variables, key)).collect();
+        let digests =
+            parts.map(|variables| self.parts.add(&team, &self.spec.task.user, variables, key)).collect();
         let group = environment.group;
         self.environment = Some(Box::new(EnvironmentReference { digests, umask: environment.umask, group }));
         Ok(())

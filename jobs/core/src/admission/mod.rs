@@ -14,7 +14,7 @@
 //! | `allowances`, `qos`, `room`, `teams` | the classes, times and space that a team may use |
 //! | `claims`, `routes`, `listings` | host names, ports and names in DNS |
 //! | `detachments`, `writers` | the volumes that an update would drop, and the tasks that may write to a volume |
-//! | `environments`, `private_texts`, `numbers` | the submitter's variables and other private texts, and the number of a job |
+//! | `environments`, `private_texts`, `upload_keys`, `numbers` | the submitter's variables and other private texts, and the number of a job |
 //! | `image_volumes` | the mounts for the directories that an image declares as a `VOLUME` |
 //! | `uploads` | the order of the uploads that jobs merge into one volume |
 //! | `networks` | the network of a job that names none |
@@ -50,6 +50,7 @@ mod teams;
 #[cfg(test)]
 mod tests;
 mod unfetched;
+mod upload_keys;
 mod uploads;
 mod writers;
 

@@ -2,7 +2,7 @@
 //!
 //! Each text is a record of the table `environments`, with one variable that is named after the job. A reference that
 //! is copied into another job therefore finds nothing. Equal texts get equal references, so that all comparisons of
-//! versions work as for plain texts.
+//! versions work as for plain texts. That holds only within one account, or a plan would confirm a teammate's guess.
 
 use api::job_file::{JobFileEntry, JobSpec, can_be_private};
 use protocol::private_text::{marked, reference};
@@ -38,7 +38,8 @@ impl Admission<'_> {
     pub fn seal_private_texts(&self, submission: &mut Submission, key: DigestKey) -> Result<(), Refusal> {
         let Submission { spec, parts, .. } = submission;
         let name = spec.name.clone();
-        let current = self.tables.find_current(&name);
+        let account = spec.task.user.clone();
+        let current = self.tables.find_current(&name).filter(|version| version.spec.task.user == account);
         let mut seal = |text: &str| {
             let variables = [(holder_of(&name), text.to_owned())].into();
             // A rotation changes the key, and must not make a job look changed.
@@ -47,7 +48,7 @@ impl Admission<'_> {
                 .find(|digest| self.tables.environments.private_text(&name, digest) == Some(text))
             {
                 Some(digest) => parts.add_as(digest.to_owned(), variables),
-                None => parts.add(&name.team(), variables, key),
+                None => parts.add(&name.team(), &account, variables, key),
             };
             reference(&digest)
         };
@@ -101,6 +102,10 @@ impl Admission<'_> {
 /// Validates a job while it still has its texts.
 fn check_marks(spec: &JobSpec) -> Result<(), Refusal> {
     launch::validate(spec)?;
+    // A private text reaches its task like a variable.
+    if spec.private_places().filter_map(|text| marked(text)).any(|text| text.contains('\0')) {
+        return Err(Refusal::Invalid("a private text cannot contain NUL; store it as a secret".to_owned()));
+    }
     match spec.all_variables().find(|(name, value)| marked(value).is_some() && !can_be_private(name)) {
         Some((name, _)) => Err(Refusal::Invalid(format!(
             "the variable {name:.100} cannot be private, because the cluster reads it"

@@ -105,6 +105,7 @@ impl Admission<'_> {
             }
             self.check_lease(submission)?;
             self.check_references(submission)?;
+            self.check_upload_keys(submission)?;
             self.check_requested_qos(submission)?;
         }
         for spec in specs.values() {

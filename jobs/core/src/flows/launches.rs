@@ -148,6 +148,7 @@ impl Jobs {
             peers,
             inherited,
             private_texts: self.tables.private_texts_of(version),
+            upload_keys: self.tables.upload_keys_of(&version.spec),
             bound_peers,
             is_first_start: self.tables.jobs[name].is_first_start,
             borrowed,

@@ -2,14 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::job_file::{CommandLine, FetchSpec, Sidecar, can_be_private};
+use api::job_file::{CommandLine, FetchSpec, JobFileEntry, Sidecar, can_be_private};
 use api::jobs::exit_status::NOT_STARTED;
 use protocol::container::{IMAGE_USER_VARIABLE, host_account};
 use protocol::private_text::{WORD_VARIABLE_PREFIX, digest_of, reference};
+use protocol::sealed_upload::key_variable;
 use protocol::upload::ChunkHash;
 use protocol::{Command, CommandInfo, Environment, SecretText, SecretVariable, Uri};
 
 use super::{Member, TaskContext};
+
+/// The start of the variables from which the preamble writes the scripts.
+const SCRIPT_VARIABLE_PREFIX: &str = "MESETA_SCRIPT_";
 
 /// Shell commands that run before the job's command, with the variables that carry their data.
 #[derive(Default)]
@@ -59,25 +63,29 @@ impl TaskContext<'_> {
         if let Some(user) = &member.runtime.image_user {
             variables.insert(IMAGE_USER_VARIABLE.to_owned(), user.clone());
         }
-        let private = self.private_variables(member, &mut variables);
+        let mut private = self.private_variables(member, &mut variables);
         let mounted = fields.volumes.iter().filter_map(|volume| volume.upload.as_deref());
         let project = self.version.spec.task.project.as_deref().filter(|_| member.is_own);
+        let uris: Vec<Uri> =
+            project.into_iter().chain(mounted).map(project_uri).chain(fields.fetch.iter().map(uri)).collect();
+        let uploads = BTreeSet::from_iter(uris.iter().filter_map(|uri| ChunkHash::in_uri(&uri.value)));
+        private.extend(uploads.into_iter().filter_map(|upload| self.upload_key(upload)));
         CommandInfo {
             user: self.named_user(fields).or_else(|| self.account()),
             environment: Environment(variables.into_iter().collect()),
             secrets: fields.secrets.iter().map(secret_variable).chain(private).collect(),
-            uris: project
-                .into_iter()
-                .chain(mounted)
-                .map(project_uri)
-                .chain(fields.fetch.iter().map(uri))
-                .collect(),
+            uris,
             command: self.program(member, &preamble.text),
         }
     }
 
+    fn upload_key(&self, upload: ChunkHash) -> Option<SecretVariable> {
+        let key = SecretText::new(*self.upload_keys.get(&upload)?);
+        Some(SecretVariable { name: key_variable(upload), reference: None, value: Some(key) })
+    }
+
     /// Takes the sealed values out of a container's variables. Returns them as secrets, together with the sealed words of
-    /// its commands.
+    /// its commands, and the sealed scripts and files that its executor writes.
     fn private_variables(
         &self,
         member: Member<'_>,
@@ -86,12 +94,16 @@ impl TaskContext<'_> {
         let spec = &self.version.spec;
         let mut private = Vec::new();
         variables.retain(|name, value| {
-            let digest = digest_of(value).filter(|_| can_be_private(name));
+            let digest =
+                digest_of(value).filter(|_| can_be_private(name) || name.starts_with(SCRIPT_VARIABLE_PREFIX));
             private.extend(digest.map(|digest| self.private_variable(name.clone(), digest)));
             digest.is_none()
         });
         let of_job =
             spec.task.args.iter().chain(spec.readiness().into_iter().flat_map(|check| check.command_texts()));
+        let of_job = of_job
+            .chain(spec.task.scripts.values().filter(|_| super::workplace::has_setup(spec)))
+            .chain(spec.task.files.iter().flat_map(JobFileEntry::texts));
         let words = member.fields.command_texts().chain(of_job.filter(|_| member.is_own));
         for digest in BTreeSet::from_iter(words.filter_map(|word| digest_of(word))) {
             private.push(self.private_variable(format!("{WORD_VARIABLE_PREFIX}{digest}"), digest));
@@ -123,9 +135,15 @@ impl TaskContext<'_> {
         let spec = &self.version.spec;
         let mut preamble = Preamble::default();
         for (number, (name, text)) in spec.task.scripts.iter().enumerate() {
-            let variable = format!("MESETA_SCRIPT_{number}");
+            let variable = format!("{SCRIPT_VARIABLE_PREFIX}{number}");
             let path = format!("\"$MESOS_SANDBOX/{name}\"");
-            preamble.add_step(&format!("printf %s \"${variable}\" >{path} && chmod +x {path}"));
+            let step = format!("printf %s \"${variable}\" >{path} && chmod +x {path}");
+            // The whole team can read the other files of a sandbox.
+            preamble.add_step(&if digest_of(text).is_some() {
+                format!("(umask 077 && {step})")
+            } else {
+                step
+            });
             preamble.text += &format!("unset {variable}\n");
             preamble.variables.insert(variable, text.clone());
         }

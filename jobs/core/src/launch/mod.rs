@@ -63,6 +63,8 @@ pub(crate) struct TaskContext<'a> {
     pub(crate) inherited: Vec<&'a api::jobs::SubmitterEnvironment>,
     /// The sealed texts of the job, by their digests.
     pub(crate) private_texts: BTreeMap<&'a str, &'a str>,
+    /// The keys of the job's sealed uploads.
+    pub(crate) upload_keys: BTreeMap<protocol::upload::ChunkHash, &'a str>,
     /// The addresses of the instances of a service that volumes bind to their agents, by index.
     pub(crate) bound_peers: BTreeMap<u32, String>,
     /// Whether no instance of the service has ever been ready with its volumes.
@@ -183,6 +185,7 @@ pub(crate) fn example(spec: &JobSpec) -> Operation {
         peers: None,
         inherited: Vec::new(),
         private_texts: spec.sealed_digests().map(|digest| (digest, "")).collect(),
+        upload_keys: BTreeMap::new(),
         bound_peers: BTreeMap::new(),
         is_first_start: false,
         borrowed: &[],

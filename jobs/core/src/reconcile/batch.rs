@@ -38,7 +38,7 @@ impl JobView<'_> {
         }
         plan.steps.extend(self.spec.lender().map(|lender| PlanStep::Await(AwaitedChange::Lender(lender))));
         // A record of the environment may be damaged, or may have left the history before a restart.
-        if self.version.environment_keys().all(|key| self.tables.environments.contains_key(&key)) {
+        if self.version.required_environment_keys().all(|key| self.tables.environments.contains_key(&key)) {
             plan.wanted = Some(wanted);
         } else if !self.has_attempts() {
             plan.steps.push(PlanStep::fail(MISSING_ENVIRONMENT.to_owned()));

@@ -1,16 +1,26 @@
-//! The records with the environments of submitters, which versions share, and with the private texts of jobs.
+//! The records with the environments of submitters, which versions share, with the private texts of jobs, and with the
+//! keys of uploads.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::job_file::JobId;
+use api::job_file::{JobId, JobSpec, TaskTemplate};
 use api::jobs::SubmitterEnvironment;
 use libactor::Time;
 use protocol::TeamName;
+use protocol::upload::ChunkHash;
 
 use super::cluster::EnvironmentKey;
 use super::job::JobVersion;
 use super::records::Tables;
 use super::table::Table;
+
+/// The name under which a record has the key of an upload. No job can have this name.
+pub(crate) const UPLOAD_KEY: &str = "upload key";
+
+/// Returns the digest of the record with the key of an upload, for the account of a task.
+pub(crate) fn upload_digest(task: &TaskTemplate, upload: ChunkHash) -> String {
+    ChunkHash::of(format!("{upload}{}", task.user).as_bytes()).to_string()
+}
 
 /// Returns the name under which a record has a private text of a job. A run uses the texts of its parent.
 pub(crate) fn holder_of(job: &JobId) -> String {
@@ -34,9 +44,17 @@ impl JobVersion {
     }
 
     /// Returns the keys of the records with the version's environment and with its private texts.
-    pub(crate) fn environment_keys(&self) -> impl Iterator<Item = EnvironmentKey> {
+    pub(crate) fn required_environment_keys(&self) -> impl Iterator<Item = EnvironmentKey> {
         let digests = BTreeSet::from_iter(self.inherited_digests().chain(self.spec.sealed_digests()));
         digests.into_iter().map(|digest| key_in(&self.spec.name, digest))
+    }
+
+    /// Returns the same keys, and one for each upload. Only a sealed upload has a record.
+    pub(crate) fn environment_keys(&self) -> impl Iterator<Item = EnvironmentKey> {
+        let task = &self.spec.task;
+        let uploads = BTreeSet::from_iter(task.uploads()).into_iter();
+        let of_uploads = uploads.map(move |upload| key_in(&self.spec.name, &upload_digest(task, upload)));
+        self.required_environment_keys().chain(of_uploads)
     }
 }
 
@@ -53,6 +71,15 @@ impl Tables {
     pub(crate) fn private_texts_of<'a>(&'a self, version: &'a JobVersion) -> BTreeMap<&'a str, &'a str> {
         let find = |digest| Some((digest, self.environments.private_text(&version.spec.name, digest)?));
         version.spec.sealed_digests().filter_map(find).collect()
+    }
+
+    /// Returns the keys that a job's account has for the job's uploads.
+    pub(crate) fn upload_keys_of(&self, spec: &JobSpec) -> BTreeMap<ChunkHash, &str> {
+        let find = |upload| {
+            let record = self.environments.get(&key_in(&spec.name, &upload_digest(&spec.task, upload)))?;
+            Some((upload, record.variables.get(UPLOAD_KEY)?.as_str()))
+        };
+        spec.task.uploads().filter_map(find).collect()
     }
 
     /// Returns the stored size of a version's environment, in bytes.

@@ -216,3 +216,30 @@ fn reference_is_worthless_for_another_job_or_account() {
         assert!(cluster.post(jobs::SUBMIT, &theft).unwrap_err().to_string().contains("give the value again"));
     }
 }
+
+#[test]
+fn another_account_cannot_confirm_a_guess_of_a_private_text() {
+    let cluster = &mut ModelCluster::new(1);
+    let references = ["ada", "eve"].map(|user| {
+        cluster.submit_and_run(&private_service(user, "meseta-private:hunter2"), 20);
+        cluster.jobs.current(&"a".into()).spec.task.env["KEY"].clone()
+    });
+    assert_ne!(references[0], references[1]);
+}
+
+#[test]
+fn records_of_an_agent_lack_private_scripts_and_files() {
+    let cluster = &mut ModelCluster::new(1);
+    let texts = "scripts.run='!1';files=[{path='a',content='!2',template=true,variables={b='!3'}}]";
+    let texts = texts.replace('!', "meseta-private:hunter2");
+    for (name, streams) in [("a", ""), ("b", "streams.stdout='out'")] {
+        let mut request = job(&format!("type='batch';command='./run';user='ada';{texts};{streams}"));
+        request.job.name = name.into();
+        cluster.submit_and_run(&request, 2);
+        let mut task = cluster.launched.last().unwrap().clone();
+        let count = |task: &TaskInfo| serde_json::to_string(task).unwrap().matches(PASSWORD).count();
+        assert_eq!(count(&task), 3);
+        task.remove_secret_values();
+        assert_eq!(count(&task), 0);
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{self, IsTerminal as _, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::process::ExitCode;
@@ -18,7 +18,7 @@ use protocol::notation::counted;
 use super::lookup::{FrameworkArg, NamedTasks, TaskEntry};
 use super::scheduler::SchedulerArgs;
 use crate::exit::{self, not_found, usage};
-use crate::output::{Progress, print_progress, units};
+use crate::output::{LogFilter, Progress, print_progress, units};
 
 /// Maximum depth of directories. Links within a sandbox are followed, and may form a cycle.
 pub(super) const MAX_DEPTH: usize = 32;
@@ -134,7 +134,7 @@ impl SandboxCopy {
                     .downcast_ref::<io::Error>()
                     .is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
             };
-            return match self.download(path, &entry, &mut io::stdout().lock()) {
+            return match self.print(path, &entry) {
                 Err(error) if is_closed_pipe(&error) => Ok(()),
                 result => result,
             };
@@ -144,6 +144,18 @@ impl SandboxCopy {
             return self.copy_into(path, &entry, target);
         }
         self.copy(path, &entry, target, 0)
+    }
+
+    /// Writes a file to standard output. A terminal gets only its text and its colors.
+    fn print(&mut self, path: &str, entry: &FileEntry) -> anyhow::Result<()> {
+        let mut output = io::stdout().lock();
+        if !output.is_terminal() {
+            return self.download(path, entry, &mut output);
+        }
+        let mut terminal = FilteredOutput { output, filter: LogFilter::default() };
+        let downloaded = self.download(path, entry, &mut terminal);
+        terminal.output.write_all(terminal.filter.reset_style().as_bytes())?;
+        downloaded
     }
 
     fn copy_into(&mut self, path: &str, entry: &FileEntry, directory: &Path) -> anyhow::Result<()> {
@@ -263,6 +275,23 @@ impl SandboxCopy {
                 entry.size,
             );
         }
+    }
+}
+
+/// A terminal that shows the file of a task.
+struct FilteredOutput<W> {
+    output: W,
+    filter: LogFilter,
+}
+
+impl<W: Write> Write for FilteredOutput<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.output.write_all(self.filter.pass(bytes).as_bytes())?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.output.flush()
     }
 }
 

@@ -102,7 +102,7 @@ impl PlanArgs {
         request.detach_volumes.clone_from(&self.update.detach.detach_volume);
         task.complete(&mut request, &client, &program, attendance)?;
         let mode = if attendance == Attendance::Preview { UploadMode::Preview } else { UploadMode::Verbose };
-        task.upload(&mut request.job, &client, mode)?;
+        task.upload(&mut request, &client, mode)?;
         Ok((client, request))
     }
 

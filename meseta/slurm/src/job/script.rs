@@ -1,9 +1,11 @@
 //! The job of a batch script, with its array and its output files.
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt as _;
 
 use anyhow::{Result, bail, ensure};
 use api::job_file::{Array, CommandLine, Notation as _, PatternField, StreamFiles, Written};
+use protocol::private_text::{is_private_mode, mark};
 
 use super::SlurmJob;
 use crate::SlurmCommand;
@@ -43,14 +45,18 @@ impl BatchScript<'_> {
             job.warnings.push("#PBS and #BSUB lines have no effect: translate them to #SBATCH".to_owned());
         }
         let mut command = vec![format!("./{COPY_NAME}")];
+        let mut text = self.text.to_owned();
         if let Some((path, arguments)) = self.words.split_first() {
+            if std::fs::metadata(path).is_ok_and(|file| file.is_file() && is_private_mode(file.mode())) {
+                text = mark(&text);
+            }
             job.spec
                 .task
                 .labels
                 .insert(SCRIPT_LABEL.to_owned(), std::path::absolute(path)?.display().to_string());
             command.extend_from_slice(arguments);
         }
-        job.spec.task.scripts.insert(COPY_NAME.to_owned(), self.text.to_owned());
+        job.spec.task.scripts.insert(COPY_NAME.to_owned(), text);
         job.spec.task.command = Some(CommandLine::Words(command));
         job.batch.array = options.read(OptionKey::Array, parse_array)?;
         let file =

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 
 use protocol::TeamName;
+use protocol::private_text::{mark, marked};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
-use super::variables::{OPENING, VariableExpander, VariableProblem, default_of, scalar_text};
+use super::variables::{ExpandedText, OPENING, VariableExpander, VariableProblem, default_of, scalar_text};
 use super::{Application, ApplicationError, MAX_APPLICATION_JOBS, SecretOrigin};
 use crate::job_file::diagnose::{malformed_part, problem_at, read_alone, syntax_problem};
 use crate::job_file::nesting::from_toml;
 use crate::job_file::outline::PathStep::{self, Field};
-use crate::job_file::{JobFile, JobFileError};
+use crate::job_file::{JobFile, JobFileError, can_be_private};
 
 const TABLES: [&str; 3] = ["variables", "secrets", "jobs"];
 const TOP_FIELDS: &str = "an application has name, team, [variables], [secrets] and [jobs.NAME]; \
@@ -99,6 +100,24 @@ pub fn merge_tables(base: &mut Value, later: Value, growing_lists: &[&str]) {
             }
         }
         other => *base = other,
+    }
+}
+
+/// Reports whether a text of an application is one of the [places](crate::job_file::JobSpec::private_places) that can
+/// be private.
+fn is_private_place(path: &[PathStep<'_>]) -> bool {
+    let [Field("jobs"), _, inner @ ..] = path else { return false };
+    match inner {
+        [.., Field("secrets" | "labels"), Field(_)] => false,
+        [Field("env"), Field(name)]
+        | [Field("before_update"), Field("env"), Field(name)]
+        | [Field("sidecars"), _, Field("env"), Field(name)] => can_be_private(name),
+        [Field("scripts"), _]
+        | [Field("files"), _, Field("content")]
+        | [Field("files"), _, Field("variables"), _]
+        | [.., Field("command")]
+        | [.., Field("command" | "program" | "args"), PathStep::Item(_)] => true,
+        _ => false,
     }
 }
 
@@ -244,8 +263,11 @@ impl ApplicationFiles {
                 }
             }
             Value::String(text) if text.contains(OPENING) => {
-                let text =
+                let ExpandedText { mut text, is_private } =
                     expander.expand(text).map_err(|problem| self.mistake(path, &problem.to_string()))?;
+                if is_private && is_private_place(path) && marked(&text).is_none() {
+                    text = mark(&text);
+                }
                 let unquoted = serde_json::from_slice::<Value>(text.as_bytes())
                     .ok()
                     .filter(|other| other.is_number() || other.is_boolean());

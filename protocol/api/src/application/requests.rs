@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::resources::bounded;
+use protocol::sealed_upload::UploadKeys;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use utoipa::ToSchema;
 
@@ -46,6 +47,11 @@ pub struct UpRequest {
     /// The volumes with data that the update may detach, by their names or host paths. The data is not destroyed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub detach_volumes: Vec<String>,
+    /// The keys of the uploads with private files, by their hashes. The command line sets them. Only jobs with the same
+    /// team and account can read these uploads, and no response contains a key.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schema(value_type = BTreeMap<String, String>)]
+    pub upload_keys: UploadKeys,
 }
 
 /// Stops at the first job above the limit, because a job needs far more memory than its text.

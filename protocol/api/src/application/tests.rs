@@ -80,3 +80,16 @@ fn mistakes_name_their_place_and_the_remedy() {
         assert!(message.contains(expected), "{text}: {message}");
     }
 }
+
+#[test]
+fn private_variable_marks_the_texts_that_can_be_private() {
+    let text = "name = 'shop'\nvariables.tag = ''\n[jobs.api]\nimage = 'api:${var.tag}'\nlabels.command = '${var.tag}'\n\
+        command = ['serve', '--key=${var.tag}']\nenv.KEY = '${var.tag}'\n\
+        files = [{ path = 'a', content = '{{ var.tag }}', template = true }]";
+    let job = read(&[text], Some("meseta-private:7")).unwrap().qualified_jobs().unwrap().remove(0);
+    assert_eq!((job.image.as_deref(), job.labels["command"].as_str()), (Some("api:7"), "7"));
+    assert_eq!(
+        Vec::from_iter(job.draft().private_places().filter(|text| text.contains('7'))),
+        ["meseta-private:7", "meseta-private:--key=7", "meseta-private:7"]
+    );
+}

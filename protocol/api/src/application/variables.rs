@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use protocol::private_text::marked;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -57,6 +58,13 @@ pub(super) fn default_of(name: &str, declaration: &Value) -> Result<Option<Strin
     }
 }
 
+/// A text with the values of its variables.
+pub(super) struct ExpandedText {
+    pub(super) text: String,
+    /// Whether one of the values had the mark of a private text.
+    pub(super) is_private: bool,
+}
+
 /// Replaces the references in the texts of one job.
 pub(super) struct VariableExpander<'a> {
     /// A required variable may have no value.
@@ -70,8 +78,9 @@ impl<'a> VariableExpander<'a> {
     }
 
     /// Returns a text with the values of its variables. These are not expanded again.
-    pub(super) fn expand(&mut self, mut rest: &str) -> Result<String, VariableProblem> {
+    pub(super) fn expand(&mut self, mut rest: &str) -> Result<ExpandedText, VariableProblem> {
         let mut text = String::new();
+        let mut is_private = false;
         while let Some((before, after)) = rest.split_once(OPENING) {
             if let Some(before) = before.strip_suffix('$') {
                 text.extend([before, OPENING]);
@@ -82,6 +91,8 @@ impl<'a> VariableExpander<'a> {
             let declared =
                 self.values.get(name).ok_or_else(|| VariableProblem::Undeclared(name.to_owned()))?;
             let value = declared.as_deref().ok_or_else(|| VariableProblem::Missing(name.to_owned()))?;
+            is_private |= marked(value).is_some();
+            let value = marked(value).unwrap_or(value);
             self.added_bytes += value.len();
             if self.added_bytes > MAX_SPEC_BYTES {
                 return Err(VariableProblem::TooLarge);
@@ -89,6 +100,6 @@ impl<'a> VariableExpander<'a> {
             text.extend([before, value]);
             rest = after;
         }
-        Ok(text + rest)
+        Ok(ExpandedText { text: text + rest, is_private })
     }
 }

@@ -5,7 +5,7 @@ use std::slice;
 
 use protocol::private_text::{digest_of, mark};
 
-use super::{CheckSpec, CommandLine, JobSpec, Sidecar, TaskTemplate, Workload};
+use super::{CheckSpec, CommandLine, JobFileEntry, JobSpec, Sidecar, TaskTemplate, Workload};
 use crate::jobs::is_cluster_variable;
 
 /// Reports whether a variable can be private. The scheduler and the agents read the others.
@@ -45,6 +45,13 @@ impl CheckSpec {
     }
 }
 
+impl JobFileEntry {
+    /// Returns the content of the file, and the values of its template's variables.
+    pub fn texts(&self) -> impl Iterator<Item = &String> {
+        self.content.iter().chain(self.variables.values())
+    }
+}
+
 impl Sidecar {
     /// Returns the texts of the container's command, and of the commands of its checks.
     pub fn command_texts(&self) -> impl Iterator<Item = &String> {
@@ -61,7 +68,7 @@ impl JobSpec {
         of_sidecars.chain([&self.task.env]).chain(hook.map(|hook| &hook.env)).flat_map(BTreeMap::iter)
     }
 
-    /// Returns the texts that can be private: variables, commands, and the contents of files.
+    /// Returns the texts that can be private: variables, commands, scripts, and the contents and variables of files.
     pub fn private_places(&self) -> impl Iterator<Item = &String> {
         let task = &self.task;
         let hook = self.service().and_then(|service| service.before_update.as_ref());
@@ -75,12 +82,14 @@ impl JobSpec {
             .chain(checks.flat_map(|check| check.command_texts()))
             .chain(task.sidecars.iter().flat_map(Sidecar::command_texts))
             .chain(task.volumes.iter().filter_map(|volume| volume.backup.as_ref()?.command.as_ref()))
-            .chain(task.files.iter().flat_map(|file| &file.content))
+            .chain(task.scripts.values())
+            .chain(task.files.iter().flat_map(JobFileEntry::texts))
     }
 
     /// Returns the same texts as [`Self::private_places`].
     pub fn private_places_mut(&mut self) -> Vec<&mut String> {
-        let TaskTemplate { env, command, args, health, ready, sidecars, files, volumes, .. } = &mut self.task;
+        let TaskTemplate { env, command, args, scripts, health, ready, sidecars, files, volumes, .. } =
+            &mut self.task;
         let mut variables = vec![env];
         let mut commands = vec![command];
         let mut checks = vec![health, ready];
@@ -101,7 +110,10 @@ impl JobSpec {
         texts.extend(commands.into_iter().flatten().flat_map(CommandLine::texts_mut));
         texts.extend(checks.into_iter().flatten().flat_map(|check| check.command_texts_mut()));
         texts.extend(volumes.iter_mut().filter_map(|volume| volume.backup.as_mut()?.command.as_mut()));
-        texts.extend(files.iter_mut().flat_map(|file| &mut file.content));
+        texts.extend(scripts.values_mut());
+        texts.extend(
+            files.iter_mut().flat_map(|file| file.content.iter_mut().chain(file.variables.values_mut())),
+        );
         texts
     }
 
@@ -126,18 +138,18 @@ mod tests {
     #[test]
     fn both_lists_have_the_same_places() {
         let text = "type = 'service'\ncommand = ['1', '2']\nenv.A = '3'\nhealth.command = '4'\nready.program = ['5']\n\
-            readiness.command = '6'\nbefore_update = { command = '7', env.A = '8' }\nfiles = [{ path = 'a', content = '9' }]\n\
+            readiness.command = '6'\nbefore_update = { command = '7', env.A = '8' }\nfiles = [{ path = 'a', content = '9', variables.a = 'g' }]\n\
             sidecars = [{ name = 's', command = 'a', env.A = 'b', health.command = 'c', ready.command = 'd' }]\n\
-            args = ['e']\nvolumes = [{ path = 'a', backup = { every = '1h', command = 'f' } }]";
+            args = ['e']\nscripts.a = 'h'\nvolumes = [{ path = 'a', backup = { every = '1h', command = 'f' } }]";
         let mut spec = toml::from_str::<JobFile>(text).unwrap().draft();
         let sorted = |mut texts: Vec<String>| {
             texts.sort();
             texts.concat()
         };
-        assert_eq!(sorted(spec.private_places().cloned().collect()), "123456789abcdef");
+        assert_eq!(sorted(spec.private_places().cloned().collect()), "123456789abcdefgh");
         assert_eq!(
             sorted(spec.private_places_mut().into_iter().map(std::mem::take).collect()),
-            "123456789abcdef"
+            "123456789abcdefgh"
         );
     }
 }

@@ -446,7 +446,9 @@ impl JobSpec {
             "scripts",
             "need a command that runs them",
         )?;
-        let is_script = |(name, text): (&String, &String)| is_word(name) && text.len() <= MAX_SCRIPT_BYTES;
+        let is_script = |(name, text): (&String, &String)| {
+            is_word(name) && protocol::private_text::marked(text).unwrap_or(text).len() <= MAX_SCRIPT_BYTES
+        };
         require(
             self.task.scripts.iter().all(is_script),
             "scripts",

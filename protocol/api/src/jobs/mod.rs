@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use protocol::sealed_upload::UploadKeys;
 use protocol::{AgentId, FrameworkId, JobClass, QosName, Reason, TaskId, TaskState, TeamName};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -262,6 +263,11 @@ pub struct SubmitRequest {
     /// The volumes with data that the update may detach, by their names or host paths. The data is not destroyed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub detach_volumes: Vec<String>,
+    /// The keys of the uploads with private files, by their hashes. The command line sets them. Only jobs with the same
+    /// team and account can read these uploads, and no response contains a key.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schema(value_type = BTreeMap<String, String>)]
+    pub upload_keys: UploadKeys,
 }
 
 /// Processes to distribute evenly over as few agents as possible. The job's CPUs are those of one process, and the

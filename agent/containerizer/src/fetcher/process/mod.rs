@@ -151,9 +151,10 @@ fn run() -> Result<Option<u64>, ProcessError> {
                 other => other.map(|()| None),
             }
         }
-        Target::Sandbox { directory, name, handling } => {
+        Target::Sandbox { directory, name, handling, is_private } => {
             let failed = |source| ProcessError::Sandbox { path: directory.clone(), source };
-            let sandbox = Sandbox::open(directory).map_err(failed)?;
+            let mut sandbox = Sandbox::open(directory).map_err(failed)?;
+            sandbox.is_private = *is_private;
             if let Some(account) = &account {
                 account.take_over(&sandbox.root).map_err(failed)?;
             }

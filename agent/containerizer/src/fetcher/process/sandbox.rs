@@ -66,11 +66,13 @@ impl SandboxPath {
 #[derive(Debug)]
 pub(super) struct Sandbox {
     pub(super) root: TaskDir,
+    /// Whether only their owner may read the new files.
+    pub(super) is_private: bool,
 }
 
 impl Sandbox {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
-        Ok(Self { root: TaskDir::open(path)? })
+        Ok(Self { root: TaskDir::open(path)?, is_private: false })
     }
 
     /// Creates a file in the place of an existing one, and its missing parent directories.
@@ -78,7 +80,8 @@ impl Sandbox {
         let (parent, name) = self.parent(path, Create::Directories)?;
         remove_existing(&parent, name)?;
         let file = parent.create_file(name, 0o600)?;
-        file.set_permissions(Permissions::from_mode(mode & PERMISSION_BITS))?;
+        let allowed = if self.is_private { 0o700 } else { PERMISSION_BITS };
+        file.set_permissions(Permissions::from_mode(mode & allowed))?;
         Ok(file)
     }
 

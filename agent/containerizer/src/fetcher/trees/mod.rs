@@ -57,7 +57,7 @@ const MAX_IDLE_PROJECTS: usize = 64;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct ProjectKey {
     team: TeamName,
-    /// Hash of the user and the URIs.
+    /// Hash of the user, the URIs and their keys.
     digest: ChunkHash,
 }
 
@@ -342,10 +342,14 @@ impl Fetch {
         let user = self.request.user.as_deref();
         let account = user.and_then(PinnedAccount::current).and_then(|pinned| pinned.account());
         let ids = account.map(|account| account.numbers());
+        // A container that lacks the key of an upload must not get the files from another one.
+        let keys = Vec::from_iter(
+            uris.iter().map(|uri| self.request.variables.upload_key(ChunkHash::in_uri(&uri.value)?)),
+        );
         let uris = Vec::from_iter(
             uris.iter().map(|uri| (&uri.value, &uri.output_file, uri.executable, uri.extract)),
         );
-        let identity = serde_json::to_vec(&(user, ids, uris))?;
+        let identity = serde_json::to_vec(&(user, ids, uris, keys))?;
         Ok(ProjectKey { team: self.request.team.clone(), digest: ChunkHash::of(&identity) })
     }
 }

@@ -35,7 +35,7 @@ impl UploadedImage {
 
     /// Returns the archive. Its reads block.
     pub(super) fn open(&self) -> io::Result<impl Read + Send> {
-        let reader = UploadReader { source: &self.source, team: &self.team };
+        let reader = UploadReader { source: &self.source, team: &self.team, key: None };
         let chunks = self.runtime.block_on(reader.open(self.hash)).map_err(io::Error::other)?;
         Ok(ChunkStream { runtime: &self.runtime, chunks, current: Bytes::new() })
     }

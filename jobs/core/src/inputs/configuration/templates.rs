@@ -26,16 +26,12 @@ pub(super) fn resolve(job: &JobId, written: &str) -> JobId {
     JobId::from(path.trim_start_matches('/')).in_team(&job.team())
 }
 
-fn configured(file: &JobFileEntry, job: &JobId, tables: &Tables) -> ConfiguredFile {
-    let written = file.content.as_deref().unwrap_or_default();
-    let text =
-        digest_of(written).map_or(Some(written), |digest| tables.environments.private_text(job, digest));
-    let body = match (&file.secret, text) {
-        (Some(name), _) => FileBody::Secret(name.clone()),
-        // The task fails for a missing secret, instead of starting without its lost text.
-        (None, None) => FileBody::Secret(written.to_owned()),
-        (None, Some(text)) if file.template => FileBody::Template(text.to_owned()),
-        (None, Some(text)) => FileBody::Literal(text.to_owned()),
+fn configured(file: &JobFileEntry) -> ConfiguredFile {
+    let text = file.content.clone().unwrap_or_default();
+    let body = match &file.secret {
+        Some(name) => FileBody::Secret(name.clone()),
+        None if file.template => FileBody::Template(text),
+        None => FileBody::Literal(text),
     };
     let mode = file.mode_bits().unwrap_or_default();
     ConfiguredFile {
@@ -88,7 +84,8 @@ pub(crate) struct TemplateView<'v> {
 }
 
 impl TemplateView<'_> {
-    /// Returns the files for a new task on an agent.
+    /// Returns the files for a new task on an agent. The agent stores them, so they have only references to their private
+    /// texts, which travel as secret variables.
     pub(crate) fn files_on(&self, version: &JobVersion, agent: &AgentId) -> Option<Box<TaskFiles>> {
         let spec = &version.spec;
         if spec.task.files.is_empty() {
@@ -97,14 +94,19 @@ impl TemplateView<'_> {
         let can_mount =
             self.fleet.agent(agent).is_some_and(|own| !own.missing_features.contains(HostFeature::HostPaths));
         let are_mounted = can_mount || spec.task.image.is_some();
-        Some(Box::new(TaskFiles { are_mounted, ..self.task_files(spec, version.file_needs()) }))
+        let files = spec.task.files.iter().map(configured).collect();
+        Some(Box::new(TaskFiles { files, are_mounted, ..self.template_inputs(spec, version.file_needs()) }))
     }
 
+    /// Returns the files for a running task, with their private texts.
     pub(crate) fn task_files(&self, spec: &JobSpec, needs: &TemplateNeeds) -> TaskFiles {
-        TaskFiles {
-            files: spec.task.files.iter().map(|file| configured(file, &spec.name, self.tables)).collect(),
-            ..self.template_inputs(spec, needs)
+        let mut files = Vec::from_iter(spec.task.files.iter().map(configured));
+        for file in &mut files {
+            file.reveal_private_texts(|text| {
+                self.tables.environments.private_text(&spec.name, digest_of(text)?)
+            });
         }
+        TaskFiles { files, ..self.template_inputs(spec, needs) }
     }
 
     /// Collects addresses until they exceed the maximum size of a task. No task gets such an incomplete list: the master

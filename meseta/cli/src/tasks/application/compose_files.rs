@@ -66,7 +66,10 @@ impl ApplicationFlags {
         for (name, value) in std::env::vars_os() {
             variables.insert(name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned());
         }
-        variables.extend(self.variables()?);
+        for (name, value) in self.variables()? {
+            // Compose marks every text into which it puts a variable.
+            variables.insert(name, protocol::private_text::marked(&value).unwrap_or(&value).to_owned());
+        }
         Ok(ComposeSources {
             directory: std::path::absolute(directory)?,
             files: files.to_vec(),

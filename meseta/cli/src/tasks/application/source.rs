@@ -9,6 +9,7 @@ use api::application::{
 use api::jobs::JobId;
 use clap::Args;
 use protocol::TeamName;
+use protocol::private_text::mark;
 
 use crate::exit::{invalid_flag, usage};
 use crate::output::snippets::FaultyJobFile;
@@ -184,11 +185,15 @@ impl ApplicationFlags {
         Ok(())
     }
 
-    /// Returns the variables of the files and then those of the flags, which take precedence.
+    /// Returns the variables of the files and then those of the flags, which take precedence. The values of a private file
+    /// have a mark.
     pub(super) fn variables(&self) -> anyhow::Result<BTreeMap<String, String>> {
         let mut values = BTreeMap::new();
         for path in &self.var_file {
-            values.extend(read_file(path)?.variables().map_err(explain)?);
+            let is_private = compose::is_private_file(path);
+            for (name, value) in read_file(path)?.variables().map_err(explain)? {
+                values.insert(name, if is_private { mark(&value) } else { value });
+            }
         }
         for text in &self.var {
             let (name, value) =

@@ -12,6 +12,7 @@ use api::jobs::{JobState, JobSummary};
 use clap::Args;
 use client::Client;
 use protocol::notation::ByteSize;
+use protocol::sealed_upload::UploadKeys;
 
 use super::pull::{PullChoice, TagLookup};
 use super::secrets::LocalSecrets;
@@ -151,7 +152,7 @@ impl UpArgs {
         }
         let mut secrets = LocalSecrets::read(&mut loaded)?;
         let client = self.report.connect()?;
-        self.prepare(&mut loaded, &client)?;
+        let upload_keys = self.prepare(&mut loaded, &client)?;
         let mut request = UpRequest {
             name: request_name(&loaded.application, self.report.scheduler.team_flag()),
             jobs: loaded.application.qualified_jobs().map_err(explain)?,
@@ -160,6 +161,7 @@ impl UpArgs {
             default_user: Some(default_user()),
             own_secrets: secrets.names().cloned().collect(),
             detach_volumes: self.detach.detach_volume.clone(),
+            upload_keys,
         };
         let present = client.find_application(&request.name)?.map(|status| status.jobs).unwrap_or_default();
         request.remove = self.choose_removals(&loaded, &present);
@@ -219,7 +221,7 @@ impl UpArgs {
     }
 
     /// Gets the local files of the jobs to the cluster. A dry run only computes their hashes.
-    fn prepare(&self, loaded: &mut LoadedApplication, client: &Client) -> anyhow::Result<()> {
+    fn prepare(&self, loaded: &mut LoadedApplication, client: &Client) -> anyhow::Result<UploadKeys> {
         for job in &mut loaded.application.jobs {
             read_file_sources(job, &loaded.directory, &mut loaded.reads)?;
         }
@@ -237,7 +239,7 @@ impl UpArgs {
         for job in &mut loaded.application.jobs {
             uploader.send_mounts(job, &permission)?;
         }
-        Ok(())
+        Ok(uploader.into_keys())
     }
 
     fn start(

@@ -9,8 +9,9 @@ use std::path::Path;
 use api::job_file::limits::MAX_SCRIPT_BYTES;
 use api::job_file::{CommandLine, FetchSpec, JobFile, SpecError};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use compose::LocalReads;
+use compose::{LocalReads, is_private_file};
 use protocol::Uri;
+use protocol::private_text::{is_private_mode, mark};
 
 use crate::exit::usage;
 use crate::output::snippets::FaultyJobFile;
@@ -18,7 +19,7 @@ use crate::tasks::file_sources::read_file_sources;
 
 /// Maximum size of a job file, in bytes.
 const MAX_JOB_FILE_BYTES: usize = 1 << 20;
-/// Maximum size of a file that travels within the description of the task, in bytes. Larger files are uploaded.
+/// Maximum size of a file that travels within the description of the task, in bytes. Larger and private files are uploaded.
 const MAX_SENT_FILE_BYTES: u64 = 64 << 10;
 
 /// The search path for programs in a sandbox.
@@ -142,11 +143,15 @@ pub(super) fn fetch_of(file: &str) -> io::Result<FetchSpec> {
     if file.contains("://") {
         return Ok(FetchSpec { uri: file.to_owned(), ..FetchSpec::default() });
     }
-    let opened = File::open(file)?;
-    let metadata = opened.metadata()?;
-    let is_uploaded = metadata.is_dir() || (metadata.is_file() && metadata.len() > MAX_SENT_FILE_BYTES);
+    let metadata = Path::new(file).metadata()?;
+    if metadata.is_file() {
+        // An unreadable file should fail at once, but a pipe can be opened only once.
+        File::open(file)?;
+    }
+    let is_large = metadata.is_file() && metadata.len() > MAX_SENT_FILE_BYTES;
+    let is_uploaded = metadata.is_dir() || is_large || is_private_mode(metadata.permissions().mode());
     Ok(FetchSpec {
-        uri: if is_uploaded { pending_uri(file) } else { inline_uri(opened)? },
+        uri: if is_uploaded { pending_uri(file) } else { inline_uri(File::open(file)?)? },
         executable: !metadata.is_dir() && metadata.permissions().mode() & 0o100 != 0,
         output_file: Path::new(file).file_name().map(|name| name.to_string_lossy().into_owned()),
         ..FetchSpec::default()
@@ -232,7 +237,7 @@ pub(super) fn locate_program(spec: &mut JobFile, program: &str) -> anyhow::Resul
     };
     match read_text(file, MAX_SCRIPT_BYTES) {
         Ok(text) if !text.contains('\0') => {
-            spec.scripts.insert(name.to_string(), text);
+            spec.scripts.insert(name.to_string(), if is_private_file(path) { mark(&text) } else { text });
             Ok(format!("./{name}"))
         }
         _ => Ok(std::path::absolute(path)?.to_string_lossy().into_owned()),

@@ -1,16 +1,20 @@
 //! The flags for the files that travel with a job, and their upload.
 
 use std::fs::File;
-use std::io;
+use std::io::{self, Read as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use api::job_file::{FetchSpec, JobFile, VolumeSpec};
+use api::jobs::SubmitRequest;
 use api::uploads::UploadQuery;
 use clap::Args;
 use client::{ChunkSender, Client, SentUpload, UploadTarget};
 use protocol::TeamName;
 use protocol::notation::ByteSize;
+use protocol::private_text::is_private_mode;
+use protocol::sealed_upload::{UploadKeys, UploadSecret};
 use protocol::upload::ChunkHash;
 
 use super::workplace::WORKPLACE;
@@ -54,16 +58,17 @@ impl UploadFlags {
 }
 
 impl TaskFlags {
-    /// Uploads the project and the large files of a [completed](Self::complete) job, and adds their hashes to it.
+    /// Uploads the project and the files of a [completed](Self::complete) job, and adds their hashes and keys to its request.
     ///
     /// # Errors
     /// The files are unreadable or too large, or the masters reject them.
     pub(in crate::tasks) fn upload(
         &self,
-        spec: &mut JobFile,
+        request: &mut SubmitRequest,
         client: &Client,
         mode: UploadMode,
     ) -> anyhow::Result<()> {
+        let spec = &mut request.job;
         let mut uploader = Uploader::new(client, spec.named_team(), mode, self.transfer.upload_limit);
         if let Some(path) = &self.job_file {
             let permission = self.transfer.reading.permission(path.parent().unwrap_or(Path::new(".")))?;
@@ -99,19 +104,31 @@ impl TaskFlags {
         // Only flags can name any local file. A job file from somebody else must not be able to collect them.
         for path in &self.file {
             let of_sidecars = spec.sidecars.iter_mut().flat_map(|sidecar| &mut sidecar.fetch);
-            for fetch in
-                spec.fetch.iter_mut().chain(of_sidecars).filter(|fetch| fetch.uri == files::pending_uri(path))
-            {
-                uploader.send_attachment(path, fetch)?;
+            let mut pending = spec
+                .fetch
+                .iter_mut()
+                .chain(of_sidecars)
+                .filter(|fetch| fetch.uri == files::pending_uri(path));
+            // A pipe can be read only once.
+            let Some(first) = pending.next() else { continue };
+            uploader.send_attachment(path, first)?;
+            for other in pending {
+                other.clone_from(first);
             }
         }
+        request.upload_keys = uploader.into_keys();
         Ok(())
     }
 }
 
 /// Uploads the files of one request, and keeps the earlier ones from expiring meanwhile.
 pub(in crate::tasks) struct Uploader<'a> {
+    client: &'a Client,
+    owner: UploadQuery,
     target: Option<UploadTarget<'a>>,
+    /// Absent until the first upload with private files.
+    salt: Option<UploadSecret>,
+    keys: UploadKeys,
     mode: UploadMode,
     limit: ByteSize,
 }
@@ -126,10 +143,20 @@ impl<'a> Uploader<'a> {
     ) -> Self {
         let owner = UploadQuery { team: team.or_else(|| client.selected_team().cloned()) };
         Self {
-            target: (mode != UploadMode::Preview).then(|| UploadTarget::new(client, owner, print_note)),
+            target: (mode != UploadMode::Preview)
+                .then(|| UploadTarget::new(client, owner.clone(), print_note)),
+            client,
+            owner,
+            salt: None,
+            keys: UploadKeys::new(),
             mode,
             limit: limit.unwrap_or(DEFAULT_LIMIT),
         }
+    }
+
+    /// Returns the keys that the request must bring along.
+    pub(in crate::tasks) fn into_keys(self) -> UploadKeys {
+        self.keys
     }
 
     /// Uploads the `local` files of a job's volumes, and adds their hashes.
@@ -168,7 +195,8 @@ impl<'a> Uploader<'a> {
         let step = || format!("cannot read the image {}", archive.display());
         let mut file = File::open(archive).with_context(step)?;
         let bytes = file.metadata().with_context(step)?.len();
-        let sent = self.send(bytes, |output| io::copy(&mut file, output).map(drop).with_context(step))?;
+        let sent =
+            self.send(bytes, None, |output| io::copy(&mut file, output).map(drop).with_context(step))?;
         self.report(&format!("the image of '{label}' has {}", units::size(bytes)), sent.sent_bytes);
         Ok(sent.hash.to_uri())
     }
@@ -181,7 +209,8 @@ impl<'a> Uploader<'a> {
 
     fn send_tree(&mut self, subject: &str, tree: &FileTree, base: &Path) -> anyhow::Result<ChunkHash> {
         tree.notes.print();
-        let sent = self.send(tree.bytes(), |output| tree.write_archive(base, output))?;
+        let salt = self.salt_if(tree.has_private_entries())?;
+        let sent = self.send(tree.bytes(), salt, |output| tree.write_archive(base, output))?;
         self.report(&format!("{subject} has {}", tree.describe()), sent.sent_bytes);
         Ok(sent.hash)
     }
@@ -198,33 +227,50 @@ impl<'a> Uploader<'a> {
             fetch.output_file = Some(directory_archive(&base.to_string_lossy()));
             return Ok(());
         }
-        if metadata.len() > self.limit.bytes() {
-            let problem =
-                format!("it exceeds --upload-limit={}; raise that limit, or give a URL", self.limit);
-            return Err(invalid_flag("file", path, problem));
-        }
-        let sent =
-            self.send(metadata.len(), |output| io::copy(&mut &file, output).map(drop).map_err(invalid))?;
-        self.report(&format!("'{path}' has {}", units::size(metadata.len())), sent.sent_bytes);
+        let limit = self.limit;
+        let check_size = |bytes: u64| {
+            let problem = format!("it exceeds --upload-limit={limit}; raise that limit, or give a URL");
+            if bytes > limit.bytes() { Err(invalid_flag("file", path, problem)) } else { Ok(()) }
+        };
+        let mut bytes = metadata.len();
+        check_size(bytes)?;
+        let salt = self.salt_if(is_private_mode(metadata.mode()))?;
+        let sent = self.send(metadata.len(), salt, |output| {
+            // A pipe has no size in advance.
+            bytes = io::copy(&mut file.take(limit.bytes().saturating_add(1)), output).map_err(invalid)?;
+            check_size(bytes)
+        })?;
+        self.report(&format!("'{path}' has {}", units::size(bytes)), sent.sent_bytes);
         fetch.uri = sent.hash.to_uri();
         Ok(())
     }
 
-    /// Uploads whatever `produce` writes. The expected size only serves the progress bar.
+    fn salt_if(&mut self, is_private: bool) -> anyhow::Result<Option<UploadSecret>> {
+        if is_private && self.salt.is_none() {
+            let salt = self.client.patiently(print_note, |client| client.upload_salt(&self.owner));
+            self.salt = Some(salt.context("cannot upload the job's private files")?);
+        }
+        Ok(self.salt.filter(|_| is_private))
+    }
+
+    /// Uploads whatever `produce` writes, and seals it if there is a salt. The expected size only serves the progress bar.
     fn send(
         &mut self,
         expected_bytes: u64,
+        salt: Option<UploadSecret>,
         produce: impl FnOnce(&mut dyn io::Write) -> anyhow::Result<()>,
     ) -> anyhow::Result<SentUpload> {
         let text = format!("uploading {}", units::size(expected_bytes));
         let mut progress = Progress::transient();
         let mut show = |bytes: u64| progress.update(&text, bytes.min(expected_bytes), expected_bytes);
-        let mut sender = ChunkSender::new(self.target.as_mut(), &mut show);
+        let mut sender = ChunkSender::new(self.target.as_mut(), &mut show).sealed_with(salt);
         let produced = produce(&mut sender);
         if !sender.has_failed() {
             produced?;
         }
-        sender.finish().context("cannot upload the job's files")
+        let sent = sender.finish().context("cannot upload the job's files")?;
+        self.keys.extend(sent.key.map(|key| (sent.hash, key)));
+        Ok(sent)
     }
 
     fn report(&self, description: &str, sent_bytes: u64) {

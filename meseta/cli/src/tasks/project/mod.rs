@@ -24,7 +24,7 @@
 //!
 //! A task can also change a file and retain its size and its time. The inode cannot reveal that, because a merge and
 //! a change of the owner alter it too. For each such file that matches a pattern, the command line therefore asks the
-//! agent for the hashes of its parts of 4 MiB. If the file cannot be read, the size and the time decide.
+//! agent for the hashes of its parts of 4 MiB. If the file is private or cannot be read, the size and the time decide.
 //!
 //! The agent caches the hashes of files with several hard links by their inode and its time of change
 //! (`support/files/src/hashes.rs`), so the merged sandboxes of a sweep cost one read. Each merge or removal of a

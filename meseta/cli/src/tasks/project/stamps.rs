@@ -31,7 +31,7 @@ pub(super) struct FileStamp {
     /// The time of its last change, in seconds since 1970.
     pub(super) modified: i64,
     pub(super) bytes: u64,
-    /// Empty for an empty file. Without hashes, the size and the time decide whether the file has changed.
+    /// Empty for an empty or a private file. Without hashes, the size and the time decide whether the file has changed.
     pub(super) hashes: Vec<ChunkHash>,
 }
 

@@ -12,6 +12,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use anyhow::Context as _;
 use ignore::{DirEntry, Walk, WalkBuilder};
 use protocol::notation::{ByteSize, counted};
+use protocol::private_text::is_private_mode;
 use tar::{Builder, EntryType, Header};
 
 use super::stamps::{FileStamp, HashingReader, UploadStamps};
@@ -190,6 +191,17 @@ impl FileTree {
         format!("{} ({})", counted(files, "file"), units::size(bytes))
     }
 
+    /// Reports whether other users cannot read some entry.
+    pub(in crate::tasks) fn has_private_entries(&self) -> bool {
+        self.entries.values().any(|entry| is_private_mode(entry.mode()))
+    }
+
+    fn is_private(&self, path: &Path) -> bool {
+        path.ancestors()
+            .filter_map(|above| self.entries.get(above))
+            .any(|entry| is_private_mode(entry.mode()))
+    }
+
     pub(in crate::tasks) fn bytes(&self) -> u64 {
         self.extent().bytes
     }
@@ -247,7 +259,11 @@ impl FileTree {
                     archive.append_link(&mut link, name, target)
                 })
             } else {
-                append_file(&mut archive, &source, &name, self.kind).map(|stamp| {
+                append_file(&mut archive, &source, &name, self.kind).map(|mut stamp| {
+                    // The whole team can read the stamps, and a hash would confirm a guessed password.
+                    if self.is_private(path) {
+                        stamp.hashes.clear();
+                    }
                     stamps.files.insert(key, stamp);
                 })
             };

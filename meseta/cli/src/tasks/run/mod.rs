@@ -155,7 +155,7 @@ impl RunArgs {
         let attendance = if self.detach { Attendance::Detached } else { Attendance::Attached };
         self.task.complete(&mut request, &client, &self.program, attendance)?;
         let mode = if self.quiet { UploadMode::Quiet } else { UploadMode::Verbose };
-        self.task.upload(&mut request.job, &client, mode)?;
+        self.task.upload(&mut request, &client, mode)?;
         if self.detach {
             let submitted = submit(&client, request, false, Format::Table);
             return submitted

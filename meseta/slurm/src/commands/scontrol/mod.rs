@@ -73,6 +73,11 @@ pub(super) fn batch_script(client: &Client, job: &JobSelector) -> Result<String>
     if script == api::job_file::PRIVATE_SCRIPT {
         bail!("job script retrieval failed: Access/permission denied");
     }
+    if protocol::private_text::digest_of(&script).is_some() {
+        bail!(
+            "job script retrieval failed: the script is sealed, because other users could not read its file"
+        );
+    }
     Ok(script)
 }
 
