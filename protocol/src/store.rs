@@ -24,17 +24,26 @@ const ENTRY_OVERHEAD: usize = 100;
 
 /// The starts of the administrators' keys under which the scheduler stores private values. Their records are sealed.
 pub const PRIVATE_PREFIXES: &[&str] = &["jobs/environments/", "jobs/receivers/"];
-/// Size that the seal adds to a private record, in bytes.
-pub const SEAL_BYTES: usize = 29;
+/// The start of each sealed value. These random bytes distinguish it from the plain values of earlier releases.
+pub const SEAL_MARK: &[u8] = b"\xf5\x9c\x1e\x07\xb2\x6d\xd8\x43\x8a\x00\xe1\x5b\x37\xc4\x90\x2f";
+/// Size that the seal adds to a value, in bytes.
+pub const SEAL_BYTES: usize = SEAL_MARK.len() + 29;
+const _: () = assert!(SEAL_BYTES < ENTRY_OVERHEAD);
+
+/// Reports whether a stored value is sealed.
+pub fn is_sealed(value: &[u8]) -> bool {
+    value.len() >= SEAL_BYTES && value.starts_with(SEAL_MARK)
+}
 
 /// Reports whether a key of the administrators starts with one of the [`PRIVATE_PREFIXES`].
 pub fn is_private_key(key: &str) -> bool {
     PRIVATE_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
 }
 
-/// Returns the size of an entry for limits and quotas, in bytes.
+/// Returns the size of an entry for limits and quotas, in bytes. It is the same with and without a seal.
 pub fn entry_bytes(key: &str, value: &[u8]) -> usize {
-    key.len() + value.len() + ENTRY_OVERHEAD
+    let seal = if is_sealed(value) { SEAL_BYTES } else { 0 };
+    key.len() + value.len() - seal + ENTRY_OVERHEAD
 }
 
 /// A key with its value.

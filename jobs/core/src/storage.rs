@@ -7,9 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use bytes::Bytes;
-use protocol::store::{
-    MAX_TRANSACTION_BYTES, SEAL_BYTES, StoreEntry, Transaction, entry_bytes, is_private_key,
-};
+use protocol::store::{MAX_TRANSACTION_BYTES, StoreEntry, Transaction, entry_bytes};
 
 use crate::store::EncodedRecord;
 use crate::{RecordChange, StoredRecord, Tables};
@@ -107,7 +105,6 @@ impl RecordStorage {
         let mut bytes = 2 * entry_bytes(FENCE, &[]);
         let fitting = self.unwritten.iter().take_while(|(key, value)| {
             bytes += entry_bytes(key, value.as_deref().unwrap_or_default());
-            bytes += if is_private_key(key) { SEAL_BYTES } else { 0 };
             bytes <= MAX_TRANSACTION_BYTES
         });
         let count = fitting.count().max(1).min(self.unwritten.len());

@@ -108,6 +108,7 @@ impl State {
             Operation::WriteStore(write) => {
                 return Outcome { written: Some(self.write_store(write)), ..Outcome::default() };
             }
+            Operation::ResealStore(reseal) => self.reseal_store(reseal),
             Operation::ChangeAccess(change) => {
                 return Outcome { rejection: self.change_access(change).err(), ..Outcome::default() };
             }

@@ -59,6 +59,7 @@ pub use keys::{KeyChange, ResealedSecret};
 pub use maintenance::{MachineId, Maintenance, MaintenanceWindow};
 pub use member::{ClusterId, DiskId, LeaderInfo, Member, MemberId};
 pub use operation::Operation;
+pub use private_records::{StoreReseal, is_client_record};
 pub use protocol::{Amounts, Quota};
 pub use recovery::RecoveryRecord;
 pub use secrets::{MAX_SECRETS, MAX_SECRETS_BYTES, SealedValue, Secret, SecretId, Secrets};

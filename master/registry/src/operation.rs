@@ -130,4 +130,6 @@ pub enum Operation {
     ChangeAccess(AccessChange),
     /// Changes keys of the store, if they have the expected versions.
     WriteStore(StoreWrite),
+    /// Seals values of the store with another key.
+    ResealStore(crate::StoreReseal),
 }

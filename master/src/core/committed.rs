@@ -51,6 +51,7 @@ impl Master {
             Operation::WriteStore(_) => self.recovery_stored(turn),
             // These have no effects here, or this master does not send them.
             Operation::UpdateAgent { .. }
+            | Operation::ResealStore(_)
             | Operation::DisconnectFramework { .. }
             | Operation::FoundCluster { .. }
             | Operation::StartTerm { .. }

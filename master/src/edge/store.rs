@@ -2,12 +2,14 @@
 //! not involved. `docs/programming/frameworks.md` describes the endpoints.
 
 mod actor_services;
+mod sealing;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use access::{Action, ActionKind, Level, RequestSlots, SharedPolicy, Subject, decide};
+use access::record_keys::RecordKeys;
+use access::{AccessState, Action, ActionKind, Level, RequestSlots, SharedPolicy, Subject, decide};
 use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
 use libactor::turns::Turns;
 use libactor::{Clock, Identity, Install, RequestOf, SpawnError, Stateless};
@@ -20,13 +22,14 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use self::actor_services::{ActorStoreResult, ServiceRates};
+use self::sealing::StoreSealer;
 use super::MasterContext;
 use super::admin::masters::ReplicaRequests;
 use super::leader::{Leader, redirect_to};
 use super::responses::unavailable_reason;
 use registry::limits::ADMINISTRATORS_QUOTA;
 use registry::replication::{MembersRequest, ReplicaResponse};
-use registry::{ACTOR_SERVICES, ADMINISTRATORS, Keyspace, StoreWrite};
+use registry::{ACTOR_SERVICES, ADMINISTRATORS, Keyspace, StoreWrite, is_client_record};
 
 /// Maximum number of waiting watches.
 const MAX_WATCHES: usize = 512;
@@ -50,6 +53,7 @@ struct StoreServer {
     revisions: watch::Receiver<Revisions>,
     clock: Clock,
     policy: SharedPolicy,
+    sealer: StoreSealer,
     /// Maximum size of a principal's keys, in bytes.
     quota: Arc<AtomicU64>,
     watches: RequestSlots,
@@ -66,6 +70,7 @@ struct StoreServer {
 pub(crate) fn start(
     site: &MasterContext,
     revisions: watch::Receiver<Revisions>,
+    access: watch::Receiver<Arc<AccessState>>,
     quota: Arc<AtomicU64>,
 ) -> Result<(), SpawnError> {
     let replica = site.replica.clone();
@@ -77,6 +82,7 @@ pub(crate) fn start(
         revisions,
         clock,
         policy: site.policy.clone(),
+        sealer: StoreSealer { secrets: site.secrets.clone(), access },
         quota,
         watches: RequestSlots::new(MAX_WATCHES),
         reads: RequestSlots::new(MAX_WAITING_READS),
@@ -165,9 +171,9 @@ impl StoreServer {
             return Err(StoreError::Invalid(format!("a key has at most {MAX_KEY_BYTES} bytes")));
         }
         let revision = match request {
-            StoreRequest::Get(key) => return Ok(self.read(&owner).await?.get(&key)),
+            StoreRequest::Get(key) => return self.read_page(&owner, |keys| keys.get(&key)).await,
             StoreRequest::List { prefix, after } => {
-                return Ok(self.read(&owner).await?.list(&prefix, &after));
+                return self.read_page(&owner, |keys| keys.list(&prefix, &after)).await;
             }
             StoreRequest::Watch { prefix, revision } => {
                 let too_many = || StoreError::Unavailable("too many watches are waiting already".to_owned());
@@ -192,9 +198,15 @@ impl StoreServer {
     }
 
     /// Passes a request to the replica. Members take turns, because the scheduler's term ends if its write is rejected.
-    async fn ask(&self, owner: &str, request: MembersRequest) -> ReplicaResponse {
+    async fn ask(&self, owner: &str, mut request: MembersRequest) -> ReplicaResponse {
         let replica = self.replica.clone();
+        let sealer = self.sealer.clone();
         let response = async move {
+            if let MembersRequest::WriteStore(write) = &mut request
+                && let Err(error) = sealer.seal(write)
+            {
+                return ReplicaResponse::Written(Err(error));
+            }
             let response = replica.ask(request).await;
             response.unwrap_or_else(|error| ReplicaResponse::Rejected(unavailable_reason(error).to_owned()))
         };
@@ -210,12 +222,28 @@ impl StoreServer {
         detached.await.unwrap_or_else(|_| ReplicaResponse::Rejected("the master is stopping".to_owned()))
     }
 
-    /// Returns the keys of an owner, with every transaction that was committed before the call.
-    async fn read(&self, owner: &str) -> Result<Arc<Keyspace>, StoreError> {
-        match self.ask(owner, MembersRequest::Registry).await {
-            ReplicaResponse::Registry(state) => Ok(state.store.get(owner).cloned().unwrap_or_default()),
-            other => Err(other.into_store_error()),
+    /// Returns the keys of an owner, with every transaction that was committed before the call, and the keys that open
+    /// their values.
+    async fn read(&self, owner: &str) -> Result<(Arc<Keyspace>, RecordKeys), StoreError> {
+        // A rotation can add or retire a key meanwhile.
+        let earlier = self.sealer.keys()?;
+        let state = match self.ask(owner, MembersRequest::Registry).await {
+            ReplicaResponse::Registry(state) => state,
+            other => return Err(other.into_store_error()),
+        };
+        let mut sealing = self.sealer.keys_for(&state.access)?;
+        sealing.0.extend(earlier.0);
+        Ok((state.store.get(owner).cloned().unwrap_or_default(), sealing))
+    }
+
+    async fn read_page(&self, owner: &str, select: impl FnOnce(&Keyspace) -> StorePage) -> StoreResult {
+        let (keys, sealing) = self.read(owner).await?;
+        let mut page = select(&keys);
+        // The scheduler opens its private records itself, so no administrator reads them here.
+        for entry in page.entries.iter_mut().filter(|entry| is_client_record(owner, &entry.key)) {
+            sealing::open(&sealing, &entry.key, &mut entry.value)?;
         }
+        Ok(page)
     }
 
     /// Returns the current revision after a change, or `known` after the timeout.
@@ -236,7 +264,7 @@ impl StoreServer {
             if !has_advanced {
                 return Ok(known);
             }
-            let keys = self.read(owner).await?;
+            let (keys, _) = self.read(owner).await?;
             seen = keys.revision;
             if keys.has_changed(prefix, known) {
                 return Ok(seen);

@@ -174,12 +174,7 @@ impl GroupHandle {
     /// The registry has newer keys, which this master cannot write to its disk.
     pub fn record_keys(&self) -> Result<RecordKeys, KeyError> {
         let access = self.access_state.borrow().clone();
-        if let Some(keys) = self.secrets.master_keys()
-            && access.keys.generation > keys.keyring().history.generation
-        {
-            keys.follow(&access)?;
-        }
-        Ok(RecordKeys(self.secrets.sealing_keys().unwrap_or_default()))
+        self.secrets.record_keys(&access)
     }
 
     /// Connects a scheduler, which protects the secrets of its jobs from removal. Returns the encrypted secrets.

@@ -115,9 +115,9 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
     };
     let (publish_revisions, revisions) = watch::channel(Revisions::new());
     let mut settings = SettingsFollower::new(master.settings.clone(), master.store_quota);
-    store::start(&site, revisions, settings.store_quota.clone())?;
     let (access, access_state) =
         AccessPublisher::start(&site, state, publish_secrets, publish_revisions, stands.clone())?;
+    store::start(&site, revisions, access_state.clone(), settings.store_quota.clone())?;
     let mut master_actor =
         MasterActor::new(site, config, max_event_subscribers, seed, store, lead, end.clone())?;
     settings.follow(state, &mut master_actor);

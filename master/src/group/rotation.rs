@@ -7,9 +7,8 @@ use std::time::Duration;
 use access::keyring::KeyError;
 use access::master_keys::MasterKeys;
 use protocol::UnixTime;
-use protocol::store::StoreError;
 use registry::replication::{Leadership, MembersRequest, ReplicaResponse};
-use registry::{ADMINISTRATORS, AccessChange, StoreWrite};
+use registry::{AccessChange, StoreReseal};
 
 use super::GroupHandle;
 use crate::edge::admin::current_keys::CurrentKeys;
@@ -85,18 +84,16 @@ async fn advance(master: &GroupHandle, keys: &MasterKeys) -> Result<bool, StepEr
     for names in outdated.chunks(SECRETS_PER_OPERATION) {
         commit(master, current.reseal(names)?).await?;
     }
-    if !reseal_records(master, &current).await? {
-        return Ok(false);
-    }
     if !current.lagging_masters().await.is_empty() || master.node.security().unconfirmed_connections() > 0 {
         return Ok(false);
     }
-    // A secret that was set at the start may have the old key, and still be on its way. An empty change waits for it.
+    // A secret or a record that was set at the start may have the old key, and still be on its way. An empty change waits for it.
     commit(master, current.reseal(&[])?).await?;
     let latest = read(master, keys).await?;
-    if !latest.scan_secrets().await.outdated.is_empty() || !reseal_records(master, &latest).await? {
+    if !latest.scan_secrets().await.outdated.is_empty() {
         return Ok(false);
     }
+    reseal_records(master, &latest).await?;
     commit(master, current.change_to(current.keyring.finished())?).await?;
     tracing::info!("rotation of keys finished");
     Ok(true)
@@ -108,33 +105,34 @@ pub(super) async fn adopt_records(master: GroupHandle, keys: Arc<MasterKeys>) {
     while master.leads().await {
         let adopt = async || reseal_records(&master, &read(&master, &keys).await?).await;
         match adopt().await {
-            Ok(true) => {
+            Ok(()) => {
                 if master.leadership().wait_for(|standing| *standing != Leadership::Leading).await.is_err() {
                     return;
                 }
                 continue;
             }
-            Ok(false) | Err(StepError::NotLeading) => {}
-            Err(error) => tracing::warn!(%error, "cannot seal the private records of jobs; trying again"),
+            Err(StepError::NotLeading) => {}
+            Err(error) => tracing::warn!(%error, "cannot seal the private records; trying again"),
         }
         master.node.clock().sleep(CHECK_INTERVAL).await;
     }
 }
 
-/// Seals the outdated records of the scheduler with the newest key. Returns `false` if some have changed meanwhile.
-async fn reseal_records(master: &GroupHandle, current: &CurrentKeys) -> Result<bool, StepError> {
-    let mut is_complete = true;
-    for transaction in current.reseal_records().await? {
-        let write = StoreWrite { owner: ADMINISTRATORS.to_owned(), quota: u64::MAX, transaction };
-        match master.request(MembersRequest::WriteStore(write)).await {
-            ReplicaResponse::Written(Ok(_)) => {}
-            ReplicaResponse::Written(Err(StoreError::Conflict { .. })) => is_complete = false,
-            ReplicaResponse::Written(Err(error)) => return Err(StepError::Rejected(error.to_string())),
-            ReplicaResponse::Rejected(reason) => return Err(StepError::Rejected(reason)),
-            _ => return Err(StepError::NotLeading),
+/// Seals the outdated private records with the newest key. One that changes meanwhile stays as its writer has sealed it.
+async fn reseal_records(master: &GroupHandle, current: &CurrentKeys) -> Result<(), StepError> {
+    for owner in current.registry.store.keys() {
+        let mut records = current.registry.private_records(owner, "");
+        while let Some(last) = records.last() {
+            let next = current.registry.private_records(owner, &last.key);
+            let entries = current.reseal_records(std::mem::replace(&mut records, next))?;
+            if !entries.is_empty() {
+                request(master, MembersRequest::ResealStore(StoreReseal { owner: owner.clone(), entries }))
+                    .await?;
+            }
+            tokio::task::yield_now().await;
         }
     }
-    Ok(is_complete)
+    Ok(())
 }
 
 async fn read(master: &GroupHandle, keys: &MasterKeys) -> Result<CurrentKeys, StepError> {
@@ -145,7 +143,11 @@ async fn read(master: &GroupHandle, keys: &MasterKeys) -> Result<CurrentKeys, St
 }
 
 async fn commit(master: &GroupHandle, change: AccessChange) -> Result<(), StepError> {
-    match master.request(MembersRequest::ChangeAccess(change)).await {
+    request(master, MembersRequest::ChangeAccess(change)).await
+}
+
+async fn request(master: &GroupHandle, request: MembersRequest) -> Result<(), StepError> {
+    match master.request(request).await {
         ReplicaResponse::Done => Ok(()),
         ReplicaResponse::Rejected(reason) => Err(StepError::Rejected(reason)),
         _ => Err(StepError::NotLeading),

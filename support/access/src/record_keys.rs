@@ -1,17 +1,20 @@
-//! Encrypts the scheduler's [private records](protocol::store::PRIVATE_PREFIXES) with the keys of the secrets.
+//! Encrypts the scheduler's [private records](protocol::store::PRIVATE_PREFIXES), and the values of the other clients of the
+//! store, with the keys of the secrets.
 //!
-//! The scheduler seals each such record before it writes it, so no log, snapshot or backup has the content. The leader
+//! Each such record is sealed before it is written, so no log, snapshot or backup has the content. The leader
 //! seals the records again during a rotation (`master/src/group/rotation.rs`). An open cluster has no keys, and stores
 //! its records as they are.
 //!
 //! ```text
-//! value = origin of the seal u8, nonce, encrypted JSON, tag
+//! value = mark, origin of the seal u8, nonce, encrypted content, tag
 //! ```
+
+use protocol::store::{SEAL_MARK, is_sealed};
 
 use crate::keyring::KeyError;
 use crate::login::SealingKey;
 
-/// The master that has sealed a record. No JSON starts with one of these bytes.
+/// The master that has sealed a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum SealOrigin {
@@ -26,13 +29,16 @@ impl SealOrigin {
     pub fn of(stored: &[u8]) -> Option<Self> {
         [Self::Leader, Self::StoppedMaster]
             .into_iter()
-            .find(|origin| stored.first() == Some(&(*origin as u8)))
+            .find(|origin| is_sealed(stored) && stored[SEAL_MARK.len()] == *origin as u8)
     }
 }
 
 /// The keys of the secrets. The first one encrypts, and all decrypt. An open cluster has none.
 #[derive(Clone, Debug, Default)]
 pub struct RecordKeys(pub Vec<SealingKey>);
+
+/// Size of the mark and the origin, in bytes.
+const HEADER_BYTES: usize = SEAL_MARK.len() + 1;
 
 /// Returns the name to which a record is bound. The name of no secret has two colons.
 fn bound_name(key: &str) -> String {
@@ -44,24 +50,27 @@ impl RecordKeys {
     ///
     /// # Errors
     /// The operating system provides no random numbers.
-    pub fn seal(&self, key: &str, json: &[u8], origin: SealOrigin) -> Result<Vec<u8>, KeyError> {
-        let Some(newest) = self.0.first() else { return Ok(json.to_vec()) };
-        let sealed = newest.seal(&bound_name(key), json).ok_or(KeyError::NoRandomness)?;
-        Ok([&[origin as u8], sealed.as_slice()].concat())
+    pub fn seal(&self, key: &str, content: &[u8], origin: SealOrigin) -> Result<Vec<u8>, KeyError> {
+        let Some(newest) = self.0.first() else { return Ok(content.to_vec()) };
+        let sealed = newest.seal(&bound_name(key), content).ok_or(KeyError::NoRandomness)?;
+        Ok([SEAL_MARK, &[origin as u8], sealed.as_slice()].concat())
     }
 
-    /// Returns the JSON of a stored record, unless it is damaged or its key is lost.
+    /// Returns the content of a stored record, unless it is damaged or its key is lost.
     pub fn open(&self, key: &str, stored: &[u8]) -> Option<Vec<u8>> {
-        if SealOrigin::of(stored).is_none() {
+        if !is_sealed(stored) {
             return Some(stored.to_vec());
         }
-        self.0.iter().find_map(|one| one.open(&bound_name(key), &stored[1..]))
+        self.0.iter().find_map(|one| one.open(&bound_name(key), &stored[HEADER_BYTES..]))
     }
 
     /// Reports whether the leader has sealed a record with the newest key.
     pub fn is_current(&self, key: &str, stored: &[u8]) -> bool {
         SealOrigin::of(stored) == Some(SealOrigin::Leader)
-            && self.0.first().is_some_and(|newest| newest.open(&bound_name(key), &stored[1..]).is_some())
+            && self
+                .0
+                .first()
+                .is_some_and(|newest| newest.open(&bound_name(key), &stored[HEADER_BYTES..]).is_some())
     }
 
     /// Returns a secret for the digests of private values. It changes with the newest key.

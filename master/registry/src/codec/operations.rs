@@ -91,6 +91,7 @@ fn kind_to_stored(operation: &Operation) -> Stored {
             Stored::IdentifyMaster(stored::IdentifyMaster { id: id.0, disk, version: 0 })
         }
         Operation::ChangeAccess(change) => change_to_stored(change),
+        Operation::ResealStore(reseal) => Stored::ResealStore(store::reseal_to_stored(reseal)),
         Operation::WriteStore(write) => Stored::WriteStore(store::write_to_stored(write)),
     }
 }
@@ -161,6 +162,7 @@ pub(super) fn from_stored(stored: Stored, format: DataFormat) -> Decoded<Operati
         Stored::ChangeKeys(json) => Operation::ChangeAccess(AccessChange::Keys(from_json(&json)?)),
         Stored::ChangeHosts(json) => Operation::ChangeAccess(AccessChange::Hosts(from_json(&json)?)),
         Stored::RotateJoinTokens(_) => Operation::ChangeAccess(AccessChange::RotateJoinTokens),
+        Stored::ResealStore(stored) => Operation::ResealStore(store::reseal(stored)),
         Stored::WriteStore(stored) => Operation::WriteStore(store::write(stored)),
         Stored::ChangePolicy(json) => Operation::ChangeAccess(changed_policy(&json)?),
         Stored::SetSecret(stored) => Operation::ChangeAccess(secrets::set(stored)),

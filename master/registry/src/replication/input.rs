@@ -191,6 +191,8 @@ pub enum MembersRequest {
     ChangeAccess(AccessChange),
     /// Commit a transaction of the key-value store.
     WriteStore(StoreWrite),
+    /// Seal values of the key-value store with another key.
+    ResealStore(crate::StoreReseal),
 }
 
 /// Response of a replica to an operator's request.

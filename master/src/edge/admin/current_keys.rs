@@ -8,7 +8,7 @@ use access::keyring::{KeyError, Keyring};
 use access::master_keys::MasterKeys;
 use access::record_keys::{RecordKeys, SealOrigin};
 use libactor::security::join;
-use protocol::store::{MAX_TRANSACTION_BYTES, Transaction, entry_bytes};
+use protocol::store::StoreEntry;
 use registry::{AccessChange, KeyChange, ResealedSecret, SealedValue, State};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -63,30 +63,16 @@ impl CurrentKeys {
         scan
     }
 
-    /// Returns the transactions that seal the scheduler's outdated records with the newest key. Each fails if one of its
-    /// records has changed since. A record that no key opens is left alone.
-    pub(crate) async fn reseal_records(&self) -> Result<Vec<Transaction>, KeyError> {
+    /// Seals those of some private records that lack the newest key. A record that no key opens is left alone.
+    pub(crate) fn reseal_records(&self, records: Vec<StoreEntry>) -> Result<Vec<StoreEntry>, KeyError> {
         let keys = RecordKeys(self.keyring.sealing_keys());
-        let mut transactions = Vec::new();
-        let mut last = Transaction::default();
-        let mut bytes = 0;
-        for entry in self.registry.private_records() {
-            tokio::task::coop::consume_budget().await;
-            if keys.is_current(&entry.key, &entry.value) {
-                continue;
-            }
-            let Some(json) = keys.open(&entry.key, &entry.value) else { continue };
-            let sealed = keys.seal(&entry.key, &json, SealOrigin::Leader)?;
-            let added = entry_bytes(&entry.key, &[]) + entry_bytes(&entry.key, &sealed);
-            if bytes + added > MAX_TRANSACTION_BYTES {
-                transactions.push(std::mem::take(&mut last));
-                bytes = 0;
-            }
-            bytes += added;
-            last = last.if_version(&entry.key, entry.version).put(entry.key, sealed);
+        let mut resealed = Vec::new();
+        for entry in records.into_iter().filter(|entry| !keys.is_current(&entry.key, &entry.value)) {
+            let Some(content) = keys.open(&entry.key, &entry.value) else { continue };
+            let value = keys.seal(&entry.key, &content, SealOrigin::Leader)?.into();
+            resealed.push(StoreEntry { value, ..entry });
         }
-        transactions.extend(Some(last).filter(|last| !last.writes.is_empty()));
-        Ok(transactions)
+        Ok(resealed)
     }
 
     /// Returns the addresses of the members for which the rotation waits.

@@ -5,8 +5,11 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
+use access::AccessState;
+use access::keyring::KeyError;
 use access::login::SealingKey;
 use access::master_keys::MasterKeys;
+use access::record_keys::RecordKeys;
 use api::secrets::SecretUse;
 use bytes::Bytes;
 use protocol::limits::{MAX_GROUP_BYTES, MAX_TASK_BYTES};
@@ -120,6 +123,19 @@ impl SecretValues {
             SecretKeys::Keyring(keys) => keys.keyring().sealing_keys(),
             SecretKeys::Fixed(key) => vec![(**key).clone()],
         })
+    }
+
+    /// Returns the keys of the private records, after adopting those of a state of the registry.
+    ///
+    /// # Errors
+    /// The registry has newer keys, which this master cannot write to its disk.
+    pub(crate) fn record_keys(&self, access: &AccessState) -> Result<RecordKeys, KeyError> {
+        if let Some(keys) = self.master_keys()
+            && access.keys.generation > keys.keyring().history.generation
+        {
+            keys.follow(access)?;
+        }
+        Ok(RecordKeys(self.sealing_keys().unwrap_or_default()))
     }
 
     /// Encrypts a value for the registry.

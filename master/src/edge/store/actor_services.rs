@@ -102,13 +102,16 @@ impl StoreServer {
         prefix: &str,
         ranges: &[KeyRange],
     ) -> ActorStoreResult {
-        let keys = self.read(&account.owner).await?;
+        let (keys, sealing) = self.read(&account.owner).await?;
         let without_prefix =
             |entry: StoreEntry| StoreEntry { key: entry.key[prefix.len()..].to_owned(), ..entry };
-        let pages = read_ranges(ranges, |range| {
+        let mut pages = read_ranges(ranges, |range| {
             keys.between(format!("{prefix}{}", range.first), format!("{prefix}{}", range.last))
                 .map(without_prefix)
         });
+        for entry in pages.iter_mut().flat_map(|page| &mut page.entries) {
+            super::sealing::open(&sealing, &format!("{prefix}{}", entry.key), &mut entry.value)?;
+        }
         let entries = pages.iter().flat_map(|page| &page.entries);
         let bytes = entries.map(|entry| entry_bytes(&entry.key, &entry.value)).sum();
         lock(&self.rates).charge(account, cost_of_bytes(bytes), self.real_clock.now());

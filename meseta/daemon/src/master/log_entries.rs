@@ -99,6 +99,9 @@ fn describe(operation: &Operation) -> String {
         Operation::ReplaceMaster { old, new, .. } => format!("replace master {old} with {new}"),
         Operation::IdentifyMaster { id, .. } => format!("record the disk of master {id}"),
         Operation::ChangeAccess(change) => describe_access(change),
+        Operation::ResealStore(reseal) => {
+            format!("seal keys {}", list(reseal.entries.iter().map(|entry| &entry.key)))
+        }
         Operation::WriteStore(write) => {
             format!("write keys {}", list(write.transaction.writes.iter().map(|(key, _)| key)))
         }

@@ -127,8 +127,11 @@ mod tests {
             replica.convert_private_records(|key, stored| seal(&keys, key, stored)).unwrap();
         }
         let state = replica.into_newest_state(RegistryMigrations::NONE).unwrap();
-        assert_eq!(Vec::from_iter(state.private_records().iter().map(|entry| entry.version)), [1, 2]);
-        for entry in state.private_records() {
+        assert_eq!(
+            Vec::from_iter(state.private_records(ADMINISTRATORS, "").iter().map(|entry| entry.version)),
+            [1, 2]
+        );
+        for entry in state.private_records(ADMINISTRATORS, "") {
             assert_eq!(SealOrigin::of(&entry.value), Some(SealOrigin::StoppedMaster));
             assert_eq!(keys.open(&entry.key, &entry.value).unwrap(), b"{plain}");
         }

@@ -34,7 +34,7 @@ pub struct Operation {
     /// A program that does not understand this version cannot apply the operation.
     #[prost(uint32, required, tag = "1")]
     pub version: u32,
-    #[prost(oneof = "operation::Operation", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37")]
+    #[prost(oneof = "operation::Operation", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38")]
     pub operation: ::core::option::Option<operation::Operation>,
 }
 /// Nested message and enum types in `Operation`.
@@ -116,6 +116,8 @@ pub mod operation {
         /// A `KeyChange` in JSON.
         #[prost(string, tag = "37")]
         ChangeKeys(::prost::alloc::string::String),
+        #[prost(message, tag = "38")]
+        ResealStore(super::StoreReseal),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -361,6 +363,13 @@ pub struct StoreWrite {
     pub expected: ::prost::alloc::vec::Vec<KeyValue>,
     #[prost(message, repeated, tag = "4")]
     pub writes: ::prost::alloc::vec::Vec<KeyValue>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoreReseal {
+    #[prost(string, required, tag = "1")]
+    pub owner: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub entries: ::prost::alloc::vec::Vec<KeyValue>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Secret {

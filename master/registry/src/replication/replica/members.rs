@@ -139,6 +139,7 @@ impl Replica {
             | MembersRequest::Registry
             | MembersRequest::LocalRegistry
             | MembersRequest::ChangeAccess(_)
+            | MembersRequest::ResealStore(_)
             | MembersRequest::WriteStore(_) => Ok(VecDeque::new()),
         }
     }

@@ -72,6 +72,9 @@ impl Replica {
             MembersRequest::WriteStore(write) => {
                 self.propose_request(request_id, Operation::WriteStore(write), out)
             }
+            MembersRequest::ResealStore(reseal) => {
+                self.propose_request(request_id, Operation::ResealStore(reseal), out)
+            }
             change => self.on_change(request_id, change, out),
         }
     }
