@@ -113,7 +113,7 @@ use scheduler_driver::core::Callback;
 pub use actors::ActorReports;
 pub use admission::{
     Admission, ApplicationSubmission, DigestKey, EnvironmentParts, JobCatalog, JobPart, Requester, Shelf,
-    ShelfKey, Submission, is_scaling, merge,
+    ShelfKey, Submission, TextComparison, is_scaling, merge,
 };
 pub use answers::{Refusal, Wait};
 pub use events::{DeliveryAbilities, DeliveryFailure, Notification};

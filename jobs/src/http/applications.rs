@@ -20,7 +20,7 @@ use super::errand::with_agents;
 use super::secrets::NeededSecrets;
 use super::{Caller, ClientSession, Scheduler, Timing};
 use crate::core::views::{self, Depth};
-use crate::core::{ApplicationSubmission, Refusal};
+use crate::core::{ApplicationSubmission, Refusal, TextComparison};
 use crate::limits::AGENTS_AGE;
 
 #[derive(OpenApi)]
@@ -143,6 +143,7 @@ impl Caller<'_> {
         &self,
         name: &JobId,
         mut request: UpRequest,
+        comparison: TextComparison,
     ) -> Result<SecretsToCheck<ApplicationSubmission>, Refusal> {
         self.require(ActionKind::Deploy, None, &name.team())?;
         let mut read =
@@ -158,7 +159,8 @@ impl Caller<'_> {
             let written_user = job.user.clone();
             let single =
                 SubmitRequest { default_user: request.default_user.clone(), ..SubmitRequest::new(job) };
-            let mut submission = self.read_submission(single).map_err(|refusal| refusal.of_job(&name))?;
+            let mut submission =
+                self.read_submission(single, comparison).map_err(|refusal| refusal.of_job(&name))?;
             submission.add_upload_keys(&request.upload_keys);
             let spec = &submission.spec;
             if spec.task.user != written_user {
@@ -183,7 +185,8 @@ impl Caller<'_> {
         self.requester.detached_volumes.clone_from(&request.detach_volumes);
         self.promised_secrets.clone_from(&request.own_secrets);
         let name = self.application_name(&request.name)?;
-        let SecretsToCheck { response: submissions, secrets } = self.read_application(&name, request)?;
+        let SecretsToCheck { response: submissions, secrets } =
+            self.read_application(&name, request, TextComparison::OwnAccount)?;
         Ok(SecretsToCheck {
             response: self.jobs.admission(&self.requester).plan_application(&name, submissions)?,
             secrets,
@@ -197,7 +200,8 @@ impl Caller<'_> {
         self.requester.detached_volumes.clone_from(&request.detach_volumes);
         let name = self.application_name(&request.name)?;
         let mut warnings = Vec::from_iter(self.other_team_warning(&request.name));
-        let SecretsToCheck { response: submissions, secrets } = self.read_application(&name, request)?;
+        let SecretsToCheck { response: submissions, secrets } =
+            self.read_application(&name, request, TextComparison::AnyAccount)?;
         let jobs = self.jobs.start_application(&name, submissions, &self.requester)?;
         warnings.extend(self.jobs.admission(&self.requester).stranded_children(&jobs));
         let volumes = self.visible_volumes(&name);

@@ -69,6 +69,7 @@ pub(super) use history::{HistoryKey, Retention};
 pub(crate) use image_volumes::remove_implied_surge;
 pub(super) use networks::exposure;
 pub use numbers::JobPart;
+pub use private_texts::TextComparison;
 pub use requester::Requester;
 pub use submissions::{Submission, is_scaling};
 

@@ -243,3 +243,32 @@ fn records_of_an_agent_lack_private_scripts_and_files() {
         assert_eq!(count(&task), 0);
     }
 }
+
+#[test]
+fn key_of_an_upload_serves_only_its_account_and_leaves_with_the_last_job() {
+    use protocol::sealed_upload::{UploadKeys, UploadSecret, key_variable};
+
+    let cluster = &mut ModelCluster::new(1);
+    let upload = protocol::upload::ChunkHash::of(b"index");
+    let key = UploadSecret::derive(b"salt", b"list");
+    let submit = |cluster: &mut ModelCluster, name: &str, user: &str, keys: UploadKeys| {
+        let file =
+            job(&format!("type='service';command='x';user='{user}';fetch=[{{uri='{}'}}]", upload.to_uri()))
+                .job;
+        let spec = api::job_file::JobFile { name: name.into(), ..file }.to_spec().unwrap();
+        let mut submission = crate::core::Submission { spec, ..Default::default() };
+        submission.add_upload_keys(&keys);
+        cluster.jobs.submit(vec![submission], Requester::SCHEDULER).ok()?;
+        cluster.run(2);
+        Some(value(cluster.launched.last().unwrap(), &key_variable(upload)).map(str::to_owned))
+    };
+    assert_eq!(submit(cluster, "a", "ada", [(upload, key)].into()), Some(Some(key.reveal())));
+    assert_eq!(submit(cluster, "copy", "ada", UploadKeys::new()), Some(Some(key.reveal())));
+    assert_eq!(submit(cluster, "theft", "eve", UploadKeys::new()), Some(None));
+    assert_eq!(submit(cluster, "a", "eve", UploadKeys::new()), None);
+    for name in ["a", "copy"] {
+        cluster.jobs.remove(&name.into());
+    }
+    cluster.run(120);
+    assert!(cluster.jobs.tables().environments.is_empty());
+}

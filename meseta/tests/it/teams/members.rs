@@ -193,6 +193,23 @@ fn refusal_of_a_compose_file_names_the_key_that_needs_a_right() {
 }
 
 #[test]
+fn teammate_repeats_a_deployment_with_private_values_but_no_plan_confirms_them() {
+    let cluster = University::start();
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("compose.yaml");
+    std::fs::write(&file, "services: {db: {image: a, scale: 0, environment: ['KEY=${KEY}']}}").unwrap();
+    let flags = format!("--team=ml --name=shop --file={}", file.display());
+    let run = |token: &str, verb: &str, key: &str| {
+        cluster.command(token, &format!("{verb} {flags} --var=KEY={key}")).unwrap()
+    };
+    run(&cluster.teammate, "up --no-wait", "right");
+    for guess in ["right", "wrong"] {
+        assert!(!run(&cluster.owner, "up --dry_run", guess).contains("unchanged"));
+    }
+    assert!(run(&cluster.owner, "up --no-wait", "right").contains("is unchanged"));
+}
+
+#[test]
 fn teammate_takes_over_an_unchanged_application_only_after_its_submitter_has_left() {
     let cluster = University::start();
     let directory = tempfile::tempdir().unwrap();

@@ -98,6 +98,43 @@ impl Project {
         assert!(self.run("up --allow_read=CLOUD_KEY --no-wait", &[]).contains("is unchanged"));
     }
 
+    /// Uploads the project with all its private files, and runs jobs with a private `--file` and a private script.
+    fn plant_in_files(&self) {
+        self.write_private("upload.env", "planted-in-an-upload");
+        self.write_private("key", "planted-in-a-file");
+        let submit = "submit --cpus=0.1 --mem=64MB --wait";
+        let check = "--command=grep -q in-an-upload upload.env && grep -q in-a-file key && ls -l key | grep -q ^-rw-------";
+        self.run(submit, &["--name=uploaded", "--workplace=upload", "--file=key", check]);
+        for path in ["upload.env", "key"] {
+            let copy = self.cluster.command(&self.cluster.viewer, &format!("task cp uploaded@ml:{path} -"));
+            assert!(!copy.unwrap_or_default().contains(PLANTED), "{path}");
+        }
+        fs::write(self.directory.join("copy.toml"), self.run("job file uploaded@ml", &[])).unwrap();
+        self.run(submit, &["copy.toml", "--name=copied"]);
+
+        self.write_private("run.sh", "#!/bin/sh\ntrue planted-in-a-script\n");
+        for place in ["sandbox", "shared"] {
+            self.run(
+                submit,
+                &[&format!("--name=in-{place}"), &format!("--workplace={place}"), "--", "./run.sh"],
+            );
+        }
+    }
+
+    fn plant_in_application(&self) {
+        let application = "
+            name = 'app'
+            variables.key = ''
+            [jobs.api]
+            instances = 0
+            command = 'serve ${var.key}'
+            env.KEY = '${var.key}'
+            files = [{ path = 'conf', content = '{{ var.key }}', template = true }]";
+        fs::write(self.directory.join("app.toml"), application).unwrap();
+        self.write_private("variables.toml", "key = 'planted-in-a-var-file'");
+        self.run("up --file=app.toml --var_file=variables.toml --no-wait", &[]);
+    }
+
     /// Plants all values, and returns the names of the jobs.
     fn plant(&self) -> Vec<&'static str> {
         assert_eq!(
@@ -116,7 +153,13 @@ impl Project {
         self.run("job rm removed@ml", &[]);
         self.plant_in_service();
         self.plant_in_compose_file();
-        vec!["ended", "running", "shop/web"]
+        self.plant_in_application();
+        self.plant_in_files();
+        let store =
+            |method, body| send(&self.cluster.address, &self.cluster.owner, method, "/store/keys/own", body);
+        assert_eq!(store("PUT", "planted-in-the-store").status, 200);
+        assert_eq!(store("GET", "").text(), "planted-in-the-store");
+        vec!["ended", "running", "shop/web", "app/api", "uploaded", "in-sandbox", "in-shared"]
     }
 
     /// Returns the requests for which somebody other than Alice gets a planted value.
@@ -198,6 +241,15 @@ fn upgrade_leaves_no_plain_copy_and_rotation_loses_no_record() {
     run(&address, &format!("{submit} --name=removed --export=A=planted-in-a-removed-job -- true"));
     run(&address, "job rm removed");
     run(&address, "team notify add chat https://hooks.invalid/planted-in-a-rule --on=rolled_back");
+    let store = |address: &str, method, key: &str, body| {
+        send(address, "", method, &format!("/store/keys{key}"), body).text()
+    };
+    store(&address, "PUT", "/own", "planted-in-the-store");
+    let versions = |address: &str| {
+        serde_json::from_str::<serde_json::Value>(&store(address, "GET", "?prefix=own", "")).unwrap()["keys"]
+            .clone()
+    };
+    let first_versions = versions(&address);
     stop(master);
     assert_ne!(files_with(&root.join("master"), &[PLANTED]), "");
     fs::write(root.join("master/master.format"), "5\n").unwrap();
@@ -217,6 +269,8 @@ fn upgrade_leaves_no_plain_copy_and_rotation_loses_no_record() {
         assert_eq!(run(&address, &format!("logs {job}")), value);
     }
     assert!(run(&address, "team notify list").contains("hooks.invalid"));
+    assert_eq!(store(&address, "GET", "/own", ""), "planted-in-the-store");
+    assert_eq!(versions(&address), first_versions);
     assert_eq!(files_with(&root.join("master"), &[PLANTED]), "");
     agent.signal(Signal::SIGUSR1);
     agent.wait();

@@ -1,5 +1,5 @@
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
 
 use api::sandboxes::{FileEntry, HashRequest, PartHashes};
@@ -214,4 +214,19 @@ fn results_are_not_written_through_local_links() {
     }
     assert_eq!(fs::read_to_string(outside.path().join("key")).unwrap(), "secret");
     assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 1);
+}
+
+#[test]
+fn stamps_lack_the_hashes_of_private_files() {
+    let root = directory("code=1 key=2 keys/other=3");
+    for (path, mode) in [("code", 0o644), ("key", 0o600), ("keys", 0o700)] {
+        fs::set_permissions(root.path().join(path), fs::Permissions::from_mode(mode)).unwrap();
+    }
+    let tree = FileTree::scan(root.path(), TreeKind::Project, ByteSize(1000)).unwrap();
+    assert!(tree.has_private_entries());
+    let mut bytes = Vec::new();
+    tree.write_archive(Path::new(""), &mut bytes).unwrap();
+    let archive = String::from_utf8_lossy(&bytes);
+    let is_listed = |content: &str| archive.contains(&ChunkHash::of(content.as_bytes()).to_string());
+    assert_eq!(["1", "2", "3"].map(is_listed), [true, false, false]);
 }
