@@ -143,9 +143,7 @@ pub(super) fn from_stored(stored: Stored, format: DataFormat) -> Decoded<Operati
         Stored::StopMaintenance(all) => Operation::StopMaintenance { machines: machines(all.machines) },
         Stored::FoundCluster(found) => Operation::FoundCluster { cluster: ClusterId(uuid(&found.cluster)?) },
         Stored::StartTerm(stored) => Operation::StartTerm { leader: leader(stored), format },
-        Stored::AddMaster(stored::AddMaster { id, address }) => {
-            Operation::AddMaster { id: MemberId(id), address }
-        }
+        Stored::AddMaster(add) => Operation::AddMaster { id: MemberId(add.id), address: add.address },
         Stored::RemoveMaster(remove) => Operation::RemoveMaster { id: MemberId(remove.id) },
         Stored::ReplaceMaster(stored::ReplaceMaster { old, new, address }) => {
             Operation::ReplaceMaster { old: MemberId(old), new: MemberId(new), address }
