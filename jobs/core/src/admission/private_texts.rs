@@ -2,7 +2,7 @@
 //!
 //! Each text is a record of the table `environments`, with one variable that is named after the job. A reference that
 //! is copied into another job therefore finds nothing. Equal texts get equal references, so that all comparisons of
-//! versions work as for plain texts.
+//! versions work as for plain texts. [`TextComparison`] limits that, because a plan must not confirm a teammate's guess.
 
 use api::job_file::{JobFileEntry, JobSpec, can_be_private};
 use protocol::private_text::{marked, reference};
@@ -13,6 +13,15 @@ use super::{Admission, DigestKey};
 use crate::answers::Refusal;
 use crate::launch;
 use crate::store::holder_of;
+
+/// The stored texts with which the private texts of a submission are compared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TextComparison {
+    /// Only those of the same account.
+    OwnAccount,
+    /// Also those of a teammate, so that a repeated deployment changes nothing. A wrong guess then replaces the job.
+    AnyAccount,
+}
 
 /// Returns a template that names the same inputs as a sealed one, whose text the scheduler's decisions never read.
 fn outline(needs: &TemplateNeeds) -> String {
@@ -35,10 +44,19 @@ impl Admission<'_> {
     ///
     /// # Errors
     /// The job is invalid, or a marked variable cannot be private.
-    pub fn seal_private_texts(&self, submission: &mut Submission, key: DigestKey) -> Result<(), Refusal> {
+    pub fn seal_private_texts(
+        &self,
+        submission: &mut Submission,
+        key: DigestKey,
+        comparison: TextComparison,
+    ) -> Result<(), Refusal> {
         let Submission { spec, parts, .. } = submission;
         let name = spec.name.clone();
-        let current = self.tables.find_current(&name);
+        let account = spec.task.user.clone();
+        let current = self
+            .tables
+            .find_current(&name)
+            .filter(|version| comparison == TextComparison::AnyAccount || version.spec.task.user == account);
         let mut seal = |text: &str| {
             let variables = [(holder_of(&name), text.to_owned())].into();
             // A rotation changes the key, and must not make a job look changed.
@@ -47,7 +65,7 @@ impl Admission<'_> {
                 .find(|digest| self.tables.environments.private_text(&name, digest) == Some(text))
             {
                 Some(digest) => parts.add_as(digest.to_owned(), variables),
-                None => parts.add(&name.team(), variables, key),
+                None => parts.add(&name.team(), &account, variables, key),
             };
             reference(&digest)
         };
@@ -101,6 +119,10 @@ impl Admission<'_> {
 /// Validates a job while it still has its texts.
 fn check_marks(spec: &JobSpec) -> Result<(), Refusal> {
     launch::validate(spec)?;
+    // A private text reaches its task like a variable.
+    if spec.private_places().filter_map(|text| marked(text)).any(|text| text.contains('\0')) {
+        return Err(Refusal::Invalid("a private text cannot contain NUL; store it as a secret".to_owned()));
+    }
     match spec.all_variables().find(|(name, value)| marked(value).is_some() && !can_be_private(name)) {
         Some((name, _)) => Err(Refusal::Invalid(format!(
             "the variable {name:.100} cannot be private, because the cluster reads it"

@@ -216,3 +216,59 @@ fn reference_is_worthless_for_another_job_or_account() {
         assert!(cluster.post(jobs::SUBMIT, &theft).unwrap_err().to_string().contains("give the value again"));
     }
 }
+
+#[test]
+fn another_account_cannot_confirm_a_guess_of_a_private_text() {
+    let cluster = &mut ModelCluster::new(1);
+    let references = ["ada", "eve"].map(|user| {
+        cluster.submit_and_run(&private_service(user, "meseta-private:hunter2"), 20);
+        cluster.jobs.current(&"a".into()).spec.task.env["KEY"].clone()
+    });
+    assert_ne!(references[0], references[1]);
+}
+
+#[test]
+fn records_of_an_agent_lack_private_scripts_and_files() {
+    let cluster = &mut ModelCluster::new(1);
+    let texts = "scripts.run='!1';files=[{path='a',content='!2',template=true,variables={b='!3'}}]";
+    let texts = texts.replace('!', "meseta-private:hunter2");
+    for (name, streams) in [("a", ""), ("b", "streams.stdout='out'")] {
+        let mut request = job(&format!("type='batch';command='./run';user='ada';{texts};{streams}"));
+        request.job.name = name.into();
+        cluster.submit_and_run(&request, 2);
+        let mut task = cluster.launched.last().unwrap().clone();
+        let count = |task: &TaskInfo| serde_json::to_string(task).unwrap().matches(PASSWORD).count();
+        assert_eq!(count(&task), 3);
+        task.remove_secret_values();
+        assert_eq!(count(&task), 0);
+    }
+}
+
+#[test]
+fn key_of_an_upload_serves_only_its_account_and_leaves_with_the_last_job() {
+    use protocol::sealed_upload::{UploadKeys, UploadSecret, key_variable};
+
+    let cluster = &mut ModelCluster::new(1);
+    let upload = protocol::upload::ChunkHash::of(b"index");
+    let key = UploadSecret::derive(b"salt", b"list");
+    let submit = |cluster: &mut ModelCluster, name: &str, user: &str, keys: UploadKeys| {
+        let file =
+            job(&format!("type='service';command='x';user='{user}';fetch=[{{uri='{}'}}]", upload.to_uri()))
+                .job;
+        let spec = api::job_file::JobFile { name: name.into(), ..file }.to_spec().unwrap();
+        let mut submission = crate::core::Submission { spec, ..Default::default() };
+        submission.add_upload_keys(&keys);
+        cluster.jobs.submit(vec![submission], Requester::SCHEDULER).ok()?;
+        cluster.run(2);
+        Some(value(cluster.launched.last().unwrap(), &key_variable(upload)).map(str::to_owned))
+    };
+    assert_eq!(submit(cluster, "a", "ada", [(upload, key)].into()), Some(Some(key.reveal())));
+    assert_eq!(submit(cluster, "copy", "ada", UploadKeys::new()), Some(Some(key.reveal())));
+    assert_eq!(submit(cluster, "theft", "eve", UploadKeys::new()), Some(None));
+    assert_eq!(submit(cluster, "a", "eve", UploadKeys::new()), None);
+    for name in ["a", "copy"] {
+        cluster.jobs.remove(&name.into());
+    }
+    cluster.run(120);
+    assert!(cluster.jobs.tables().environments.is_empty());
+}
