@@ -13,27 +13,12 @@ use std::net::Ipv4Addr;
 use api::job_file::{CommandLine, JobId, JobKind, JobSpec, TaskTemplate};
 use api::jobs::PortExposure;
 use protocol::directory::SERVICE_DOMAIN;
+use protocol::private_text::digest_of;
 
 use super::{Admission, Submission};
 
 /// The names that would no longer lead to the host in another network.
 const LOOPBACK_NAMES: [&str; 2] = ["localhost", "127.0.0.1"];
-
-fn mentions(submission: &Submission, names: &[&str]) -> bool {
-    let task = &submission.spec.task;
-    let command = match &task.command {
-        Some(CommandLine::Shell(line)) => std::slice::from_ref(line),
-        Some(CommandLine::Words(words)) => words.as_slice(),
-        None => &[],
-    };
-    // Nearly every exception from a proxy names `localhost`.
-    let values =
-        task.env.iter().filter(|(name, _)| !name.eq_ignore_ascii_case("no_proxy")).map(|(_, value)| value);
-    let texts = command.iter().chain(&task.args).chain(values).chain(task.scripts.values());
-    texts
-        .map(|text| submission.private_text(text).unwrap_or(text))
-        .any(|text| names.iter().any(|name| text.contains(name)))
-}
 
 /// Reports whether a job's description relies on the ports or the addresses of its host.
 fn relies_on_host(submission: &Submission) -> bool {
@@ -144,13 +129,32 @@ impl Admission<'_> {
     fn is_laptop_guest(&self, submission: &Submission) -> bool {
         self.queue.sites.network.port_settings().local_ip.is_some()
             && submission.spec.task.image.is_some()
-            && !mentions(submission, &LOOPBACK_NAMES)
+            && !self.mentions(submission, &LOOPBACK_NAMES)
     }
 
     /// The services of other teams have only full names.
     fn may_be_client(&self, submission: &Submission) -> bool {
-        (self.has_neighbor(&submission.spec) || mentions(submission, &[SERVICE_DOMAIN]))
-            && !mentions(submission, &LOOPBACK_NAMES)
+        (self.has_neighbor(&submission.spec) || self.mentions(submission, &[SERVICE_DOMAIN]))
+            && !self.mentions(submission, &LOOPBACK_NAMES)
+    }
+
+    /// Reports whether the command, a variable or a script of a job contains one of the names.
+    fn mentions(&self, submission: &Submission, names: &[&str]) -> bool {
+        let task = &submission.spec.task;
+        let command = match &task.command {
+            Some(CommandLine::Shell(line)) => std::slice::from_ref(line),
+            Some(CommandLine::Words(words)) => words.as_slice(),
+            None => &[],
+        };
+        // Nearly every exception from a proxy names `localhost`.
+        let values =
+            task.env.iter().filter(|(name, _)| !name.eq_ignore_ascii_case("no_proxy")).map(|(_, value)| value);
+        let texts = command.iter().chain(&task.args).chain(values).chain(task.scripts.values());
+        // The output of `meseta job file` has only references to private texts.
+        let stored = |text: &str| self.tables.environments.private_text(&submission.spec.name, digest_of(text)?);
+        texts
+            .map(|text| submission.private_text(text).or_else(|| stored(text)).unwrap_or(text))
+            .any(|text| names.iter().any(|name| text.contains(name)))
     }
 
     /// Reports whether a job would share a segment with a service of its team.
