@@ -30,7 +30,7 @@ fn has_image(task: &TaskInfo) -> bool {
     task.details().container.is_some_and(|info| protocol::container::image_name(&info).is_some())
 }
 
-/// Returns the program, the working directory and the files of a task's streams.
+/// Returns the program, the working directory and the files of a task's streams, unless they are in its volumes.
 fn command_paths(task: &TaskInfo) -> Vec<PathBuf> {
     let mut paths = Vec::new();
     if let Some(protocol::Command::Argv { path, .. }) = task.command.as_ref().map(|info| &info.command) {
@@ -40,7 +40,10 @@ fn command_paths(task: &TaskInfo) -> Vec<PathBuf> {
         paths.extend(setup.directory.iter().chain(&setup.stdin));
         paths.extend(setup.stdout.iter().chain(&setup.stderr).map(|file| &file.path));
     }
-    paths.into_iter().map(PathBuf::from).collect()
+    paths.extend(task.needs.session_start.directory.iter().filter(|_| task.execution.setup.is_none()));
+    let volumes = task.details().container.map(|info| info.volumes).unwrap_or_default();
+    let is_of_host = |path: &PathBuf| volumes.iter().all(|volume| !path.starts_with(&volume.container_path));
+    paths.into_iter().map(PathBuf::from).filter(is_of_host).collect()
 }
 
 impl Agent {

@@ -71,6 +71,12 @@ fn borrowed_by(spec: &JobSpec, member: Member<'_>, volume: &BorrowedVolume) -> O
     Some(BorrowedVolume { read_only, is_guest, ..volume.clone() })
 }
 
+/// Returns the directory of the host that the command of a pod enters itself. The agent must not hide it.
+fn directory_of_pod(spec: &JobSpec) -> Option<String> {
+    let task = &spec.task;
+    task.cwd.clone().filter(|path| path.starts_with('/') && task.image.is_none() && !task.sidecars.is_empty())
+}
+
 impl TaskContext<'_> {
     pub(super) fn supervision(&self, member: Member<'_>) -> Supervision {
         let spec = &self.version.spec;
@@ -131,7 +137,7 @@ impl TaskContext<'_> {
                 && self.task.position == 0,
             has_results: member.is_own && !spec.results().is_empty(),
             session_start: SessionStart {
-                directory: directory_in_upload(spec).filter(|_| member.is_own),
+                directory: directory_in_upload(spec).or_else(|| directory_of_pod(spec)).filter(|_| member.is_own),
                 umask: None,
             },
             primary_group: None,

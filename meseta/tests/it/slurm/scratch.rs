@@ -59,3 +59,17 @@ fn job_has_its_own_tmp_unless_it_names_that_of_the_host() {
     site.write("pod.toml", &pod);
     assert_eq!(site.run(&format!("meseta run --job_file=pod.toml >&2; {take}")), "pod");
 }
+
+#[test]
+#[ignore = "system test: needs root"]
+fn command_with_sidecars_retains_its_directory_below_tmp() {
+    let site = Site::start();
+    let directory = site.run("mktemp -d -p /tmp");
+    let pod = format!(
+        "name = 'pod'\ntype = 'batch'\ncwd = '{directory}'\ncommand = 'echo entered >mark'\n\
+         sidecars = [{{ name = 'idle', command = 'sleep 600' }}]"
+    );
+    site.write("pod.toml", &pod);
+    let script = format!("meseta run --job_file=pod.toml >&2; cat {directory}/mark; rm -r {directory}");
+    assert_eq!(site.run(&script), "entered");
+}
