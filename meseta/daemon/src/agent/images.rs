@@ -250,6 +250,9 @@ pub struct NetworkFlags {
     /// Connect the network 'cluster' without encryption where this host or another one lacks WireGuard.
     #[arg(long)]
     allow_unencrypted_network: bool,
+    /// Without root: let containers reach this computer's 127.0.0.1 at 10.0.2.2.
+    #[arg(long)]
+    share_localhost: bool,
     /// Directory that contains CNI network configurations.
     #[arg(long, value_name = "DIR", value_parser = absolute_path)]
     network_cni_config_dir: Option<PathBuf>,
@@ -279,6 +282,7 @@ impl NetworkFlags {
             bridge_subnet: self.bridge_subnet,
             bridge_mtu: self.bridge_mtu,
             allows_vxlan: self.allow_unencrypted_network,
+            shares_localhost: self.share_localhost,
             bridge_prefix: self.bridge_subnet6,
             replaces_host: isolation.contains("network/port_mapping"),
             dns,

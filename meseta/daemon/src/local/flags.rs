@@ -47,9 +47,6 @@ pub struct LocalFlags {
     /// IP address to listen on, also for the ports of services; 0.0.0.0 opens them to your network.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1", value_parser = ip_address)]
     ip: IpAddr,
-    /// Without root: let containers reach this computer's 127.0.0.1 at 10.0.2.2. They still need a login for the cluster.
-    #[arg(long)]
-    share_localhost: bool,
     /// Port of the master; 0 selects any free port (default: 5050, or 0 with --run).
     #[arg(long, value_name = "PORT", value_parser = port)]
     port: Option<u16>,
@@ -135,7 +132,6 @@ impl LocalFlags {
             ImageSettings::default().stall_timeout,
         )?;
         settings.networks.published_on = self.published_on();
-        settings.networks.shares_localhost = self.share_localhost;
         settings.networks.guests = Some(self.guests.clone());
         Ok(settings)
     }
