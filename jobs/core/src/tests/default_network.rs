@@ -151,3 +151,19 @@ fn service_runs_without_the_network_and_names_what_is_missing() {
         assert!(warning.contains(remedy), "{warning}");
     }
 }
+
+#[test]
+fn update_closes_no_port_that_a_template_in_the_host_network_uses() {
+    let mut cluster = with_teams(1);
+    let db = |port: &str| format!("command='x';network='cluster';ports=[{{name='sql'{port}}}]");
+    let reader = |network: &str| {
+        let file = "{path='hosts',template=true,content='{{ instances(\"db\") }}'}";
+        format!("command='x';network='{network}';files=[{file}]")
+    };
+    cluster.submit("db", "service", &db(",on_host=true"), 1);
+    cluster.submit("proxy", "service", &reader("host"), 1);
+    let refusal = cluster.try_submit("db", "service", &db("")).unwrap_err();
+    assert!(format!("{refusal:?}").contains("on_host = true"), "{refusal:?}");
+    cluster.submit("proxy", "service", &reader("cluster"), 1);
+    cluster.try_submit("db", "service", &db("")).unwrap();
+}

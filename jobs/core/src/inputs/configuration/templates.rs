@@ -213,6 +213,33 @@ impl Tables {
                 );
             }
         }
+        submitted.values().try_for_each(|spec| self.check_readers(spec, submitted, policy))
+    }
+
+    /// Refuses an update that closes a service to a job outside the network `cluster`, whose template lists its instances.
+    fn check_readers(
+        &self,
+        service: &JobSpec,
+        submitted: &BTreeMap<&JobId, &JobSpec>,
+        policy: &AccessPolicy,
+    ) -> Result<(), Refusal> {
+        let was_open = self.active_spec(&service.name).is_some_and(|old| !is_closed_to_hosts(old, policy));
+        if service.kind() != JobKind::Service || !was_open || !is_closed_to_hosts(service, policy) {
+            return Ok(());
+        }
+        let team = service.name.team();
+        for name in self.jobs.keys_in(&team) {
+            let Some(reader) = submitted.get(name).copied().or_else(|| self.active_spec(name)) else { continue };
+            if !reader.task.joins_cluster_network()
+                && reader.task.file_needs().instances.iter().any(|written| resolve(name, written) == service.name)
+            {
+                return Err(Refusal::Invalid(format!(
+                    "a template of '{name}' reaches '{}' through the ports of its hosts; add on_host = true to the \
+                     port that it uses, or first give '{name}' network = \"cluster\"",
+                    service.name
+                )));
+            }
+        }
         Ok(())
     }
 }
@@ -225,6 +252,13 @@ fn admits(service: &JobSpec, reader: &JobSpec) -> bool {
         || !service.segments().is_disjoint(&reader.segments())
 }
 
+/// Reports whether only the jobs in the network `cluster` can reach the instances of a service.
+fn is_closed_to_hosts(service: &JobSpec, policy: &AccessPolicy) -> bool {
+    let task = &service.task;
+    let is_mapped = |index| task.needs_host_port(index) || (!policy.separates_teams() && task.is_routed(index));
+    task.joins_cluster_network() && !(0..task.ports.len()).any(is_mapped)
+}
+
 fn problem_with(
     reader: &JobSpec,
     other: Option<&JobSpec>,
@@ -234,12 +268,9 @@ fn problem_with(
     let Some(other) = other.filter(|other| other.kind() == JobKind::Service) else {
         return Some("which its team does not have; submit that service first");
     };
-    let has_host_port = (0..other.task.ports.len()).any(|index| {
-        other.task.needs_host_port(index) || (!policy.separates_teams() && other.task.is_routed(index))
-    });
     if needs_address && !other.task.joins_cluster_network() {
         Some("which is not in the network 'cluster'; use instances() instead of service()")
-    } else if other.task.joins_cluster_network() && !reader.task.joins_cluster_network() && !has_host_port {
+    } else if !reader.task.joins_cluster_network() && is_closed_to_hosts(other, policy) {
         Some("which is reachable only in the network 'cluster'; add network = \"cluster\"")
     } else if other.task.joins_cluster_network()
         && reader.task.joins_cluster_network()
