@@ -105,15 +105,6 @@ impl PortSpec {
         self.labels.get("metrics_path").map(String::as_str).or(by_name)
     }
 
-    /// Reports whether the number inside the container is one that the network `cluster` gives to a task which listens
-    /// on `$PORT`.
-    pub fn has_default_target(&self) -> bool {
-        let default = self.service_port.unwrap_or(FIRST_CONTAINER_PORT);
-        self.on_host
-            || (self.host_port.is_none() && self.container_port == Some(default))
-            || self.container_port == self.service_port
-    }
-
     /// Returns the number inside the container, if it is the same for all instances.
     pub fn inner_number(&self) -> Option<u16> {
         self.container_port.or(self.host_port)
@@ -123,6 +114,7 @@ impl PortSpec {
 /// Gives each port a number inside the container: one that the port has outside, or else an unused one.
 pub(crate) fn number_container_ports(ports: &mut [PortSpec]) {
     for port in ports.iter_mut() {
+        port.is_chosen |= port.container_port.is_none();
         port.container_port = port.inner_number().or(port.service_port);
     }
     let used: BTreeSet<u16> = ports.iter().filter_map(|port| port.container_port).collect();

@@ -3,7 +3,7 @@
 //! The request names the version that it has started from, so the scheduler refuses it if another update came between.
 
 use api::ErrorCode;
-use api::job_file::{CommandLine, FetchSpec, JobFile, JobId, JobKind, PortSpec, VolumeSpec, Workplace};
+use api::job_file::{FetchSpec, JobFile, JobId, JobKind, PortSpec, VolumeSpec, Workplace};
 use clap::Args;
 use client::{Client, ClientError};
 use protocol::container::{CLUSTER_NETWORK, HOST_NETWORK, IMAGE_USER_VARIABLE};
@@ -60,7 +60,7 @@ impl<'a, T> ListUpdate<'a, T> {
     }
 
     /// Merges each appended entry into the stored entry that it stands for, if there is one.
-    fn pair(&mut self, is_same: impl Fn(&T, &T) -> bool, update: fn(&mut T, T)) {
+    fn pair(&mut self, is_same: fn(&T, &T) -> bool, update: fn(&mut T, T)) {
         for entry in self.list.split_off(self.stored) {
             match self.unpaired.iter().position(|index| is_same(&self.list[*index], &entry)) {
                 Some(position) => update(&mut self.list[self.unpaired.remove(position)], entry),
@@ -99,24 +99,15 @@ fn has_same_number(old: &PortSpec, new: &PortSpec) -> bool {
     is_same && old.protocols().eq(new.protocols())
 }
 
-/// Reports whether the task learns its ports from `$PORT`, as far as its description shows.
-fn listens_on_variable(job: &JobFile) -> bool {
-    match &job.command {
-        Some(CommandLine::Shell(line)) => line.contains("$PORT") || line.contains("${PORT"),
-        Some(CommandLine::Words(words)) => words.iter().any(|word| word.contains("$PORT")),
-        None => false,
-    }
-}
-
-fn has_same_target(old: &PortSpec, new: &PortSpec, uses_variable: bool) -> bool {
-    let is_same = old.container_port == new.container_port
-        || ((uses_variable || old.has_default_target()) && new.container_port.is_none());
+fn has_same_target(old: &PortSpec, new: &PortSpec) -> bool {
+    let is_same = old.container_port == new.container_port || (old.is_chosen && new.container_port.is_none());
     is_same && old.protocols().eq(new.protocols())
 }
 
 fn update_port(old: &mut PortSpec, new: PortSpec) {
     old.service_port = new.service_port.or(old.service_port);
     old.host_port = new.host_port.or(old.host_port);
+    old.is_chosen &= new.container_port.is_none();
     old.container_port = new.container_port.or(old.container_port);
 }
 
@@ -246,7 +237,7 @@ impl TaskFlags {
             .pair(|old, new| old.path.trim_end_matches('/') == new.path.trim_end_matches('/'), update_volume);
         let mut ports = ListUpdate::new(&mut job.ports, retained.ports.len());
         ports.pair(has_same_number, update_port);
-        ports.pair(|old, new| has_same_target(old, new, listens_on_variable(&retained)), update_port);
+        ports.pair(has_same_target, update_port);
         let mut files = ListUpdate::new(&mut job.fetch, retained.fetch.len());
         files.pair(is_same_file, |old, new| *old = new);
         files.pair(
@@ -277,10 +268,10 @@ impl TaskFlags {
             job.args.clear();
         }
         if let Some(network) = self.network.first().filter(|name| *name != CLUSTER_NETWORK) {
-            let uses_variable = listens_on_variable(job);
             for port in &mut job.ports {
-                if network == HOST_NETWORK && (uses_variable || port.has_default_target()) {
+                if network == HOST_NETWORK && port.is_chosen {
                     port.container_port = None;
+                    port.is_chosen = false;
                 }
                 port.on_host = false;
             }
