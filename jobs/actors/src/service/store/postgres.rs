@@ -184,6 +184,18 @@ fn is_on_this_host(config: &Config) -> bool {
     config.get_hosts().iter().all(is_local) && config.get_hostaddrs().iter().all(IpAddr::is_loopback)
 }
 
+/// Returns an address whose first parameter requires TLS. The parser lets a later `sslmode` replace that one.
+fn with_tls_by_default(address: &str) -> String {
+    const DEFAULT: &str = "sslmode=require";
+    if !["postgres://", "postgresql://"].iter().any(|scheme| address.starts_with(scheme)) {
+        return format!("{DEFAULT} {address}");
+    }
+    // A password may contain a question mark.
+    let (login, server) = address.split_at(address.find('@').unwrap_or(0));
+    let (place, parameters) = server.split_once('?').unwrap_or((server, ""));
+    format!("{login}{place}?{DEFAULT}&{parameters}")
+}
+
 impl PostgresState {
     /// Does not connect yet.
     pub(super) fn new(url: &str, id: String) -> Result<Self, DatabaseAddressError> {
@@ -192,11 +204,8 @@ impl PostgresState {
             return Err(DatabaseAddressError::Malformed);
         }
         let mut config: Config = url.trim().parse().map_err(|_| DatabaseAddressError::Malformed)?;
-        if config.get_ssl_mode() == SslMode::Prefer
-            && !url.contains("sslmode=prefer")
-            && !is_on_this_host(&config)
-        {
-            config.ssl_mode(SslMode::Require);
+        if !is_on_this_host(&config) {
+            config = with_tls_by_default(url.trim()).parse().map_err(|_| DatabaseAddressError::Malformed)?;
         }
         config.application_name("meseta").target_session_attrs(TargetSessionAttrs::ReadWrite);
         let tls = tls_connector()?;
@@ -374,10 +383,20 @@ mod tests {
             ("localhost/bank?hostaddr=192.0.2.1", SslMode::Require),
             ("db/bank?sslmode=disable", SslMode::Disable),
             ("db/bank?sslmode=prefer", SslMode::Prefer),
+            ("db/bank?options=sslmode=prefer", SslMode::Require),
+            ("db/sslmode=prefer", SslMode::Require),
             ("127.0.0.1/bank", SslMode::Prefer),
         ] {
             let state = PostgresState::new(&format!("postgres://bank@{rest}"), String::new()).unwrap();
             assert_eq!(state.config.get_ssl_mode(), mode, "{rest}");
+        }
+        for (address, mode) in [
+            ("postgres://bank:?sslmode=prefer@db", SslMode::Require),
+            ("host=db password='sslmode=prefer'", SslMode::Require),
+            ("host=db sslmode = prefer", SslMode::Prefer),
+        ] {
+            let state = PostgresState::new(address, String::new()).unwrap();
+            assert_eq!(state.config.get_ssl_mode(), mode, "{address}");
         }
     }
 
