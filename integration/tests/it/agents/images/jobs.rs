@@ -9,6 +9,11 @@ fn run_job(test: &ImageCluster, name: &str, fields: &str) -> String {
     test.meseta("logs", &format!("--stdout {name}"))
 }
 
+/// Moves the tag of the image `app` to a build whose file `/build` has a text.
+fn push_build(test: &ImageCluster, text: &str) -> Digest {
+    test.registry.push("app", &json!({}), &[TarLayer::busybox(), TarLayer::new().file("build", text).finish()])
+}
+
 #[test]
 #[ignore = "system test: needs root and tools for images"]
 fn jobs_and_pods_run_as_the_user_that_they_name() {
@@ -38,14 +43,7 @@ fn jobs_and_pods_run_as_the_user_that_they_name() {
 #[ignore = "system test: needs root and tools for images"]
 fn agent_reports_the_digest_of_a_tag_and_retains_that_build_after_the_tag_has_moved() {
     let test = ImageCluster::start("", &[]);
-    let push = |text| {
-        test.registry.push(
-            "app",
-            &json!({}),
-            &[TarLayer::busybox(), TarLayer::new().file("build", text).finish()],
-        )
-    };
-    let first = push("1");
+    let first = push_build(&test, "1");
     test.launch("first", in_image("app", "true"));
     let status = test.ended("first", TaskState::Finished);
     let reported = status.valid_images().next().unwrap();
@@ -54,7 +52,7 @@ fn agent_reports_the_digest_of_a_tag_and_retains_that_build_after_the_tag_has_mo
     let pinned = || in_image(&reported.pinned_name(), "cat /build");
     test.registry.contents().blobs.remove(&first.to_string());
     assert_eq!(test.run("pinned", pinned()), "1");
-    push("2");
+    push_build(&test, "2");
     assert_eq!(
         test.run("moved", in_image("app", "cat /build").with("container.mesos.image.cached", false)),
         "2"
@@ -66,20 +64,13 @@ fn agent_reports_the_digest_of_a_tag_and_retains_that_build_after_the_tag_has_mo
 #[ignore = "system test: needs root and tools for images"]
 fn new_job_runs_the_build_that_its_tag_names_now() {
     let test = ImageCluster::start("", &[]);
-    let push = |text| {
-        test.registry.push(
-            "app",
-            &json!({}),
-            &[TarLayer::busybox(), TarLayer::new().file("build", text).finish()],
-        )
-    };
     let run = |name| run_job(&test, name, "image = 'app'\ncommand = 'cat /build'");
-    push("1");
+    push_build(&test, "1");
     assert_eq!(run("first"), "1");
     let downloads = test.registry.requests("get /v2/library/app/");
     assert_eq!(run("same"), "1");
     assert!(downloads > 0 && test.registry.requests("get /v2/library/app/") == downloads);
-    push("2");
+    push_build(&test, "2");
     assert_eq!(run("moved"), "2");
     test.registry.contents().blobs.clear();
     assert_eq!(run("outage"), "2");

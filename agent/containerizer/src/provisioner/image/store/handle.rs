@@ -1,15 +1,17 @@
 //! Requests to the image store.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use libactor::sync::lock;
 use protocol::TeamName;
 use protocol::container::has_movable_tag;
 use protocol::wire::v1;
 use serde::Serialize;
+use tokio::sync::Semaphore;
 
 use super::catalog::{ImageLease, ImageRequest, ListedImage, StoredImage};
 use super::directory::{StoreDirectory, team_suffix};
@@ -34,6 +36,9 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 /// Time for which a task waits for the check of a tag, before it uses the stored build.
 const TAG_CHECK_TIME: Duration = Duration::from_secs(5);
 
+/// Maximum number of threads that check the tags of one team. A thread outlasts its task if the registry hangs.
+const MAX_TEAM_TAG_CHECKS: usize = 16;
+
 /// An image as operators see it.
 #[derive(Clone, Debug, Serialize)]
 pub struct ImageSummary {
@@ -50,6 +55,8 @@ pub struct ImageSummary {
 pub struct ImageStore {
     pub(super) address: Address<StoreMessage>,
     pub(super) directory: Arc<StoreDirectory>,
+    /// The permits for checks of tags. Each team has its own, so that its registry delays no other team.
+    pub(super) tag_checks: Arc<Mutex<BTreeMap<TeamName, Arc<Semaphore>>>>,
 }
 
 impl ImageStore {
@@ -107,11 +114,17 @@ impl ImageStore {
         let Some(build) = stored.digest.clone() else { return false };
         let store = self.clone();
         let own = request.clone();
-        let check = on_thread(move || {
-            let logins =
-                store.directory.settings.logins.with(own.login.as_deref()).during("its login is invalid")?;
-            store.puller(&own, &logins, &PullProgress::default()).is_latest(&build)
-        });
+        let permits = self.tag_checks_of(&request.team);
+        let check = async {
+            let permit = permits.acquire_owned().await.expect("the permits for checks must stay open");
+            on_thread(move || {
+                let _permit = permit;
+                let logins =
+                    store.directory.settings.logins.with(own.login.as_deref()).during("its login is invalid")?;
+                store.puller(&own, &logins, &PullProgress::default()).is_latest(&build)
+            })
+            .await
+        };
         let timed_out = |_| Err(io::Error::from(io::ErrorKind::TimedOut).into());
         match tokio::time::timeout(TAG_CHECK_TIME, check).await.unwrap_or_else(timed_out) {
             Ok(is_latest) => !is_latest,
@@ -120,6 +133,12 @@ impl ImageStore {
                 false
             }
         }
+    }
+
+    fn tag_checks_of(&self, team: &TeamName) -> Arc<Semaphore> {
+        let mut all = lock(&self.tag_checks);
+        all.retain(|_, permits| Arc::strong_count(permits) > 1);
+        all.entry(team.clone()).or_insert_with(|| Arc::new(Semaphore::new(MAX_TEAM_TAG_CHECKS))).clone()
     }
 
     pub(super) fn puller<'a>(
