@@ -108,6 +108,16 @@ impl StateTask {
             .collect()
     }
 
+    /// Returns the addresses of the task in the network `cluster`.
+    fn cluster_ips(&self) -> Vec<IpAddr> {
+        let networks = self.statuses.last().into_iter().flat_map(|status| &status.container_status.network_infos);
+        networks
+            .filter(|network| network.name.as_deref() == Some(CLUSTER_NETWORK))
+            .flat_map(|network| &network.ip_addresses)
+            .filter_map(|one| one.ip_address.parse().ok())
+            .collect()
+    }
+
     fn host_ports(&self) -> Ranges {
         let Some(NumberOrText::Text(ranges)) = &self.resources.ports else { return Ranges::default() };
         Resources::parse(&format!("ports:{ranges}")).unwrap_or_default().ranges("ports")
@@ -242,7 +252,17 @@ impl DnsZone {
             own.push(agent);
         }
         let host_ports = task.host_ports();
-        let ports = task.ports();
+        let is_of_host =
+            |port: &DiscoveryPort| host_ports.iter().any(|(first, last)| (first..=last).contains(&port.number));
+        let inner_ips = task.cluster_ips();
+        let (ports, inner_ports): (Vec<_>, Vec<_>) =
+            task.ports().into_iter().partition(|port| inner_ips.is_empty() || is_of_host(port));
+        for port in &inner_ports {
+            // The other names of a task with mapped ports lead to its agent.
+            let target = format!("{unique}.container.{framework}");
+            self.add_host(&target, &inner_ips);
+            self.add_port(&name, framework, port, &target);
+        }
         let agent_scope = format!("{framework}.slave");
         for (scope, ips) in [(framework, own), (agent_scope.as_str(), vec![agent])] {
             self.add_host(&format!("{name}.{scope}"), &ips);
@@ -250,8 +270,7 @@ impl DnsZone {
             for port in &ports {
                 // A port of the agent that is mapped into the container is reachable only at the agent's
                 // address.
-                let is_mapped = ips != [agent]
-                    && host_ports.iter().any(|(first, last)| (first..=last).contains(&port.number));
+                let is_mapped = ips != [agent] && is_of_host(port);
                 let target = format!("{unique}.{}", if is_mapped { &agent_scope } else { scope });
                 self.add_port(&name, scope, port, &target);
             }

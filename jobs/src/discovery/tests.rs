@@ -147,3 +147,20 @@ fn app_of_marathon_leaves_a_native_job_its_dns_name() {
         assert_eq!(zone.ips(name).map(ToString::to_string).collect::<Vec<_>>(), [ip], "{name}");
     }
 }
+
+#[test]
+fn port_that_is_not_mapped_leads_to_its_container() {
+    let network = json!({ "network_infos": [{ "name": "cluster", "ip_addresses": [{ "ip_address": "10.203.0.7" }] }] });
+    let ports = json!([{ "number": 8080, "name": "inner" }, { "number": 31_000, "name": "outer" }]);
+    let task = json!({ "id": "t", "name": "web", "state": "TASK_RUNNING", "slave_id": "S1",
+        "resources": { "ports": "[31000-31000]" }, "statuses": [{ "container_status": network }],
+        "discovery": { "ports": { "ports": ports } } });
+    let state = json!({ "slaves": [{ "id": "S1", "pid": "s@10.0.0.1:1" }], "frameworks": [{ "name": "jobs", "tasks": [task] }] });
+    let zone = DnsZone::new("mesos", 1, &serde_json::from_value(state).unwrap(), &[], &[].into());
+    for (name, ip, port) in [("inner", "10.203.0.7", 8080), ("outer", "10.0.0.1", 31_000)] {
+        let target = zone.services[&format!("_{name}._web._tcp.jobs.mesos")].first().unwrap();
+        assert_eq!(Vec::from_iter(zone.ips(&target.host).map(ToString::to_string)), [ip]);
+        assert_eq!(target.port, port);
+    }
+    assert!(!zone.services.contains_key("_inner._web._tcp.jobs.slave.mesos"));
+}

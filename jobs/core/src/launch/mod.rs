@@ -361,17 +361,13 @@ impl TaskContext<'_> {
 
     fn discovery(&self, name: &str, member: Member<'_>) -> v1::DiscoveryInfo {
         let mut ports = Vec::new();
-        for (port, number) in self
-            .version
-            .spec
-            .task
-            .ports
-            .iter()
-            .zip(&self.task.ports)
-            .filter(|(_, number)| member.is_own && **number != 0)
-        {
+        let own = self.version.spec.task.ports.iter().zip(&self.task.ports).filter(|_| member.is_own);
+        for (port, on_host) in own {
+            let Some(number) = Some(*on_host).filter(|number| *number != 0).or(port.container_port) else {
+                continue;
+            };
             ports.extend(port.protocols().map(|protocol| v1::Port {
-                number: (*number).into(),
+                number: number.into(),
                 name: port.name.clone(),
                 protocol: Some(protocol.to_owned()),
                 labels: Some(labels(&port.labels)),
