@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use access::ActionKind;
+use api::job_file::ALL_TEAMS;
 use api::masters::{self, MasterStatus};
 use api::permissions::PermissionQuestion;
 use api::{ApiError, ErrorCode};
@@ -18,7 +19,7 @@ use dns_server::{DnsReply, DnsServer, DnsTransport, Responder};
 use futures_util::future::LocalBoxFuture;
 use libactor::http::HttpResponse;
 use libactor::{Context, Install, Node, NodeConfig, Random, SpawnError, Time};
-use protocol::TaskId;
+use protocol::{TaskId, TeamName};
 use tokio::net::{TcpListener, UdpSocket, lookup_host};
 use tokio::sync::{Semaphore, watch};
 
@@ -50,6 +51,34 @@ pub struct DnsSettings {
     pub refresh: Duration,
     /// Servers for other domains. Without any, such queries are refused.
     pub resolvers: Vec<SocketAddr>,
+    /// The teams besides `default` whose tasks get records.
+    pub teams: Vec<ListedTeams>,
+}
+
+/// An entry of `--teams`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ListedTeams {
+    /// Every team, written as `*`.
+    All,
+    /// The team with this name.
+    One(TeamName),
+}
+
+impl FromStr for ListedTeams {
+    type Err = <TeamName as FromStr>::Err;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if text == ALL_TEAMS { Ok(Self::All) } else { text.parse().map(Self::One) }
+    }
+}
+
+impl ListedTeams {
+    fn includes(&self, team: &TeamName) -> bool {
+        match self {
+            Self::All => true,
+            Self::One(name) => name == team,
+        }
+    }
 }
 
 /// A valid domain in lower case, without the final dot.
@@ -153,6 +182,7 @@ struct ZoneSource {
     has_failed: Arc<AtomicBool>,
     client: Client,
     domain: Domain,
+    teams: Vec<ListedTeams>,
     /// Time for which clients may cache records, in seconds.
     ttl: u32,
     interval: Duration,
@@ -177,7 +207,7 @@ fn serving_tasks(client: &Client) -> Result<BTreeMap<TaskId, bool>, ClientError>
 fn require_whole_view(client: &Client) -> Result<(), ClientError> {
     let question = PermissionQuestion {
         action: ActionKind::ViewTeam.to_string(),
-        team: Some(protocol::TeamName::default().to_string()),
+        team: Some(TeamName::default().to_string()),
         ..PermissionQuestion::default()
     };
     match client.can_i(&question) {
@@ -194,6 +224,7 @@ impl ZoneSource {
             has_failed: Arc::default(),
             client,
             domain: settings.domain.clone(),
+            teams: settings.teams.clone(),
             ttl: settings.ttl.as_secs().try_into().unwrap_or(u32::MAX),
             interval: settings.refresh,
             zone: watch::Sender::default(),
@@ -221,7 +252,8 @@ impl ZoneSource {
         if serving == self.serving && self.due.is_some_and(|due| self.client.clock().now() < due) {
             return Ok(());
         }
-        let state: ClusterState = ask(&self.client, |client| client.get("/state")).await?;
+        let mut state: ClusterState = ask(&self.client, |client| client.get("/state")).await?;
+        state.retain_teams(|team| team.is_default() || self.teams.iter().any(|listed| listed.includes(team)));
         // A new leader lists no tasks before their agents have returned, which takes seconds. Until then, the
         // last records are the better ones.
         let age = seconds(self.client.clock().now().time_of_day()) - state.elected_time.unwrap_or_default();

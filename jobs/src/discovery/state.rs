@@ -34,6 +34,17 @@ impl ClusterState {
         }
         Owner::of(labels, framework).team
     }
+
+    /// Removes the tasks and the schedulers of all teams that are not public.
+    pub(super) fn retain_teams(&mut self, is_public: impl Fn(&TeamName) -> bool) {
+        let mut frameworks = std::mem::take(&mut self.frameworks);
+        for framework in &mut frameworks {
+            let info = framework.info();
+            framework.tasks.retain(|task| is_public(&self.team_of(&info, &task.labels)));
+            framework.pid.take_if(|_| !is_public(&self.team_of(&info, &[])));
+        }
+        self.frameworks = frameworks;
+    }
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]

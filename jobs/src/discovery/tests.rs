@@ -164,3 +164,21 @@ fn port_that_is_not_mapped_leads_to_its_container() {
     }
     assert!(!zone.services.contains_key("_inner._web._tcp.jobs.slave.mesos"));
 }
+
+#[test]
+fn only_public_teams_get_records() {
+    let task = |team: &str| {
+        let labels = json!([{ "key": "meseta.team", "value": team }]);
+        json!({ "id": team, "name": "web", "state": "TASK_RUNNING", "slave_id": "S1", "labels": labels })
+    };
+    let frameworks = json!([
+        { "name": "jobs", "tasks": [task("ml"), task("hr")] },
+        { "name": "spark", "principal": "bob", "pid": "s@10.0.0.2:1" },
+    ]);
+    let state = json!({ "slaves": [{ "id": "S1", "pid": "s@10.0.0.1:1" }], "frameworks": frameworks });
+    let mut state: super::ClusterState = serde_json::from_value(state).unwrap();
+    state.retain_teams(|team| team.as_str() == "ml");
+    let zone = DnsZone::new("mesos", 1, &state, &[], &[].into());
+    assert!(zone.hosts.contains_key("web.jobs.ml.teams.mesos"));
+    assert!(zone.hosts.keys().all(|name| !name.contains(".hr.") && !name.contains(".bob.")), "{zone:?}");
+}

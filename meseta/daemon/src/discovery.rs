@@ -10,7 +10,7 @@ use clap::Args;
 use cli::connection::ConnectionArgs;
 use cli::output::print;
 use client::Client;
-use jobs::discovery::name_server::{self, DnsSettings, Domain};
+use jobs::discovery::name_server::{self, DnsSettings, Domain, ListedTeams};
 use jobs::ingress::balancer;
 use jobs::ingress::settings::BalancerSettings;
 
@@ -50,6 +50,9 @@ pub struct NameServerFlags {
     /// Upstream DNS servers for other domains (default: such queries are refused).
     #[arg(long, value_name = "IP[:PORT],...", value_delimiter = ',', value_parser = resolver)]
     resolvers: Vec<SocketAddr>,
+    /// Teams besides 'default' whose tasks get names, which every client can then list; '*' selects all teams.
+    #[arg(long, value_name = "TEAM,...", value_delimiter = ',')]
+    teams: Vec<ListedTeams>,
     #[command(flatten)]
     connection: ConnectionArgs,
     #[command(flatten)]
@@ -72,6 +75,7 @@ impl NameServerFlags {
             ttl: self.ttl,
             refresh: self.refresh,
             resolvers: self.resolvers,
+            teams: self.teams,
         };
         process::block_on_as_client(async {
             let mut signals = TerminationSignals::listen()?;
