@@ -32,7 +32,11 @@ fn targets_of<'a>(jobs: &'a Jobs, name: &'a JobId, task: &'a Attempt) -> impl It
     let ports = jobs.tables().version(name, task.version).spec.task.ports.iter().zip(&task.ports);
     ports.filter(|_| task.state == TaskState::Running).filter_map(|(port, number)| {
         let path = port.metrics_path()?;
-        let address = SocketAddr::new(task.ip.parse().ok()?, *number);
+        let address = if *number == 0 {
+            SocketAddr::new(task.container_ip?.into(), port.inner_number()?)
+        } else {
+            SocketAddr::new(task.ip.parse().ok()?, *number)
+        };
         // No label has a name of the user's choice: `__address__` would send Prometheus anywhere.
         Some(TargetGroup::new(
             address.to_string(),

@@ -96,6 +96,7 @@ fn port_is_exposed_only_as_far_as_its_file_asks() {
     let cluster = with_teams(1);
     for (lines, on_servers, on_laptop) in [
         ("ports=[{name='http'}]", Team, Team),
+        ("ports=[{name='metrics'}]", Team, Team),
         ("ports=[{}];discovery.open_to=['ml']", NamedTeams, NamedTeams),
         ("ports=[{service_port=8080,loopback=true}]", Loopback, Loopback),
         ("ports=[{route.hosts=['a.example']}]", Route, Loopback),

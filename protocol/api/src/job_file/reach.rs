@@ -146,7 +146,6 @@ impl TaskTemplate {
         !self.joins_cluster_network()
             || port.host_port.is_some()
             || port.on_host
-            || port.metrics_path().is_some()
             || self.balanced_port(index).is_some_and(|port| port.is_labeled)
     }
 }
