@@ -53,7 +53,7 @@ async fn main() -> Result<(), Error> {
     let program = Program::start(ActorTypes::new().durable::<Account>().http::<Account, Deposit>()).await?;
     let Some(victim) = std::env::args().nth(1) else {
         let fields = "env.MESETA_ACTORS_HTTP_TOKEN = 'test'\nshutdown_delay = '0s'\nupdate = { min_healthy_time = '0s' }";
-        return program.deploy("bank", 2, "cpus:0.5;mem:256").with(fields).await.map(drop);
+        return program.deploy("bank", 2, "cpus:0.5;mem:256").with(fields).allow_plain_http().await.map(drop);
     };
     let carrier = program.connect("bank").await?.actor::<Account>("carrier");
     match carrier.ask(Infect(victim), Duration::from_secs(60)).await {

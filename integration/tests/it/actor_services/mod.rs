@@ -727,8 +727,10 @@ async fn offered_messages_are_json_over_http_for_those_with_the_token() {
         panic!("a service must not be published without a token by accident");
     };
     assert!(refusal.to_string().contains(".open_to_everybody()"), "{refusal}");
-    let bank =
-        program.deploy("bank", 1, SMALL).with("env.MESETA_ACTORS_HTTP_TOKEN = 'sesame'").await.unwrap();
+    let with_token = || program.deploy("bank", 1, SMALL).with("env.MESETA_ACTORS_HTTP_TOKEN = 'sesame'");
+    let Err(refusal) = with_token().await else { panic!("a token must not be sent in plain text by accident") };
+    assert!(refusal.to_string().contains(".allow_plain_http()"), "{refusal}");
+    let bank = with_token().allow_plain_http().await.unwrap();
     // A response shows that the task has entered the layout, which has the addresses.
     bank.actor::<BankAccount>("ada").ask(Balance, LONG).await.unwrap();
     let address = bank.http_addresses().await.unwrap()[0];

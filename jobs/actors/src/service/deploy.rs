@@ -63,6 +63,7 @@ pub struct Deployment {
     http_token_secret: Option<String>,
     hosts: Vec<String>,
     is_open_to_everybody: bool,
+    allows_plain_http: bool,
 }
 
 impl Deployment {
@@ -86,6 +87,7 @@ impl Deployment {
             http_token_secret: None,
             hosts: Vec::new(),
             is_open_to_everybody: false,
+            allows_plain_http: false,
         }
     }
 
@@ -118,7 +120,8 @@ impl Deployment {
         self
     }
 
-    /// Accepts the messages of [`ActorTypes::http`] from those who send the value of this secret as a bearer token.
+    /// Accepts the messages of [`ActorTypes::http`] from those who send the value of this secret as a bearer token. It
+    /// also needs [`Self::publish`] or [`Self::allow_plain_http`].
     pub fn http_token(mut self, secret: &str) -> Self {
         self.http_token_secret = Some(secret.to_owned());
         self
@@ -134,6 +137,12 @@ impl Deployment {
     /// Lets everybody who reaches the ingress send the [published](Self::publish) messages without a token.
     pub fn open_to_everybody(mut self) -> Self {
         self.is_open_to_everybody = true;
+        self
+    }
+
+    /// Lets clients send the [token](Self::http_token) and their messages straight to the tasks, without encryption.
+    pub fn allow_plain_http(mut self) -> Self {
+        self.allows_plain_http = true;
         self
     }
 
@@ -175,22 +184,8 @@ impl Deployment {
             secrets.into_iter().filter_map(|(name, secret)| Some((name.to_owned(), secret.clone()?))),
         );
         file.ports.push(PortSpec { name: Some(SERVICE_PORT_NAME.to_owned()), ..PortSpec::default() });
-        let has_token = sets_variable(&file, HTTP_TOKEN_VARIABLE);
-        if has_token || !self.hosts.is_empty() {
-            if self.types.http.is_empty() {
-                return Err(self.invalid(
-                    "it offers no message over HTTP; add `.http::<Actor, Message>()` to the `ActorTypes`",
-                ));
-            }
-            if has_token == self.is_open_to_everybody {
-                return Err(self.invalid(
-                    "its HTTP clients need either `.http_token(secret)` or `.open_to_everybody()`",
-                ));
-            }
-            let route = (!self.hosts.is_empty())
-                .then(|| RouteSpec { hosts: self.hosts.clone(), ..RouteSpec::default() }.into());
-            file.ports.push(PortSpec { name: Some(HTTP_PORT_NAME.to_owned()), route, ..PortSpec::default() });
-        }
+        let http_port = self.http_port(sets_variable(&file, HTTP_TOKEN_VARIABLE))?;
+        file.ports.extend(http_port);
         let hosts = self.access.hosts.as_ref();
         let command =
             hosts.map_or_else(|| program_command(SERVICE_ARGUMENT), |hosts| hosts.service_placeholder());
@@ -205,6 +200,31 @@ impl Deployment {
         };
         file.readiness = Some(readiness.into());
         Ok(file)
+    }
+
+    /// Returns the port for HTTP, if the deployment has any setting for such clients.
+    fn http_port(&self, has_token: bool) -> Result<Option<PortSpec>, Error> {
+        let is_published = !self.hosts.is_empty();
+        if !(has_token || is_published || self.is_open_to_everybody || self.allows_plain_http) {
+            return Ok(None);
+        }
+        if self.types.http.is_empty() {
+            return Err(self.invalid(
+                "it offers no message over HTTP; add `.http::<Actor, Message>()` to the `ActorTypes`",
+            ));
+        }
+        if has_token == self.is_open_to_everybody {
+            return Err(
+                self.invalid("its HTTP clients need either `.http_token(secret)` or `.open_to_everybody()`")
+            );
+        }
+        if !is_published && !self.allows_plain_http {
+            return Err(self.invalid(
+                "its own port for HTTP has no TLS; add `.publish(host)` for HTTPS, or `.allow_plain_http()`",
+            ));
+        }
+        let route = is_published.then(|| RouteSpec { hosts: self.hosts.clone(), ..RouteSpec::default() }.into());
+        Ok(Some(PortSpec { name: Some(HTTP_PORT_NAME.to_owned()), route, ..PortSpec::default() }))
     }
 
     /// Uploads the program. Blocks.

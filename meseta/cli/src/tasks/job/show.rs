@@ -193,6 +193,7 @@ pub(super) fn status(client: &Client, name: &JobId, list: &ListArgs) -> anyhow::
     if job.summary.pool {
         notes.push("type: pool of actors".to_owned());
     }
+    notes.extend(super::addresses::exposure_lines(&job));
     // Only the library for actors can use the port for actors.
     let has_actor_port = job.summary.pool || job.spec.task.serves_actors();
     if !has_actor_port || job.spec.task.ports.len() > 1 {
@@ -220,8 +221,7 @@ pub(super) fn status(client: &Client, name: &JobId, list: &ListArgs) -> anyhow::
 
 /// Returns the ports, names and virtual addresses of a service.
 fn network_lines(job: &api::jobs::JobDetails) -> Vec<String> {
-    let mut lines = super::addresses::exposure_lines(job);
-    lines.extend(super::reach_lines(job));
+    let mut lines = super::reach_lines(job);
     if let Some(reach) = &job.network {
         lines.extend(reach.virtual_address.iter().map(|address| format!("virtual address: {address}")));
         lines.extend(reach.vips.iter().map(|vip| format!("VIP: {vip}")));
