@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::{ApiError, ErrorCode};
 
-use crate::listeners::TRUST_VARIABLE;
+use crate::listeners::{OPEN_CLUSTER_VARIABLE, TRUST_VARIABLE};
 
 const NO_LOGIN: &str = "a login is required; set MESETA_TOKEN, store a token with 'meseta auth context add', use \
                         'meseta auth login', or run the command as root on the host of a master";
@@ -92,6 +92,12 @@ pub enum ConnectionError {
         /// The owner of the listening socket.
         user: u32,
     },
+    /// The server is on another host, and proves no identity.
+    #[error(
+        "this server asks for no login, so it may pose as the cluster; log in with a token, or set \
+         {OPEN_CLUSTER_VARIABLE}=1 if the cluster has no logins and you trust its network"
+    )]
+    UnprovenServer,
     /// The connection can't be opened, or was closed before the response.
     #[error("{0}")]
     Disconnected(String),
@@ -108,7 +114,7 @@ pub enum ConnectionError {
 
 impl ConnectionError {
     pub(crate) fn is_about_login(&self) -> bool {
-        matches!(self, Self::Login(_) | Self::NoLogin | Self::UntrustedListener { .. })
+        matches!(self, Self::Login(_) | Self::NoLogin | Self::UntrustedListener { .. } | Self::UnprovenServer)
     }
 
     /// Adds the address of the server.

@@ -437,8 +437,8 @@ impl Client {
             pending.remove(&answer.address);
             match answer.result {
                 // Anybody could listen at the address of a master that is down.
-                Ok(_) if lacks_login && self.needs_certificate_from(&answer.address) => {
-                    survey.errors.insert(answer.address, ConnectionError::NoLogin);
+                Ok(_) if lacks_login && let Err(error) = self.check_without_login(&answer.address) => {
+                    survey.errors.insert(answer.address, error);
                 }
                 Ok(master) => {
                     self.learn_members(&master);
@@ -457,19 +457,27 @@ impl Client {
         }
     }
 
-    /// Reports whether only a certificate can show that a server is one of the masters.
-    fn needs_certificate_from(&self, address: &str) -> bool {
-        !listeners::is_checked(address) && self.is_known_as_closed()
+    /// Checks that a server may count as one of the masters, although it has proven no identity.
+    fn check_without_login(&self, address: &str) -> Result<(), ConnectionError> {
+        if listeners::is_checked(address) {
+            return Ok(());
+        }
+        match self.is_closed() {
+            Some(true) => Err(ConnectionError::NoLogin),
+            Some(false) => Ok(()),
+            None if listeners::trusts_open_cluster() => Ok(()),
+            None => Err(ConnectionError::UnprovenServer),
+        }
     }
 
-    /// Reports whether this host's agent or the enclosing job shows that the masters have certificates.
-    fn is_known_as_closed(&self) -> bool {
+    /// Reports whether the masters have certificates, if this host's agent or the enclosing job shows that.
+    fn is_closed(&self) -> Option<bool> {
         let own = self.masters();
         let overlaps = |masters: &[String]| masters.iter().any(|master| own.contains(master));
-        let has_authority =
-            |job: &EnclosingJob| job.token.as_ref().is_some_and(|token| token.fingerprint().is_some());
-        EnclosingJob::from_environment().is_some_and(|job| has_authority(&job) && overlaps(&job.masters))
-            || (self.configured)().is_some_and(|cluster| cluster.is_closed && overlaps(&cluster.masters))
+        let job = EnclosingJob::from_environment().filter(|job| overlaps(&job.masters));
+        let of_job = job.and_then(|job| Some(job.token?.fingerprint().is_some()));
+        let agent = (self.configured)().filter(|cluster| overlaps(&cluster.masters));
+        of_job.max(agent.map(|cluster| cluster.is_closed))
     }
 
     fn learn_members(&self, master: &MasterStatus) {
@@ -530,7 +538,7 @@ impl Survey {
     /// Returns the masters that have demanded a login, or that could prove their identity to a client with one.
     fn closed_masters(&self) -> Vec<String> {
         let needs_login = |error: &ConnectionError| {
-            matches!(error, ConnectionError::NoLogin | ConnectionError::UntrustedListener { .. })
+            matches!(error, ConnectionError::NoLogin | ConnectionError::UntrustedListener { .. } | ConnectionError::UnprovenServer)
         };
         let closed = self.errors.iter().filter(|(_, error)| needs_login(error));
         closed.map(|(address, _)| address.clone()).collect()

@@ -21,6 +21,9 @@ use crate::ConnectionError;
 /// Environment variable that turns the check off with the value `1`. It serves a cluster without logins that another
 /// person runs, and ports that the kernel forwards without a socket.
 pub(crate) const TRUST_VARIABLE: &str = "MESETA_TRUST_LOCAL_PORTS";
+/// Environment variable whose value `1` lets a client without a login use masters on other hosts, which then prove no
+/// identity.
+pub(crate) const OPEN_CLUSTER_VARIABLE: &str = "MESETA_TRUST_OPEN_CLUSTER";
 /// Lowest ID of a person. Source: `UID_MIN` of login.defs.
 pub(crate) const FIRST_PERSONAL_UID: u32 = 1000;
 /// The ID that Linux reports for users who do not exist in the reader's user namespace.
@@ -54,6 +57,10 @@ pub(crate) fn is_trusted(user: u32) -> bool {
 
 fn trusts_all() -> bool {
     std::env::var_os(TRUST_VARIABLE).is_some_and(|value| value == "1")
+}
+
+pub(crate) fn trusts_open_cluster() -> bool {
+    std::env::var_os(OPEN_CLUSTER_VARIABLE).is_some_and(|value| value == "1")
 }
 
 /// Reports whether a name stands only for addresses of this host, so that [`TrustedListeners`] has checked its server.

@@ -128,16 +128,17 @@ fn missing_objects_differ_from_missing_endpoints() {
 }
 
 #[test]
-fn server_on_another_host_needs_a_certificate_if_the_agent_has_a_closed_cluster() {
+fn server_on_another_host_needs_a_certificate_unless_the_agent_has_an_open_cluster() {
     // No host has an address in 0.0.0.0/8 (RFC 1122).
     const MASTER: &str = "0.1.0.1:5050";
     let closed = || Some(ConfiguredCluster { masters: vec![MASTER.to_owned()], is_closed: true });
     let open = || Some(ConfiguredCluster { masters: vec![MASTER.to_owned()], is_closed: false });
     let of_closed = client(&[MASTER], LONG).with_configured_cluster(closed);
-    assert!(of_closed.needs_certificate_from(MASTER));
+    assert_eq!(of_closed.check_without_login(MASTER), Err(ConnectionError::NoLogin));
     // An impostor can name further members.
-    assert!(of_closed.needs_certificate_from("0.1.0.2:31000"));
-    assert!(!of_closed.needs_certificate_from("127.0.0.1:5050"));
-    assert!(!client(&[MASTER], LONG).with_configured_cluster(open).needs_certificate_from(MASTER));
-    assert!(!client(&["0.1.0.3:5050"], LONG).with_configured_cluster(closed).needs_certificate_from(MASTER));
+    assert_eq!(of_closed.check_without_login("0.1.0.2:31000"), Err(ConnectionError::NoLogin));
+    assert_eq!(of_closed.check_without_login("127.0.0.1:5050"), Ok(()));
+    assert_eq!(client(&[MASTER], LONG).with_configured_cluster(open).check_without_login(MASTER), Ok(()));
+    let unknown = client(&["0.1.0.3:5050"], LONG).with_configured_cluster(open);
+    assert_eq!(unknown.check_without_login("0.1.0.3:5050"), Err(ConnectionError::UnprovenServer));
 }
