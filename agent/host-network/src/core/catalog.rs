@@ -118,9 +118,11 @@ impl NameCatalog {
         self.directory.hosts.values().filter(|host| host.address != self.own.address)
     }
 
-    /// Returns the service of which a container is an instance. No container can join another team's service.
+    /// Returns the service of which a container is an instance. No container can join another team's service, and no host
+    /// can evade the constraints of a service.
     pub(super) fn service_of(&self, container: &AnnouncedContainer) -> Option<&ListedService> {
-        self.directory.services.get(self.teams.get(&container.team)?.tags.get(&container.service?)?)
+        let key = self.teams.get(&container.team)?.tags.get(&container.service?)?;
+        self.directory.services.get(key).filter(|service| service.may_run_at(container.address))
     }
 
     /// Returns the service that a name means for a container, if the container may reach it.

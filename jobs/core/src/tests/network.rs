@@ -376,3 +376,15 @@ fn blocked_ports_are_known_after_a_failover_and_a_partition() {
     cluster.partition("a1", |cluster| cluster.run(1));
     assert_eq!(report(cluster, &["a0"]), [blocked]);
 }
+
+#[test]
+fn directory_lists_the_hosts_of_a_service_with_constraints() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.submit("free", "service", DB, 1);
+    cluster.submit("db", "service", &format!("{DB};constraints=['hostname != elsewhere']"), 5);
+    let directory = AgentDirectories::default().exchange(cluster);
+    let name = id("db");
+    let task = cluster.jobs.tables.tasks(&name).next().unwrap();
+    assert_eq!(directory.services["db"].instance_subnets, Some([directory.hosts[&task.agent_id].subnet].into()));
+    assert_eq!(directory.services["free"].instance_subnets, None);
+}

@@ -58,6 +58,7 @@ fn directory(hosts: usize) -> NetworkDirectory {
         is_public: false,
         published_ports: Vec::new(),
         virtual_ports: Vec::new(),
+        instance_subnets: None,
     };
     NetworkDirectory {
         lost_subnets: [].into(),

@@ -127,3 +127,16 @@ fn query_for_ipv6_gets_an_empty_answer_without_an_error() {
         assert!(reply.has_flags(PacketFlag::RECURSION_AVAILABLE));
     }
 }
+
+#[test]
+fn only_the_hosts_of_a_constrained_service_can_announce_instances() {
+    let mut listed = directory(3);
+    listed.services.get_mut(DB).unwrap().instance_subnets = Some([super::subnet(1)].into());
+    let mut world = NetworkWorld::new(1, &listed);
+    for host in [0, 1, 2] {
+        world.set(host, host as u32, Serving::Ready);
+    }
+    world.run(1000);
+    let view = &world.hosts[0].view;
+    assert_eq!(view.resolve(&client("alice", "shop"), "tasks.db"), Addresses(vec![address(1, 1)]));
+}

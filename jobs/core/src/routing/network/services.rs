@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use api::job_file::{ALL_TEAMS, JobId, JobKind, JobSpec, PortSpec, VipHost};
 use api::jobs::ServiceReach;
+use ipnet::Ipv4Net;
 use protocol::TeamName;
 use protocol::directory::{
     AgentServicePort, LabeledPort, LabeledTarget, ListedService, PortTransport, SERVICE_DOMAIN,
@@ -74,6 +75,14 @@ pub(crate) fn max_backends(spec: &JobSpec) -> usize {
     }
     let largest = spec.autoscale().map_or(spec.size(), |autoscale| autoscale.max) as usize;
     (2 * largest).clamp(MIN_BACKENDS, MAX_VIP_BACKENDS)
+}
+
+/// Returns the subnets of the hosts on which the scheduler has placed a service, if that has constraints. Listing the
+/// hosts of all services would send each launch to all agents.
+fn instance_subnets(tables: &Tables, spec: &JobSpec) -> Option<BTreeSet<Ipv4Net>> {
+    let is_confined = spec.task.joins_cluster_network() && !spec.placement.constraints.is_empty();
+    let subnet = |task: &Attempt| Some(tables.subnets.get(&task.agent_id)?.host.subnet);
+    is_confined.then(|| tables.tasks(&spec.name).filter_map(subnet).collect())
 }
 
 impl ClusterNetwork {
@@ -154,6 +163,7 @@ impl ClusterNetwork {
                 Vec::new()
             },
             virtual_ports: self.labeled_ports(tables, masters, spec)?,
+            instance_subnets: instance_subnets(tables, spec),
         })
     }
 
