@@ -92,7 +92,8 @@ impl Provisioner {
     pub(crate) fn admit(&self, spec: &mut ContainerSpec) -> Result<Provision, ProvisionError> {
         let mut info = spec.container.as_ref().map(Carried::read).unwrap_or_default();
         let docker_type = info.r#type() == Type::Docker && info.docker.is_some();
-        let daemon = self.daemon.clone().filter(|_| docker_type);
+        let admits_teams = self.settings().docker.as_ref().is_some_and(|docker| docker.admits_teams);
+        let daemon = self.daemon.clone().filter(|_| docker_type && (admits_teams || spec.team.is_default()));
         if self.settings().docker_only && !docker_type {
             return Err(ProvisionError::DockerOnly);
         }

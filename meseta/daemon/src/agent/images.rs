@@ -69,6 +69,10 @@ pub struct ImageFlags {
     /// With 'docker,mesos', a Docker daemon runs the containers of type DOCKER.
     #[arg(long, value_name = "NAME,...", default_value = "mesos", value_parser = containerizers)]
     containerizers: Names,
+    /// Let that daemon also run the containers of teams, which then reach the unpublished ports of other teams
+    /// (default: only those of the team 'default').
+    #[arg(long)]
+    docker_for_teams: bool,
     /// Socket of Docker or Podman.
     #[arg(long, value_name = "PATH", default_value = "/var/run/docker.sock", value_parser = absolute_path)]
     #[arg(alias = "docker_sock")]
@@ -133,11 +137,15 @@ impl ImageFlags {
         if self.image_providers.contains("appc") {
             tracing::warn!("'appc' in --image_providers has no effect; tasks with such images are rejected");
         }
+        if self.docker_for_teams && !self.containerizers.contains("docker") {
+            return Err(invalid("docker_for_teams", "it needs 'docker' in --containerizers"));
+        }
         let docker = DockerSettings {
             socket: self.docker_socket.clone(),
             timeout: self.docker_timeout,
             kill_orphans: self.docker_kill_orphans,
             remove_delay: self.docker_remove_delay,
+            admits_teams: self.docker_for_teams,
         };
         Ok(ProvisionerSettings {
             provides_images: self.image_providers.contains("docker"),

@@ -84,6 +84,9 @@ pub struct DockerSettings {
     pub kill_orphans: bool,
     /// `--docker_remove_delay`: time for which a container stays in Docker after its exit.
     pub remove_delay: Duration,
+    /// `--docker_for_teams`: whether the daemon also runs the containers of other teams than `default`. No isolator
+    /// applies to its containers.
+    pub admits_teams: bool,
 }
 
 /// The agent's client for the daemon. All methods may block.

@@ -134,7 +134,7 @@ fn only_the_hosts_of_a_constrained_service_can_announce_instances() {
     listed.services.get_mut(DB).unwrap().instance_subnets = Some([super::subnet(1)].into());
     let mut world = NetworkWorld::new(1, &listed);
     for host in [0, 1, 2] {
-        world.set(host, host as u32, Serving::Ready);
+        world.set(host, host as u8, Serving::Ready);
     }
     world.run(1000);
     let view = &world.hosts[0].view;

@@ -243,7 +243,7 @@ fn podman_runs_tasks_like_docker() {
 #[test]
 #[ignore = "system test: needs root and Docker"]
 fn teams_in_docker_share_neither_the_bridge_nor_pulled_images() {
-    let test = ImageCluster::start("dockerd", &FLAGS);
+    let test = ImageCluster::start("dockerd", &[FLAGS[0], "--docker_for_teams"]);
     let _containerd = start_containerd();
     let _dockerd = start_dockerd();
     shell("ip address add 192.0.2.1/32 dev lo");
@@ -291,4 +291,12 @@ fn docker_containers_get_the_stop_timeout_and_stay_for_the_remove_delay() {
     test.crash_agent();
     poll("the container expires", || test.entries("exited-docker-containers").is_empty().then_some(()));
     assert_eq!(shell("docker ps -aq"), "");
+}
+
+#[test]
+#[ignore = "system test: needs root and tools for images"]
+fn container_of_a_team_does_not_reach_the_daemon_by_default() {
+    // No daemon runs.
+    let test = ImageCluster::start("", &FLAGS);
+    assert_eq!(test.run("own", of_team("a", in_docker(&test, "echo started"))), "started");
 }

@@ -1,5 +1,7 @@
 //! Jobs with images: their users, and the builds of their versions.
 
+use agent::containerizer::image::Digest;
+
 use super::*;
 
 /// Runs a batch job, and returns its output.
