@@ -242,7 +242,7 @@ fn versions(jobs: &Jobs, name: &JobId) -> Vec<VersionReport> {
 }
 
 fn exposures(jobs: &Jobs, version: &JobVersion) -> Vec<PortExposure> {
-    let local_ip = jobs.queue_view().sites.network.port_settings().local_ip;
+    let local_ip = local_ip(jobs);
     let tasks = jobs.tables().tasks(&version.spec.name).filter(|task| task.template == version.template);
     let of_port = |index| {
         let is_mapped =
@@ -250,6 +250,11 @@ fn exposures(jobs: &Jobs, version: &JobVersion) -> Vec<PortExposure> {
         exposure(&version.spec, index, is_mapped, local_ip)
     };
     (0..version.spec.task.ports.len()).map(of_port).collect()
+}
+
+/// Returns the address on which a local cluster publishes its ports.
+pub fn local_ip(jobs: &Jobs) -> Option<std::net::Ipv4Addr> {
+    jobs.queue_view().sites.network.port_settings().local_ip
 }
 
 /// Returns the whole status of an existing job.

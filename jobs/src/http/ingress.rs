@@ -82,6 +82,7 @@ impl Caller<'_> {
                 .ingress_settings()
                 .and_then(|settings| Some(settings.acme.as_ref()?.server.clone())),
             authority: self.jobs.routing.ingress.authority(),
+            local_ip: crate::core::views::local_ip(self.jobs),
         }
     }
 

@@ -31,7 +31,7 @@ const SCHEDULER_PATHS: [&str; 11] = [
 ];
 
 /// The only paths of the scheduler that accept the token of the ingress.
-const INGRESS_PATHS: [&str; 2] = [jobs::ENDPOINTS, api::ingress::REPORT];
+const INGRESS_PATHS: [&str; 3] = [jobs::ENDPOINTS, api::ingress::STATUS, api::ingress::REPORT];
 
 /// The only paths of the scheduler that accept the token of an actor service.
 const ACTOR_SERVICE_PATHS: [&str; 2] = [api::actors::STORE, api::actors::REPORT];

@@ -4,7 +4,6 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use agent::containerizer::network::INGRESS_IP_VARIABLE;
 use anyhow::{Context as _, Result};
 use clap::Args;
 use cli::connection::ConnectionArgs;
@@ -96,7 +95,7 @@ fn resolver(text: &str) -> Result<SocketAddr> {
 #[derive(Debug, Args)]
 #[command(rename_all = "snake_case", next_help_heading = "Load balancer")]
 pub struct BalancerFlags {
-    /// IP address for all ports (default: 0.0.0.0, or 127.0.0.1 for 'meseta local').
+    /// IP address for all ports (default: 0.0.0.0, or the --ip of 'meseta local').
     #[arg(long, value_name = "ADDRESS", value_parser = ip_address)]
     bind: Option<IpAddr>,
     /// Port for routes over HTTP, opened if a service has one (default: 80, or 8080 without root).
@@ -126,11 +125,7 @@ pub struct BalancerFlags {
 
 /// Returns the address on which the cluster publishes its ports.
 fn default_bind(client: &Client) -> Result<IpAddr> {
-    if let Ok(text) = std::env::var(INGRESS_IP_VARIABLE) {
-        return text.parse().with_context(|| format!("{INGRESS_IP_VARIABLE} is not an IP address"));
-    }
-    let is_local = client.masters().iter().any(|address| client::contexts::is_local_cluster(address));
-    Ok(if is_local { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED }.into())
+    Ok(client.ingress_status()?.local_ip.unwrap_or(Ipv4Addr::UNSPECIFIED).into())
 }
 
 impl BalancerFlags {

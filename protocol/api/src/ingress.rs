@@ -166,6 +166,10 @@ pub struct IngressStatus {
     pub acme_server: Option<String>,
     /// The certificate of the cluster's authority for routes, in PEM format. Absent while no copy has reported.
     pub authority: Option<String>,
+    /// Present on a local cluster: the only address on which it publishes ports.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub local_ip: Option<std::net::Ipv4Addr>,
 }
 
 /// An address under which the ingress serves a job.

@@ -37,7 +37,6 @@ use crate::isolation::requirements;
 use crate::launch::child::COMMAND_EXECUTOR_READY;
 use crate::launch::output::OutputPipes;
 use crate::launch::server::ProcessKind;
-use crate::network::INGRESS_IP_VARIABLE;
 use crate::plan::{ContainerSpec, DEFAULT_PATH, LaunchSpec};
 use crate::provisioner::admit::Provision;
 use crate::provisioner::error::ProvisionError;
@@ -212,7 +211,8 @@ fn fork(
         agent_directory: is_default.then(|| parts.config.work_dir.clone()),
     };
     launch.plan.primary_group = spec.needs.primary_group;
-    expose_agent(parts, &container, &mut launch)?;
+    expose_domain_socket(parts, &container, &mut launch);
+    super::program::expose(parts, &container, &mut launch)?;
     share_cgroups(parts, &spec, &mut launch.plan);
     add_rdma(parts, &spec, &mut launch)?;
     if let Some(provision) = provision {
@@ -252,21 +252,6 @@ fn fork(
         .map_err(StartError::FirstProcess)
         .and_then(|()| register(parts, &record));
     Ok(ForkedContainer { record, registered, launch_spec, user, stream, logger })
-}
-
-/// Gives a container what it needs from its agent: the socket, the program, and the address on which the ingress listens.
-fn expose_agent(
-    parts: &ContainerParts,
-    container: &NewContainer<'_>,
-    launch: &mut LaunchSpec,
-) -> Result<(), StartError> {
-    expose_domain_socket(parts, container, launch);
-    super::program::expose(parts, container, launch)?;
-    if container.spec.needs.is_ingress() {
-        let ip = parts.config.provisioner.networks.published_on.listen_ip();
-        launch.environment.push((INGRESS_IP_VARIABLE.to_owned(), ip.to_string()));
-    }
-    Ok(())
 }
 
 fn add_rdma(parts: &ContainerParts, spec: &ContainerSpec, launch: &mut LaunchSpec) -> Result<(), StartError> {

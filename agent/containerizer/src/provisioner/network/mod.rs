@@ -25,7 +25,7 @@ mod subnet;
 
 pub use bandwidth::{BandwidthLimit, MIN_RATE};
 pub use dns::DnsDefaults;
-pub use published::{INGRESS_IP_VARIABLE, PublishedAddresses};
+pub use published::PublishedAddresses;
 pub use removal::remove_shared_parts;
 pub use settings::NetworkSettings;
 pub use subnet::{Ipv6Prefix, Subnet};

@@ -7,9 +7,6 @@ use serde::{Deserialize, Serialize};
 use super::bridge::{BRIDGE_PREFIX, LOOPBACK};
 use super::nftables::Term;
 
-/// The variable with the address on which a copy of the ingress listens. The agent sets it.
-pub const INGRESS_IP_VARIABLE: &str = "MESETA_INGRESS_IP";
-
 /// The addresses of a host that lead to the ports of containers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PublishedAddresses {
