@@ -109,6 +109,9 @@ impl FilesystemIsolator {
 impl Isolator for FilesystemIsolator {
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         if self.settings.private_tmp.applies_to(&container.spec.team) && !container.has_image() {
+            if !self.settings.allows_host_tmp && !container.spec.team.is_default() {
+                refuse_host_tmp(&container.spec.command_paths)?;
+            }
             private_tmp(container.sandbox, &container.spec.command_paths, plan)
                 .during("cannot create a private /tmp")?;
         }
@@ -161,6 +164,21 @@ fn needed_directories(shared: &Path, command_paths: &[PathBuf]) -> Option<BTreeS
         Some(shared.join(name)).filter(|path| path.symlink_metadata().is_ok_and(|about| about.is_dir()))
     };
     below.map(top).collect()
+}
+
+/// Refuses a command that needs the host's `/tmp` or `/var/tmp` itself.
+fn refuse_host_tmp(command_paths: &[PathBuf]) -> Result<(), IsolationError> {
+    for (shared, _) in SHARED_DIRECTORIES {
+        let needs_all = |path: &&PathBuf| needed_directories(Path::new(shared), std::slice::from_ref(*path)).is_none();
+        if let Some(path) = command_paths.iter().find(needs_all) {
+            return Err(IsolationError(format!(
+                "for '{}', the task would share its host's {shared} with other teams; use an existing directory such \
+                 as {shared}/project, or ask an administrator for the agent's --allow_host_tmp",
+                path.display()
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Adds mounts that replace `/tmp` and `/var/tmp` by directories in the sandbox, which lead on to the paths of the command.
@@ -450,6 +468,15 @@ mod tests {
         assert_eq!(needed(&[path("project/run"), path("project/out.txt")]), Some(vec![path("project")]));
         for name in ["", "out.txt", "link/run"] {
             assert_eq!(needed(&[path(name)]), None, "{name}");
+        }
+    }
+
+    #[test]
+    fn command_directly_in_tmp_is_refused() {
+        let project = tempfile::tempdir_in("/tmp").unwrap();
+        refuse_host_tmp(&[project.path().join("out.txt"), "/home/ann".into()]).unwrap();
+        for path in ["/tmp".into(), "/var/tmp".into(), project.path().with_extension("txt")] {
+            assert!(refuse_host_tmp(&[path]).unwrap_err().0.contains("--allow_host_tmp"));
         }
     }
 

@@ -120,6 +120,8 @@ impl PrivateTmp {
 pub struct FilesystemSettings {
     /// `--private_tmp`: the containers that get their own temporary directories.
     pub private_tmp: PrivateTmp,
+    /// `--allow_host_tmp`: whether a team's task gets the host's directory instead if its command names that.
+    pub allows_host_tmp: bool,
     /// `--no-follow_host_path_links`: whether a path of the host must not contain symbolic links.
     pub rejects_links: bool,
     /// `--host_path_volume_force_creation`: directories in which the missing host paths of volumes are created.

@@ -80,6 +80,10 @@ pub struct PrivilegeFlags {
     /// teams but 'default').
     #[arg(long)]
     private_tmp: Option<bool>,
+    /// Give a team's task the host's /tmp if its directory, program or output file is directly in /tmp (default: such
+    /// a task is refused).
+    #[arg(long)]
+    allow_host_tmp: bool,
     /// Follow symbolic links in the host paths of volumes (never done for a team's tasks). Turn this off if you
     /// restrict paths with the mount_host_paths ACL (filesystem/linux).
     #[arg(long, default_value_t = true)]
@@ -115,6 +119,7 @@ impl PrivilegeFlags {
             Some(false) => PrivateTmp::Never,
             None => PrivateTmp::ForTeams,
         };
+        settings.filesystem.allows_host_tmp = self.allow_host_tmp;
         settings.filesystem.rejects_links = !self.follow_host_path_links;
         settings.filesystem.creatable_paths =
             Names::of(&self.host_path_volume_force_creation).iter().map(PathBuf::from).collect();
