@@ -1,10 +1,12 @@
 //! InfiniBand and other networks with remote direct memory access (RDMA). Without them, NCCL and MPI silently use TCP.
 //!
 //! An image on the network of its host gets what every user of that host has. Other images get nothing, because RDMA
-//! bypasses the filters that isolate their networks.
+//! bypasses the filters that isolate their networks. For the same reason, teams get the devices only with
+//! `--infiniband_for_teams`. An empty directory hides them from tasks without an image.
 
 use std::io;
 use std::path::Path;
+use std::sync::Once;
 
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit};
 use protocol::container::HOST_NETWORK;
@@ -15,9 +17,12 @@ use super::options::{add_limit, capability_number};
 use super::state::Provisioner;
 use crate::host::context::{During, StepError};
 use crate::host::{devices, files, rootless, syscalls};
-use crate::plan::{ContainerSpec, DeviceFile, LaunchPlan};
+use crate::plan::{ContainerSpec, DeviceFile, LaunchPlan, Mount};
 
 const DIRECTORY: &str = "/dev/infiniband";
+
+/// The warning about the first task that has not got the devices.
+static WITHHELD: Once = Once::new();
 
 /// The limits that apply to the locked memory of a container, besides its own.
 #[derive(Clone, Copy)]
@@ -38,6 +43,19 @@ impl Provisioner {
     ) -> Result<(), StepError> {
         let directory = self.config.isolation.gpu.on_host(DIRECTORY);
         let found = public_devices(&directory).during("cannot list the devices for InfiniBand")?;
+        if !found.is_empty() && !spec.team.is_default() && !self.settings().shares_rdma {
+            WITHHELD.call_once(|| tracing::warn!("the tasks of teams get no InfiniBand without --infiniband_for_teams"));
+            if !spec.has_image() && rootless::is_root_of_host() {
+                plan.mounts.push(Mount {
+                    source: Some("tmpfs".into()),
+                    target: directory,
+                    kind: Some("tmpfs".to_owned()),
+                    options: "nosuid,nodev,mode=755".to_owned(),
+                    ..Mount::default()
+                });
+            }
+            return Ok(());
+        }
         if found.is_empty() || !self.uses_host_network(spec) {
             return Ok(());
         }
@@ -60,7 +78,8 @@ impl Provisioner {
         Ok(())
     }
 
-    fn uses_host_network(&self, spec: &ContainerSpec) -> bool {
+    /// Reports whether a container that has been provided shares the network of its host.
+    pub(crate) fn uses_host_network(&self, spec: &ContainerSpec) -> bool {
         let info = spec.container.as_ref().map(protocol::Carried::read).unwrap_or_default();
         let is_in_other_docker_network = info.docker.as_ref().is_some_and(|docker| {
             let mut modes =

@@ -43,6 +43,8 @@ pub struct ProvisionerSettings {
     pub seccomp_for_all: bool,
     /// `--oci_runtime`: absolute path of gVisor's `runsc`, which then runs all images.
     pub oci_runtime: Option<PathBuf>,
+    /// `--infiniband_for_teams`: whether other teams than `default` get the devices for RDMA.
+    pub shares_rdma: bool,
 }
 
 impl Default for ProvisionerSettings {
@@ -62,6 +64,7 @@ impl Default for ProvisionerSettings {
             seccomp_profile: None,
             seccomp_for_all: false,
             oci_runtime: None,
+            shares_rdma: false,
         }
     }
 }

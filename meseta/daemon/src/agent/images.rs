@@ -162,6 +162,7 @@ impl ImageFlags {
                 UserNamespaceMode::Off => Some(false),
             },
             first_id: self.user_namespace_first_id,
+            shares_rdma: networks.infiniband_for_teams,
             seccomp_dir: self.seccomp_config_dir.clone(),
             seccomp_profile: self.seccomp_profile_name.clone(),
             seccomp_for_all: isolation.contains("linux/seccomp") || self.seccomp_profile_name.is_some(),
@@ -258,6 +259,10 @@ pub struct NetworkFlags {
     /// Connect the network 'cluster' without encryption where this host or another one lacks WireGuard.
     #[arg(long)]
     allow_unencrypted_network: bool,
+    /// Give the tasks of teams the host's InfiniBand devices, whose traffic bypasses the filters between teams
+    /// (default: only the team 'default').
+    #[arg(long)]
+    infiniband_for_teams: bool,
     /// Without root: let containers reach this computer's 127.0.0.1 at 10.0.2.2.
     #[arg(long)]
     share_localhost: bool,

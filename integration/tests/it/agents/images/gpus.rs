@@ -198,6 +198,9 @@ fn images_in_the_network_of_the_host_get_infiniband_and_locked_memory() {
     assert_eq!(test.run("limited", limited), "/dev/infiniband/uverbs0 limited");
     let isolated = in_image("busybox", script).with("container.network_infos", json!([{"name": "bridge"}]));
     assert_eq!(test.run("isolated", isolated), "/dev/infiniband/* limited");
+    assert_eq!(test.run("team", of_team("a", in_image("busybox", script))), "/dev/infiniband/* limited");
+    let on_host = json!({"command": {"value": "echo /run/host/dev/infiniband/*"}});
+    assert_eq!(test.run("bare", of_team("a", on_host)), "/run/host/dev/infiniband/*");
 }
 
 #[test]

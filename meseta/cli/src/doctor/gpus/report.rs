@@ -242,7 +242,7 @@ impl GpuProblem {
         match self {
             Self::Fake | Self::NoFiles | Self::NoRuntime | Self::SharedDevice => "",
             Self::DeniedInfiniband => {
-                "Check the permissions of the files in /dev/infiniband, and restart the agent."
+                "Check the permissions of the files in /dev/infiniband, and restart the agent with --infiniband_for_teams."
             }
             Self::LittleLockedMemory => "Run the agent as root, or give its service LimitMEMLOCK=infinity.",
             Self::Untested(_) => "Run the test again when the agent is idle.",
