@@ -27,7 +27,7 @@ pub struct RemoteClient {
 
 /// The sockets of processes that have a trusted user, but act for others.
 pub trait GuestSockets: Send + Sync {
-    /// Reports whether such a process has the socket with this inode.
+    /// Reports whether such a process may have the socket with this inode.
     fn contains(&self, inode: u32) -> bool;
 }
 

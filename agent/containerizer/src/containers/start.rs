@@ -233,7 +233,7 @@ fn fork(
     let ForkedProcesses { pid, stream, logger } =
         fork_processes(parts, &spec, &launch, heritage.main_process_kind(), cgroup.as_deref())?;
     crash_points::reached("forked");
-    record_guest(parts, &spec, &launch, pid);
+    record_guest(parts, &spec, pid);
     let mut record = ContainerRecord {
         images,
         container_id: spec.container_id,
@@ -305,9 +305,9 @@ fn fork_processes(
 }
 
 /// Makes a local cluster ask for a login if a task with an image, or a session in one, connects from the host's network.
-fn record_guest(parts: &ContainerParts, spec: &ContainerSpec, launch: &LaunchSpec, pid: i32) {
+fn record_guest(parts: &ContainerParts, spec: &ContainerSpec, pid: i32) {
     let Some(guests) = &parts.config.provisioner.networks.guests else { return };
-    let is_guest = (spec.command_executor && spec.has_image() && launch.plan.network.is_none())
+    let is_guest = (spec.has_image() && parts.provisioner.uses_host_network(spec))
         || spec.container_id.parent().is_some_and(|parent| guests.includes(&parent));
     if is_guest {
         guests.add(pid, Some(spec.container_id.clone()));

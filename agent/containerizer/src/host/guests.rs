@@ -2,17 +2,24 @@
 //!
 //! Root in an image is the owner on the host, and slirp4netns opens the connections of containers as the owner. The
 //! kernel's record of a socket's user therefore proves nothing about the sockets of these processes.
+//!
+//! A program in an image can hide its socket from every search, for example in a message to itself. While an image runs
+//! in the host's network, a socket therefore counts as a guest's unless it is found in another process.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::io;
 use std::sync::Mutex;
 
 use libactor::security::GuestSockets;
 use libactor::sync::lock;
-use linux::procfs;
+use linux::procfs::Stat;
 use protocol::ContainerId;
 
 use super::process_tree::identity;
+use super::socket_holders::{self, HolderSearch};
+
+/// Maximum number of ancestors that are read for one process.
+const MAX_ANCESTORS: usize = 256;
 
 /// The first process of a tree of guests.
 #[derive(Debug)]
@@ -24,13 +31,24 @@ struct GuestTree {
 
 /// The guests of all agents in this process.
 #[derive(Debug, Default)]
-pub struct GuestProcesses(Mutex<BTreeMap<i32, GuestTree>>);
+pub struct GuestProcesses {
+    trees: Mutex<BTreeMap<i32, GuestTree>>,
+    search: HolderSearch,
+}
 
 impl GuestProcesses {
+    /// Prepares this process for a user namespace of its own. It must have no other threads.
+    ///
+    /// # Errors
+    /// No process can be started.
+    pub fn prepare_for_namespace(&self) -> io::Result<()> {
+        self.search.move_to_helper()
+    }
+
     /// Adds a child of this process with all its future descendants, until it ends.
     pub(crate) fn add(&self, pid: i32, container_id: Option<ContainerId>) {
-        let mut trees = lock(&self.0);
-        trees.retain(|pid, tree| identity::start_time(*pid) == Some(tree.start_time));
+        let mut trees = lock(&self.trees);
+        trees.retain(|pid, tree| tree.may_run(*pid));
         trees.insert(
             pid,
             GuestTree { start_time: identity::start_time(pid).unwrap_or_default(), container_id },
@@ -39,33 +57,73 @@ impl GuestProcesses {
 
     /// Reports whether the processes of a container are guests.
     pub(crate) fn includes(&self, container_id: &ContainerId) -> bool {
-        lock(&self.0).values().any(|tree| tree.container_id.as_ref() == Some(container_id))
+        lock(&self.trees).values().any(|tree| tree.container_id.as_ref() == Some(container_id))
     }
+}
 
-    fn processes(&self) -> Vec<i32> {
-        let mut trees = lock(&self.0);
-        trees.retain(|pid, tree| identity::start_time(*pid) == Some(tree.start_time));
-        let mut found = Vec::from_iter(trees.keys().copied());
-        drop(trees);
-        if !found.is_empty() && !procfs::lists_children() {
-            let all = procfs::processes().unwrap_or_default();
-            found.extend(procfs::descendants(&all, found.clone()));
-            return found;
+impl GuestTree {
+    /// An entry of `/proc` can also be unreadable for a lack of descriptors, which a guest can cause.
+    fn may_run(&self, pid: i32) -> bool {
+        match identity::start_time(pid) {
+            Some(time) => self.start_time == time || self.start_time == 0,
+            None => nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), None) != Err(nix::errno::Errno::ESRCH),
         }
-        let mut next = 0;
-        while let Some(pid) = found.get(next).copied() {
-            found.extend(procfs::children(pid));
-            next += 1;
-        }
-        found
     }
+}
+
+/// Reports whether a process certainly descends from none of the roots.
+fn is_outside(mut pid: i32, roots: &[i32]) -> bool {
+    for _ in 0..MAX_ANCESTORS {
+        if roots.contains(&pid) {
+            return false;
+        }
+        if pid <= 1 {
+            return true;
+        }
+        let Some(process) = Stat::read(pid) else { return false };
+        pid = process.parent;
+    }
+    false
 }
 
 impl GuestSockets for GuestProcesses {
     fn contains(&self, inode: u32) -> bool {
-        self.processes().into_iter().any(|pid| {
-            let sockets = procfs::socket_inodes(&PathBuf::from(format!("/proc/{pid}")));
-            sockets.into_iter().flatten().flatten().any(|found| found == Some(inode.into()))
-        })
+        let mut trees = lock(&self.trees);
+        trees.retain(|pid, tree| tree.may_run(*pid));
+        let has_image = trees.values().any(|tree| tree.container_id.is_some());
+        let roots = Vec::from_iter(trees.keys().copied());
+        drop(trees);
+        if has_image {
+            return !self.search.find(inode).is_some_and(|holder| is_outside(holder, &roots));
+        }
+        roots.into_iter().any(|slirp| socket_holders::holds(slirp, inode).unwrap_or(true))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::fd::OwnedFd;
+    use std::os::unix::net::UnixStream;
+    use std::process::Command;
+
+    use nix::sys::stat::fstat;
+
+    use super::*;
+
+    #[test]
+    fn socket_is_that_of_a_guest_unless_another_process_has_it() {
+        let inode = |socket: &UnixStream| u32::try_from(fstat(socket).unwrap().st_ino).unwrap();
+        let (own, given) = UnixStream::pair().unwrap();
+        let of_guest = inode(&given);
+        let mut guest = Command::new("cat").stdin(OwnedFd::from(given)).spawn().unwrap();
+        let guests = GuestProcesses::default();
+        let nowhere = u32::MAX;
+        assert!(!guests.contains(nowhere));
+        guests.add(guest.id().cast_signed(), Some("image".into()));
+        assert!(guests.contains(of_guest) && guests.contains(nowhere));
+        assert!(!guests.contains(inode(&own)));
+        drop(own);
+        guest.wait().unwrap();
+        assert!(!guests.contains(nowhere));
     }
 }

@@ -8,7 +8,7 @@
 //! | `usage` | reads the resource usage of processes and cgroups |
 //! | `namespace`, `overlay`, `terminal` | namespaces without a process, mounts of image layers, and pseudo-terminals |
 //! | [`rootless`] | the user namespace in which an ordinary user can run images |
-//! | [`guests`] | the processes of a local cluster that must log in, although they have the account of its owner |
+//! | [`guests`], `socket_holders` | the processes of a local cluster that must log in, although they have the account of its owner |
 //! | `files` | the agent's own records; for paths that a task controls, see [`linux::task_dir`] |
 //! | [`sandbox_mounts`], `sandbox_end`, `shared_files`, `disk_label` | extended attributes of sandboxes and volumes |
 //! | [`volumes`], `volume_watch` | directories of persistent volumes, and their exports and imports in progress |
@@ -37,6 +37,7 @@ pub(crate) mod download_program;
 pub mod extension;
 pub(crate) mod files;
 pub mod guests;
+mod socket_holders;
 pub mod health_program;
 pub(crate) mod http;
 pub(crate) mod linker_cache;

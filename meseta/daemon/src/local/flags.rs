@@ -76,7 +76,7 @@ pub struct LocalFlags {
     logins: LoginFlags,
     /// The agents collect these processes, and the rules for logins distrust them.
     #[arg(skip)]
-    guests: Arc<GuestProcesses>,
+    pub(super) guests: Arc<GuestProcesses>,
 }
 
 /// Flags for the task of a local cluster.

@@ -114,6 +114,9 @@ fn gain_privileges(flags: &LocalFlags) -> Result<Option<String>> {
         return Ok(None);
     }
     let requested = flags.provisioner()?.user_namespaces;
+    if requested != Some(false) {
+        flags.guests.prepare_for_namespace().map_err(|error| anyhow!("cannot start a process: {error}"))?;
+    }
     let images = match (requested != Some(false)).then(rootless::enter) {
         None => ", and images cannot run (--user_namespaces=off)".to_owned(),
         Some(Ok(namespace)) if namespace.has_single_id => ", and images cannot switch users".to_owned(),
