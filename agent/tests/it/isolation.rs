@@ -296,7 +296,7 @@ async fn teams_share_no_tmp_but_retain_their_working_directory_there() {
 
 #[libactor::test]
 #[ignore = "system test: needs root, cgroups, IPv6 and Python"]
-async fn localhost_of_a_task_is_closed_only_to_other_teams() {
+async fn unpublished_port_of_a_task_is_closed_only_to_other_teams() {
     const SERVER: &str = "import socket, sys, time
 server = socket.create_server((sys.argv[1], 0), family=socket.AF_INET6 if ':' in sys.argv[1] else socket.AF_INET)
 open(sys.argv[2], 'w').write(f'{server.getsockname()[1]}\\n')
@@ -311,7 +311,8 @@ time.sleep(600)";
         ("ml", "127.0.0.1", "127.0.0.1", false),
         ("ml", "::1", "::1", false),
         ("ml", "0.0.0.0", "127.0.0.2", false),
-        ("ml", "0.0.0.0", "127.0.1.1", true),
+        ("ml", "0.0.0.0", "127.0.1.1", false),
+        ("default", "127.0.1.1", "127.0.1.1", true),
         ("default", "::1", "::1", false),
         ("default", "0.0.0.0", "127.0.0.1", true),
     ] {

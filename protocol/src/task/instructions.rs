@@ -90,6 +90,9 @@ pub struct ContainerNeeds {
     /// Present if the container's output is a result. The container then succeeds only if all of it is stored.
     #[serde(default)]
     pub kept_output: Option<KeptOutput>,
+    /// The port among the task's resources at which the members of its gang meet. It is closed to other teams.
+    #[serde(default)]
+    pub coordinator_port: Option<u16>,
 }
 
 /// The limits within which an agent keeps all output of a container.
@@ -110,6 +113,7 @@ impl ContainerNeeds {
             primary_group: None,
             requires_image_volumes: false,
             checks_tag: false,
+            coordinator_port: None,
             ..self.clone()
         } == Self::default()
     }

@@ -100,6 +100,7 @@ impl<'a> TaskRights<'a> {
             session_start: _,
             requires_image_volumes: _,
             checks_tag: _,
+            coordinator_port: _,
             // The agent accepts only a group that the task's user has anyway.
             primary_group: _,
         } = &**needs;

@@ -24,6 +24,8 @@ pub struct NewContainer<'a> {
     pub spec: &'a ContainerSpec,
     /// Absolute path of the sandbox, which exists.
     pub sandbox: &'a Path,
+    /// Whether the container is in the network of its host.
+    pub shares_network: bool,
 }
 
 impl NewContainer<'_> {

@@ -102,7 +102,7 @@ enum Notification<'a> {
     Cleanup { container_id: &'a ContainerId },
 }
 
-fn description(NewContainer { spec, sandbox }: &NewContainer<'_>) -> Result<Value, IsolationError> {
+fn description(NewContainer { spec, sandbox, .. }: &NewContainer<'_>) -> Result<Value, IsolationError> {
     encode_state(&Description {
         container_id: &spec.container_id,
         framework_id: &spec.framework_id,

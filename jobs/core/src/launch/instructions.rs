@@ -147,6 +147,7 @@ impl TaskContext<'_> {
             // A Compose file expects Docker's rule, by which `postgres:latest` does not change under its data.
             checks_tag: member.fields.image.is_some() && !spec.task.runtime.docker_defaults,
             kept_output: self.version.kept_output(self.output_time).filter(|_| member.is_own),
+            coordinator_port: spec.gang().and_then(|_| self.task.ports.get(spec.task.ports.len()).copied()),
         }
     }
 

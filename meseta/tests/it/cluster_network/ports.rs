@@ -154,3 +154,43 @@ fn status_avoids_the_host_on_which_another_program_has_the_published_port() {
     site.router.shell("meseta stop other");
     wait_until("the conflict must end", || status().contains("n0:8888 (every host"));
 }
+
+/// Returns whether a task on a host can connect to a port of the first host.
+fn connects(site: &ThreeHosts, host: &str, flags: &str, port: u16) -> bool {
+    let client = format!(
+        "import socket; client = socket.socket(); client.settimeout(2); print(client.connect_ex((\"{}\", {port})))",
+        site.address_of(0)
+    );
+    site.router.shell(&format!("meseta run -q --constraint='hostname == {host}' {flags} -- python3 -c '{client}'")) == "0"
+}
+
+/// Starts a service of the team `ml` that listens on the ports 8888 and 31001 of the first host, and names only the second.
+fn start_listener(site: &ThreeHosts) {
+    site.router.shell("meseta team create guests --accounts=nobody; meseta team create ml --accounts=daemon");
+    let job = r#"
+        name = "listener"
+        type = "service"
+        user = "daemon"
+        network = "host"
+        constraints = ["hostname == n0"]
+        ports = [{ host_port = 31001 }]
+        command = ["python3", "-c", "import socket, time; all = [socket.create_server(('', port)) for port in (8888, 31001)]; time.sleep(600)"]
+        readiness = { interval = "200ms" }
+    "#;
+    site.submit("--team=ml --wait", job);
+}
+
+#[test]
+#[ignore = "system test: needs root, ip and Python"]
+fn unpublished_port_is_closed_to_other_teams_on_all_hosts() {
+    let site = ThreeHosts::start();
+    start_listener(&site);
+    for (host, network) in [("n0", "host"), ("n1", "host"), ("n0", "cluster"), ("n1", "cluster")] {
+        let of_guest = format!("{AS_GUEST} --network={network}");
+        assert!(connects(&site, host, &of_guest, 31001), "{host} {network}");
+        assert!(!connects(&site, host, &of_guest, 8888), "{host} {network}");
+        let of_team = format!("--team=ml --user=daemon --network={network}");
+        assert!(connects(&site, host, &of_team, 8888), "{host} {network}");
+    }
+    assert!(connects(&site, "n1", "--network=host", 8888), "a sender without a team must get through");
+}

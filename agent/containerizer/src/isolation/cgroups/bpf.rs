@@ -14,6 +14,7 @@ const PROG_LOAD: libc::c_int = 5;
 const PROG_ATTACH: libc::c_int = 8;
 const PROG_DETACH: libc::c_int = 9;
 const PROG_GET_FD_BY_ID: libc::c_int = 13;
+const OBJ_GET_INFO_BY_FD: libc::c_int = 15;
 const PROG_QUERY: libc::c_int = 16;
 /// `BPF_MAP_TYPE_ARRAY` of `linux/bpf.h`.
 const ARRAY: u32 = 2;
@@ -27,6 +28,7 @@ const MAX_PROGRAMS: usize = 64;
 pub(super) enum Hook {
     Receive = 0,
     Send = 1,
+    TcpEvent = 3,
     Device = 6,
     BindIpv4 = 8,
     BindIpv6 = 9,
@@ -37,6 +39,7 @@ impl Hook {
     fn program_type(self) -> u32 {
         match self {
             Self::Receive | Self::Send => 8,
+            Self::TcpEvent => 13,
             Self::Device => 15,
             Self::BindIpv4 | Self::BindIpv6 => 18,
         }
@@ -123,6 +126,21 @@ struct Id {
     flags: u32,
 }
 
+#[repr(C)]
+struct Describe {
+    descriptor: u32,
+    length: u32,
+    info: u64,
+}
+
+/// The start of `struct bpf_prog_info`.
+#[derive(Default)]
+#[repr(C)]
+struct ProgramInfo {
+    other_fields: [u64; 8],
+    name: [u8; 16],
+}
+
 fn call<T>(command: libc::c_int, attributes: &mut T) -> io::Result<libc::c_int> {
     let size = size_of::<T>();
     // SAFETY: `attributes` is a `repr(C)` prefix of the kernel's union and `size` its length. The callers
@@ -183,6 +201,11 @@ pub(super) fn network_cookie() -> io::Result<u64> {
 }
 
 pub(super) fn load(hook: Hook, program: &[Instruction]) -> io::Result<OwnedFd> {
+    load_as("", hook, program)
+}
+
+/// Loads one of several programs for a hook, which differ in the first 15 bytes of their names.
+pub(super) fn load_as(name: &str, hook: Hook, program: &[Instruction]) -> io::Result<OwnedFd> {
     let mut attributes = Load {
         kind: hook.program_type(),
         hook: hook as u32,
@@ -191,10 +214,24 @@ pub(super) fn load(hook: Hook, program: &[Instruction]) -> io::Result<OwnedFd> {
         license: c"GPL".as_ptr() as u64,
         ..Load::default()
     };
+    for (target, byte) in attributes.name[..15].iter_mut().zip(name.bytes()) {
+        *target = byte;
+    }
     call(PROG_LOAD, &mut attributes).map(descriptor)
 }
 
-/// Replaces the programs of a cgroup, given by its directory. While both are attached, both must permit an operation.
+fn name_of(program: BorrowedFd<'_>) -> io::Result<[u8; 16]> {
+    let mut info = ProgramInfo::default();
+    let mut attributes = Describe {
+        descriptor: program.as_raw_fd() as u32,
+        length: size_of::<ProgramInfo>() as u32,
+        info: std::ptr::from_mut(&mut info) as u64,
+    };
+    call(OBJ_GET_INFO_BY_FD, &mut attributes)?;
+    Ok(info.name)
+}
+
+/// Replaces the programs with the same name in a cgroup, given by its directory. While both are attached, both must permit an operation.
 pub(super) fn replace(cgroup: BorrowedFd<'_>, hook: Hook, program: BorrowedFd<'_>) -> io::Result<()> {
     let change = |command, program: BorrowedFd<'_>, flags| {
         let target = cgroup.as_raw_fd() as u32;
@@ -203,7 +240,12 @@ pub(super) fn replace(cgroup: BorrowedFd<'_>, hook: Hook, program: BorrowedFd<'_
     };
     let previous = attached(cgroup, hook)?;
     change(PROG_ATTACH, program, ALLOW_MULTI)?;
-    previous.iter().try_for_each(|old| change(PROG_DETACH, old.as_fd(), 0))
+    for old in &previous {
+        if name_of(old.as_fd())? == name_of(program)? {
+            change(PROG_DETACH, old.as_fd(), 0)?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the programs that are attached to a cgroup itself, not to its ancestors.

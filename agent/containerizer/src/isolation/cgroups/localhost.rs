@@ -1,171 +1,180 @@
-//! `network/localhost`: gives each team its own `localhost` in the network of the host.
+//! `network/localhost`: keeps the tasks of teams from each other's unpublished ports in the network of a host.
 //!
-//! Two eBPF programs on the cgroup of a container do that, and stay attached while no agent runs. The first one labels
-//! each packet for a loopback address with the sender's team. The second one drops the packets with another team's label.
-//! Packets without a label pass, so daemons, people on the host and their SSH tunnels reach every task.
+//! eBPF programs on the cgroup of a container do that, and stay attached while no agent runs. Some give packets the
+//! [label](super::packets) of the sender's team, and the others drop the packets with another team's label. Packets without
+//! a label pass, so daemons, people and their SSH tunnels reach every task.
 //!
-//! The label is the packet's priority, which no firewall of the host interprets, and which the loopback retains.
+//! | address of the server | open to other teams |
+//! |---|---|
+//! | 127.0.0.0/8 and `::1` | nothing |
+//! | other addresses of the host | the ports that the agent gives to tasks, except that of a gang's coordinator |
 //!
-//! The team `default` belongs to the administrators, and sends no labels. Its servers that listen on all addresses, such
-//! as the ingress, also serve all teams on `localhost`.
+//! The team `default` belongs to the administrators, and sends no labels. Its servers are open to all teams on the other
+//! addresses. Those that listen on all addresses, such as the ingress, also serve all teams on `localhost`.
 
 use std::fs::File;
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use nix::libc;
-use protocol::TeamName;
+use protocol::{Ranges, TeamName};
 use serde_json::Value;
 
 use super::bpf::{self, Hook, Instruction};
+use super::packets::{
+    ADD, AND, CALL, COPY, IF_AT_MOST, IF_BELOW, IF_DIFFERS, IF_EQUALS, IF_NOT_NEGATIVE, IF_WHOLE_DIFFERS,
+    LOAD_BYTE, LOAD_WHOLE, LOAD_WORD, ONLY_LOOPBACK, ONLY_SERVERS, OPTION_BYTES, OPTION_START, OR,
+    PACKET_LOCAL_PORT, PACKET_PRIORITY, PacketStep, READ_PACKET, SET, STACK, STORE_NUMBER, STORE_WORD,
+    UNCONNECTED, assemble, drop_if, label, pass_if, read_last_option, run,
+};
 use crate::host::context::During;
-use crate::image::Digest;
 use crate::isolation::error::{IsolationError, UnsupportedError};
 use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer};
 use crate::plan::LaunchPlan;
 
 /// Offsets in `struct __sk_buff` and `struct bpf_sock`. Source: `linux/bpf.h`.
 const PACKET_PROTOCOL: i16 = 16;
-const PACKET_PRIORITY: i16 = 32;
-const PACKET_INTERFACE: i16 = 40;
-const PACKET_SOCKET: i16 = 168;
 const SOCKET_ADDRESS: i16 = 24;
-const SOCKET_STATE: i16 = 72;
-/// The helper `bpf_skb_load_bytes`.
-const LOAD_BYTES: i32 = 26;
-/// The states of a socket that accepts new peers: `TCP_LISTEN`, and `TCP_CLOSE` for UDP.
-const LISTENING: i32 = 10;
-const UNCONNECTED: i32 = 7;
-/// The index of the loopback interface in every network namespace.
-const LOOPBACK_INTERFACE: i32 = 1;
 /// Debian resolves the host's own name to this address, so clients use it for the ports that are open to everybody.
 const ADDRESS_OF_HOST_NAME: [u8; 4] = [127, 0, 1, 1];
 /// Offsets of the destination in the headers of IPv4 and IPv6.
 const IPV4_DESTINATION: i32 = 16;
 const IPV6_DESTINATION: i32 = 24;
+/// No task of a team can listen on a lower port. Connections to those get no option, so few that leave the cluster have one.
+const FIRST_UNPRIVILEGED_PORT: i32 = 1024;
 
-/// Operation codes. The comparisons use the lower 32 bits, except for [`IF_WHOLE_DIFFERS`] and [`IF_WHOLE_EQUALS`].
-const SET: u8 = 0xb7;
-const COPY: u8 = 0xbf;
-const ADD: u8 = 0x07;
-const LOAD_BYTE: u8 = 0x71;
-const LOAD_WORD: u8 = 0x61;
-const LOAD_WHOLE: u8 = 0x79;
-const STORE_WORD: u8 = 0x63;
-const IF_EQUALS: u8 = 0x16;
-const IF_DIFFERS: u8 = 0x56;
-const IF_NOT_NEGATIVE: u8 = 0x76;
-const IF_WHOLE_EQUALS: u8 = 0x15;
-const IF_WHOLE_DIFFERS: u8 = 0x55;
-const CALL: u8 = 0x85;
-const EXIT: u8 = 0x95;
-/// The register with the end of the stack.
-const STACK: u8 = 10;
-
-/// A part of a program, which can end early by letting the packet pass.
-#[derive(Clone, Copy)]
-enum PacketStep {
-    Run(Instruction),
-    /// Lets the packet pass if this comparison of a register with a number holds.
-    PassIf {
-        code: u8,
-        register: u8,
-        value: i32,
-    },
-}
-
-const fn run(code: u8, target: u8, source: u8, offset: i16, value: i32) -> PacketStep {
-    PacketStep::Run(Instruction::new(code, target, source, offset, value))
-}
-
-const fn pass_if(code: u8, register: u8, value: i32) -> PacketStep {
-    PacketStep::PassIf { code, register, value }
-}
-
-const DROP: [PacketStep; 2] = [run(SET, 0, 0, 0, 0), run(EXIT, 0, 0, 0, 0)];
-
-/// Returns a program that has the packet in r6, and runs the steps if the packet is on the loopback interface.
-fn assemble(steps: &[PacketStep]) -> Vec<Instruction> {
-    let start = [
-        run(COPY, 6, 1, 0, 0),
-        run(LOAD_WORD, 2, 6, PACKET_INTERFACE, 0),
-        pass_if(IF_DIFFERS, 2, LOOPBACK_INTERFACE),
-    ];
-    let all = [&start, steps].concat();
-    let encode = |(index, step): (usize, &PacketStep)| match *step {
-        PacketStep::Run(instruction) => instruction,
-        PacketStep::PassIf { code, register, value } => {
-            Instruction::new(code, register, 0, (all.len() - index - 1) as i16, value)
-        }
-    };
-    let pass = [Instruction::new(SET, 0, 0, 0, 1), Instruction::new(EXIT, 0, 0, 0, 0)];
-    all.iter().enumerate().map(encode).chain(pass).collect()
-}
-
-/// Returns the priority that stands for a team. Labels are negative, and no process can set such a priority without a
-/// capability.
-fn label(team: &TeamName) -> i32 {
-    (Digest::of(team.as_str()).number() as u32).cast_signed() | i32::MIN
-}
-
-/// Returns the program that labels the packets for 127.0.0.0/8 and `::1`.
-fn labeler(team: &TeamName) -> Vec<Instruction> {
+/// Continues only for a packet to 127.0.0.0/8 or `::1`.
+fn only_to_localhost() -> Vec<PacketStep> {
     let ipv4 = i32::from((libc::ETH_P_IP as u16).to_be());
-    assemble(&[
-        run(LOAD_WORD, 7, 6, PACKET_PROTOCOL, 0),
-        // Copy eight bytes of the destination to the stack. A packet of IPv4 has at least four more after it.
+    // A packet of IPv4 has at least four more bytes after its destination.
+    let find = [
+        run(LOAD_WORD, 9, 6, PACKET_PROTOCOL, 0),
         run(SET, 2, 0, 0, IPV4_DESTINATION),
-        run(IF_EQUALS, 7, 0, 1, ipv4),
+        run(IF_EQUALS, 9, 0, 1, ipv4),
         run(SET, 2, 0, 0, IPV6_DESTINATION),
-        run(COPY, 1, 6, 0, 0),
-        run(COPY, 3, STACK, 0, 0),
-        run(ADD, 3, 0, 0, -8),
-        run(SET, 4, 0, 0, 8),
-        run(CALL, 0, 0, 0, LOAD_BYTES),
+    ];
+    let compare = [
         // r2 is zero for a loopback address. No other address of IPv6 starts with eight zeros.
         run(LOAD_WHOLE, 2, STACK, -8, 0),
-        run(IF_DIFFERS, 7, 0, 4, ipv4),
+        run(IF_DIFFERS, 9, 0, 4, ipv4),
         run(LOAD_WORD, 2, STACK, -8, 0),
         pass_if(IF_EQUALS, 2, i32::from_ne_bytes(ADDRESS_OF_HOST_NAME)),
         run(LOAD_BYTE, 2, STACK, -8, 0),
         run(ADD, 2, 0, 0, -127),
         pass_if(IF_WHOLE_DIFFERS, 2, 0),
-        run(SET, 2, 0, 0, label(team)),
-        run(STORE_WORD, 6, 2, PACKET_PRIORITY, 0),
+    ];
+    [&find[..], &READ_PACKET, &compare].concat()
+}
+
+/// Continues only if the container's own socket has none of these ports.
+fn only_other_ports(ports: &Ranges) -> Vec<PacketStep> {
+    let mut steps = vec![run(LOAD_WORD, 2, 6, PACKET_LOCAL_PORT, 0)];
+    for (first, last) in ports.intersection(&Ranges::from_iter([(1, u64::from(u16::MAX))])).iter() {
+        steps.extend([run(IF_BELOW, 2, 0, 1, first as i32), pass_if(IF_AT_MOST, 2, last as i32)]);
+    }
+    steps
+}
+
+/// Returns the program that adds the option with a label to the first packet of each TCP connection.
+fn option_writer(team: &TeamName) -> Vec<Instruction> {
+    // Source: `struct bpf_sock_ops`, its operations and its helpers in `linux/bpf.h`.
+    const REMOTE_PORT: i16 = 64;
+    const CALLBACKS: i16 = 84;
+    const WRITES_OPTIONS: i32 = 1 << 6;
+    const ON_CONNECT: i32 = 3;
+    const ON_ESTABLISHED: i32 = 4;
+    const ON_MEASURE: i32 = 14;
+    const ON_WRITE: i32 = 15;
+    const SET_CALLBACKS: i32 = 59;
+    const STORE_OPTION: i32 = 143;
+    const RESERVE_OPTION: i32 = 144;
+    const FROM_BIG_ENDIAN: u8 = 0xdc;
+    let on = |event, arguments: &[PacketStep], helper| {
+        let skip = run(IF_DIFFERS, 7, 0, arguments.len() as i16 + 2, event);
+        [&[skip], arguments, &[run(COPY, 1, 6, 0, 0), run(CALL, 0, 0, 0, helper)]].concat()
+    };
+    let callbacks = run(LOAD_WORD, 2, 6, CALLBACKS, 0);
+    let option = [
+        run(STORE_NUMBER, STACK, 0, -8, OPTION_START),
+        run(STORE_NUMBER, STACK, 0, -4, label(team)),
+        run(COPY, 2, STACK, 0, 0),
+        run(ADD, 2, 0, 0, -8),
+        run(SET, 3, 0, 0, OPTION_BYTES),
+        run(SET, 4, 0, 0, 0),
+    ];
+    assemble(&[
+        &[
+            run(LOAD_WORD, 2, 6, REMOTE_PORT, 0),
+            run(FROM_BIG_ENDIAN, 2, 0, 0, 32),
+            pass_if(IF_BELOW, 2, FIRST_UNPRIVILEGED_PORT),
+            run(LOAD_WORD, 7, 6, 0, 0),
+        ],
+        &on(ON_CONNECT, &[callbacks, run(OR, 2, 0, 0, WRITES_OPTIONS)], SET_CALLBACKS),
+        &on(ON_ESTABLISHED, &[callbacks, run(AND, 2, 0, 0, !WRITES_OPTIONS)], SET_CALLBACKS),
+        &on(ON_MEASURE, &[run(SET, 2, 0, 0, OPTION_BYTES), run(SET, 3, 0, 0, 0)], RESERVE_OPTION),
+        &on(ON_WRITE, &option, STORE_OPTION),
     ])
 }
 
-/// Returns the program that drops the packets with which other teams would start to talk to a socket.
-fn filter(team: &TeamName) -> Vec<Instruction> {
-    let mut steps = vec![
-        run(LOAD_WORD, 2, 6, PACKET_PRIORITY, 0),
-        pass_if(IF_NOT_NEGATIVE, 2, 0),
-        pass_if(IF_EQUALS, 2, label(team)),
-        run(LOAD_WHOLE, 1, 6, PACKET_SOCKET, 0),
-        pass_if(IF_WHOLE_EQUALS, 1, 0),
-        // The replies on a permitted connection go to 127.0.0.1, and have a label too.
-        run(LOAD_WORD, 2, 1, SOCKET_STATE, 0),
-        run(IF_EQUALS, 2, 0, 1, LISTENING),
-        pass_if(IF_DIFFERS, 2, UNCONNECTED),
-    ];
-    if team.is_default() {
-        // This field is zero only for a socket on all addresses, also with IPv6.
-        steps.extend([run(LOAD_WORD, 2, 1, SOCKET_ADDRESS, 0), pass_if(IF_EQUALS, 2, 0)]);
-    }
-    steps.extend(DROP);
-    assemble(&steps)
+/// A program with its place.
+struct TeamProgram {
+    name: &'static str,
+    hook: Hook,
+    code: Vec<Instruction>,
 }
 
-fn programs(team: &TeamName) -> impl Iterator<Item = (Hook, Vec<Instruction>)> {
-    let labeler = (!team.is_default()).then(|| (Hook::Send, labeler(team)));
-    labeler.into_iter().chain([(Hook::Receive, filter(team))])
+impl TeamProgram {
+    fn load(&self) -> io::Result<OwnedFd> {
+        bpf::load_as(self.name, self.hook, &self.code)
+    }
+}
+
+/// Returns the programs of a container. `published` is absent if it has a network of its own, whose rules separate the teams.
+fn programs(team: &TeamName, published: Option<&Ranges>) -> Vec<TeamProgram> {
+    let program = |name, hook, parts: &[&[PacketStep]]| TeamProgram { name, hook, code: assemble(parts) };
+    let set_label = [run(SET, 2, 0, 0, label(team)), run(STORE_WORD, 6, 2, PACKET_PRIORITY, 0)];
+    // The replies on a permitted connection have a label too, so the filters concern only servers.
+    let drop_foreign = [
+        run(LOAD_WORD, 2, 6, PACKET_PRIORITY, 0),
+        pass_if(IF_NOT_NEGATIVE, 2, 0),
+        drop_if(IF_DIFFERS, 2, label(team)),
+    ];
+    let to_localhost = only_to_localhost();
+    if team.is_default() {
+        // This field is zero only for a socket on all addresses, also with IPv6.
+        let only_bound = [run(LOAD_WORD, 2, 8, SOCKET_ADDRESS, 0), pass_if(IF_EQUALS, 2, 0)];
+        let parts: [&[PacketStep]; 5] = [&ONLY_LOOPBACK, &ONLY_SERVERS, &only_bound, &to_localhost, &drop_foreign];
+        return vec![program("meseta_local", Hook::Receive, &parts)];
+    }
+    let mut all = vec![
+        TeamProgram { name: "meseta_option", hook: Hook::TcpEvent, code: option_writer(team) },
+        program("meseta_local", Hook::Send, &[&ONLY_LOOPBACK, &to_localhost, &set_label]),
+        program("meseta_local", Hook::Receive, &[&ONLY_LOOPBACK, &ONLY_SERVERS, &to_localhost, &drop_foreign]),
+    ];
+    let Some(published) = published else { return all };
+    let unpublished = only_other_ports(published);
+    let drop_foreign_option = [pass_if(IF_DIFFERS, 2, OPTION_START), drop_if(IF_DIFFERS, 3, label(team))];
+    let only_tcp = [pass_if(IF_EQUALS, 7, UNCONNECTED)];
+    all.extend([
+        // A client of UDP looks like a server, so the replies from a published port must have no label.
+        program("meseta_host", Hook::Send, &[&ONLY_LOOPBACK, &unpublished, &set_label]),
+        program("meseta_host", Hook::Receive, &[&ONLY_LOOPBACK, &ONLY_SERVERS, &unpublished, &drop_foreign]),
+        program(
+            "meseta_option",
+            Hook::Receive,
+            &[&ONLY_SERVERS, &only_tcp, &unpublished, &read_last_option(), &drop_foreign_option],
+        ),
+    ]);
+    all
 }
 
 /// Attaches the programs to each container.
 pub struct LocalhostIsolator {
     cgroups: PathBuf,
+    /// The ports that the agent gives to tasks. A job has published such a port, and no other task can bind it.
+    offered: Ranges,
 }
 
 impl LocalhostIsolator {
@@ -175,25 +184,29 @@ impl LocalhostIsolator {
     /// The containers have no cgroups of version 2, or the kernel rejects the programs.
     pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         let cgroups = context.process_cgroups.clone().ok_or(UnsupportedError::NoProcessCgroups)?;
-        let team = TeamName::default();
-        bpf::load(Hook::Send, &labeler(&team))
-            .and_then(|_| bpf::load(Hook::Receive, &filter(&team)))
-            .during("the kernel rejects eBPF programs for packets")?;
-        Ok(Arc::new(Self { cgroups }))
+        let offered = context.settings.ports.offered.clone();
+        let team = "team".parse().expect("the name of a team can have letters");
+        for program in programs(&team, Some(&offered)) {
+            program.load().during("the kernel rejects eBPF programs for packets")?;
+        }
+        Ok(Arc::new(Self { cgroups, offered }))
     }
 
     fn attach(&self, container: &NewContainer<'_>) -> io::Result<()> {
-        let cgroup = File::open(self.cgroups.join(container.spec.container_id.as_str()))?;
-        programs(&container.spec.team).try_for_each(|(hook, program)| {
-            bpf::replace(cgroup.as_fd(), hook, bpf::load(hook, &program)?.as_fd())
-        })
+        let spec = container.spec;
+        let cgroup = File::open(self.cgroups.join(spec.container_id.as_str()))?;
+        let mut published = self.offered.clone();
+        published.subtract(&spec.needs.coordinator_port.map(|port| (port.into(), port.into())).into_iter().collect());
+        for program in programs(&spec.team, container.shares_network.then_some(&published)) {
+            bpf::replace(cgroup.as_fd(), program.hook, program.load()?.as_fd())?;
+        }
+        Ok(())
     }
 }
 
 impl Isolator for LocalhostIsolator {
     fn prepare(&self, container: &NewContainer<'_>, _plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
-        self.attach(container)
-            .during("cannot separate the container's localhost from that of other teams")?;
+        self.attach(container).during("cannot separate the container's ports from those of other teams")?;
         Ok(Value::Null)
     }
 }

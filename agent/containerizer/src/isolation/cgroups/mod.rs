@@ -7,7 +7,7 @@
 //! | [`cpu`], [`memory`], [`pids`], [`devices`], [`blkio`], [`cpuset`], [`reserved_ports`], [`localhost`] | one isolator each |
 //! | `membership` | isolators that only give each container a cgroup |
 //! | `oom` | detects and describes processes that were killed because they ran out of memory |
-//! | `bpf` | eBPF programs that control access to devices, ports and the loopback in cgroup v2 |
+//! | `bpf`, `packets` | eBPF programs that control access to devices, ports and the loopback in cgroup v2 |
 //!
 //! In each hierarchy the cgroup of a container is `<mount>/<IsolatorContext.cgroup>/<container ID>`. In
 //! cgroup v2 the launcher uses the same directory to track the container's processes. Both create it and both
@@ -31,6 +31,7 @@ pub mod localhost;
 pub(super) mod membership;
 pub mod memory;
 mod oom;
+mod packets;
 pub mod pids;
 pub mod reserved_ports;
 mod v1;

@@ -199,7 +199,7 @@ async fn without_device_isolation_gpus_have_the_numbers_of_the_host_unless_mig_d
         let spec = spec("a", "gpus:1");
         create(&context)
             .unwrap()
-            .prepare(&NewContainer { spec: &spec, sandbox: temp.path() }, &mut plan)
+            .prepare(&NewContainer { spec: &spec, sandbox: temp.path(), shares_network: true }, &mut plan)
             .unwrap();
         plan.environment.into_iter().find(|(name, _)| name == "CUDA_VISIBLE_DEVICES").unwrap().1
     };

@@ -138,7 +138,7 @@ impl GpuHarness {
         let spec = spec(container, &format!("cpus:1;gpus:{gpus}"));
         let mut plan = LaunchPlan::default();
         let prepared =
-            self.isolator.prepare(&NewContainer { spec: &spec, sandbox: self.directory.path() }, &mut plan);
+            self.isolator.prepare(&NewContainer { spec: &spec, sandbox: self.directory.path(), shares_network: true }, &mut plan);
         prepared.map(|state| (plan.environment.into_iter().collect(), state)).map_err(|error| error.0)
     }
 
