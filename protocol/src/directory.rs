@@ -135,7 +135,10 @@ impl ListedService {
     /// Reports whether the container with an address may be an instance.
     pub fn may_run_at(&self, address: Ipv4Addr) -> bool {
         self.instance_subnets.as_ref().is_none_or(|subnets| {
-            subnets.range(..=Ipv4Net::from(address)).next_back().is_some_and(|subnet| subnet.contains(&address))
+            subnets
+                .range(..=Ipv4Net::from(address))
+                .next_back()
+                .is_some_and(|subnet| subnet.contains(&address))
         })
     }
 }

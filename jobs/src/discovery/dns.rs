@@ -110,7 +110,8 @@ impl StateTask {
 
     /// Returns the addresses of the task in the network `cluster`.
     fn cluster_ips(&self) -> Vec<IpAddr> {
-        let networks = self.statuses.last().into_iter().flat_map(|status| &status.container_status.network_infos);
+        let networks =
+            self.statuses.last().into_iter().flat_map(|status| &status.container_status.network_infos);
         networks
             .filter(|network| network.name.as_deref() == Some(CLUSTER_NETWORK))
             .flat_map(|network| &network.ip_addresses)
@@ -252,8 +253,9 @@ impl DnsZone {
             own.push(agent);
         }
         let host_ports = task.host_ports();
-        let is_of_host =
-            |port: &DiscoveryPort| host_ports.iter().any(|(first, last)| (first..=last).contains(&port.number));
+        let is_of_host = |port: &DiscoveryPort| {
+            host_ports.iter().any(|(first, last)| (first..=last).contains(&port.number))
+        };
         let inner_ips = task.cluster_ips();
         let (ports, inner_ports): (Vec<_>, Vec<_>) =
             task.ports().into_iter().partition(|port| inner_ips.is_empty() || is_of_host(port));

@@ -150,7 +150,8 @@ fn app_of_marathon_leaves_a_native_job_its_dns_name() {
 
 #[test]
 fn port_that_is_not_mapped_leads_to_its_container() {
-    let network = json!({ "network_infos": [{ "name": "cluster", "ip_addresses": [{ "ip_address": "10.203.0.7" }] }] });
+    let network =
+        json!({ "network_infos": [{ "name": "cluster", "ip_addresses": [{ "ip_address": "10.203.0.7" }] }] });
     let ports = json!([{ "number": 8080, "name": "inner" }, { "number": 31_000, "name": "outer" }]);
     let task = json!({ "id": "t", "name": "web", "state": "TASK_RUNNING", "slave_id": "S1",
         "resources": { "ports": "[31000-31000]" }, "statuses": [{ "container_status": network }],

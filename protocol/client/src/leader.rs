@@ -538,7 +538,12 @@ impl Survey {
     /// Returns the masters that have demanded a login, or that could prove their identity to a client with one.
     fn closed_masters(&self) -> Vec<String> {
         let needs_login = |error: &ConnectionError| {
-            matches!(error, ConnectionError::NoLogin | ConnectionError::UntrustedListener { .. } | ConnectionError::UnprovenServer)
+            matches!(
+                error,
+                ConnectionError::NoLogin
+                    | ConnectionError::UntrustedListener { .. }
+                    | ConnectionError::UnprovenServer
+            )
         };
         let closed = self.errors.iter().filter(|(_, error)| needs_login(error));
         closed.map(|(address, _)| address.clone()).collect()

@@ -238,7 +238,11 @@ async fn confine(
     let spec = spec.clone();
     let sandbox = sandbox.to_owned();
     run_blocking(move || {
-        let container = NewContainer { spec: &spec, sandbox: &sandbox, shares_network: parts.provisioner.uses_host_network(&spec) };
+        let container = NewContainer {
+            spec: &spec,
+            sandbox: &sandbox,
+            shares_network: parts.provisioner.uses_host_network(&spec),
+        };
         let of_launcher = parts.tree.prepare(&spec.container_id).map_err(StartError::Cgroup)?;
         let mut plan =
             LaunchPlan { cgroups: parts.isolators.prepare_limits(&container)?, ..LaunchPlan::default() };

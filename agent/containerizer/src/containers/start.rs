@@ -186,7 +186,11 @@ fn fork(
     crash_points::reached("sandbox-created");
     disk_users::label_volumes(parts, &spec.container_id, &spec.resources)?;
     let cgroup = parts.tree.prepare(&spec.container_id).map_err(StartError::Cgroup)?;
-    let container = NewContainer { spec: &spec, sandbox: &sandbox, shares_network: parts.provisioner.uses_host_network(&spec) };
+    let container = NewContainer {
+        spec: &spec,
+        sandbox: &sandbox,
+        shares_network: parts.provisioner.uses_host_network(&spec),
+    };
     if parts.config.must_enforce_limits {
         requirements::check_limits(&container, &parts.isolators)?;
     }

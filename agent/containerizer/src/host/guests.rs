@@ -66,7 +66,9 @@ impl GuestTree {
     fn may_run(&self, pid: i32) -> bool {
         match identity::start_time(pid) {
             Some(time) => self.start_time == time || self.start_time == 0,
-            None => nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), None) != Err(nix::errno::Errno::ESRCH),
+            None => {
+                nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), None) != Err(nix::errno::Errno::ESRCH)
+            }
         }
     }
 }

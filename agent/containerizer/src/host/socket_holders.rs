@@ -51,8 +51,9 @@ impl HolderSearch {
             return Some(own);
         }
         let Some(helper) = self.helper.get() else { return search(inode) };
-        let found = ask(&mut lock(helper), inode)
-            .inspect_err(|error| tracing::warn!(%error, "cannot find the process of a client; it needs a login"));
+        let found = ask(&mut lock(helper), inode).inspect_err(
+            |error| tracing::warn!(%error, "cannot find the process of a client; it needs a login"),
+        );
         found.ok().filter(|pid| *pid != 0)
     }
 }

@@ -380,7 +380,12 @@ mod tests {
         let isolator = DiskIsolator::create(&context).unwrap();
         // Two tasks of the executor have the volume, which does not double its size.
         let spec = &spec("c", "disk(db)[rows:data]<SHARED>:2");
-        isolator.prepare(&NewContainer { spec, sandbox: temp.path(), shares_network: true }, &mut LaunchPlan::default()).unwrap();
+        isolator
+            .prepare(
+                &NewContainer { spec, sandbox: temp.path(), shares_network: true },
+                &mut LaunchPlan::default(),
+            )
+            .unwrap();
         isolator.update(&spec.container_id, &[&spec.resources, &spec.resources].into_iter().sum()).unwrap();
         let (_, Limitation { message, .. }) = limitations.blocking_recv().unwrap();
         assert!(

@@ -169,7 +169,8 @@ fn needed_directories(shared: &Path, command_paths: &[PathBuf]) -> Option<BTreeS
 /// Refuses a command that needs the host's `/tmp` or `/var/tmp` itself.
 fn refuse_host_tmp(command_paths: &[PathBuf]) -> Result<(), IsolationError> {
     for (shared, _) in SHARED_DIRECTORIES {
-        let needs_all = |path: &&PathBuf| needed_directories(Path::new(shared), std::slice::from_ref(*path)).is_none();
+        let needs_all =
+            |path: &&PathBuf| needed_directories(Path::new(shared), std::slice::from_ref(*path)).is_none();
         if let Some(path) = command_paths.iter().find(needs_all) {
             return Err(IsolationError(format!(
                 "for '{}', the task would share its host's {shared} with other teams; use an existing directory such \

@@ -468,7 +468,8 @@ mod tests {
         let isolators = Isolators { disabled: vec![("filesystem/linux", reason)], ..Isolators::default() };
         let info = ContainerInfo { volumes: vec![Volume::default()], ..ContainerInfo::default() };
         let spec = ContainerSpec { container: Carried::new(&info), ..spec("c", "cpus:1") };
-        let container = NewContainer { spec: &spec, sandbox: std::path::Path::new("/"), shares_network: true };
+        let container =
+            NewContainer { spec: &spec, sandbox: std::path::Path::new("/"), shares_network: true };
         let error = requirements::check(&container, &isolators).unwrap_err();
         assert!(error.0.contains("the container requests volumes"), "{error}");
         assert!(error.0.ends_with(": the agent must be root to mount file systems"), "{error}");

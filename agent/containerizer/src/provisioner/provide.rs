@@ -282,7 +282,10 @@ impl Provisioner {
         image: Option<&ImageLease>,
     ) -> Result<(), ProvisionError> {
         let sandbox = self.config.work_dir.join(&spec.sandbox);
-        let target = mount_point(&volume.container_path, &NewContainer { spec, sandbox: &sandbox, shares_network: self.uses_host_network(spec) })?;
+        let target = mount_point(
+            &volume.container_path,
+            &NewContainer { spec, sandbox: &sandbox, shares_network: self.uses_host_network(spec) },
+        )?;
         let mut mount = Mount {
             target,
             read_only: volume.mode() == Mode::Ro,

@@ -44,7 +44,9 @@ impl Provisioner {
         let directory = self.config.isolation.gpu.on_host(DIRECTORY);
         let found = public_devices(&directory).during("cannot list the devices for InfiniBand")?;
         if !found.is_empty() && !spec.team.is_default() && !self.settings().shares_rdma {
-            WITHHELD.call_once(|| tracing::warn!("the tasks of teams get no InfiniBand without --infiniband_for_teams"));
+            WITHHELD.call_once(|| {
+                tracing::warn!("the tasks of teams get no InfiniBand without --infiniband_for_teams")
+            });
             if !spec.has_image() && rootless::is_root_of_host() {
                 plan.mounts.push(Mount {
                     source: Some("tmpfs".into()),

@@ -728,7 +728,9 @@ async fn offered_messages_are_json_over_http_for_those_with_the_token() {
     };
     assert!(refusal.to_string().contains(".open_to_everybody()"), "{refusal}");
     let with_token = || program.deploy("bank", 1, SMALL).with("env.MESETA_ACTORS_HTTP_TOKEN = 'sesame'");
-    let Err(refusal) = with_token().await else { panic!("a token must not be sent in plain text by accident") };
+    let Err(refusal) = with_token().await else {
+        panic!("a token must not be sent in plain text by accident")
+    };
     assert!(refusal.to_string().contains(".allow_plain_http()"), "{refusal}");
     let bank = with_token().allow_plain_http().await.unwrap();
     // A response shows that the task has entered the layout, which has the addresses.

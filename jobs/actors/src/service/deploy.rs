@@ -223,7 +223,8 @@ impl Deployment {
                 "its own port for HTTP has no TLS; add `.publish(host)` for HTTPS, or `.allow_plain_http()`",
             ));
         }
-        let route = is_published.then(|| RouteSpec { hosts: self.hosts.clone(), ..RouteSpec::default() }.into());
+        let route =
+            is_published.then(|| RouteSpec { hosts: self.hosts.clone(), ..RouteSpec::default() }.into());
         Ok(Some(PortSpec { name: Some(HTTP_PORT_NAME.to_owned()), route, ..PortSpec::default() }))
     }
 

@@ -147,11 +147,15 @@ impl Admission<'_> {
             None => &[],
         };
         // Nearly every exception from a proxy names `localhost`.
-        let values =
-            task.env.iter().filter(|(name, _)| !name.eq_ignore_ascii_case("no_proxy")).map(|(_, value)| value);
+        let values = task
+            .env
+            .iter()
+            .filter(|(name, _)| !name.eq_ignore_ascii_case("no_proxy"))
+            .map(|(_, value)| value);
         let texts = command.iter().chain(&task.args).chain(values).chain(task.scripts.values());
         // The output of `meseta job file` has only references to private texts.
-        let stored = |text: &str| self.tables.environments.private_text(&submission.spec.name, digest_of(text)?);
+        let stored =
+            |text: &str| self.tables.environments.private_text(&submission.spec.name, digest_of(text)?);
         texts
             .map(|text| submission.private_text(text).or_else(|| stored(text)).unwrap_or(text))
             .any(|text| names.iter().any(|name| text.contains(name)))

@@ -137,7 +137,9 @@ impl TaskContext<'_> {
                 && self.task.position == 0,
             has_results: member.is_own && !spec.results().is_empty(),
             session_start: SessionStart {
-                directory: directory_in_upload(spec).or_else(|| directory_of_pod(spec)).filter(|_| member.is_own),
+                directory: directory_in_upload(spec)
+                    .or_else(|| directory_of_pod(spec))
+                    .filter(|_| member.is_own),
                 umask: None,
             },
             primary_group: None,

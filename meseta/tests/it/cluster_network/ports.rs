@@ -158,10 +158,11 @@ fn status_avoids_the_host_on_which_another_program_has_the_published_port() {
 /// Returns whether a task on a host can connect to a port of the first host.
 fn connects(site: &ThreeHosts, host: &str, flags: &str, port: u16) -> bool {
     let client = format!(
-        "import socket; client = socket.socket(); client.settimeout(2); print(client.connect_ex((\"{}\", {port})))",
-        site.address_of(0)
+        "import socket; client = socket.socket(); client.settimeout(2); print(client.connect_ex((\"192.0.2.1\", {port})))"
     );
-    site.router.shell(&format!("meseta run -q --constraint='hostname == {host}' {flags} -- python3 -c '{client}'")) == "0"
+    site.router
+        .shell(&format!("meseta run -q --constraint='hostname == {host}' {flags} -- python3 -c '{client}'"))
+        == "0"
 }
 
 /// Starts a service of the team `ml` that listens on the ports 8888 and 31001 of the first host, and names only the second.
@@ -193,4 +194,15 @@ fn unpublished_port_is_closed_to_other_teams_on_all_hosts() {
         assert!(connects(&site, host, &of_team, 8888), "{host} {network}");
     }
     assert!(connects(&site, "n1", "--network=host", 8888), "a sender without a team must get through");
+}
+
+#[test]
+#[ignore = "system test: needs root, ip and Python"]
+fn earlier_listener_gets_no_requests_for_the_port_of_a_service() {
+    let site = ThreeHosts::start();
+    start_listener(&site);
+    let job = "name='web'\ntype='service'\nuser='nobody'\nnetwork='host'\ncommand='exec sleep 600'\nports=[{service_port=8888}]";
+    site.submit("--team=guests --wait", job);
+    wait_until("the listener must lose its port", || !connects(&site, "n1", "--network=host", 8888));
+    assert!(connects(&site, "n1", "--team=ml --user=daemon --network=host", 8888));
 }

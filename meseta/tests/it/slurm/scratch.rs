@@ -40,7 +40,7 @@ fn native_job_has_a_scratch_directory() {
 #[test]
 #[ignore = "system test: needs root"]
 fn job_has_its_own_tmp_unless_it_names_that_of_the_host() {
-    let site = Site::start();
+    let site = Site::with_nodes(&["n1", "n2"], 4, &["--allow_host_tmp"]);
     let name = crate::support::unique_mark().replace(|letter: char| !letter.is_ascii_alphanumeric(), "");
     let file = format!("/tmp/{name}");
     let take = format!("cat {file} 2>/dev/null && rm {file} || echo absent");
@@ -72,4 +72,11 @@ fn command_with_sidecars_retains_its_directory_below_tmp() {
     site.write("pod.toml", &pod);
     let script = format!("meseta run --job_file=pod.toml >&2; cat {directory}/mark; rm -r {directory}");
     assert_eq!(site.run(&script), "entered");
+}
+
+#[test]
+#[ignore = "system test: needs root"]
+fn job_that_would_share_the_tmp_of_its_host_is_refused() {
+    let output = Site::start().run("cd /tmp; ! meseta run -- true 2>&1");
+    assert!(output.contains("--allow_host_tmp"), "{output}");
 }

@@ -145,13 +145,18 @@ fn programs(team: &TeamName, published: Option<&Ranges>) -> Vec<TeamProgram> {
     if team.is_default() {
         // This field is zero only for a socket on all addresses, also with IPv6.
         let only_bound = [run(LOAD_WORD, 2, 8, SOCKET_ADDRESS, 0), pass_if(IF_EQUALS, 2, 0)];
-        let parts: [&[PacketStep]; 5] = [&ONLY_LOOPBACK, &ONLY_SERVERS, &only_bound, &to_localhost, &drop_foreign];
+        let parts: [&[PacketStep]; 5] =
+            [&ONLY_LOOPBACK, &ONLY_SERVERS, &only_bound, &to_localhost, &drop_foreign];
         return vec![program("meseta_local", Hook::Receive, &parts)];
     }
     let mut all = vec![
         TeamProgram { name: "meseta_option", hook: Hook::TcpEvent, code: option_writer(team) },
         program("meseta_local", Hook::Send, &[&ONLY_LOOPBACK, &to_localhost, &set_label]),
-        program("meseta_local", Hook::Receive, &[&ONLY_LOOPBACK, &ONLY_SERVERS, &to_localhost, &drop_foreign]),
+        program(
+            "meseta_local",
+            Hook::Receive,
+            &[&ONLY_LOOPBACK, &ONLY_SERVERS, &to_localhost, &drop_foreign],
+        ),
     ];
     let Some(published) = published else { return all };
     let unpublished = only_other_ports(published);
@@ -196,7 +201,9 @@ impl LocalhostIsolator {
         let spec = container.spec;
         let cgroup = File::open(self.cgroups.join(spec.container_id.as_str()))?;
         let mut published = self.offered.clone();
-        published.subtract(&spec.needs.coordinator_port.map(|port| (port.into(), port.into())).into_iter().collect());
+        published.subtract(
+            &spec.needs.coordinator_port.map(|port| (port.into(), port.into())).into_iter().collect(),
+        );
         for program in programs(&spec.team, container.shares_network.then_some(&published)) {
             bpf::replace(cgroup.as_fd(), program.hook, program.load()?.as_fd())?;
         }

@@ -66,7 +66,12 @@ pub(super) const STACK: u8 = 10;
 pub(super) enum PacketStep {
     Run(Instruction),
     /// Ends the program if this comparison of a register with a number holds.
-    EndIf { verdict: Verdict, code: u8, register: u8, value: i32 },
+    EndIf {
+        verdict: Verdict,
+        code: u8,
+        register: u8,
+        value: i32,
+    },
 }
 
 /// The result of a program.
@@ -91,7 +96,9 @@ pub(super) const fn drop_if(code: u8, register: u8, value: i32) -> PacketStep {
 /// Returns a program that lets a packet pass unless a step drops it.
 pub(super) fn assemble(parts: &[&[PacketStep]]) -> Vec<Instruction> {
     let steps = [vec![run(COPY, 6, 1, 0, 0)], parts.concat()].concat();
-    let end = |verdict: Verdict| [Instruction::new(SET, 0, 0, 0, verdict as i32), Instruction::new(EXIT, 0, 0, 0, 0)];
+    let end = |verdict: Verdict| {
+        [Instruction::new(SET, 0, 0, 0, verdict as i32), Instruction::new(EXIT, 0, 0, 0, 0)]
+    };
     let mut program = Vec::new();
     let mut can_drop = false;
     for (index, step) in steps.iter().enumerate() {
@@ -166,5 +173,6 @@ pub(super) fn read_last_option() -> Vec<PacketStep> {
         run(ADD, 2, 0, 0, -OPTION_BYTES),
     ];
     let load = [run(LOAD_WORD, 2, STACK, -8, 0), run(LOAD_WORD, 3, STACK, -4, 0)];
-    [&[run(SET, 2, 0, 0, 0)][..], &READ_PACKET, &find_tcp, &READ_PACKET, &find_option, &READ_PACKET, &load].concat()
+    [&[run(SET, 2, 0, 0, 0)][..], &READ_PACKET, &find_tcp, &READ_PACKET, &find_option, &READ_PACKET, &load]
+        .concat()
 }

@@ -32,7 +32,9 @@ pub(crate) enum DockerError {
     UnknownParameter { supported: String, key: String },
     #[error("the Docker parameter '{key}' has an invalid value")]
     InvalidParameter { key: String },
-    #[error("{feature} needs 'docker' in the agent's --containerizers, and for a team also --docker_for_teams")]
+    #[error(
+        "{feature} needs 'docker' in the agent's --containerizers, and for a team also --docker_for_teams"
+    )]
     NeedsDaemon { feature: String },
     #[error(transparent)]
     Step(#[from] StepError),

@@ -13,7 +13,11 @@ fn run_job(test: &ImageCluster, name: &str, fields: &str) -> String {
 
 /// Moves the tag of the image `app` to a build whose file `/build` has a text.
 fn push_build(test: &ImageCluster, text: &str) -> Digest {
-    test.registry.push("app", &json!({}), &[TarLayer::busybox(), TarLayer::new().file("build", text).finish()])
+    test.registry.push(
+        "app",
+        &json!({}),
+        &[TarLayer::busybox(), TarLayer::new().file("build", text).finish()],
+    )
 }
 
 #[test]

@@ -229,9 +229,16 @@ impl Tables {
         }
         let team = service.name.team();
         for name in self.jobs.keys_in(&team) {
-            let Some(reader) = submitted.get(name).copied().or_else(|| self.active_spec(name)) else { continue };
+            let Some(reader) = submitted.get(name).copied().or_else(|| self.active_spec(name)) else {
+                continue;
+            };
             if !reader.task.joins_cluster_network()
-                && reader.task.file_needs().instances.iter().any(|written| resolve(name, written) == service.name)
+                && reader
+                    .task
+                    .file_needs()
+                    .instances
+                    .iter()
+                    .any(|written| resolve(name, written) == service.name)
             {
                 return Err(Refusal::Invalid(format!(
                     "a template of '{name}' reaches '{}' through the ports of its hosts; add on_host = true to the \
@@ -255,7 +262,8 @@ fn admits(service: &JobSpec, reader: &JobSpec) -> bool {
 /// Reports whether only the jobs in the network `cluster` can reach the instances of a service.
 fn is_closed_to_hosts(service: &JobSpec, policy: &AccessPolicy) -> bool {
     let task = &service.task;
-    let is_mapped = |index| task.needs_host_port(index) || (!policy.separates_teams() && task.is_routed(index));
+    let is_mapped =
+        |index| task.needs_host_port(index) || (!policy.separates_teams() && task.is_routed(index));
     task.joins_cluster_network() && !(0..task.ports.len()).any(is_mapped)
 }
 

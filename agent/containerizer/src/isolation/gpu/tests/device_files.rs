@@ -54,7 +54,10 @@ async fn container_can_only_open_its_own_gpus() {
     let isolators = Isolators::from_names("cgroups/devices,gpu", &context).unwrap();
     let plan = |name: &str, gpus: &str| {
         let spec = spec(name, gpus);
-        isolators.prepare(&NewContainer { spec: &spec, sandbox: temp.path(), shares_network: true }).unwrap().0
+        isolators
+            .prepare(&NewContainer { spec: &spec, sandbox: temp.path(), shares_network: true })
+            .unwrap()
+            .0
     };
     let [none, one, two] =
         [("none", "cpus:1"), ("one", "gpus:1"), ("two", "gpus:1")].map(|(name, gpus)| plan(name, gpus));
@@ -93,7 +96,8 @@ async fn automatic_isolator_hides_only_gpus_and_what_their_group_opens() {
     let names = "auto,-cgroups/cpu,-cgroups/mem,-cgroups/pids,-filesystem/linux,-disk/du,-network/ports,-network/reserved_ports,-network/localhost";
     let isolators = Isolators::from_names(names, &context).unwrap();
     let spec = spec("one", "gpus:1");
-    let (plan, _) = isolators.prepare(&NewContainer { spec: &spec, sandbox: temp.path(), shares_network: true }).unwrap();
+    let (plan, _) =
+        isolators.prepare(&NewContainer { spec: &spec, sandbox: temp.path(), shares_network: true }).unwrap();
     assert_eq!(open_errors(temp.path(), &plan, &[0, 1, 2, 3]), ["ENXIO", "EPERM", "ENXIO", "EPERM"]);
     assert_eq!(isolators.cleanup(&"one".into()), [""; 0]);
     remove_cgroups(&context);

@@ -137,8 +137,10 @@ impl GpuHarness {
     ) -> Result<(BTreeMap<String, String>, Value), String> {
         let spec = spec(container, &format!("cpus:1;gpus:{gpus}"));
         let mut plan = LaunchPlan::default();
-        let prepared =
-            self.isolator.prepare(&NewContainer { spec: &spec, sandbox: self.directory.path(), shares_network: true }, &mut plan);
+        let prepared = self.isolator.prepare(
+            &NewContainer { spec: &spec, sandbox: self.directory.path(), shares_network: true },
+            &mut plan,
+        );
         prepared.map(|state| (plan.environment.into_iter().collect(), state)).map_err(|error| error.0)
     }
 

@@ -149,7 +149,11 @@ impl StoreActor {
         let directory = StoreDirectory::new(settings, work_dir);
         Ok(Self {
             catalog: Catalog::new(directory.read_records()?),
-            store: ImageStore { address: Address::new(), directory: Arc::new(directory), tag_checks: Arc::default() },
+            store: ImageStore {
+                address: Address::new(),
+                directory: Arc::new(directory),
+                tag_checks: Arc::default(),
+            },
             pulls: BTreeMap::new(),
             turns: Turns::new(MAX_PULLS_PER_TEAM, SHARED_PULLS),
             claimed: BTreeSet::new(),

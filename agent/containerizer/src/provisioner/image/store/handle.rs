@@ -119,8 +119,12 @@ impl ImageStore {
             let permit = permits.acquire_owned().await.expect("the permits for checks must stay open");
             on_thread(move || {
                 let _permit = permit;
-                let logins =
-                    store.directory.settings.logins.with(own.login.as_deref()).during("its login is invalid")?;
+                let logins = store
+                    .directory
+                    .settings
+                    .logins
+                    .with(own.login.as_deref())
+                    .during("its login is invalid")?;
                 store.puller(&own, &logins, &PullProgress::default()).is_latest(&build)
             })
             .await
