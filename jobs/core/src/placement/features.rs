@@ -50,7 +50,8 @@ fn remedy(feature: HostFeature) -> &'static str {
              or 'meseta local' on a host that allows user namespaces"
         }
         HostFeature::DockerDaemon => {
-            "'privileged' or one of its Docker parameters needs an agent with 'docker' in --containerizers"
+            "'privileged' or one of its Docker parameters needs an agent with 'docker' in --containerizers, \
+             and for a team also --docker_for_teams"
         }
         HostFeature::Bridge => {
             "the network 'bridge' and container ports need an agent that runs as root, \

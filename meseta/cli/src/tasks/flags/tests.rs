@@ -140,6 +140,28 @@ fn updated(flags: &[&str]) -> anyhow::Result<JobFile> {
 }
 
 #[test]
+fn update_replaces_only_a_number_that_meseta_has_chosen() {
+    let ports = |port: &str, flag: &str| {
+        let stored = format!(
+            "name = 'web'\ntype = 'service'\ncommand = 'serve'\nnetwork = 'cluster'\nports = [{port}]"
+        );
+        let mut line = parse(&[flag]);
+        let job = line
+            .task
+            .updated_job(&JobFile::parse(&stored).unwrap(), &line.update, &line.lifetime, &[])
+            .unwrap();
+        Vec::from_iter(job.ports.iter().map(|port| (port.service_port, port.container_port)))
+    };
+    let chosen = "{ container_port = 8080, is_chosen = true }";
+    assert_eq!(ports(chosen, "--publish=9000"), [(Some(9000), Some(8080))]);
+    assert_eq!(ports(chosen, "--network=host"), [(None, None)]);
+    assert_eq!(
+        ports("{ container_port = 8080 }", "--publish=9000"),
+        [(None, Some(8080)), (Some(9000), None)]
+    );
+}
+
+#[test]
 fn update_changes_only_what_its_flags_name() {
     for (flags, old, new) in [
         (&["--image=db:2"][..], "db:1", "db:2"),
