@@ -37,7 +37,7 @@ use crate::isolation::requirements;
 use crate::launch::child::COMMAND_EXECUTOR_READY;
 use crate::launch::output::OutputPipes;
 use crate::launch::server::ProcessKind;
-use crate::plan::{ContainerSpec, DEFAULT_PATH, LaunchSpec};
+use crate::plan::{ContainerSpec, DEFAULT_PATH, LaunchPlan, LaunchSpec};
 use crate::provisioner::admit::Provision;
 use crate::provisioner::error::ProvisionError;
 use crate::provisioner::rdma::MemoryBounds;
@@ -198,23 +198,7 @@ fn fork(
     lifecycle::take_share(parts, &spec.container_id)?;
     let (plan, states) = parts.isolators.prepare(&container)?;
     crash_points::reached("prepared");
-    let is_default = spec.executor.is_default();
-    let mut launch = LaunchSpec {
-        sandbox: sandbox.clone(),
-        user: spec.user.clone(),
-        command: (!spec.command_executor && !is_default).then(|| spec.executor.command.command.clone()),
-        environment: [default_variables(&sandbox), spec.environment.clone(), plan.environment.clone()]
-            .concat(),
-        plan,
-        pipe: spec.pod().is_none().then_some(pipe::VERSION),
-        adopts_orphans: cgroup.is_none(),
-        session_directory: None,
-        session_start: if is_default { SessionStart::default() } else { spec.needs.session_start.clone() },
-        task_runtime: TaskRuntime::Host,
-        first_id: 0,
-        agent_directory: is_default.then(|| parts.config.work_dir.clone()),
-    };
-    launch.plan.primary_group = spec.needs.primary_group;
+    let mut launch = describe_launch(parts, &container, plan, cgroup.is_some());
     expose_domain_socket(parts, &container, &mut launch);
     super::program::expose(parts, &container, &mut launch)?;
     share_cgroups(parts, &spec, &mut launch.plan);
@@ -256,6 +240,34 @@ fn fork(
         .map_err(StartError::FirstProcess)
         .and_then(|()| register(parts, &record));
     Ok(ForkedContainer { record, registered, launch_spec, user, stream, logger })
+}
+
+/// Returns the launch of a container with the plan of its isolators.
+fn describe_launch(
+    parts: &ContainerParts,
+    container: &NewContainer<'_>,
+    plan: LaunchPlan,
+    has_cgroup: bool,
+) -> LaunchSpec {
+    let NewContainer { spec, sandbox, .. } = *container;
+    let is_default = spec.executor.is_default();
+    let mut launch = LaunchSpec {
+        sandbox: sandbox.to_owned(),
+        user: spec.user.clone(),
+        command: (!spec.command_executor && !is_default).then(|| spec.executor.command.command.clone()),
+        environment: [default_variables(sandbox), spec.environment.clone(), plan.environment.clone()]
+            .concat(),
+        plan,
+        pipe: spec.pod().is_none().then_some(pipe::VERSION),
+        adopts_orphans: !has_cgroup,
+        session_directory: None,
+        session_start: if is_default { SessionStart::default() } else { spec.needs.session_start.clone() },
+        task_runtime: TaskRuntime::Host,
+        first_id: 0,
+        agent_directory: is_default.then(|| parts.config.work_dir.clone()),
+    };
+    launch.plan.primary_group = spec.needs.primary_group;
+    launch
 }
 
 fn add_rdma(parts: &ContainerParts, spec: &ContainerSpec, launch: &mut LaunchSpec) -> Result<(), StartError> {

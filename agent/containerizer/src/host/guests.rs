@@ -95,10 +95,11 @@ impl GuestSockets for GuestProcesses {
         let has_image = trees.values().any(|tree| tree.container_id.is_some());
         let roots = Vec::from_iter(trees.keys().copied());
         drop(trees);
-        if has_image {
-            return !self.search.find(inode).is_some_and(|holder| is_outside(holder, &roots));
+        let lacks_socket = |slirp: &i32| matches!(socket_holders::holds(*slirp, inode), Ok(false));
+        if !has_image && roots.iter().all(lacks_socket) {
+            return false;
         }
-        roots.into_iter().any(|slirp| socket_holders::holds(slirp, inode).unwrap_or(true))
+        !self.search.find(inode).is_some_and(|holder| is_outside(holder, &roots))
     }
 }
 
