@@ -119,10 +119,10 @@ pub struct ListedService {
     pub published_ports: Vec<AgentServicePort>,
     /// The ports of `VIP_n` labels.
     pub virtual_ports: Vec<LabeledPort>,
-    /// Present if the service has constraints: the subnets of the only hosts whose containers can be instances. Without
+    /// Present if the service has constraints: the only hosts whose containers can be instances. Without
     /// constraints, any host could get an instance anyway.
     #[serde(default)]
-    pub instance_subnets: Option<BTreeSet<Ipv4Net>>,
+    pub instance_hosts: Option<BTreeSet<AgentId>>,
 }
 
 impl ListedService {
@@ -130,16 +130,6 @@ impl ListedService {
     pub fn admits(&self, team: &TeamName, client: &ServiceMembership) -> bool {
         let is_neighbor = self.team == *team && client.segments().any(|name| self.segments.contains(name));
         self.is_public || is_neighbor || self.open_to.contains(team)
-    }
-
-    /// Reports whether the container with an address may be an instance.
-    pub fn may_run_at(&self, address: Ipv4Addr) -> bool {
-        self.instance_subnets.as_ref().is_none_or(|subnets| {
-            subnets
-                .range(..=Ipv4Net::from(address))
-                .next_back()
-                .is_some_and(|subnet| subnet.contains(&address))
-        })
     }
 }
 

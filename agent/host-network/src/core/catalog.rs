@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use containerizer::network::cluster::ClusterOutline;
+use ipnet::Ipv4Net;
 use protocol::directory::{COMMON_SEGMENT, ListedHost, ListedService, NetworkDirectory};
 use protocol::{AgentId, TeamName};
 
@@ -65,6 +66,8 @@ pub(crate) struct NameCatalog {
     teams: BTreeMap<TeamName, TeamNames>,
     /// The keys of services by their full names.
     full_names: BTreeMap<String, String>,
+    /// The agents by their subnets.
+    subnets: BTreeMap<Ipv4Net, AgentId>,
 }
 
 impl NameCatalog {
@@ -97,7 +100,9 @@ impl NameCatalog {
                 group.entry(alias.clone()).or_insert_with(|| key.clone());
             }
         }
-        let mut catalog = Self { directory, own, outline: Arc::default(), audiences, teams, full_names };
+        let subnets = directory.hosts.iter().map(|(id, host)| (host.subnet, id.clone())).collect();
+        let mut catalog =
+            Self { directory, own, outline: Arc::default(), audiences, teams, full_names, subnets };
         catalog.outline = Arc::new(outline(&catalog));
         Some(catalog)
     }
@@ -122,7 +127,10 @@ impl NameCatalog {
     /// can evade the constraints of a service.
     pub(super) fn service_of(&self, container: &AnnouncedContainer) -> Option<&ListedService> {
         let key = self.teams.get(&container.team)?.tags.get(&container.service?)?;
-        self.directory.services.get(key).filter(|service| service.may_run_at(container.address))
+        let service = self.directory.services.get(key)?;
+        let Some(hosts) = &service.instance_hosts else { return Some(service) };
+        let (subnet, host) = self.subnets.range(..=Ipv4Net::from(container.address)).next_back()?;
+        (subnet.contains(&container.address) && hosts.contains(host)).then_some(service)
     }
 
     /// Returns the service that a name means for a container, if the container may reach it.

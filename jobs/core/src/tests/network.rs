@@ -385,9 +385,6 @@ fn directory_lists_the_hosts_of_a_service_with_constraints() {
     let directory = AgentDirectories::default().exchange(cluster);
     let name = id("db");
     let task = cluster.jobs.tables.tasks(&name).next().unwrap();
-    assert_eq!(
-        directory.services["db"].instance_subnets,
-        Some([directory.hosts[&task.agent_id].subnet].into())
-    );
-    assert_eq!(directory.services["free"].instance_subnets, None);
+    assert_eq!(directory.services["db"].instance_hosts, Some([task.agent_id.clone()].into()));
+    assert_eq!(directory.services["free"].instance_hosts, None);
 }

@@ -58,7 +58,7 @@ fn directory(hosts: usize) -> NetworkDirectory {
         is_public: false,
         published_ports: Vec::new(),
         virtual_ports: Vec::new(),
-        instance_subnets: None,
+        instance_hosts: None,
     };
     NetworkDirectory {
         lost_subnets: [].into(),

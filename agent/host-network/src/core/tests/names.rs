@@ -131,7 +131,7 @@ fn query_for_ipv6_gets_an_empty_answer_without_an_error() {
 #[test]
 fn only_the_hosts_of_a_constrained_service_can_announce_instances() {
     let mut listed = directory(3);
-    listed.services.get_mut(DB).unwrap().instance_subnets = Some([super::subnet(1)].into());
+    listed.services.get_mut(DB).unwrap().instance_hosts = Some([super::agent_id(1)].into());
     let mut world = NetworkWorld::new(1, &listed);
     for host in [0, 1, 2] {
         world.set(host, host as u8, Serving::Ready);

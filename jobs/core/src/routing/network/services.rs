@@ -5,11 +5,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use api::job_file::{ALL_TEAMS, JobId, JobKind, JobSpec, PortSpec, VipHost};
 use api::jobs::ServiceReach;
-use ipnet::Ipv4Net;
-use protocol::TeamName;
 use protocol::directory::{
     AgentServicePort, LabeledPort, LabeledTarget, ListedService, PortTransport, SERVICE_DOMAIN,
 };
+use protocol::{AgentId, TeamName};
 
 use super::ClusterNetwork;
 use crate::dns_names::team_label;
@@ -75,14 +74,6 @@ pub(crate) fn max_backends(spec: &JobSpec) -> usize {
     }
     let largest = spec.autoscale().map_or(spec.size(), |autoscale| autoscale.max) as usize;
     (2 * largest).clamp(MIN_BACKENDS, MAX_VIP_BACKENDS)
-}
-
-/// Returns the subnets of the hosts on which the scheduler has placed a service, if that has constraints. Listing the
-/// hosts of all services would send each launch to all agents.
-fn instance_subnets(tables: &Tables, spec: &JobSpec) -> Option<BTreeSet<Ipv4Net>> {
-    let is_confined = spec.task.joins_cluster_network() && !spec.placement.constraints.is_empty();
-    let subnet = |task: &Attempt| Some(tables.subnets.get(&task.agent_id)?.host.subnet);
-    is_confined.then(|| tables.tasks(&spec.name).filter_map(subnet).collect())
 }
 
 impl ClusterNetwork {
@@ -163,8 +154,21 @@ impl ClusterNetwork {
                 Vec::new()
             },
             virtual_ports: self.labeled_ports(tables, masters, spec)?,
-            instance_subnets: instance_subnets(tables, spec),
+            instance_hosts: self.instance_hosts(tables, spec),
         })
+    }
+
+    /// Returns the hosts on which the scheduler has placed a service, if that has constraints. Listing the hosts of all
+    /// services would send each launch to all agents.
+    fn instance_hosts(&self, tables: &Tables, spec: &JobSpec) -> Option<BTreeSet<AgentId>> {
+        if !spec.task.joins_cluster_network() || spec.placement.constraints.is_empty() {
+            return None;
+        }
+        let listed =
+            self.directory.services.get(spec.name.as_str()).and_then(|old| old.instance_hosts.as_ref());
+        // An instance that only the masters cannot reach still serves while its replacement starts.
+        let cut_off = listed.into_iter().flatten().filter(|id| !tables.abandoned.keys_on(id).is_empty());
+        Some(tables.tasks(&spec.name).map(|task| &task.agent_id).chain(cut_off).cloned().collect())
     }
 
     fn labeled_ports(
