@@ -119,6 +119,10 @@ pub struct ListedService {
     pub published_ports: Vec<AgentServicePort>,
     /// The ports of `VIP_n` labels.
     pub virtual_ports: Vec<LabeledPort>,
+    /// Present if the service has constraints: the only hosts whose containers can be instances. Without
+    /// constraints, any host could get an instance anyway.
+    #[serde(default)]
+    pub instance_hosts: Option<BTreeSet<AgentId>>,
 }
 
 impl ListedService {

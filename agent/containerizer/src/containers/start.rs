@@ -37,8 +37,7 @@ use crate::isolation::requirements;
 use crate::launch::child::COMMAND_EXECUTOR_READY;
 use crate::launch::output::OutputPipes;
 use crate::launch::server::ProcessKind;
-use crate::network::INGRESS_IP_VARIABLE;
-use crate::plan::{ContainerSpec, DEFAULT_PATH, LaunchSpec};
+use crate::plan::{ContainerSpec, DEFAULT_PATH, LaunchPlan, LaunchSpec};
 use crate::provisioner::admit::Provision;
 use crate::provisioner::error::ProvisionError;
 use crate::provisioner::rdma::MemoryBounds;
@@ -187,7 +186,11 @@ fn fork(
     crash_points::reached("sandbox-created");
     disk_users::label_volumes(parts, &spec.container_id, &spec.resources)?;
     let cgroup = parts.tree.prepare(&spec.container_id).map_err(StartError::Cgroup)?;
-    let container = NewContainer { spec: &spec, sandbox: &sandbox };
+    let container = NewContainer {
+        spec: &spec,
+        sandbox: &sandbox,
+        shares_network: parts.provisioner.uses_host_network(&spec),
+    };
     if parts.config.must_enforce_limits {
         requirements::check_limits(&container, &parts.isolators)?;
     }
@@ -195,24 +198,9 @@ fn fork(
     lifecycle::take_share(parts, &spec.container_id)?;
     let (plan, states) = parts.isolators.prepare(&container)?;
     crash_points::reached("prepared");
-    let is_default = spec.executor.is_default();
-    let mut launch = LaunchSpec {
-        sandbox: sandbox.clone(),
-        user: spec.user.clone(),
-        command: (!spec.command_executor && !is_default).then(|| spec.executor.command.command.clone()),
-        environment: [default_variables(&sandbox), spec.environment.clone(), plan.environment.clone()]
-            .concat(),
-        plan,
-        pipe: spec.pod().is_none().then_some(pipe::VERSION),
-        adopts_orphans: cgroup.is_none(),
-        session_directory: None,
-        session_start: if is_default { SessionStart::default() } else { spec.needs.session_start.clone() },
-        task_runtime: TaskRuntime::Host,
-        first_id: 0,
-        agent_directory: is_default.then(|| parts.config.work_dir.clone()),
-    };
-    launch.plan.primary_group = spec.needs.primary_group;
-    expose_agent(parts, &container, &mut launch)?;
+    let mut launch = describe_launch(parts, &container, plan, cgroup.is_some());
+    expose_domain_socket(parts, &container, &mut launch);
+    super::program::expose(parts, &container, &mut launch)?;
     share_cgroups(parts, &spec, &mut launch.plan);
     add_rdma(parts, &spec, &mut launch)?;
     if let Some(provision) = provision {
@@ -233,7 +221,7 @@ fn fork(
     let ForkedProcesses { pid, stream, logger } =
         fork_processes(parts, &spec, &launch, heritage.main_process_kind(), cgroup.as_deref())?;
     crash_points::reached("forked");
-    record_guest(parts, &spec, &launch, pid);
+    record_guest(parts, &spec, pid);
     let mut record = ContainerRecord {
         images,
         container_id: spec.container_id,
@@ -254,19 +242,32 @@ fn fork(
     Ok(ForkedContainer { record, registered, launch_spec, user, stream, logger })
 }
 
-/// Gives a container what it needs from its agent: the socket, the program, and the address on which the ingress listens.
-fn expose_agent(
+/// Returns the launch of a container with the plan of its isolators.
+fn describe_launch(
     parts: &ContainerParts,
     container: &NewContainer<'_>,
-    launch: &mut LaunchSpec,
-) -> Result<(), StartError> {
-    expose_domain_socket(parts, container, launch);
-    super::program::expose(parts, container, launch)?;
-    if container.spec.needs.is_ingress() {
-        let ip = parts.config.provisioner.networks.published_on.listen_ip();
-        launch.environment.push((INGRESS_IP_VARIABLE.to_owned(), ip.to_string()));
-    }
-    Ok(())
+    plan: LaunchPlan,
+    has_cgroup: bool,
+) -> LaunchSpec {
+    let NewContainer { spec, sandbox, .. } = *container;
+    let is_default = spec.executor.is_default();
+    let mut launch = LaunchSpec {
+        sandbox: sandbox.to_owned(),
+        user: spec.user.clone(),
+        command: (!spec.command_executor && !is_default).then(|| spec.executor.command.command.clone()),
+        environment: [default_variables(sandbox), spec.environment.clone(), plan.environment.clone()]
+            .concat(),
+        plan,
+        pipe: spec.pod().is_none().then_some(pipe::VERSION),
+        adopts_orphans: !has_cgroup,
+        session_directory: None,
+        session_start: if is_default { SessionStart::default() } else { spec.needs.session_start.clone() },
+        task_runtime: TaskRuntime::Host,
+        first_id: 0,
+        agent_directory: is_default.then(|| parts.config.work_dir.clone()),
+    };
+    launch.plan.primary_group = spec.needs.primary_group;
+    launch
 }
 
 fn add_rdma(parts: &ContainerParts, spec: &ContainerSpec, launch: &mut LaunchSpec) -> Result<(), StartError> {
@@ -320,9 +321,9 @@ fn fork_processes(
 }
 
 /// Makes a local cluster ask for a login if a task with an image, or a session in one, connects from the host's network.
-fn record_guest(parts: &ContainerParts, spec: &ContainerSpec, launch: &LaunchSpec, pid: i32) {
+fn record_guest(parts: &ContainerParts, spec: &ContainerSpec, pid: i32) {
     let Some(guests) = &parts.config.provisioner.networks.guests else { return };
-    let is_guest = (spec.command_executor && spec.has_image() && launch.plan.network.is_none())
+    let is_guest = (spec.has_image() && parts.provisioner.uses_host_network(spec))
         || spec.container_id.parent().is_some_and(|parent| guests.includes(&parent));
     if is_guest {
         guests.add(pid, Some(spec.container_id.clone()));

@@ -96,6 +96,7 @@ fn port_is_exposed_only_as_far_as_its_file_asks() {
     let cluster = with_teams(1);
     for (lines, on_servers, on_laptop) in [
         ("ports=[{name='http'}]", Team, Team),
+        ("ports=[{name='metrics'}]", Team, Team),
         ("ports=[{}];discovery.open_to=['ml']", NamedTeams, NamedTeams),
         ("ports=[{service_port=8080,loopback=true}]", Loopback, Loopback),
         ("ports=[{route.hosts=['a.example']}]", Route, Loopback),
@@ -150,4 +151,31 @@ fn service_runs_without_the_network_and_names_what_is_missing() {
         let warning = cluster.jobs.explainer().submission_warning(&"web".into()).unwrap();
         assert!(warning.contains(remedy), "{warning}");
     }
+}
+
+#[test]
+fn update_closes_no_port_that_a_template_in_the_host_network_uses() {
+    let mut cluster = with_teams(1);
+    let db = |port: &str| format!("command='x';network='cluster';ports=[{{name='sql'{port}}}]");
+    let reader = |network: &str| {
+        let file = "{path='hosts',template=true,content='{{ instances(\"db\") }}'}";
+        format!("command='x';network='{network}';files=[{file}]")
+    };
+    cluster.submit("db", "service", &db(",on_host=true"), 1);
+    cluster.submit("proxy", "service", &reader("host"), 1);
+    let refusal = cluster.try_submit("db", "service", &db("")).unwrap_err();
+    assert!(format!("{refusal:?}").contains("on_host = true"), "{refusal:?}");
+    cluster.submit("proxy", "service", &reader("cluster"), 1);
+    cluster.try_submit("db", "service", &db("")).unwrap();
+}
+
+#[test]
+fn port_records_who_has_chosen_its_number_without_new_tasks() {
+    let spec = |port: &str| {
+        submission("web", "service", &format!("command='x';network='cluster';ports=[{port}]")).spec
+    };
+    let of_meseta = spec("{}");
+    let of_user = spec("{container_port=8080}");
+    assert!(of_meseta.task.ports[0].is_chosen && !of_user.task.ports[0].is_chosen);
+    assert_eq!(of_meseta.task_fields(), of_user.task_fields());
 }

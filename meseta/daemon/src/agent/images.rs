@@ -69,6 +69,10 @@ pub struct ImageFlags {
     /// With 'docker,mesos', a Docker daemon runs the containers of type DOCKER.
     #[arg(long, value_name = "NAME,...", default_value = "mesos", value_parser = containerizers)]
     containerizers: Names,
+    /// Let that daemon also run the containers of teams, which then reach the unpublished ports of other teams
+    /// (default: only those of the team 'default').
+    #[arg(long)]
+    docker_for_teams: bool,
     /// Socket of Docker or Podman.
     #[arg(long, value_name = "PATH", default_value = "/var/run/docker.sock", value_parser = absolute_path)]
     #[arg(alias = "docker_sock")]
@@ -133,11 +137,15 @@ impl ImageFlags {
         if self.image_providers.contains("appc") {
             tracing::warn!("'appc' in --image_providers has no effect; tasks with such images are rejected");
         }
+        if self.docker_for_teams && !self.containerizers.contains("docker") {
+            return Err(invalid("docker_for_teams", "it needs 'docker' in --containerizers"));
+        }
         let docker = DockerSettings {
             socket: self.docker_socket.clone(),
             timeout: self.docker_timeout,
             kill_orphans: self.docker_kill_orphans,
             remove_delay: self.docker_remove_delay,
+            admits_teams: self.docker_for_teams,
         };
         Ok(ProvisionerSettings {
             provides_images: self.image_providers.contains("docker"),
@@ -154,6 +162,7 @@ impl ImageFlags {
                 UserNamespaceMode::Off => Some(false),
             },
             first_id: self.user_namespace_first_id,
+            shares_rdma: networks.infiniband_for_teams,
             seccomp_dir: self.seccomp_config_dir.clone(),
             seccomp_profile: self.seccomp_profile_name.clone(),
             seccomp_for_all: isolation.contains("linux/seccomp") || self.seccomp_profile_name.is_some(),
@@ -250,6 +259,13 @@ pub struct NetworkFlags {
     /// Connect the network 'cluster' without encryption where this host or another one lacks WireGuard.
     #[arg(long)]
     allow_unencrypted_network: bool,
+    /// Give the tasks of teams the host's InfiniBand devices, whose traffic bypasses the filters between teams
+    /// (default: only the team 'default').
+    #[arg(long)]
+    infiniband_for_teams: bool,
+    /// Without root: let containers reach this computer's 127.0.0.1 at 10.0.2.2.
+    #[arg(long)]
+    share_localhost: bool,
     /// Directory that contains CNI network configurations.
     #[arg(long, value_name = "DIR", value_parser = absolute_path)]
     network_cni_config_dir: Option<PathBuf>,
@@ -279,6 +295,7 @@ impl NetworkFlags {
             bridge_subnet: self.bridge_subnet,
             bridge_mtu: self.bridge_mtu,
             allows_vxlan: self.allow_unencrypted_network,
+            shares_localhost: self.share_localhost,
             bridge_prefix: self.bridge_subnet6,
             replaces_host: isolation.contains("network/port_mapping"),
             dns,

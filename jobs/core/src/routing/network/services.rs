@@ -5,10 +5,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use api::job_file::{ALL_TEAMS, JobId, JobKind, JobSpec, PortSpec, VipHost};
 use api::jobs::ServiceReach;
-use protocol::TeamName;
 use protocol::directory::{
     AgentServicePort, LabeledPort, LabeledTarget, ListedService, PortTransport, SERVICE_DOMAIN,
 };
+use protocol::{AgentId, TeamName};
 
 use super::ClusterNetwork;
 use crate::dns_names::team_label;
@@ -154,7 +154,21 @@ impl ClusterNetwork {
                 Vec::new()
             },
             virtual_ports: self.labeled_ports(tables, masters, spec)?,
+            instance_hosts: self.instance_hosts(tables, spec),
         })
+    }
+
+    /// Returns the hosts on which the scheduler has placed a service, if that has constraints. Listing the hosts of all
+    /// services would send each launch to all agents.
+    fn instance_hosts(&self, tables: &Tables, spec: &JobSpec) -> Option<BTreeSet<AgentId>> {
+        if !spec.task.joins_cluster_network() || spec.placement.constraints.is_empty() {
+            return None;
+        }
+        let listed =
+            self.directory.services.get(spec.name.as_str()).and_then(|old| old.instance_hosts.as_ref());
+        // An instance that only the masters cannot reach still serves while its replacement starts.
+        let cut_off = listed.into_iter().flatten().filter(|id| !tables.abandoned.keys_on(id).is_empty());
+        Some(tables.tasks(&spec.name).map(|task| &task.agent_id).chain(cut_off).cloned().collect())
     }
 
     fn labeled_ports(
