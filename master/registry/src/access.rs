@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use access::{AccessState, AccessToken, CHOSEN_NAME_SUFFIX, PolicyChange, PolicyRejection, ProviderLogin};
-use protocol::UnixTime;
+use protocol::{TeamName, UnixTime};
 use serde::{Deserialize, Serialize};
 
 use super::{HostChange, KeyChange, MAX_ASSIGNED_ATTRIBUTES, SealedValue, State};
@@ -136,7 +136,8 @@ fn change_policy(access: &mut AccessState, change: &PolicyChange) -> Result<(), 
         // A principal with only a token has no record, but may own jobs and secrets.
         if login.name.ends_with(CHOSEN_NAME_SUFFIX)
             && !access.policy.directory.users.contains_key(&login.name)
-            && !logins_of(access, &login.name).is_empty()
+            && (!logins_of(access, &login.name).is_empty()
+                || access.policy.directory.abandoned_teams.contains(&TeamName::personal(&login.name)))
         {
             return Err(PolicyRejection::NameTaken.into());
         }

@@ -103,7 +103,10 @@ fn policy_size_limit(change: &PolicyChange, directory: &Directory) -> Option<usi
             let keeps_groups = user.is_none_or(|user| user.groups.is_subset(&login.groups));
             keeps_groups.then_some(MAX_BYTES_FOR_LOGINS)
         }
-        PolicyChange::SetRules(_) | PolicyChange::RemoveTeam { .. } | PolicyChange::RemoveUser { .. } => None,
+        PolicyChange::SetRules(_)
+        | PolicyChange::RemoveTeam { .. }
+        | PolicyChange::RemoveUser { .. }
+        | PolicyChange::Abandon { .. } => None,
     }
 }
 

@@ -29,6 +29,8 @@ pub struct Directory {
     pub personal_defaults: Team,
     /// Names of former shared teams. A principal of such a name must not inherit their history and sandboxes.
     pub removed_teams: BTreeSet<TeamName>,
+    /// The personal teams of principals without a record whose tokens were revoked. Nobody else may inherit them either.
+    pub abandoned_teams: BTreeSet<TeamName>,
 }
 
 impl Directory {

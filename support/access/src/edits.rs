@@ -55,6 +55,13 @@ pub enum AccessEdit {
     JoinGeneration(u64),
     /// Replaces the keys of the cluster.
     Keys(Arc<ClusterKeys>),
+    /// Marks a personal team as abandoned, or lifts that mark.
+    AbandonedTeam {
+        /// The name of the team.
+        name: TeamName,
+        /// `false` if the name was given away on purpose.
+        is_abandoned: bool,
+    },
 }
 
 impl Published for AccessState {
@@ -102,6 +109,12 @@ impl Published for AccessState {
             AccessEdit::RemovedTeam { name, is_removed: false } => {
                 Arc::make_mut(directory).removed_teams.remove(&name);
             }
+            AccessEdit::AbandonedTeam { name, is_abandoned: true } => {
+                Arc::make_mut(directory).abandoned_teams.insert(name);
+            }
+            AccessEdit::AbandonedTeam { name, is_abandoned: false } => {
+                Arc::make_mut(directory).abandoned_teams.remove(&name);
+            }
             AccessEdit::User { name, user } => {
                 Arc::make_mut(directory).users.set(name, user.map(Arc::unwrap_or_clone))
             }
@@ -116,13 +129,19 @@ impl Published for AccessState {
 }
 
 fn directory_edits(directory: &Directory, older: &Directory) -> Vec<AccessEdit> {
-    let Directory { teams, users, personal_defaults, removed_teams } = directory;
+    let Directory { teams, users, personal_defaults, removed_teams, abandoned_teams } = directory;
     let mut edits = Vec::new();
     for (name, team) in teams.differences(&older.teams) {
         edits.push(AccessEdit::Team { name: name.clone(), team: team.cloned() });
     }
     for name in removed_teams.symmetric_difference(&older.removed_teams) {
         edits.push(AccessEdit::RemovedTeam { name: name.clone(), is_removed: removed_teams.contains(name) });
+    }
+    for name in abandoned_teams.symmetric_difference(&older.abandoned_teams) {
+        edits.push(AccessEdit::AbandonedTeam {
+            name: name.clone(),
+            is_abandoned: abandoned_teams.contains(name),
+        });
     }
     for (name, user) in users.differences(&older.users) {
         edits.push(AccessEdit::User { name: name.clone(), user: user.cloned().map(Arc::new) });

@@ -45,6 +45,8 @@ pub enum PolicyChange {
     RemoveUser { name: String },
     /// Records a login at the identity provider. The registry also stores its token.
     LogIn(ProviderLogin),
+    /// Reserves the name of a principal without a record, before its token is revoked.
+    Abandon { principal: String },
 }
 
 /// Reason why a change had no effect.
@@ -120,6 +122,9 @@ impl AccessPolicy {
             }
             PolicyChange::RemoveUser { name } => directory.remove_user(name)?,
             PolicyChange::LogIn(login) => directory.log_in(login)?,
+            PolicyChange::Abandon { principal } => {
+                directory.abandoned_teams.insert(TeamName::personal(principal));
+            }
         }
         if directory.teams.len() > MAX_TEAMS || directory.users.len() > MAX_USERS {
             return Err(PolicyRejection::TooMany);
@@ -138,6 +143,7 @@ impl Directory {
             return Err(PolicyRejection::NameTaken);
         }
         self.removed_teams.remove(name);
+        self.abandoned_teams.remove(name);
         self.install_shared_team(name, team)
     }
 
@@ -215,6 +221,7 @@ impl Directory {
             return Err(PolicyRejection::InvalidUserName);
         }
         if !self.users.contains_key(name) {
+            self.abandoned_teams.remove(&personal);
             let account = self.account(name).map(str::to_owned);
             self.users.set(name.to_owned(), Some(User { account, ..User::default() }));
         }

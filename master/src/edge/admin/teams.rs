@@ -13,7 +13,7 @@ use api::{ApiError, ErrorCode};
 use libactor::Time;
 use libactor::sync::lock;
 use protocol::{Owner, Role, TeamName};
-use registry::AccessChange;
+use registry::{AccessChange, State};
 use router::{Failure, Json};
 
 use super::administrator::{Administrator, RegistryClient};
@@ -69,11 +69,16 @@ pub(crate) async fn create_team(
     }
     let registry = admin.registry().await?;
     let directory = &registry.access.policy.directory;
-    // A principal with only a token, a password or a certificate has a personal team, but no record.
-    let was_personal = !directory.has_team(&name) && registry.has_data_of(&name);
-    check_restoration(was_personal || directory.removed_teams.contains(&name), request.restore)?;
+    let is_removed = directory.removed_teams.contains(&name);
+    check_restoration(is_removed || has_unrecorded_owner(&registry, &name), request.restore)?;
     let policy = commit(&admin, PolicyChange::CreateTeam { name: name.clone(), team }).await?;
     Ok(Json(describe(&policy.directory, &name)))
+}
+
+/// Reports whether a name is that of a principal who has worked with only a token, a password or a certificate.
+fn has_unrecorded_owner(registry: &State, name: &TeamName) -> bool {
+    let directory = &registry.access.policy.directory;
+    !directory.has_team(name) && (directory.abandoned_teams.contains(name) || registry.has_data_of(name))
 }
 
 /// Checks that a name is used again only for its former owner. The name is the identity under which hosts, backups and
@@ -231,8 +236,11 @@ pub(crate) async fn add_user(
     for (team, right) in &request.teams {
         teams.insert(team.parse().map_err(ApiError::invalid)?, right.parse().map_err(ApiError::invalid)?);
     }
-    let directory = admin.registry().await?.access.policy.directory.clone();
-    check_restoration(directory.is_removed(&request.name), request.restore)?;
+    let access = admin.registry().await?.access.clone();
+    let directory = &access.policy.directory;
+    let has_left = directory.abandoned_teams.contains(&TeamName::personal(&request.name))
+        && access.tokens.of_principal(&request.name).next().is_none();
+    check_restoration(has_left || directory.is_removed(&request.name), request.restore)?;
     let mut queue = None;
     if !request.queue.is_empty() {
         let old = directory.users.get(&request.name).map(|user| user.queue);
@@ -252,9 +260,13 @@ pub(crate) async fn remove_user(
     admin: Administrator,
     Json(TeamOrUser { name }): Json<TeamOrUser>,
 ) -> Result<Json<RemovedUser>, Failure> {
-    let access = admin.registry().await?.access.clone();
-    let directory = &access.policy.directory;
-    if !directory.users.contains_key(&name) && access.tokens.of_principal(&name).next().is_none() {
+    let registry = admin.registry().await?;
+    let directory = &registry.access.policy.directory;
+    let has_token = registry.access.tokens.of_principal(&name).next().is_some();
+    if !directory.users.contains_key(&name)
+        && !has_token
+        && !has_unrecorded_owner(&registry, &TeamName::personal(&name))
+    {
         return Err(ApiError::new(
             ErrorCode::NotFound,
             "there is no such user: 'meseta auth user list' shows all",

@@ -5,14 +5,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ::access::{AccessToken, Level, NODE_ROLES, TokenHash};
+use ::access::{AccessToken, Level, NODE_ROLES, PolicyChange, TokenHash};
 use api::tokens::{
     CREATE, CreateToken, CreatedToken, LIST, REVOKE, REVOKE_NODE, ROTATE, RevokeNode, RevokedNode,
     TokenDescription, TokenList, TokenReference,
 };
 use api::{ApiError, Empty, ErrorCode};
 use libactor::login::Token;
-use protocol::{Attributes, UnixTime};
+use protocol::{Attributes, TeamName, UnixTime};
 use registry::{AccessChange, AgentNode, HostChange, State};
 use router::{Failure, Json};
 
@@ -89,6 +89,18 @@ pub(crate) async fn revoke_token(
     admin: Administrator,
     Json(token): Json<TokenReference>,
 ) -> Result<Json<TokenReference>, Failure> {
+    let access = admin.registry().await?.access.clone();
+    let login = access
+        .tokens
+        .get(&token.id)
+        .filter(|own| own.role == Level::Framework.name() || own.role == Level::Operator.name());
+    if let Some(login) =
+        login.filter(|login| !access.policy.directory.has_team(&TeamName::personal(&login.principal)))
+    {
+        // The token may be the last trace of a principal whose logs and backups remain.
+        let change = PolicyChange::Abandon { principal: login.principal.clone() };
+        admin.commit(AccessChange::Policy(Box::new(change))).await?;
+    }
     admin.commit(AccessChange::RevokeToken { id: token.id.clone() }).await?;
     Ok(Json(token))
 }

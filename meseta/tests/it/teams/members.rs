@@ -97,10 +97,11 @@ fn name_of_a_removed_team_or_user_passes_to_nobody_else() {
 fn new_team_inherits_nothing_from_a_principal_without_a_record() {
     let cluster = University::start();
     let token = cluster.command("", "auth token create --principal=robot --role=framework").unwrap();
-    let submit = || cluster.command(&token, "submit --name=nightly --hold --command=true");
-    wait_until("the token is not valid", || submit().is_ok());
     cluster.command("", &format!("auth token revoke {token}")).unwrap();
-    assert_refused(cluster.command("", "team create robot --members=alice"), "may still exist");
+    for command in ["team create robot --members=alice", "auth user add robot"] {
+        assert_refused(cluster.command("", command), "may still exist");
+    }
+    cluster.command("", "auth user rm robot").unwrap();
 }
 
 #[test]
