@@ -23,7 +23,7 @@ fn create(containers: &TestContainerizer, id: &str) -> PathBuf {
     let work_dir = containers.directory.path().join("work");
     let path = work_dir.join("volumes/roles/a b").join(id);
     fs::create_dir_all(&path).unwrap();
-    volumes::mark_existing(&work_dir, &format!("disk(a/b)[{id}:data]:1").parse().unwrap()).unwrap();
+    volumes::mark_existing(&work_dir, &format!("disk(a/b)[{id}:data]:1").parse().unwrap());
     path
 }
 

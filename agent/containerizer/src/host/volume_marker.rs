@@ -21,7 +21,9 @@ pub(crate) enum WrongDirectory {
          the volume"
     )]
     Empty,
-    #[error("this disk holds the volume '{0:.300}'; mount the right disk there")]
+    #[error(
+        "this disk holds the volume '{0:.300}'; mount the right disk there, or delete its files if that volume is gone"
+    )]
     OtherVolume(String),
     #[error(
         "this disk lacks the volume's marker; mount the right disk there, or for a copy of it run: setfattr -n \
@@ -105,19 +107,24 @@ impl VolumeMarker {
         }
     }
 
-    /// Checks that a new volume can have a disk: its files, if it has any, are not those of another volume.
-    pub(crate) fn check_unclaimed(&self, disk: &TaskDir) -> io::Result<()> {
+    /// Checks that an erasure harms no other volume. An empty disk without a marker was erased before, or replaces a
+    /// broken one.
+    pub(crate) fn check_erasable(&self, disk: &TaskDir) -> io::Result<()> {
+        if Self::read(disk).is_none() && is_empty(disk)? { Ok(()) } else { self.check_disk(disk) }
+    }
+
+    /// Checks that a new volume can have a disk: its files, if it has any, are not those of an earlier volume, which may
+    /// have been destroyed while the disk was away.
+    pub(crate) fn check_unclaimed(disk: &TaskDir) -> io::Result<()> {
         match Self::read(disk) {
-            Some(other) if other != *self && !is_empty(disk)? => {
-                Err(WrongDirectory::OtherVolume(other.0).into())
-            }
+            Some(other) if !is_empty(disk)? => Err(WrongDirectory::OtherVolume(other.0).into()),
             Some(_) | None => Ok(()),
         }
     }
 }
 
 /// Reports whether a directory has no more than a new file system.
-pub(crate) fn is_empty(directory: &TaskDir) -> io::Result<bool> {
+fn is_empty(directory: &TaskDir) -> io::Result<bool> {
     for name in directory.names()? {
         if name? != "lost+found" {
             return Ok(false);

@@ -22,7 +22,7 @@ use protocol::resources::{DiskSource, PersistentVolume, Resource, Resources};
 use super::account::Account;
 use super::context::{During, StepError};
 use super::namespace::ID_COUNT;
-use super::volume_marker::{VolumeMarker, is_empty};
+use super::volume_marker::VolumeMarker;
 use super::volume_watch::{self, VolumeEvent};
 use super::{acl, files};
 use crate::plan::UserIds;
@@ -349,7 +349,7 @@ pub fn create(work_dir: &Path, volumes: &Resources) -> Result<(), StepError> {
 fn create_directory(directory: &VolumeDirectory) -> io::Result<()> {
     let root = directory.open_root()?;
     if directory.is_whole_disk() {
-        directory.marker.iter().try_for_each(|marker| marker.check_unclaimed(&root))?;
+        VolumeMarker::check_unclaimed(&root)?;
         // The operator has chosen its mode.
         return directory.mark(&root);
     }
@@ -364,19 +364,24 @@ fn create_directory(directory: &VolumeDirectory) -> io::Result<()> {
 }
 
 /// Declares the directories at the paths of these volumes to be those volumes, as far as they exist. May block.
-///
-/// # Errors
-/// Names the volume and its directory.
-pub fn mark_existing(work_dir: &Path, volumes: &Resources) -> Result<(), StepError> {
-    all(work_dir, volumes).try_for_each(|(volume, place)| {
-        if_present(place.open_root().and_then(|root| place.mark(&root.directory(&place.below)?)))
-            .map(drop)
-            .during(format_args!(
-                "cannot mark the persistent volume '{}' in {}",
-                volume.id,
-                place.path().display()
-            ))
-    })
+pub fn mark_existing(work_dir: &Path, volumes: &Resources) {
+    for (volume, place) in all(work_dir, volumes) {
+        // One failing disk must not stop the agent. An unmarked volume is never mistaken for another one.
+        if let Err(error) = if_present(mark_if_mounted(&place)) {
+            tracing::error!(volume = volume.id, path = %place.path().display(), %error, "cannot mark a persistent volume");
+        }
+    }
+}
+
+fn mark_if_mounted(place: &VolumeDirectory) -> io::Result<()> {
+    let directory = place.open_root()?.directory(&place.below)?;
+    if place.is_whole_disk() && directory.names()?.next().is_none() {
+        let parent = TaskDir::open_trusted(&place.root.join(".."))?;
+        if parent.status()?.device == directory.status()?.device {
+            return Err(io::Error::other("its disk is not mounted"));
+        }
+    }
+    place.mark(&directory)
 }
 
 /// Erases volumes. Their files may be deleted later by [`delete_erased`]. May block.
@@ -397,10 +402,7 @@ fn erase_directory(directory: &VolumeDirectory, volume: &PersistentVolume) -> io
     volume_watch::report(&directory.path(), VolumeEvent::Replaced);
     let root = directory.open_root()?;
     if directory.is_whole_disk() {
-        if !is_empty(&root)? {
-            // The files of another volume must survive a wrong mount.
-            directory.open()?;
-        }
+        directory.marker.iter().try_for_each(|marker| marker.check_erasable(&root))?;
         // The next volume must not belong to the user of this one.
         match root.set_owner(0, Some(0)) {
             // Then the agent has never changed the owner either.

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use agent::checkpoint::OpenCheckpoint;
 use agent::containerizer::host::volumes;
-use agent::core::checkpoint::{Record, RecordKey};
+use agent::core::checkpoint::{Record, RecordKey, VolumeChangeKind};
 
 use super::UpgradeError;
 
@@ -22,7 +22,7 @@ pub(super) fn request(work_dir: &Path) -> io::Result<()> {
 /// Marks the volumes that an agent of an earlier release has created.
 ///
 /// # Errors
-/// A disk fails. The next start continues.
+/// The work directory cannot be written. The next start continues.
 pub fn mark_old_volumes(work_dir: &Path, checkpoint: &OpenCheckpoint) -> Result<(), UpgradeError> {
     if !work_dir.join(REQUEST).exists() {
         return Ok(());
@@ -32,10 +32,10 @@ pub fn mark_old_volumes(work_dir: &Path, checkpoint: &OpenCheckpoint) -> Result<
 
 fn mark(work_dir: &Path, checkpoint: &OpenCheckpoint) -> io::Result<()> {
     if let Some(Record::Resources(record)) = checkpoint.records.0.get(&RecordKey::Resources) {
-        let changing = record.volume_changes.iter().rev().map(|change| &change.volumes);
-        // The first pending change decides whose files a whole disk has.
-        for resources in [&record.changed].into_iter().chain(changing) {
-            volumes::mark_existing(work_dir, resources).map_err(io::Error::other)?;
+        volumes::mark_existing(work_dir, &record.changed);
+        // A disk whose erasure is pending still has the files of its former volume.
+        for change in record.volume_changes.iter().filter(|change| change.kind == VolumeChangeKind::Erase) {
+            volumes::mark_existing(work_dir, &change.volumes);
         }
     }
     fs::remove_file(work_dir.join(REQUEST))?;
