@@ -92,7 +92,7 @@ impl Caller<'_> {
                     continue;
                 }
                 return Err(Refusal::Invalid(format!(
-                    "the job depends on job {selector}, which has ended otherwise; remove the dependency"
+                    "the job depends on job {selector}, which has ended without that result on record; remove the dependency"
                 )));
             }
             let has_left_history = (1..=self.jobs.catalog().last_number(self.jobs.tables()))

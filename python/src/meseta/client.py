@@ -83,7 +83,9 @@ class Client:
         """Returns the job `NAME` or `NAME@TEAM`, or raises `NotFoundError`."""
         if self.team and "@" not in name:
             name = f"{name}@{self.team}"
-        return Job(self._transport, self.get("/jobs/summary", JobSummary, name=name).name)
+        summary = self.get("/jobs/summary", JobSummary, name=name)
+        # A name stands for whichever job has it, and a number for one job.
+        return Job(self._transport, summary.name, (summary.number or 0) if name.isdigit() else 0)
 
     def jobs(self) -> Iterator[JobSummary]:
         """Yields the jobs of the client's team, or else all that you may see, the newest first."""

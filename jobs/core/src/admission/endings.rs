@@ -67,12 +67,13 @@ impl<'t> EarlierJob<'t> {
         ended.filter(move |task| versions.contains(&task.version))
     }
 
-    /// Reports whether the job has ended in the way that a dependency asks for.
+    /// Reports whether the job is known to have ended in the way that a dependency asks for.
     pub fn meets(&self, dependency: &Dependency) -> bool {
         let has_succeeded = self.ending.outcome.result == JobResult::Succeeded;
         let Some(wanted) = dependency.success else { return true };
         match (&dependency.scope, &self.indices) {
             (DependencyScope::Start, _) => true,
+            _ if self.version.ending.is_none() => false,
             (DependencyScope::End, None) => wanted == has_succeeded,
             (DependencyScope::End, Some(indices)) | (DependencyScope::Indices(indices), _) => {
                 let has_failure = !self.ending.tally.failed_indices.intersection(indices).is_empty();
