@@ -16,7 +16,6 @@ use api::notifications::{Recipient, UrlSource, WebhookFormat};
 use net_client::blocking::Timeouts;
 use net_client::proxies::Proxies;
 use net_client::services::ServiceOptions;
-use net_client::trust::CertificatesError;
 use protocol::Owner;
 use tokio::sync::oneshot;
 use ureq::http::{Request, StatusCode, Uri};
@@ -53,8 +52,6 @@ enum SendError {
     Secret(Box<dyn std::error::Error + Send + Sync>),
     #[error("the URL is invalid")]
     InvalidUrl,
-    #[error(transparent)]
-    Certificates(#[from] CertificatesError),
     #[error(transparent)]
     Connection(std::io::Error),
     #[error("the server has not responded within {DELIVERY_TIMEOUT:?}")]
@@ -136,7 +133,7 @@ impl Courier {
             url = format!("{}{ALERTS_PATH}", url.trim_end_matches('/'));
         }
         let options =
-            ServiceOptions::new(Timeouts::Total { connect: DELIVERY_TIMEOUT, total: DELIVERY_TIMEOUT })?;
+            ServiceOptions::new(Timeouts::Total { connect: DELIVERY_TIMEOUT, total: DELIVERY_TIMEOUT });
         // Members can replace the secrets of their team, also one that the rule of an administrator names.
         let is_trusted =
             owner.submitter.is_none() && (owner.team.is_default() || matches!(source, UrlSource::Literal(_)));

@@ -159,8 +159,7 @@ pub fn tls_builder() -> TlsConfigBuilder {
 /// # Errors
 /// The certificates cannot be read.
 pub fn system_tls() -> Result<TlsConfig, CertificatesError> {
-    let roots = trust::system_bundle()?.map_or(RootCerts::WebPki, |pem| {
-        let certificates = trust::certificates_in(&pem);
+    let roots = trust::system_certificates()?.map_or(RootCerts::WebPki, |certificates| {
         RootCerts::from(Vec::from_iter(certificates.iter().map(|der| Certificate::from_der(der).to_owned())))
     });
     Ok(tls_builder().root_certs(roots).build())

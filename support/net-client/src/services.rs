@@ -2,7 +2,7 @@
 //! follow the same rules for [proxies](crate::proxies), [certificates](crate::trust) and redirects.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use rustls::pki_types::ServerName;
 use rustls::{CertificateError, ClientConfig, ClientConnection};
@@ -18,7 +18,7 @@ use url::Url;
 use crate::blocking::{HttpOptions, SystemResolver, Timeouts};
 use crate::proxies::{Proxies, bare_host};
 use crate::tls_transport::TlsTransport;
-use crate::trust::{CERTIFICATES_VARIABLE, CertificatesError, ServerTrust, unverified_config};
+use crate::trust::{ServerTrust, unverified_config};
 
 /// Maximum number of redirects that lead to a document.
 const MAX_REDIRECTS: u32 = 10;
@@ -29,24 +29,16 @@ pub struct ServiceOptions {
     pub timeouts: Timeouts,
     /// The proxies for the requests.
     pub proxies: Proxies,
-    /// The authorities by which servers are verified.
-    pub trust: ServerTrust,
+    /// The authorities by which servers are verified. Absent: those of this process, which the first handshake reads.
+    pub trust: Option<ServerTrust>,
     /// A host whose certificate is not verified.
     pub unverified_host: Option<String>,
 }
 
 impl ServiceOptions {
     /// Creates options with the proxies and the trusted certificates of this process.
-    ///
-    /// # Errors
-    /// The certificates cannot be read.
-    pub fn new(timeouts: Timeouts) -> Result<Self, CertificatesError> {
-        Ok(Self::with_trust(timeouts, ServerTrust::of_system()?))
-    }
-
-    /// Creates options with the proxies of this process.
-    pub fn with_trust(timeouts: Timeouts, trust: ServerTrust) -> Self {
-        Self { timeouts, proxies: Proxies::from_env(), trust, unverified_host: None }
+    pub fn new(timeouts: Timeouts) -> Self {
+        Self { timeouts, proxies: Proxies::from_env(), trust: None, unverified_host: None }
     }
 
     /// Creates a client.
@@ -56,10 +48,8 @@ impl ServiceOptions {
 
     /// Creates a client that connects only to the addresses which a resolver returns.
     pub fn client_with_resolver(self, resolver: impl Resolver) -> ServiceClient {
-        let tls = TlsConnector {
-            verified: Arc::new(self.trust.into_config()),
-            unverified_host: self.unverified_host,
-        };
+        let verified = self.trust.map_or_else(OnceLock::new, |trust| Arc::new(trust.into_config()).into());
+        let tls = TlsConnector { verified, unverified_host: self.unverified_host };
         let connector = ().chain(ConnectProxyConnector::default()).chain(TcpConnector::default()).chain(tls);
         let agent = Agent::with_parts(HttpOptions::new(self.timeouts).config(), connector, resolver);
         ServiceClient { agent, proxies: self.proxies }
@@ -126,8 +116,21 @@ fn parse_proxy(address: &str) -> io::Result<Proxy> {
 
 #[derive(Debug)]
 struct TlsConnector {
-    verified: Arc<ClientConfig>,
+    verified: OnceLock<Arc<ClientConfig>>,
     unverified_host: Option<String>,
+}
+
+impl TlsConnector {
+    fn config_for(&self, host: &str) -> io::Result<Arc<ClientConfig>> {
+        if self.unverified_host.as_deref() == Some(host) {
+            return Ok(unverified_config());
+        }
+        if let Some(config) = self.verified.get() {
+            return Ok(config.clone());
+        }
+        let trust = ServerTrust::of_system().map_err(io::Error::other)?;
+        Ok(self.verified.get_or_init(|| Arc::new(trust.into_config())).clone())
+    }
 }
 
 impl<In: Transport> Connector<In> for TlsConnector {
@@ -139,8 +142,7 @@ impl<In: Transport> Connector<In> for TlsConnector {
             return Ok(Some(Either::A(tcp)));
         }
         let host = bare_host(details.uri);
-        let is_exempt = self.unverified_host.as_deref() == Some(host);
-        let config = if is_exempt { unverified_config() } else { self.verified.clone() };
+        let config = self.config_for(host)?;
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let session = ClientConnection::new(config, name).map_err(io::Error::other)?;
         let transport =
@@ -156,7 +158,7 @@ fn with_advice(error: io::Error, host: &str) -> io::Error {
     }
     let problem = format!(
         "the certificate of {host} is not trusted; add its authority to this host's certificates, or to the file in \
-         {CERTIFICATES_VARIABLE}"
+         SSL_CERT_FILE"
     );
     io::Error::new(error.kind(), problem)
 }
@@ -194,7 +196,7 @@ mod tests {
     #[test]
     fn login_follows_only_the_redirects_within_its_server() {
         let [first, second] = [serve(), serve()];
-        let client = ServiceOptions::new(Timeouts::Stall(Duration::from_secs(60))).unwrap().client();
+        let client = ServiceOptions::new(Timeouts::Stall(Duration::from_secs(60))).client();
         let fetch = |path: &str| {
             let request = Request::get(format!("{first}{path}")).header(AUTHORIZATION, "token").body(());
             client.fetch(request.unwrap()).and_then(|response| response.into_body().read_to_string())

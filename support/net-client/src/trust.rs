@@ -1,7 +1,5 @@
 //! The certificates that Meseta accepts from outside services.
 
-use std::io;
-use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -12,23 +10,15 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
-/// Environment variable with the path of trusted certificates. Source: OpenSSL.
-pub const CERTIFICATES_VARIABLE: &str = "SSL_CERT_FILE";
-/// Default paths of trusted certificates. If none exists, Mozilla's list is used.
-const SYSTEM_CERTIFICATES: [&str; 3] =
-    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
+/// The variables with a file and with directories of trusted certificates, in place of the host's. Source: OpenSSL.
+pub const CERTIFICATE_VARIABLES: [&str; 2] = ["SSL_CERT_FILE", "SSL_CERT_DIR"];
 
 /// The reason why no server could be verified.
 #[derive(Debug, thiserror::Error)]
 pub enum CertificatesError {
-    /// The file that [`CERTIFICATES_VARIABLE`] names cannot be read.
-    #[error("cannot read {}: {error}", path.display())]
-    Unreadable {
-        /// The value of the variable.
-        path: PathBuf,
-        /// The reason why the file cannot be read.
-        error: io::Error,
-    },
+    /// The host's certificates, or those that the [`CERTIFICATE_VARIABLES`] name, cannot be read.
+    #[error("cannot read the trusted certificates: {0}")]
+    Unreadable(#[from] rustls_native_certs::Error),
     /// A text has no usable certificate.
     #[error("the trusted certificates are missing or malformed; expected PEM, with 'BEGIN CERTIFICATE'")]
     Empty,
@@ -40,19 +30,17 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// Returns the certificates in a text. A bundle may also have keys and comments.
-pub(crate) fn certificates_in(pem: &[u8]) -> Vec<CertificateDer<'static>> {
-    CertificateDer::pem_slice_iter(pem).filter_map(Result::ok).collect()
-}
-
-/// Reads the file in [`CERTIFICATES_VARIABLE`], or else that of this host, if it has one.
-pub(crate) fn system_bundle() -> Result<Option<Vec<u8>>, CertificatesError> {
-    let Some(path) =
-        std::env::var_os(CERTIFICATES_VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from)
-    else {
-        return Ok(SYSTEM_CERTIFICATES.iter().find_map(|path| std::fs::read(path).ok()));
-    };
-    std::fs::read(&path).map(Some).map_err(|error| CertificatesError::Unreadable { path, error })
+/// Reads the certificates that the [`CERTIFICATE_VARIABLES`] name, or else those of this host. Returns `None` if the host
+/// has none, so that Mozilla's list applies.
+pub(crate) fn system_certificates() -> Result<Option<Vec<CertificateDer<'static>>>, CertificatesError> {
+    let found = rustls_native_certs::load_native_certs();
+    let is_chosen = CERTIFICATE_VARIABLES.iter().any(|name| std::env::var_os(name).is_some());
+    match found.errors.into_iter().next() {
+        _ if !found.certs.is_empty() => Ok(Some(found.certs)),
+        Some(error) if is_chosen => Err(error.into()),
+        None if is_chosen => Err(CertificatesError::Empty),
+        Some(_) | None => Ok(None),
+    }
 }
 
 /// The authorities by which servers are verified. A server may also present one of these certificates as its own.
@@ -63,13 +51,13 @@ pub struct ServerTrust {
 }
 
 impl ServerTrust {
-    /// Trusts the certificates in [`CERTIFICATES_VARIABLE`], or else those of this host.
+    /// Trusts the certificates in the [`CERTIFICATE_VARIABLES`], or else those of this host.
     ///
     /// # Errors
-    /// The variable names a file that cannot be read, or that has no certificate.
+    /// The variables name no readable certificate.
     pub fn of_system() -> Result<Self, CertificatesError> {
-        match system_bundle()? {
-            Some(pem) => Self::of_pem(&pem),
+        match system_certificates()? {
+            Some(certificates) => Self::of_certificates(certificates),
             None => Self::new(RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() }, Vec::new()),
         }
     }
@@ -79,7 +67,10 @@ impl ServerTrust {
     /// # Errors
     /// The text has none.
     pub fn of_pem(pem: &[u8]) -> Result<Self, CertificatesError> {
-        let certificates = certificates_in(pem);
+        Self::of_certificates(CertificateDer::pem_slice_iter(pem).filter_map(Result::ok).collect())
+    }
+
+    fn of_certificates(certificates: Vec<CertificateDer<'static>>) -> Result<Self, CertificatesError> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(certificates.iter().cloned());
         Self::new(roots, certificates)

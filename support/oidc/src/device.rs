@@ -7,13 +7,16 @@ use openidconnect::{DeviceCodeErrorResponse, HttpResponse, Nonce, PkceCodeChalle
 
 use crate::{Person, Provider, ProviderError, Registration, unusable};
 
+/// The reminder that the provider needs the client's ID in the body. No verifier of PKCE is so short.
+const WITH_ID: &str = "id";
+
 /// A login that a person confirms on another device.
 pub struct DeviceGrant {
     /// The page that the person opens.
     pub url: String,
     /// The code that the person enters or compares there.
     pub user_code: String,
-    /// The secret for [`Provider::finish_device_login`]: the verifier of PKCE if there is one, a colon, and the provider's code.
+    /// The secret for [`Provider::finish_device_login`]: a reminder of what the request has added, a colon, and the provider's code.
     pub device_code: String,
     /// Pause between two calls of that method.
     pub interval: Duration,
@@ -22,14 +25,14 @@ pub struct DeviceGrant {
 }
 
 impl DeviceGrant {
-    fn of(response: &HttpResponse, verifier: &str) -> Result<Self, ProviderError> {
+    fn of(response: &HttpResponse, reminder: &str) -> Result<Self, ProviderError> {
         let grant: CoreDeviceAuthorizationResponse =
             serde_json::from_slice(response.body()).map_err(unusable)?;
         let complete = grant.verification_uri_complete().map(|url| url.secret().clone());
         Ok(Self {
             url: complete.unwrap_or_else(|| grant.verification_uri().to_string()),
             user_code: grant.user_code().secret().clone(),
-            device_code: format!("{verifier}:{}", grant.device_code().secret()),
+            device_code: format!("{reminder}:{}", grant.device_code().secret()),
             interval: grant.interval(),
             lifetime: grant.expires_in(),
         })
@@ -60,25 +63,26 @@ impl Provider {
         let ask = |more: &[(&str, &str)]| {
             self.post(url.as_str(), client, &[&[("scope", scope.as_str())], more].concat())
         };
-        let standard = ask(&[])?;
-        if standard.status().is_success() {
-            return DeviceGrant::of(&standard, "");
-        }
-        // Google needs the client's ID in the body also beside a secret, and Keycloak may require PKCE.
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         let with_id = [("client_id", client.id.as_str())];
         let with_pkce = [("code_challenge", challenge.as_str()), ("code_challenge_method", "S256")];
-        let additions = [(&with_id[..], ""), (&with_pkce[..], verifier.secret().as_str())];
-        for (addition, verifier) in additions.into_iter().skip(usize::from(client.secret.is_none())) {
+        let mut attempts = vec![(&[][..], "")];
+        // Google needs the client's ID in the body also beside a secret, and Keycloak may require PKCE.
+        attempts.extend(client.secret.as_ref().map(|_| (&with_id[..], WITH_ID)));
+        attempts.push((&with_pkce[..], verifier.secret()));
+        let mut reasons = Vec::new();
+        for (addition, reminder) in attempts {
             let response = ask(addition)?;
             if response.status().is_success() {
-                return DeviceGrant::of(&response, verifier);
+                return DeviceGrant::of(&response, reminder);
             }
+            let error = serde_json::from_slice::<DeviceCodeErrorResponse>(response.body());
+            reasons.push(error.map_or_else(|_| response.status().to_string(), |error| error.to_string()));
         }
-        let error = serde_json::from_slice::<DeviceCodeErrorResponse>(standard.body());
-        let reason = error.map_or_else(|_| standard.status().to_string(), |error| error.to_string());
+        reasons.dedup();
         Err(ProviderError::Unusable(format!(
-            "it refuses the device flow ({reason:.500}); enable that flow for the client, and check its ID and secret"
+            "it refuses the device flow ({:.500}); enable that flow for the client, and check its ID and secret",
+            reasons.join("; ")
         )))
     }
 
@@ -87,13 +91,15 @@ impl Provider {
     /// # Errors
     /// [`ProviderError::Pending`] until then.
     pub fn finish_device_login(&self, secret: &str) -> Result<Person, ProviderError> {
-        let (verifier, device_code) = secret.split_once(':').unwrap_or(("", secret));
+        let (reminder, device_code) = secret.split_once(':').unwrap_or(("", secret));
         let mut form = vec![
             ("grant_type", "urn:ietf:params:oauth:grant-type:device_code"),
             ("device_code", device_code),
         ];
-        if !verifier.is_empty() {
-            form.push(("code_verifier", verifier));
+        match reminder {
+            "" => {}
+            WITH_ID => form.push(("client_id", &self.device_client().id)),
+            verifier => form.push(("code_verifier", verifier)),
         }
         let tokens = self.request_tokens(self.device_client(), &form)?;
         // The device flow has no nonce.
@@ -169,6 +175,7 @@ mod tests {
             let grant = provider.start_device_login().unwrap();
             let form = provider.finish_device_login(&grant.device_code).unwrap_err().to_string();
             assert!(form.contains("device_code=a%3Ab"), "{form}");
+            assert_eq!(form.contains("client_id"), required == ["client_id=meseta"], "{form}");
             assert_eq!(form.contains("code_verifier"), rejected.is_empty(), "{form}");
         }
         let refusal = provider(&["impossible"], &[]).start_device_login().map(drop).unwrap_err();

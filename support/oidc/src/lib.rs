@@ -17,7 +17,6 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use net_client::blocking::Timeouts;
 use net_client::services::{ServiceClient, ServiceOptions};
-use net_client::trust::CertificatesError;
 use openidconnect::core::{CoreAuthenticationFlow, CoreClient};
 use openidconnect::url::form_urlencoded::{Serializer, byte_serialize};
 use openidconnect::{
@@ -65,9 +64,6 @@ pub enum ProviderError {
     /// The issuer is no URL, or its connections would not be encrypted.
     #[error("expected a URL that starts with https://")]
     InvalidIssuer,
-    /// The trusted certificates cannot be read.
-    #[error(transparent)]
-    Certificates(#[from] CertificatesError),
     /// The provider cannot be reached, or does not follow the protocol.
     #[error("cannot use the identity provider: {0}")]
     Unusable(String),
@@ -116,14 +112,14 @@ impl Provider {
     /// Checks the settings.
     ///
     /// # Errors
-    /// The issuer is invalid, or the trusted certificates cannot be read.
+    /// The issuer is invalid.
     pub fn new(settings: ProviderSettings) -> Result<Self, ProviderError> {
         let issuer = IssuerUrl::new(settings.issuer.clone()).map_err(|_| ProviderError::InvalidIssuer)?;
         let is_loopback = matches!(issuer.url().host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));
         if issuer.url().scheme() != "https" && !is_loopback {
             return Err(ProviderError::InvalidIssuer);
         }
-        let http = ServiceOptions::new(Timeouts::Total { connect: TIMEOUT, total: TIMEOUT })?.client();
+        let http = ServiceOptions::new(Timeouts::Total { connect: TIMEOUT, total: TIMEOUT }).client();
         Ok(Self { settings, issuer, http, metadata: Mutex::default() })
     }
 

@@ -12,7 +12,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use net_client::proxies::PROXY_VARIABLES;
-use net_client::trust::CERTIFICATES_VARIABLE;
+use net_client::trust::CERTIFICATE_VARIABLES;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, Command};
@@ -239,7 +239,7 @@ impl Source {
     fn network_environment(&self) -> Vec<(&'static str, OsString)> {
         match self {
             Self::Http(_) | Self::S3(_) => {
-                let names = PROXY_VARIABLES.into_iter().chain([CERTIFICATES_VARIABLE]);
+                let names = PROXY_VARIABLES.into_iter().chain(CERTIFICATE_VARIABLES);
                 names.filter_map(|name| Some((name, std::env::var_os(name)?))).collect()
             }
             Self::External(_) => external::inherited_variables(),

@@ -140,9 +140,9 @@ impl WebClient {
         stall_timeout: Duration,
         unverified_host: Option<String>,
         resolver: impl Resolver,
-    ) -> io::Result<Self> {
-        let options = ServiceOptions::new(Timeouts::Stall(stall_timeout)).map_err(io::Error::other)?;
-        Ok(Self(ServiceOptions { unverified_host, ..options }.client_with_resolver(resolver)))
+    ) -> Self {
+        let options = ServiceOptions::new(Timeouts::Stall(stall_timeout));
+        Self(ServiceOptions { unverified_host, ..options }.client_with_resolver(resolver))
     }
 
     /// Sends a request and follows redirects. Other servers get no `Authorization`.

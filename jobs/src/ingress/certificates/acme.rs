@@ -49,9 +49,9 @@ struct AcmeTransport(ServiceClient);
 impl AcmeTransport {
     fn new(settings: &AcmeSpec) -> Result<Self, Error> {
         let own = settings.trusted_roots.as_ref().map(|pem| ServerTrust::of_pem(pem.as_bytes()));
-        let trust = own.unwrap_or_else(ServerTrust::of_system).map_err(other)?;
+        let trust = own.transpose().map_err(other)?;
         let timeouts = Timeouts::Total { connect: ACME_REQUEST_TIMEOUT, total: ACME_REQUEST_TIMEOUT };
-        Ok(Self(ServiceOptions::with_trust(timeouts, trust).client()))
+        Ok(Self(ServiceOptions { trust, ..ServiceOptions::new(timeouts) }.client()))
     }
 }
 

@@ -23,7 +23,7 @@ pub(super) fn open(
     limits: Limits,
 ) -> Result<Box<dyn Read>, ProcessError> {
     let mut download = Download {
-        client: ServiceOptions::new(Timeouts::Stall(limits.stall_timeout))?.client(),
+        client: ServiceOptions::new(Timeouts::Stall(limits.stall_timeout)).client(),
         url: url.to_owned(),
         object,
         body: Box::new(io::empty()),

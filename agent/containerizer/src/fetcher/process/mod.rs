@@ -74,8 +74,6 @@ pub(super) enum ProcessError {
     Http(io::Error),
     #[error(transparent)]
     Program(io::Error),
-    #[error(transparent)]
-    Certificates(#[from] net_client::trust::CertificatesError),
     #[error("the transfer was interrupted: {0}")]
     Interrupted(io::Error),
     #[error("cannot create '{name}' in the sandbox: {source}")]

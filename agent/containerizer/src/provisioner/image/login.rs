@@ -100,8 +100,14 @@ impl Logins {
     pub(crate) fn with(&self, of_task: Option<&[u8]>) -> Result<Self, LoginsError> {
         let mut all = self.clone();
         let Some(bytes) = of_task else { return Ok(all) };
-        for (url, entry) in entries(&serde_json::from_slice(bytes).unwrap_or_default())? {
-            all.0.insert(host(url).to_owned(), password(entry).unwrap_or(RegistryLogin::Incomplete));
+        let document: Value = serde_json::from_slice(bytes).unwrap_or_default();
+        for (url, entry) in entries(&document)? {
+            let is_in_helper = document.get("auths").is_some() && entry.get("auth").is_none();
+            let login = password(entry).or(is_in_helper.then_some(RegistryLogin::Incomplete));
+            all.0.insert(
+                host(url).to_owned(),
+                login.ok_or_else(|| LoginsError::NoPassword { url: url.clone() })?,
+            );
         }
         Ok(all)
     }
@@ -113,7 +119,7 @@ impl Logins {
             Some(RegistryLogin::Password(user, password)) => Ok(Some((user.clone(), password.clone()))),
             Some(RegistryLogin::Incomplete) => Err(io::Error::other(format!(
                 "the login has no password for {}, because Docker keeps it in a credential helper, which only agents can \
-                 have; run 'docker --config=NEW_DIRECTORY login', and use the config.json there",
+                 have; give its entry a 'username' and a 'password'",
                 host(registry)
             ))),
             Some(RegistryLogin::Helper(path)) => ask_helper(path, host(registry))
@@ -295,6 +301,7 @@ mod tests {
 
         let of_task = logins.with(Some(with_store.as_bytes())).unwrap();
         assert!(of_task.basic("docker.io").unwrap_err().to_string().contains("only agents"));
+        assert!(logins.with(Some(br#"{"username": "a", "password": "b"}"#)).is_err());
         assert_eq!(basic(&of_task, "own").unwrap(), "Basic Yzpk");
         assert!(
             parse(r#"{"credHelpers": {"a": "other"}}"#)

@@ -96,7 +96,7 @@ impl Puller<'_> {
     }
 
     fn pull_url(&self) -> io::Result<ImageLease> {
-        let client = web_client(self.name, self)?;
+        let client = web_client(self.name, self);
         let receive = || {
             self.progress.received_bytes.store(0, Relaxed);
             let reply = client.get(self.name, &[])?.unless_busy()?.success()?;

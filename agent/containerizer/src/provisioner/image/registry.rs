@@ -13,6 +13,7 @@ use net_client::services::is_same_origin;
 use serde::Deserialize;
 
 use super::digest::{Digest, Hashing};
+use super::login;
 use super::manifest::{self, Descriptor};
 use super::progress::PullProgress;
 use super::puller::Puller;
@@ -53,13 +54,15 @@ pub(super) struct Repository {
 /// Returns the host of a registry that may lack a valid certificate, or TLS: one that the operator has listed, or one on
 /// the loopback interface. Source: Docker.
 fn insecure_host(registry: &str, puller: &Puller<'_>) -> Option<String> {
-    let url: Uri = format!("https://{registry}/").parse().ok().filter(|_| !registry.contains("://"))?;
-    let is_listed = puller.store.settings.insecure_registries.iter().any(|listed| listed == registry);
+    let server = login::host(registry);
+    let url: Uri = format!("https://{server}/").parse().ok()?;
+    let is_listed =
+        puller.store.settings.insecure_registries.iter().any(|listed| login::host(listed) == server);
     Some(bare_host(&url).to_owned()).filter(|host| is_listed || is_loopback(host))
 }
 
 /// Returns a client for a registry or URL, with the reach of the pull's team.
-pub(super) fn web_client(source: &str, puller: &Puller<'_>) -> io::Result<WebClient> {
+pub(super) fn web_client(source: &str, puller: &Puller<'_>) -> WebClient {
     let settings = &puller.store.settings;
     let reach = PullReach::of(puller.team, source, settings);
     WebClient::new(settings.stall_timeout, insecure_host(source, puller), reach)
@@ -68,7 +71,7 @@ pub(super) fn web_client(source: &str, puller: &Puller<'_>) -> io::Result<WebCli
 impl Repository {
     /// Prepares requests to a registry, which is a URL or a host.
     pub(super) fn new(registry: &str, name: String, puller: &Puller<'_>) -> io::Result<Self> {
-        let client = web_client(registry, puller)?;
+        let client = web_client(registry, puller);
         let may_be_plain = insecure_host(registry, puller).is_some();
         let origin = if registry.contains("://") {
             registry.trim_end_matches('/').to_owned()

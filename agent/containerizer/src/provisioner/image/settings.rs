@@ -25,7 +25,7 @@ pub struct ImageSettings {
     pub store_dir: Option<PathBuf>,
     /// `--docker_registry`: sources of the images whose names have no registry, in order. URLs, or directories with archives.
     pub registries: Vec<String>,
-    /// `--insecure_registries`: hosts that may be used without TLS, besides this one.
+    /// `--insecure_registries`: hosts that may be used without TLS or with any certificate, besides this one.
     pub insecure_registries: Vec<String>,
     /// `--docker_config`: logins for tasks that have none for a registry.
     pub logins: Logins,
