@@ -479,7 +479,7 @@ impl Followed {
     fn report_forgotten(&self, named: &Named) -> bool {
         let Some(job) = named.job.as_ref().filter(|job| job.kind == JobKind::Batch) else { return false };
         if JobSelector::of_id(&named.tasks.name.as_str().into())
-            .is_some_and(|selector| selector.indices.is_some())
+            .is_some_and(|selector| selector.indices.is_some() || selector.number > job.number)
         {
             return false;
         }
