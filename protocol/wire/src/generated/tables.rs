@@ -720,7 +720,7 @@ static MESETA__REGISTRY__OFFERFILTER__ALTERNATIVE: Message = Message { name: "Al
     field!("amounts", 1, Repeated, Kind::Message(&MESETA__REGISTRY__RESOURCE), None, false),
 ] };
 wire_message!(super::registry::offer_filter::Alternative, "meseta.registry.OfferFilter.Alternative", MESETA__REGISTRY__OFFERFILTER__ALTERNATIVE);
-static MESETA__REGISTRY__OPERATION: Message = Message { name: "Operation", size: size_of::<super::registry::Operation>(), has_maps: false, required: 1, by_number: &[255, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36], fields: &[
+static MESETA__REGISTRY__OPERATION: Message = Message { name: "Operation", size: size_of::<super::registry::Operation>(), has_maps: false, required: 1, by_number: &[255, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37], fields: &[
     field!("version", 1, Required, Kind::Uint32, None, false),
     field!("admit_agent", 2, Optional, Kind::Message(&MESETA__REGISTRY__AGENTINFO), None, false),
     field!("update_agent", 3, Optional, Kind::Message(&MESETA__REGISTRY__AGENTINFO), None, false),
@@ -758,6 +758,7 @@ static MESETA__REGISTRY__OPERATION: Message = Message { name: "Operation", size:
     field!("change_policy", 35, Optional, Kind::String, None, false),
     field!("change_hosts", 36, Optional, Kind::String, None, false),
     field!("change_keys", 37, Optional, Kind::String, None, false),
+    field!("reseal_store", 38, Optional, Kind::Message(&MESETA__REGISTRY__STORERESEAL), None, false),
 ] };
 wire_message!(super::registry::Operation, "meseta.registry.Operation", MESETA__REGISTRY__OPERATION);
 static MESETA__REGISTRY__OPERATORSETTINGS: Message = Message { name: "OperatorSettings", size: size_of::<super::registry::OperatorSettings>(), has_maps: false, required: 1, by_number: &[255, 0, 1], fields: &[
@@ -903,6 +904,11 @@ static MESETA__REGISTRY__STATEHEAD__LEADER: Message = Message { name: "Leader", 
     field!("version", 5, Optional, Kind::String, None, false),
 ] };
 wire_message!(super::registry::state_head::Leader, "meseta.registry.StateHead.Leader", MESETA__REGISTRY__STATEHEAD__LEADER);
+static MESETA__REGISTRY__STORERESEAL: Message = Message { name: "StoreReseal", size: size_of::<super::registry::StoreReseal>(), has_maps: false, required: 1, by_number: &[255, 0, 1], fields: &[
+    field!("owner", 1, Required, Kind::String, None, false),
+    field!("entries", 2, Repeated, Kind::Message(&MESETA__REGISTRY__KEYVALUE), None, false),
+] };
+wire_message!(super::registry::StoreReseal, "meseta.registry.StoreReseal", MESETA__REGISTRY__STORERESEAL);
 static MESETA__REGISTRY__STOREWRITE: Message = Message { name: "StoreWrite", size: size_of::<super::registry::StoreWrite>(), has_maps: false, required: 3, by_number: &[255, 0, 1, 2, 3], fields: &[
     field!("owner", 1, Required, Kind::String, None, false),
     field!("quota", 2, Required, Kind::Uint64, None, false),
@@ -3660,6 +3666,7 @@ pub(crate) static CODECS: &[super::tests::Codec] = &[
     super::tests::Codec::of::<super::registry::State>(),
     super::tests::Codec::of::<super::registry::StateHead>(),
     super::tests::Codec::of::<super::registry::state_head::Leader>(),
+    super::tests::Codec::of::<super::registry::StoreReseal>(),
     super::tests::Codec::of::<super::registry::StoreWrite>(),
     super::tests::Codec::of::<super::registry::SubscribeFramework>(),
     super::tests::Codec::of::<super::registry::Subscribed>(),
