@@ -14,7 +14,6 @@ use crate::isolation::cgroups::cpu::CpuState;
 use crate::isolation::cgroups::cpuset::CpusetState;
 use crate::isolation::cgroups::devices::RequestedDevices;
 use crate::isolation::cgroups::pids::OwnPidsLimit;
-use crate::isolation::cgroups::reserved_ports::PortUser;
 use crate::isolation::gpu::isolator::Assignment;
 use crate::isolation::gpu::recovery::{SavedDevices, SavedHealth};
 use crate::launch::logger::process::LoggerSpec;
@@ -39,7 +38,6 @@ pub fn formats(list: &mut impl FormatList) {
     list.json::<CpusetState>("container: cpuset");
     list.json::<OwnPidsLimit>("container: limit of processes");
     list.json::<RequestedDevices>("container: devices");
-    list.json::<PortUser>("container: reserved ports");
     list.json::<Assignment>("container: GPUs");
     list.json::<DockerDaemon>("container: Docker daemon");
     list.json::<Vec<Attachment>>("container: networks");

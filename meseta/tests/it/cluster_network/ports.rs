@@ -198,11 +198,15 @@ fn unpublished_port_is_closed_to_other_teams_on_all_hosts() {
 
 #[test]
 #[ignore = "system test: needs root, ip and Python"]
-fn earlier_listener_gets_no_requests_for_the_port_of_a_service() {
+fn service_of_another_team_cuts_no_tunnel_to_an_earlier_listener() {
     let site = ThreeHosts::start();
     start_listener(&site);
-    let job = "name='web'\ntype='service'\nuser='nobody'\nnetwork='host'\ncommand='exec sleep 600'\nports=[{service_port=8888}]";
+    let job = "name='web'\ntype='service'\nuser='nobody'\nnetwork='host'\ncommand='exec sleep 600'\nports=[{service_port=8888},{service_port=8889}]";
     site.submit("--team=guests --wait", job);
-    wait_until("the listener must lose its port", || !connects(&site, "n1", "--network=host", 8888));
-    assert!(connects(&site, "n1", "--team=ml --user=daemon --network=host", 8888));
+    let bind = format!(
+        "meseta run -q --network=host --constraint='hostname == n0' {AS_GUEST} -- python3 -c '{BIND}' 8888 8889"
+    );
+    wait_until("the agent must reserve the ports of the service", || site.router.shell(&bind).is_empty());
+    assert!(connects(&site, "n1", "--network=host", 8888), "a sender without a team must get through");
+    assert!(!connects(&site, "n1", &format!("{AS_GUEST} --network=host"), 8888));
 }

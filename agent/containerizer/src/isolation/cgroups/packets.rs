@@ -52,7 +52,6 @@ pub(super) const IF_EQUALS: u8 = 0x16;
 pub(super) const IF_DIFFERS: u8 = 0x56;
 pub(super) const IF_BELOW: u8 = 0xa6;
 pub(super) const IF_AT_MOST: u8 = 0xb6;
-pub(super) const IF_NEGATIVE: u8 = 0xc6;
 pub(super) const IF_NOT_NEGATIVE: u8 = 0x76;
 const IF_WHOLE_EQUALS: u8 = 0x15;
 pub(super) const IF_WHOLE_DIFFERS: u8 = 0x55;

@@ -6,9 +6,9 @@
 //! The program reads two tables, which have a [`PortClass`] for each port. The host's table has the class of the port, and
 //! the container's table has the highest class with which that container may bind the port.
 //!
-//! A socket can outlast the right to its port: a task may pass it to another one, or a service may publish the port later. A
-//! second program therefore drops the requests for such a socket. It applies for as long as the socket exists, even if its
-//! cgroup has been removed.
+//! A task can pass its socket to another one, and so retain it on the port of a later task. A second program therefore
+//! drops the requests for the ports that a container no longer has. It applies for as long as the socket exists, even if
+//! its cgroup has been removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -22,20 +22,18 @@ use libactor::sync::lock;
 use nix::libc;
 use protocol::directory::{DNS_PORTS, NODE_PORTS, VXLAN_PORT, wireguard_port};
 use protocol::{ContainerId, Ranges, Resources};
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::bpf::{self, Hook, Instruction, SharedBytes};
 use super::packets::{
-    ADD_REGISTER, AND, IF_DIFFERS, IF_EQUALS, IF_NEGATIVE, LOAD_BYTE, LOAD_WORD, ONLY_SERVERS, OPTION_START,
-    PACKET_LOCAL_PORT, PACKET_PRIORITY, PacketStep, UNCONNECTED, assemble, drop_if, pass_if,
-    read_last_option, run,
+    ADD_REGISTER, AND, IF_DIFFERS, LOAD_BYTE, LOAD_WORD, ONLY_SERVERS, PACKET_LOCAL_PORT, assemble, drop_if,
+    run,
 };
 use crate::host::context::During;
 use crate::host::files;
 use crate::isolation::error::{IsolationError, UnsupportedError};
 use crate::isolation::isolator::{
-    Isolator, IsolatorContext, NewContainer, RecoveredContainer, decode_state, encode_state,
+    Isolator, IsolatorContext, NewContainer, Prepared, RecoveredContainer, encode_state,
 };
 use crate::isolation::ports::sockets::{self, Table};
 use crate::plan::LaunchPlan;
@@ -187,39 +185,19 @@ fn program(
     all
 }
 
-/// Loads the program that drops the requests for ports that their socket no longer has a right to.
-fn load_guard(of_host: &PortClasses, lost: Option<&PortClasses>) -> io::Result<OwnedFd> {
-    let class_in = |table: &PortClasses| {
-        [
-            run(LOAD_WORD, 2, 6, PACKET_LOCAL_PORT, 0),
-            run(AND, 2, 0, 0, 0xffff),
-            run(0x18, 1, MAP_VALUE, 0, table.handle()),
-            run(0, 0, 0, 0, 0),
-            run(ADD_REGISTER, 1, 2, 0, 0),
-            run(LOAD_BYTE, 2, 1, 0, 0),
-        ]
-    };
-    let drop_lost: Vec<PacketStep> = lost
-        .into_iter()
-        .flat_map(|table| class_in(table).into_iter().chain([drop_if(IF_DIFFERS, 2, PortClass::Open as i32)]))
-        .collect();
-    // Packets with a label pass, so a service cannot break the connections within another team's running job.
-    // `network/localhost` drops those of other teams.
-    let only_taken = [
-        pass_if(IF_DIFFERS, 2, PortClass::OfCluster as i32),
-        run(LOAD_WORD, 2, 6, PACKET_PRIORITY, 0),
-        pass_if(IF_NEGATIVE, 2, 0),
-        drop_if(IF_EQUALS, 7, UNCONNECTED),
+/// Loads the program that drops the requests for the ports in a table.
+fn load_guard(lost: &PortClasses) -> io::Result<OwnedFd> {
+    let drop_lost = [
+        run(LOAD_WORD, 2, 6, PACKET_LOCAL_PORT, 0),
+        run(AND, 2, 0, 0, 0xffff),
+        // r2 = lost[r2]
+        run(0x18, 1, MAP_VALUE, 0, lost.handle()),
+        run(0, 0, 0, 0, 0),
+        run(ADD_REGISTER, 1, 2, 0, 0),
+        run(LOAD_BYTE, 2, 1, 0, 0),
+        drop_if(IF_DIFFERS, 2, PortClass::Open as i32),
     ];
-    let program = assemble(&[
-        &ONLY_SERVERS,
-        &drop_lost,
-        &class_in(of_host),
-        &only_taken,
-        &read_last_option(),
-        &[drop_if(IF_DIFFERS, 2, OPTION_START)],
-    ]);
-    bpf::load_as("meseta_reserved", Hook::Receive, &program)
+    bpf::load_as("meseta_lost", Hook::Receive, &assemble(&[&ONLY_SERVERS, &drop_lost]))
 }
 
 /// The loaded programs for containers that have the same ports.
@@ -258,7 +236,7 @@ struct PortOwner {
     history: Ranges,
     /// The table with those ports that they no longer have. Absent until their first port.
     lost: Option<PortClasses>,
-    containers: BTreeMap<ContainerId, PortUser>,
+    containers: BTreeSet<ContainerId>,
 }
 
 impl PortOwner {
@@ -277,14 +255,6 @@ impl PortOwner {
     }
 }
 
-/// The record of a container.
-#[derive(Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct PortUser {
-    /// Whether the container is in the network of its host.
-    #[serde(default)]
-    shares_network: bool,
-}
-
 /// Attaches the programs to the containers of all teams but that of the administrators.
 pub struct ReservedPortsIsolator {
     cgroups: PathBuf,
@@ -292,7 +262,6 @@ pub struct ReservedPortsIsolator {
     of_host: Arc<PortClasses>,
     /// Most batch tasks have no port, and share these programs.
     without_ports: BindPrograms,
-    guard_without_ports: OwnedFd,
     /// The key is the outermost container.
     owners: Mutex<BTreeMap<ContainerId, PortOwner>>,
 }
@@ -313,23 +282,13 @@ impl ReservedPortsIsolator {
         let of_host = load_host_table(&settings.reserved, &settings.offered, &context.runtime_dir)?;
         let network_cookie = bpf::network_cookie()?;
         let without_ports = BindPrograms::load(network_cookie, &of_host, &Ranges::default())?;
-        let guard_without_ports = load_guard(&of_host, None)?;
-        Ok(Self {
-            cgroups,
-            network_cookie,
-            of_host,
-            without_ports,
-            guard_without_ports,
-            owners: Mutex::default(),
-        })
+        Ok(Self { cgroups, network_cookie, of_host, without_ports, owners: Mutex::default() })
     }
 
     fn attach(&self, container_id: &ContainerId, owner: &PortOwner, ports: &Ranges) -> io::Result<()> {
         let cgroup = self.cgroups.join(container_id.as_str());
-        if owner.containers[container_id].shares_network {
-            let own = owner.lost.as_ref().map(|lost| load_guard(&self.of_host, Some(lost))).transpose()?;
-            let guard = own.as_ref().unwrap_or(&self.guard_without_ports);
-            bpf::replace(File::open(&cgroup)?.as_fd(), Hook::Receive, guard.as_fd())?;
+        if let Some(lost) = &owner.lost {
+            bpf::replace(File::open(&cgroup)?.as_fd(), Hook::Receive, load_guard(lost)?.as_fd())?;
         }
         if ports.is_empty() {
             return self.without_ports.attach(&cgroup);
@@ -337,18 +296,13 @@ impl ReservedPortsIsolator {
         BindPrograms::load(self.network_cookie, &self.of_host, ports)?.attach(&cgroup)
     }
 
-    fn add(
-        &self,
-        container_id: &ContainerId,
-        user: PortUser,
-        resources: &Resources,
-    ) -> Result<(), IsolationError> {
+    fn add(&self, container_id: &ContainerId, resources: &Resources) -> Result<(), IsolationError> {
         let mut owners = lock(&self.owners);
         let owner = owners.entry(container_id.root()).or_default();
         if container_id.parent().is_none() {
             self.assign(owner, resources)?;
         }
-        owner.containers.insert(container_id.clone(), user);
+        owner.containers.insert(container_id.clone());
         Ok(self
             .attach(container_id, owner, &owner.ports)
             .during("cannot reserve the ports of the cluster")?)
@@ -360,7 +314,7 @@ impl ReservedPortsIsolator {
             return Ok(());
         }
         owner.retain_only(&ports).during("cannot close the earlier ports of the container")?;
-        for container_id in owner.containers.keys() {
+        for container_id in &owner.containers {
             match self.attach(container_id, owner, &ports) {
                 // That container has just ended.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -436,17 +390,13 @@ impl Isolator for ReservedPortsIsolator {
         if spec.team.is_default() {
             return Ok(Value::Null);
         }
-        let user = PortUser { shares_network: container.shares_network };
-        self.add(&spec.container_id, user, &spec.resources)?;
-        encode_state(&user)
+        self.add(&spec.container_id, &spec.resources)?;
+        encode_state(&Prepared {})
     }
 
     /// The programs of the previous agent process read a table that no longer changes.
     fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
-        if container.state.is_null() {
-            return Ok(());
-        }
-        self.add(container.container_id, decode_state(container.state)?, container.resources)
+        if container.state.is_null() { Ok(()) } else { self.add(container.container_id, container.resources) }
     }
 
     fn announce(&self, container_id: &ContainerId, resources: &Resources) {
