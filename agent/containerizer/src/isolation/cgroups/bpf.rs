@@ -137,7 +137,9 @@ struct Describe {
 #[derive(Default)]
 #[repr(C)]
 struct ProgramInfo {
-    other_fields: [u64; 8],
+    kind: u32,
+    id: u32,
+    other_fields: [u64; 7],
     name: [u8; 16],
 }
 
@@ -235,7 +237,7 @@ pub(super) fn load_as(name: &str, hook: Hook, program: &[Instruction]) -> io::Re
     call(PROG_LOAD, &mut attributes).map(descriptor)
 }
 
-fn name_of(program: BorrowedFd<'_>) -> io::Result<[u8; 16]> {
+fn describe(program: BorrowedFd<'_>) -> io::Result<ProgramInfo> {
     let mut info = ProgramInfo::default();
     let mut attributes = Describe {
         descriptor: program.as_raw_fd() as u32,
@@ -243,7 +245,7 @@ fn name_of(program: BorrowedFd<'_>) -> io::Result<[u8; 16]> {
         info: std::ptr::from_mut(&mut info) as u64,
     };
     call(OBJ_GET_INFO_BY_FD, &mut attributes)?;
-    Ok(info.name)
+    Ok(info)
 }
 
 /// Replaces the programs with the same name in a cgroup, given by its directory. While both are attached, both must permit an operation.
@@ -253,14 +255,19 @@ pub(super) fn replace(cgroup: BorrowedFd<'_>, hook: Hook, program: BorrowedFd<'_
         let program = program.as_raw_fd() as u32;
         call(command, &mut Attach { target, program, kind: hook as u32, flags }).map(drop)
     };
-    let previous = attached(cgroup, hook)?;
-    change(PROG_ATTACH, program, ALLOW_MULTI)?;
-    for old in &previous {
-        if name_of(old.as_fd())? == name_of(program)? {
-            change(PROG_DETACH, old.as_fd(), 0)?;
+    let new = describe(program)?;
+    let mut previous = Vec::new();
+    for old in attached(cgroup, hook)? {
+        let info = describe(old.as_fd())?;
+        if info.id == new.id {
+            return Ok(());
+        }
+        if info.name == new.name {
+            previous.push(old);
         }
     }
-    Ok(())
+    change(PROG_ATTACH, program, ALLOW_MULTI)?;
+    previous.iter().try_for_each(|old| change(PROG_DETACH, old.as_fd(), 0))
 }
 
 /// Returns the programs that are attached to a cgroup itself, not to its ancestors.

@@ -12,12 +12,14 @@
 //! The team `default` belongs to the administrators, and sends no labels. Its servers are open to all teams on the other
 //! addresses. Those that listen on all addresses, such as the ingress, also serve all teams on `localhost`.
 
-use std::fs::File;
+use std::collections::VecDeque;
+use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
+use libactor::sync::lock;
 use nix::libc;
 use protocol::{Ranges, TeamName};
 use serde_json::Value;
@@ -25,17 +27,19 @@ use serde_json::Value;
 use super::bpf::{self, Hook, Instruction};
 use super::packets::{
     ADD, AND, CALL, COPY, IF_AT_MOST, IF_BELOW, IF_DIFFERS, IF_EQUALS, IF_NOT_NEGATIVE, IF_WHOLE_DIFFERS,
-    LOAD_BYTE, LOAD_WHOLE, LOAD_WORD, ONLY_LOOPBACK, ONLY_SERVERS, OPTION_BYTES, OPTION_START, OR,
-    PACKET_LOCAL_PORT, PACKET_PRIORITY, PacketStep, READ_PACKET, SET, STACK, STORE_NUMBER, STORE_WORD,
-    UNCONNECTED, assemble, drop_if, label, pass_if, read_last_option, run,
+    LOAD_BYTE, LOAD_WHOLE, LOAD_WORD, ONLY_CONNECTING, ONLY_LOOPBACK, ONLY_SERVERS, OPTION_BYTES,
+    OPTION_START, OR, PACKET_LOCAL_PORT, PACKET_PRIORITY, PacketStep, READ_PACKET, SET, STACK, STORE_NUMBER,
+    STORE_WORD, UNCONNECTED, assemble, drop_if, label, pass_if, read_last_option, run,
 };
 use crate::host::context::During;
 use crate::isolation::error::{IsolationError, UnsupportedError};
 use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer};
+use crate::isolation::ports::parse_range;
 use crate::plan::LaunchPlan;
 
 /// Offsets in `struct __sk_buff` and `struct bpf_sock`. Source: `linux/bpf.h`.
 const PACKET_PROTOCOL: i16 = 16;
+const PACKET_REMOTE_PORT: i16 = 132;
 const SOCKET_ADDRESS: i16 = 24;
 /// Debian resolves the host's own name to this address, so clients use it for the ports that are open to everybody.
 const ADDRESS_OF_HOST_NAME: [u8; 4] = [127, 0, 1, 1];
@@ -44,6 +48,18 @@ const IPV4_DESTINATION: i32 = 16;
 const IPV6_DESTINATION: i32 = 24;
 /// No task of a team can listen on a lower port. Connections to those get no option, so few that leave the cluster have one.
 const FIRST_UNPRIVILEGED_PORT: i32 = 1024;
+/// Maximum number of sets of programs that stay loaded. Loading one takes about 2 ms, and attaching it 50 µs.
+const MAX_LOADED_SETS: usize = 16;
+
+/// Continues only if the socket's peer has an unprivileged port, which the context has at an offset.
+const fn only_to_unprivileged_ports(offset: i16) -> [PacketStep; 3] {
+    const FROM_BIG_ENDIAN: u8 = 0xdc;
+    [
+        run(LOAD_WORD, 2, 6, offset, 0),
+        run(FROM_BIG_ENDIAN, 2, 0, 0, 32),
+        pass_if(IF_BELOW, 2, FIRST_UNPRIVILEGED_PORT),
+    ]
+}
 
 /// Continues only for a packet to 127.0.0.0/8 or `::1`.
 fn only_to_localhost() -> Vec<PacketStep> {
@@ -90,7 +106,6 @@ fn option_writer(team: &TeamName) -> Vec<Instruction> {
     const SET_CALLBACKS: i32 = 59;
     const STORE_OPTION: i32 = 143;
     const RESERVE_OPTION: i32 = 144;
-    const FROM_BIG_ENDIAN: u8 = 0xdc;
     let on = |event, arguments: &[PacketStep], helper| {
         let skip = run(IF_DIFFERS, 7, 0, arguments.len() as i16 + 2, event);
         [&[skip], arguments, &[run(COPY, 1, 6, 0, 0), run(CALL, 0, 0, 0, helper)]].concat()
@@ -105,12 +120,8 @@ fn option_writer(team: &TeamName) -> Vec<Instruction> {
         run(SET, 4, 0, 0, 0),
     ];
     assemble(&[
-        &[
-            run(LOAD_WORD, 2, 6, REMOTE_PORT, 0),
-            run(FROM_BIG_ENDIAN, 2, 0, 0, 32),
-            pass_if(IF_BELOW, 2, FIRST_UNPRIVILEGED_PORT),
-            run(LOAD_WORD, 7, 6, 0, 0),
-        ],
+        &only_to_unprivileged_ports(REMOTE_PORT),
+        &[run(LOAD_WORD, 7, 6, 0, 0)],
         &on(ON_CONNECT, &[callbacks, run(OR, 2, 0, 0, WRITES_OPTIONS)], SET_CALLBACKS),
         &on(ON_ESTABLISHED, &[callbacks, run(AND, 2, 0, 0, !WRITES_OPTIONS)], SET_CALLBACKS),
         &on(ON_MEASURE, &[run(SET, 2, 0, 0, OPTION_BYTES), run(SET, 3, 0, 0, 0)], RESERVE_OPTION),
@@ -118,61 +129,70 @@ fn option_writer(team: &TeamName) -> Vec<Instruction> {
     ])
 }
 
-/// A program with its place.
-struct TeamProgram {
-    name: &'static str,
-    hook: Hook,
-    code: Vec<Instruction>,
-}
+/// The loaded programs of a container.
+struct TeamPrograms(Vec<(Hook, OwnedFd)>);
 
-impl TeamProgram {
-    fn load(&self) -> io::Result<OwnedFd> {
-        bpf::load_as(self.name, self.hook, &self.code)
+impl TeamPrograms {
+    /// `published` is absent if the container has a network of its own, whose rules separate the teams. `of_clients` are the
+    /// ports that the kernel assigns.
+    fn load(team: &TeamName, published: Option<&Ranges>, of_clients: &Ranges) -> io::Result<Self> {
+        let mut all = Self(Vec::new());
+        // The replies on a permitted connection have a label too, so the filters concern only servers.
+        let local_servers = [&ONLY_LOOPBACK[..], &ONLY_SERVERS].concat();
+        let drop_foreign = [
+            run(LOAD_WORD, 2, 6, PACKET_PRIORITY, 0),
+            pass_if(IF_NOT_NEGATIVE, 2, 0),
+            drop_if(IF_DIFFERS, 2, label(team)),
+        ];
+        if team.is_default() {
+            // This field is zero only for a socket on all addresses, also with IPv6.
+            let only_bound = [run(LOAD_WORD, 2, 8, SOCKET_ADDRESS, 0), pass_if(IF_EQUALS, 2, 0)];
+            all.add(
+                "meseta_local",
+                Hook::Receive,
+                &[&local_servers, &only_bound, &only_to_localhost(), &drop_foreign],
+            )?;
+            return Ok(all);
+        }
+        all.add_labelers(team)?;
+        all.add("meseta_local", Hook::Receive, &[&local_servers, &only_to_localhost(), &drop_foreign])?;
+        let Some(published) = published else { return Ok(all) };
+        let unpublished = only_other_ports(published);
+        // A client of UDP looks like a server, and must get the replies from another team's published port.
+        let fixed = only_other_ports(of_clients);
+        all.add("meseta_host", Hook::Receive, &[&local_servers, &unpublished, &fixed, &drop_foreign])?;
+        let only_tcp = [pass_if(IF_EQUALS, 7, UNCONNECTED)];
+        let drop_foreign_option = [pass_if(IF_DIFFERS, 2, OPTION_START), drop_if(IF_DIFFERS, 3, label(team))];
+        let parts = [&ONLY_SERVERS[..], &only_tcp, &unpublished, &read_last_option(), &drop_foreign_option];
+        all.add("meseta_option", Hook::Receive, &parts)?;
+        Ok(all)
     }
-}
 
-/// Returns the programs of a container. `published` is absent if it has a network of its own, whose rules separate the teams.
-fn programs(team: &TeamName, published: Option<&Ranges>) -> Vec<TeamProgram> {
-    let program = |name, hook, parts: &[&[PacketStep]]| TeamProgram { name, hook, code: assemble(parts) };
-    let set_label = [run(SET, 2, 0, 0, label(team)), run(STORE_WORD, 6, 2, PACKET_PRIORITY, 0)];
-    // The replies on a permitted connection have a label too, so the filters concern only servers.
-    let drop_foreign = [
-        run(LOAD_WORD, 2, 6, PACKET_PRIORITY, 0),
-        pass_if(IF_NOT_NEGATIVE, 2, 0),
-        drop_if(IF_DIFFERS, 2, label(team)),
-    ];
-    let to_localhost = only_to_localhost();
-    if team.is_default() {
-        // This field is zero only for a socket on all addresses, also with IPv6.
-        let only_bound = [run(LOAD_WORD, 2, 8, SOCKET_ADDRESS, 0), pass_if(IF_EQUALS, 2, 0)];
-        let parts: [&[PacketStep]; 5] =
-            [&ONLY_LOOPBACK, &ONLY_SERVERS, &only_bound, &to_localhost, &drop_foreign];
-        return vec![program("meseta_local", Hook::Receive, &parts)];
-    }
-    let mut all = vec![
-        TeamProgram { name: "meseta_option", hook: Hook::TcpEvent, code: option_writer(team) },
-        program("meseta_local", Hook::Send, &[&ONLY_LOOPBACK, &to_localhost, &set_label]),
-        program(
-            "meseta_local",
-            Hook::Receive,
-            &[&ONLY_LOOPBACK, &ONLY_SERVERS, &to_localhost, &drop_foreign],
-        ),
-    ];
-    let Some(published) = published else { return all };
-    let unpublished = only_other_ports(published);
-    let drop_foreign_option = [pass_if(IF_DIFFERS, 2, OPTION_START), drop_if(IF_DIFFERS, 3, label(team))];
-    let only_tcp = [pass_if(IF_EQUALS, 7, UNCONNECTED)];
-    all.extend([
-        // A client of UDP looks like a server, so the replies from a published port must have no label.
-        program("meseta_host", Hook::Send, &[&ONLY_LOOPBACK, &unpublished, &set_label]),
-        program("meseta_host", Hook::Receive, &[&ONLY_LOOPBACK, &ONLY_SERVERS, &unpublished, &drop_foreign]),
-        program(
+    fn add_labelers(&mut self, team: &TeamName) -> io::Result<()> {
+        let set_label = [run(SET, 2, 0, 0, label(team)), run(STORE_WORD, 6, 2, PACKET_PRIORITY, 0)];
+        self.add("meseta_local", Hook::Send, &[&ONLY_LOOPBACK, &set_label])?;
+        self.0.push((Hook::TcpEvent, bpf::load_as("meseta_option", Hook::TcpEvent, &option_writer(team))?));
+        // Other options can leave no room for the label. The kernel repeats such a packet without that of Fast Open.
+        let drop_unlabeled = [drop_if(IF_DIFFERS, 2, OPTION_START), drop_if(IF_DIFFERS, 3, label(team))];
+        let to_tasks = only_to_unprivileged_ports(PACKET_REMOTE_PORT);
+        self.add(
             "meseta_option",
-            Hook::Receive,
-            &[&ONLY_SERVERS, &only_tcp, &unpublished, &read_last_option(), &drop_foreign_option],
-        ),
-    ]);
-    all
+            Hook::Send,
+            &[&ONLY_CONNECTING, &to_tasks, &read_last_option(), &drop_unlabeled],
+        )
+    }
+
+    fn add(&mut self, name: &str, hook: Hook, parts: &[&[PacketStep]]) -> io::Result<()> {
+        self.0.push((hook, bpf::load_as(name, hook, &assemble(parts))?));
+        Ok(())
+    }
+}
+
+/// The facts from which the programs of a container follow.
+#[derive(PartialEq, Eq)]
+struct ProgramKey {
+    team: TeamName,
+    published: Option<Ranges>,
 }
 
 /// Attaches the programs to each container.
@@ -180,6 +200,10 @@ pub struct LocalhostIsolator {
     cgroups: PathBuf,
     /// The ports that the agent gives to tasks. A job has published such a port, and no other task can bind it.
     offered: Ranges,
+    /// The ports that the kernel assigns to sockets that name none.
+    of_clients: Ranges,
+    /// The programs of recent launches, with the newest ones first.
+    loaded: Mutex<VecDeque<(ProgramKey, Arc<TeamPrograms>)>>,
 }
 
 impl LocalhostIsolator {
@@ -190,22 +214,39 @@ impl LocalhostIsolator {
     pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         let cgroups = context.process_cgroups.clone().ok_or(UnsupportedError::NoProcessCgroups)?;
         let offered = context.settings.ports.offered.clone();
+        let range = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range")
+            .and_then(|text| parse_range(&text).ok_or_else(|| io::ErrorKind::InvalidData.into()))
+            .during("cannot read net.ipv4.ip_local_port_range")?;
+        let of_clients = Ranges::from_iter([(range.0.into(), range.1.into())]);
         let team = "team".parse().expect("the name of a team can have letters");
-        for program in programs(&team, Some(&offered)) {
-            program.load().during("the kernel rejects eBPF programs for packets")?;
-        }
-        Ok(Arc::new(Self { cgroups, offered }))
+        TeamPrograms::load(&team, Some(&offered), &of_clients)
+            .during("the kernel rejects eBPF programs for packets")?;
+        Ok(Arc::new(Self { cgroups, offered, of_clients, loaded: Mutex::default() }))
+    }
+
+    fn programs(&self, key: ProgramKey) -> io::Result<Arc<TeamPrograms>> {
+        let mut loaded = lock(&self.loaded);
+        let known = loaded.iter().position(|(other, _)| *other == key).and_then(|index| loaded.remove(index));
+        let programs = match known {
+            Some((_, programs)) => programs,
+            None => Arc::new(TeamPrograms::load(&key.team, key.published.as_ref(), &self.of_clients)?),
+        };
+        loaded.push_front((key, programs.clone()));
+        loaded.truncate(MAX_LOADED_SETS);
+        Ok(programs)
     }
 
     fn attach(&self, container: &NewContainer<'_>) -> io::Result<()> {
         let spec = container.spec;
         let cgroup = File::open(self.cgroups.join(spec.container_id.as_str()))?;
         let mut published = self.offered.clone();
-        published.subtract(
-            &spec.needs.coordinator_port.map(|port| (port.into(), port.into())).into_iter().collect(),
-        );
-        for program in programs(&spec.team, container.shares_network.then_some(&published)) {
-            bpf::replace(cgroup.as_fd(), program.hook, program.load()?.as_fd())?;
+        if let Some(port) = spec.needs.coordinator_port {
+            published.subtract(&Ranges::from_iter([(port.into(), port.into())]));
+        }
+        let key =
+            ProgramKey { team: spec.team.clone(), published: container.shares_network.then_some(published) };
+        for (hook, program) in &self.programs(key)?.0 {
+            bpf::replace(cgroup.as_fd(), *hook, program.as_fd())?;
         }
         Ok(())
     }

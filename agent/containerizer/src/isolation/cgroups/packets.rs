@@ -22,6 +22,8 @@ const LOAD_BYTES: i32 = 26;
 /// The states of a socket that accepts new peers: `TCP_LISTEN`, and `TCP_CLOSE` for UDP.
 const LISTENING: i32 = 10;
 pub(super) const UNCONNECTED: i32 = 7;
+/// The state `TCP_SYN_SENT`.
+const CONNECTING: i32 = 2;
 /// The index of the loopback interface in every network namespace.
 const LOOPBACK_INTERFACE: i32 = 1;
 const IPV6_HEADER_BYTES: i32 = 40;
@@ -135,6 +137,14 @@ pub(super) const ONLY_SERVERS: [PacketStep; 5] = [
     run(LOAD_WORD, 7, 8, SOCKET_STATE, 0),
     run(IF_EQUALS, 7, 0, 1, LISTENING),
     pass_if(IF_DIFFERS, 7, UNCONNECTED),
+];
+
+/// Continues only if the packet's socket is opening a TCP connection.
+pub(super) const ONLY_CONNECTING: [PacketStep; 4] = [
+    run(LOAD_WHOLE, 8, 6, PACKET_SOCKET, 0),
+    pass_if(IF_WHOLE_EQUALS, 8, 0),
+    run(LOAD_WORD, 7, 8, SOCKET_STATE, 0),
+    pass_if(IF_DIFFERS, 7, CONNECTING),
 ];
 
 /// Copies the eight bytes at the offset in r2 from the packet to the end of the stack. A shorter packet gives zeros.

@@ -246,7 +246,7 @@ fn foreign_port(
 }
 
 /// Parses the kernel's range of ephemeral ports.
-fn parse_range(text: &str) -> Option<(u16, u16)> {
+pub(super) fn parse_range(text: &str) -> Option<(u16, u16)> {
     let mut numbers = text.split_ascii_whitespace().map(str::parse);
     Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }
