@@ -13,6 +13,8 @@ pub const TOKEN_VARIABLE: &str = "MESETA_JOB_TOKEN";
 pub const CREDENTIALS_VARIABLE: &str = "MESETA_JOB_CREDENTIALS";
 /// The variable with the addresses of the masters, separated by commas.
 pub const MASTERS_VARIABLE: &str = "MESETA_JOB_MASTERS";
+/// The variable whose value `1` lets a client without a login use masters on other hosts, which then prove no identity.
+pub const OPEN_CLUSTER_VARIABLE: &str = "MESETA_TRUST_OPEN_CLUSTER";
 /// The variable with the absolute path of `meseta` inside the container. The agent sets it.
 pub const PROGRAM_VARIABLE: &str = "MESETA_PROGRAM";
 

@@ -4,8 +4,9 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use api::{ApiError, ErrorCode};
+use protocol::job_access::OPEN_CLUSTER_VARIABLE;
 
-use crate::listeners::{OPEN_CLUSTER_VARIABLE, TRUST_VARIABLE};
+use crate::listeners::TRUST_VARIABLE;
 
 const NO_LOGIN: &str = "a login is required; set MESETA_TOKEN, store a token with 'meseta auth context add', use \
                         'meseta auth login', or run the command as root on the host of a master";

@@ -10,6 +10,7 @@ use std::sync::LazyLock;
 
 use libactor::security::{is_local, is_remote, user_of_listener};
 use net_client::blocking::SystemResolver;
+use protocol::job_access::OPEN_CLUSTER_VARIABLE;
 use ureq::Error;
 use ureq::config::Config;
 use ureq::http::Uri;
@@ -21,9 +22,6 @@ use crate::ConnectionError;
 /// Environment variable that turns the check off with the value `1`. It serves a cluster without logins that another
 /// person runs, and ports that the kernel forwards without a socket.
 pub(crate) const TRUST_VARIABLE: &str = "MESETA_TRUST_LOCAL_PORTS";
-/// Environment variable whose value `1` lets a client without a login use masters on other hosts, which then prove no
-/// identity.
-pub(crate) const OPEN_CLUSTER_VARIABLE: &str = "MESETA_TRUST_OPEN_CLUSTER";
 /// Lowest ID of a person. Source: `UID_MIN` of login.defs.
 pub(crate) const FIRST_PERSONAL_UID: u32 = 1000;
 /// The ID that Linux reports for users who do not exist in the reader's user namespace.

@@ -16,7 +16,7 @@
 use api::job_file::{JobKind, JobSpec};
 use libactor::login::{Fingerprint, Token};
 use protocol::Operation;
-use protocol::job_access::{KEY_VARIABLE, MASTERS_VARIABLE, TOKEN_VARIABLE};
+use protocol::job_access::{KEY_VARIABLE, MASTERS_VARIABLE, OPEN_CLUSTER_VARIABLE, TOKEN_VARIABLE};
 use protocol::secret::{SecretText, SecretVariable};
 
 use crate::store::{JobVersion, Tables};
@@ -78,6 +78,7 @@ impl CredentialIssuer {
             command.secrets.push(secret_variable(KEY_VARIABLE, key.secret()));
             command.environment.0.push((MASTERS_VARIABLE.to_owned(), self.contact.masters.clone()));
             if !self.contact.accepts_tokens {
+                command.environment.0.push((OPEN_CLUSTER_VARIABLE.to_owned(), "1".to_owned()));
                 continue;
             }
             let mut token = self.derive();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use protocol::job_access::{KEY_VARIABLE, TOKEN_VARIABLE};
+use protocol::job_access::{KEY_VARIABLE, OPEN_CLUSTER_VARIABLE, TOKEN_VARIABLE};
 
 use super::*;
 use crate::Requester;
@@ -24,4 +24,16 @@ fn each_run_has_a_key_and_each_task_a_token_whose_hash_survives_a_failover() {
     assert_eq!(values(TOKEN_VARIABLE).len(), 8);
     assert_eq!(cluster.jobs.tables.tasks.values().filter(|task| task.token_hash.is_some()).count(), 4);
     assert!(cluster.jobs.tables.ended.values().all(|task| task.token_hash.is_none()));
+}
+
+#[test]
+fn task_trusts_masters_without_a_login_only_in_an_open_cluster() {
+    for accepts_tokens in [false, true] {
+        let cluster = &mut ModelCluster::new(1);
+        cluster.jobs.inputs.issuer.contact.accepts_tokens = accepts_tokens;
+        cluster.submit("a", "batch", "command='x';steps={}", 2);
+        let variables = cluster.launched[0].command.as_ref().unwrap().variables().unwrap();
+        let is_open = variables.into_iter().any(|variable| variable == (OPEN_CLUSTER_VARIABLE, "1"));
+        assert_eq!(is_open, !accepts_tokens);
+    }
 }
