@@ -28,6 +28,10 @@ pub enum HostFeature {
     TunDevice = 8,
     /// Network namespaces with nftables. Only an agent that is root of its host or of a user namespace can lack them.
     Nftables = 9,
+    /// Containers of a Docker daemon for other teams than `default`.
+    DockerForTeams = 10,
+    /// The host's `/tmp` for a team's command that names it.
+    HostTmp = 11,
 }
 
 /// Lowest port on which Linux lets every process listen by default.

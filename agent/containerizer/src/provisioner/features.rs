@@ -4,6 +4,7 @@ use protocol::features::{FIRST_UNPRIVILEGED_PORT, HostFeature, MissingFeatures};
 
 use super::state::Provisioner;
 use crate::host::{os, rootless};
+use crate::isolation::filesystem::PrivateTmp;
 use crate::network::cluster::is_supported_by_kernel;
 
 #[expect(clippy::disallowed_methods, reason = "the test for existence opens nothing")]
@@ -29,9 +30,17 @@ impl Provisioner {
         let settings = self.settings();
         let is_root_of_host = rootless::is_root_of_host();
         let shares_root = is_root_of_host && settings.user_namespaces == Some(false);
+        let has_daemon = is_root_of_host && self.daemon.is_some();
+        let files = &self.config.isolation.filesystem;
+        let hides_tmp = isolators.contains(&"filesystem/linux") && files.private_tmp != PrivateTmp::Never;
         let features = [
             (HostFeature::Images, os::is_root() && settings.provides_images),
-            (HostFeature::DockerDaemon, is_root_of_host && self.daemon.is_some()),
+            (HostFeature::DockerDaemon, has_daemon),
+            (
+                HostFeature::DockerForTeams,
+                has_daemon && settings.docker.as_ref().is_some_and(|docker| docker.admits_teams),
+            ),
+            (HostFeature::HostTmp, files.allows_host_tmp || !hides_tmp),
             (
                 HostFeature::Bridge,
                 is_root_of_host || (rootless::is_active() && has_slirp() && has_tun_device()),

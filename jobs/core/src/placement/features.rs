@@ -3,6 +3,8 @@
 //! An agent's report can be out of date, for example after somebody has installed slirp4netns, so it must not block a
 //! job.
 
+use std::path::Path;
+
 use api::job_file::JobSpec;
 use protocol::container::{BRIDGE_NETWORK, HOST_NETWORK};
 use protocol::features::{FIRST_UNPRIVILEGED_PORT, HostFeature, MissingFeatures, needs_docker_daemon};
@@ -15,6 +17,19 @@ fn requires_daemon(spec: &JobSpec) -> bool {
     docker.privileged || parameters.any(|(key, value)| needs_docker_daemon(key, value))
 }
 
+fn daemon_for(spec: &JobSpec) -> HostFeature {
+    if spec.name.team().is_default() { HostFeature::DockerDaemon } else { HostFeature::DockerForTeams }
+}
+
+/// Reports whether a team's job works directly in the `/tmp` of its host, or writes its output there.
+fn needs_host_tmp(spec: &JobSpec) -> bool {
+    let is_tmp = |path: &Path| ["/tmp", "/var/tmp"].map(Path::new).contains(&path);
+    let mut outputs = spec.streams().into_iter().flat_map(|files| files.stdout.iter().chain(&files.stderr));
+    let names_tmp = spec.task.cwd.as_deref().map(Path::new).is_some_and(is_tmp)
+        || outputs.any(|file| Path::new(&file.to_string()).parent().is_some_and(is_tmp));
+    names_tmp && spec.task.image.is_none() && !spec.name.team().is_default()
+}
+
 /// Returns the features that a job needs on an agent.
 fn needed_features(spec: &JobSpec) -> Vec<HostFeature> {
     let limits = || spec.task.sidecars.iter().map(|sidecar| &sidecar.limits).chain([&*spec.task.limits]);
@@ -23,7 +38,8 @@ fn needed_features(spec: &JobSpec) -> Vec<HostFeature> {
     let mut fixed_ports = spec.task.ports.iter().filter_map(|port| port.host_port);
     let has_low_port = fixed_ports.any(|port| port < FIRST_UNPRIVILEGED_PORT);
     let needs = [
-        (HostFeature::DockerDaemon, requires_daemon(spec)),
+        (daemon_for(spec), requires_daemon(spec)),
+        (HostFeature::HostTmp, needs_host_tmp(spec)),
         (HostFeature::Images, spec.task.images().next().is_some()),
         (HostFeature::Slirp, network == BRIDGE_NETWORK),
         (HostFeature::TunDevice, network == BRIDGE_NETWORK),
@@ -38,7 +54,7 @@ fn needed_features(spec: &JobSpec) -> Vec<HostFeature> {
 
 /// Reports whether an agent cannot provide a feature to a job. A Docker daemon provides some features itself.
 fn is_lacking(feature: HostFeature, spec: &JobSpec, missing: MissingFeatures) -> bool {
-    let runs_in_docker = spec.task.docker.is_some() && !missing.contains(HostFeature::DockerDaemon);
+    let runs_in_docker = spec.task.docker.is_some() && !missing.contains(daemon_for(spec));
     let is_limit = matches!(feature, HostFeature::CpuLimit | HostFeature::MemoryLimit);
     missing.contains(feature) && (is_limit || !runs_in_docker)
 }
@@ -50,8 +66,15 @@ fn remedy(feature: HostFeature) -> &'static str {
              or 'meseta local' on a host that allows user namespaces"
         }
         HostFeature::DockerDaemon => {
+            "'privileged' or one of its Docker parameters needs an agent with 'docker' in --containerizers"
+        }
+        HostFeature::DockerForTeams => {
             "'privileged' or one of its Docker parameters needs an agent with 'docker' in --containerizers, \
-             and for a team also --docker_for_teams"
+             and with --docker_for_teams"
+        }
+        HostFeature::HostTmp => {
+            "a directory or an output file directly in /tmp needs an agent with --allow_host_tmp; otherwise, use a \
+             directory such as /tmp/project"
         }
         HostFeature::Bridge => {
             "the network 'bridge' and container ports need an agent that runs as root, \

@@ -12,12 +12,17 @@ fn plan_names_a_feature_only_if_all_agents_lack_it() {
     for (feature, lines, remedy) in [
         (HostFeature::Images, "image='i'", "--image_providers"),
         (HostFeature::DockerDaemon, "image='i';docker.parameters=['cap-add=ALL']", "--containerizers"),
+        (HostFeature::DockerForTeams, "image='i';docker.parameters=['cap-add=ALL']", "--docker_for_teams"),
+        (HostFeature::HostTmp, "cwd='/tmp'", "--allow_host_tmp"),
+        (HostFeature::HostTmp, "streams.stdout='/tmp/out'", "--allow_host_tmp"),
         (HostFeature::Bridge, "network='bridge'", "slirp4netns"),
         (HostFeature::CpuLimit, "limits.cpus=1", "cgroups/cpu"),
         (HostFeature::MemoryLimit, "sidecars=[{name='s',command='x',limits.mem=512}]", "cgroups/mem"),
         (HostFeature::HostPaths, "volumes=[{path='a',host_path='/a'}]", "filesystem/linux"),
         (HostFeature::LowPorts, "image='i';ports=[{host_port=80}]", "below 1024"),
     ] {
+        let name =
+            if matches!(feature, HostFeature::DockerForTeams | HostFeature::HostTmp) { "a@ml" } else { "a" };
         for lacking in [1, 2] {
             let mut cluster = ModelCluster::new(2);
             let missing_features = [feature].into_iter().collect();
@@ -30,7 +35,7 @@ fn plan_names_a_feature_only_if_all_agents_lack_it() {
                 cluster
                     .jobs
                     .admission(Requester::SCHEDULER)
-                    .plan(submission("a", "batch", &format!("command='x';{lines}")))
+                    .plan(submission(name, "batch", &format!("command='x';{lines}")))
                     .unwrap()
             };
             assert_eq!(plan(lines).message.contains(remedy), lacking == 2, "{lines}");
