@@ -93,7 +93,12 @@ impl Caller<'_> {
         let text = file
             .to_toml()
             .map_err(|error| Refusal::Conflict(format!("cannot write the job '{name}' as TOML: {error}")))?;
-        Ok(StoredJobText { text, version: version.number, in_other_team: name.team() != requested.team() })
+        Ok(StoredJobText {
+            text,
+            version: version.number,
+            in_other_team: name.team() != requested.team(),
+            chosen_ports: version.chosen_ports.clone(),
+        })
     }
 
     pub(super) fn summary(&self, name: &JobId) -> Result<JobSummary, Refusal> {
@@ -235,6 +240,7 @@ impl Caller<'_> {
         } else {
             submission.record_named_network();
         }
+        submission.record_chosen_ports(&request.job.ports);
         if request.require_fit {
             self.jobs.admission(&self.requester).require_fit(&submission)?;
         }
@@ -253,6 +259,7 @@ impl Caller<'_> {
             )));
         };
         submission.is_derived = true;
+        submission.chosen_ports.extend(&base.chosen_ports);
         if submission.spec.task.is_shared() && submission.environment.is_none() && base.environment.is_some()
         {
             if submission.principal != base.principal || submission.spec.task.user != base.spec.task.user {

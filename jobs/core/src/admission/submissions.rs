@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::job_file::limits::{MAX_LIST_ITEMS, MAX_SPEC_BYTES};
-use api::job_file::{Dependency, JobId, JobKind, JobSpec, Scale, ServiceSpec, Sparse, Workload};
+use api::job_file::{Dependency, JobId, JobKind, JobSpec, PortSpec, Scale, ServiceSpec, Sparse, Workload};
 use api::jobs::{MAX_LEASE, MIN_LEASE};
 use libactor::Time;
 use protocol::notation::Span;
@@ -41,6 +41,21 @@ pub struct Submission {
     pub lease: Option<Duration>,
     /// Whether the description builds on a stored one, which may be outdated after a restore.
     pub is_derived: bool,
+    /// Becomes the field [`JobVersion::chosen_ports`] of the new version, as far as the job has these ports.
+    pub chosen_ports: Vec<u16>,
+}
+
+impl Submission {
+    /// Records the numbers that the job has got for those of the written ports that have none.
+    pub fn record_chosen_ports(&mut self, written: &[PortSpec]) {
+        let open = self.spec.task.ports.iter().zip(written).filter(|(_, port)| port.container_port.is_none());
+        self.chosen_ports = open.filter_map(|(port, _)| port.container_port).collect();
+    }
+
+    fn present_chosen_ports(&self) -> Vec<u16> {
+        let numbers = self.spec.task.ports.iter().filter_map(|port| port.container_port);
+        numbers.filter(|number| self.chosen_ports.contains(number)).collect()
+    }
 }
 
 impl From<&JobVersion> for Submission {
@@ -56,6 +71,7 @@ impl From<&JobVersion> for Submission {
             submitted_fingerprint: version.submitted_fingerprint,
             lease: None,
             is_derived: true,
+            chosen_ports: version.chosen_ports.clone(),
         }
     }
 }
@@ -338,6 +354,7 @@ impl Admission<'_> {
             configured_at: scaled.map_or(at, |scaled| scaled.configured_at),
             note,
             service_ports: Vec::new(),
+            chosen_ports: submission.present_chosen_ports(),
             lease,
             requires_image_volumes,
             uploaded_at: self.upload_time(&submission),

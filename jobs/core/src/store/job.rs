@@ -69,6 +69,9 @@ pub struct JobVersion {
     pub principal: Option<String>,
     /// The service port for each port of a service.
     pub service_ports: Vec<u16>,
+    /// The values of `container_port` that the submitted file has left to Meseta.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub chosen_ports: Vec<u16>,
     /// The kind of the change, such as "scaled to 3".
     pub note: String,
     /// Whether `spec.task.user` replaces the user of the job's images. The default, which is the submitter, does

@@ -168,14 +168,3 @@ fn update_closes_no_port_that_a_template_in_the_host_network_uses() {
     cluster.submit("proxy", "service", &reader("cluster"), 1);
     cluster.try_submit("db", "service", &db("")).unwrap();
 }
-
-#[test]
-fn port_records_who_has_chosen_its_number_without_new_tasks() {
-    let spec = |port: &str| {
-        submission("web", "service", &format!("command='x';network='cluster';ports=[{port}]")).spec
-    };
-    let of_meseta = spec("{}");
-    let of_user = spec("{container_port=8080}");
-    assert!(of_meseta.task.ports[0].is_chosen && !of_user.task.ports[0].is_chosen);
-    assert_eq!(of_meseta.task_fields(), of_user.task_fields());
-}

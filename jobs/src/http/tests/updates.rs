@@ -90,3 +90,16 @@ fn retained_mount_of_the_image_excludes_a_surge() {
     let refusal = cluster.post(jobs::SUBMIT, &service("image='db';update.max_surge=2")).unwrap_err();
     assert!(refusal.to_string().contains("max_surge"), "{refusal}");
 }
+
+#[test]
+fn version_lists_the_numbers_of_ports_that_meseta_has_chosen() {
+    let cluster = &mut cluster_with("network='cluster';ports=[{},{container_port=80}]");
+    let chosen = |cluster: &ModelCluster| cluster.jobs.current(&"a".into()).chosen_ports.clone();
+    assert_eq!(chosen(cluster), [8080]);
+    let numbered =
+        |lines: &str| service(&format!("network='cluster';ports=[{{container_port=8080}}];{lines}"));
+    cluster.post(jobs::SUBMIT, &SubmitRequest { base_version: Some(1), ..numbered("instances=2") }).unwrap();
+    assert_eq!(chosen(cluster), [8080]);
+    cluster.post(jobs::SUBMIT, &numbered("instances=3")).unwrap();
+    assert!(chosen(cluster).is_empty());
+}

@@ -90,7 +90,7 @@ impl PlanArgs {
                 "the next 'meseta up' of '{application}' undoes this update, unless you also edit its file"
             ));
         }
-        let job = task.updated_job(&base.file, &self.update, &self.lifetime, program)?;
+        let job = task.updated_job(&base, &self.update, &self.lifetime, program)?;
         Ok((client, SubmitRequest { base_version: Some(base.version), ..scheduler.submission(job) }))
     }
 

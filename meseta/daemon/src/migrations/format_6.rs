@@ -27,13 +27,18 @@ enum JobRecord5 {
     },
 }
 
-/// Adds the fingerprint of the submitted file to the runs whose size release 0.2.0 has chosen. Without it, a recovery
-/// would take the size of such a run for a change of its schedule.
-pub(super) fn identify_sized_runs(state: &mut State) {
+/// Upgrades the versions of jobs.
+pub(super) fn upgrade_registry(state: &mut State) {
+    rewrite_versions(state, identified_run);
+    rewrite_versions(state, |_, entry| with_explicit_ports(&entry.value));
+}
+
+/// Replaces the versions for which `change` returns a record. A damaged record stays, so that the scheduler reports it.
+fn rewrite_versions(state: &mut State, change: fn(&Keyspace, &StoreEntry) -> Option<String>) {
     let Some(keys) = state.store.get(ADMINISTRATORS) else { return };
     let mut transaction = Transaction::default();
     for entry in with_prefix(keys, VERSIONS) {
-        if let Some(record) = identified_run(keys, &entry) {
+        if let Some(record) = change(keys, &entry) {
             transaction = transaction.put(entry.key, record);
         }
     }
@@ -44,7 +49,29 @@ pub(super) fn identify_sized_runs(state: &mut State) {
     }
 }
 
-/// Returns the new record of a version, if it needs one. A damaged record stays, so that the scheduler reports it.
+/// Records what the earlier releases have inferred about the ports of a service in the network `cluster`: a port for metrics
+/// has a port of its host, and certain numbers are Meseta's choice.
+fn with_explicit_ports(stored: &[u8]) -> Option<String> {
+    let JobRecord5::Version { spec, .. } = serde_json::from_slice(stored).ok()?;
+    let ports = &spec.task.ports;
+    if spec.service().is_none() || !spec.task.joins_cluster_network() || ports.is_empty() {
+        return None;
+    }
+    let mut record: Value = serde_json::from_slice(stored).ok()?;
+    for (index, port) in ports.iter().enumerate() {
+        if port.metrics_path().is_some() && !spec.task.needs_host_port(index) {
+            let fields = record.pointer_mut(&format!("/Version/spec/ports/{index}"))?.as_object_mut()?;
+            fields.insert("on_host".to_owned(), true.into());
+        }
+    }
+    let chosen = ports.iter().filter(|port| port.on_host || port.container_port == port.service_port);
+    let numbers: Value = chosen.filter_map(|port| port.container_port).collect();
+    record.get_mut("Version")?.as_object_mut()?.insert("chosen_ports".to_owned(), numbers);
+    Some(record.to_string())
+}
+
+/// Adds the fingerprint of the submitted file to a run whose size release 0.2.0 has chosen. Without it, a recovery would
+/// take the size of such a run for a change of its schedule.
 fn identified_run(keys: &Keyspace, entry: &StoreEntry) -> Option<String> {
     let parent = job_of(entry)?.parent()?;
     let JobRecord5::Version { spec: mut run, is_size_open: false, submitted_fingerprint: None } =
@@ -102,4 +129,27 @@ fn subdirectories(path: &Path) -> io::Result<Vec<PathBuf>> {
         }
     }
     Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn stored_service_retains_its_port_for_metrics_and_its_chosen_numbers() {
+        let ports = json!([
+            { "name": "metrics", "container_port": 9100 },
+            { "container_port": 8080, "on_host": true },
+            { "container_port": 80 },
+        ]);
+        let spec =
+            json!({ "name": "web", "type": "service", "command": "x", "network": "cluster", "ports": ports });
+        let mut record = json!({ "Version": { "spec": spec } });
+        let upgraded = with_explicit_ports(record.to_string().as_bytes()).unwrap();
+        record["Version"]["spec"]["ports"][0]["on_host"] = true.into();
+        record["Version"]["chosen_ports"] = json!([8080]);
+        assert_eq!(serde_json::from_str::<Value>(&upgraded).unwrap(), record);
+    }
 }

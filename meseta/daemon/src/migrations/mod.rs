@@ -46,7 +46,7 @@ const STEP_COUNT: usize = (DataFormat::CURRENT.0 - DataFormat::OLDEST.0) as usiz
 
 /// The steps, in the order of their formats.
 const STEPS: [MigrationStep; STEP_COUNT] =
-    [MigrationStep { registry: format_6::identify_sized_runs, agent: format_6::upgrade_work_dir }];
+    [MigrationStep { registry: format_6::upgrade_registry, agent: format_6::upgrade_work_dir }];
 
 /// The steps for a registry.
 pub const REGISTRY: RegistryMigrations =

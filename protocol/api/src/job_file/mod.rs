@@ -253,10 +253,6 @@ pub struct PortSpec {
     pub host_port: Option<u16>,
     /// The port inside the container, unless the job is in the host's network. Default: the number in $PORT.
     pub container_port: Option<u16>,
-    /// Meseta sets this field when it chooses the `container_port`. Updates by flags then know that the program listens
-    /// on $PORT.
-    #[serde(skip_serializing_if = "is_default")]
-    pub is_chosen: bool,
     /// The port to publish. Every agent serves it, or only load balancers if the service is outside of the network
     /// "cluster". Default: a free port from 10000 to 20000, for load balancers only.
     pub service_port: Option<u16>,
@@ -609,7 +605,6 @@ impl JobSpec {
             port.on_host |= is_mapped && self.task.needs_host_port(index);
             port.service_port = None;
             port.loopback = false;
-            port.is_chosen = false;
         }
         for volume in &mut spec.task.volumes {
             volume.backup = None;

@@ -114,7 +114,6 @@ impl PortSpec {
 /// Gives each port a number inside the container: one that the port has outside, or else an unused one.
 pub(crate) fn number_container_ports(ports: &mut [PortSpec]) {
     for port in ports.iter_mut() {
-        port.is_chosen |= port.container_port.is_none();
         port.container_port = port.inner_number().or(port.service_port);
     }
     let used: BTreeSet<u16> = ports.iter().filter_map(|port| port.container_port).collect();

@@ -35,6 +35,9 @@ pub struct StoredJobText {
     /// Whether the job was found in another team than the one to which a submission with the requested name would go.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_other_team: bool,
+    /// The values of `container_port` that Meseta has chosen. The program learns those from `$PORT`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub chosen_ports: Vec<u16>,
 }
 
 /// The result of parsing a job file: either the job or a list of errors.

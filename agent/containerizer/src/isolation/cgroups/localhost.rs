@@ -46,6 +46,9 @@ const ADDRESS_OF_HOST_NAME: [u8; 4] = [127, 0, 1, 1];
 /// Offsets of the destination in the headers of IPv4 and IPv6.
 const IPV4_DESTINATION: i32 = 16;
 const IPV6_DESTINATION: i32 = 24;
+/// Offsets of the next protocol in those headers.
+const IPV4_PROTOCOL: i32 = 9;
+const IPV6_PROTOCOL: i32 = 6;
 /// No task of a team can listen on a lower port. Connections to those get no option, so few that leave the cluster have one.
 const FIRST_UNPRIVILEGED_PORT: i32 = 1024;
 /// Maximum number of sets of programs that stay loaded. Loading one takes about 2 ms, and attaching it 50 µs.
@@ -82,6 +85,19 @@ fn only_to_localhost() -> Vec<PacketStep> {
         pass_if(IF_WHOLE_DIFFERS, 2, 0),
     ];
     [&find[..], &READ_PACKET, &compare].concat()
+}
+
+/// Continues only if a header of TCP follows that of IP, as it does not after encryption by IPsec.
+fn only_plain_tcp() -> Vec<PacketStep> {
+    let ipv4 = i32::from((libc::ETH_P_IP as u16).to_be());
+    let find_protocol = [
+        run(LOAD_WORD, 9, 6, PACKET_PROTOCOL, 0),
+        run(SET, 2, 0, 0, IPV4_PROTOCOL),
+        run(IF_EQUALS, 9, 0, 1, ipv4),
+        run(SET, 2, 0, 0, IPV6_PROTOCOL),
+    ];
+    let compare = [run(LOAD_BYTE, 2, STACK, -8, 0), pass_if(IF_DIFFERS, 2, libc::IPPROTO_TCP)];
+    [&find_protocol[..], &READ_PACKET, &compare].concat()
 }
 
 /// Continues only if the container's own socket has none of these ports.
@@ -178,7 +194,7 @@ impl TeamPrograms {
         self.add(
             "meseta_option",
             Hook::Send,
-            &[&ONLY_CONNECTING, &to_tasks, &read_last_option(), &drop_unlabeled],
+            &[&ONLY_CONNECTING, &to_tasks, &only_plain_tcp(), &read_last_option(), &drop_unlabeled],
         )
     }
 

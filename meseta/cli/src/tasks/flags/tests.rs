@@ -134,31 +134,27 @@ health = {}
 ports = [{ name = 'sql', service_port = 15432, container_port = 5432 }]
 volumes = [{ path = '/data', name = 'orders', size = '5GB' }]";
 
-fn updated(flags: &[&str]) -> anyhow::Result<JobFile> {
+fn updated_from(stored: &str, chosen_ports: &[u16], flags: &[&str]) -> anyhow::Result<JobFile> {
+    let file = JobFile::parse(stored).unwrap();
+    let base = super::update::UpdateBase { file, version: 1, chosen_ports: chosen_ports.to_vec() };
     let mut line = parse(flags);
-    line.task.updated_job(&JobFile::parse(STORED).unwrap(), &line.update, &line.lifetime, &[])
+    line.task.updated_job(&base, &line.update, &line.lifetime, &[])
+}
+
+fn updated(flags: &[&str]) -> anyhow::Result<JobFile> {
+    updated_from(STORED, &[], flags)
 }
 
 #[test]
 fn update_replaces_only_a_number_that_meseta_has_chosen() {
-    let ports = |port: &str, flag: &str| {
-        let stored = format!(
-            "name = 'web'\ntype = 'service'\ncommand = 'serve'\nnetwork = 'cluster'\nports = [{port}]"
-        );
-        let mut line = parse(&[flag]);
-        let job = line
-            .task
-            .updated_job(&JobFile::parse(&stored).unwrap(), &line.update, &line.lifetime, &[])
-            .unwrap();
+    let stored = "name = 'web'\ntype = 'service'\ncommand = 'serve'\nnetwork = 'cluster'\nports = [{ container_port = 8080 }]";
+    let ports = |chosen: &[u16], flag: &str| {
+        let job = updated_from(stored, chosen, &[flag]).unwrap();
         Vec::from_iter(job.ports.iter().map(|port| (port.service_port, port.container_port)))
     };
-    let chosen = "{ container_port = 8080, is_chosen = true }";
-    assert_eq!(ports(chosen, "--publish=9000"), [(Some(9000), Some(8080))]);
-    assert_eq!(ports(chosen, "--network=host"), [(None, None)]);
-    assert_eq!(
-        ports("{ container_port = 8080 }", "--publish=9000"),
-        [(None, Some(8080)), (Some(9000), None)]
-    );
+    assert_eq!(ports(&[8080], "--publish=9000"), [(Some(9000), Some(8080))]);
+    assert_eq!(ports(&[8080], "--network=host"), [(None, None)]);
+    assert_eq!(ports(&[], "--publish=9000"), [(None, Some(8080)), (Some(9000), None)]);
 }
 
 #[test]

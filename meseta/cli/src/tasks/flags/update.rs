@@ -35,6 +35,14 @@ pub(in crate::tasks) struct UpdateFlags {
 pub(in crate::tasks) struct UpdateBase {
     pub(in crate::tasks) file: JobFile,
     pub(in crate::tasks) version: u64,
+    pub(in crate::tasks) chosen_ports: Vec<u16>,
+}
+
+impl UpdateBase {
+    /// Reports whether Meseta has chosen the number of a port, so that the program listens on `$PORT`.
+    fn has_chosen(&self, port: &PortSpec) -> bool {
+        port.container_port.is_some_and(|number| self.chosen_ports.contains(&number))
+    }
 }
 
 /// Returns `None` if there is no such job, if only several other teams have one, or if its record is unreadable.
@@ -60,7 +68,7 @@ impl<'a, T> ListUpdate<'a, T> {
     }
 
     /// Merges each appended entry into the stored entry that it stands for, if there is one.
-    fn pair(&mut self, is_same: fn(&T, &T) -> bool, update: fn(&mut T, T)) {
+    fn pair(&mut self, is_same: impl Fn(&T, &T) -> bool, update: fn(&mut T, T)) {
         for entry in self.list.split_off(self.stored) {
             match self.unpaired.iter().position(|index| is_same(&self.list[*index], &entry)) {
                 Some(position) => update(&mut self.list[self.unpaired.remove(position)], entry),
@@ -99,15 +107,15 @@ fn has_same_number(old: &PortSpec, new: &PortSpec) -> bool {
     is_same && old.protocols().eq(new.protocols())
 }
 
-fn has_same_target(old: &PortSpec, new: &PortSpec) -> bool {
-    let is_same = old.container_port == new.container_port || (old.is_chosen && new.container_port.is_none());
+fn has_same_target(old: &PortSpec, new: &PortSpec, base: &UpdateBase) -> bool {
+    let is_same =
+        old.container_port == new.container_port || (base.has_chosen(old) && new.container_port.is_none());
     is_same && old.protocols().eq(new.protocols())
 }
 
 fn update_port(old: &mut PortSpec, new: PortSpec) {
     old.service_port = new.service_port.or(old.service_port);
     old.host_port = new.host_port.or(old.host_port);
-    old.is_chosen &= new.container_port.is_none();
     old.container_port = new.container_port.or(old.container_port);
 }
 
@@ -213,20 +221,21 @@ impl TaskFlags {
         let version = stored.version;
         let mut file = JobFile::parse_incomplete(&stored.text)?;
         file.name = name.clone();
-        Ok(Some(UpdateBase { file, version }))
+        Ok(Some(UpdateBase { file, version, chosen_ports: stored.chosen_ports }))
     }
 
     /// Returns a stored job with the changes that the flags name.
     pub(in crate::tasks) fn updated_job(
         &mut self,
-        stored: &JobFile,
+        base: &UpdateBase,
         update: &UpdateFlags,
         lifetime: &LifetimeFlags,
         program: &[String],
     ) -> anyhow::Result<JobFile> {
         self.is_update = true;
+        let stored = &base.file;
         let mut job = update.remove_settings(stored.clone())?;
-        self.clear_replaced_settings(&mut job, lifetime, program);
+        self.clear_replaced_settings(&mut job, base, lifetime, program);
         self.clear_replaced_code(&mut job, stored, program);
         let retained = job.clone();
         lifetime.apply(&mut job);
@@ -237,7 +246,7 @@ impl TaskFlags {
             .pair(|old, new| old.path.trim_end_matches('/') == new.path.trim_end_matches('/'), update_volume);
         let mut ports = ListUpdate::new(&mut job.ports, retained.ports.len());
         ports.pair(has_same_number, update_port);
-        ports.pair(has_same_target, update_port);
+        ports.pair(|old, new| has_same_target(old, new, base), update_port);
         let mut files = ListUpdate::new(&mut job.fetch, retained.fetch.len());
         files.pair(is_same_file, |old, new| *old = new);
         files.pair(
@@ -254,7 +263,13 @@ impl TaskFlags {
     }
 
     /// Removes the settings whose place a flag takes.
-    fn clear_replaced_settings(&self, job: &mut JobFile, lifetime: &LifetimeFlags, program: &[String]) {
+    fn clear_replaced_settings(
+        &self,
+        job: &mut JobFile,
+        base: &UpdateBase,
+        lifetime: &LifetimeFlags,
+        program: &[String],
+    ) {
         for name in Assignments::merge(&self.env).keys() {
             job.secrets.remove(name);
         }
@@ -269,9 +284,8 @@ impl TaskFlags {
         }
         if let Some(network) = self.network.first().filter(|name| *name != CLUSTER_NETWORK) {
             for port in &mut job.ports {
-                if network == HOST_NETWORK && port.is_chosen {
+                if network == HOST_NETWORK && base.has_chosen(port) {
                     port.container_port = None;
-                    port.is_chosen = false;
                 }
                 port.on_host = false;
             }
