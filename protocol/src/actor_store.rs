@@ -16,6 +16,8 @@ pub const MAX_RANGES: usize = 1024;
 /// Size after which a read returns no further entry, as [`crate::store::entry_bytes`] counts it.
 pub const READ_BYTES: usize = 1 << 20;
 
+/// The start of the keys with which the tasks of a service coordinate.
+pub const CONTROL_PREFIX: &str = "control/";
 /// The key that says where the state is: [`IN_MASTERS`], [`BEING_DELETED`], or [`IN_POSTGRES`] and the ID of the rows.
 pub const LOCATION_KEY: &str = "control/location";
 /// The location of a state in the masters' store.
@@ -152,6 +154,8 @@ pub enum ActorStoreOperation {
     Read(Vec<KeyRange>),
     /// Commits a transaction.
     Write(Transaction),
+    /// Reads a range with empty values. It also works if the masters have lost the key of the values.
+    List(KeyRange),
 }
 
 impl ActorStoreOperation {
@@ -164,7 +168,8 @@ impl ActorStoreOperation {
         match self {
             Self::Write(transaction) => transaction.validate(),
             Self::Read(ranges) if ranges.len() <= MAX_RANGES && ranges.iter().all(is_short) => Ok(()),
-            Self::Read(_) => Err(StoreError::Invalid(format!(
+            Self::List(range) if is_short(range) => Ok(()),
+            Self::Read(_) | Self::List(_) => Err(StoreError::Invalid(format!(
                 "a read has at most {MAX_RANGES} ranges, whose keys have at most {MAX_KEY_BYTES} bytes"
             ))),
         }

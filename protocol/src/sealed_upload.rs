@@ -31,7 +31,17 @@ pub const MARKER: &[u8] = b"meseta: sealed upload, format 1\n";
 pub const MAX_CONTENT_BYTES: usize = MAX_CHUNK_BYTES - MAX_TAG_LEN;
 
 /// The keys of sealed uploads, by the hashes of those uploads.
-pub type UploadKeys = BTreeMap<ChunkHash, UploadSecret>;
+pub type UploadKeys = BTreeMap<ChunkHash, UploadKey>;
+
+/// The secrets that a submission has for a sealed upload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct UploadKey {
+    /// Opens the upload.
+    pub key: UploadSecret,
+    /// The hash that the upload would have without a seal. It is the same for all users and salts.
+    pub content: UploadSecret,
+}
 
 /// A salt or a key. It is written like a hash, and `Debug` does not show it.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,11 +105,9 @@ impl UploadSecret {
 }
 
 /// An encrypted chunk with its key.
-pub struct SealedChunk {
-    /// Decrypts the content.
-    pub key: UploadSecret,
-    /// The bytes that the masters store.
-    pub content: Vec<u8>,
+struct SealedChunk {
+    key: UploadSecret,
+    content: Vec<u8>,
 }
 
 impl SealedChunk {
@@ -117,24 +125,27 @@ impl SealedChunk {
 pub struct UploadSealer {
     salt: UploadSecret,
     keys: Vec<u8>,
+    plain_index: Vec<u8>,
 }
 
 impl UploadSealer {
     /// Starts an upload with the salt of its user.
     pub fn new(salt: UploadSecret) -> Self {
-        Self { salt, keys: Vec::new() }
+        Self { salt, keys: Vec::new(), plain_index: Vec::new() }
     }
 
     /// Encrypts the next chunk, which has at most [`MAX_CONTENT_BYTES`].
     pub fn seal(&mut self, content: &[u8]) -> Vec<u8> {
+        self.plain_index.extend(ChunkHash::of(content).0);
         let SealedChunk { key, content } = SealedChunk::new(self.salt, content);
         self.keys.extend(key.0.0);
         content
     }
 
-    /// Returns the list of the keys. Its own key is that of the upload.
-    pub fn finish(self) -> SealedChunk {
-        SealedChunk::new(self.salt, &self.keys)
+    /// Returns the secrets of the upload, and the encrypted list of the chunks' keys.
+    pub fn finish(self) -> (UploadKey, Vec<u8>) {
+        let list = SealedChunk::new(self.salt, &self.keys);
+        (UploadKey { key: list.key, content: UploadSecret(ChunkHash::of(&self.plain_index)) }, list.content)
     }
 }
 
@@ -154,19 +165,21 @@ mod tests {
     use super::*;
     use crate::upload::{MAX_CHUNKS, write_index};
 
-    fn seal(user: &str, contents: [&str; 2]) -> ([Vec<u8>; 2], SealedChunk) {
+    fn seal(user: &str, contents: [&str; 2]) -> ([Vec<u8>; 2], (UploadKey, Vec<u8>)) {
         let mut sealer = UploadSealer::new(UploadSecret::derive(b"cluster", user.as_bytes()));
         (contents.map(|content| sealer.seal(content.as_bytes())), sealer.finish())
     }
 
     #[test]
     fn uploads_of_one_user_share_their_equal_chunks_but_not_their_keys() {
-        let (chunks, list) = seal("ann", ["code", "password"]);
-        let (edited, other_list) = seal("ann", ["code", "another"]);
+        let (chunks, (own, list)) = seal("ann", ["code", "password"]);
+        let (edited, (other, _)) = seal("ann", ["code", "another"]);
         assert_eq!(chunks[0], edited[0]);
-        assert_ne!(chunks[0], seal("eve", ["code", "password"]).0[0]);
-        assert_eq!(list.key.open_list(&list.content).unwrap()[1].open(&chunks[1]).unwrap(), b"password");
-        assert_eq!(other_list.key.open_list(&list.content), Err(UploadError::Private));
+        let (of_eve, (key_of_eve, _)) = seal("eve", ["code", "password"]);
+        assert_ne!(chunks[0], of_eve[0]);
+        assert!(own.content == key_of_eve.content && own.content != other.content);
+        assert_eq!(own.key.open_list(&list).unwrap()[1].open(&chunks[1]).unwrap(), b"password");
+        assert_eq!(other.key.open_list(&list), Err(UploadError::Private));
     }
 
     #[test]

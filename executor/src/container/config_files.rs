@@ -82,7 +82,8 @@ impl WrittenFiles {
         }
         self.sandbox = sandbox_of(context);
         self.public_env.clone_from(&command.environment.0);
-        self.public_env.push(("MESOS_SANDBOX".to_owned(), self.sandbox.to_string_lossy().into_owned()));
+        let sandbox = ("MESOS_SANDBOX".to_owned(), self.sandbox.to_string_lossy().into_owned());
+        self.public_env.push(sandbox.clone());
         self.env.clone_from(&command.environment.0);
         // A template names the cluster's secrets in another way, and never gets credentials.
         let private =
@@ -90,7 +91,7 @@ impl WrittenFiles {
         self.env.extend(
             private.filter_map(|one| Some((one.name.clone(), one.value.as_ref()?.reveal().to_owned()))),
         );
-        self.env.extend(self.public_env.last().cloned());
+        self.env.push(sandbox);
         for file in &mut files.files {
             if file.reveal_private_texts(|reference| command.private_text(reference)) {
                 self.private_paths.insert(file.path.clone());

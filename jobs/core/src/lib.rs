@@ -112,8 +112,8 @@ use scheduler_driver::core::Callback;
 
 pub use actors::ActorReports;
 pub use admission::{
-    Admission, ApplicationSubmission, DigestKey, EarlierJob, EnvironmentParts, JobCatalog, JobPart,
-    Requester, Shelf, ShelfKey, Submission, TextComparison, is_scaling, merge,
+    Admission, ApplicationSubmission, DigestKey, EarlierJob, EnvironmentParts, InspectedUploads, JobCatalog,
+    JobPart, Requester, Shelf, ShelfKey, Submission, is_scaling, merge,
 };
 pub use answers::{Refusal, Wait};
 pub use events::{DeliveryAbilities, DeliveryFailure, Notification};

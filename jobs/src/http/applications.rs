@@ -20,7 +20,7 @@ use super::errand::with_agents;
 use super::secrets::NeededSecrets;
 use super::{Caller, ClientSession, Scheduler, Timing};
 use crate::core::views::{self, Depth};
-use crate::core::{ApplicationSubmission, Refusal, TextComparison};
+use crate::core::{ApplicationSubmission, InspectedUploads, Refusal};
 use crate::limits::AGENTS_AGE;
 
 #[derive(OpenApi)]
@@ -143,7 +143,6 @@ impl Caller<'_> {
         &self,
         name: &JobId,
         mut request: UpRequest,
-        comparison: TextComparison,
     ) -> Result<SecretsToCheck<ApplicationSubmission>, Refusal> {
         self.require(ActionKind::Deploy, None, &name.team())?;
         let mut read =
@@ -159,8 +158,7 @@ impl Caller<'_> {
             let written_user = job.user.clone();
             let single =
                 SubmitRequest { default_user: request.default_user.clone(), ..SubmitRequest::new(job) };
-            let mut submission =
-                self.read_submission(single, comparison).map_err(|refusal| refusal.of_job(&name))?;
+            let mut submission = self.read_submission(single).map_err(|refusal| refusal.of_job(&name))?;
             submission.add_upload_keys(&request.upload_keys);
             let spec = &submission.spec;
             if spec.task.user != written_user {
@@ -185,8 +183,7 @@ impl Caller<'_> {
         self.requester.detached_volumes.clone_from(&request.detach_volumes);
         self.promised_secrets.clone_from(&request.own_secrets);
         let name = self.application_name(&request.name)?;
-        let SecretsToCheck { response: submissions, secrets } =
-            self.read_application(&name, request, TextComparison::OwnAccount)?;
+        let SecretsToCheck { response: submissions, secrets } = self.read_application(&name, request)?;
         Ok(SecretsToCheck {
             response: self.jobs.admission(&self.requester).plan_application(&name, submissions)?,
             secrets,
@@ -200,8 +197,7 @@ impl Caller<'_> {
         self.requester.detached_volumes.clone_from(&request.detach_volumes);
         let name = self.application_name(&request.name)?;
         let mut warnings = Vec::from_iter(self.other_team_warning(&request.name));
-        let SecretsToCheck { response: submissions, secrets } =
-            self.read_application(&name, request, TextComparison::AnyAccount)?;
+        let SecretsToCheck { response: submissions, secrets } = self.read_application(&name, request)?;
         let jobs = self.jobs.start_application(&name, submissions, &self.requester)?;
         warnings.extend(self.jobs.admission(&self.requester).stranded_children(&jobs));
         let volumes = self.visible_volumes(&name);
@@ -268,12 +264,14 @@ pub(super) async fn up(
     Json(mut request): Json<UpRequest>,
 ) -> Result<Json<ApplicationReceipt>, Failure> {
     enroll(&mut request).map_err(ApiError::from)?;
+    let mut uploads = InspectedUploads::default();
     for job in &request.jobs {
-        session.clone().secure_uploads(job).await?;
+        session.clone().secure_uploads(job, &mut uploads).await?;
     }
     let scheduler = session.scheduler.clone();
-    let Json(mut started) =
-        session.ask(with_agents(Duration::ZERO), |caller| caller.start_application(request)).await?;
+    let Json(mut started) = session
+        .ask(with_agents(Duration::ZERO), |caller| caller.with_uploads(uploads).start_application(request))
+        .await?;
     let missing = started.missing(&*scheduler);
     started.response.warnings.extend(missing);
     Ok(Json(started.response))

@@ -17,7 +17,7 @@ use protocol::{Ranges, TeamName};
 use super::secrets::NeededSecrets;
 use super::{Caller, DefaultUser};
 use crate::core::views::{self, Depth};
-use crate::core::{JobOrigin, JobPart, Mandate, Refusal, Submission, TextComparison};
+use crate::core::{JobOrigin, JobPart, Mandate, Refusal, Submission};
 
 /// Returns a warning if an action has another effect on a service of a Compose file than it has in Docker.
 fn docker_warning(spec: &api::job_file::JobSpec, action: JobAction) -> Option<String> {
@@ -193,11 +193,7 @@ impl Caller<'_> {
         Ok(services.filter_map(describe).take(query.limit.unwrap_or(usize::MAX)).collect())
     }
 
-    pub(super) fn read_submission(
-        &self,
-        mut request: SubmitRequest,
-        comparison: TextComparison,
-    ) -> Result<Submission, Refusal> {
+    pub(super) fn read_submission(&self, mut request: SubmitRequest) -> Result<Submission, Refusal> {
         if let Some(name) = self.generated_name(&request) {
             request.job.name = name;
         }
@@ -211,11 +207,7 @@ impl Caller<'_> {
         };
         let mut submission = self.submission(spec, JobOrigin::Native, default_user)?;
         // This comes first, because even a fingerprint of a private text would confirm a guess.
-        self.jobs.admission(&self.requester).seal_private_texts(
-            &mut submission,
-            self.jobs.digest_key,
-            comparison,
-        )?;
+        self.jobs.admission(&self.requester).seal_private_texts(&mut submission, self.jobs.digest_key)?;
         submission.add_upload_keys(&request.upload_keys);
         self.resolve_dependencies(&mut submission.spec)?;
         if let Some(spread) = request.spread {
@@ -296,7 +288,7 @@ impl Caller<'_> {
         let base_version = request.base_version;
         self.requester.detached_volumes = std::mem::take(&mut request.detach_volumes);
         let environment = self.take_environment(&mut request)?;
-        let mut submission = self.read_submission(request, TextComparison::OwnAccount)?;
+        let mut submission = self.read_submission(request)?;
         submission.inherit(environment, self.jobs.digest_key)?;
         self.build_on(base_version, &mut submission)?;
         let secrets = NeededSecrets::of(&submission);
@@ -317,7 +309,7 @@ impl Caller<'_> {
         let base_version = request.base_version;
         self.requester.detached_volumes = std::mem::take(&mut request.detach_volumes);
         let environment = self.take_environment(&mut request)?;
-        let mut submission = self.read_submission(request, TextComparison::OwnAccount)?;
+        let mut submission = self.read_submission(request)?;
         submission.inherit(environment, self.jobs.digest_key)?;
         let name = submission.spec.name.clone();
         let secrets = NeededSecrets::of(&submission);

@@ -319,10 +319,12 @@ async fn parse(session: ClientSession, Json(file): Json<JobText>) -> JsonResult<
 #[utoipa::path(post, path = jobs::SUBMIT, tag = "jobs", operation_id = "submit_job", request_body = SubmitRequest,
     responses((status = OK, body = JobReceipt), (status = "default", body = ApiError)))]
 async fn submit(session: ClientSession, Json(request): Json<SubmitRequest>) -> JsonResult<JobReceipt> {
-    session.clone().secure_uploads(&request.job).await?;
+    let mut uploads = crate::core::InspectedUploads::default();
+    session.clone().secure_uploads(&request.job, &mut uploads).await?;
     let scheduler = session.scheduler.clone();
-    let Json((mut receipt, secrets)) =
-        session.ask(with_agents(Duration::ZERO), |caller| caller.submit(request)).await?;
+    let Json((mut receipt, secrets)) = session
+        .ask(with_agents(Duration::ZERO), |caller| caller.with_uploads(uploads).submit(request))
+        .await?;
     if let Some(message) = secrets.explain_missing(&*scheduler) {
         let other = receipt.warning.map(|warning| format!("; also, {warning}")).unwrap_or_default();
         receipt.warning = Some(format!("the job {message}{other}"));

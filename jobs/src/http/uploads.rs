@@ -12,7 +12,7 @@ use router::{Failure, Json, Original, Query};
 use utoipa::OpenApi;
 
 use super::{Caller, ClientSession, OWN_JOB_ONLY, Timing};
-use crate::core::Refusal;
+use crate::core::{InspectedUploads, Refusal};
 use crate::limits::MAX_JOB_UPLOADS;
 use crate::uploads::Quorum;
 
@@ -44,6 +44,12 @@ impl Caller<'_> {
         Ok(team)
     }
 
+    /// Lets the admission use the facts that [`ClientSession::secure_uploads`] has found.
+    pub(super) fn with_uploads(&mut self, uploads: InspectedUploads) -> &mut Self {
+        self.requester.uploads = uploads;
+        self
+    }
+
     fn upload_salt(&self, named: Option<TeamName>) -> Result<UploadSalt, Refusal> {
         let team = self.upload_team(named)?;
         Ok(UploadSalt { salt: self.jobs.digest_key.upload_salt(&team, self.principal().as_deref()) })
@@ -66,8 +72,12 @@ impl ClientSession {
         Ok(TeamAccess { team, masters })
     }
 
-    /// Ensures that a majority of the masters has the uploads of a job that is about to be submitted.
-    pub(super) async fn secure_uploads(self, file: &JobFile) -> Result<(), Failure> {
+    /// Ensures that a majority of the masters has the uploads of a job that is about to be submitted, and inspects them.
+    pub(super) async fn secure_uploads(
+        self,
+        file: &JobFile,
+        facts: &mut InspectedUploads,
+    ) -> Result<(), Failure> {
         let task = file.draft().task;
         if task.works_in_upload() && task.project.is_none() {
             return Err(ApiError::invalid(NO_PROJECT).into());
@@ -85,9 +95,29 @@ impl ClientSession {
                 format!("a job can have at most {MAX_JOB_UPLOADS} uploads; put the files into one directory");
             return Err(ApiError::invalid(message).into());
         }
-        let TeamAccess { team, masters } = self.access_uploads(file.named_team()).await?;
-        for upload in uploads {
-            masters.secure(&team, upload).await.map_err(failure)?;
+        let TeamAccess { team, masters } = self.clone().access_uploads(file.named_team()).await?;
+        for upload in &uploads {
+            masters.secure(&team, *upload).await.map_err(failure)?;
+            if masters.is_sealed(&team, *upload).await.map_err(failure)? {
+                facts.sealed.insert(*upload);
+            }
+        }
+        if facts.sealed.is_disjoint(&uploads) {
+            return Ok(());
+        }
+        // The job retains a stored upload with the same content, unless that one is lost.
+        let name = file.name.in_team(&team);
+        let stored_uploads = move |caller: &mut Caller<'_>| {
+            let current = caller.jobs.tables().find_current(&name);
+            Ok(BTreeSet::from_iter(current.iter().flat_map(|version| version.spec.task.uploads())))
+        };
+        let Json(stored) =
+            self.ask(Timing { responds_at_once: true, ..Timing::default() }, stored_uploads).await?;
+        for upload in stored.difference(&uploads) {
+            match masters.secure(&team, *upload).await {
+                Err(UploadError::Lost) => facts.lost.extend([*upload]),
+                secured => secured.map_err(failure)?,
+            }
         }
         Ok(())
     }

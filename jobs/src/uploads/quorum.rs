@@ -105,6 +105,11 @@ impl Quorum {
         Ok(chunks)
     }
 
+    /// Reports whether an upload needs a key.
+    pub(crate) async fn is_sealed(&self, team: &TeamName, upload: ChunkHash) -> Result<bool, UploadError> {
+        Ok(protocol::sealed_upload::split_index(&read_index(&self.read(team, upload).await?)?).is_some())
+    }
+
     /// Ensures that a majority has each chunk of an upload, and retains it for the grace period.
     pub(crate) async fn secure(&self, team: &TeamName, upload: ChunkHash) -> Result<(), UploadError> {
         let chunks = self.chunks_of(team, upload).await?;

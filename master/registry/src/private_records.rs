@@ -6,19 +6,25 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use protocol::actor_store::{AUTHORITY_KEY, CONTROL_PREFIX};
 use protocol::store::{
     MAX_KEY_BYTES, MAX_TRANSACTION_BYTES, PRIVATE_PREFIXES, StoreEntry, entry_bytes, is_private_key,
 };
 
 use crate::recovery::MASTERS;
 use crate::replication::{EntryKind, Recovered};
-use crate::{ADMINISTRATORS, Operation, State, codec};
+use crate::{ACTOR_SERVICES, ADMINISTRATORS, Operation, State, codec};
 
 /// The starts of the administrators' keys that belong to Meseta itself, in ascending order. Masters read them directly.
 const OWN_PREFIXES: [&str; 4] = ["accounting/", "backup/", "jobs/", "recovery/"];
 
-/// Reports whether a key belongs to a framework or to an actor service.
+/// Reports whether a key has data of a framework or of an actor service.
 pub fn is_client_record(owner: &str, key: &str) -> bool {
+    if owner.starts_with(ACTOR_SERVICES) {
+        // These records have no secret. With them, a service survives the loss of the keys if its state is in PostgreSQL.
+        let is_control = |own: &str| own.starts_with(CONTROL_PREFIX) && own != AUTHORITY_KEY;
+        return !key.split_once(':').is_some_and(|(_, own)| is_control(own));
+    }
     owner != MASTERS
         && (owner != ADMINISTRATORS || !OWN_PREFIXES.iter().any(|prefix| key.starts_with(prefix)))
 }
@@ -163,6 +169,12 @@ mod tests {
         assert_eq!(converted(ADMINISTRATORS), ["a", "c", "jobs/environments/a", "z"]);
         assert_eq!(converted("ann"), keys);
         assert!(converted(MASTERS).is_empty());
+    }
+
+    #[test]
+    fn actor_service_needs_no_key_to_find_its_state() {
+        let keys = ["bank:control/location", "bank:control/authority", "bank:a/x:control/location"];
+        assert_eq!(keys.map(|key| is_client_record("::ml", key)), [false, true, true]);
     }
 
     #[test]

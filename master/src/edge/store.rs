@@ -16,7 +16,8 @@ use libactor::{Clock, Identity, Install, RequestOf, SpawnError, Stateless};
 use protocol::TeamName;
 use protocol::actor_store::ActorStoreAccess;
 use protocol::store::{
-    MAX_KEY_BYTES, STORE, StoreError, StorePage, StoreRequest, StoreResult, Transaction, WATCH_TIMEOUT,
+    MAX_KEY_BYTES, SEAL_BYTES, STORE, StoreError, StorePage, StoreRequest, StoreResult, Transaction,
+    WATCH_TIMEOUT, is_sealed,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -46,6 +47,14 @@ const TEAM_OWNER: char = ':';
 
 /// The revision of each owner's keys, as this master has applied them.
 pub(crate) type Revisions = BTreeMap<String, u64>;
+
+/// The form in which a read returns values.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ValueForm {
+    Opened,
+    /// For a list of keys, which must also work if the masters have lost the key of the values.
+    Stored,
+}
 
 struct StoreServer {
     replica: Arc<ReplicaRequests>,
@@ -149,6 +158,15 @@ impl StoreServer {
     }
 
     async fn serve(&self, identity: &Identity, request: StoreRequest) -> StoreResult {
+        self.serve_in_form(identity, request, ValueForm::Opened).await
+    }
+
+    async fn serve_in_form(
+        &self,
+        identity: &Identity,
+        request: StoreRequest,
+        form: ValueForm,
+    ) -> StoreResult {
         let subject = Subject::new(identity.role(), identity.principal());
         let owner = self.owner(&subject, &request)?;
         let quota =
@@ -171,9 +189,9 @@ impl StoreServer {
             return Err(StoreError::Invalid(format!("a key has at most {MAX_KEY_BYTES} bytes")));
         }
         let revision = match request {
-            StoreRequest::Get(key) => return self.read_page(&owner, |keys| keys.get(&key)).await,
+            StoreRequest::Get(key) => return self.read_page(&owner, form, |keys| keys.get(&key)).await,
             StoreRequest::List { prefix, after } => {
-                return self.read_page(&owner, |keys| keys.list(&prefix, &after)).await;
+                return self.read_page(&owner, form, |keys| keys.list(&prefix, &after)).await;
             }
             StoreRequest::Watch { prefix, revision } => {
                 let too_many = || StoreError::Unavailable("too many watches are waiting already".to_owned());
@@ -236,9 +254,17 @@ impl StoreServer {
         Ok((state.store.get(owner).cloned().unwrap_or_default(), sealing))
     }
 
-    async fn read_page(&self, owner: &str, select: impl FnOnce(&Keyspace) -> StorePage) -> StoreResult {
+    async fn read_page(
+        &self,
+        owner: &str,
+        form: ValueForm,
+        select: impl FnOnce(&Keyspace) -> StorePage,
+    ) -> StoreResult {
         let (keys, sealing) = self.read(owner).await?;
         let mut page = select(&keys);
+        if form == ValueForm::Stored {
+            return Ok(page);
+        }
         // The scheduler opens its private records itself, so no administrator reads them here.
         for entry in page.entries.iter_mut().filter(|entry| is_client_record(owner, &entry.key)) {
             sealing::open(&sealing, &entry.key, &mut entry.value)?;
@@ -325,12 +351,13 @@ impl StoreServer {
         if let Some(revision) = number(request, "watch")? {
             self.serve(&request.identity, StoreRequest::Watch { prefix: prefix.clone(), revision }).await?;
         }
-        let StorePage { revision, entries, more } =
-            self.serve(&request.identity, StoreRequest::List { prefix, after }).await?;
+        let StorePage { revision, entries, more } = self
+            .serve_in_form(&request.identity, StoreRequest::List { prefix, after }, ValueForm::Stored)
+            .await?;
         let keys = entries.iter().map(|entry| ListedKey {
             key: &entry.key,
             version: entry.version,
-            bytes: entry.value.len(),
+            bytes: entry.value.len() - if is_sealed(&entry.value) { SEAL_BYTES } else { 0 },
         });
         Ok(HttpResponse::json(&KeyListBody { revision, keys: keys.collect(), more }))
     }

@@ -11,7 +11,7 @@ use api::uploads::UploadQuery;
 use api::{ApiError, ErrorCode};
 use fastcdc::v2020::FastCDC;
 use libactor::Time;
-use protocol::sealed_upload::{MARKER, MAX_CONTENT_BYTES, SealedChunk, UploadSealer, UploadSecret};
+use protocol::sealed_upload::{MARKER, MAX_CONTENT_BYTES, UploadKey, UploadSealer, UploadSecret};
 use protocol::upload::{ChunkHash, MAX_CHUNK_BYTES, MAX_CHUNKS, write_index};
 
 use crate::{Client, ClientError};
@@ -77,7 +77,7 @@ pub struct SentUpload {
     /// The name of the upload.
     pub hash: ChunkHash,
     /// The key of a sealed upload, which its job must bring along.
-    pub key: Option<UploadSecret>,
+    pub key: Option<UploadKey>,
     /// The size of the chunks that the masters lacked.
     pub sent_bytes: u64,
 }
@@ -134,9 +134,9 @@ impl<'a, 'b> ChunkSender<'a, 'b> {
         self.drain(0)?;
         let mut chunks = BTreeMap::new();
         let mut key = None;
-        if let Some(SealedChunk { key: of_list, content }) = self.sealer.take().map(UploadSealer::finish) {
-            key = Some(of_list);
-            for start in [Cow::Owned(content), Cow::Borrowed(MARKER)] {
+        if let Some((of_upload, list)) = self.sealer.take().map(UploadSealer::finish) {
+            key = Some(of_upload);
+            for start in [Cow::Owned(list), Cow::Borrowed(MARKER)] {
                 let hash = ChunkHash::of(&start);
                 self.index.insert(0, hash);
                 chunks.insert(hash, start);

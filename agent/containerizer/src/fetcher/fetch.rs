@@ -19,7 +19,7 @@ use super::message::{
 use super::settings::FetcherSettings;
 use super::trees::TreeCache;
 use super::upload::UploadReader;
-use super::uri::{FetchItem, Source, UriError};
+use super::uri::{FetchItem, Handling, Source, UriError};
 use crate::host::account::PinnedAccount;
 use crate::host::actor::{ActorStopped, Address};
 use crate::host::disk_label::DiskLabel;
@@ -106,12 +106,14 @@ impl Fetch {
             Some(cached) => Content::Cached(File::open(&cached.path)?),
             None => Content::Fetched(&item.source),
         };
+        // The archives that the command line has built contain the modes of their files.
+        let is_own_archive =
+            matches!(item.handling, Handling::Unpack(_)) && item.name.starts_with(".meseta-");
         let target = Target::Sandbox {
             directory: directory.to_owned(),
             name: item.name.clone(),
             handling: item.handling,
-            // The archives that the command line has built contain the modes of their files.
-            is_private: self.upload_key(&item.source).is_some() && !item.name.starts_with(".meseta-"),
+            is_private: self.upload_key(&item.source).is_some() && !is_own_archive,
         };
         // The checksum of a cached file was verified when it was downloaded.
         let sha256 = item.sha256.clone().filter(|_| cached.is_none());

@@ -66,6 +66,7 @@ pub(super) enum Target {
         name: String,
         handling: Handling,
         /// Whether only their owner may read the new files.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_private: bool,
     },
 }

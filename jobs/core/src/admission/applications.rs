@@ -22,10 +22,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::application::{ApplicationPlan, MAX_APPLICATION_JOBS, MemberChange, MemberEffect};
 use api::job_file::{JobId, JobKind, JobSpec};
 
+use super::repetitions::ContentComparison;
 use super::submissions::{Submission, is_scaling};
 use super::{Admission, AdmittedVersions};
 use crate::answers::Refusal;
 use crate::store::{ImageDigests, JobVersion};
+
+/// The line of a plan for a job whose private content belongs to another account.
+const NOT_COMPARED: &str = "private values: a plan cannot compare those of another account";
 
 /// The requested changes of an application. Its other jobs stay as they are.
 #[derive(Debug, Default)]
@@ -38,6 +42,8 @@ pub struct ApplicationSubmission {
     pub with_default_account: BTreeSet<JobId>,
     /// The jobs that must run the newest builds, each with the known digests by the names of its images.
     pub pulled: BTreeMap<JobId, BTreeMap<String, String>>,
+    /// Whether the request changes nothing.
+    pub is_plan: bool,
 }
 
 /// Reports whether a version is known to run these builds.
@@ -143,17 +149,21 @@ impl Admission<'_> {
         is_scaling(&current.spec, &next.spec).then_some(retained)
     }
 
-    /// Prevents that jobs change only because another person submits them.
+    /// Prevents that jobs change only because another person submits them, or because their private content has another form.
     fn retain_accounts(&self, request: &mut ApplicationSubmission) {
         for submission in &mut request.jobs {
             let name = &submission.spec.name;
+            let Some(current) = self.tables.find_current(name) else { continue };
+            let is_own = current.spec.task.user == submission.spec.task.user;
+            let comparison = ContentComparison {
+                is_finished: current.spec.kind() == JobKind::Batch && self.tables.is_finished_member(name),
+                is_blind: request.is_plan && !is_own,
+            };
             // The client chooses the digests, so a new build must not run with the rights of a teammate.
-            if request.with_default_account.contains(name)
-                && let Some(retained) = self.as_previous_submitter(submission)
-                && request
-                    .pulled
-                    .get(name)
-                    .is_none_or(|digests| runs_builds(self.tables.current(name), digests))
+            if (request.with_default_account.contains(name) || (is_own && comparison.is_finished))
+                && request.pulled.get(name).is_none_or(|digests| runs_builds(current, digests))
+                && let Some(retained) =
+                    self.as_previous_submitter(&self.in_stored_form(submission, &current.spec, comparison))
             {
                 *submission = retained;
             }
@@ -242,7 +252,20 @@ impl Admission<'_> {
         application: &JobId,
         request: ApplicationSubmission,
     ) -> Result<ApplicationPlan, Refusal> {
-        let ApplicationUpdate { changes: jobs, versions } = self.compare_application(application, request)?;
+        let is_hidden = |spec: &&JobSpec| {
+            self.tables.find_current(&spec.name).is_some_and(|current| {
+                current.spec.task.user != spec.task.user
+                    && current.environment_keys().any(|key| self.tables.environments.contains_key(&key))
+            })
+        };
+        let specs = request.jobs.iter().map(|job| &job.spec);
+        let hidden = BTreeSet::from_iter(specs.filter(is_hidden).map(|spec| spec.name.clone()));
+        let request = ApplicationSubmission { is_plan: true, ..request };
+        let ApplicationUpdate { changes: mut jobs, versions } =
+            self.compare_application(application, request)?;
+        for job in jobs.iter_mut().filter(|job| hidden.contains(&job.name)) {
+            job.changes.push(NOT_COMPARED.to_owned());
+        }
         let plans = self.plan_together(versions.into_versions());
         Ok(ApplicationPlan { name: application.clone(), jobs, plans, missing_secrets: Vec::new() })
     }

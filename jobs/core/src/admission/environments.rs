@@ -56,6 +56,10 @@ impl EnvironmentParts {
         digest
     }
 
+    pub(super) fn value(&self, digest: &str, name: &str) -> Option<&str> {
+        self.0.get(digest)?.variables.get(name).map(String::as_str)
+    }
+
     pub(super) fn contains(&self, digest: &str) -> bool {
         self.0.contains_key(digest)
     }
@@ -64,8 +68,12 @@ impl EnvironmentParts {
 impl Submission {
     /// Returns the private text for which a reference stands, if that text has arrived with the submission.
     pub(super) fn private_text(&self, reference: &str) -> Option<&str> {
-        let record = self.parts.0.get(digest_of(reference)?)?;
-        record.variables.get(&holder_of(&self.spec.name)).map(String::as_str)
+        self.private_text_with(digest_of(reference)?)
+    }
+
+    /// Returns the private text with a digest, if that text has arrived with the submission.
+    pub(super) fn private_text_with(&self, digest: &str) -> Option<&str> {
+        self.parts.value(digest, &holder_of(&self.spec.name))
     }
 
     /// Lets the job inherit an environment.

@@ -19,6 +19,7 @@
 //! | `uploads` | the order of the uploads that jobs merge into one volume |
 //! | `networks` | the network of a job that names none |
 //! | `fingerprints` | the hash of a file, before the scheduler chooses its network or size |
+//! | `repetitions` | submissions whose private content equals the stored one |
 //! | `requester` | the caller of a change |
 //! | `previews` | the effect that a submission would have |
 //! | `endings` | the results of jobs whose name a later job has taken |
@@ -44,6 +45,7 @@ mod numbers;
 mod previews;
 mod private_texts;
 mod qos;
+mod repetitions;
 mod requester;
 mod room;
 mod routes;
@@ -72,8 +74,7 @@ pub(super) use history::{HistoryKey, Retention};
 pub(crate) use image_volumes::remove_implied_surge;
 pub(super) use networks::exposure;
 pub use numbers::JobPart;
-pub use private_texts::TextComparison;
-pub use requester::Requester;
+pub use requester::{InspectedUploads, Requester};
 pub use submissions::{Submission, is_scaling};
 
 use super::panics::RecentPanics;

@@ -2,7 +2,7 @@
 //!
 //! Each text is a record of the table `environments`, with one variable that is named after the job. A reference that
 //! is copied into another job therefore finds nothing. Equal texts get equal references, so that all comparisons of
-//! versions work as for plain texts. [`TextComparison`] limits that, because a plan must not confirm a teammate's guess.
+//! versions work as for plain texts. That holds only within one account, or a plan would confirm a teammate's guess.
 
 use api::job_file::{JobFileEntry, JobSpec, can_be_private};
 use protocol::private_text::{marked, reference};
@@ -13,15 +13,6 @@ use super::{Admission, DigestKey};
 use crate::answers::Refusal;
 use crate::launch;
 use crate::store::holder_of;
-
-/// The stored texts with which the private texts of a submission are compared.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TextComparison {
-    /// Only those of the same account.
-    OwnAccount,
-    /// Also those of a teammate, so that a repeated deployment changes nothing. A wrong guess then replaces the job.
-    AnyAccount,
-}
 
 /// Returns a template that names the same inputs as a sealed one, whose text the scheduler's decisions never read.
 fn outline(needs: &TemplateNeeds) -> String {
@@ -39,24 +30,27 @@ fn outline_of(file: &JobFileEntry) -> Result<String, Refusal> {
     Ok(if file.template && is_marked { outline(&file.needs()?) } else { String::new() })
 }
 
+impl Submission {
+    /// Moves the URLs of a stored job's webhooks into records.
+    pub(crate) fn seal_webhooks(&mut self, key: DigestKey) {
+        let JobSpec { name, task, notify, .. } = &mut self.spec;
+        for rule in notify.iter_mut() {
+            let variables = |url: &str| [(holder_of(name), url.to_owned())].into();
+            rule.to.seal(|url| reference(&self.parts.add(&name.team(), &task.user, variables(url), key)));
+        }
+    }
+}
+
 impl Admission<'_> {
     /// Moves the marked texts of a job and the URLs of its webhooks into records.
     ///
     /// # Errors
     /// The job is invalid, or a marked variable cannot be private.
-    pub fn seal_private_texts(
-        &self,
-        submission: &mut Submission,
-        key: DigestKey,
-        comparison: TextComparison,
-    ) -> Result<(), Refusal> {
+    pub fn seal_private_texts(&self, submission: &mut Submission, key: DigestKey) -> Result<(), Refusal> {
         let Submission { spec, parts, .. } = submission;
         let name = spec.name.clone();
         let account = spec.task.user.clone();
-        let current = self
-            .tables
-            .find_current(&name)
-            .filter(|version| comparison == TextComparison::AnyAccount || version.spec.task.user == account);
+        let current = self.tables.find_current(&name).filter(|version| version.spec.task.user == account);
         let mut seal = |text: &str| {
             let variables = [(holder_of(&name), text.to_owned())].into();
             // A rotation changes the key, and must not make a job look changed.

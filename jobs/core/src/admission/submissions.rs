@@ -92,6 +92,7 @@ impl Admission<'_> {
     /// Validates submissions, and numbers their versions.
     pub(crate) fn next_versions(&self, mut submissions: Vec<Submission>) -> Result<Vec<JobVersion>, Refusal> {
         for submission in &mut submissions {
+            self.retain_own_uploads(submission);
             self.continue_batch(submission);
         }
         let specs: BTreeMap<&JobId, &JobSpec> =

@@ -6,11 +6,12 @@
 
 use protocol::TeamName;
 use protocol::sealed_upload::{UploadKeys, UploadSecret};
+use protocol::upload::ChunkHash;
 
 use super::submissions::Submission;
 use super::{Admission, DigestKey};
 use crate::answers::Refusal;
-use crate::store::{UPLOAD_KEY, upload_digest};
+use crate::store::{UPLOAD_CONTENT, UPLOAD_KEY, upload_digest};
 
 impl DigestKey {
     /// Returns the salt with which a principal seals its uploads for a team. All administrators have the same one.
@@ -25,25 +26,34 @@ impl Submission {
     pub fn add_upload_keys(&mut self, keys: &UploadKeys) {
         let task = &self.spec.task;
         for (upload, key) in task.uploads().filter_map(|upload| Some((upload, keys.get(&upload)?))) {
-            self.parts.add_as(upload_digest(task, upload), [(UPLOAD_KEY.to_owned(), key.reveal())].into());
+            let secrets = [(UPLOAD_KEY, key.key), (UPLOAD_CONTENT, key.content)];
+            let record = secrets.map(|(name, secret)| (name.to_owned(), secret.reveal()));
+            self.parts.add_as(upload_digest(task, upload), record.into());
         }
+    }
+
+    /// Returns the hash of an upload's plain content, if its key has arrived with the submission.
+    pub(super) fn upload_content(&self, upload: ChunkHash) -> Option<&str> {
+        self.parts.value(&upload_digest(&self.spec.task, upload), UPLOAD_CONTENT)
     }
 }
 
 impl Admission<'_> {
-    /// Rejects an update to an account that cannot read an upload of the job.
+    /// Rejects a job whose account cannot read one of its uploads.
     pub(super) fn check_upload_keys(&self, submission: &Submission) -> Result<(), Refusal> {
         let spec = &submission.spec;
-        let Some(current) = self.tables.find_current(&spec.name) else { return Ok(()) };
-        let had = self.tables.upload_keys_of(&current.spec);
         let has = self.tables.upload_keys_of(spec);
-        let mut lacking = spec.task.uploads().filter(|upload| !has.contains_key(upload));
-        if lacking
-            .any(|one| had.contains_key(&one) && !submission.parts.contains(&upload_digest(&spec.task, one)))
-        {
+        let lacks_key =
+            |upload: &ChunkHash| !has.contains_key(upload) && submission.upload_content(*upload).is_none();
+        let current = self.tables.find_current(&spec.name);
+        let is_sealed = |upload: ChunkHash| {
+            self.requester.uploads.sealed.contains(&upload)
+                || current.is_some_and(|current| self.tables.upload_content(&current.spec, upload).is_some())
+        };
+        if spec.task.uploads().filter(lacks_key).any(is_sealed) {
             return Err(Refusal::Forbidden(format!(
-                "the job '{}' has private files that were uploaded for the account '{}'; upload your own files with it",
-                spec.name, current.spec.task.user
+                "the job '{}' names an upload with private files of another account or of a removed job; upload the files again",
+                spec.name
             )));
         }
         Ok(())

@@ -114,6 +114,10 @@ fn describe_setup(version: &JobVersion) -> String {
         None => {}
     }
     for script in task.scripts.values_mut() {
+        // The reference to a private script differs for each job.
+        if protocol::private_text::digest_of(script).is_some() {
+            script.clear();
+        }
         // The first line names the interpreter.
         script.truncate(script.find('\n').unwrap_or(script.len()));
     }

@@ -16,6 +16,8 @@ use super::table::Table;
 
 /// The name under which a record has the key of an upload. No job can have this name.
 pub(crate) const UPLOAD_KEY: &str = "upload key";
+/// The same for the hash of its plain content.
+pub(crate) const UPLOAD_CONTENT: &str = "upload content";
 
 /// Returns the digest of the record with the key of an upload, for the account of a task.
 pub(crate) fn upload_digest(task: &TaskTemplate, upload: ChunkHash) -> String {
@@ -75,11 +77,18 @@ impl Tables {
 
     /// Returns the keys that a job's account has for the job's uploads.
     pub(crate) fn upload_keys_of(&self, spec: &JobSpec) -> BTreeMap<ChunkHash, &str> {
-        let find = |upload| {
-            let record = self.environments.get(&key_in(&spec.name, &upload_digest(&spec.task, upload)))?;
-            Some((upload, record.variables.get(UPLOAD_KEY)?.as_str()))
-        };
+        let find = |upload| Some((upload, self.upload_secret(spec, upload, UPLOAD_KEY)?));
         spec.task.uploads().filter_map(find).collect()
+    }
+
+    /// Returns the hash of the plain content of a sealed upload, if a job's account has its key.
+    pub(crate) fn upload_content(&self, spec: &JobSpec, upload: ChunkHash) -> Option<&str> {
+        self.upload_secret(spec, upload, UPLOAD_CONTENT)
+    }
+
+    fn upload_secret(&self, spec: &JobSpec, upload: ChunkHash, name: &str) -> Option<&str> {
+        let record = self.environments.get(&key_in(&spec.name, &upload_digest(&spec.task, upload)))?;
+        record.variables.get(name).map(String::as_str)
     }
 
     /// Returns the stored size of a version's environment, in bytes.
@@ -97,8 +106,9 @@ impl Tables {
     ) -> BTreeMap<EnvironmentKey, Option<Time>> {
         let mut past_uses: BTreeMap<EnvironmentKey, Vec<Time>> = BTreeMap::new();
         for (key, version) in past.into_iter().flat_map(|name| self.versions.of(name)) {
-            // A restart or a rollback can bring back any version of a service.
-            if version.spec.service().is_some() {
+            // A restart or a rollback can bring back any version of a service. The next deployment of an application
+            // compares its content with that of a finished member.
+            if version.spec.service().is_some() || self.is_finished_member(&key.job) {
                 continue;
             }
             let job = self.jobs.get(&key.job).filter(|job| job.version == key.number);

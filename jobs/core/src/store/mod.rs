@@ -60,7 +60,7 @@ pub use cluster::{
 };
 pub(super) use cluster::{ConfirmedRecovery, FrameworkRecord};
 pub(crate) use encoded::EncodedRecord;
-pub(crate) use environments::{UPLOAD_KEY, holder_of, upload_digest};
+pub(crate) use environments::{UPLOAD_CONTENT, UPLOAD_KEY, holder_of, upload_digest};
 pub(super) use events::TeamMailbox;
 pub use events::{EventId, LoggedEvent, NoticeKey, ReceiverKey, ReceiverRecord, Shortage};
 pub(super) use gate::WriteGate;

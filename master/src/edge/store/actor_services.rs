@@ -30,6 +30,13 @@ const BURST: Duration = Duration::from_secs(1);
 
 pub(super) type ActorStoreResult = Result<ActorStoreResponse, StoreError>;
 
+/// The parts of the entries that a read returns.
+#[derive(Clone, Copy)]
+enum ReadExtent {
+    Keys,
+    Values,
+}
+
 /// The requests that share a rate. Busy actors must not delay the coordination of their tasks.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct RateAccount {
@@ -67,6 +74,7 @@ fn cost_of_bytes(bytes: usize) -> Duration {
 fn cost_of(operation: &ActorStoreOperation) -> Duration {
     match operation {
         ActorStoreOperation::Read(ranges) => READ_COST + RANGE_COST * ranges.len() as u32,
+        ActorStoreOperation::List(_) => READ_COST + RANGE_COST,
         ActorStoreOperation::Write(Transaction { expected, writes }) => {
             let written =
                 writes.iter().map(|(key, value)| entry_bytes(key, value.as_deref().unwrap_or_default()));
@@ -88,7 +96,12 @@ impl StoreServer {
         }
         let prefix = format!("{service}:");
         match operation {
-            ActorStoreOperation::Read(ranges) => self.read_service(team, &account, &prefix, &ranges).await,
+            ActorStoreOperation::Read(ranges) => {
+                self.read_service(team, &account, &prefix, &ranges, ReadExtent::Values).await
+            }
+            ActorStoreOperation::List(range) => {
+                self.read_service(team, &account, &prefix, &[range], ReadExtent::Keys).await
+            }
             ActorStoreOperation::Write(transaction) => {
                 self.write_service(account.owner, &prefix, priority, transaction).await
             }
@@ -101,6 +114,7 @@ impl StoreServer {
         account: &RateAccount,
         prefix: &str,
         ranges: &[KeyRange],
+        extent: ReadExtent,
     ) -> ActorStoreResult {
         let (keys, sealing) = self.read(&account.owner).await?;
         let without_prefix =
@@ -110,7 +124,12 @@ impl StoreServer {
                 .map(without_prefix)
         });
         for entry in pages.iter_mut().flat_map(|page| &mut page.entries) {
-            super::sealing::open(&sealing, &format!("{prefix}{}", entry.key), &mut entry.value)?;
+            match extent {
+                ReadExtent::Keys => entry.value.clear(),
+                ReadExtent::Values => {
+                    super::sealing::open(&sealing, &format!("{prefix}{}", entry.key), &mut entry.value)?
+                }
+            }
         }
         let entries = pages.iter().flat_map(|page| &page.entries);
         let bytes = entries.map(|entry| entry_bytes(&entry.key, &entry.value)).sum();

@@ -56,7 +56,7 @@ pub(super) fn open(keys: &RecordKeys, key: &str, value: &mut Bytes) -> Result<()
     if is_sealed(value) {
         let lost = || {
             StoreError::Invalid(format!(
-                "the value of '{key}' is encrypted with a key that the masters lack; restore their keys from a backup"
+                "the value of '{key}' is encrypted with a key that the masters lack; restore their keys from a backup, or replace or remove the value"
             ))
         };
         *value = keys.open(key, value).ok_or_else(lost)?.into();

@@ -36,6 +36,13 @@ impl BatchScript<'_> {
         Ok(GivenOptions::from_script(self.text)?)
     }
 
+    /// Reports whether the script comes from a regular file that other users cannot read. Every pipe has such a mode.
+    fn is_private(&self) -> bool {
+        let path = self.words.first().map(String::as_str).filter(|path| *path != "-");
+        std::fs::metadata(path.unwrap_or("/dev/stdin"))
+            .is_ok_and(|file| file.is_file() && is_private_mode(file.mode()))
+    }
+
     /// Returns the job that runs a copy of the script.
     pub(crate) fn job(&self, options: &GivenOptions) -> Result<SlurmJob> {
         let nameless = if options.has(OptionKey::Wrap) { "wrap" } else { "sbatch" };
@@ -45,11 +52,9 @@ impl BatchScript<'_> {
             job.warnings.push("#PBS and #BSUB lines have no effect: translate them to #SBATCH".to_owned());
         }
         let mut command = vec![format!("./{COPY_NAME}")];
-        let mut text = self.text.to_owned();
+        let is_private = !options.has(OptionKey::Wrap) && self.is_private();
+        let text = if is_private { mark(self.text) } else { self.text.to_owned() };
         if let Some((path, arguments)) = self.words.split_first() {
-            if std::fs::metadata(path).is_ok_and(|file| file.is_file() && is_private_mode(file.mode())) {
-                text = mark(&text);
-            }
             job.spec
                 .task
                 .labels

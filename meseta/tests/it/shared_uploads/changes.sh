@@ -1,3 +1,5 @@
+# This seals the upload. The other scripts have plain ones.
+chmod 600 data/kept
 cat >change <<'END'
 set -ex
 test "$(cat edited deleted link /settings | busybox xargs)" = "original original original original"

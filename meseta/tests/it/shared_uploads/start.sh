@@ -46,7 +46,6 @@ mkdir -p project/{data,conf,moved}
 cd project
 head -c 20000000 /dev/urandom >data/large
 for file in edited deleted data/kept conf/settings moved/file; do echo original >$file; done
-chmod 600 data/kept
 ln -s data/kept link
 # An upload dates recent files back, and would then differ from the next one.
 find . -exec touch -h -d 2020-01-01 {} +

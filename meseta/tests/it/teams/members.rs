@@ -207,16 +207,26 @@ fn teammate_repeats_a_deployment_with_private_values_but_no_plan_confirms_them()
     let cluster = University::start();
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("compose.yaml");
-    std::fs::write(&file, "services: {db: {image: a, scale: 0, environment: ['KEY=${KEY}']}}").unwrap();
+    let private = directory.path().join("sql");
+    std::fs::write(&private, "private").unwrap();
+    std::fs::set_permissions(&private, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
+    // The batch job waits for an agent, and so must not change.
+    let common = "image: a, environment: ['KEY=${KEY}'], volumes: ['./sql:/sql:ro']";
+    let services = format!(
+        "db: {{{common}, scale: 0, depends_on: {{migrate: {{condition: service_completed_successfully}}}}}}, \
+         migrate: {{{common}, x-meseta: {{constraints: ['hostname == absent']}}}}"
+    );
+    std::fs::write(&file, format!("services: {{{services}}}")).unwrap();
     let flags = format!("--team=ml --name=shop --file={}", file.display());
     let run = |token: &str, verb: &str, key: &str| {
         cluster.command(token, &format!("{verb} {flags} --var=KEY={key}")).unwrap()
     };
     run(&cluster.teammate, "up --no-wait", "right");
-    for guess in ["right", "wrong"] {
-        assert!(!run(&cluster.owner, "up --dry_run", guess).contains("unchanged"));
-    }
-    assert!(run(&cluster.owner, "up --no-wait", "right").contains("is unchanged"));
+    let plan = run(&cluster.owner, "up --dry_run", "right");
+    assert!(plan.contains("cannot compare"), "{plan}");
+    assert_eq!(run(&cluster.owner, "up --dry_run", "wrong"), plan);
+    let output = run(&cluster.owner, "up --no-wait", "right");
+    assert_eq!(output.matches("is unchanged").count(), 2, "{output}");
 }
 
 #[test]

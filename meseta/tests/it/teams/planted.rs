@@ -111,6 +111,18 @@ impl Project {
         }
         fs::write(self.directory.join("copy.toml"), self.run("job file uploaded@ml", &[])).unwrap();
         self.run(submit, &["copy.toml", "--name=copied"]);
+        let theft = format!(
+            "submit --team=ml --name=theft --user=other {}",
+            self.directory.join("copy.toml").display()
+        );
+        let refusal = self.cluster.command("", &theft).unwrap_err();
+        assert!(refusal.contains("private files of another account"), "{refusal}");
+
+        self.write_private(
+            "private.toml",
+            "name = 'described'\ntype = 'batch'\ncommand = 'true planted-in-a-job-file'",
+        );
+        self.run(submit, &["private.toml", "--workplace=sandbox"]);
 
         self.write_private("run.sh", "#!/bin/sh\ntrue planted-in-a-script\n");
         for place in ["sandbox", "shared"] {
@@ -159,7 +171,7 @@ impl Project {
             |method, body| send(&self.cluster.address, &self.cluster.owner, method, "/store/keys/own", body);
         assert_eq!(store("PUT", "planted-in-the-store").status, 200);
         assert_eq!(store("GET", "").text(), "planted-in-the-store");
-        vec!["ended", "running", "shop/web", "app/api", "uploaded", "in-sandbox", "in-shared"]
+        vec!["ended", "running", "shop/web", "app/api", "uploaded", "described", "in-sandbox", "in-shared"]
     }
 
     /// Returns the requests for which somebody other than Alice gets a planted value.

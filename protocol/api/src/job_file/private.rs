@@ -1,11 +1,11 @@
 //! The places in a job that can have [private texts](protocol::private_text).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 
-use protocol::private_text::{digest_of, mark};
+use protocol::private_text::{digest_of, mark, marked};
 
-use super::{CheckSpec, CommandLine, JobFileEntry, JobSpec, Sidecar, TaskTemplate, Workload};
+use super::{CheckSpec, CommandLine, JobFile, JobFileEntry, JobSpec, Sidecar, TaskTemplate, Workload};
 use crate::jobs::is_cluster_variable;
 
 /// Reports whether a variable can be private. The scheduler and the agents read the others.
@@ -57,6 +57,55 @@ impl Sidecar {
     pub fn command_texts(&self) -> impl Iterator<Item = &String> {
         let checks = self.health.iter().chain(&self.ready).flat_map(|check| check.command_texts());
         self.command.iter().flat_map(CommandLine::texts).chain(checks)
+    }
+}
+
+impl JobFile {
+    /// Marks all texts that can be private, for a job whose file other users cannot read. The names of its programs and
+    /// scripts stay visible, because the cluster looks for them.
+    pub fn mark_as_private(&mut self) {
+        let mut spec = self.draft();
+        let of_cluster = spec.all_variables().filter(|(name, _)| !can_be_private(name));
+        let mut public = BTreeSet::from_iter(of_cluster.map(|(_, value)| value.clone()));
+        public.extend(self.scripts.keys().map(|name| format!("./{name}")));
+        if let Some(CommandLine::Words(words)) = &self.command {
+            public.extend(words.first().cloned());
+        }
+        for text in spec.private_places_mut() {
+            if !public.contains(text) && marked(text).or(digest_of(text)).is_none() {
+                *text = mark(text);
+            }
+        }
+        // The other fields must stay as they were written, without the defaults of a job.
+        let Self {
+            env,
+            command,
+            args,
+            scripts,
+            health,
+            ready,
+            sidecars,
+            files,
+            volumes,
+            readiness,
+            before_update,
+            ..
+        } = spec.into_file();
+        let rest = std::mem::take(self);
+        *self = Self {
+            env,
+            command,
+            args,
+            scripts,
+            health,
+            ready,
+            sidecars,
+            files,
+            volumes,
+            readiness,
+            before_update,
+            ..rest
+        };
     }
 }
 
@@ -134,6 +183,18 @@ impl JobSpec {
 #[cfg(test)]
 mod tests {
     use crate::job_file::JobFile;
+
+    #[test]
+    fn private_file_hides_all_but_its_program_and_the_variables_of_the_cluster() {
+        let job = |mark: &str| {
+            let text = "type = 'service'\ncommand = ['sh', './run', '!1']\nscripts.run = '!2'\nreadiness.command = '!3'\n\
+                env = { A = '!4', B = 'meseta-private:5', NVIDIA_VISIBLE_DEVICES = 'all' }";
+            toml::from_str::<JobFile>(&text.replace('!', mark)).unwrap()
+        };
+        let mut file = job("");
+        file.mark_as_private();
+        assert_eq!(file, job("meseta-private:"));
+    }
 
     #[test]
     fn both_lists_have_the_same_places() {

@@ -27,6 +27,23 @@ impl TaskTemplate {
         let uris = files.map(|file| file.uri.as_str()).chain(self.images());
         uris.filter_map(ChunkHash::in_uri).chain(mounted).chain(self.project.as_deref().copied())
     }
+
+    /// Uses another upload wherever the job has one as its project, as a download or as a mount.
+    pub fn replace_upload(&mut self, old: ChunkHash, new: ChunkHash) {
+        let mut files = Vec::from_iter(&mut self.fetch);
+        let mut volumes = Vec::from_iter(&mut self.volumes);
+        for sidecar in &mut self.sidecars {
+            files.extend(&mut sidecar.fetch);
+            volumes.extend(&mut sidecar.volumes);
+        }
+        for file in files.into_iter().filter(|file| ChunkHash::in_uri(&file.uri) == Some(old)) {
+            file.uri = new.to_uri();
+        }
+        let mounted = volumes.into_iter().filter_map(|volume| volume.upload.as_deref_mut());
+        for upload in mounted.chain(self.project.as_deref_mut()).filter(|upload| **upload == old) {
+            *upload = new;
+        }
+    }
 }
 
 impl JobSpec {

@@ -266,7 +266,7 @@ pub struct SubmitRequest {
     /// The keys of the uploads with private files, by their hashes. The command line sets them. Only jobs with the same
     /// team and account can read these uploads, and no response contains a key.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schema(value_type = BTreeMap<String, String>)]
+    #[schema(value_type = BTreeMap<String, BTreeMap<String, String>>)]
     pub upload_keys: UploadKeys,
 }
 

@@ -104,7 +104,7 @@ fn preview(plan: &ApplicationPlan, of_secrets: &[String]) -> String {
             MemberEffect::Stopped => "would be stopped, and keep its volumes",
             MemberEffect::Removed => "would be removed",
         };
-        parts.push(format!("job {} {effect}\n", job.name));
+        parts.push(format!("job {} {effect}\n{}", job.name, difference(&job.changes)));
     }
     parts.extend(of_secrets.iter().chain(&plan.missing_secrets).map(|line| single_line(line) + "\n"));
     format!("{}\n", parts.concat().trim_end())
@@ -147,6 +147,7 @@ impl UpArgs {
             self.source.file.insert(0, path);
         }
         let mut loaded = self.source.load(ReadExtent::Whole)?;
+        let is_private = self.source.has_private_file(&loaded.reads)?;
         for note in &loaded.application.notes {
             print_note(note);
         }
@@ -166,6 +167,9 @@ impl UpArgs {
         let present = client.find_application(&request.name)?.map(|status| status.jobs).unwrap_or_default();
         request.remove = self.choose_removals(&loaded, &present);
         warn_of_shared_data(&client, &request, &present)?;
+        if is_private {
+            request.jobs.iter_mut().for_each(JobFile::mark_as_private);
+        }
         // A new secret restarts services, so nothing is stored before the scheduler has checked all jobs.
         let plan = client.plan_application(&request).inspect_err(|refusal| {
             for hint in loaded.hints.explain(&refusal.to_string()) {

@@ -33,6 +33,12 @@ fn read_text(source: impl Read, max_bytes: usize) -> io::Result<String> {
     Ok(text)
 }
 
+/// Reports whether a description is a regular file that other users cannot read. Every pipe has such a mode.
+pub(in crate::tasks) fn is_private_description(path: &Path) -> bool {
+    let path = if path == Path::new("-") { Path::new("/dev/stdin") } else { path };
+    path.is_file() && is_private_file(path)
+}
+
 /// Reads the description of a job in any format. The path `-` is the standard input.
 pub(in crate::tasks) fn read_description(path: &Path) -> io::Result<String> {
     if path == Path::new("-") {

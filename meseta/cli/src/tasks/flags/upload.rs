@@ -116,6 +116,10 @@ impl TaskFlags {
                 other.clone_from(first);
             }
         }
+        // This comes last, because the earlier steps read the job's command.
+        if self.job_file.as_deref().is_some_and(files::is_private_description) {
+            spec.mark_as_private();
+        }
         request.upload_keys = uploader.into_keys();
         Ok(())
     }

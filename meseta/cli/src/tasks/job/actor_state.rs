@@ -25,8 +25,8 @@ struct ServiceKeys<'a> {
 }
 
 impl ServiceKeys<'_> {
-    fn read(&self, range: KeyRange) -> anyhow::Result<ActorStoreRead> {
-        match self.client.control_actor_store(self.name, ActorStoreOperation::Read(vec![range]))? {
+    fn read(&self, operation: ActorStoreOperation) -> anyhow::Result<ActorStoreRead> {
+        match self.client.control_actor_store(self.name, operation)? {
             ActorStoreResponse::Read(read) => Ok(read),
             other => bail!("the masters have answered a read with {other:?}"),
         }
@@ -36,7 +36,7 @@ impl ServiceKeys<'_> {
         let mut keys = Vec::new();
         let mut rest = Some(KeyRange::with_prefix(""));
         while let Some(range) = rest {
-            let page = self.read(range.clone())?.pages.pop().unwrap_or_default();
+            let page = self.read(ActorStoreOperation::List(range.clone()))?.pages.pop().unwrap_or_default();
             rest = range.after(&page);
             keys.extend(page.entries.into_iter().map(|entry| entry.key));
         }
@@ -63,7 +63,7 @@ impl ServiceKeys<'_> {
 /// Says what will be lost, and deletes it if the user agrees.
 pub(super) fn delete(client: &Client, name: &JobId, is_confirmed: bool) -> anyhow::Result<ExitCode> {
     let keys = ServiceKeys { client, name };
-    let read = keys.read(KeyRange::only(LOCATION_KEY.to_owned()))?;
+    let read = keys.read(ActorStoreOperation::Read(vec![KeyRange::only(LOCATION_KEY.to_owned())]))?;
     let location =
         read.entry(0).ok_or_else(|| not_found(format!("no actor service '{name}' has any state")))?;
     // A name without its team could find the job of another team.
