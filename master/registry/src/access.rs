@@ -136,8 +136,7 @@ fn change_policy(access: &mut AccessState, change: &PolicyChange) -> Result<(), 
         // A principal with only a token has no record, but may own jobs and secrets.
         if login.name.ends_with(CHOSEN_NAME_SUFFIX)
             && !access.policy.directory.users.contains_key(&login.name)
-            && (!logins_of(access, &login.name).is_empty()
-                || access.policy.directory.abandoned_teams.contains(&TeamName::personal(&login.name)))
+            && (!logins_of(access, &login.name).is_empty() || access.policy.directory.has_left(&login.name))
         {
             return Err(PolicyRejection::NameTaken.into());
         }
@@ -210,6 +209,11 @@ fn create_token(access: &mut AccessState, id: &str, token: &AccessToken) -> Resu
         return Err(AccessRejection::TooManyTokens);
     }
     access.tokens.insert(id.to_owned(), token.clone());
+    if !token.admits_nodes() && access.policy.directory.has_left(&token.principal) {
+        Arc::make_mut(&mut access.policy.directory)
+            .abandoned_teams
+            .remove(&TeamName::personal(&token.principal));
+    }
     Ok(())
 }
 

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::user::AGENT_USER;
 use protocol::{Ranges, Resource, Role, TeamName};
-use serde::{Deserialize, Serialize};
+use serde::ser::SerializeStruct;
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::level::TEAM_PREFIX;
 use crate::shared_teams::{SharedTeams, TeamField};
@@ -18,7 +19,7 @@ pub(crate) const MAX_USERS: usize = 20_000;
 const FIRST_FREE_PORT: u16 = 1024;
 
 /// The teams and users of a cluster. Every principal has a personal team, also without a record.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Directory {
     /// The shared teams.
@@ -29,11 +30,33 @@ pub struct Directory {
     pub personal_defaults: Team,
     /// Names of former shared teams. A principal of such a name must not inherit their history and sandboxes.
     pub removed_teams: BTreeSet<TeamName>,
-    /// The personal teams of principals without a record whose tokens were revoked. Nobody else may inherit them either.
+    /// The personal teams of principals without a record whose last token was revoked. Nobody else may inherit them either.
     pub abandoned_teams: BTreeSet<TeamName>,
 }
 
+/// The stored form omits a new field that has its default. Messages have no field names, and so need all fields.
+impl Serialize for Directory {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { teams, users, personal_defaults, removed_teams, abandoned_teams } = self;
+        let is_complete = !serializer.is_human_readable() || !abandoned_teams.is_empty();
+        let mut fields = serializer.serialize_struct("Directory", 4 + usize::from(is_complete))?;
+        fields.serialize_field("teams", teams)?;
+        fields.serialize_field("users", users)?;
+        fields.serialize_field("personal_defaults", personal_defaults)?;
+        fields.serialize_field("removed_teams", removed_teams)?;
+        if is_complete {
+            fields.serialize_field("abandoned_teams", abandoned_teams)?;
+        }
+        fields.end()
+    }
+}
+
 impl Directory {
+    /// Reports whether a principal without a record has lost its last token.
+    pub fn has_left(&self, principal: &str) -> bool {
+        self.abandoned_teams.contains(&TeamName::personal(principal))
+    }
+
     /// Returns the settings of a team. A name that no shared team has is that of a personal team.
     pub fn team(&self, name: &TeamName) -> &Team {
         let personal = || self.users.get(name.as_str())?.personal_team.as_deref();

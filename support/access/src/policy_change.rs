@@ -45,7 +45,7 @@ pub enum PolicyChange {
     RemoveUser { name: String },
     /// Records a login at the identity provider. The registry also stores its token.
     LogIn(ProviderLogin),
-    /// Reserves the name of a principal without a record, before its token is revoked.
+    /// Reserves the name of a principal without a record, before its last token is revoked.
     Abandon { principal: String },
 }
 
@@ -123,7 +123,10 @@ impl AccessPolicy {
             PolicyChange::RemoveUser { name } => directory.remove_user(name)?,
             PolicyChange::LogIn(login) => directory.log_in(login)?,
             PolicyChange::Abandon { principal } => {
-                directory.abandoned_teams.insert(TeamName::personal(principal));
+                // A revocation must not fail.
+                if directory.abandoned_teams.len() < MAX_USERS {
+                    directory.abandoned_teams.insert(TeamName::personal(principal));
+                }
             }
         }
         if directory.teams.len() > MAX_TEAMS || directory.users.len() > MAX_USERS {
@@ -185,7 +188,7 @@ impl Directory {
         self.teams.insert(name.clone(), team.clone());
         for member in team.members.keys() {
             self.check_grantee(member)?;
-            if self.is_removed(member) {
+            if self.is_removed(member) || self.has_left(member) {
                 return Err(PolicyRejection::RemovedMember);
             }
             if !self.users.contains_key(member) {

@@ -236,11 +236,11 @@ pub(crate) async fn add_user(
     for (team, right) in &request.teams {
         teams.insert(team.parse().map_err(ApiError::invalid)?, right.parse().map_err(ApiError::invalid)?);
     }
-    let access = admin.registry().await?.access.clone();
-    let directory = &access.policy.directory;
-    let has_left = directory.abandoned_teams.contains(&TeamName::personal(&request.name))
-        && access.tokens.of_principal(&request.name).next().is_none();
-    check_restoration(has_left || directory.is_removed(&request.name), request.restore)?;
+    let directory = admin.registry().await?.access.policy.directory.clone();
+    check_restoration(
+        directory.has_left(&request.name) || directory.is_removed(&request.name),
+        request.restore,
+    )?;
     let mut queue = None;
     if !request.queue.is_empty() {
         let old = directory.users.get(&request.name).map(|user| user.queue);

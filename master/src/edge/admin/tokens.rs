@@ -90,14 +90,16 @@ pub(crate) async fn revoke_token(
     Json(token): Json<TokenReference>,
 ) -> Result<Json<TokenReference>, Failure> {
     let access = admin.registry().await?.access.clone();
-    let login = access
-        .tokens
-        .get(&token.id)
-        .filter(|own| own.role == Level::Framework.name() || own.role == Level::Operator.name());
-    if let Some(login) =
-        login.filter(|login| !access.policy.directory.has_team(&TeamName::personal(&login.principal)))
+    if let Some(login) = access.tokens.get(&token.id)
+        && [Level::Framework, Level::Operator].iter().any(|level| level.name() == login.role)
+        && !access.policy.directory.users.contains_key(&login.principal)
+        && !access.policy.directory.teams.contains_key(&TeamName::personal(&login.principal))
+        && access
+            .tokens
+            .of_principal(&login.principal)
+            .all(|(id, other)| *id == token.id || other.has_expired(admin.now()))
     {
-        // The token may be the last trace of a principal whose logs and backups remain.
+        // The token is the last trace of a principal whose logs and backups may remain.
         let change = PolicyChange::Abandon { principal: login.principal.clone() };
         admin.commit(AccessChange::Policy(Box::new(change))).await?;
     }

@@ -101,6 +101,7 @@ fn new_team_inherits_nothing_from_a_principal_without_a_record() {
     for command in ["team create robot --members=alice", "auth user add robot"] {
         assert_refused(cluster.command("", command), "may still exist");
     }
+    assert_refused(cluster.command("", "team create lab --members=robot"), "was removed");
     cluster.command("", "auth user rm robot").unwrap();
 }
 
