@@ -15,13 +15,14 @@ use super::variables::TaskVariables;
 use crate::host::download_program::{ProgramOutput, hadoop_client};
 
 /// Variables that programs inherit from the agent. None of them identifies the agent to a store.
-const INHERITED_VARIABLES: [&str; 15] = [
+const INHERITED_VARIABLES: [&str; 16] = [
     "PATH",
     "LANG",
     "JAVA_HOME",
     "HADOOP_HOME",
     "HADOOP_CONF_DIR",
     "SSL_CERT_FILE",
+    "SSL_CERT_DIR",
     "ftp_proxy",
     "http_proxy",
     "https_proxy",

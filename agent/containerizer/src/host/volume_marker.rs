@@ -17,8 +17,7 @@ const ATTRIBUTES: [&CStr; 2] = [c"trusted.meseta.volume", c"user.meseta.volume"]
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WrongDirectory {
     #[error(
-        "it is empty, and not the directory that was created for this volume; mount its disk, restore a backup, or remove \
-         the volume"
+        "it is empty, and not the directory that was created for this volume; restore a backup, or remove the volume"
     )]
     Empty,
     #[error(
@@ -26,7 +25,7 @@ pub(crate) enum WrongDirectory {
     )]
     OtherVolume(String),
     #[error(
-        "this disk lacks the volume's marker; mount the right disk there, or for a copy of it run: setfattr -n \
+        "this disk lacks the volume's marker; mount the right disk there, or if this is the right one, run: setfattr -n \
          user.meseta.volume -v '{0}' DIRECTORY"
     )]
     Unmarked(String),
@@ -102,7 +101,6 @@ impl VolumeMarker {
             Some(found) if found == *self => Ok(()),
             Some(other) => Err(WrongDirectory::OtherVolume(other.0).into()),
             None if !self.is_supported_by(disk)? => Ok(()),
-            None if is_empty(disk)? => Err(WrongDirectory::Empty.into()),
             None => Err(WrongDirectory::Unmarked(self.0.clone()).into()),
         }
     }

@@ -563,7 +563,7 @@ mod tests {
         }
         fs::rename(work_dir.join("1"), work_dir.join("unmounted")).unwrap();
         fs::create_dir(work_dir.join("1")).unwrap();
-        assert!(open(work_dir, first).unwrap_err().contains("mount its disk"));
+        assert!(open(work_dir, first).unwrap_err().contains("mount the right disk"));
         fs::write(work_dir.join("1/stray"), "").unwrap();
         assert!(open(work_dir, first).unwrap_err().contains("lacks the volume's marker"));
 
