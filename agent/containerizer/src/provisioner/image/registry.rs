@@ -52,13 +52,14 @@ pub(super) struct Repository {
 }
 
 /// Returns the host of a registry that may lack a valid certificate, or TLS: one that the operator has listed, or one on
-/// the loopback interface. Source: Docker.
+/// the loopback interface that is named without a scheme. Source: Docker.
 fn insecure_host(registry: &str, puller: &Puller<'_>) -> Option<String> {
     let server = login::host(registry);
     let url: Uri = format!("https://{server}/").parse().ok()?;
     let is_listed =
         puller.store.settings.insecure_registries.iter().any(|listed| login::host(listed) == server);
-    Some(bare_host(&url).to_owned()).filter(|host| is_listed || is_loopback(host))
+    Some(bare_host(&url).to_owned())
+        .filter(|host| is_listed || (is_loopback(host) && !registry.contains("://")))
 }
 
 /// Returns a client for a registry or URL, with the reach of the pull's team.
