@@ -52,6 +52,7 @@ use anyhow::{Context as _, Result};
 
 pub use self::frontend::{ForegroundJob, Frontend, NodeChange};
 use self::invocation::{ClosedOutput, Invocation, print, print_diagnostic, variable};
+pub use self::job::is_private_description;
 pub use self::job::{SlurmJob, drop_undeliverable_mail};
 pub use self::options::has_directives;
 use self::options::{GivenOptions, OptionError, OptionKey, help_text};

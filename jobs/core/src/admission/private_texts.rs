@@ -30,6 +30,17 @@ fn outline_of(file: &JobFileEntry) -> Result<String, Refusal> {
     Ok(if file.template && is_marked { outline(&file.needs()?) } else { String::new() })
 }
 
+/// Removes the mark of each text that a running job has plain in the same place. The team has seen that text, and a
+/// reference would make the job look changed.
+fn retain_plain_texts(spec: &mut JobSpec, running: &JobSpec) {
+    let mut running = running.clone();
+    for (new, old) in spec.private_places_mut().into_iter().zip(running.private_places_mut()) {
+        if marked(new) == Some(old.as_str()) {
+            new.clone_from(old);
+        }
+    }
+}
+
 impl Submission {
     /// Moves the URLs of a stored job's webhooks into records.
     pub(crate) fn seal_webhooks(&mut self, key: DigestKey) {
@@ -51,6 +62,9 @@ impl Admission<'_> {
         let name = spec.name.clone();
         let account = spec.task.user.clone();
         let current = self.tables.find_current(&name).filter(|version| version.spec.task.user == account);
+        if let Some(running) = current.filter(|_| self.tables.is_active(&name)) {
+            retain_plain_texts(spec, &running.spec);
+        }
         let mut seal = |text: &str| {
             let variables = [(holder_of(&name), text.to_owned())].into();
             // A rotation changes the key, and must not make a job look changed.

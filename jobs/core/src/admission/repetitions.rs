@@ -12,7 +12,7 @@ use super::submissions::Submission;
 /// The stored forms that a submission may take over.
 #[derive(Clone, Copy, Default)]
 pub(super) struct ContentComparison {
-    /// The job will not run again, so its content may stay plain, as earlier releases have stored it, or be lost.
+    /// The job will not run again, so its uploads may stay plain, as earlier releases have stored them, or be lost.
     pub(super) is_finished: bool,
     /// All sealed content counts as equal, because the plan of another account must not confirm a guess.
     pub(super) is_blind: bool,
@@ -41,7 +41,7 @@ impl Admission<'_> {
             let text = submission.private_text(new).unwrap_or(new);
             let is_same = match digest_of(old) {
                 Some(digest) => comparison.is_blind || reveal(digest) == Some(text),
-                None => comparison.is_finished && old == text,
+                None => old == text,
             };
             if is_same {
                 new.clone_from(old);

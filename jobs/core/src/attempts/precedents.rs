@@ -121,7 +121,7 @@ fn describe_setup(version: &JobVersion) -> String {
         // The first line names the interpreter.
         script.truncate(script.find('\n').unwrap_or(script.len()));
     }
-    task.env.retain(|name, _| name == "PATH");
+    task.env.retain(|name, value| name == "PATH" && protocol::private_text::digest_of(value).is_none());
     task.labels.clear();
     task.resources = Default::default();
     format!("{task:?} {:?}", version.spec.streams().map(describe_streams))

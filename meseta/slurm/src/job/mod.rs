@@ -22,6 +22,7 @@ use steps::LimitSelection;
 pub(crate) use self::gres::{GpuScope, requested_gpus};
 pub use self::mail::drop_undeliverable_mail;
 pub(crate) use self::queueing::requested_hosts;
+pub use self::script::is_private_description;
 pub(crate) use self::script::{BatchScript, SCRIPT_LABEL, parse_open_mode};
 pub(crate) use self::size::NodeRange;
 use crate::invocation::Invocation;

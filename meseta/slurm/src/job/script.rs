@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
 use api::job_file::{Array, CommandLine, Notation as _, PatternField, StreamFiles, Written};
@@ -24,6 +25,13 @@ pub(crate) struct BatchScript<'a> {
     pub(crate) words: &'a [String],
 }
 
+/// Reports whether other users cannot read the file that describes a job. The path `-` is the standard input. The mode
+/// of a pipe says nothing, and neither does that of the deleted file in which a shell passes a here-document.
+pub fn is_private_description(path: &Path) -> bool {
+    let path = if path == Path::new("-") { Path::new("/dev/stdin") } else { path };
+    path.metadata().is_ok_and(|file| file.is_file() && file.nlink() > 0 && is_private_mode(file.mode()))
+}
+
 impl BatchScript<'_> {
     /// Checks the script, and returns its directives.
     pub(crate) fn directives(&self) -> Result<GivenOptions> {
@@ -36,13 +44,6 @@ impl BatchScript<'_> {
         Ok(GivenOptions::from_script(self.text)?)
     }
 
-    /// Reports whether the script comes from a regular file that other users cannot read. Every pipe has such a mode.
-    fn is_private(&self) -> bool {
-        let path = self.words.first().map(String::as_str).filter(|path| *path != "-");
-        std::fs::metadata(path.unwrap_or("/dev/stdin"))
-            .is_ok_and(|file| file.is_file() && is_private_mode(file.mode()))
-    }
-
     /// Returns the job that runs a copy of the script.
     pub(crate) fn job(&self, options: &GivenOptions) -> Result<SlurmJob> {
         let nameless = if options.has(OptionKey::Wrap) { "wrap" } else { "sbatch" };
@@ -52,7 +53,8 @@ impl BatchScript<'_> {
             job.warnings.push("#PBS and #BSUB lines have no effect: translate them to #SBATCH".to_owned());
         }
         let mut command = vec![format!("./{COPY_NAME}")];
-        let is_private = !options.has(OptionKey::Wrap) && self.is_private();
+        let path = self.words.first().map_or("-", String::as_str);
+        let is_private = !options.has(OptionKey::Wrap) && is_private_description(Path::new(path));
         let text = if is_private { mark(self.text) } else { self.text.to_owned() };
         if let Some((path, arguments)) = self.words.split_first() {
             job.spec

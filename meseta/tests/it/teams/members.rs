@@ -244,3 +244,33 @@ fn teammate_takes_over_an_unchanged_application_only_after_its_submitter_has_lef
     let output = cluster.command(&cluster.owner, &up).unwrap();
     assert!(output.contains("is being updated"), "{output}");
 }
+
+#[test]
+fn private_copy_of_a_visible_description_changes_nothing() {
+    let cluster = University::start();
+    let directory = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str, mode: u32| {
+        let path = directory.path().join(name);
+        std::fs::write(&path, text).unwrap();
+        std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(mode)).unwrap();
+        path.display().to_string()
+    };
+    let submit = |path: String| cluster.command(&cluster.owner, &format!("submit --team=ml {path}")).unwrap();
+    let show = || cluster.command(&cluster.owner, "job file web@ml").unwrap();
+    submit(write(
+        "web.toml",
+        "name = 'web'\ntype = 'service'\ninstances = 0\ncommand = 'serve'\nenv.A = 'a'",
+        0o644,
+    ));
+    let visible = show();
+    submit(write("copy.toml", &visible, 0o600));
+    assert_eq!(show(), visible);
+
+    let up = |token: &str, mode: u32| {
+        let path = write("compose.yaml", "services: {db: {image: a, scale: 0, environment: [A=a]}}", mode);
+        cluster.command(token, &format!("up --no-wait --team=ml --name=shop --file={path}")).unwrap()
+    };
+    up(&cluster.teammate, 0o644);
+    let output = up(&cluster.owner, 0o600);
+    assert!(output.contains("is unchanged"), "{output}");
+}

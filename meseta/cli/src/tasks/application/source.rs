@@ -13,7 +13,7 @@ use protocol::private_text::mark;
 
 use crate::exit::{invalid_flag, usage};
 use crate::output::snippets::FaultyJobFile;
-use crate::tasks::flags::{is_private_description, note_missing_units, read_description};
+use crate::tasks::flags::{note_if_private, note_missing_units, read_description};
 use crate::tasks::project::ReadPermission;
 
 const APPLICATION: &str = "Application";
@@ -153,7 +153,7 @@ impl ApplicationFlags {
     /// Reports whether other users cannot read one of the files that describe an application.
     pub(super) fn has_private_file(&self, read: &compose::LocalReads) -> anyhow::Result<bool> {
         let included = read.paths.iter().filter(|path| is_compose_file(path));
-        Ok(self.paths()?.iter().chain(included).any(|path| is_private_description(path)))
+        Ok(self.paths()?.iter().chain(included).any(|path| note_if_private(path)))
     }
 
     pub(super) fn load(&self, extent: ReadExtent) -> anyhow::Result<LoadedApplication> {

@@ -33,10 +33,16 @@ fn read_text(source: impl Read, max_bytes: usize) -> io::Result<String> {
     Ok(text)
 }
 
-/// Reports whether a description is a regular file that other users cannot read. Every pipe has such a mode.
-pub(in crate::tasks) fn is_private_description(path: &Path) -> bool {
-    let path = if path == Path::new("-") { Path::new("/dev/stdin") } else { path };
-    path.is_file() && is_private_file(path)
+/// Reports whether a description is private, and explains the consequence to the user.
+pub(in crate::tasks) fn note_if_private(path: &Path) -> bool {
+    let is_private = slurm::is_private_description(path);
+    if is_private {
+        crate::output::print_note(&format!(
+            "other users cannot read {}, so its new commands and variables are sealed; 'chmod o+r' keeps them visible",
+            path.display()
+        ));
+    }
+    is_private
 }
 
 /// Reads the description of a job in any format. The path `-` is the standard input.

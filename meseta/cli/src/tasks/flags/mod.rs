@@ -37,7 +37,7 @@ use protocol::{JobClass, Resources, Scalar};
 
 pub use self::conversion::job_of_flags;
 use self::files::JobSource;
-pub(super) use self::files::is_private_description;
+pub(super) use self::files::note_if_private;
 pub(super) use self::files::{program_advice, read_description};
 pub(super) use self::sizes::note_missing_units;
 pub(super) use self::update::UpdateFlags;

@@ -117,7 +117,7 @@ impl TaskFlags {
             }
         }
         // This comes last, because the earlier steps read the job's command.
-        if self.job_file.as_deref().is_some_and(files::is_private_description) {
+        if self.job_file.as_deref().is_some_and(files::note_if_private) {
             spec.mark_as_private();
         }
         request.upload_keys = uploader.into_keys();
