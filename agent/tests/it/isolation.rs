@@ -334,6 +334,24 @@ time.sleep(600)";
     }
 }
 
+#[libactor::test]
+#[ignore = "system test: needs root, cgroups, TCP-MD5 and Python"]
+async fn signed_connection_has_room_for_the_label_of_its_team() {
+    const SCRIPT: &str = "import socket, struct
+TCP_MD5SIG = 14
+peer = struct.pack('HH4s', socket.AF_INET, 0, socket.inet_aton('127.0.0.1'))
+server, client = socket.socket(), socket.socket()
+for one in server, client: one.setsockopt(socket.IPPROTO_TCP, TCP_MD5SIG, struct.pack('128sBBHi80s', peer, 0, 0, 3, 0, b'key'))
+server.bind(('127.0.0.1', 0))
+server.listen()
+client.settimeout(10)
+client.connect(server.getsockname())";
+    let mut containers = containers_with("network/localhost");
+    let command = CommandInfo::shell(&format!("python3 -c \"{SCRIPT}\""));
+    let task = ContainerSpec { team: "ml".parse().unwrap(), ..spec(&unique("signed"), command) };
+    assert_eq!(containers.run(task).await, (0, String::new()));
+}
+
 fn limits(rlimits: Vec<RLimit>) -> ContainerInfo {
     ContainerInfo { rlimit_info: Some(RLimitInfo { rlimits }), ..ContainerInfo::default() }
 }

@@ -54,9 +54,13 @@ fn needed_features(spec: &JobSpec) -> Vec<HostFeature> {
 
 /// Reports whether an agent cannot provide a feature to a job. A Docker daemon provides some features itself.
 fn is_lacking(feature: HostFeature, spec: &JobSpec, missing: MissingFeatures) -> bool {
-    let runs_in_docker = spec.task.docker.is_some() && !missing.contains(daemon_for(spec));
+    let runs_in_docker = spec.task.docker.is_some()
+        && !missing.contains(HostFeature::DockerDaemon)
+        && !missing.contains(daemon_for(spec));
     let is_limit = matches!(feature, HostFeature::CpuLimit | HostFeature::MemoryLimit);
-    missing.contains(feature) && (is_limit || !runs_in_docker)
+    // An agent of an earlier release reports only that it has no daemon at all.
+    let lacks_daemon = feature == HostFeature::DockerForTeams && missing.contains(HostFeature::DockerDaemon);
+    (missing.contains(feature) || lacks_daemon) && (is_limit || !runs_in_docker)
 }
 
 fn remedy(feature: HostFeature) -> &'static str {

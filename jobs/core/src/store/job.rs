@@ -69,7 +69,7 @@ pub struct JobVersion {
     pub principal: Option<String>,
     /// The service port for each port of a service.
     pub service_ports: Vec<u16>,
-    /// The values of `container_port` that the submitted file has left to Meseta.
+    /// The values of `container_port` that Meseta has chosen. An update by flags retains them, even if it names one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub chosen_ports: Vec<u16>,
     /// The kind of the change, such as "scaled to 3".

@@ -54,12 +54,12 @@ fn rewrite_versions(state: &mut State, change: fn(&Keyspace, &StoreEntry) -> Opt
 fn with_explicit_ports(stored: &[u8]) -> Option<String> {
     let JobRecord5::Version { spec, .. } = serde_json::from_slice(stored).ok()?;
     let ports = &spec.task.ports;
-    if spec.service().is_none() || !spec.task.joins_cluster_network() || ports.is_empty() {
+    if spec.service().is_none() || spec.task.network.as_deref() != Some("cluster") || ports.is_empty() {
         return None;
     }
     let mut record: Value = serde_json::from_slice(stored).ok()?;
     for (index, port) in ports.iter().enumerate() {
-        if port.metrics_path().is_some() && !spec.task.needs_host_port(index) {
+        if port.name.as_deref() == Some("metrics") || port.labels.contains_key("metrics_path") {
             let fields = record.pointer_mut(&format!("/Version/spec/ports/{index}"))?.as_object_mut()?;
             fields.insert("on_host".to_owned(), true.into());
         }

@@ -209,6 +209,14 @@ impl TeamPrograms {
 struct ProgramKey {
     team: TeamName,
     published: Option<Ranges>,
+    of_clients: Ranges,
+}
+
+/// Returns the ports that the kernel assigns to sockets that name none.
+fn ephemeral_ports() -> io::Result<Ranges> {
+    let text = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range")?;
+    let (first, last) = parse_range(&text).ok_or(io::ErrorKind::InvalidData)?;
+    Ok(Ranges::from_iter([(first.into(), last.into())]))
 }
 
 /// Attaches the programs to each container.
@@ -216,8 +224,6 @@ pub struct LocalhostIsolator {
     cgroups: PathBuf,
     /// The ports that the agent gives to tasks. A job has published such a port, and no other task can bind it.
     offered: Ranges,
-    /// The ports that the kernel assigns to sockets that name none.
-    of_clients: Ranges,
     /// The programs of recent launches, with the newest ones first.
     loaded: Mutex<VecDeque<(ProgramKey, Arc<TeamPrograms>)>>,
 }
@@ -230,14 +236,11 @@ impl LocalhostIsolator {
     pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         let cgroups = context.process_cgroups.clone().ok_or(UnsupportedError::NoProcessCgroups)?;
         let offered = context.settings.ports.offered.clone();
-        let range = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range")
-            .and_then(|text| parse_range(&text).ok_or_else(|| io::ErrorKind::InvalidData.into()))
-            .during("cannot read net.ipv4.ip_local_port_range")?;
-        let of_clients = Ranges::from_iter([(range.0.into(), range.1.into())]);
+        let of_clients = ephemeral_ports().during("cannot read net.ipv4.ip_local_port_range")?;
         let team = "team".parse().expect("the name of a team can have letters");
         TeamPrograms::load(&team, Some(&offered), &of_clients)
             .during("the kernel rejects eBPF programs for packets")?;
-        Ok(Arc::new(Self { cgroups, offered, of_clients, loaded: Mutex::default() }))
+        Ok(Arc::new(Self { cgroups, offered, loaded: Mutex::default() }))
     }
 
     fn programs(&self, key: ProgramKey) -> io::Result<Arc<TeamPrograms>> {
@@ -245,7 +248,7 @@ impl LocalhostIsolator {
         let known = loaded.iter().position(|(other, _)| *other == key).and_then(|index| loaded.remove(index));
         let programs = match known {
             Some((_, programs)) => programs,
-            None => Arc::new(TeamPrograms::load(&key.team, key.published.as_ref(), &self.of_clients)?),
+            None => Arc::new(TeamPrograms::load(&key.team, key.published.as_ref(), &key.of_clients)?),
         };
         loaded.push_front((key, programs.clone()));
         loaded.truncate(MAX_LOADED_SETS);
@@ -259,8 +262,11 @@ impl LocalhostIsolator {
         if let Some(port) = spec.needs.coordinator_port {
             published.subtract(&Ranges::from_iter([(port.into(), port.into())]));
         }
-        let key =
-            ProgramKey { team: spec.team.clone(), published: container.shares_network.then_some(published) };
+        let key = ProgramKey {
+            team: spec.team.clone(),
+            published: container.shares_network.then_some(published),
+            of_clients: ephemeral_ports()?,
+        };
         for (hook, program) in &self.programs(key)?.0 {
             bpf::replace(cgroup.as_fd(), *hook, program.as_fd())?;
         }

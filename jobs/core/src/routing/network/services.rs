@@ -76,6 +76,21 @@ pub(crate) fn max_backends(spec: &JobSpec) -> usize {
     (2 * largest).clamp(MIN_BACKENDS, MAX_VIP_BACKENDS)
 }
 
+/// Returns the hosts on which the scheduler has placed a service, if that has constraints. Listing the hosts of all
+/// services would send each launch to all agents.
+fn instance_hosts(tables: &Tables, spec: &JobSpec) -> Option<BTreeSet<AgentId>> {
+    if !spec.task.joins_cluster_network() || spec.placement.constraints.is_empty() {
+        return None;
+    }
+    let mut hosts: BTreeSet<_> = tables.tasks(&spec.name).map(|task| task.agent_id.clone()).collect();
+    if !tables.abandoned.is_empty() {
+        // An instance that only the masters cannot reach still serves while its replacement starts.
+        let cut_off = tables.ended.of(&spec.name).filter_map(|(_, task)| tables.abandoned.get(&task.id));
+        hosts.extend(cut_off.map(|task| task.agent_id.clone()));
+    }
+    Some(hosts)
+}
+
 impl ClusterNetwork {
     /// Returns the virtual address that a service has, or would get now.
     pub(crate) fn virtual_address(&self, tables: &Tables, masters: &str, key: &JobId) -> Option<Ipv4Addr> {
@@ -154,21 +169,8 @@ impl ClusterNetwork {
                 Vec::new()
             },
             virtual_ports: self.labeled_ports(tables, masters, spec)?,
-            instance_hosts: self.instance_hosts(tables, spec),
+            instance_hosts: instance_hosts(tables, spec),
         })
-    }
-
-    /// Returns the hosts on which the scheduler has placed a service, if that has constraints. Listing the hosts of all
-    /// services would send each launch to all agents.
-    fn instance_hosts(&self, tables: &Tables, spec: &JobSpec) -> Option<BTreeSet<AgentId>> {
-        if !spec.task.joins_cluster_network() || spec.placement.constraints.is_empty() {
-            return None;
-        }
-        let listed =
-            self.directory.services.get(spec.name.as_str()).and_then(|old| old.instance_hosts.as_ref());
-        // An instance that only the masters cannot reach still serves while its replacement starts.
-        let cut_off = listed.into_iter().flatten().filter(|id| !tables.abandoned.keys_on(id).is_empty());
-        Some(tables.tasks(&spec.name).map(|task| &task.agent_id).chain(cut_off).cloned().collect())
     }
 
     fn labeled_ports(
