@@ -684,7 +684,7 @@ class JobSummary(Model):
     """A human-readable explanation of why the job is waiting or has failed. Empty if there is none."""
 
     name: JobId
-    """The name of the job."""
+    """The name of the job. If a later job has taken that name, this is the number, such as `#17`."""
 
     number: int | None = None
     """The number of the job, which is never reused. It is 0 if the job ended before Meseta had numbers."""
@@ -1599,19 +1599,6 @@ class DownRequest(ClosedModel):
     """Destroy the data in its persistent volumes."""
 
 
-class EarlierJob(Model):
-    """A batch job whose name a later job has taken."""
-
-    number: int
-    """The number of the job."""
-
-    spec: Mapping[str, Any]
-    """Its last version."""
-
-    submitted_at: float
-    """The time of its submission, in seconds since 1970."""
-
-
 type Empty = Mapping[str, Any]
 """Body of a request without parameters, or of a response without a result: `{}`."""
 
@@ -2191,6 +2178,9 @@ class IngressStatus(Model):
 
     copies: Sequence[IngressCopy]
     """The copies that have reported recently."""
+
+    local_ip: str | None = None
+    """Present on a local cluster: the only address on which it publishes ports."""
 
 
 class IssuedTicket(Model):
@@ -3383,8 +3373,6 @@ class JobSpec(ClosedModel):
 class JobTasks(Model):
     """The tasks found by a search of the job history."""
 
-    earlier: EarlierJob | None = None
-
     jobs: Mapping[str, Sequence[TaskReport]]
     """The matching tasks, grouped by job or run name."""
 
@@ -4187,6 +4175,9 @@ class ShareList(Model):
 class StoredJobText(Model):
     """The file of an existing job."""
 
+    chosen_ports: Sequence[int] | None = None
+    """The values of `container_port` that Meseta has chosen. The program learns those from `$PORT`."""
+
     in_other_team: bool | None = None
     """Whether the job was found in another team than the one to which a submission with the requested name
     would go."""
@@ -4272,6 +4263,10 @@ class SubmitRequest(ClosedModel):
     token: str | None = None
     """A random idempotency key that makes the request safe to retry after a failover. If it matches the key
     of the job's last change, the request has no effect."""
+
+    upload_keys: Mapping[str, Mapping[str, str]] | None = None
+    """The keys of the uploads with private files, by their hashes. The command line sets them. Only jobs with
+    the same team and account can read these uploads, and no response contains a key."""
 
 
 class TargetGroup(Model):
@@ -4429,6 +4424,17 @@ class UpRequest(ClosedModel):
 
     remove: Sequence[str] | None = None
     """The whole names of the jobs to remove. Their data remains, and jobs that do not exist are skipped."""
+
+    upload_keys: Mapping[str, Mapping[str, str]] | None = None
+    """The keys of the uploads with private files, by their hashes. The command line sets them. Only jobs with
+    the same team and account can read these uploads, and no response contains a key."""
+
+
+class UploadSalt(Model):
+    """The secret with which a client encrypts its uploads that contain private files."""
+
+    salt: str
+    """64 hexadecimal digits. They differ for each user and team."""
 
 
 class UsageGroup(Model):
