@@ -347,7 +347,7 @@ server.listen()
 client.settimeout(10)
 client.connect(server.getsockname())";
     let mut containers = containers_with("network/localhost");
-    let command = CommandInfo::shell(&format!("python3 -c \"{SCRIPT}\""));
+    let command = CommandInfo::shell(format!("python3 -c \"{SCRIPT}\""));
     let task = ContainerSpec { team: "ml".parse().unwrap(), ..spec(&unique("signed"), command) };
     assert_eq!(containers.run(task).await, (0, String::new()));
 }
