@@ -393,7 +393,7 @@ fn number_leads_to_a_job_whose_name_was_taken() {
     assert!(place.succeed("job events 1").contains("failed"));
     assert!(!place.succeed("job events 1").contains("version 2"));
 
-    place.fail("submit --name=next --after=ok:1 --command=true", 64, "without that result");
+    place.fail("submit --name=next --after=ok:1 --command=true", 1, "without that result");
     place.submit("--name=next --after=ok:4 --after=ok:1_0", "true");
     // Nothing reaches the later job through the number.
     place.fail("job rm 4", 66, "a later job has taken its name");

@@ -483,7 +483,10 @@ impl Followed {
         {
             return false;
         }
-        let shown = self.places.get(scheduled_name(&job.name)).map_or(0, BTreeSet::len);
+        // Only the tasks have the name of a job that is known by its number.
+        let of_tasks = named.tasks.all.iter().find_map(|entry| entry.task.job.as_deref());
+        let name = of_tasks.filter(|_| JobSelector::is_marked(&job.name)).unwrap_or(&job.name);
+        let shown = self.places.get(scheduled_name(name)).map_or(0, BTreeSet::len);
         let forgotten = job.succeeded.saturating_sub(shown as u64);
         if forgotten > 0 {
             let message = format!(
