@@ -97,7 +97,7 @@ impl Caller<'_> {
             text,
             version: version.number,
             in_other_team: name.team() != requested.team(),
-            chosen_ports: version.chosen_ports.clone(),
+            chosen_ports: version.chosen_ports.0.clone(),
         })
     }
 
@@ -251,7 +251,7 @@ impl Caller<'_> {
             )));
         };
         submission.is_derived = true;
-        submission.chosen_ports.extend(&base.chosen_ports);
+        submission.chosen_ports.extend(&base.chosen_ports.0);
         if submission.spec.task.is_shared() && submission.environment.is_none() && base.environment.is_some()
         {
             if submission.principal != base.principal || submission.spec.task.user != base.spec.task.user {
@@ -410,7 +410,7 @@ impl Caller<'_> {
         if report.tasks.len() > MAX_FETCHED_TASKS {
             return Err(Refusal::Invalid(format!("report at most {MAX_FETCHED_TASKS} tasks at once")));
         }
-        self.jobs.note_fetched(name, report.data, &report.tasks);
+        self.jobs.note_fetched(name, report.data, &report.tasks, self.principal().as_deref());
         Ok(Empty {})
     }
 

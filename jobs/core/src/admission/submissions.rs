@@ -15,7 +15,9 @@ use crate::answers::Refusal;
 use crate::launch;
 use crate::limits::MAX_ENDED_TASKS;
 use crate::reconcile::{problem_with_tasks, same_indices};
-use crate::store::{EnvironmentReference, ImageDigests, JobOrigin, JobRecord, JobVersion, Rollout};
+use crate::store::{
+    ChosenPorts, EnvironmentReference, ImageDigests, JobOrigin, JobRecord, JobVersion, Rollout,
+};
 
 /// A new job, or a new description of an existing one.
 #[derive(Clone, Debug, Default)]
@@ -52,9 +54,10 @@ impl Submission {
         self.chosen_ports = open.filter_map(|(port, _)| port.container_port).collect();
     }
 
-    fn present_chosen_ports(&self) -> Vec<u16> {
+    fn present_chosen_ports(&self) -> Sparse<ChosenPorts> {
         let numbers = self.spec.task.ports.iter().filter_map(|port| port.container_port);
-        numbers.filter(|number| self.chosen_ports.contains(number)).collect()
+        let present = Vec::from_iter(numbers.filter(|number| self.chosen_ports.contains(number)));
+        if present.is_empty() { Sparse::default() } else { ChosenPorts(present).into() }
     }
 }
 
@@ -71,7 +74,7 @@ impl From<&JobVersion> for Submission {
             submitted_fingerprint: version.submitted_fingerprint,
             lease: None,
             is_derived: true,
-            chosen_ports: version.chosen_ports.clone(),
+            chosen_ports: version.chosen_ports.0.clone(),
         }
     }
 }

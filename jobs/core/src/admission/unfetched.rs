@@ -109,13 +109,27 @@ impl Tables {
     }
 
     /// Records that a client has a copy of the data of some ended tasks. Returns the messages for their agents.
-    pub(crate) fn mark_fetched(&mut self, name: &JobId, data: FetchedData, tasks: &[TaskId]) -> Vec<Call> {
+    /// Only the copy of a task's submitter counts, or that of an administrator, who has no `principal`.
+    pub(crate) fn mark_fetched(
+        &mut self,
+        name: &JobId,
+        data: FetchedData,
+        tasks: &[TaskId],
+        principal: Option<&str>,
+    ) -> Vec<Call> {
         let reported = BTreeSet::from_iter(tasks);
         let remainder = |task: &Attempt| match data {
             FetchedData::Results => UnfetchedData { results: false, ..task.unfetched },
             FetchedData::Output => UnfetchedData { output: false, ..task.unfetched },
         };
-        let is_changed = |task: &Attempt| reported.contains(&task.id) && remainder(task) != task.unfetched;
+        let is_own = |task: &Attempt| {
+            principal.is_none()
+                || self
+                    .find_version(name, task.version)
+                    .is_none_or(|own| own.principal.as_deref() == principal)
+        };
+        let is_changed =
+            |task: &Attempt| reported.contains(&task.id) && is_own(task) && remainder(task) != task.unfetched;
         let mut calls = Vec::new();
         for key in self.ended.keys_of_where(name, is_changed) {
             let task = self.ended.edit_without_review(&key);

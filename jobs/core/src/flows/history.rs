@@ -112,8 +112,14 @@ impl Jobs {
     }
 
     /// Records that a client has a copy of the data of some ended tasks of a job, and releases that data on their agents.
-    pub fn note_fetched(&mut self, name: &JobId, data: FetchedData, tasks: &[TaskId]) {
-        for call in self.tables.mark_fetched(name, data, tasks) {
+    pub fn note_fetched(
+        &mut self,
+        name: &JobId,
+        data: FetchedData,
+        tasks: &[TaskId],
+        principal: Option<&str>,
+    ) {
+        for call in self.tables.mark_fetched(name, data, tasks, principal) {
             self.held.push(Output::Call(call));
         }
         self.note_history(name);

@@ -70,8 +70,8 @@ pub struct JobVersion {
     /// The service port for each port of a service.
     pub service_ports: Vec<u16>,
     /// The values of `container_port` that Meseta has chosen. An update by flags retains them, even if it names one.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub chosen_ports: Vec<u16>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub chosen_ports: Sparse<ChosenPorts>,
     /// The kind of the change, such as "scaled to 3".
     pub note: String,
     /// Whether `spec.task.user` replaces the user of the job's images. The default, which is the submitter, does
@@ -329,6 +329,11 @@ pub(crate) struct SettledDependency {
     pub(crate) is_abridged: bool,
 }
 
+/// The numbers of ports that the user has left to Meseta. Most jobs have none.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct ChosenPorts(pub Vec<u16>);
+
 /// The part of a [`JobRecord`] that outlasts the reuse of the job's name.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct JobEnding {
@@ -430,7 +435,7 @@ pub struct Retry {
     pub(crate) limit: RestartCount,
 }
 
-api::share_defaults!(Tally, Timetable);
+api::share_defaults!(ChosenPorts, Tally, Timetable);
 
 /// The results of a batch job's tasks, or of a scheduled job's runs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -66,13 +66,13 @@ pub use events::{EventId, LoggedEvent, NoticeKey, ReceiverKey, ReceiverRecord, S
 pub(super) use gate::WriteGate;
 pub(super) use hosts::HostRecord;
 pub(super) use indexes::count_down;
+pub(super) use job::{
+    ChosenPorts, InstanceEnd, JobEnding, JobRecovery, LimitDelivery, Outcome, RecordedEvent, RestartCount,
+    Retry, Rollout, SeenInputs, SettledDependency, Tally,
+};
 pub use job::{
     EnvironmentReference, ImageDigests, JobOrigin, JobRecord, JobResult, JobVersion, Mandate, PanicMark,
     responsible_team,
-};
-pub(super) use job::{
-    InstanceEnd, JobEnding, JobRecovery, LimitDelivery, Outcome, RecordedEvent, RestartCount, Retry, Rollout,
-    SeenInputs, SettledDependency, Tally,
 };
 pub(super) use keys::{JobKey, RecordKey};
 pub use keys::{TaskKey, VersionKey, VolumeKey};

@@ -17,7 +17,7 @@ fn tie(cluster: &ModelCluster) -> Option<AgentTie> {
 /// Reports the data of all tasks of a job, and returns the releases that follow.
 fn fetch(cluster: &mut ModelCluster, name: &str, data: FetchedData) -> Vec<SandboxRelease> {
     let tasks = Vec::from_iter(cluster.jobs.tables.ended.of(&id(name)).map(|(_, task)| task.id.clone()));
-    cluster.jobs.note_fetched(&id(name), data, &tasks);
+    cluster.jobs.note_fetched(&id(name), data, &tasks, None);
     cluster.run(1);
     let release = |call| match call {
         Call::Message { data, .. } => match TaskOrder::from_message(&data)? {
@@ -43,6 +43,16 @@ fn agent_is_needed_until_its_results_and_its_output_are_fetched() {
     cluster.fail_over();
     cluster.run(120);
     assert_eq!(tie(cluster), None);
+}
+
+#[test]
+fn copy_of_a_teammate_releases_nothing() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("fit", "batch", "command='exit 0';results=['model']", 10);
+    let tasks = [cluster.launched[0].task_id.clone()];
+    cluster.jobs.note_fetched(&id("fit"), FetchedData::Results, &tasks, Some("bob"));
+    cluster.run(120);
+    assert_eq!(tie(cluster), Some(AgentTie::Results));
 }
 
 #[test]

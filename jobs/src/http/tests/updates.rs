@@ -94,7 +94,7 @@ fn retained_mount_of_the_image_excludes_a_surge() {
 #[test]
 fn version_lists_the_numbers_of_ports_that_meseta_has_chosen() {
     let cluster = &mut cluster_with("network='cluster';ports=[{},{container_port=80}]");
-    let chosen = |cluster: &ModelCluster| cluster.jobs.current(&"a".into()).chosen_ports.clone();
+    let chosen = |cluster: &ModelCluster| cluster.jobs.current(&"a".into()).chosen_ports.0.clone();
     assert_eq!(chosen(cluster), [8080]);
     let numbered =
         |lines: &str| service(&format!("network='cluster';ports=[{{container_port=8080}}];{lines}"));
