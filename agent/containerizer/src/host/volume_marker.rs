@@ -17,7 +17,7 @@ const ATTRIBUTES: [&CStr; 2] = [c"trusted.meseta.volume", c"user.meseta.volume"]
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WrongDirectory {
     #[error(
-        "it is empty, and not the directory that was created for this volume; restore a backup, or remove the volume"
+        "it is empty, and not the directory that was created for this volume; put that directory back, or else restore a backup"
     )]
     Empty,
     #[error(

@@ -165,7 +165,7 @@ impl TeamVerb {
                 let client = connection.connect()?;
                 let request = ChangeTeam { name, restore, add: entries.into(), ..limits.change() };
                 let team = client.create_team(&request).context("cannot create the team")?;
-                print(&format!("team {} is created\n", team.name));
+                print(&format!("team {} is {}\n", team.name, if restore { "restored" } else { "created" }));
                 limits.apply_to_role(&client, &team)?;
             }
             Self::Add(edit) => edit.run(|request| &mut request.add)?,

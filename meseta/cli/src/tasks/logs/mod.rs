@@ -11,7 +11,7 @@ use api::jobs::{FetchedData, JobId, JobSelector, JobSummary};
 use clap::Args;
 use client::Client;
 use libactor::Clock;
-use protocol::notation::Span;
+use protocol::notation::{Span, counted};
 use protocol::output::Stream;
 use protocol::{AgentId, FrameworkId, TaskId, TaskState, UnixTime};
 
@@ -490,7 +490,8 @@ impl Followed {
         let forgotten = job.succeeded.saturating_sub(shown as u64);
         if forgotten > 0 {
             let message = format!(
-                "the output of {forgotten} tasks of {} is not shown: the job no longer lists them",
+                "the output of {} of {} is not shown: the job no longer lists them",
+                counted(forgotten as usize, "task"),
                 job.name
             );
             print_progress("logs", &message);
