@@ -10,7 +10,7 @@ use crate::fleet::{BookingKey, ip_of};
 use crate::focus::PanicSite;
 use crate::inputs::address_bytes;
 use crate::launch::TaskContext;
-use crate::placement::{Fit, Placement};
+use crate::placement::{Fit, Placement, Roster};
 use crate::queue::Preemptor;
 use crate::store::{
     Attempt, ClusterFault, JobVersion, Reserver, StopCause, TaskKey, VolumeClaim, VolumeKey, retry_key,
@@ -166,7 +166,7 @@ impl Jobs {
         let name = &key.job;
         let version = self.tables.version(name, task.version).clone();
         self.queue_editor().unbook(&BookingKey::Task(key.clone()));
-        self.note_post(name, &task.agent_id);
+        Roster::note_post(&mut self.rosters, name, &task.agent_id);
         self.retire_member(key, &task);
         self.edit_volumes(|volumes| {
             volumes.release_missing_volume(&VolumeKey::of_instance(name, task.position))

@@ -14,7 +14,7 @@ use crate::Jobs;
 use crate::fleet::ip_of;
 use crate::focus::PanicSite;
 use crate::limits::{AGENTS_INTERVAL, WAITING_AGENTS_INTERVAL};
-use crate::placement::Placement;
+use crate::placement::{Placement, Roster};
 use crate::queue::{BookingTerms, PassHost, Preemptor, QueueEditor, QueueView, RoleChange, ShareSettings};
 use crate::store::{JobVersion, TaskKey, VersionKey, Wanted};
 
@@ -151,7 +151,7 @@ impl Jobs {
     /// Books an active task, in place of its previous booking.
     pub(super) fn book_task(&mut self, key: &TaskKey) {
         let _focus = self.focus.on(&key.job);
-        self.note_post(&key.job, &self.tables.tasks[key].agent_id.clone());
+        Roster::note_post(&mut self.rosters, &key.job, &self.tables.tasks[key].agent_id.clone());
         if self.tables.is_marked(&key.job) {
             // Other jobs find the task through its booking, so it needs one even if the rest of this step panics.
             self.queue_editor().book_plainly(key);
@@ -200,7 +200,7 @@ impl Jobs {
     pub(super) fn update_agent(&mut self, id: &AgentId, capacity: Option<AgentCapacity>) {
         let change = self.queue_editor().replace_agent(id, capacity);
         for name in change.affected {
-            self.note_post(&name, id);
+            Roster::note_post(&mut self.rosters, &name, id);
             self.stale.insert(name);
         }
         if change.has_new_state {

@@ -16,7 +16,6 @@
 
 use api::events::EventKind;
 use api::job_file::{JobId, JobKind, Workload};
-use protocol::AgentId;
 
 use crate::Jobs;
 use crate::admission::Requester;
@@ -278,13 +277,6 @@ impl Jobs {
             }
             PlanStep::StopRun(run) => self.stop(&run),
             PlanStep::ReportMissedRuns(message) => self.record_event_as(name, EventKind::RunMissed, &message),
-        }
-    }
-
-    /// Lets the next review of a service on every agent derive its post on an agent again.
-    pub(super) fn note_post(&mut self, name: &JobId, id: &AgentId) {
-        if let Some(roster) = self.rosters.get_mut(name) {
-            roster.note_change(id);
         }
     }
 }

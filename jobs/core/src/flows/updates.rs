@@ -11,6 +11,7 @@ use crate::attempts::{
 };
 use crate::focus::PanicSite;
 use crate::launch::SIDECAR_SEPARATOR;
+use crate::placement::Roster;
 use crate::store::{
     Attempt, AttemptEnd, ClusterFault, EndCause, EndEffect, InstanceEnd, MemberEnd, StopCause, TaskKey,
     VolumeKey,
@@ -166,7 +167,7 @@ impl Jobs {
     pub(super) fn remove_task(&mut self, key: &TaskKey) -> Option<Attempt> {
         let task = self.tables.remove_task(key)?;
         self.queue_editor().unbook_task(key);
-        self.note_post(&key.job, &task.agent_id);
+        Roster::note_post(&mut self.rosters, &key.job, &task.agent_id);
         Some(task)
     }
 

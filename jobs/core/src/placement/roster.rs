@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::job_file::JobId;
 use protocol::{AgentId, Ranges};
 
 use crate::store::TaskKey;
@@ -79,6 +80,13 @@ impl Roster {
     /// Returns the agents whose posts may be outdated, unless that is true of all posts for this version.
     pub(crate) fn changed_agents(&self, version: u64) -> Option<&BTreeSet<AgentId>> {
         (self.version == Some(version)).then_some(&self.changed)
+    }
+
+    /// Lets the next review of a service on every agent derive its post on an agent again. Other jobs have no roster.
+    pub(crate) fn note_post(rosters: &mut BTreeMap<JobId, Self>, name: &JobId, id: &AgentId) {
+        if let Some(roster) = rosters.get_mut(name) {
+            roster.note_change(id);
+        }
     }
 
     pub(crate) fn note_change(&mut self, id: &AgentId) {

@@ -31,7 +31,7 @@ fn task_trusts_masters_without_a_login_only_in_an_open_cluster() {
     for accepts_tokens in [false, true] {
         let cluster = &mut ModelCluster::new(1);
         cluster.jobs.inputs.issuer.contact.accepts_tokens = accepts_tokens;
-        cluster.submit("a", "batch", "command='x';steps={}", 2);
+        cluster.submit("a", "batch", "command='x';nodes=1;steps={}", 2);
         let variables = cluster.launched[0].command.as_ref().unwrap().variables().unwrap();
         let is_open = variables.into_iter().any(|variable| variable == (OPEN_CLUSTER_VARIABLE, "1"));
         assert_eq!(is_open, !accepts_tokens);

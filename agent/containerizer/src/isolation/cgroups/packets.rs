@@ -68,7 +68,7 @@ pub(super) enum PacketStep {
     Run(Instruction),
     /// Ends the program if this comparison of a register with a number holds.
     EndIf {
-        verdict: Verdict,
+        verdict: PacketFate,
         code: u8,
         register: u8,
         value: i32,
@@ -77,7 +77,7 @@ pub(super) enum PacketStep {
 
 /// The result of a program.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum PacketFate {
     Drop = 0,
     Pass = 1,
 }
@@ -87,17 +87,17 @@ pub(super) const fn run(code: u8, target: u8, source: u8, offset: i16, value: i3
 }
 
 pub(super) const fn pass_if(code: u8, register: u8, value: i32) -> PacketStep {
-    PacketStep::EndIf { verdict: Verdict::Pass, code, register, value }
+    PacketStep::EndIf { verdict: PacketFate::Pass, code, register, value }
 }
 
 pub(super) const fn drop_if(code: u8, register: u8, value: i32) -> PacketStep {
-    PacketStep::EndIf { verdict: Verdict::Drop, code, register, value }
+    PacketStep::EndIf { verdict: PacketFate::Drop, code, register, value }
 }
 
 /// Returns a program that lets a packet pass unless a step drops it.
 pub(super) fn assemble(parts: &[&[PacketStep]]) -> Vec<Instruction> {
     let steps = [vec![run(COPY, 6, 1, 0, 0)], parts.concat()].concat();
-    let end = |verdict: Verdict| {
+    let end = |verdict: PacketFate| {
         [Instruction::new(SET, 0, 0, 0, verdict as i32), Instruction::new(EXIT, 0, 0, 0, 0)]
     };
     let mut program = Vec::new();
@@ -106,16 +106,16 @@ pub(super) fn assemble(parts: &[&[PacketStep]]) -> Vec<Instruction> {
         program.push(match *step {
             PacketStep::Run(instruction) => instruction,
             PacketStep::EndIf { verdict, code, register, value } => {
-                can_drop |= verdict == Verdict::Drop;
-                let skipped = steps.len() - index - 1 + if verdict == Verdict::Drop { 2 } else { 0 };
+                can_drop |= verdict == PacketFate::Drop;
+                let skipped = steps.len() - index - 1 + if verdict == PacketFate::Drop { 2 } else { 0 };
                 Instruction::new(code, register, 0, skipped as i16, value)
             }
         });
     }
-    program.extend(end(Verdict::Pass));
+    program.extend(end(PacketFate::Pass));
     // The kernel rejects instructions that nothing leads to.
     if can_drop {
-        program.extend(end(Verdict::Drop));
+        program.extend(end(PacketFate::Drop));
     }
     program
 }
