@@ -91,13 +91,13 @@ pub(crate) async fn revoke_token(
 ) -> Result<Json<TokenReference>, Failure> {
     let access = admin.registry().await?.access.clone();
     if let Some(login) = access.tokens.get(&token.id)
-        && [Level::Framework, Level::Operator].iter().any(|level| level.name() == login.role)
+        && !login.admits_nodes()
         && !access.policy.directory.users.contains_key(&login.principal)
         && !access.policy.directory.teams.contains_key(&TeamName::personal(&login.principal))
         && access
             .tokens
             .of_principal(&login.principal)
-            .all(|(id, other)| *id == token.id || other.has_expired(admin.now()))
+            .all(|(id, other)| *id == token.id || other.admits_nodes() || other.has_expired(admin.now()))
     {
         // The token is the last trace of a principal whose logs and backups may remain.
         let change = PolicyChange::Abandon { principal: login.principal.clone() };

@@ -96,8 +96,11 @@ fn name_of_a_removed_team_or_user_passes_to_nobody_else() {
 #[test]
 fn new_team_inherits_nothing_from_a_principal_without_a_record() {
     let cluster = University::start();
-    let token = cluster.command("", "auth token create --principal=robot --role=framework").unwrap();
-    cluster.command("", &format!("auth token revoke {token}")).unwrap();
+    let create =
+        |role| cluster.command("", &format!("auth token create --principal=robot --role={role}")).unwrap();
+    for token in ["framework", "viewer"].map(create) {
+        cluster.command("", &format!("auth token revoke {token}")).unwrap();
+    }
     for command in ["team create robot --members=alice", "auth user add robot"] {
         assert_refused(cluster.command("", command), "may still exist");
     }
