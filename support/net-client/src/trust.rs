@@ -34,8 +34,7 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 /// has none, so that Mozilla's list applies.
 pub(crate) fn system_certificates() -> Result<Option<Vec<CertificateDer<'static>>>, CertificatesError> {
     let found = rustls_native_certs::load_native_certs();
-    let is_chosen =
-        CERTIFICATE_VARIABLES.iter().any(|name| std::env::var_os(name).is_some_and(|path| !path.is_empty()));
+    let is_chosen = CERTIFICATE_VARIABLES.iter().any(|name| std::env::var_os(name).is_some());
     match found.errors.into_iter().next() {
         _ if !found.certs.is_empty() => Ok(Some(found.certs)),
         Some(error) if is_chosen => Err(error.into()),
