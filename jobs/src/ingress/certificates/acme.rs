@@ -93,6 +93,11 @@ impl AcmeAccount {
         Ok(Self { settings, key: KeyPair::from_pem(key)?, session: Mutex::new(None) })
     }
 
+    /// Returns a new key in PEM format. The library and [`Self::thumbprint`] support only this curve.
+    pub(super) fn generate_key() -> Result<String, rcgen::Error> {
+        Ok(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.serialize_pem())
+    }
+
     /// Returns the hash of the public key, as in RFC 7638. The library reveals it only after a request to the server.
     pub(super) fn thumbprint(&self) -> String {
         let point = &self.key.public_key_raw()[1..];
@@ -163,4 +168,15 @@ async fn reason_of_rejection(order: &mut Order) -> Result<String, Error> {
         reasons.extend(challenges.iter().filter_map(|challenge| challenge.error.as_ref()?.detail.clone()));
     }
     Ok(reasons.join("; "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn library_accepts_the_key_of_a_new_account() {
+        let account = AcmeAccount::new(AcmeSpec::default(), &AcmeAccount::generate_key().unwrap()).unwrap();
+        Key::from_pkcs8_der(account.key.serialize_der().into()).unwrap();
+    }
 }

@@ -225,8 +225,7 @@ impl<'a> CertificateManager<'a> {
         self.names.retain(|_, managed| managed.need.source != CertificateSource::Acme);
         self.account = Err(SiteCertificateError::NoAcme);
         if let Some(settings) = settings {
-            let key =
-                self.storage.obtain(ACCOUNT_SECRET, || Ok(rcgen::KeyPair::generate()?.serialize_pem())).await;
+            let key = self.storage.obtain(ACCOUNT_SECRET, AcmeAccount::generate_key).await;
             self.account = key.and_then(|key| Ok(Arc::new(AcmeAccount::new(settings.clone(), &key)?)));
         }
     }
