@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use libactor::sync::lock;
-use linux::procfs::{Environment, Matches, ProcessTable, Search, Stat, children, descendants};
+use linux::procfs::{Environment, Matches, ProcessTable, Search, Stat, children, descendants, newest};
 use linux::reaping;
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
@@ -37,6 +37,8 @@ const MAX_POLLS: u32 = 1_000;
 /// Maximum number of consecutive searches that find only processes whose environment cannot be read. A process has no
 /// readable environment during `exec`, which takes far less time than this, also on a busy host.
 const MAX_UNKNOWN_POLLS: u32 = 500;
+/// Number of the latest process IDs that each round of a search tries first.
+const NEWEST_PROCESSES: usize = 64;
 
 /// The signal at which a logger in this process stores the last output, and then ends the process.
 const LOGGER_END: Signal = Signal::SIGSTKFLT;
@@ -371,7 +373,11 @@ fn kill_once(first: Option<i32>, scope: &TaskScope, search: &mut TaskSearch) -> 
         return if kill_namespace(first) { Remaining::Running } else { Remaining::None };
     }
     let TaskSearch { processes, others } = search;
-    match processes.signal_all(|table| task_processes(table, first, scope, others), kill_process) {
+    let select = |table: &ProcessTable| {
+        kill_newest(scope);
+        task_processes(table, first, scope, others)
+    };
+    match processes.signal_all(select, kill_process) {
         Ok(found) if found.is_empty() => Remaining::None,
         Ok(found) if found.pids.is_empty() => Remaining::Unknown,
         Ok(_) => Remaining::Running,
@@ -379,6 +385,22 @@ fn kill_once(first: Option<i32>, scope: &TaskScope, search: &mut TaskSearch) -> 
             tracing::error!(%error, "cannot list processes: killing only the process group of the task");
             first.inspect(|first| kill_group(*first));
             Remaining::None
+        }
+    }
+}
+
+/// Kills the youngest processes of a task as soon as they are read. One that starts a successor and exits is gone before a
+/// table of all processes is complete.
+fn kill_newest(scope: &TaskScope) {
+    let belongs = |stat: &Stat| match scope {
+        TaskScope::Marked(mark) => Environment::read(stat).has(mark.as_bytes()),
+        TaskScope::AllDescendants => std::iter::successors(Some(*stat), |stat| Stat::read(stat.parent))
+            .take(NEWEST_PROCESSES)
+            .any(|stat| stat.parent == own_pid()),
+    };
+    for stat in newest(NEWEST_PROCESSES).filter(|stat| stat.is_alive() && stat.pid != own_pid()) {
+        if belongs(&stat) {
+            kill_process(stat.pid);
         }
     }
 }

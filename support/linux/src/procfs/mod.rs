@@ -11,7 +11,7 @@ mod table;
 pub use matches::{Matches, Search, signal_descendants};
 pub use mounts::{MountEntry, mountinfo};
 pub use stat::Stat;
-pub use table::{ProcessTable, descendants, processes};
+pub use table::{ProcessTable, descendants, newest, processes};
 
 use std::fs::{self, File};
 use std::io::{self, Read};

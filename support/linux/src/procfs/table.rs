@@ -128,6 +128,11 @@ pub fn processes() -> io::Result<BTreeMap<i32, Stat>> {
     Ok(listed_ids()?.into_iter().filter_map(|pid| Some((pid, Stat::read(pid)?))).collect())
 }
 
+/// Reads the processes that have one of the latest IDs, the youngest first, each at the moment when it is requested.
+pub fn newest(count: usize) -> impl Iterator<Item = Stat> {
+    newest_pid().into_iter().flat_map(move |last| (1..=last).rev().take(count)).filter_map(Stat::read)
+}
+
 fn listed_ids() -> io::Result<Vec<i32>> {
     let mut ids = Vec::new();
     for entry in fs::read_dir("/proc")? {
