@@ -314,3 +314,17 @@ fn log_of_a_stopped_master_is_printed() {
     assert!(lines.iter().any(|line| line.ends_with("update the weight of web")), "{lines:?} {errors:?}");
     assert_eq!(read("--to=2").1, lines[..3]);
 }
+
+#[test]
+fn idle_master_does_not_keep_the_code_of_its_start_mapped() {
+    let directory = tempfile::tempdir().unwrap();
+    let (master, _) = start_master(directory.path());
+    let kilobytes = |field: &str| -> u64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", master.id())).unwrap();
+        let line = status.lines().find_map(|line| line.strip_prefix(field)).unwrap();
+        line.split_whitespace().next().unwrap().parse().unwrap()
+    };
+    wait_until("the master maps less than at its start", || {
+        kilobytes("VmRSS:") < kilobytes("VmHWM:") * 9 / 10
+    });
+}

@@ -66,7 +66,7 @@ use crate::node::logins::LoginFlags;
 use crate::node::mesos_flags::supply_work_dir;
 use crate::node::policy::LoginRules;
 use crate::node::report::{self, ProcessInfo};
-use crate::process::memory::return_large_allocations;
+use crate::process::memory::{return_large_allocations, unmap_startup_code};
 use crate::process::signals::{SurvivedSignals, TerminationSignals, TracedSignal};
 use crate::process::work_dir::WorkDir;
 use crate::process::{self, random_seed};
@@ -285,6 +285,7 @@ async fn serve(
     flags.health.start(&handle, node.clock());
     // Raised after the launcher has started: containers get the limit with which the agent was started.
     process::raise_open_file_limit();
+    unmap_startup_code();
     wait_for_exit(&node, &handle, signals, &origin).await
 }
 

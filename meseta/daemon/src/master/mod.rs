@@ -71,7 +71,7 @@ use crate::migrations::{self, StateKind};
 use crate::node::diagnosis::{RecordedRun, RunRecord};
 use crate::node::listen::ListenConfig;
 use crate::node::report::{self, ProcessInfo};
-use crate::process::memory::return_large_allocations;
+use crate::process::memory::{return_large_allocations, unmap_startup_code};
 use crate::process::signals::{SurvivedSignals, TerminationSignals};
 use crate::process::work_dir::WorkDir;
 use crate::process::{self, random_seed};
@@ -244,6 +244,7 @@ async fn serve(
     let zk_port = flags.zookeeper_clients.zk_port;
     settings.scheduler.embed(&node, &handle, policy.as_deref(), work_dir.path(), backups, zk_port).await?;
     node.readiness().set_starting(false);
+    unmap_startup_code();
 
     let failure = wait_for_end(&node, &handle, &flags, &membership, signals).await;
     process::limit_shutdown();
