@@ -10,6 +10,8 @@ use std::path::Path;
 use super::measurement::Record;
 
 const DOCUMENT: &str = "README.md";
+/// Beginning of the comment that ends the place of any benchmark.
+const END_MARKER: &str = "<!-- end of B";
 
 /// Stores results in a file of JSON lines. They replace earlier results of the same measurements.
 ///
@@ -42,7 +44,7 @@ pub(crate) fn update_tables(results: &Path) -> io::Result<bool> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
         text => text?,
     };
-    if !document.contains("<!-- end of B") {
+    if !document.contains(END_MARKER) {
         return Ok(false);
     }
     let mut records = read_results(results)?;
