@@ -16,7 +16,7 @@ use crate::isolation::cgroups::memory::LimitState;
 use crate::isolation::cgroups::pids::OwnPidsLimit;
 use crate::isolation::gpu::isolator::Assignment;
 use crate::isolation::gpu::recovery::{SavedDevices, SavedHealth};
-use crate::launch::monitor::MonitorSpec;
+use crate::launch::server::ForkRequest;
 use crate::plan::LaunchSpec;
 use crate::provisioner::docker::daemon::DockerDaemon;
 use crate::provisioner::docker::description::DockerContainer;
@@ -49,7 +49,7 @@ pub fn formats(list: &mut impl FormatList) {
     list.json::<BTreeMap<TeamName, u32>>("user IDs of teams");
     // A package replaces the program before the agent restarts, so an agent may start helpers of another release.
     list.json::<LaunchSpec>("input of the launcher");
-    list.json::<MonitorSpec>("input of the monitor");
+    list.json::<ForkRequest>("request to the launcher");
     list.json::<AccountEntry>("account for the launcher");
     list.json::<Job>("input of the fetcher");
     list.json::<DockerContainer>("input of the proxy for Docker: container");

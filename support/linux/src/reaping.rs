@@ -29,16 +29,7 @@ pub fn reap(pid: i32) -> io::Result<Option<i32>> {
 
 /// Reaps any child that has exited, and returns its ID and wait status.
 pub fn reap_any() -> Option<(i32, i32)> {
-    reap_with(WaitOptions::NOHANG)
-}
-
-/// Works like [`reap_any`], but waits until a child exits. Returns `None` if there are no children.
-pub fn reap_next() -> Option<(i32, i32)> {
-    reap_with(WaitOptions::empty())
-}
-
-fn reap_with(options: WaitOptions) -> Option<(i32, i32)> {
-    let (pid, status) = retry_on_intr(|| wait(options)).ok()??;
+    let (pid, status) = retry_on_intr(|| wait(WaitOptions::NOHANG)).ok()??;
     Some((pid.as_raw_nonzero().get(), status.as_raw()))
 }
 

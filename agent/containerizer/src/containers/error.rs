@@ -59,8 +59,8 @@ pub(super) enum StartError {
     Socket(io::Error),
     #[error("cannot monitor the container's main process: {0}")]
     Monitor(io::Error),
-    #[error("cannot fork the container's first process: {0}")]
-    FirstProcess(io::Error),
+    #[error("the parent of the container has ended")]
+    ParentEnded,
     #[error("cannot record the container in --runtime_dir: {0}")]
     Record(io::Error),
     #[error(transparent)]

@@ -78,7 +78,7 @@ pub(super) fn recover_isolation(
 ) -> Result<(), IsolationError> {
     let container = RecoveredContainer {
         container_id: &record.container_id,
-        pid: record.first_process() as u32,
+        pid: record.pid.cast_unsigned(),
         sandbox: &record.sandbox,
         resources: &record.resources,
         state: &serde_json::Value::Null,

@@ -11,7 +11,7 @@ use super::process_handle::{ProcessHandle, ProcessId};
 use super::records::ContainerRecord;
 use crate::launch::reuse::VACANT;
 
-/// The main process of a container: its supervisor, or the monitor above that.
+/// The main process of a container, which is its supervisor.
 #[derive(Debug)]
 pub(super) struct MainProcess {
     pub(super) record: ContainerRecord,

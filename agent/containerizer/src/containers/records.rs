@@ -272,17 +272,6 @@ fn encode(line: &Line<'_>) -> io::Result<Vec<u8>> {
     Ok(text)
 }
 
-impl ContainerRecord {
-    pub(crate) fn has_monitor(&self) -> bool {
-        self.heritage.needs_monitor()
-    }
-
-    /// Returns the process for which the container's namespaces were created.
-    pub(crate) fn first_process(&self) -> i32 {
-        self.heritage.first_process.unwrap_or(self.pid)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -64,11 +64,13 @@ pub(super) async fn start(
     };
     match process {
         Some(MainProcess { record, process, .. }) => {
-            // A supervisor that has reported an error is about to record the end of the output.
-            let is_responsive = record.has_monitor() || matches!(error, StartError::Launcher(_));
+            // A supervisor that has reported an error is about to record the end of the output. That of a session must reap
+            // its command, which could otherwise block the end of a PID namespace.
+            let is_responsive = record.heritage.origin.kind == ContainerKind::Session
+                || matches!(error, StartError::Launcher(_));
             let cause = is_responsive.then_some(KillCause::Request);
             tear_down(parts, &container_id, MainState::Running { process, cause }).await;
-            lifecycle::remove_monitor_files(parts, &record);
+            lifecycle::remove_supervisor_files(parts, &record);
         }
         None => {
             tear_down(parts, &container_id, MainState::Absent).await;
@@ -222,12 +224,13 @@ fn fork(
         Some(process) => process,
         None => {
             instructions.extend(encode(&user.map(AccountEntry::from))?);
-            fork_process(parts, &launch, heritage.needs_monitor(), terms, cgroup.as_deref())?
+            let kind = lifecycle::supervisor_kind(parts, &spec.container_id, &heritage)?;
+            fork_process(parts, &launch, kind, terms, cgroup.as_deref())?
         }
     };
     crash_points::reached("forked");
     record_guest(parts, &spec, id.pid);
-    let mut record = ContainerRecord {
+    let record = ContainerRecord {
         images,
         used_cgroups: parts.tree.names().earlier_use(&spec.container_id),
         container_id: spec.container_id,
@@ -240,9 +243,7 @@ fn fork(
         heritage,
         result: None,
     };
-    let registered = lifecycle::instruct_monitor(parts, &mut record, &launch, &stream)
-        .map_err(StartError::FirstProcess)
-        .and_then(|()| register(parts, &record));
+    let registered = register(parts, &record);
     Ok(ForkedContainer { record, registered, instructions, stream, reusable })
 }
 
@@ -349,7 +350,7 @@ fn record_mounts(parts: &ContainerParts, LaunchSpec { sandbox, plan, .. }: &Laun
 fn register(parts: &ContainerParts, record: &ContainerRecord) -> Result<(), StartError> {
     parts.records.write(record).map_err(StartError::Record)?;
     crash_points::reached("recorded");
-    Ok(parts.isolators.started(&record.container_id, record.first_process() as u32)?)
+    Ok(parts.isolators.started(&record.container_id, record.pid.cast_unsigned())?)
 }
 
 /// Encodes a message as the launcher expects it: a length of four bytes, then JSON.

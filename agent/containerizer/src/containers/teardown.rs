@@ -44,7 +44,7 @@ impl MainState {
         Self::Exited { pid: process.id.pid, status: Some(0) }
     }
 
-    /// Lets a supervisor store the last output and exit. A monitor passes that on, and reaps the processes that it kills;
+    /// Lets a supervisor store the last output and exit. That of a session reaps the processes that it kills;
     /// as orphans, these could block the end of a PID namespace.
     async fn ask_to_end(&mut self, container_id: &ContainerId) {
         let Self::Running { process, cause: Some(cause) } = self else { return };

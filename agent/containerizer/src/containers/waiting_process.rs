@@ -12,7 +12,7 @@ use super::shared::ContainerParts;
 use crate::host::account::Account;
 use crate::host::process_tree::identity;
 use crate::launch::reuse::TaskSockets;
-use crate::launch::server::ProcessKind;
+use crate::launch::zygote::SupervisorKind;
 use crate::plan::LaunchSpec;
 
 /// A main process that waits for its launch specification.
@@ -48,18 +48,17 @@ pub(super) fn reuse(
 pub(super) fn fork_process(
     parts: &ContainerParts,
     launch: &LaunchSpec,
-    needs_monitor: bool,
+    mut kind: SupervisorKind,
     terms: Option<(ReuseKey, ContainerShape)>,
     cgroup: Option<&Path>,
 ) -> Result<WaitingProcess, StartError> {
     let (stream, mut remote) = socket_pair().map_err(StartError::Socket)?;
-    let mut kind = if needs_monitor { ProcessKind::Monitor } else { ProcessKind::Main };
     let mut reusable = None;
-    if let Some((key, shape)) = terms.filter(|_| !needs_monitor) {
+    if let Some((key, shape)) = terms.filter(|_| matches!(kind, SupervisorKind::Plain)) {
         let (orders, of_supervisor) = socket_pair().map_err(StartError::Socket)?;
         let first = TaskSockets { stream: std::mem::replace(&mut remote, of_supervisor), listener: None };
         first.send(&orders).map_err(StartError::Socket)?;
-        kind = ProcessKind::Reusable;
+        kind = SupervisorKind::Reusable;
         reusable = Some(ReusableSupervisor { key, shape, orders });
     }
     let pid = parts.zygote.fork(&launch.plan, kind, cgroup, &remote)?;

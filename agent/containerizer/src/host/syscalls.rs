@@ -6,6 +6,7 @@
 use std::ffi::{CStr, c_int, c_long, c_uint, c_ulong};
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
+use std::sync::atomic::AtomicU64;
 
 use nix::libc;
 use nix::mount::MsFlags;
@@ -235,6 +236,20 @@ pub(crate) fn explain_old_kernel(error: io::Error) -> io::Error {
         error.kind(),
         "this host's kernel is too old; install Linux 5.10, Red Hat 8.9, or a later version",
     )
+}
+
+/// Maps the first eight bytes of a file for the life of this process and its forks. The file must have that length, and keep it.
+pub(crate) fn map_word(file: &std::fs::File) -> io::Result<&'static AtomicU64> {
+    let access = libc::PROT_READ | libc::PROT_WRITE;
+    let anywhere = std::ptr::null_mut();
+    // SAFETY: the kernel chooses an unused address.
+    let address =
+        unsafe { libc::mmap(anywhere, size_of::<u64>(), access, libc::MAP_SHARED, file.as_raw_fd(), 0) };
+    if address == libc::MAP_FAILED {
+        return Err(io::Error::last_os_error());
+    }
+    // SAFETY: the page is aligned and never unmapped, and all who map it use atomic operations.
+    Ok(unsafe { AtomicU64::from_ptr(address.cast()) })
 }
 
 /// Exits at once, without running destructors or exit handlers.
@@ -579,7 +594,7 @@ pub(crate) fn with_priority<T>(work: impl FnOnce() -> T) -> T {
 
 /// Restores the default actions of ignored signals, and unblocks all signals. `exec` keeps both.
 ///
-/// SIGPIPE stays ignored, as in every Rust program: supervisors and monitors are forks of the caller, and expect
+/// SIGPIPE stays ignored, as in every Rust program: supervisors are forks of the caller, and expect
 /// an error from a closed pipe. [`std::process::Command`] restores its default for the programs that they start.
 pub(crate) fn reset_signals() -> io::Result<()> {
     const MASK_BYTES: usize = size_of::<u64>();

@@ -69,10 +69,10 @@ pub(crate) fn send_descriptors(socket: &UnixStream, message: &[u8], descriptors:
     Ok(())
 }
 
-/// Receives a message with up to four descriptors. Returns its length and the descriptors.
+/// Receives a message with up to five descriptors. Returns its length and the descriptors.
 pub fn receive_descriptors(socket: &impl AsRawFd, message: &mut [u8]) -> io::Result<(usize, Vec<OwnedFd>)> {
     let mut parts = [IoSliceMut::new(message)];
-    let mut rights = nix::cmsg_space!([RawFd; 4]);
+    let mut rights = nix::cmsg_space!([RawFd; 5]);
     let received =
         recvmsg::<()>(socket.as_raw_fd(), &mut parts, Some(&mut rights), MsgFlags::MSG_CMSG_CLOEXEC)?;
     let mut descriptors = Vec::new();

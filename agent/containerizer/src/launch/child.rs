@@ -26,9 +26,9 @@ use super::error::LaunchError;
 use super::init::Init;
 use super::logger::memory_kills::MemoryKills;
 use super::logger::start::{PendingLogger, RunningLogger, ThreadRights};
-use super::monitor::Surroundings;
 use super::oci::bundle::{self, OuterMounts};
 use super::output::{OutputPipes, PipeEnds};
+use super::relations::Surroundings;
 use super::{CommandExecutorArgs, credentials, mounts, root};
 use crate::host::account::{Account, AccountEntry};
 use crate::host::context::During;
@@ -213,7 +213,8 @@ impl PreparedContainer {
     /// Returns the init process that this container needs, if any.
     pub(super) fn init(&self) -> Option<Init> {
         let LaunchSpec { plan, adopts_orphans, .. } = &self.spec;
-        if *adopts_orphans && !plan.namespaces.pid {
+        // The agent has no ID in a PID namespace, whether that belongs to this container or to its parent.
+        if *adopts_orphans && nix::unistd::getppid().as_raw() != 0 {
             return Some(Init::Subreaper { own_mounts: plan.needs_mount_namespace() });
         }
         self.spec.has_init().then_some(Init::Plain)

@@ -1,4 +1,4 @@
-//! The signals by which the agent, a monitor or the logger tells a supervisor to end its container.
+//! The signals by which the agent or the logger tells a supervisor to end its container.
 //!
 //! Killing the container at once would lose what its pipes contain. The signal also names the cause, because a restarted
 //! agent has no other connection to every supervisor. None of them is SIGTERM, which operators send to all processes of
@@ -36,7 +36,7 @@ pub(crate) enum KillCause {
 }
 
 impl KillCause {
-    pub(super) const ALL: [Self; 4] = [Self::Request, Self::Memory, Self::Disk, Self::Fault];
+    const ALL: [Self; 4] = [Self::Request, Self::Memory, Self::Disk, Self::Fault];
 
     pub(crate) fn of(reason: Reason) -> Self {
         match reason {
@@ -56,17 +56,21 @@ impl KillCause {
         }
     }
 
-    pub(super) fn of_signal(number: i32) -> Option<Self> {
+    fn of_signal(number: i32) -> Option<Self> {
         Self::ALL.into_iter().find(|cause| cause.signal() as i32 == number)
     }
 }
 
-/// Lets the signals kill the only child of this process, until [`forget_child`]. Blocks all other signals, which
-/// are meant for that child.
-pub(super) fn kill_child(child: i32) -> io::Result<()> {
+/// Blocks all other signals, which are meant for a child of this process.
+pub(super) fn block_others() -> io::Result<()> {
     let mut others = SigSet::all();
     KillCause::ALL.into_iter().for_each(|cause| others.remove(cause.signal()));
-    others.thread_block()?;
+    Ok(others.thread_block()?)
+}
+
+/// Lets the signals kill the only child of this process, until [`forget_child`], and blocks all others.
+pub(super) fn kill_child(child: i32) -> io::Result<()> {
+    block_others()?;
     CHILD.store(child, Ordering::SeqCst);
     install()
 }

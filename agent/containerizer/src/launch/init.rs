@@ -4,21 +4,23 @@
 //! | container | its processes end because |
 //! |---|---|
 //! | in a PID namespace | the kernel kills them all when the init process exits |
-//! | with a monitor | the monitor kills them |
-//! | with neither | the init process adopts orphans, and kills what the executor has left behind |
+//! | in that of its parent | the agent kills its cgroup, and the kernel kills them with the parent |
+//! | in none | the init process adopts orphans, and kills what the executor has left behind |
 //!
 //! Outside of a user namespace it retains the agent's privileges, so that a task of another user cannot kill it.
 
 use std::fs::File;
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, BorrowedFd};
 
 use nix::poll::{PollFd, PollFlags, poll};
 use nix::sched::{CloneFlags, setns, unshare};
-use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signal::{SigSet, Signal, killpg};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::unistd::Pid;
 
-use super::end_signal;
+use super::end_signal::{self, KillCause};
+use super::lifelines::{Consequence, Lifelines};
 use crate::host::process_tree::frozen;
 use crate::host::{os, syscalls};
 
@@ -30,7 +32,7 @@ const MAX_INTERVAL_MS: u16 = 5_000;
 /// How the processes of a container end with its executor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Init {
-    /// The kernel or a monitor kills them.
+    /// The kernel or the agent kills them.
     Plain,
     /// This process adopts orphans, and kills them.
     Subreaper {
@@ -56,7 +58,7 @@ impl Init {
     }
 
     /// Reaps all processes that exit until the executor does, and ends the others. Returns the executor's wait status.
-    pub(super) fn run(self, executor: i32, agent_mounts: &File) -> i32 {
+    pub(super) fn run(self, executor: i32, agent_mounts: &File, lifelines: Lifelines) -> i32 {
         // The framework chooses the mounts of the container: its /proc may show other processes, or invented ones.
         let sees_host = match self {
             Self::Plain => false,
@@ -66,7 +68,8 @@ impl Init {
                 .and_then(|()| setns(agent_mounts, CloneFlags::CLONE_NEWNS))
                 .is_ok(),
         };
-        let status = reap_until_exit(executor);
+        // Without the descriptor, nothing would end this container with its parent.
+        let status = reap_until_exit(executor, lifelines).unwrap_or(Signal::SIGKILL as i32);
         end_signal::forget_child();
         if sees_host {
             kill_remaining();
@@ -75,14 +78,47 @@ impl Init {
     }
 }
 
-fn reap_until_exit(executor: i32) -> i32 {
+fn reap_until_exit(executor: i32, mut lifelines: Lifelines) -> io::Result<i32> {
+    let exits = ChildExits::watch()?;
     loop {
-        match linux::reaping::reap_next() {
-            Some((pid, status)) if pid == executor => return status,
-            Some(_) => {}
-            // Unreachable: no other process reaps the executor, so there is a child to wait for.
-            None => return 1 << 8,
+        if let Some(status) = exits.reap(executor) {
+            return Ok(status);
         }
+        match lifelines.wait(&[exits.as_fd()]) {
+            Consequence::Continue => {}
+            // Fails if the command has just exited.
+            Consequence::Terminate => _ = killpg(Pid::from_raw(executor), Signal::SIGTERM),
+            Consequence::Kill => end_signal::raise(KillCause::Request),
+        }
+    }
+}
+
+/// Becomes readable when a child exits or stops.
+pub(super) struct ChildExits(SignalFd);
+
+impl ChildExits {
+    pub(super) fn watch() -> io::Result<Self> {
+        let signals = SigSet::from(Signal::SIGCHLD);
+        signals.thread_block()?;
+        Ok(Self(SignalFd::with_flags(&signals, SfdFlags::SFD_NONBLOCK)?))
+    }
+
+    /// Reaps the children that have exited. Returns the wait status of `awaited`, if it is among them.
+    pub(super) fn reap(&self, awaited: i32) -> Option<i32> {
+        self.clear();
+        std::iter::from_fn(linux::reaping::reap_any)
+            .find(|(pid, _)| *pid == awaited)
+            .map(|(_, status)| status)
+    }
+
+    fn clear(&self) {
+        while matches!(self.0.read_signal(), Ok(Some(_))) {}
+    }
+}
+
+impl AsFd for ChildExits {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.0.as_fd()
     }
 }
 
@@ -94,7 +130,7 @@ pub(super) fn kill_remaining() {
     // Every orphan becomes a child of this process, so without children there are no descendants.
     while os::has_children() {
         // Without this descriptor, only the interval ends the wait.
-        let exits = exits.get_or_insert_with(|| watch_exits().ok());
+        let exits = exits.get_or_insert_with(|| ChildExits::watch().ok());
         // Stopped first, so that they cannot fork while the others are searched.
         let Ok(found) = syscalls::with_priority(|| linux::procfs::signal_descendants(own, os::stop)) else {
             return;
@@ -111,15 +147,9 @@ pub(super) fn kill_remaining() {
     }
 }
 
-fn watch_exits() -> nix::Result<SignalFd> {
-    let signals = SigSet::from(Signal::SIGCHLD);
-    signals.thread_block()?;
-    SignalFd::with_flags(&signals, SfdFlags::SFD_NONBLOCK)
-}
-
 /// Waits until a child exits or stops, but not if one has exited already.
-fn wait_for_exit(exits: Option<&SignalFd>, milliseconds: u16) {
-    while exits.is_some_and(|exits| matches!(exits.read_signal(), Ok(Some(_)))) {}
+fn wait_for_exit(exits: Option<&ChildExits>, milliseconds: u16) {
+    exits.inspect(|exits| exits.clear());
     if linux::reaping::first_exited().is_none() {
         let mut polled = Vec::from_iter(exits.map(|exits| PollFd::new(exits.as_fd(), PollFlags::POLLIN)));
         // The caller searches again in any case.
@@ -127,8 +157,8 @@ fn wait_for_exit(exits: Option<&SignalFd>, milliseconds: u16) {
     }
 }
 
-/// Returns the process that runs the command or the executor of a container, given its first process.
-pub(crate) fn command_of(first: i32, has_init: bool) -> Option<i32> {
+/// Returns the process that runs the command or the executor of a container, given its supervisor.
+pub(crate) fn command_of(supervisor: i32, has_init: bool) -> Option<i32> {
     // The kernel lists adopted children last.
-    if has_init { linux::procfs::children(first).first().copied() } else { Some(first) }
+    if has_init { linux::procfs::children(supervisor).first().copied() } else { Some(supervisor) }
 }

@@ -1,7 +1,7 @@
 //! `meseta launch`, the launcher: the process between the agent and the executors.
 //!
 //! The agent starts one launcher, with a socket as its standard input ([`zygote`] is the agent's side). The
-//! launcher is single-threaded and waits for requests: clone flags for the new process, and the descriptors
+//! launcher is single-threaded and waits for requests: clone flags for the new process, its [`relations`], and the descriptors
 //! of a socket and of the container's cgroup. For each it forks ([`server`]); the new process is a child of
 //! the agent, not of the launcher. The launcher exits when the agent closes the socket.
 //!
@@ -25,7 +25,7 @@
 //! [`logger`], mounts its file systems ([`mounts`]), and takes on the task's user, limits
 //! and capabilities ([`credentials`]). It stays as the container's *supervisor*, with a thread for the logger. It runs the
 //! command executor without another `exec`, and may then run that of a further task ([`reuse`]). A custom executor is
-//! its child ([`init`]). Nested containers and those with a terminal have a [`monitor`] above it.
+//! its child ([`init`]). The supervisor of a nested container ends with its [`lifelines`], and leaves its [`outcome`] in a file.
 //!
 //! In a container with an image, it enters that ([`root`]) before it takes on the user, and ends with a user namespace
 //! and a filter of system calls ([`confinement`], [`seccomp`]). A command that must be process 1 needs a [`spawner`].
@@ -43,12 +43,14 @@ mod error;
 mod image_edits;
 mod inherited;
 pub(crate) mod init;
+pub(crate) mod lifelines;
 pub mod logger;
-pub(crate) mod monitor;
 mod mounts;
 pub mod oci;
+pub(crate) mod outcome;
 mod output;
 pub(crate) mod proxies;
+pub(crate) mod relations;
 pub(crate) mod reuse;
 mod root;
 pub(crate) mod seccomp;
@@ -70,12 +72,14 @@ use crate::host::process_tree::identity;
 use crate::host::{os, syscalls};
 use child::{NextStep, PreparedContainer};
 use error::LaunchError;
+use lifelines::Lifelines;
 use linux::oom_score;
 use logger::start::{PendingLogger, RunningLogger};
-use monitor::{OutcomeReport, Surroundings};
+use outcome::Outcome;
 use protocol::container::{ProcessLimit, TaskRuntime};
+use relations::{Entered, Relations, Surroundings};
 use reuse::ReusableContainer;
-use server::{ProcessKind, Served};
+use server::NewSupervisor;
 
 pub use zygote::Zygote;
 
@@ -115,42 +119,45 @@ pub struct CommandExecutorArgs {
 /// It also returns, or exits, in every process that it forks. In that of a command executor it exits with the
 /// status that `command_executor` returns.
 pub fn launch_main(command_executor: impl Fn(CommandExecutorArgs) -> ExitStatus) -> ExitCode {
-    let Ok(Served::Forked { stream, null, mounts, kind }) = server::serve() else {
+    let Ok(Some(NewSupervisor { mut stream, null, mounts, is_reusable, relations })) = server::serve() else {
         return ExitCode::SUCCESS;
     };
     let mut orders = None;
-    let (mut stream, surroundings, outcome) = match kind {
-        ProcessKind::Main => (stream, Ok(Surroundings::default()), OutcomeReport::default()),
-        ProcessKind::Monitor => monitor::fork(stream),
-        ProcessKind::Reusable => {
-            // The agent has exited if this fails.
-            let Ok(first) = reuse::TaskSockets::receive(&stream) else { return ExitCode::FAILURE };
-            orders = Some(stream);
-            (first.stream, Ok(Surroundings::default()), OutcomeReport::default())
+    if is_reusable {
+        // The agent has exited if this fails.
+        let Ok(first) = reuse::TaskSockets::receive(&stream) else { return ExitCode::FAILURE };
+        orders = Some(std::mem::replace(&mut stream, first.stream));
+    }
+    let (surroundings, lifelines) = match relations.map(Relations::enter).transpose() {
+        Ok(None) => (Ok(Surroundings::default()), Lifelines::default()),
+        Ok(Some(Entered::Container(surroundings, lifelines))) => (Ok(*surroundings), lifelines),
+        Ok(Some(Entered::AboveSession(supervisor, lifelines))) => {
+            drop(stream);
+            supervisor.run(lifelines)
         }
+        Err(error) => (Err(error), Lifelines::default()),
     };
     let (mut container, mut logger) = match child::prepare(&mut stream, &null, surroundings) {
         Ok(prepared) => prepared,
-        Err(error) => return fail(stream, &outcome, error),
+        Err(error) => return fail(stream, error),
     };
     if let Some(init) = container.init() {
         // In the child, the file is that of the parent.
         let score = container.oom_score.take();
         match oom_score::raised(score.as_ref(), || init.fork()) {
-            Ok(Some(executor)) => return run_init(container, logger, executor, stream, &mounts, &outcome),
+            Ok(Some(executor)) => return run_init(container, logger, executor, stream, &mounts, lifelines),
             Ok(None) => drop(logger.take().map(PendingLogger::leave_to_parent)),
-            Err(error) => return fail(stream, &outcome, LaunchError::Fork(error)),
+            Err(error) => return fail(stream, LaunchError::Fork(error)),
         }
     }
-    // The executor must not find the mounts of the agent.
-    drop(mounts);
+    // The executor must not find the mounts or the process of the agent.
+    drop((mounts, lifelines));
     // A container whose state cannot be read ends after its first task.
     let reusable =
         orders.and_then(|orders| ReusableContainer::new(orders, null, &container, logger.as_ref()).ok());
     let error = match confine(container, logger, &mut stream) {
         Ok((NextStep::CommandExecutor(arguments), logger)) => {
             drop(stream);
-            outcome.end_with_monitor();
             let status = match (reusable, logger) {
                 (Some(reusable), Some(logger)) => reusable.run(arguments, logger, command_executor),
                 (_, logger) => {
@@ -159,10 +166,7 @@ pub fn launch_main(command_executor: impl Fn(CommandExecutorArgs) -> ExitStatus)
                     status
                 }
             };
-            let status = status.into_raw();
-            outcome.set_status(status);
-            // Skips destructors, none of which is needed: a thousand of these processes may exit at once.
-            syscalls::exit(identity::exit_status(status) as u8);
+            exit_with(status.into_raw())
         }
         // The socket closes on `exec`, which tells the agent that the executor runs.
         Ok((NextStep::Execute { command, environment }, _)) => child::execute(command, environment),
@@ -171,7 +175,14 @@ pub fn launch_main(command_executor: impl Fn(CommandExecutorArgs) -> ExitStatus)
         }
         Err(error) => error,
     };
-    fail(stream, &outcome, error)
+    fail(stream, error)
+}
+
+/// Ends a supervisor whose command has this wait status.
+fn exit_with(status: i32) -> ! {
+    outcome::store(Outcome::Exited(status));
+    // Skips destructors, none of which is needed: a thousand of these processes may exit at once.
+    syscalls::exit(identity::exit_status(status) as u8)
 }
 
 /// Starts the remaining helpers of a container, and gives up the agent's privileges.
@@ -208,27 +219,26 @@ fn run_init(
     executor: i32,
     stream: UnixStream,
     mounts: &File,
-    outcome: &OutcomeReport,
+    lifelines: Lifelines,
 ) -> ExitCode {
     let init = container.init().expect("the container must have an init process");
     let logger = match logger.map(|logger| container.start_logger(logger, executor)).transpose() {
         Ok(logger) => logger,
         Err(error) => {
             os::kill(executor);
-            return fail(stream, outcome, error);
+            return fail(stream, error);
         }
     };
     drop(stream);
-    outcome.end_with_monitor();
-    let status = init.run(executor, mounts);
+    let status = init.run(executor, mounts, lifelines);
     logger.map(RunningLogger::finish);
-    outcome.set_status(status);
-    ExitCode::from(identity::exit_status(status) as u8)
+    exit_with(status)
 }
 
 /// Reports to the agent why the executor does not start.
-fn fail(mut stream: UnixStream, outcome: &OutcomeReport, error: LaunchError) -> ExitCode {
-    outcome.set_failed();
+fn fail(mut stream: UnixStream, error: LaunchError) -> ExitCode {
+    // The agent may exit before it reads the reason.
+    outcome::store(Outcome::NeverStarted);
     // Fails only if the agent has exited.
     let _ = write!(stream, "{error}");
     ExitCode::FAILURE

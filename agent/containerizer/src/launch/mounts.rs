@@ -19,7 +19,7 @@ use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, setns};
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 
-use super::monitor::Surroundings;
+use super::relations::Surroundings;
 use super::secret_file;
 use crate::host::account::Account;
 use crate::host::namespace::ID_COUNT;

@@ -28,8 +28,8 @@ use nix::unistd::{chroot, fchdir, setfsgid, setfsuid, ttyname};
 
 use super::confinement::OpenConfinement;
 use super::error::LaunchError;
-use super::monitor::Surroundings;
 use super::mounts::SharedSources;
+use super::relations::Surroundings;
 use super::{image_edits, inherited, mounts};
 use crate::host::account::Account;
 use crate::host::context::{During, StepError};

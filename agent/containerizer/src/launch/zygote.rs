@@ -9,7 +9,7 @@
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, IoSlice};
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -21,7 +21,9 @@ use nix::sys::socket::{
 };
 use nix::sys::time::{TimeVal, TimeValLike};
 
-use super::server::ProcessKind;
+use super::relations::RelationsSpec;
+use super::server::{ForkReply, ForkRequest};
+use crate::host::os;
 use crate::host::process_tree::session;
 use crate::host::syscalls::{CLONE_NEWIPC, CLONE_NEWNS, CLONE_NEWPID, CLONE_PARENT};
 use crate::plan::LaunchPlan;
@@ -41,6 +43,19 @@ pub(crate) enum ZygoteError {
     Cgroup(io::Error),
     #[error("cannot fork the container's main process: {0}")]
     Clone(io::Error),
+}
+
+/// What the supervisor of a container does beyond running one executor.
+#[derive(Debug)]
+pub(crate) enum SupervisorKind {
+    Plain,
+    /// It may run further tasks: see [`reuse`](super::reuse).
+    Reusable,
+    /// It has a parent, a terminal, or clients that wait for its result.
+    Related {
+        spec: RelationsSpec,
+        descriptors: Vec<OwnedFd>,
+    },
 }
 
 /// Forks the main processes of containers, one after another. The agents of one process can share it.
@@ -81,17 +96,25 @@ impl Zygote {
     pub(crate) fn fork(
         &self,
         plan: &LaunchPlan,
-        kind: ProcessKind,
+        kind: SupervisorKind,
         cgroup: Option<&Path>,
         stream: &UnixStream,
     ) -> Result<i32, ZygoteError> {
-        // A monitor creates the namespaces of its container itself.
-        let flags =
-            kind.flags() | if kind == ProcessKind::Monitor { CLONE_PARENT } else { clone_flags(plan) };
         let cgroup = cgroup.map(File::open).transpose().map_err(ZygoteError::Cgroup)?;
+        let is_reusable = matches!(kind, SupervisorKind::Reusable);
+        let (relations, of_relations) = match kind {
+            SupervisorKind::Related { spec, descriptors } => (Some(spec), descriptors),
+            SupervisorKind::Plain | SupervisorKind::Reusable => (None, Vec::new()),
+        };
+        let request =
+            ForkRequest { flags: clone_flags(plan), has_cgroup: cgroup.is_some(), is_reusable, relations };
+        let request = serde_json::to_vec(&request).map_err(|error| ZygoteError::Socket(error.into()))?;
+        let mut descriptors = vec![stream.as_raw_fd()];
+        descriptors.extend(cgroup.as_ref().map(AsRawFd::as_raw_fd));
+        descriptors.extend(of_relations.iter().map(AsRawFd::as_raw_fd));
         let mut process = libactor::sync::lock(&self.process);
         if let Some(current) = process.as_ref() {
-            match current.fork(flags, cgroup.as_ref(), stream) {
+            match current.fork(&request, &descriptors) {
                 // Replaces the launcher, so that a late reply is not mistaken for the reply to the next
                 // request.
                 Err(ZygoteError::Socket(_)) => drop(process.take()),
@@ -99,7 +122,7 @@ impl Zygote {
             }
         }
         let new = process.insert(LauncherProcess::start(&self.command)?);
-        new.fork(flags, cgroup.as_ref(), stream)
+        new.fork(&request, &descriptors)
     }
 }
 
@@ -114,7 +137,7 @@ fn uninterrupted<T>(mut call: impl FnMut() -> nix::Result<T>) -> Result<T, Zygot
     }
 }
 
-pub(crate) fn clone_flags(plan: &LaunchPlan) -> u64 {
+fn clone_flags(plan: &LaunchPlan) -> u64 {
     let namespaces = plan.namespaces;
     let flag = |enabled: bool, flag: u64| if enabled { flag } else { 0 };
     CLONE_PARENT
@@ -139,21 +162,22 @@ impl LauncherProcess {
         Ok(Self { socket: local, child })
     }
 
-    fn fork(&self, flags: u64, cgroup: Option<&File>, stream: &UnixStream) -> Result<i32, ZygoteError> {
-        let mut descriptors = vec![stream.as_raw_fd()];
-        descriptors.extend(cgroup.map(AsRawFd::as_raw_fd));
-        let request = flags.to_le_bytes();
-        let parts = [IoSlice::new(&request)];
-        let rights = [ControlMessage::ScmRights(&descriptors)];
+    fn fork(&self, request: &[u8], descriptors: &[RawFd]) -> Result<i32, ZygoteError> {
+        let parts = [IoSlice::new(request)];
+        let rights = [ControlMessage::ScmRights(descriptors)];
         let socket = self.socket.as_fd().as_raw_fd();
         session::start_awaited(|| {
             uninterrupted(|| sendmsg::<()>(socket, &parts, &rights, MsgFlags::MSG_NOSIGNAL, None))?;
-            let mut reply = [0; 4];
+            let mut reply = [0; 8];
             match uninterrupted(|| recv(socket, &mut reply, MsgFlags::empty()))? {
-                4 => {}
+                8 => {}
                 _ => return Err(ZygoteError::Socket(io::ErrorKind::UnexpectedEof.into())),
             }
-            match i32::from_le_bytes(reply) {
+            let reply = ForkReply::decode(reply);
+            if reply.helper > 0 {
+                os::reap_exiting(reply.helper);
+            }
+            match reply.result {
                 pid if pid > 0 => Ok((pid, pid)),
                 error => Err(ZygoteError::Clone(io::Error::from_raw_os_error(-error))),
             }

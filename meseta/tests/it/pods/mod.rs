@@ -9,6 +9,7 @@ mod paths;
 mod permissions;
 mod recovery;
 mod sessions;
+mod supervisors;
 mod teams;
 mod volumes;
 

@@ -81,7 +81,7 @@ fn tasks_end_with_their_executor_even_without_an_agent() {
     cluster.start_agent();
     assert!(!run.wait().0.success());
     assert_eq!(cluster.on("WAIT_CONTAINER", &task), 404);
-    assert_eq!(cluster.shell("ls agent/run/monitors"), "");
+    assert_eq!(cluster.shell("ls agent/run/supervisors"), "");
 }
 
 #[test]
@@ -134,7 +134,8 @@ fn launch_that_fails_while_the_agent_dies_has_no_exit_status() {
         let error = launch.expect_err("the agent must crash");
         let (status, _, log) = cluster.agent.take().unwrap().wait();
         assert_eq!(status.signal(), Some(Signal::SIGKILL as i32), "{crash_point}: {error}: {log:#?}");
-        eventually(false, || cluster.shell("ls agent/run/monitors").is_empty());
+        let has_exited = "cd agent/run/supervisors && grep -qs . * && ! grep -qs '^State:.[^Z]' /proc/$(ls | cut -d- -f1)/status; echo $?";
+        eventually("0".to_owned(), || cluster.shell(has_exited));
         cluster.start_agent();
         let (_, reason) = cluster.call("LAUNCH_CONTAINER", fields.clone());
         assert!(reason.contains("cannot execute 'no-such-program'"), "{crash_point}: {reason}");
@@ -142,7 +143,7 @@ fn launch_that_fails_while_the_agent_dies_has_no_exit_status() {
 }
 
 #[test]
-fn container_ends_when_its_monitor_is_killed() {
+fn container_ends_when_its_supervisor_is_killed() {
     for is_recovered in [false, true] {
         let mut cluster = PodCluster::start(&[]);
         let run = cluster.run("p", &format!("{SLEEPER}tty = true"), &[]);
@@ -151,8 +152,8 @@ fn container_ends_when_its_monitor_is_killed() {
             cluster.agent = None;
             cluster.start_agent();
         }
-        let monitor = cluster.shell("cd agent/run/monitors; ls *.sock | cut -d- -f1");
-        assert_eq!(cluster.shell(&format!("kill -9 {monitor}")), "");
+        let supervisor = cluster.shell("cd agent/run/supervisors; ls *.sock | cut -d- -f1");
+        assert_eq!(cluster.shell(&format!("kill -9 {supervisor}")), "");
         assert!(!run.wait().0.success());
         assert_eq!(cluster.task("p")["state"], "TASK_FAILED");
         eventually(vec![], || cluster.processes());

@@ -148,7 +148,7 @@ fn thousand_dropped_sessions_leave_nothing() {
     let (_run, task) = cluster.sleeper(&[]);
     let agent = cluster.agent.as_ref().unwrap().id();
     let census = format!(
-        "cat /proc/{agent}/task/*/children | wc -w; ls /proc/{agent}/fd | wc -l; ls agent/run/monitors | wc -l; \
+        "cat /proc/{agent}/task/*/children | wc -w; ls /proc/{agent}/fd | wc -l; ls agent/run/supervisors | wc -l; \
          find /sys/fs/cgroup -path '*{}*' -type d 2>/dev/null | wc -l",
         task["parent"]["value"].as_str().unwrap()
     );
@@ -201,7 +201,7 @@ fn command_that_stops_itself_in_a_terminal_continues() {
 }
 
 #[test]
-fn session_that_has_stopped_its_monitor_ends_with_its_client() {
+fn session_that_has_stopped_its_supervisor_ends_with_its_client() {
     let cluster = PodCluster::start(&["--launcher=posix", "--isolation=auto,-namespaces/pid"]);
     let (_run, task) = cluster.sleeper(&[]);
     let id = child(&task, "stubborn");

@@ -71,12 +71,12 @@ impl ContainerApi {
     /// Returns the container whose default executor is this process.
     pub fn default_executor(&self, pid: i32) -> Option<Arc<Relative>> {
         let parts = self.parts().ok()?;
-        let with_first_process = |first| {
-            let id = lock(&parts.family.default_executors).get(&first).cloned()?;
+        let with_main_process = |main| {
+            let id = lock(&parts.family.default_executors).get(&main).cloned()?;
             parts.family.find(&id)
         };
-        let below_init = || with_first_process(linux::procfs::Stat::read(pid)?.parent);
-        let container = with_first_process(pid).or_else(below_init)?;
+        let below_init = || with_main_process(linux::procfs::Stat::read(pid)?.parent);
+        let container = with_main_process(pid).or_else(below_init)?;
         (command_process(&*container.record()?) == Some(pid)).then_some(container)
     }
 
@@ -166,8 +166,8 @@ impl ContainerApi {
         if relative.origin.kind == ContainerKind::Session {
             return console::watch_session(&relative).map(Some);
         }
-        let link = lifecycle::terminal_link(&*self.parts()?, &record);
-        link.map(|link| console::watch_terminal(relative, link)).transpose()
+        let files = lifecycle::terminal_files(&*self.parts()?, &record);
+        files.map(|files| console::watch_terminal(relative, files)).transpose()
     }
 
     /// Returns the input of a container, which one client at a time can have.
@@ -179,10 +179,10 @@ impl ContainerApi {
         if relative.origin.kind == ContainerKind::Session {
             return console::attach_input(relative, None).await;
         }
-        let link = lifecycle::terminal_link(&*self.parts()?, &record);
-        let link =
-            link.ok_or(Conflict("The container has no input: launch it with 'tty_info', or use a session"))?;
-        console::attach_input(relative, Some(&link)).await
+        let files = lifecycle::terminal_files(&*self.parts()?, &record);
+        let files = files
+            .ok_or(Conflict("The container has no input: launch it with 'tty_info', or use a session"))?;
+        console::attach_input(relative, Some(&files.terminal_socket())).await
     }
 }
 

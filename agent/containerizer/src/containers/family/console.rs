@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use super::streams::{OutputChunk, Port};
 use crate::containers::control::Control;
 use crate::host::syscalls;
 use crate::host::terminal::{self, TerminalSize};
+use crate::launch::outcome::SupervisorFiles;
 use crate::launch::switchboard::{ATTACH_INPUT, ATTACH_OUTPUT};
 
 /// Ctrl-D, by which a terminal reports the end of its input.
@@ -95,21 +96,20 @@ pub(super) fn watch_session(session: &Relative) -> Result<mpsc::Receiver<OutputC
 }
 
 /// Returns the output of the terminal that a supervisor serves.
-#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 pub(super) fn watch_terminal(
     container: Arc<Relative>,
-    status_link: PathBuf,
+    files: SupervisorFiles,
 ) -> Result<mpsc::Receiver<OutputChunk>, ContainerCallError> {
-    let port = connect(&status_link, ATTACH_OUTPUT).map_err(unreachable_terminal)?;
+    let port = connect(&files.terminal_socket(), ATTACH_OUTPUT).map_err(unreachable_terminal)?;
     let (client, receiver) = mpsc::channel(1);
     libactor::task::spawn(async move {
         let copy = async {
             while let Some(data) = port.read().await {
                 client.send(Ok((StreamName::Stdout, data))).await?;
             }
-            // The supervisor closes the connection before its monitor records the end.
+            // The supervisor closes the connection before it records the end.
             let has_ended = tokio::time::timeout(END_TIMEOUT, container.ended()).await.is_ok();
-            if has_ended || status_link.is_symlink() || container.pid().is_none() {
+            if has_ended || files.outcome().is_some() || container.pid().is_none() {
                 return Ok(());
             }
             client.send(Err(io::Error::other("the client reads too slowly"))).await
@@ -123,10 +123,10 @@ pub(super) fn watch_terminal(
 }
 
 /// Connects to a switchboard. Fails instead of blocking if the socket's backlog is full, because a client can stall it.
-fn connect(status_link: &Path, request: u8) -> io::Result<Port> {
+fn connect(socket_path: &Path, request: u8) -> io::Result<Port> {
     let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
     let mut socket = UnixStream::from(socket::socket(AddressFamily::Unix, SockType::Stream, flags, None)?);
-    terminal::with_short_path(&status_link.with_extension("sock"), |path| {
+    terminal::with_short_path(socket_path, |path| {
         Ok(socket::connect(socket.as_raw_fd(), &UnixAddr::new(&path)?)?)
     })?;
     socket.write_all(&[request])?;
@@ -147,7 +147,7 @@ pub struct InputAttachment<'a> {
 
 pub(super) async fn attach_input<'a>(
     container: &'a Relative,
-    status_link: Option<&Path>,
+    socket_path: Option<&Path>,
 ) -> Result<InputAttachment<'a>, ContainerCallError> {
     // Source: Mesos.
     let of_session = container
@@ -155,15 +155,15 @@ pub(super) async fn attach_input<'a>(
         .input
         .try_lock()
         .map_err(|_| Conflict("Multiple input connections are not allowed"))?;
-    let of_switchboard = match status_link {
+    let of_switchboard = match socket_path {
         Some(link) => Some(receive_master(link).await.map_err(unreachable_terminal)?),
         None => None,
     };
     Ok(InputAttachment { of_session, of_switchboard, has_open_line: false })
 }
 
-async fn receive_master(status_link: &Path) -> io::Result<Port> {
-    let socket = connect(status_link, ATTACH_INPUT)?.file;
+async fn receive_master(socket_path: &Path) -> io::Result<Port> {
+    let socket = connect(socket_path, ATTACH_INPUT)?.file;
     let (_, mut received) =
         socket.async_io(Interest::READABLE, |socket| terminal::receive_descriptors(socket, &mut [0])).await?;
     Port::new(received.pop().ok_or(io::ErrorKind::UnexpectedEof)?)
@@ -206,9 +206,9 @@ mod tests {
     #[tokio::test]
     async fn stalled_terminal_does_not_block_the_agent() {
         let directory = tempfile::tempdir().unwrap();
-        let link = directory.path().join("monitor");
-        let monitor = terminal::with_short_path(&link.with_extension("sock"), UnixListener::bind).unwrap();
-        socket::listen(&monitor, socket::Backlog::new(2).unwrap()).unwrap();
+        let link = directory.path().join("terminal.sock");
+        let switchboard = terminal::with_short_path(&link, UnixListener::bind).unwrap();
+        socket::listen(&switchboard, socket::Backlog::new(2).unwrap()).unwrap();
         connect(&link, ATTACH_OUTPUT).unwrap();
         let error = (0..10).find_map(|_| connect(&link, ATTACH_OUTPUT).err());
         assert_eq!(error.map(|error| error.kind()), Some(io::ErrorKind::WouldBlock));

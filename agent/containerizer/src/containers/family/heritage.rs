@@ -41,13 +41,14 @@ pub(crate) struct SharedMount {
 pub(crate) struct Heritage {
     pub(crate) origin: ContainerOrigin,
     pub(crate) is_default_executor: bool,
-    /// Whether the first process supervises a task of a pod.
+    /// Whether the main process supervises a task of a pod.
     pub(crate) is_pod_member: bool,
-    /// The child of the monitor, if the main process is one.
+    /// Only in records of 0.2.0 and 0.3.0 whose main process is outside of its container. No process can enter such a container.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) first_process: Option<i32>,
-    /// Whether the command is a child of the first process.
+    /// Whether the command is a child of the main process.
     pub(crate) has_init: bool,
-    /// Whether the first process is process 1 of a PID namespace.
+    /// Whether the main process is process 1 of a PID namespace.
     pub(crate) has_pid_namespace: bool,
     pub(crate) terminal: Option<TerminalSize>,
     /// Whether the terminal retains its first output for a client.
@@ -68,7 +69,8 @@ pub(crate) struct Heritage {
 }
 
 impl Heritage {
-    pub(crate) fn needs_monitor(&self) -> bool {
+    /// Reports whether the supervisor has files in the runtime directory.
+    pub(crate) fn has_relations(&self) -> bool {
         self.origin.kind != ContainerKind::Executor || self.terminal.is_some()
     }
 }

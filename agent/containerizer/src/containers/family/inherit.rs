@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use linux::procfs::Stat;
 use protocol::container::image_name;
 use protocol::container_options::{ContainerOptions, is_network_sysctl};
 use protocol::gpus;
@@ -32,12 +31,8 @@ const SHARED_MEMORY: &str = "/dev/shm";
 
 /// Returns the process that runs the command or the executor of a container.
 pub(crate) fn command_process(record: &ContainerRecord) -> Option<i32> {
-    let first = record.first_process();
-    // The ID of a process that its monitor has reaped may be in use again.
-    if first != record.pid && Stat::read(first)?.parent != record.pid {
-        return None;
-    }
-    command_of(first, record.heritage.has_init)
+    let command = command_of(record.pid, record.heritage.has_init);
+    command.filter(|_| record.heritage.first_process.is_none())
 }
 
 /// Returns the process group of a container's command. In a pod, that is the first child of a supervisor.
@@ -60,7 +55,7 @@ pub(super) fn namespace_process(parts: &ContainerParts, record: &ContainerRecord
     {
         return Some(command);
     }
-    Some(if record.heritage.has_pid_namespace { record.first_process() } else { entry })
+    Some(if record.heritage.has_pid_namespace { record.pid } else { entry })
 }
 
 /// Returns the process whose user and variables the sessions of a container get.
@@ -159,8 +154,9 @@ pub(crate) fn inherit(
     if let RootKind::Image { first_id, .. } = root {
         launch.first_id = first_id;
     }
-    // A monitor adopts them.
-    launch.adopts_orphans &= origin.kind == ContainerKind::Executor && info.tty_info.is_none();
+    // The supervisor of a session has forked before the launch.
+    let is_session = origin.kind == ContainerKind::Session;
+    launch.adopts_orphans &= !is_session;
 
     // A command executor has the ID of its task.
     let task_id = ("MESOS_TASK_ID".to_owned(), spec.executor.executor_id.to_string());
@@ -176,7 +172,7 @@ pub(crate) fn inherit(
         is_default_executor: launch.agent_directory.is_some(),
         is_pod_member: spec.pod().is_some(),
         first_process: None,
-        has_init: launch.has_init(),
+        has_init: is_session || launch.has_init(),
         has_pid_namespace: launch.plan.namespaces.pid,
         terminal: info.tty_info.map(Into::into),
         awaits_client: spec.command_executor && spec.needs.awaits_client,

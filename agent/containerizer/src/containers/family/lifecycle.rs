@@ -2,57 +2,54 @@
 #![expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 
 use std::fs;
-use std::io::{self, Read};
-use std::os::fd::AsRawFd;
+use std::io;
 use std::os::unix::fs::DirBuilderExt;
-use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use libactor::sync::lock;
 use protocol::ContainerId;
 use protocol::task::ContainerResult;
 use protocol::wire::v1::ContainerInfo;
 
+use super::heritage::Heritage;
 use super::inherit::{namespace_process, shares_ipc};
 use super::origin::ContainerKind;
 use super::relative::{Relative, Stage};
 use super::table::{EndedContainers, descendants};
 use super::{descriptions, directories};
+use crate::containers::error::StartError;
 use crate::containers::message::ContainerMessage;
 use crate::containers::records::ContainerRecord;
 use crate::containers::sandbox::{self, SandboxError};
 use crate::containers::shared::ContainerParts;
 use crate::host::disk_label::DiskLabel;
 use crate::host::process_tree::identity;
-use crate::host::syscalls::CLONE_PARENT;
-use crate::host::terminal;
 use crate::isolation::error::IsolationError;
-use crate::launch::monitor::{MonitorSpec, NEVER_STARTED};
-use crate::launch::zygote::clone_flags;
-use crate::plan::{ContainerEnd, ContainerSpec, LaunchSpec, Limitation, PreparationError, outlives_agent};
+use crate::launch::lifelines::Consequence;
+use crate::launch::outcome::{Outcome, SupervisorFiles};
+use crate::launch::relations::RelationsSpec;
+use crate::launch::zygote::SupervisorKind;
+use crate::plan::{ContainerEnd, ContainerSpec, Limitation, PreparationError, outlives_agent};
 
-/// Directory in the runtime directory with the exit statuses and sockets of monitors.
-pub(super) const MONITORS: &str = "monitors";
-/// Timeout for the reply of a new monitor, which runs within the limits of its parent container. Not in Mesos.
-const MONITOR_TIMEOUT: Duration = Duration::from_secs(30);
+/// Directory in the runtime directory with the [`SupervisorFiles`].
+pub(super) const SUPERVISORS: &str = "supervisors";
 /// Maximum number of results of a team's ended sessions, and of its other containers. The oldest are removed. Not in Mesos.
 const MAX_RESULTS: usize = 2048;
 
-/// Creates the directory for the files of monitors.
+/// Creates the directory for the files of supervisors.
 pub(crate) fn create_runtime_directory(runtime_dir: &Path) -> io::Result<()> {
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(runtime_dir.join(MONITORS))
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(runtime_dir.join(SUPERVISORS))
 }
 
-pub(super) fn status_link(parts: &ContainerParts, record: &ContainerRecord) -> PathBuf {
-    parts.config.runtime_dir.join(MONITORS).join(format!("{}-{}", record.pid, record.start_time))
+pub(super) fn supervisor_files(parts: &ContainerParts, record: &ContainerRecord) -> SupervisorFiles {
+    SupervisorFiles::new(&parts.config.runtime_dir.join(SUPERVISORS), record.pid, record.start_time)
 }
 
-/// Returns the status link of a container with a terminal.
-pub(super) fn terminal_link(parts: &ContainerParts, record: &ContainerRecord) -> Option<PathBuf> {
-    record.heritage.terminal.map(|_| status_link(parts, record))
+/// Returns the files of a container that has a terminal.
+pub(super) fn terminal_files(parts: &ContainerParts, record: &ContainerRecord) -> Option<SupervisorFiles> {
+    record.heritage.terminal.map(|_| supervisor_files(parts, record))
 }
 
 fn parent_of(parts: &ContainerParts, id: &ContainerId) -> Option<Arc<Relative>> {
@@ -129,55 +126,39 @@ pub(crate) fn return_share(parts: &ContainerParts, id: &ContainerId) {
     }
 }
 
-/// Lets a new monitor fork the first process of its container, if the container has a monitor. May block.
-pub(crate) fn instruct_monitor(
+/// Describes the supervisor that a new container needs, and hands it the container's streams. May block.
+pub(crate) fn supervisor_kind(
     parts: &ContainerParts,
-    record: &mut ContainerRecord,
-    launch: &LaunchSpec,
-    mut stream: &UnixStream,
-) -> io::Result<()> {
-    if !record.has_monitor() {
-        return Ok(());
+    id: &ContainerId,
+    heritage: &Heritage,
+) -> Result<SupervisorKind, StartError> {
+    if !heritage.has_relations() {
+        return Ok(SupervisorKind::Plain);
     }
-    let id = &record.container_id;
     let neighbor = || {
         let pid = namespace_process(parts, &*parent_of(parts, id)?.record()?)?;
         Some((pid, identity::start_time(pid)?))
     };
-    let parent = id
-        .parent()
-        .map(|_| neighbor().ok_or_else(|| io::Error::other("its parent has ended")))
-        .transpose()?;
-    let streams =
-        parts.family.find(id).map(|new| std::mem::take(&mut *lock(&new.streams))).unwrap_or_default();
-    let size = record.heritage.terminal.filter(|_| record.heritage.origin.kind != ContainerKind::Session);
-    let spec = MonitorSpec {
-        flags: clone_flags(&launch.plan) & !CLONE_PARENT,
-        parent,
-        status_link: status_link(parts, record),
+    let is_session = heritage.origin.kind == ContainerKind::Session;
+    let at_agent_exit = if is_session {
+        Consequence::Kill
+    } else if !heritage.is_pod_member && stops_with_agent(parts, id) {
         // The executor of a pod stops its tasks in order, also without the agent.
-        stops_with_agent: !record.heritage.is_pod_member && stops_with_agent(parts, id),
-        has_init: record.heritage.has_init,
-        has_pod_link: record.heritage.is_pod_member,
-        terminal: size,
-        awaits_client: size.is_some() && record.heritage.awaits_client,
+        Consequence::Terminate
+    } else {
+        Consequence::Continue
     };
-    stream.set_nonblocking(false)?;
-    stream.set_read_timeout(Some(MONITOR_TIMEOUT))?;
-    terminal::send_descriptors(
-        stream,
-        &serde_json::to_vec(&spec)?,
-        &Vec::from_iter(streams.iter().map(AsRawFd::as_raw_fd)),
-    )?;
-    let mut reply = [0; 4];
-    stream.read_exact(&mut reply)?;
-    stream.set_nonblocking(true)?;
-    let pid = i32::from_le_bytes(reply);
-    if pid <= 0 {
-        return Err(io::Error::from_raw_os_error(-pid));
-    }
-    record.heritage.first_process = Some(pid);
-    Ok(())
+    let spec = RelationsSpec {
+        parent: id.parent().map(|_| neighbor().ok_or(StartError::ParentEnded)).transpose()?,
+        directory: parts.config.runtime_dir.join(SUPERVISORS),
+        at_agent_exit,
+        is_session,
+        // The agent holds the terminal of a session.
+        terminal: heritage.terminal.filter(|_| !is_session),
+        awaits_client: heritage.awaits_client,
+    };
+    let streams = parts.family.find(id).map(|new| std::mem::take(&mut *lock(&new.streams)));
+    Ok(SupervisorKind::Related { spec, descriptors: streams.unwrap_or_default() })
 }
 
 /// Returns whether a container is nested in that of an executor which shuts down when the agent exits.
@@ -198,7 +179,7 @@ pub(crate) async fn end_children(parts: &ContainerParts, id: &ContainerId) -> bo
         descendants(&all, id).cloned().collect()
     };
     let had_any = !children.is_empty();
-    // During the recovery, no task supervises them yet. Their monitors end them.
+    // During the recovery, no task supervises them yet. Their supervisors end them.
     if !parts.family.recovered.load(Ordering::Acquire) {
         return had_any;
     }
@@ -247,39 +228,38 @@ pub(crate) fn not_started(parts: &ContainerParts, id: &ContainerId, error: Prepa
     }
 }
 
-/// Removes the files of a container's monitor.
-pub(crate) fn remove_monitor_files(parts: &ContainerParts, record: &ContainerRecord) {
-    let link = record.has_monitor().then(|| status_link(parts, record));
-    let socket = terminal_link(parts, record).map(|link| link.with_extension("sock"));
-    // A killed monitor has left none, and the next start of the agent removes all others.
-    for path in link.into_iter().chain(socket) {
-        let _ = fs::remove_file(path);
+pub(crate) fn remove_supervisor_files(parts: &ContainerParts, record: &ContainerRecord) {
+    if record.heritage.has_relations() {
+        supervisor_files(parts, record).remove();
     }
 }
 
 /// Publishes the result of a container that has been torn down.
 pub(crate) fn finish(parts: &ContainerParts, mut record: ContainerRecord, end: &ContainerEnd) {
     let Some(relative) = parts.family.find(&record.container_id) else { return };
-    lock(&parts.family.default_executors).remove(&record.first_process());
-    let stored = record.has_monitor().then(|| fs::read_link(status_link(parts, &record)).ok()).flatten();
-    let stored = stored.as_deref().and_then(Path::to_str);
+    lock(&parts.family.default_executors).remove(&record.pid);
+    let stored =
+        record.heritage.has_relations().then(|| supervisor_files(parts, &record).outcome()).flatten();
     // The exit status of a process that a signal has ended is 128 + that signal.
     let to_wait_status = |status: i32| if (129..=192).contains(&status) { status - 128 } else { status << 8 };
-    let wait_status = stored.and_then(|text| text.parse().ok()).or(end.status.map(to_wait_status));
+    let wait_status = match stored {
+        Some(Outcome::Exited(status)) => Some(status),
+        Some(Outcome::NeverStarted) | None => end.status.map(to_wait_status),
+    };
     let shared = || (wait_status != Some(0)).then(|| shared_limitation(parts, &relative)).flatten();
     let result = match end.limitation.clone().or_else(shared) {
         Some(limitation) => {
             let message = Some(limitation.message.clone());
             ContainerResult { wait_status, message, limitation: Some(limitation) }
         }
-        None if stored == Some(NEVER_STARTED) => ContainerResult {
+        None if stored == Some(Outcome::NeverStarted) => ContainerResult {
             message: Some("a restart of the agent has interrupted the launch".into()),
             ..Default::default()
         },
         None => ContainerResult { wait_status, message: end.message.clone(), limitation: None },
     };
     let is_orphan = relative.id.parent().is_some_and(|parent| parts.family.find(&parent).is_none());
-    if relative.origin.kind == ContainerKind::Executor || is_orphan || stored == Some(NEVER_STARTED) {
+    if relative.origin.kind == ContainerKind::Executor || is_orphan || stored == Some(Outcome::NeverStarted) {
         forget(parts, &relative);
     } else {
         record.result = Some(result.clone());
@@ -292,7 +272,7 @@ pub(crate) fn finish(parts: &ContainerParts, mut record: ContainerRecord, end: &
         }
         retain_result(parts, &relative);
     }
-    remove_monitor_files(parts, &record);
+    remove_supervisor_files(parts, &record);
     relative.stage.send_replace(Stage::Ended(result));
 }
 

@@ -7,7 +7,7 @@
 //! | session | shares everything | the parent's | its parent, its client and the agent's process |
 //!
 //! They start, run and end like the containers of executors, but the agent machine does not know them: their results go to
-//! the clients that wait. Their main process is a monitor (`launch/monitor.rs`).
+//! the clients that wait. `launch/relations.rs` connects their supervisors to their parents.
 //!
 //! | module | contents |
 //! |---|---|

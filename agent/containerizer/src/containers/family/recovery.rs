@@ -10,13 +10,14 @@ use protocol::ContainerId;
 use protocol::wire::v1::ContainerInfo;
 
 use super::descriptions;
-use super::lifecycle::{MONITORS, finish, retain_result, return_share, share_isolation, status_link};
+use super::lifecycle::{SUPERVISORS, finish, retain_result, return_share, share_isolation, supervisor_files};
 use super::origin::ContainerKind;
 use super::relative::{Relative, Stage};
 use crate::containers::leftover::tear_down_leftover;
 use crate::containers::records::ContainerRecord;
 use crate::containers::shared::{ContainerParts, run_blocking};
 use crate::host::process_tree::identity;
+use crate::launch::outcome::SupervisorFiles;
 use crate::plan::Found;
 
 /// A nested or standalone container of the previous agent process that must be torn down.
@@ -114,7 +115,7 @@ pub(crate) async fn recovered(
             Some(Found::Running(_)) => {
                 parts.family.set_running(&record);
                 parts.count_consumption(&record.container_id);
-                in_use.insert(status_link(parts, &record));
+                in_use.insert(supervisor_files(parts, &record));
             }
             None => {}
         }
@@ -122,14 +123,14 @@ pub(crate) async fn recovered(
             found.remove(&id);
         }
     }
-    let directory = parts.config.runtime_dir.join(MONITORS);
+    let directory = parts.config.runtime_dir.join(SUPERVISORS);
     let of_thread = parts.clone();
     let removed = run_blocking(move || {
         for id in &ended {
             return_share(&of_thread, id);
         }
         let files = fs::read_dir(directory)?.flatten().map(|entry| entry.path());
-        files.filter(|path| !in_use.contains(&path.with_extension(""))).try_for_each(fs::remove_file)
+        files.filter(|path| !in_use.contains(&SupervisorFiles::around(path))).try_for_each(fs::remove_file)
     });
     if let Err(error) = removed.await {
         tracing::warn!(%error, "cannot remove the files of terminated containers from --runtime_dir");

@@ -36,7 +36,7 @@ pub struct Relative {
     /// Locked while its isolators change its limits.
     pub(super) updating: Mutex<()>,
     pub(super) stage: watch::Sender<Stage>,
-    /// Standard streams of a session, or the link of a pod's task, until the monitor has them.
+    /// Standard streams of a session, or the link of a pod's task, until the supervisor has them.
     pub(super) streams: Mutex<Vec<OwnedFd>>,
     pub(super) console: Console,
     /// Size of its [description](super::descriptions).

@@ -21,7 +21,7 @@ pub type OutputChunk = io::Result<(StreamName, Bytes)>;
 /// The agent's ends of a container's streams.
 #[derive(Default)]
 pub(super) struct Console {
-    /// Locked by the attached client. Absent if the input is closed, or the monitor has it.
+    /// Locked by the attached client. Absent if the input is closed, or the supervisor has it.
     pub(super) input: tokio::sync::Mutex<Option<Port>>,
     /// Receivers of a session's output. Absent if it has ended.
     pub(super) clients: Mutex<Option<Vec<mpsc::Sender<OutputChunk>>>>,

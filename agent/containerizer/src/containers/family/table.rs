@@ -98,7 +98,7 @@ impl Family {
 
     pub(crate) fn set_running(&self, record: &ContainerRecord) {
         if record.heritage.is_default_executor {
-            lock(&self.default_executors).insert(record.first_process(), record.container_id.clone());
+            lock(&self.default_executors).insert(record.pid, record.container_id.clone());
         }
         if let Some(relative) = self.find(&record.container_id) {
             relative.stage.send_replace(Stage::Running(Arc::new(record.clone())));

@@ -19,6 +19,7 @@ use super::writer::OutputWriter;
 use crate::host::account::Account;
 use crate::host::{os, syscalls};
 use crate::launch::end_signal::{self, KillCause};
+use crate::launch::outcome::{self, Outcome};
 use crate::launch::output::PipeEnds;
 use crate::launch::switchboard::Switchboard;
 use crate::plan::LaunchSpec;
@@ -30,7 +31,7 @@ const DAC_OVERRIDE: u8 = 1;
 /// Number of `CAP_KILL` there.
 const KILL: u8 = 5;
 /// Exit status of a supervisor that ends its container. Process 1 cannot send SIGKILL to itself.
-pub(in crate::launch) const KILLED_STATUS: u8 = 128 + Signal::SIGKILL as u8;
+const KILLED_STATUS: u8 = 128 + Signal::SIGKILL as u8;
 
 /// Gives the sandbox to the user of the task, and removes the index of an earlier container with the same ID.
 pub(crate) fn give_sandbox(sandbox: &TaskDir, user: Option<&Account>) -> io::Result<()> {
@@ -195,6 +196,7 @@ pub(super) fn stop_others() {
 
 /// Ends this process and its descendants, also while no agent runs.
 fn kill_container() -> ! {
+    outcome::store(Outcome::Exited(Signal::SIGKILL as i32));
     if getpid() != Pid::from_raw(1) {
         // After an error, the agent finds them.
         let found = linux::procfs::signal_descendants(getpid().as_raw(), os::stop).unwrap_or_default();

@@ -5,6 +5,7 @@
 #![expect(clippy::disallowed_methods, reason = "this process has only the rights of the task")]
 
 mod sftp;
+pub(super) mod supervisor;
 mod tunnel;
 
 use std::fs::OpenOptions;
