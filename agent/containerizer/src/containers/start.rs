@@ -140,7 +140,7 @@ async fn try_start(
     match MainProcess::open(record) {
         Ok(opened) => *process = Some(MainProcess { reusable, ..opened }),
         Err(error) => {
-            // The process still waits for its specification, so it has no children to kill.
+            // The process still waits for its specification, and so does the child of a session's supervisor, which then exits.
             os::kill(pid);
             run_blocking(move || os::reap_exiting(pid)).await;
             session::remove_awaited(pid);

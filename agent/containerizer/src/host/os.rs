@@ -88,7 +88,7 @@ pub(crate) fn reap(pid: i32) {
     let _ = linux::reaping::reap(pid);
 }
 
-/// Waits until a child that was killed has exited, and reaps it.
+/// Waits until a child that is about to exit has done so, and reaps it.
 pub(crate) fn reap_exiting(pid: i32) {
     while waitpid(Pid::from_raw(pid), None) == Err(nix::Error::EINTR) {}
 }

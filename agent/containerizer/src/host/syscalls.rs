@@ -210,11 +210,16 @@ pub(crate) fn clone_process(flags: u64, cgroup: Option<BorrowedFd<'_>>) -> io::R
 /// Works like [`clone_process`] under seccomp profiles that hide `clone3`, as those of Docker and of Meseta's own images do.
 #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 fn clone_with_older_call(flags: u64, cgroup: Option<BorrowedFd<'_>>) -> io::Result<Option<i32>> {
+    let mut gate = cgroup.map(|_| io::pipe()).transpose()?;
     // SAFETY: as in `clone_process`. All pointers are null.
     let pid = checked(unsafe {
         libc::syscall(libc::SYS_clone, flags | libc::SIGCHLD as u64, 0_usize, 0_usize, 0_usize, 0_usize)
     })? as i32;
-    // The main process of a container does nothing until the agent has its ID, so it cannot escape before it is moved.
+    // The new process waits until it has been moved, so that no child of it can escape.
+    if let Some((mut reader, writer)) = gate.take_if(|_| pid == 0) {
+        drop(writer);
+        io::copy(&mut reader, &mut io::sink())?;
+    }
     if let Some(cgroup) = cgroup.filter(|_| pid != 0) {
         std::fs::write(format!("/proc/self/fd/{}/cgroup.procs", cgroup.as_raw_fd()), pid.to_string())
             .inspect_err(|_| _ = kill(Pid::from_raw(pid), Signal::SIGKILL))?;
@@ -250,6 +255,14 @@ pub(crate) fn map_word(file: &std::fs::File) -> io::Result<&'static AtomicU64> {
     }
     // SAFETY: the page is aligned and never unmapped, and all who map it use atomic operations.
     Ok(unsafe { AtomicU64::from_ptr(address.cast()) })
+}
+
+/// Reports whether a word of [`map_word`] can be changed. On a full file system that copies on write, that would raise SIGBUS.
+pub(crate) fn is_writable(word: &AtomicU64) -> bool {
+    // SAFETY: the word starts a mapped page, whose content stays as it is.
+    let result = unsafe { libc::madvise(word.as_ptr().cast(), size_of::<u64>(), libc::MADV_POPULATE_WRITE) };
+    // Kernels before 5.14 do not know this advice.
+    result == 0 || nix::Error::last() != nix::Error::EFAULT
 }
 
 /// Exits at once, without running destructors or exit handlers.

@@ -61,11 +61,11 @@ impl KillCause {
     }
 }
 
-/// Blocks all other signals, which are meant for a child of this process.
+/// Blocks exactly the other signals, which are meant for a child of this process.
 pub(super) fn block_others() -> io::Result<()> {
     let mut others = SigSet::all();
     KillCause::ALL.into_iter().for_each(|cause| others.remove(cause.signal()));
-    Ok(others.thread_block()?)
+    Ok(others.thread_set_mask()?)
 }
 
 /// Lets the signals kill the only child of this process, until [`forget_child`], and blocks all others.

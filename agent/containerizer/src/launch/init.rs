@@ -4,7 +4,7 @@
 //! | container | its processes end because |
 //! |---|---|
 //! | in a PID namespace | the kernel kills them all when the init process exits |
-//! | in that of its parent | the agent kills its cgroup, and the kernel kills them with the parent |
+//! | in that of its parent | the agent kills its cgroup; without one, they end with the parent |
 //! | in none | the init process adopts orphans, and kills what the executor has left behind |
 //!
 //! Outside of a user namespace it retains the agent's privileges, so that a task of another user cannot kill it.
@@ -58,18 +58,22 @@ impl Init {
     }
 
     /// Reaps all processes that exit until the executor does, and ends the others. Returns the executor's wait status.
-    pub(super) fn run(self, executor: i32, agent_mounts: &File, lifelines: Lifelines) -> i32 {
+    pub(super) fn run(self, executor: i32, agent_mounts: File, lifelines: Lifelines) -> i32 {
         // The framework chooses the mounts of the container: its /proc may show other processes, or invented ones.
         let sees_host = match self {
             Self::Plain => false,
             Self::Subreaper { own_mounts: false } => std::env::set_current_dir("/").is_ok(),
             // The logger shares this thread's directories, which prevents a change of the namespace.
             Self::Subreaper { own_mounts: true } => unshare(CloneFlags::CLONE_FS)
-                .and_then(|()| setns(agent_mounts, CloneFlags::CLONE_NEWNS))
+                .and_then(|()| setns(&agent_mounts, CloneFlags::CLONE_NEWNS))
                 .is_ok(),
         };
-        // Without the descriptor, nothing would end this container with its parent.
-        let status = reap_until_exit(executor, lifelines).unwrap_or(Signal::SIGKILL as i32);
+        drop(agent_mounts);
+        let status = reap_until_exit(executor, lifelines).unwrap_or_else(|_| {
+            // Nothing could end this container with its parent.
+            os::kill(executor);
+            Signal::SIGKILL as i32
+        });
         end_signal::forget_child();
         if sees_host {
             kill_remaining();

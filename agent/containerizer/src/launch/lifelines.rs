@@ -1,6 +1,4 @@
 //! The processes with which a nested container ends. Its supervisor watches them, also while no agent runs.
-//!
-//! A task of a pod needs none: it ends when the socket to its executor closes.
 
 use std::io;
 use std::os::fd::BorrowedFd;
@@ -9,6 +7,8 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::unistd::getppid;
 use serde::{Deserialize, Serialize};
 
+use super::end_signal::{self, KillCause};
+use super::logger::start::spawn;
 use crate::host::process_descriptor::{POLL_MILLISECONDS, ProcessReference};
 
 /// What happens to a container when one of these processes exits.
@@ -41,6 +41,18 @@ impl Lifelines {
             agent: agent.map(ProcessReference::open).transpose()?,
             at_agent_exit,
         })
+    }
+
+    /// Ends the container with its parent, in a supervisor that runs a task of a pod and may be busy with its start.
+    pub(super) fn watch_on_thread(mut self) -> io::Result<()> {
+        if self.parent.is_none() {
+            return Ok(());
+        }
+        let watch = move || {
+            while self.wait(&[]) != Consequence::Kill {}
+            end_signal::raise(KillCause::Request);
+        };
+        spawn("meseta-lifeline", watch).map(drop)
     }
 
     /// Waits until one of the processes exits or one of `others` is readable. Returns the consequence, each only once.

@@ -15,7 +15,7 @@
 //! | main process | end of file: the executor runs; or [`COMMAND_EXECUTOR_READY`]: it runs and keeps the socket; or an error message and the end of file |
 //! | both | after [`COMMAND_EXECUTOR_READY`]: the messages of the command executor and the agent ([`libactor::pipe`]) |
 //!
-//! Until it has received its specification the process does nothing, so that the agent can record it first.
+//! Until it has received its specification the process starts no command, so that the agent can record it first.
 //! If the agent exits before sending one, the process exits too.
 //!
 //! The launcher has defined values for everything that processes inherit ([`inherited`]), so that containers do
@@ -145,18 +145,23 @@ pub fn launch_main(command_executor: impl Fn(CommandExecutorArgs) -> ExitStatus)
         // In the child, the file is that of the parent.
         let score = container.oom_score.take();
         match oom_score::raised(score.as_ref(), || init.fork()) {
-            Ok(Some(executor)) => return run_init(container, logger, executor, stream, &mounts, lifelines),
+            Ok(Some(executor)) => return run_init(container, logger, executor, stream, mounts, lifelines),
             Ok(None) => drop(logger.take().map(PendingLogger::leave_to_parent)),
             Err(error) => return fail(stream, LaunchError::Fork(error)),
         }
     }
-    // The executor must not find the mounts or the process of the agent.
-    drop((mounts, lifelines));
+    // The executor must not find the mounts of the agent.
+    drop(mounts);
+    // An init process watches them.
+    let lifelines = container.init().is_none().then_some(lifelines);
     // A container whose state cannot be read ends after its first task.
     let reusable =
         orders.and_then(|orders| ReusableContainer::new(orders, null, &container, logger.as_ref()).ok());
     let error = match confine(container, logger, &mut stream) {
         Ok((NextStep::CommandExecutor(arguments), logger)) => {
+            if let Err(error) = lifelines.map_or(Ok(()), Lifelines::watch_on_thread) {
+                return fail(stream, LaunchError::Parent(error));
+            }
             drop(stream);
             let status = match (reusable, logger) {
                 (Some(reusable), Some(logger)) => reusable.run(arguments, logger, command_executor),
@@ -218,7 +223,7 @@ fn run_init(
     logger: Option<PendingLogger>,
     executor: i32,
     stream: UnixStream,
-    mounts: &File,
+    mounts: File,
     lifelines: Lifelines,
 ) -> ExitCode {
     let init = container.init().expect("the container must have an init process");

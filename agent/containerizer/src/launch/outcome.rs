@@ -1,7 +1,7 @@
 //! The file in which a supervisor leaves the result of its container for the agent, which may be down at that moment.
 //!
-//! The supervisor maps the file and closes it. So it can store the result without the agent's privileges and on a full
-//! disk, and a task that takes control of it cannot fill the agent's directory.
+//! The supervisor maps the file and closes it. So it can store the result without the agent's privileges,
+//! and a task that takes control of it cannot fill the agent's directory.
 #![expect(clippy::disallowed_methods, reason = "only the agent and its supervisors write to this directory")]
 
 use std::fs::{self, File};
@@ -85,7 +85,7 @@ pub(super) fn store(outcome: Outcome) {
         Outcome::NeverStarted => NEVER_STARTED,
         Outcome::Exited(status) => EXITED | u64::from(status.cast_unsigned()),
     };
-    if let Some(content) = CONTENT.get() {
+    if let Some(content) = CONTENT.get().filter(|content| syscalls::is_writable(content)) {
         // An error means that an earlier result stands.
         let _ = content.compare_exchange(PENDING, value, Ordering::SeqCst, Ordering::SeqCst);
     }

@@ -141,7 +141,8 @@ impl Relations {
         // This is still the agent's `/proc`, which has the ID that the agent knows.
         let own = Stat::read_from(&File::open("/proc/self/stat")?)?;
         let files = SupervisorFiles::new(&self.spec.directory, own.pid, own.start_time);
-        outcome::open(&files)?;
+        // If the disk is full, a running agent still gets the exit status.
+        let _ = outcome::open(&files);
         if self.spec.is_session {
             self.join_processes()?;
             let is_interactive = self.descriptors.first().is_some_and(io::IsTerminal::is_terminal);

@@ -33,7 +33,7 @@ pub(super) struct Switchboard {
     master: File,
     /// Prevents a hangup while the container has the terminal closed.
     _device: OwnedFd,
-    /// The pipe to the logger, which the first process of the container creates.
+    /// The pipe to the logger, which the supervisor creates later.
     pub(super) log: Option<File>,
     listener: UnixListener,
     clients: Vec<UnixStream>,

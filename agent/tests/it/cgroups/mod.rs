@@ -178,7 +178,7 @@ async fn cpu_quota_is_enforced_on_an_idle_host() {
 fn assert_memory_limitation(end: &ContainerEnd) -> String {
     let limitation = end.limitation.clone().unwrap_or_else(|| panic!("{end:?}"));
     assert_eq!(limitation.reason, Reason::ContainerLimitationMemory);
-    assert!(limitation.message.contains("Memory limit exceeded: requested: 64 MB"), "{limitation:?}");
+    assert!(limitation.message.contains("Memory limit exceeded: limit: 64 MB"), "{limitation:?}");
     assert_eq!(limitation.resources.mem(), protocol::resources::Scalar::from_units(64), "{limitation:?}");
     limitation.message
 }

@@ -43,8 +43,7 @@ pub(crate) struct Heritage {
     pub(crate) is_default_executor: bool,
     /// Whether the main process supervises a task of a pod.
     pub(crate) is_pod_member: bool,
-    /// Only in records of 0.2.0 and 0.3.0 whose main process is outside of its container. No process can enter such a container.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// Only in records of 0.2.0 and 0.3.0 whose main process is outside of its container: its child in there.
     pub(crate) first_process: Option<i32>,
     /// Whether the command is a child of the main process.
     pub(crate) has_init: bool,

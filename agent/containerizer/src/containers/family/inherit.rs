@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use linux::procfs::Stat;
 use protocol::container::image_name;
 use protocol::container_options::{ContainerOptions, is_network_sysctl};
 use protocol::gpus;
@@ -31,8 +32,12 @@ const SHARED_MEMORY: &str = "/dev/shm";
 
 /// Returns the process that runs the command or the executor of a container.
 pub(crate) fn command_process(record: &ContainerRecord) -> Option<i32> {
-    let command = command_of(record.pid, record.heritage.has_init);
-    command.filter(|_| record.heritage.first_process.is_none())
+    let supervisor = record.heritage.first_process.unwrap_or(record.pid);
+    // The ID of a child that has been reaped may be in use again.
+    if supervisor != record.pid && Stat::read(supervisor)?.parent != record.pid {
+        return None;
+    }
+    command_of(supervisor, record.heritage.has_init)
 }
 
 /// Returns the process group of a container's command. In a pod, that is the first child of a supervisor.
@@ -55,7 +60,8 @@ pub(super) fn namespace_process(parts: &ContainerParts, record: &ContainerRecord
     {
         return Some(command);
     }
-    Some(if record.heritage.has_pid_namespace { record.pid } else { entry })
+    let supervisor = record.heritage.first_process.unwrap_or(record.pid);
+    Some(if record.heritage.has_pid_namespace { supervisor } else { entry })
 }
 
 /// Returns the process whose user and variables the sessions of a container get.

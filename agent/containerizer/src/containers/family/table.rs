@@ -25,7 +25,7 @@ pub(crate) struct Family {
     pub(super) ended: Mutex<EndedContainers>,
     /// The same for sessions, which are many, and must not displace the others.
     pub(super) ended_sessions: Mutex<EndedContainers>,
-    /// Containers of default executors, by their first processes.
+    /// Containers of default executors, by their main processes.
     pub(super) default_executors: Mutex<BTreeMap<i32, ContainerId>>,
     pub(super) recovered: AtomicBool,
 }

@@ -81,7 +81,7 @@ pub(super) fn limitation(
     // The kernel counts processes that it killed for lack of memory on the host as well.
     let host_is_full = limit.zip(peak).is_some_and(|(limit, peak)| peak < limit / 10 * 9);
     let cause = if host_is_full { "The agent's host ran out of memory" } else { "Memory limit exceeded" };
-    let mut message = format!("{cause}: requested: {limit_text}; maximum used: {}", mb(used));
+    let mut message = format!("{cause}: limit: {limit_text}; maximum used: {}", mb(used));
     let describe = |(name, pid, bytes): &(String, u32, u64)| format!("{name} ({pid}) {}", mb(*bytes));
     let named: Vec<String> =
         largest_processes.iter().filter(|(_, _, bytes)| *bytes > 0).map(describe).collect();
@@ -114,14 +114,14 @@ mod tests {
         let limitation = limitation(&usage, Some(64 * MB), &largest_processes);
         assert_eq!(
             limitation.message,
-            "Memory limit exceeded: requested: 64 MB; maximum used: 64 MB; of processes: 60 MB, of cached files: 4 MB; \
+            "Memory limit exceeded: limit: 64 MB; maximum used: 64 MB; of processes: 60 MB, of cached files: 4 MB; \
              the largest processes: hog (7) 59 MB"
         );
         assert_eq!(limitation.resources, "mem:64".parse().unwrap());
         let other = crate::isolation::cgroups::oom::limitation(&usage, Some(10 * MB), &[]);
         assert_eq!(
             other.message,
-            "The agent's host ran out of memory: requested: 64 MB; maximum used: 10 MB"
+            "The agent's host ran out of memory: limit: 64 MB; maximum used: 10 MB"
         );
     }
 

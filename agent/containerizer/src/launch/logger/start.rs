@@ -206,7 +206,7 @@ fn kill_container() -> ! {
 }
 
 /// Starts a thread that receives no signals. So a write beyond the task's limit for files is an error instead of a crash.
-fn spawn<T: Send + 'static>(
+pub(in crate::launch) fn spawn<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {

@@ -3,7 +3,7 @@
 use std::io::{self, PipeWriter, Read};
 use std::os::fd::AsFd;
 
-use nix::sys::signal::{Signal, killpg};
+use nix::sys::signal::{SigSet, Signal, killpg};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
 
@@ -30,9 +30,12 @@ impl SessionSupervisor {
         // The supervisor must not keep the agent's log open. Its standard output is /dev/null.
         nix::unistd::dup2_stderr(io::stdout())?;
         let (mut barrier, gate) = io::pipe()?;
+        // Until its handlers exist, a signal would end the supervisor and leave the command behind.
+        SigSet::all().thread_block()?;
         if let Some(command) = syscalls::clone_process(0, None)? {
             return Ok(Some(Self { command, is_interactive, gate }));
         }
+        SigSet::empty().thread_set_mask()?;
         drop(gate);
         barrier.read_to_end(&mut Vec::new())?;
         Ok(None)
@@ -48,8 +51,8 @@ impl SessionSupervisor {
     /// Returns the wait status of the command, or that of SIGKILL if the session must end. The command is then still
     /// running, because its children would otherwise pass to the init process of the parent container.
     fn wait(self, mut lifelines: Lifelines) -> io::Result<i32> {
-        end_signal::block_others()?;
         let killed = end_signal::event()?;
+        end_signal::block_others()?;
         let exits = ChildExits::watch()?;
         drop(self.gate);
         loop {
