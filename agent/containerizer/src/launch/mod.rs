@@ -75,7 +75,7 @@ use error::LaunchError;
 use lifelines::Lifelines;
 use linux::oom_score;
 use logger::start::{PendingLogger, RunningLogger};
-use outcome::Outcome;
+use outcome::ContainerOutcome;
 use protocol::container::{ProcessLimit, TaskRuntime};
 use relations::{Entered, Relations, Surroundings};
 use reuse::ReusableContainer;
@@ -185,7 +185,7 @@ pub fn launch_main(command_executor: impl Fn(CommandExecutorArgs) -> ExitStatus)
 
 /// Ends a supervisor whose command has this wait status.
 fn exit_with(status: i32) -> ! {
-    outcome::store(Outcome::Exited(status));
+    outcome::store(ContainerOutcome::Exited(status));
     // Skips destructors, none of which is needed: a thousand of these processes may exit at once.
     syscalls::exit(identity::exit_status(status) as u8)
 }
@@ -243,7 +243,7 @@ fn run_init(
 /// Reports to the agent why the executor does not start.
 fn fail(mut stream: UnixStream, error: LaunchError) -> ExitCode {
     // The agent may exit before it reads the reason.
-    outcome::store(Outcome::NeverStarted);
+    outcome::store(ContainerOutcome::NeverStarted);
     // Fails only if the agent has exited.
     let _ = write!(stream, "{error}");
     ExitCode::FAILURE

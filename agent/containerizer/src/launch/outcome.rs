@@ -25,7 +25,7 @@ static CONTENT: OnceLock<&AtomicU64> = OnceLock::new();
 
 /// How a container has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub(crate) enum ContainerOutcome {
     /// The launch has failed, possibly because the agent has exited.
     NeverStarted,
     /// The wait status of the command. An init process cannot end itself by the same signal.
@@ -54,11 +54,11 @@ impl SupervisorFiles {
     }
 
     /// Returns the stored result. A supervisor that was killed has left none.
-    pub(crate) fn outcome(&self) -> Option<Outcome> {
+    pub(crate) fn outcome(&self) -> Option<ContainerOutcome> {
         match u64::from_ne_bytes(fs::read(&self.outcome).ok()?.try_into().ok()?) {
             PENDING => None,
-            NEVER_STARTED => Some(Outcome::NeverStarted),
-            exited => Some(Outcome::Exited((exited as u32).cast_signed())),
+            NEVER_STARTED => Some(ContainerOutcome::NeverStarted),
+            exited => Some(ContainerOutcome::Exited((exited as u32).cast_signed())),
         }
     }
 
@@ -80,10 +80,10 @@ pub(super) fn open(files: &SupervisorFiles) -> io::Result<()> {
 }
 
 /// Stores the result, unless this process has no file, or the file has a result already.
-pub(super) fn store(outcome: Outcome) {
+pub(super) fn store(outcome: ContainerOutcome) {
     let value = match outcome {
-        Outcome::NeverStarted => NEVER_STARTED,
-        Outcome::Exited(status) => EXITED | u64::from(status.cast_unsigned()),
+        ContainerOutcome::NeverStarted => NEVER_STARTED,
+        ContainerOutcome::Exited(status) => EXITED | u64::from(status.cast_unsigned()),
     };
     if let Some(content) = CONTENT.get().filter(|content| syscalls::is_writable(content)) {
         // An error means that an earlier result stands.

@@ -28,7 +28,7 @@ use crate::host::disk_label::DiskLabel;
 use crate::host::process_tree::identity;
 use crate::isolation::error::IsolationError;
 use crate::launch::lifelines::Consequence;
-use crate::launch::outcome::{Outcome, SupervisorFiles};
+use crate::launch::outcome::{ContainerOutcome, SupervisorFiles};
 use crate::launch::relations::RelationsSpec;
 use crate::launch::zygote::SupervisorKind;
 use crate::plan::{ContainerEnd, ContainerSpec, Limitation, PreparationError, outlives_agent};
@@ -243,8 +243,8 @@ pub(crate) fn finish(parts: &ContainerParts, mut record: ContainerRecord, end: &
     // The exit status of a process that a signal has ended is 128 + that signal.
     let to_wait_status = |status: i32| if (129..=192).contains(&status) { status - 128 } else { status << 8 };
     let wait_status = match stored {
-        Some(Outcome::Exited(status)) => Some(status),
-        Some(Outcome::NeverStarted) | None => end.status.map(to_wait_status),
+        Some(ContainerOutcome::Exited(status)) => Some(status),
+        Some(ContainerOutcome::NeverStarted) | None => end.status.map(to_wait_status),
     };
     let shared = || (wait_status != Some(0)).then(|| shared_limitation(parts, &relative)).flatten();
     let result = match end.limitation.clone().or_else(shared) {
@@ -252,14 +252,17 @@ pub(crate) fn finish(parts: &ContainerParts, mut record: ContainerRecord, end: &
             let message = Some(limitation.message.clone());
             ContainerResult { wait_status, message, limitation: Some(limitation) }
         }
-        None if stored == Some(Outcome::NeverStarted) => ContainerResult {
+        None if stored == Some(ContainerOutcome::NeverStarted) => ContainerResult {
             message: Some("a restart of the agent has interrupted the launch".into()),
             ..Default::default()
         },
         None => ContainerResult { wait_status, message: end.message.clone(), limitation: None },
     };
     let is_orphan = relative.id.parent().is_some_and(|parent| parts.family.find(&parent).is_none());
-    if relative.origin.kind == ContainerKind::Executor || is_orphan || stored == Some(Outcome::NeverStarted) {
+    if relative.origin.kind == ContainerKind::Executor
+        || is_orphan
+        || stored == Some(ContainerOutcome::NeverStarted)
+    {
         forget(parts, &relative);
     } else {
         record.result = Some(result.clone());

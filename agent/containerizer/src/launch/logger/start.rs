@@ -19,7 +19,7 @@ use super::writer::OutputWriter;
 use crate::host::account::Account;
 use crate::host::{os, syscalls};
 use crate::launch::end_signal::{self, KillCause};
-use crate::launch::outcome::{self, Outcome};
+use crate::launch::outcome::{self, ContainerOutcome};
 use crate::launch::output::PipeEnds;
 use crate::launch::switchboard::Switchboard;
 use crate::plan::LaunchSpec;
@@ -196,7 +196,7 @@ pub(super) fn stop_others() {
 
 /// Ends this process and its descendants, also while no agent runs.
 fn kill_container() -> ! {
-    outcome::store(Outcome::Exited(Signal::SIGKILL as i32));
+    outcome::store(ContainerOutcome::Exited(Signal::SIGKILL as i32));
     if getpid() != Pid::from_raw(1) {
         // After an error, the agent finds them.
         let found = linux::procfs::signal_descendants(getpid().as_raw(), os::stop).unwrap_or_default();
